@@ -40,7 +40,7 @@ mod real_disk;
 mod recovery;
 mod segment;
 mod shared;
-#[cfg(any(test, feature = "sim"))]
+// Behind no feature, so that the simulator and the broker are linked from the same compiled store; the broker has none of it.
 pub mod sim_disk;
 mod snapshot;
 mod space;
