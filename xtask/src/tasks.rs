@@ -9,6 +9,9 @@ use std::time::Instant;
 /// The profile in which the binary meets real clients: as fast as a release, without the long link.
 pub(crate) const PROFILE: &str = "fast";
 
+/// The programs that tests run: the broker, the simulator, the crash run, and that of docs/first-split.md which is in Rust.
+const PROGRAMS: [&str; 4] = ["anabranch", "anabranch-sim", "anabranch-crash", "billing"];
+
 type Step = (&'static str, fn() -> Result<()>);
 
 /// The steps of `test`, cheapest finder of faults first.
@@ -33,11 +36,12 @@ const STEPS: &[Step] = &[
         run("cargo", &["test", "--workspace", "--locked", "--quiet"])
     }),
     ("docs", || docs::run(&["--check".into()]).map(drop)),
-    ("readme", || readme::run(&build_binary()?)),
+    ("build", || program("anabranch").map(drop)),
+    ("readme", || readme::run(&program("anabranch")?)),
     ("alerts", alerts),
-    ("deploy", || deploy::check(&build_binary()?)),
+    ("deploy", || deploy::check(&program("anabranch")?)),
     ("fuzz", fuzz),
-    ("sim", || sim(&["--seeds".into(), "2000".into()]).map(drop)),
+    ("sim", || run(&program("anabranch-sim")?, &["--seeds", "2000"])),
     ("crash", || crash(&["--cycles".into(), "100".into()]).map(drop)),
     ("console", || console(&[]).map(drop)),
     ("compat", || compat(&["--short".into()]).map(drop)),
@@ -89,21 +93,22 @@ fn names(list: Option<&String>) -> Result<Vec<&str>> {
     }
 }
 
-fn build_binary() -> Result<String> {
-    build(&["anabranch"])
+/// Where one of [`PROGRAMS`] is, after building them all.
+///
+/// All in one command: Cargo chooses the features of dependencies by the packages that it is given, so that one at a time each
+/// would get its own build of librdkafka, zstd and our crates.
+fn program(name: &str) -> Result<String> {
+    let mut command = vec!["build", "--locked", "--profile", PROFILE];
+    command.extend(PROGRAMS.iter().flat_map(|package| ["--package", *package]));
+    run("cargo", &command)?;
+    Ok(built(PROFILE, name))
 }
 
-/// Builds programs in one go, so that they share what they are made of; where the first of them is.
-fn build(packages: &[&str]) -> Result<String> {
-    let mut command = vec!["build", "--locked", "--profile", PROFILE];
-    command.extend(packages.iter().flat_map(|package| ["--package", *package]));
-    run("cargo", &command)?;
-    let target = std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), Into::into);
-    Ok(target
-        .join(PROFILE)
-        .join(packages[0])
-        .to_string_lossy()
-        .into_owned())
+/// Where Cargo puts a program of a profile.
+fn built(profile: &str, name: &str) -> String {
+    let target = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
+    let path = root().join(target).join(profile).join(name);
+    path.to_string_lossy().into_owned()
 }
 
 /// The alert rules, by Prometheus's own tool: whether they are rules, and whether they fire when they should.
@@ -124,8 +129,7 @@ pub(crate) fn compat(args: &[String]) -> Result<String> {
         "python3",
         &["-m", "unittest", "discover", "--quiet", "compat/tests"],
     )?;
-    // Beside the broker, the program of docs/first-split.md that is in Rust.
-    let binary = build(&["anabranch", "billing"])?;
+    let binary = program("anabranch")?;
     let mut command = vec!["compat/run.py".to_owned(), "--binary".into(), binary];
     command.extend_from_slice(args);
     run("python3", &command)?;
@@ -141,23 +145,9 @@ pub(crate) fn guides(args: &[String]) -> Result<String> {
 
 /// kill -9 under load, restart, verify against what the clients were told.
 pub(crate) fn crash(args: &[String]) -> Result<String> {
-    let binary = build_binary()?;
-    let mut command: Vec<String> = [
-        "run",
-        "--locked",
-        "--quiet",
-        "--profile",
-        PROFILE,
-        "--package",
-        "anabranch-crash",
-        "--",
-        "--binary",
-    ]
-    .map(String::from)
-    .to_vec();
-    command.push(binary);
+    let mut command = vec!["--binary".to_owned(), program("anabranch")?];
     command.extend_from_slice(args);
-    run("cargo", &command)?;
+    run(&built(PROFILE, "anabranch-crash"), &command)?;
     Ok("nothing acknowledged was lost, reordered, doubled or invented".into())
 }
 
@@ -177,7 +167,7 @@ pub(crate) fn console(args: &[String]) -> Result<String> {
         "npm",
         &["ci", "--silent", "--no-audit", "--no-fund", "--ignore-scripts"],
     )?;
-    let binary = build_binary()?;
+    let binary = program("anabranch")?;
     let mut command = Command::new("npm");
     command.args(["run", "--silent", "test:browser"]);
     command
@@ -266,32 +256,16 @@ pub(crate) fn bench(args: &[String]) -> Result<String> {
             "anabranch-bench",
         ],
     )?;
-    let mut command: Vec<String> = [
-        "run",
-        "--locked",
-        "--quiet",
-        "--release",
-        "--package",
-        "anabranch-bench",
-        "--",
-        "run",
-    ]
-    .map(String::from)
-    .to_vec();
+    let mut command = vec!["run".to_owned()];
     command.extend_from_slice(args);
-    run("cargo", &command)?;
+    run(&built("release", "anabranch-bench"), &command)?;
     Ok("see bench/RESULTS.md".into())
 }
 
-/// The tests of the fuzz targets (every file of the corpus, seeds up to date), then each target for a few seconds over
-/// its corpus.
+/// Each fuzz target for a few seconds over its corpus. That every file of the corpus passes is among the unit tests.
 fn fuzz() -> Result<()> {
     let folder = root().join("fuzz");
-    run(
-        "cargo",
-        &["test", "--locked", "--quiet", "-p", "anabranch-fuzz", "--lib"],
-    )?;
-    if !std::process::Command::new("cargo")
+    if !Command::new("cargo")
         .args(["fuzz", "--version"])
         .output()?
         .status
@@ -299,11 +273,19 @@ fn fuzz() -> Result<()> {
     {
         run(
             "cargo",
-            &["install", "--locked", "cargo-fuzz", "--version", "0.13.2"],
+            &[
+                "install",
+                "--locked",
+                "--debug",
+                "cargo-fuzz",
+                "--version",
+                "0.13.2",
+            ],
         )?;
     }
+    // The toolchain is stable: no sanitizer; Rust's own checks find what the contract forbids.
+    run_in(&folder, "cargo", &["fuzz", "build", "--sanitizer", "none"])?;
     for target in ["frame", "request", "batch", "sift", "recovery"] {
-        // The toolchain is stable: no sanitizer; Rust's own checks find what the contract forbids.
         run_in(
             &folder,
             "cargo",
