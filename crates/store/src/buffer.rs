@@ -5,7 +5,7 @@
 //! contiguous physical memory; a group of 4 MiB is a thousand pieces in small pages, and two in huge ones. On a virtual disk
 //! that halves the time of a large write ([ADR 0003](../../../docs/adr/0003-commit-groups-and-padding.md)).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use memmap2::{MmapMut, MmapOptions};
@@ -19,7 +19,8 @@ pub(crate) const HUGE_PAGE_BYTES: usize = 2 << 20;
 /// The end of a buffer gets a huge page of its own only if it uses that much of it.
 const HUGE_PART_BYTES_MIN: usize = HUGE_PAGE_BYTES / 8 * 5;
 
-/// A pool of buffers in size classes.
+/// A pool of buffers in size classes. When it is full, what has lain longest goes: the sizes in demand change with the load,
+/// and a pool full of yesterday's would have the kernel clear new memory for every group.
 #[derive(Default)]
 pub(crate) struct Pool {
     free: Mutex<Free>,
@@ -27,7 +28,9 @@ pub(crate) struct Pool {
 
 #[derive(Default)]
 struct Free {
-    by_capacity: BTreeMap<usize, Vec<Memory>>,
+    /// Each with the number of its return, oldest first.
+    by_capacity: BTreeMap<usize, VecDeque<(u64, Memory)>>,
+    returns: u64,
     bytes: usize,
 }
 
@@ -136,6 +139,36 @@ impl Default for Memory {
     }
 }
 
+impl Free {
+    /// The newest of the smallest that hold `class` bytes.
+    fn pop_fitting(&mut self, class: usize) -> Option<Memory> {
+        // A somewhat larger one will do: new memory costs more than the unused part of old memory.
+        let mut fitting = self.by_capacity.range_mut(class..=class + class / 2);
+        let (_, memory) = fitting.find_map(|(_, memories)| memories.pop_back())?;
+        self.bytes -= memory.capacity;
+        Some(memory)
+    }
+
+    /// The oldest, if there is more than a pool keeps.
+    fn pop_surplus(&mut self) -> Option<Memory> {
+        if self.bytes <= POOL_BYTES_MAX {
+            return None;
+        }
+        let classes = self.by_capacity.values_mut();
+        let oldest = classes.min_by_key(|memories| memories.front().map_or(u64::MAX, |(number, _)| *number));
+        let (_, memory) = oldest?.pop_front()?;
+        self.bytes -= memory.capacity;
+        Some(memory)
+    }
+
+    fn push(&mut self, memory: Memory) {
+        self.returns += 1;
+        self.bytes += memory.capacity;
+        let class = self.by_capacity.entry(memory.capacity).or_default();
+        class.push_back((self.returns, memory));
+    }
+}
+
 impl Pool {
     fn lock(&self) -> MutexGuard<'_, Free> {
         self.free.lock().unwrap_or_else(PoisonError::into_inner)
@@ -144,17 +177,7 @@ impl Pool {
     /// A buffer of `len` bytes that comes back to this pool when it is dropped.
     pub(crate) fn take(self: &Arc<Self>, len: usize) -> Buffer {
         let class = class_of(len);
-        let reused = {
-            let mut free = self.lock();
-            // A somewhat larger one will do: new memory costs more than the unused part of old memory.
-            let fitting = free
-                .by_capacity
-                .range_mut(class..=class + class / 2)
-                .find(|(_, memories)| !memories.is_empty());
-            let found = fitting.and_then(|(_, memories)| memories.pop());
-            free.bytes -= found.as_ref().map_or(0, |memory| memory.capacity);
-            found
-        };
+        let reused = self.lock().pop_fitting(class);
         Buffer {
             memory: reused.unwrap_or_else(|| Memory::new(class)),
             len,
@@ -163,12 +186,15 @@ impl Pool {
     }
 
     fn give(&self, memory: Memory) {
-        let class = memory.capacity;
-        let mut free = self.lock();
-        if free.bytes + class <= POOL_BYTES_MAX {
-            free.bytes += class;
-            free.by_capacity.entry(class).or_default().push(memory);
+        if memory.capacity > POOL_BYTES_MAX {
+            return;
         }
+        let mut free = self.lock();
+        free.push(memory);
+        let surplus: Vec<Memory> = std::iter::from_fn(|| free.pop_surplus()).collect();
+        // Giving memory back to the system takes time, for which nobody else should wait.
+        drop(free);
+        drop(surplus);
     }
 }
 
@@ -254,6 +280,30 @@ mod tests {
         let many: Vec<_> = (0..40).map(|_| pool.take(1 << 20)).collect();
         drop(many);
         assert_eq!(pool.lock().bytes, POOL_BYTES_MAX);
+    }
+
+    #[test]
+    fn a_pool_that_is_full_of_one_size_comes_to_serve_another() {
+        let pool = Arc::new(Pool::default());
+        for (before, now) in [(BLOCK_BYTES, 4 << 20), (2 << 20, 64 << 10)] {
+            let many = (0..POOL_BYTES_MAX / before).map(|_| pool.take(before));
+            drop(many.collect::<Vec<_>>());
+            pool.take(now).as_mut_slice()[0] = 1;
+            assert!(pool.lock().bytes <= POOL_BYTES_MAX);
+            assert_eq!(
+                pool.take(now).as_slice()[0],
+                1,
+                "{now} after {before}: new memory"
+            );
+        }
+    }
+
+    #[test]
+    fn a_buffer_that_is_larger_than_the_pool_displaces_nothing() {
+        let pool = Arc::new(Pool::default());
+        drop(pool.take(BLOCK_BYTES));
+        drop(pool.take(POOL_BYTES_MAX + 1));
+        assert_eq!(pool.lock().bytes, BLOCK_BYTES);
     }
 
     #[test]
