@@ -8,6 +8,9 @@ use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
+/// Any 16 bytes in Base64 will do: each Kafka has a new folder and meets no other.
+const KAFKA_CLUSTER_ID: &str = "YW5hYnJhbmNoLWJlbmNoMQ";
+
 /// Who is measured, and with which promise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Contender {
@@ -288,34 +291,17 @@ fn prepare_kafka(contender: Contender, places: &Places, address: &str) -> Result
     }
     let properties = places.work.join("server.properties");
     fs::write(&properties, text)?;
-    let classes = places.jars.join("*");
-    let tool = |args: &[&std::ffi::OsStr]| -> Result<String> {
-        let output = Command::new("java")
-            .arg("-cp")
-            .arg(&classes)
-            .arg("kafka.tools.StorageTool")
-            .args(args)
-            .output()?;
-        ensure!(
-            output.status.success(),
-            "StorageTool: {}",
-            String::from_utf8_lossy(&output.stderr)
-        );
-        Ok(String::from_utf8_lossy(&output.stdout)
-            .trim()
-            .lines()
-            .last()
-            .unwrap_or_default()
-            .to_owned())
-    };
-    let id = tool(&["random-uuid".as_ref()])?;
-    tool(&[
-        "format".as_ref(),
-        "-t".as_ref(),
-        id.as_ref(),
-        "-c".as_ref(),
-        properties.as_os_str(),
-    ])?;
+    let output = Command::new("java")
+        .arg("-cp")
+        .arg(places.jars.join("*"))
+        .args(["kafka.tools.StorageTool", "format", "-t", KAFKA_CLUSTER_ID, "-c"])
+        .arg(&properties)
+        .output()?;
+    ensure!(
+        output.status.success(),
+        "StorageTool: {}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     Ok(())
 }
 

@@ -1,10 +1,11 @@
-//! The machine under the numbers: what it is, whether it is quiet, how fast it syncs.
+//! The machine under the numbers: what it is, whether it is quiet, how fast its disk is.
 
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 use std::alloc::{Layout, alloc, dealloc};
 use std::fs::{self, OpenOptions};
 use std::io::{Seek, SeekFrom, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -103,14 +104,60 @@ impl Foreign {
     }
 }
 
-/// Median and 99th percentile of 100 writes of 16 KiB with fdatasync over blocks already written, in microseconds.
-pub(crate) fn sync_probe(folder: &Path) -> Result<(f64, f64)> {
-    let path = folder.join("probe");
+/// What the disk did just before a contender. Machines of one name differ tenfold in this, and so does one from hour to hour.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Probes {
+    /// Median of 100 writes of 16 KiB with fdatasync over blocks already written, microseconds.
+    pub(crate) sync_p50_us: f64,
+    /// One stream of large writes into a new file, each synced: about the most that anybody can acknowledge durably, MB/s.
+    pub(crate) stream_mb_s: f64,
+}
+
+impl Probes {
+    /// Tries the disk of a folder, and leaves nothing in it.
+    pub(crate) fn take(folder: &Path) -> Result<Self> {
+        let path = folder.join("probe");
+        let probes = Self {
+            sync_p50_us: sync_probe(&path)?,
+            stream_mb_s: stream_probe(&path)?,
+        };
+        fs::remove_file(&path)?;
+        Ok(probes)
+    }
+}
+
+/// Writes as the log does under a full load: 4 MiB at a time, out of huge pages and past the page cache where both are to be had.
+fn stream_probe(path: &Path) -> Result<f64> {
+    const WRITE_BYTES: usize = 4 << 20;
+    const WRITES: usize = 64;
+    let mut memory = memmap2::MmapMut::map_anon(WRITE_BYTES)?;
+    let _ = memory.advise(memmap2::Advice::HugePage);
+    memory.fill(3);
+    let direct = rustix::fs::OFlags::DIRECT.bits().cast_signed();
+    let open = |flags| {
+        OpenOptions::new()
+            .write(true)
+            .truncate(true)
+            .custom_flags(flags)
+            .open(path)
+    };
+    let mut file = open(direct).or_else(|_| open(0))?;
+    let bytes = (WRITES * WRITE_BYTES) as u64;
+    let _ = rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, bytes);
+    let begin = Instant::now();
+    for _ in 0..WRITES {
+        file.write_all(&memory)?;
+        file.sync_data()?;
+    }
+    Ok(bytes as f64 / 1e6 / begin.elapsed().as_secs_f64())
+}
+
+fn sync_probe(path: &Path) -> Result<f64> {
     let mut file = OpenOptions::new()
         .create(true)
         .truncate(true)
         .write(true)
-        .open(&path)
+        .open(path)
         .context("cannot write a probe")?;
     file.write_all(&vec![1; 100 * 16384])?;
     file.sync_all()?;
@@ -122,9 +169,8 @@ pub(crate) fn sync_probe(folder: &Path) -> Result<(f64, f64)> {
         file.sync_data()?;
         times.push(begin.elapsed().as_secs_f64() * 1e6);
     }
-    fs::remove_file(&path)?;
     times.sort_by(f64::total_cmp);
-    Ok((times[50], times[98]))
+    Ok(times[50])
 }
 
 /// Drops the page cache, then touches and frees memory (at most a third of the machine's), so that every contender meets

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! run: for each round, for each contender (forwards, then backwards):
-//!   wait for quiet -> level the field -> sync probe -> start on empty data -> warm up -> cases -> stop
+//!   wait for quiet -> level the field -> probe the disk -> start on empty data -> warm up -> cases -> stop
 //! table: rows of (number, contender, compared with, target)   report: medians of per-round ratios
 //! results: what is known, by id and contender, and where it is written
 //! ```
@@ -48,7 +48,10 @@ enum Command {
     /// Measure, print the tables, write RESULTS.md and the numbers beside it
     Run(Box<RunArgs>),
     /// Write RESULTS.md anew from what was measured, after the rules of the table have changed
-    Table,
+    Table {
+        /// The folder of the results, if it is not bench
+        folder: Option<PathBuf>,
+    },
 }
 
 #[derive(Args)]
@@ -95,6 +98,9 @@ struct RunArgs {
     /// A sentence about the circumstances, for the top of the table of elastic groups
     #[arg(long)]
     note: Option<String>,
+    /// Keep RESULTS.md and the numbers in this folder, not in bench: for another machine than that of the table there
+    #[arg(long, value_name = "FOLDER")]
+    into: Option<PathBuf>,
     /// Print only; leave RESULTS.md as it is
     #[arg(long)]
     dry: bool,
@@ -103,7 +109,7 @@ struct RunArgs {
 fn main() -> ExitCode {
     let done = match Cli::parse().command {
         Command::Run(args) => run(&args),
-        Command::Table => table_anew(),
+        Command::Table { folder } => table_anew(folder.as_deref()),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,
@@ -120,10 +126,10 @@ pub(crate) fn say(line: &str) {
     println!("{line}");
 }
 
-fn table_anew() -> Result<()> {
-    let bench = Path::new(env!("CARGO_MANIFEST_DIR"));
+fn table_anew(folder: Option<&Path>) -> Result<()> {
+    let folder = folder.unwrap_or(Path::new(env!("CARGO_MANIFEST_DIR")));
     for section in &SECTIONS {
-        Results::read(section, bench)?.write(section, bench)?;
+        Results::read(section, folder)?.write(section, folder)?;
     }
     Ok(())
 }
@@ -142,6 +148,8 @@ fn run(args: &RunArgs) -> Result<()> {
             binary.display()
         )
     })?;
+    let results = args.into.as_deref().unwrap_or(bench);
+    std::fs::create_dir_all(results).with_context(|| format!("cannot create {}", results.display()))?;
     raise_descriptor_limit()?;
     let mut scale = if args.quick { Scale::QUICK } else { Scale::FULL };
     scale.rounds = args.rounds.unwrap_or(scale.rounds);
@@ -169,24 +177,24 @@ fn run(args: &RunArgs) -> Result<()> {
         who: args.who.clone(),
     }
     .run();
-    let kept = keep(args, bench, &rounds);
+    let kept = keep(args, results, &rounds);
     done.and(kept)
 }
 
 /// Prints what is known now, and writes it down unless told not to.
-fn keep(args: &RunArgs, bench: &Path, rounds: &[Round]) -> Result<()> {
+fn keep(args: &RunArgs, folder: &Path, rounds: &[Round]) -> Result<()> {
     let words: Vec<String> = std::env::args().skip(2).collect();
     let command = format!("cargo xtask bench {}", measured(&words))
         .trim()
         .to_owned();
     for section in &SECTIONS {
-        let mut results = Results::read(section, bench)?;
+        let mut results = Results::read(section, folder)?;
         if !results.take(section, rounds, &command, KAFKA, args.note.as_deref()) {
             continue;
         }
         say(&results.markdown(section));
         if !args.dry {
-            results.write(section, bench)?;
+            results.write(section, folder)?;
         }
     }
     let broken = report::broken(&report::lines(rounds, |_, _, _| true));
@@ -201,7 +209,7 @@ fn measured(words: &[String]) -> String {
     let mut kept = Vec::new();
     let mut words = words.iter();
     while let Some(word) = words.next() {
-        if word == "--note" || word == "--binary" {
+        if ["--note", "--binary", "--into"].contains(&word.as_str()) {
             words.next();
         } else {
             kept.push(word.as_str());

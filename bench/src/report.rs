@@ -3,6 +3,7 @@
 use crate::broker::Contender;
 use crate::case::Numbers;
 use crate::elastic;
+use crate::machine::Probes;
 use crate::table::{Against, ROWS, Row};
 use anyhow::{Context, Result};
 use std::collections::BTreeMap;
@@ -18,8 +19,8 @@ const BACKLOG_P50_US: f64 = 100_000.0;
 pub(crate) struct Round {
     /// Numbers by contender.
     pub(crate) numbers: BTreeMap<String, Numbers>,
-    /// Sync probe before each contender: median and 99th percentile in microseconds.
-    pub(crate) sync_probe_us: BTreeMap<String, (f64, f64)>,
+    /// The disk before each contender.
+    pub(crate) probes: BTreeMap<String, Probes>,
 }
 
 impl Round {

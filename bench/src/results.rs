@@ -24,6 +24,7 @@ const ROUNDS_OF_A_VERDICT: usize = 5;
 /// Endings of names of numbers that tell of the machine, not of a contender.
 const FOREIGN: &str = "foreign_share";
 const SYNC: &str = "sync_p50_us";
+const STREAM: &str = "stream_mb_s";
 
 /// A part of RESULTS.md, with a file of its own for the numbers.
 #[derive(Debug)]
@@ -135,8 +136,10 @@ impl Results {
                     }
                 }
                 for (id, mut numbers) in by_id {
-                    if let Some((p50_us, _)) = round.sync_probe_us.get(who) {
-                        numbers.insert(format!("{}.{SYNC}", id.to_lowercase()), *p50_us);
+                    if let Some(probes) = round.probes.get(who) {
+                        let id = id.to_lowercase();
+                        numbers.insert(format!("{id}.{SYNC}"), probes.sync_p50_us);
+                        numbers.insert(format!("{id}.{STREAM}"), probes.stream_mb_s);
                     }
                     let part = fresh.entry((id, who)).or_default();
                     part.command = command.into();
@@ -206,8 +209,8 @@ impl Results {
             );
         }
         text.push_str(
-            "\nWhat was run: rounds, the share of the machine that other processes took meanwhile, and what a sync of 16 KiB cost\n\
-             before each round:\n\n",
+            "\nWhat was run: rounds, the share of the machine that other processes took meanwhile, and before each round what a sync of\n\
+             16 KiB cost and, where it was probed, what the disk took in synced writes of 4 MiB:\n\n",
         );
         for (command, parts) in self.commands(section) {
             let _ = writeln!(text, "- `{command}`: {}", parts.join("; "));
@@ -235,14 +238,14 @@ impl Results {
                 if let Some((_, most)) = part.range(FOREIGN) {
                     let _ = write!(told, ", {:.0} %", most * 100.0);
                 }
-                match part.range(SYNC) {
-                    Some((least, most)) if least < most => {
-                        let _ = write!(told, ", {least:.0} to {most:.0} us");
-                    }
-                    Some((one, _)) => {
-                        let _ = write!(told, ", {one:.0} us");
-                    }
-                    None => {}
+                for (probe, unit) in [(SYNC, "us"), (STREAM, "MB/s")] {
+                    let _ = match part.range(probe) {
+                        Some((least, most)) if least < most => {
+                            write!(told, ", {least:.0} to {most:.0} {unit}")
+                        }
+                        Some((one, _)) => write!(told, ", {one:.0} {unit}"),
+                        None => Ok(()),
+                    };
                 }
                 commands.entry(&part.command).or_default().push(told + ")");
             }
@@ -261,7 +264,10 @@ impl Results {
         );
         let rounds = self.rounds();
         for metric in rounds.iter().flat_map(Round::metrics).collect::<BTreeSet<_>>() {
-            if metric.ends_with(FOREIGN) || metric.ends_with(SYNC) {
+            if [FOREIGN, SYNC, STREAM]
+                .iter()
+                .any(|ending| metric.ends_with(ending))
+            {
                 continue;
             }
             let cell = |who: &Contender| median(&rounds, *who, metric).map_or_else(|| "-".into(), short);
@@ -350,6 +356,27 @@ mod tests {
             !all.take(BROKER, &fourth, "fourth", "4", None),
             "it is of the other"
         );
+    }
+
+    #[test]
+    fn probes_of_the_disk_stand_with_the_command_and_are_no_numbers_of_a_contender() {
+        let rounds = [300.0, 250.0].map(|stream_mb_s| {
+            let mut round = round("durable", "p1.mb_s", 200.0);
+            let probes = crate::machine::Probes {
+                sync_p50_us: 90.0,
+                stream_mb_s,
+            };
+            round.probes.insert("durable".into(), probes);
+            round
+        });
+        let mut all = Results::default();
+        all.take(BROKER, &rounds, "first", "4", None);
+        let text = all.markdown(BROKER);
+        assert!(
+            text.contains("P1 durable (2 x, 90 us, 250 to 300 MB/s)"),
+            "{text}"
+        );
+        assert!(!text.contains(STREAM), "{text}");
     }
 
     #[test]

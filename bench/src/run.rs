@@ -3,7 +3,7 @@
 use crate::broker::{Broker, Contender, Places};
 use crate::case::{Numbers, Scale, clients, latency, life, throughput};
 use crate::elastic;
-use crate::machine::{Foreign, level_the_field, own_cpu_seconds, sync_probe, wait_until_quiet};
+use crate::machine::{Foreign, Probes, level_the_field, own_cpu_seconds, wait_until_quiet};
 use crate::report::Round;
 use crate::say;
 use crate::table::wanted;
@@ -64,14 +64,14 @@ impl Plan {
             if !self.hurry {
                 level_the_field(LEVEL_GB);
             }
-            let probe = sync_probe(&self.places.work)?;
+            let probes = Probes::take(&self.places.work)?;
             say(&format!(
-                "round {}/{}: {}; sync probe {:.0}/{:.0} us, machine {:.0} % busy before",
+                "round {}/{}: {}; the disk syncs in {:.0} us and takes {:.0} MB/s, machine {:.0} % busy before",
                 number + 1,
                 self.scale.rounds,
                 contender.name(),
-                probe.0,
-                probe.1,
+                probes.sync_p50_us,
+                probes.stream_mb_s,
                 busy * 100.0
             ));
             let mut numbers = Numbers::new();
@@ -81,7 +81,7 @@ impl Plan {
             }
             measured.with_context(|| format!("measuring {}", contender.name()))?;
             round.numbers.insert(contender.name().into(), numbers);
-            round.sync_probe_us.insert(contender.name().into(), probe);
+            round.probes.insert(contender.name().into(), probes);
         }
         Ok(())
     }
