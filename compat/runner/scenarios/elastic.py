@@ -204,20 +204,25 @@ def broker_kill(context, **options):
     """The broker is killed in the phases of a division, and comes back: what was committed stays so, each key in order."""
     crew = Workers(context, record_us=400, session_ms=10_000, **options)
     crew.write(30_000)
-    crew.gather("first")
+    owners = context.spawn()
+    crew.join("first", driver=owners)
+    crew.until_committed("first")
     begun = time.monotonic()
-    crew.join("second")
+    crew.join("second", driver=owners)
     # At once: somewhere between the join and the first division.
     _kill(crew)
     crew.until_begun("second", seconds=FENCED_SECONDS)
     crew.spread(2)
+    # Two commits would open the fence, sooner than anybody can look and kill: so the owners stand still meanwhile.
+    owners.pause()
     crew.join("third")
     moved = crew.until(FENCED_SECONDS, "slots are on their way", crew.under_way)[-1]
     _kill(crew)
+    owners.resume()
     crew.until_begun("third", seconds=FENCED_SECONDS)
     _kill(crew)
     context.log(f"three kills within {time.monotonic() - begun:.1f} s")
-    ended = next(row["result"] for row in crew.decisions() if row["seq"] == moved["seq"])
+    ended = next((row["result"] for row in crew.decisions() if row["seq"] == moved["seq"]), "nothing any more")
     check(ended == "overtaken", f"the second kill was to meet slots on their way; of {moved['text']} it says {ended}")
     crew.drain()
     crew.check()

@@ -207,6 +207,8 @@ limits! {
     "Administration over HTTP" {
         ADMIN_STREAMS_MAX: usize = 64, "admin.streams.max", "streams",
             "Streams of events at a time, one for each page of the console: each looks at topics and groups every second, though they share what was seen.";
+        ADMIN_DISK_WAIT_MS_MAX: u64 = 5_000, "admin.disk.wait.ms.max", "milliseconds",
+            "How long an answer waits for what it tells to be durable; then it says that the disk stands still (503).";
         ADMIN_ROWS_MAX: usize = 1_000, "admin.rows.max", "rows",
             "Topics, groups, partitions or decisions in one answer; what is left out is counted, and can be asked for by name.";
         ADMIN_PLACES_MAX: usize = 10_000, "admin.places.max", "rows",

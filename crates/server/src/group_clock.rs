@@ -69,12 +69,15 @@ impl GroupClock {
         (self.standing_ms(real_ms) == 0).then(|| deadline_ms.saturating_add(self.behind_ms))
     }
 
+    /// How long the disk has owed something without finishing anything.
+    pub(crate) fn waited_ms(&self, real_ms: u64) -> u64 {
+        self.waiting_since
+            .map_or(0, |since| real_ms.saturating_sub(since))
+    }
+
     /// How long group time has stood still by now in the present wait.
     fn standing_ms(&self, real_ms: u64) -> u64 {
-        let waited_ms = self
-            .waiting_since
-            .map_or(0, |since| real_ms.saturating_sub(since));
-        waited_ms.saturating_sub(PATIENCE_MS)
+        self.waited_ms(real_ms).saturating_sub(PATIENCE_MS)
     }
 }
 

@@ -171,6 +171,19 @@ async fn after_a_failed_sync_nothing_is_acknowledged_and_the_server_says_that_it
     assert_eq!(client.produce("t", 0, batch(&["new"])).await.error_code, 0);
 }
 
+/// Begins something, and waits until the journal has been given more, whether the disk takes it or not.
+async fn until_journaled<T>(http: std::net::SocketAddr, begin: impl FnOnce() -> T) -> T {
+    let journaled = async || {
+        let answer = http_get(http, "/api/v1/counters").await;
+        let (_, rest) = answer.split_once("\"state_bytes_total\":").unwrap();
+        rest.split(',').next().unwrap().to_owned()
+    };
+    let before = journaled().await;
+    let begun = begin();
+    until(async || journaled().await != before).await;
+    begun
+}
+
 #[tokio::test]
 async fn an_order_about_queues_is_acknowledged_when_it_is_durable_and_not_before() {
     let disk = FaultyDisk::new();
@@ -184,17 +197,22 @@ async fn an_order_about_queues_is_acknowledged_when_it_is_durable_and_not_before
         tokio::spawn(async move { http_post(http, "/api/v1/topics/t/queues/wish", &body).await })
     };
     let held = hold.on();
-    let waiting = wish(4);
-    // It is done, and everybody sees it, but for who waits for the word that it stays.
-    let is_done = async || {
-        let answer = http_get(http, "/api/v1/topics/t/queues").await;
-        answer.contains("\"read\":4")
-    };
-    until(is_done).await;
-    tokio::time::sleep(Duration::from_millis(100)).await;
+    let waiting = until_journaled(http, || wish(4)).await;
+    // Nor is it told to others; who asks learns why.
+    let refusal = http_get(http, "/api/v1/topics/t/queues").await;
+    assert!(
+        refusal.starts_with("HTTP/1.1 503") && refusal.contains("disk-stalled"),
+        "{refusal}"
+    );
+    assert!(
+        http_get(http, "/api/v1/overview")
+            .await
+            .starts_with("HTTP/1.1 200")
+    );
     assert!(!waiting.is_finished());
     drop(held);
     let answer = soon(waiting).await.unwrap();
+    assert!(answer.contains("\"read\":4"), "{answer}");
     assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
     fail.store(true, Ordering::SeqCst);
     let answer = soon(wish(5)).await.unwrap();
@@ -234,17 +252,14 @@ async fn an_order_to_split_or_merge_is_acknowledged_when_it_is_durable_and_not_b
         }
     })
     .await;
-    let decided = async || {
-        http_get(http, "/api/v1/decisions?group=g")
-            .await
-            .contains("\"split\"")
-    };
     let held = hold.on();
-    let waiting = order("split", false);
-    until(decided).await;
+    let waiting = until_journaled(http, || order("split", false)).await;
+    // A crash would take the decision back, so it is in nobody's log of decisions yet.
+    let reading = tokio::spawn(http_get(http, "/api/v1/decisions?group=g"));
     tokio::time::sleep(Duration::from_millis(100)).await;
-    assert!(!waiting.is_finished());
+    assert!(!waiting.is_finished() && !reading.is_finished());
     drop(held);
+    assert!(soon(reading).await.unwrap().starts_with("HTTP/1.1 200"));
     let answer = soon(waiting).await.unwrap();
     assert!(
         answer.starts_with("HTTP/1.1 200") && answer.contains("\"split\""),

@@ -8,7 +8,7 @@
 //! | `decisions` | [`Decisions`] | at the beginning the latest, then what is new, and once more when it has ended |
 //!
 //! What has not changed is not sent again. A reader that is slow gets fewer events, not older ones: the next is made when
-//! the last is taken.
+//! the last is taken. While the disk stands still only the overview comes: the others tell nothing that is not durable.
 
 use std::collections::BTreeSet;
 use std::pin::Pin;
@@ -26,6 +26,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::Instant;
 
+use super::durably::seen_is_durable;
 use super::model::{Decisions, Verdict};
 use super::routes::{broker, refused};
 use super::state::{Admin, Wish};
@@ -174,7 +175,11 @@ impl Feed {
         let Some(wish) = &self.group else {
             return Ok(());
         };
-        match groups::take(&self.admin, broker, wish).await {
+        let group = groups::take(&self.admin, broker, wish).await;
+        if seen_is_durable(broker).await.is_err() {
+            return Ok(());
+        }
+        match group {
             Some(group) => {
                 self.is_gone = false;
                 let text = written(&*group);
@@ -203,6 +208,9 @@ impl Feed {
             .decided
             .map(|decided| from_open.unwrap_or(decided).min(decided));
         let mut news = self.decisions(broker, after, limit);
+        if seen_is_durable(broker).await.is_err() {
+            return Ok(());
+        }
         if news.decisions.len() == limit {
             // So much has happened since that the oldest end is not worth being waited for.
             self.open.clear();

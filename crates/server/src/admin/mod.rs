@@ -11,6 +11,7 @@
 //! |---|---|
 //! | `routes` | which path is answered by whom; orders to the planner |
 //! | `guard` | who may ask and order |
+//! | `durably` | when an answer may leave |
 //! | `overview`, `rates` | everything in a few numbers, and how fast they grow |
 //! | `groups`, `view`, `bands` | one group: who holds which slots, what is left where |
 //! | `decisions` | what was decided and refused |
@@ -26,6 +27,7 @@
 
 mod bands;
 mod decisions;
+mod durably;
 mod events;
 mod groups;
 pub(crate) mod guard;

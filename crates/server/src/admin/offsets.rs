@@ -12,8 +12,9 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 
+use super::durably::durable;
 use super::model::{Offsets, Place, Reset, ResetOrder, ResetStep, ResetTo};
-use super::routes::{Door, broker, durable, refused};
+use super::routes::{Door, broker, refused};
 use super::topics::no_topic;
 use crate::api::list_offsets::first_at_or_after;
 use crate::broker::{Broker, Core};

@@ -176,7 +176,10 @@ fn described(operation: &Operation, generator: &mut SchemaGenerator) -> Value {
 #[test]
 fn every_route_is_described_and_every_description_has_a_route() {
     let described: BTreeSet<(&str, &str)> = operations().iter().map(|one| (one.method, one.path)).collect();
-    let reads = routes::reads().into_iter().map(|(path, _)| ("get", path));
+    let reads = routes::reads()
+        .into_iter()
+        .chain(routes::gauges())
+        .map(|(path, _)| ("get", path));
     let orders = routes::orders().into_iter().map(|(path, _)| ("post", path));
     let served: BTreeSet<(&str, &str)> = reads.chain(orders).collect();
     assert_eq!(described, served);

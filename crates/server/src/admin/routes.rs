@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use anabranch_core::group::{Order, Ordered};
-use anabranch_core::ids::{Lsn, TopicId};
+use anabranch_core::ids::TopicId;
 use anabranch_core::limits::ADMIN_ROWS_MAX;
 use anabranch_core::node::QueueOrder;
 use anabranch_engine::counting::Thought;
@@ -21,6 +21,7 @@ use axum::routing::{MethodRouter, get, post};
 use axum::{Json, Router};
 use serde::Deserialize;
 
+use super::durably::{durable, when_durable};
 use super::groups::{count, no_group};
 use super::model::{Counters, Decisions, Order as OrderBody, QueueWish, Refusal, RefusalDetail};
 use super::state::Admin;
@@ -39,10 +40,9 @@ pub(crate) type Door = Arc<std::sync::OnceLock<Weak<Broker>>>;
 /// A path and its handler.
 pub(super) type Route = (&'static str, MethodRouter<Admin>);
 
-/// What is asked by GET and changes nothing.
+/// What is asked of the state by GET and changes nothing. It is told once it is durable.
 pub(super) fn reads() -> Vec<Route> {
     vec![
-        ("/api/v1/overview", get(overview)),
         ("/api/v1/groups/{group}", get(groups::group)),
         ("/api/v1/groups/{group}/offsets", get(offsets::offsets)),
         ("/api/v1/groups/{group}/plan", get(plan)),
@@ -50,6 +50,14 @@ pub(super) fn reads() -> Vec<Route> {
         ("/api/v1/topics/{topic}/messages", get(messages::messages)),
         ("/api/v1/topics/{topic}/queues", get(queues)),
         ("/api/v1/decisions", get(decided)),
+    ]
+}
+
+/// What is asked by GET and answered at once, also while the disk stands still: rates and sums, like `/metrics`. A stream of
+/// events begins at once, and holds back by itself what is not durable.
+pub(super) fn gauges() -> Vec<Route> {
+    vec![
+        ("/api/v1/overview", get(overview)),
         ("/api/v1/events", get(events::events)),
         ("/api/v1/counters", get(counters)),
     ]
@@ -74,7 +82,9 @@ pub(crate) fn routes(admin: Admin) -> Router {
     let add = |router: Router<Admin>, (path, handler): Route| router.route(path, handler);
     let orders = orders().into_iter().fold(Router::new(), add);
     let orders = orders.layer(middleware::from_fn_with_state(admin.guard(), guard::may_order));
-    let all = reads().into_iter().fold(Router::new(), add).merge(orders);
+    let reads = reads().into_iter().fold(Router::new(), add);
+    let reads = reads.route_layer(middleware::map_response_with_state(admin.clone(), when_durable));
+    let all = gauges().into_iter().fold(reads, add).merge(orders);
     all.layer(middleware::map_response(in_our_words))
         .with_state(admin)
 }
@@ -260,15 +270,6 @@ async fn pause(State(door): State<Door>, Path(group): Path<String>) -> Response 
 
 async fn resume(State(door): State<Door>, Path(group): Path<String>) -> Response {
     set_paused(&door, &group, false).await
-}
-
-/// What was done may be acknowledged: it is durable, as everything is that is acknowledged. Else the answer that says so.
-pub(super) async fn durable(broker: &Broker, after: Lsn) -> Result<(), Box<Response>> {
-    let reached = broker.shared.durable.reached(after).await;
-    reached.map_err(|_| {
-        let text = "the store has failed; nothing is acknowledged any more";
-        Box::new(refused(StatusCode::SERVICE_UNAVAILABLE, "failed", text))
-    })
 }
 
 async fn set_paused(door: &Door, group: &str, paused: bool) -> Response {

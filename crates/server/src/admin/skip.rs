@@ -6,8 +6,9 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 
+use super::durably::durable;
 use super::model::Skip;
-use super::routes::{Door, broker, durable, key_of, refused};
+use super::routes::{Door, broker, key_of, refused};
 
 pub(super) async fn skip(
     State(door): State<Door>,

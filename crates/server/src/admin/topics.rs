@@ -15,8 +15,9 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde::Deserialize;
 
+use super::durably::durable;
 use super::model::{Config, Reader, Topic, TopicPartition};
-use super::routes::{Door, broker, durable, refused};
+use super::routes::{Door, broker, refused};
 use super::view::mode_name;
 use crate::broker::{Broker, Core};
 use crate::progress;

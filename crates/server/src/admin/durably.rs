@@ -1,0 +1,49 @@
+//! Durable before visible, over HTTP as over Kafka's protocol: nobody is told of a decision, a share or an offset that a crash
+//! could still take back.
+
+use std::time::Duration;
+
+use anabranch_core::ids::Lsn;
+use anabranch_core::limits::ADMIN_DISK_WAIT_MS_MAX;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::Response;
+
+use super::routes::{Door, broker, refused};
+use crate::broker::Broker;
+
+/// What was done may be acknowledged: it is durable, as everything is that is acknowledged. Else the answer that says so.
+pub(super) async fn durable(broker: &Broker, after: Lsn) -> Result<(), Box<Response>> {
+    let reached = broker.shared.durable.reached(after).await;
+    reached.map_err(|failed| unavailable("failed", &failed.to_string()))
+}
+
+/// What was seen of the broker's state before this call may be told. The wait has a bound, unlike that of an order: whoever
+/// looks at a broker whose disk stands still is better served by being told so.
+pub(super) async fn seen_is_durable(broker: &Broker) -> Result<(), Box<Response>> {
+    let now_ms = broker.clock.now().mono_ms;
+    let (seen, waited_ms) = broker.with(|core| (core.node().state_lsn(), core.group_clock.waited_ms(now_ms)));
+    // Counted from when the disk stopped, so that a tool with a hundred questions waits once.
+    let wait = Duration::from_millis(ADMIN_DISK_WAIT_MS_MAX.saturating_sub(waited_ms));
+    let waited = tokio::time::timeout(wait, durable(broker, seen)).await;
+    waited.unwrap_or_else(|_| {
+        let text = format!(
+            "the broker's disk has not finished a write within {ADMIN_DISK_WAIT_MS_MAX} ms, and only what is on it \
+             is told; see whether it is full or stands still, and ask again"
+        );
+        Err(unavailable("disk-stalled", &text))
+    })
+}
+
+/// Holds an answer back until the state that it was made from is durable.
+pub(super) async fn when_durable(State(door): State<Door>, response: Response) -> Response {
+    let waited = async { seen_is_durable(&*broker(&door)?).await };
+    match waited.await {
+        Ok(()) => response,
+        Err(refusal) => *refusal,
+    }
+}
+
+fn unavailable(code: &str, text: &str) -> Box<Response> {
+    Box::new(refused(StatusCode::SERVICE_UNAVAILABLE, code, text))
+}
