@@ -58,11 +58,15 @@ impl Args {
 /// From so many seeds on, every required situation must have been met.
 const SEEDS_FOR_ALL_SIGHTS: u64 = 2_000;
 
+/// After each so many seeds a long run says how far it is, so that one that is interrupted has not been in vain.
+const SEEDS_PER_PROGRESS: u64 = 1_000;
+
 /// The last lines of a story are enough, unless the whole trace is wanted.
 const STORY_LINES_MAX: usize = 70;
 
 #[derive(Debug, Default)]
 struct Total {
+    seeds: u64,
     steps: u64,
     sent: usize,
     acked: usize,
@@ -183,6 +187,13 @@ fn take(out: &mut impl Write, args: &Args, total: &mut Total, done: Done) -> any
         is_same != Some(false),
         "seed {seed} gave two different runs: something in them does not come from the seed"
     );
+    if total.seeds > 0 && total.seeds.is_multiple_of(SEEDS_PER_PROGRESS) {
+        let (seeds, violations) = (total.seeds, total.violations.len());
+        writeln!(
+            out,
+            "{seeds} seeds, {violations} violations so far; --first {seed} would go on from here"
+        )?;
+    }
     total.add(&outcome);
     let Some(violation) = &outcome.violation else {
         return Ok(true);
@@ -240,6 +251,7 @@ fn mutants(_out: &mut impl Write, _args: &Args, _started: Instant) -> anyhow::Re
 
 impl Total {
     fn add(&mut self, outcome: &Outcome) {
+        self.seeds += 1;
         self.steps += outcome.steps;
         self.sent += outcome.records.0;
         self.acked += outcome.records.1;
@@ -278,8 +290,9 @@ fn verdict(
     let is_good = total.violations.is_empty() && missing.is_empty();
     writeln!(
         out,
-        "{}: {} steps, {} records sent, {} acknowledged, {} broker lives, {} seeds run twice, {} violations, {} situations missed, course {:016x}, {:.1} s",
+        "{}: {} seeds, {} steps, {} records sent, {} acknowledged, {} broker lives, {} seeds run twice, {} violations, {} situations missed, course {:016x}, {:.1} s",
         if is_good { "ok" } else { "FAILED" },
+        total.seeds,
         total.steps,
         total.sent,
         total.acked,

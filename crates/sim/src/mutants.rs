@@ -2,7 +2,6 @@
 //! notices is either none, or not watched.
 
 use std::io::Write;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc;
 
@@ -30,8 +29,6 @@ const EXPLORED: &[Fault] = &[
 pub enum Caught {
     /// An invariant was violated, at this seed.
     By(u64, String),
-    /// The broker noticed by itself, at this seed.
-    Panic(u64),
     /// Nobody noticed.
     Not,
 }
@@ -41,7 +38,7 @@ pub enum Caught {
 pub struct Effort {
     /// Seeds that were run, with divided groups.
     pub seeds: u64,
-    /// Steps of those that came to their end.
+    /// Their steps.
     pub steps: u64,
     /// Seeds in which it was noticed.
     pub caught: u64,
@@ -135,12 +132,6 @@ fn report(
         (Caught::By(seed, invariant), _) => {
             writeln!(out, "{fault:?} -> {invariant} -> seed {seed}, {effort}")?;
         }
-        (Caught::Panic(seed), _) => {
-            writeln!(
-                out,
-                "{fault:?} -> an assertion of the broker -> seed {seed}, {effort}"
-            )?;
-        }
         (Caught::Not, Some((_, why))) => writeln!(out, "{fault:?} -> not to be noticed: {why}")?,
         (Caught::Not, None) if EXPLORED.contains(&fault) => {
             writeln!(out, "{fault:?} -> left to `cargo xtask explore`, {effort}")?;
@@ -159,18 +150,13 @@ fn catch(fault: Fault, trial: &Trial<'_>) -> (Caught, Effort) {
         let run = Run::with_fault(seed, Keep::Nothing, Some(fault));
         if run.is_elastic() {
             effort.seeds += 1;
-            let caught = match catch_unwind(AssertUnwindSafe(|| run.finish())) {
-                Err(_) => Caught::Panic(seed),
-                Ok(outcome) => {
-                    effort.steps += outcome.steps;
-                    outcome.violation.map_or(Caught::Not, |violation| {
-                        Caught::By(seed, violation.invariant.to_owned())
-                    })
-                }
-            };
-            if !matches!(caught, Caught::Not) {
+            let outcome = run.finish();
+            effort.steps += outcome.steps;
+            if let Some(violation) = outcome.violation {
                 effort.caught += 1;
-                first = if effort.caught == 1 { caught } else { first };
+                if effort.caught == 1 {
+                    first = Caught::By(seed, violation.invariant.to_owned());
+                }
             }
         }
         seed += 1;

@@ -7,6 +7,7 @@
 //! Every event of the queue is one step; after each, the oracles are asked whether they have seen a violation.
 
 use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use anabranch_core::cursor::Fault;
 use anabranch_core::log::Log;
@@ -24,6 +25,9 @@ use crate::oracle::{Oracles, Violation, delivery, queues};
 use crate::plan::{Group, Plan};
 use crate::sights::{Sight, Sights};
 use crate::world::{Event, Keep, World};
+
+/// The invariant behind all assertions.
+const NO_PANIC: &str = "every assertion holds, and nothing else panics";
 
 /// How long the broker may take to be there again after the last crash, milliseconds.
 const RETURN_MS_MAX: u64 = 90_000;
@@ -190,20 +194,15 @@ impl Run {
         self.broker.is_elastic()
     }
 
-    /// Runs it to its end.
+    /// Runs it to its end. A panic is a violation like any other: it has a seed, and other runs go on.
     pub fn finish(mut self) -> Outcome {
-        self.world.after_us(0, Event::Start);
-        self.world.after_ms(300, Event::Fault);
-        self.with(|ctx, _, clients| clients.iter_mut().for_each(|client| client.start(ctx)));
-        while self.stage != Stage::Done && self.oracle.violation().is_none() {
-            let Some(event) = self.world.advance() else { break };
-            if self.world.step() > STEPS_MAX {
-                let detail = format!("{STEPS_MAX} steps have not brought the run to its end");
-                self.oracle.judge(Err(Violation::new(delivery::DRAINED, detail)));
-            }
-            self.oracle.step = self.world.step();
-            self.oracle.slices.rested.clock(self.world.now().wall_ms);
-            self.handle(event);
+        // Of what a panic leaves half done, only the counts and the story are looked at.
+        if let Err(panic) = catch_unwind(AssertUnwindSafe(|| self.play())) {
+            let words = panic.downcast_ref::<String>().map(String::as_str);
+            let words = words
+                .or(panic.downcast_ref::<&str>().copied())
+                .unwrap_or_default();
+            self.oracle.judge(Err(Violation::new(NO_PANIC, words.to_owned())));
         }
         let (answers, requests) = self.net.losses();
         if answers > 0 {
@@ -228,6 +227,23 @@ impl Run {
                 .map(|key| self.oracle.story.of(key))
                 .unwrap_or_default(),
             trace: self.world.trace_whole().to_owned(),
+        }
+    }
+
+    /// Handles events until all is done or something is wrong.
+    fn play(&mut self) {
+        self.world.after_us(0, Event::Start);
+        self.world.after_ms(300, Event::Fault);
+        self.with(|ctx, _, clients| clients.iter_mut().for_each(|client| client.start(ctx)));
+        while self.stage != Stage::Done && self.oracle.violation().is_none() {
+            let Some(event) = self.world.advance() else { break };
+            if self.world.step() > STEPS_MAX {
+                let detail = format!("{STEPS_MAX} steps have not brought the run to its end");
+                self.oracle.judge(Err(Violation::new(delivery::DRAINED, detail)));
+            }
+            self.oracle.step = self.world.step();
+            self.oracle.slices.rested.clock(self.world.now().wall_ms);
+            self.handle(event);
         }
     }
 
@@ -422,37 +438,5 @@ impl Run {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_same_seed_twice_is_the_same_run_byte_for_byte() {
-        let seeds = 1..=5;
-        assert!(
-            seeds
-                .clone()
-                .any(|seed| Run::new(seed, Keep::Nothing).is_elastic()),
-            "groups divide partitions in some"
-        );
-        for seed in seeds {
-            let (first, second) = (
-                Run::new(seed, Keep::Whole).finish(),
-                Run::new(seed, Keep::Whole).finish(),
-            );
-            assert!(first.trace.lines().count() > 1_000);
-            assert!(first.trace == second.trace, "seed {seed} gave two runs");
-            assert_eq!((first.hash, first.sights), (second.hash, second.sights));
-            let untold = Run::new(seed, Keep::Nothing).finish();
-            assert!(
-                untold.trace.is_empty() && untold.course == first.course,
-                "seed {seed}"
-            );
-        }
-    }
-
-    #[test]
-    fn seeds_differ() {
-        let [first, second] = [1, 2].map(|seed| Run::new(seed, Keep::Hash).finish());
-        assert!(first.hash != second.hash && first.course != second.course);
-    }
-}
+#[path = "run_test.rs"]
+mod tests;

@@ -1,0 +1,65 @@
+//! A seed is a run, whatever happens in it.
+
+use super::*;
+use crate::client::Seat;
+use crate::message::Answer;
+use crate::net::{CallId, Line};
+
+#[test]
+fn the_same_seed_twice_is_the_same_run_byte_for_byte() {
+    let seeds = 1..=5;
+    assert!(
+        seeds
+            .clone()
+            .any(|seed| Run::new(seed, Keep::Nothing).is_elastic()),
+        "groups divide partitions in some"
+    );
+    for seed in seeds {
+        let (first, second) = (
+            Run::new(seed, Keep::Whole).finish(),
+            Run::new(seed, Keep::Whole).finish(),
+        );
+        assert!(first.trace.lines().count() > 1_000);
+        assert!(first.trace == second.trace, "seed {seed} gave two runs");
+        assert_eq!((first.hash, first.sights), (second.hash, second.sights));
+        let untold = Run::new(seed, Keep::Nothing).finish();
+        assert!(
+            untold.trace.is_empty() && untold.course == first.course,
+            "seed {seed}"
+        );
+    }
+}
+
+#[test]
+fn seeds_differ() {
+    let [first, second] = [1, 2].map(|seed| Run::new(seed, Keep::Hash).finish());
+    assert!(first.hash != second.hash && first.course != second.course);
+}
+
+/// Does nothing until the faults have healed, and panics then.
+struct Panicking(Seat);
+
+impl Client for Panicking {
+    fn start(&mut self, _: &mut Ctx<'_>) {}
+    fn wake(&mut self, _: &mut Ctx<'_>, _: u32) {}
+    fn answer(&mut self, _: &mut Ctx<'_>, _: Line, _: CallId, _: Option<Answer>) {}
+    fn die(&mut self, _: &mut Ctx<'_>) {}
+    fn settle(&mut self, _: &mut Ctx<'_>) {
+        panic!("client {} gives up", self.0.index);
+    }
+    fn seat(&self) -> &Seat {
+        &self.0
+    }
+}
+
+#[test]
+fn a_panic_is_a_violation_with_its_words_and_what_led_to_it() {
+    let mut run = Run::new(1, Keep::Whole);
+    let last = run.clients.last_mut().unwrap();
+    *last = Box::new(Panicking(last.seat().clone()));
+    let outcome = run.finish();
+    let violation = outcome.violation.unwrap();
+    assert_eq!(violation.invariant, NO_PANIC);
+    assert!(violation.detail.ends_with("gives up"), "{violation:?}");
+    assert!(outcome.trace.contains("== calm"));
+}
