@@ -7,10 +7,15 @@ use crate::drive::consume;
 use crate::drive::produce::{self, Load};
 use anyhow::{Context, Result};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// How long a broker gets to remove the files of a deleted topic.
 const DELETION: Duration = Duration::from_secs(1);
+
+/// A JVM is warm after so many records, or else after [`WARM_UP_MAX`]. Seconds alone do not tell: on a slow processor Kafka had
+/// less than half of its speed after eight.
+const WARM_UP_RECORDS: u64 = 2_000_000;
+const WARM_UP_MAX: Duration = Duration::from_secs(60);
 
 fn bulk(scale: Scale) -> Load {
     Load::bulk(Duration::from_secs(1), Duration::from_secs(scale.load_seconds))
@@ -24,9 +29,15 @@ pub(crate) fn warm_up(broker: &Broker, scale: Scale) -> Result<()> {
         partitions: 4,
         ..Load::bulk(Duration::ZERO, half)
     };
-    produce::run(&broker.address, "warm-up", &load, || ())?;
-    produce::run(&broker.address, "warm-up", &load.lone(), || ())?;
-    Ok(())
+    let (begin, mut records) = (Instant::now(), 0);
+    loop {
+        for load in [&load, &load.clone().lone()] {
+            records += produce::run(&broker.address, "warm-up", load, || ())?.records;
+        }
+        if !broker.contender.is_kafka() || records >= WARM_UP_RECORDS || begin.elapsed() >= WARM_UP_MAX {
+            return Ok(());
+        }
+    }
 }
 
 /// All producers' cases.
