@@ -7,6 +7,7 @@ import urllib.request
 
 from ..clients import named
 from ..context import Record
+from ..errors import ClientError
 from ..shown import Shown
 from ..worklog import LOG_BITS
 from ..workers import SOON_SECONDS, Workers
@@ -34,7 +35,9 @@ def hashes(context):
     check(all(len(partitions) == 1 for partitions in chosen.values()), "records of one key and writer are in several partitions")
     moved = [number for number in range(100) if chosen["librdkafka", f"k{number}"] != chosen["java-4.3", f"k{number}"]]
     check(len(moved) > 50, f"librdkafka and Java differ only about the keys {moved}")
-    crew.gather(*names)
+    # Members of one speed are done at about the same time, with nothing left that is worth a division: one of them is slow.
+    crew.gather(*names[:-1])
+    crew.join(names[-1], record_us=10_000)
     crew.drain()
     crew.check()
     check(crew.moves() > 0, lambda: f"nothing was divided: {crew.story()}")
@@ -103,6 +106,16 @@ def _odd(noise, number):
     return Record(noise.randbytes(noise.randrange(1, 300)), key, headers, TIME + number, partition=0)
 
 
+def _commit_unless_overtaken(member):
+    """The driver goes on polling between a `take` and its commit, so that the member may have given the partition up meanwhile.
+    Kafka refuses such a commit as well, and the records come again."""
+    try:
+        member.commit()
+    except ClientError as error:
+        if not (error.is_kafka(22, "generation") or error.is_kafka(27, "rebalanc")):
+            raise
+
+
 @scenario("elastic-codecs", who=FIVE, beyond_kafka=PLAIN)
 def codecs(context):
     """Each codec, in batches of many keys: two members have keys, values, headers and timestamps byte for byte."""
@@ -115,18 +128,20 @@ def codecs(context):
             context.produce(topic, rows, compression=codec)
             sent += rows
     members = [context.consumer(name, group=group.group, topics=[topic], client_id=f"{group.group}-{name}") for name in ("m1", "m2")]
-    came = {member.name: {} for member in members}
+    came, sharing = {member.name: {} for member in members}, set()
 
     def all_came():
         for member in members:
-            # A little at a time, as if there were work to do: there has to be something left to be divided.
-            for record in member.take(20, 50):
+            # A little at a time until both read a share, as if there were work to do: something has to be left to be divided.
+            for record in member.take(500 if len(sharing) == len(members) else 20, 50):
+                if record.offset >> LOG_BITS:
+                    sharing.add(member.name)
                 came[member.name][record.offset & (1 << LOG_BITS) - 1] = record
-            member.commit()
+            _commit_unless_overtaken(member)
         return len(set().union(*came.values())) == len(sent)
 
     context.until(SOON_SECONDS, "every record came", all_came)
-    check(group.decisions("split", done=True) and all(came.values()), "the partition was not divided")
+    check(group.decisions("split", done=True) and len(sharing) == len(members), "the partition was not divided")
     can = context.client.can
     for offset, record in [row for rows in came.values() for row in rows.items()]:
         wanted, found = sent[offset].content(can), record.content(can)
