@@ -6,7 +6,7 @@ written down, and proves from the broker's own interface that the partition was 
 
 import time
 
-from ..workers import FENCED_SECONDS, SOON_SECONDS, Workers
+from ..workers import BATCH, FENCED_SECONDS, SOON_SECONDS, Workers
 from .. import messages
 from . import console
 from .registry import check, scenario
@@ -214,7 +214,7 @@ def broker_kill(context, **options):
     crew.until_begun("second", seconds=FENCED_SECONDS)
     crew.spread(2)
     # Two commits would open the fence, sooner than anybody can look and kill: so the owners stand still meanwhile.
-    owners.pause()
+    crew.until(SOON_SECONDS, "the owners stand still with records in hand", lambda: _stop_at_work(crew, owners))
     crew.join("third")
     moved = crew.until(FENCED_SECONDS, "slots are on their way", crew.under_way)[-1]
     _kill(crew)
@@ -227,6 +227,23 @@ def broker_kill(context, **options):
     crew.drain()
     crew.check()
     check(crew.decisions("split", done=True), "no split in the log of decisions")
+
+
+def _stop_at_work(crew, owners):
+    """Stops the process of the members if each has a batch in hand. One that has only just got its share has none, and its slots
+    would leave without a fence."""
+
+    def at_work():
+        handed = [sum(share["handed_out"] for share in shares) for shares in crew.shares().values()]
+        return len(handed) == 2 and min(handed) >= BATCH and not crew.under_way()
+
+    if not at_work():
+        return False
+    owners.pause()
+    if at_work():
+        return True
+    owners.resume()
+    return False
 
 
 def _kill(crew):
