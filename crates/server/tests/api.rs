@@ -10,8 +10,7 @@ use anabranch_wire::msg::*;
 use common::group::*;
 use common::*;
 use serde::de::DeserializeOwned;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::io::AsyncReadExt;
 
 fn document<T: DeserializeOwned>(answer: &str) -> T {
     let (status, body) = parts(answer);
@@ -326,30 +325,6 @@ async fn decisions_of_one_moment_are_all_read_page_by_page() {
         found.extend(page.decisions);
     }
     assert_eq!(found, all.decisions);
-}
-
-/// Reads from a stream until `enough`.
-async fn hear(stream: &mut TcpStream, enough: impl Fn(&str) -> bool) -> String {
-    let mut heard = Vec::new();
-    let text = |heard: &[u8]| String::from_utf8_lossy(heard).into_owned();
-    let hearing = async {
-        while !enough(&text(&heard)) {
-            let mut more = [0; 65_536];
-            let read = stream.read(&mut more).await.unwrap();
-            assert!(read > 0, "the stream ended: {}", text(&heard));
-            heard.extend_from_slice(&more[..read]);
-        }
-    };
-    let in_time = tokio::time::timeout(PATIENCE, hearing).await;
-    assert!(in_time.is_ok(), "waited in vain: {}", text(&heard));
-    text(&heard)
-}
-
-async fn listen(server: &TestServer, query: &str) -> TcpStream {
-    let mut stream = TcpStream::connect(server.http()).await.unwrap();
-    let request = format!("GET /api/v1/events{query} HTTP/1.1\r\nHost: localhost\r\n\r\n");
-    stream.write_all(request.as_bytes()).await.unwrap();
-    stream
 }
 
 #[tokio::test]

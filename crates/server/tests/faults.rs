@@ -209,8 +209,12 @@ async fn an_order_about_queues_is_acknowledged_when_it_is_durable_and_not_before
             .await
             .starts_with("HTTP/1.1 200")
     );
+    let mut events = listen(&server, "").await;
+    let told = hear(&mut events, |text| text.matches("event: overview").count() >= 2).await;
+    assert!(!told.contains("event: decisions"), "{told}");
     assert!(!waiting.is_finished());
     drop(held);
+    hear(&mut events, |text| text.contains("event: decisions")).await;
     let answer = soon(waiting).await.unwrap();
     assert!(answer.contains("\"read\":4"), "{answer}");
     assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");

@@ -357,3 +357,28 @@ pub fn topic(name: &str) -> anabranch_wire::msg::metadata::MetadataRequestTopic 
         ..Default::default()
     }
 }
+
+/// Reads from a stream until `enough`.
+pub async fn hear(stream: &mut TcpStream, enough: impl Fn(&str) -> bool) -> String {
+    let mut heard = Vec::new();
+    let text = |heard: &[u8]| String::from_utf8_lossy(heard).into_owned();
+    let hearing = async {
+        while !enough(&text(&heard)) {
+            let mut more = [0; 65_536];
+            let read = stream.read(&mut more).await.unwrap();
+            assert!(read > 0, "the stream ended: {}", text(&heard));
+            heard.extend_from_slice(&more[..read]);
+        }
+    };
+    let in_time = tokio::time::timeout(PATIENCE, hearing).await;
+    assert!(in_time.is_ok(), "waited in vain: {}", text(&heard));
+    text(&heard)
+}
+
+/// Asks for the stream of events.
+pub async fn listen(server: &TestServer, query: &str) -> TcpStream {
+    let mut stream = TcpStream::connect(server.http()).await.unwrap();
+    let request = format!("GET /api/v1/events{query} HTTP/1.1\r\nHost: localhost\r\n\r\n");
+    stream.write_all(request.as_bytes()).await.unwrap();
+    stream
+}
