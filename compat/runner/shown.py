@@ -56,3 +56,8 @@ class Shown:
     def holders(self):
         """How many members hold a share that is open."""
         return sum(1 for shares in self.shares().values() if any(share["end"] is None for share in shares))
+
+    def remaining(self):
+        """How many records of the first partition are not committed, in all shares and between them."""
+        row = self.shown()["partitions"][0]
+        return sum(part["remaining"] for part in row["shares"] + row["transits"] + row["loose"])

@@ -287,6 +287,7 @@ impl World {
                 remaining: counts.total(),
                 counts: Some(counts),
                 slots: loose,
+                set_aside: None,
             }
         });
         Reading::Divided(DividedView {

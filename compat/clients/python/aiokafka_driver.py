@@ -51,6 +51,7 @@ class Listener(ConsumerRebalanceListener):
         if self._member.work:
             await LOOP.run_in_executor(None, self._wait_for_batch)
         self._member.gave_up({(row.topic, row.partition) for row in revoked})
+        self._member.show_interest()
 
     def _wait_for_batch(self):
         with self._member.work.busy:
@@ -134,6 +135,12 @@ class AiokafkaMember(Member):
                     }
                 )
         return records
+
+    def show_interest(self):
+        """After a poll interval that was overrun, the library joins again only once it is asked for records, which a member that works
+        does not do during a rebalance. So it asks for those of no partition."""
+        if self.work and "max_poll_ms" in self.options:
+            self._asking = LOOP.create_task(self._consumer.getmany(TopicPartition("", 0)))
 
     def assigned(self):
         return [(row.topic, row.partition) for row in self._consumer.assignment()]

@@ -3,11 +3,10 @@ long, a record that cannot be worked on."""
 
 import time
 
-from ..clients import named
 from ..errors import Late
 from ..workers import FENCED_SECONDS, SOON_SECONDS, Workers, now_us
 from . import console
-from .elastic import PLAIN, RECORDS
+from .elastic import PLAIN, RECORDS, SESSION, SESSION_MS, elastic
 from .elastic_cases import RAW, several
 from .registry import check, scenario
 
@@ -106,55 +105,36 @@ def _stood_still(log, window):
 
 # So that what lies behind a record that holds its member up is not too little to be moved.
 FINE = {"elastic_split_min_remaining": "50", "elastic_steal_min_remaining": "50"}
-# aiokafka leaves the group then, and was not seen to come back by itself.
-SLOW = ("librdkafka", "kafka-python-3")
+SLOW = ("aiokafka", "librdkafka", "kafka-python-3")
 
 
-def _slow_record(context, first, seconds, slow_ms, max_poll_ms):
-    """Three members, the first one of this client, and a record that takes longer than their poll interval; the other keys have
-    `seconds`."""
-    work = {"slow_key": "slow", "slow_ms": slow_ms}
-    crew = Workers(context, record_us=500, work=work, settings=FINE, max_poll_ms=max_poll_ms)
-    count, at = 12_000, 8_000
-    crew.write(count, key_of=lambda number: "slow" if number == at else f"k{number % 200}")
-    crew.join("m1", driver=context.driver_of(first), client=first)
-    crew.until_committed("m1")
-    for name in ("m2", "m3"):
-        crew.join(name, driver=context.spawn())
-    crew.until_begun("m2", "m3")
+# In the consumer protocol librdkafka stays a member until the record is done, and its commit counts.
+@elastic("slow-record", variants=("", "-cooperative"), who=SLOW, short=(), settings=SESSION)
+def slow_record(context, **options):
+    """A record takes 8 s, the poll interval is 5: other keys are done within 15, it is named, and late commits have no effect."""
+    work = {"slow_key": "slow", "slow_ms": 8000}
+    crew = Workers(context, record_us=500, work=work, max_poll_ms=5000, session_ms=SESSION_MS, **options)
+    crew.write(12_000, keys=200)
+    crew.gather("m1", "m2", "m3", apart=True)
+    crew.spread(3)
+    crew.drain()
+    at = len(crew.written) + 500
+    crew.write(4_500, key_of=lambda number: "slow" if number == 500 else f"k{number % 200}")
     begun = now_us()
-
-    def others_done():
-        done = {one.place for one in crew.judge().deliveries}
-        return not [place for place, (key, _) in crew.written.items() if key != "slow" and place not in done]
-
-    crew.until(seconds, "the other keys are done", others_done)
+    crew.until(15, "the other keys are done", lambda: set(crew.judge().missing()) <= {(0, at)})
     context.log(f"the other keys took {(now_us() - begun) / 1e6:.1f} s")
-    place = (0, at)
-    late = lambda: [one for one in crew.judge().deliveries if one.place == place]
-    crew.until(SOON_SECONDS, "the slow record was tried", lambda: len(late()) > 0)
-    check(all(one.committed is None for one in late()), f"the late commit of {late()} was taken")
+    crew.until(SOON_SECONDS, "all but that record is committed", lambda: crew.remaining() == 1)
+    check(any(f"slow record at offset {at} " in row["text"] for row in crew.decisions()), lambda: f"it is not named: {crew.story()}")
+    late = [one for one in crew.judge().deliveries if one.place == (0, at)]
+    check(late and all(one.committed is None for one in late), f"the late commit of {late} was taken")
     check(crew.shown()["partitions"][0]["committed"] <= at, "what is not done is committed")
     given_up = {log.member: len(log.given_up) for log in crew.logs}
     check(max(given_up.values()) <= 10, f"members gave up {given_up} times")
     for name in list(crew.members):
         crew.leave(name)
     crew.join("patient", max_poll_ms=60_000)
-    done = lambda: crew.shown()["partitions"][0]["lag"] == 0
-    crew.until(FENCED_SECONDS, "everything is committed", done)
+    crew.until(FENCED_SECONDS, "everything is committed", lambda: crew.shown()["partitions"][0]["lag"] == 0)
     check(not crew.judge().missing(), "a record came to nobody")
-
-
-@scenario("elastic-slow-record", who=SLOW, short=False, beyond_kafka=PLAIN)
-def slow_record(context):
-    """A record takes longer than the poll interval: the other keys go on, late commits have no effect, and with patience all ends well."""
-    _slow_record(context, context.client, FENCED_SECONDS, 9000, 6500)
-
-
-@scenario("elastic-slow-aiokafka", who=("librdkafka",), others=("aiokafka",), short=False, beyond_kafka=PLAIN)
-def slow_aiokafka(context):
-    """The same with aiokafka among the members: the other keys are done within 15 seconds."""
-    _slow_record(context, named("aiokafka"), 15, 9000, 6500)
 
 
 @scenario("elastic-poison", who=("kafkajs",), short=False, beyond_kafka=PLAIN)

@@ -247,6 +247,18 @@ limits! {
             "The same for a member of a group of which nobody's speed is known yet; it doubles every second until the first commit.";
         COMMIT_INTERVAL_ASSUMED_MS: u64 = 5_000, "commit.interval.assumed.ms", "milliseconds",
             "Time between two commits of a member that has not been seen to commit twice: the default of Kafka's clients.";
+        SLOW_STILL_MS_MIN: u64 = 2_000, "slow.still.ms.min", "milliseconds",
+            "A member stands still when it has committed none of its records for so long, and for three times its usual time between two commits.";
+        SLOW_SUSPECTS_MIN: usize = 500, "slow.suspects.min", "records",
+            "Of a member that stood still and went, at least so many of the first records in its hands are searched for the slow one: one poll of Kafka's clients.";
+        SLOW_SUSPECTS_MAX: usize = 16_384, "slow.suspects.max", "records",
+            "And at most so many (16 bytes each). Between the two: twice what it did from one commit to the next.";
+        SLOW_SEARCH_MS: u64 = 30_000, "slow.search.ms", "milliseconds",
+            "They are handed out in portions that get a member through all of them in this time. After twice this time nobody is held back for them any more.";
+        SLOW_SEARCHES_MAX: usize = 8, "slow.searches.max", "searches",
+            "Slow records that are looked for or known at a time, in one partition of a group. Beyond it the oldest is forgotten.";
+        SLOW_WAIT_MS_MAX: u64 = 600_000, "slow.wait.ms.max", "milliseconds",
+            "The slot of a slow record waits for a member without a share as long as its last member stood at it: at least `slow.search.ms`, at most this.";
         SERVED_CEILING_STEP: u64 = 65_536, "served.ceiling.step", "offsets",
             "How far ahead the mark of what was handed out is made durable: one journal entry per so many offsets, and at most so many are read again after a restart.";
         SLICE_ID_QUARANTINE_MS: u64 = 604_800_000, "slice.id.quarantine.ms", "milliseconds",

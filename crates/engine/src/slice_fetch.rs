@@ -40,6 +40,8 @@ pub struct SliceSeen {
     plan: ReadPlan,
     /// Most records that the member is to be handed at once.
     records_max: usize,
+    /// Where this answer ends at the latest, if not where the slice does.
+    until: Option<Offset>,
 }
 
 /// Records of a slice that were read.
@@ -58,7 +60,9 @@ impl PartialEq for Part {
     fn eq(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Whole, Self::Whole) | (Self::Nothing, Self::Nothing) => true,
-            (Self::Slice(a), Self::Slice(b)) => a.is_same(&b.plan) && a.plan.scan_from == b.plan.scan_from,
+            (Self::Slice(a), Self::Slice(b)) => {
+                a.is_same(&b.plan) && a.plan.scan_from == b.plan.scan_from && a.until == b.until
+            }
             (Self::Later(a), Self::Later(b)) => a.is_same(&b.plan),
             _ => false,
         }
@@ -84,6 +88,7 @@ pub(crate) fn see_slice(
             key,
             plan: read.plan,
             records_max: read.records_max,
+            until: read.until,
         })
     };
     let part = match node.groups().locate_slice(key, at) {
@@ -121,10 +126,11 @@ impl SliceSeen {
         source: Source,
     ) -> Option<Result<Read, FetchError>> {
         let id = SliceOffset::new(Some(self.plan.slice), 0).map_or(0, SliceOffset::to_wire);
+        let shorter = self.until.map(|until| self.plan.sieve.up_to(Some(until)));
         let query = SliceQuery {
             log,
             id_bits: id,
-            sieve: &self.plan.sieve,
+            sieve: shorter.as_ref().unwrap_or(&self.plan.sieve),
             // What was deleted is passed over, as after compaction.
             from: self.plan.scan_from.max(bounds.start),
             upto: bounds.high_watermark,
@@ -201,7 +207,7 @@ impl<J: Journal> Engine<J> {
     }
 
     /// Notes what was searched in vain. Says whether looking again at once may find more: a slice was over, or a search
-    /// ended because of its budget.
+    /// ended because of its budget, or of a portion whose records were deleted.
     pub fn note_searches(&mut self, now: Now, look: &Look, reads: &Reads) -> bool {
         let mut is_open = false;
         for (slice, read) in slices(look, reads).filter(|(_, read)| read.records.is_empty()) {
@@ -215,7 +221,8 @@ impl<J: Journal> Engine<J> {
                 read.scanned_to,
             );
             let is_over = slice.plan.next.is_some() && read.scanned_to >= slice.plan.sieve.to();
-            is_open |= is_over || matches!(read.stop, Stop::Budget | Stop::NeedsDisk);
+            let was_cut = slice.until.is_some_and(|until| read.scanned_to >= until);
+            is_open |= is_over || was_cut || matches!(read.stop, Stop::Budget | Stop::NeedsDisk);
         }
         is_open
     }

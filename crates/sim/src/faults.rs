@@ -83,6 +83,11 @@ impl Faults {
         }
     }
 
+    /// Makes faults rarer: up to so many milliseconds lie between two.
+    pub fn thin_out(&mut self, pause_ms: u64) {
+        self.pause_ms = self.pause_ms.max(pause_ms);
+    }
+
     /// Lets something go wrong. Returns how long it is until the next turn, in milliseconds.
     pub fn strike(
         &mut self,

@@ -81,17 +81,24 @@ impl Plan {
             let seat = draw_seat(&mut of_queues, clients.len());
             clients.push(Box::new(Producer::new(seat, QUEUED, of_queues.between(20, 400))));
         }
+        let mut has_slow_records = false;
         for group in &groups {
-            draw_members(rng, group, &broker, &mut clients);
+            has_slow_records |= draw_members(rng, group, &broker, &mut clients);
         }
         let looked_at = names.into_iter().chain([LONELY_GROUP.to_owned()]).collect();
         clients.push(Box::new(Outsider::new(clients.len(), looked_at)));
+        let (mut faults, mut chaos_ms) = (Faults::draw(rng), draw_chaos(rng));
+        if has_slow_records {
+            // It takes two poll intervals to find one, and a restart forgets the search.
+            faults.thin_out(rng.between(4_000, 16_000));
+            chaos_ms = rng.between(20_000, 30_000);
+        }
         Self {
             broker,
             clients,
             groups,
-            faults: Faults::draw(rng),
-            chaos_ms: draw_chaos(rng),
+            faults,
+            chaos_ms,
         }
     }
 }
@@ -199,7 +206,13 @@ fn draw_groups(rng: &mut Rng, is_elastic: bool) -> Vec<Group> {
     groups
 }
 
-fn draw_members(rng: &mut Rng, group: &Group, settings: &Settings, clients: &mut Vec<Box<dyn Client>>) {
+/// Says whether they meet slow records.
+fn draw_members(
+    rng: &mut Rng,
+    group: &Group,
+    settings: &Settings,
+    clients: &mut Vec<Box<dyn Client>>,
+) -> bool {
     let (members_max, work_ms_max) = if settings.is_elastic() { (5, 40) } else { (4, 2) };
     let takes_latest = |(key, value): &(&str, String)| *key == "elastic.commit.evidence" && value == "latest";
     let scene = Scene {
@@ -210,9 +223,12 @@ fn draw_members(rng: &mut Rng, group: &Group, settings: &Settings, clients: &mut
         is_elastic: settings.is_elastic(),
         commit_means_done: settings.elastic.iter().any(takes_latest),
     };
-    for habits in cast::draw(rng, scene, clients.len()) {
+    let members = cast::draw(rng, scene, clients.len());
+    let has_slow_records = members.iter().any(|habits| habits.slow.is_some());
+    for habits in members {
         clients.push(Box::new(Member::new(clients.len(), habits)));
     }
+    has_slow_records
 }
 
 /// The seat of a producer: the wall clocks of some are minutes off.

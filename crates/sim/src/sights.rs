@@ -100,6 +100,8 @@ sights! {
     Split: "a share was divided for a member without work",
     Stolen: "a member that had drained its share took from another",
     Isolated: "a hot key was given a share of its own",
+    SlowRecordIsolated: "slots left a member that stood at a slow record",
+    SlowRecordRetried: "the slot of a slow record was set aside, and given to a member again",
     Merged: "slots without a holder were given to a member",
     Folded: "shares of a quiet partition flowed together",
     MadePlain: "a divided partition at one member was to become plain",

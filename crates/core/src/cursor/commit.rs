@@ -219,7 +219,7 @@ impl Step<'_> {
         }
         let latest = self.world.evidence == Evidence::Latest || self.live.is_broken(Fault::LatestIsEvidence);
         let judge = if latest { to } else { live.sure };
-        waiting.difference(&live.busy(judge, chain.tail().id))
+        waiting.difference(&live.busy(judge, Some(chain.tail().id)))
     }
 
     /// What [`Fault::DeadCommitOpensFence`] does wrong.

@@ -250,13 +250,11 @@ impl LiveChain {
         }
     }
 
-    /// Slots with a record at or after `judge` in slices before `tail`.
-    pub(super) fn busy(&self, judge: Position, tail: SliceId) -> SlotSet {
+    /// Slots with a record at or after `judge`: in the slices before `tail`, or in all.
+    pub(super) fn busy(&self, judge: Position, tail: Option<SliceId>) -> SlotSet {
         let mut busy = SlotSet::empty();
-        if judge.slice > tail {
-            return busy;
-        }
-        for (id, slice) in self.slices.range(judge.slice..tail) {
+        let slices = self.slices.range(judge.slice..);
+        for (id, slice) in slices.take_while(|(id, _)| tail.is_none_or(|tail| **id < tail)) {
             let from = if *id == judge.slice {
                 judge.offset
             } else {

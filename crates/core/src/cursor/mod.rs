@@ -57,7 +57,7 @@
 //! `offset` ids and numbers · `ids` the pool · `pieces` slots with offsets · `divided` the durable state and what
 //! follows from it · `change`, `codec` its changes and their bytes · `live` the volatile half · `step` moves · `commit`
 //! commits and settling · `read` lookup, reservation, recall · `skip` giving up on a record · `plain` the ways back ·
-//! `view` for the planner · `fault` planted faults.
+//! `in_hand` what a member has not committed · `view` for the planner · `fault` planted faults.
 
 mod change;
 mod codec;
@@ -65,6 +65,7 @@ mod commit;
 mod divided;
 mod fault;
 mod ids;
+mod in_hand;
 mod live;
 mod offset;
 mod pieces;

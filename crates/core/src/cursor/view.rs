@@ -86,22 +86,6 @@ impl Divided {
             .collect()
     }
 
-    /// How many records a chain's member was handed and has not committed, about.
-    pub fn outstanding(&self, live: &Live, name: SliceId) -> u64 {
-        let Some(chain) = self.chain(name) else {
-            return 0;
-        };
-        let slices = chain.slices.iter().enumerate();
-        let counts = slices.map(|(at, slice)| {
-            let from = if at == 0 { chain.pos } else { slice.start };
-            live.slice(name, slice.id).map_or(0, |found| {
-                let listed: usize = found.undone(from).iter().map(ExactSizeIterator::len).sum();
-                (listed as u64).saturating_add(found.unlisted(from))
-            })
-        });
-        counts.fold(0, u64::saturating_add)
-    }
-
     fn view_of(&self, live: &Live, name: SliceId, chain: &Chain) -> ChainView {
         let place = self.place(name, live).unwrap_or(Offset::MAX);
         let since = live.chains.get(&name).map(|live| &live.since_ms);

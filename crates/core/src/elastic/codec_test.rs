@@ -59,7 +59,7 @@ fn every_word_has_a_number_of_its_own() {
         Kind::Balance | Kind::Return | Kind::Fold | Kind::Plain => kinds.contains(&kind),
     };
     assert!(
-        kinds.iter().all(|kind| in_table(*kind)) && kinds.len() == 8 && whys.len() == 7 && hows.len() == 7
+        kinds.iter().all(|kind| in_table(*kind)) && kinds.len() == 8 && whys.len() == 8 && hows.len() == 7
     );
 }
 

@@ -4,6 +4,7 @@ use anabranch_wire::slot::Slot;
 
 use super::inputs::{Inputs, PartitionRef};
 use super::snapshot::MemberId;
+use crate::ids::Offset;
 use crate::slots::SlotSet;
 
 /// What kind of change it is.
@@ -13,7 +14,7 @@ pub enum Kind {
     Split,
     /// A share is divided for members that have drained their own.
     Steal,
-    /// Everything but one hot slot is taken from its owner.
+    /// Everything but one hot slot, or that of a slow record, is taken from its owner.
     Isolate,
     /// Slots that nobody has are given to members: their holder left or died.
     Merge,
@@ -44,6 +45,8 @@ pub enum Why {
     Quiet,
     /// The topic is not to be divided any more.
     SwitchedOff,
+    /// A record takes members longer than their group waits for them.
+    SlowRecord,
 }
 
 /// Why nothing is done.
@@ -125,6 +128,11 @@ pub enum WhyNot {
     NotQuiet,
     /// No move would make the loads more equal by enough.
     EvenEnough,
+    /// A slow record is as much alone as it can be, or waits for a member that has nothing else of the partition.
+    SlowRecord {
+        /// The record.
+        offset: Offset,
+    },
 }
 
 /// How slots change hands.
@@ -279,6 +287,7 @@ impl Why {
             Self::FenceTimeout => "fence-timeout",
             Self::Quiet => "quiet",
             Self::SwitchedOff => "switched-off",
+            Self::SlowRecord => "slow-record",
         }
     }
 }
@@ -309,6 +318,7 @@ impl WhyNot {
             Self::Waiting { .. } => "waiting",
             Self::NotQuiet => "not-quiet",
             Self::EvenEnough => "even-enough",
+            Self::SlowRecord { .. } => "slow-record",
         }
     }
 }

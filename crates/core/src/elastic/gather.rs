@@ -18,6 +18,7 @@ use crate::ids::TopicId;
 use crate::slots::SlotSet;
 
 mod candidates;
+mod slow;
 
 /// A partition, for the planner.
 pub(super) type Place = (TopicId, i32);
@@ -373,12 +374,16 @@ fn of(topic: TopicId, view: &TopicView, partition: i32) -> PartitionRef {
 
 /// How many members share a partition, those that slots are on their way to included.
 fn sharers(divided: &DividedView) -> u32 {
+    sharing(divided).len() as u32
+}
+
+/// Those members.
+fn sharing(divided: &DividedView) -> BTreeSet<&MemberId> {
     let holders = divided.shares.keys();
     let coming = divided
         .transits
         .iter()
         .filter_map(|transit| transit.target.as_ref());
     let promised = divided.loose.iter().filter_map(|loose| loose.promised.as_ref());
-    let all: BTreeSet<&MemberId> = holders.chain(coming).chain(promised).collect();
-    all.len() as u32
+    holders.chain(coming).chain(promised).collect()
 }

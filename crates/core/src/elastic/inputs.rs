@@ -6,7 +6,7 @@
 use super::counts::Precision;
 use super::cut::{Hottest, Weights};
 use super::settings::{CommitEvidence, Mode};
-use super::snapshot::MemberId;
+use super::snapshot::{MemberId, SlowRecord};
 use crate::ids::TopicId;
 use crate::slots::SlotSet;
 
@@ -53,6 +53,8 @@ pub enum Inputs {
     Fold(Box<FoldInputs>),
     /// Whether a partition whose slots one member has becomes plain.
     Plain(Box<PlainInputs>),
+    /// How a slow record is kept from holding up other slots than its own.
+    Slow(Box<SlowInputs>),
 }
 
 /// For [`Inputs::Divide`].
@@ -199,6 +201,19 @@ pub struct Receiver {
     pub load: u64,
     /// Slots of this partition that it has.
     pub slots: u32,
+}
+
+/// For [`Inputs::Slow`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SlowInputs {
+    /// The record.
+    pub record: SlowRecord,
+    /// The member that stands at it; none: its slot is set aside.
+    pub holder: Option<MemberId>,
+    /// How much longer a slot that is set aside may wait for a member without a share, in milliseconds.
+    pub wait_left_ms: u64,
+    /// What the holder is not at work on, or else the record's slot; and who could take that.
+    pub offer: GrantInputs,
 }
 
 /// For [`Inputs::Return`].

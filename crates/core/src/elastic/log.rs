@@ -350,6 +350,7 @@ fn same_askers(old: &Inputs, new: &Inputs) -> bool {
     match (old, new) {
         (Inputs::Divide(old), Inputs::Divide(new)) => askers(old) == askers(new),
         (Inputs::Grant(old), Inputs::Grant(new)) => old.of == new.of && old.slots == new.slots,
+        (Inputs::Slow(old), Inputs::Slow(new)) => old.offer.of == new.offer.of && old.record == new.record,
         _ => false,
     }
 }

@@ -10,7 +10,7 @@
 //!                 decide(&Inputs) -> Outcome      the same question later: the same answer
 //!                         |
 //!        +--------+-------+------+--------+
-//!     divide    grant         balance    calm
+//!     divide    grant <- slow balance    calm
 //!        |        |
 //!        +--> cut: weigh, deal            where the slots of a share are dealt
 //! ```
@@ -26,6 +26,7 @@
 //! 1. Nothing happens on fetch activity alone. A plan is made when a member joins, has drained its share, leaves or dies, and
 //!    every `elastic.interval.ms`.
 //! 2. Slots without a holder are given away first, whatever else is true: no cooldown, no threshold, no pause stops them.
+//!    The slot of a slow record alone may wait, and a member that stands at one loses its other slots ([`Inputs::Slow`]).
 //! 3. Whole partitions are placed before shares are cut ([`Inputs::Balance`]).
 //! 4. Members without work then get a part of the share with the most records still to be processed ([`Inputs::Divide`]).
 //!    Slots leave by *release* where that leads anywhere, since it interrupts nobody; where most was handed out already,
@@ -33,7 +34,8 @@
 //! 5. Live members keep their shares. These flow together only after a long quiet ([`Inputs::Fold`], [`Inputs::Plain`]).
 //! 6. One partition changes at most once in a plan.
 //!
-//! Each change but a return lowers the sum of squares of the members' loads, or gives slots without a holder one, or lowers
+//! Each change but a return, and an isolation, which leaves nothing for a second one,
+//! lowers the sum of squares of the members' loads, or gives slots without a holder one, or lowers
 //! the number of shares of a partition with nothing to read. So in a world that stands still planning comes to an end.
 //! Returns cannot keep it going: a share whose fence did not open is divided by give-up the next time.
 //!
@@ -52,6 +54,7 @@ mod inputs;
 mod log;
 mod plan;
 mod settings;
+mod slow;
 mod snapshot;
 mod text;
 mod totals;
@@ -84,14 +87,14 @@ pub use decision::{
 pub use inputs::{
     BALANCE_ITEMS_MAX, BALANCE_MEMBERS_MAX, BalanceInputs, CANDIDATES_MAX, Candidate, DivideInputs,
     DivideRules, Facts, FoldInputs, FoldShare, GrantInputs, Inputs, Item, ItemTopic, Load, NEEDY_MAX, Needy,
-    PartitionRef, PlainInputs, RECEIVERS_MAX, Receiver, ReturnInputs,
+    PartitionRef, PlainInputs, RECEIVERS_MAX, Receiver, ReturnInputs, SlowInputs,
 };
 pub use log::{DecisionLog, Ended, Entry, Noted, Settled};
 pub use plan::{Plan, Uncounted, plan};
 pub use settings::{CommitEvidence, ElasticKeys, ElasticSettings, GroupElasticSettings, Mode};
 pub use snapshot::{
     Commits, DividedView, Eligibility, Loose, MemberId, MemberState, MemberView, PartitionView, PlainView,
-    Reading, ShareCounts, ShareView, Snapshot, TopicView, Transit,
+    Reading, SetAside, ShareCounts, ShareView, SlowRecord, Snapshot, Stuck, TopicView, Transit,
 };
 pub use totals::{Durations, HANDOVER_BOUNDS_MS, Totals};
 
@@ -104,6 +107,7 @@ pub fn decide(inputs: &Inputs) -> Outcome {
         Inputs::Balance(inputs) => balance::decide(inputs),
         Inputs::Fold(inputs) => calm::decide_fold(inputs),
         Inputs::Plain(inputs) => calm::decide_plain(inputs),
+        Inputs::Slow(inputs) => slow::decide(inputs),
     }
 }
 

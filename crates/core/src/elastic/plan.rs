@@ -49,6 +49,7 @@ pub fn plan(snapshot: &Snapshot) -> Plan {
     };
     planning.give_back(snapshot);
     planning.give_away(snapshot);
+    planning.isolate(snapshot);
     planning.place(snapshot);
     planning.divide(snapshot);
     if !snapshot.paused {
@@ -107,7 +108,8 @@ impl Planning<'_> {
     fn give_away(&mut self, snapshot: &Snapshot) {
         for (topic, view, partition, divided) in divided(snapshot) {
             for loose in &divided.loose {
-                if self.gather.is_promised(loose) {
+                let waits = loose.set_aside.is_some() && self.gather.isolates(view);
+                if waits || self.gather.is_promised(loose) {
                     continue;
                 }
                 let inputs = Inputs::Grant(Box::new(
@@ -116,6 +118,32 @@ impl Planning<'_> {
                 match self.ask(inputs.clone()) {
                     Outcome::Uncounted(_) => self.count(topic, partition, None),
                     outcome => self.refuse(outcome, inputs),
+                }
+            }
+        }
+    }
+
+    /// Slow records are left alone with one member each.
+    fn isolate(&mut self, snapshot: &Snapshot) {
+        for (topic, view, partition, divided) in divided(snapshot) {
+            let (place, gather) = ((topic, partition), &self.gather);
+            // Who has nothing is not known before the other slots have been given away.
+            let mut uncounted = self.plan.uncounted.iter();
+            if !gather.isolates(view) || uncounted.any(|one| (one.topic, one.partition) == place) {
+                continue;
+            }
+            let shares = divided.shares.iter();
+            let stuck = shares.filter_map(|share| gather.isolate(place, view, divided, share));
+            let aside = divided
+                .loose
+                .iter()
+                .filter_map(|loose| Some((loose, loose.set_aside?)));
+            let retries = aside.map(|aside| gather.retry(place, view, divided, aside));
+            for inputs in stuck.chain(retries).collect::<Vec<_>>() {
+                if !self.gather.is_held(place) {
+                    let inputs = Inputs::Slow(Box::new(inputs));
+                    let outcome = self.ask(inputs.clone());
+                    self.refuse(outcome, inputs);
                 }
             }
         }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::counts::SlotCounts;
 use super::settings::{ElasticSettings, GroupElasticSettings};
-use crate::ids::{Now, TopicId};
+use crate::ids::{Now, Offset, TopicId};
 use crate::slots::SlotSet;
 
 /// A member's id, as in the group protocol.
@@ -43,6 +43,8 @@ pub enum MemberState {
     Busy,
     /// It holds something and takes no records, of its own will.
     Paused,
+    /// It stands at a record over which another member has lost its place: it gets nothing more.
+    Stuck,
     /// It says that it is about to go: it gets nothing more.
     Leaving,
     /// It is not there, and may come back before its session ends: a static member that restarts. Nothing of it is
@@ -174,6 +176,28 @@ pub struct ShareView {
     pub blind: bool,
     /// When slots last came back to it because their fence had not opened in time.
     pub returned_ms: Option<u64>,
+    /// Whether its member has a record in hand that is suspected of being slow: it may not answer for long.
+    pub holds_suspect: bool,
+    /// The slow record at which its member stands, if it does.
+    pub stuck: Option<Stuck>,
+}
+
+/// A record that takes members longer than their group waits for them, as far as it has been found.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SlowRecord {
+    /// The first that it may be.
+    pub offset: Offset,
+    /// How many it may be, that one included.
+    pub suspects: u64,
+}
+
+/// A share whose member stands at a slow record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Stuck {
+    /// The record.
+    pub record: SlowRecord,
+    /// The slots that can leave the share without a commit of its member.
+    pub not_in_work: SlotSet,
 }
 
 /// Records of a share by slot.
@@ -213,6 +237,24 @@ pub struct Loose {
     pub remaining: u64,
     /// The same by slot, if they were counted.
     pub counts: Option<SlotCounts>,
+    /// Whether it is the one slot of a slow record.
+    pub set_aside: Option<SetAside>,
+}
+
+/// A slow record whose slot waits for a member that has nothing else of the partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SetAside {
+    /// The record.
+    pub record: SlowRecord,
+    /// In so many milliseconds any member will do.
+    pub wait_left_ms: u64,
+}
+
+impl DividedView {
+    /// Whether slots are between two members. Those that are set aside are not: they may wait for long.
+    pub fn has_loose(&self) -> bool {
+        self.loose.iter().any(|loose| loose.set_aside.is_none())
+    }
 }
 
 impl MemberView {

@@ -1,7 +1,7 @@
 //! Decisions and refusals as one sentence each, for people.
 
 use super::decision::{Change, Decision, How, Kind, Move, Refusal, ShareChange, Why, WhyNot};
-use super::inputs::Inputs;
+use super::inputs::{Inputs, SlowInputs};
 
 /// Most members that a sentence names.
 const NAMES_MAX: usize = 4;
@@ -10,6 +10,9 @@ impl Decision {
     /// What was done, and why, in one sentence.
     pub fn sentence(&self) -> String {
         let change = &self.change;
+        if let Inputs::Slow(inputs) = &self.inputs {
+            return slow(inputs, change);
+        }
         let first = change.moves.first();
         let of = first.map_or_else(String::new, |moved| moved.of.to_string());
         let owner = first.and_then(|moved| moved.from.clone()).unwrap_or_default();
@@ -34,13 +37,13 @@ impl Decision {
                 means(change),
             ),
             Kind::Merge => format!(
-                "{} {} slots of {of} that nobody had",
+                "{} {} of {of} that nobody had",
                 takers(change, "gets", "get"),
                 slots(change)
             ),
             Kind::Balance => balance(change),
             Kind::Return => format!(
-                "{} slots of {of} go back to {to}: its commits did not prove in time that what it was handed is done",
+                "{to} gets {} of {of} back: its commits did not prove in time that what it was handed is done",
                 slots(change),
             ),
             Kind::Fold => format!("the shares of {of} flow together at {to}, since {}", calm(change)),
@@ -62,6 +65,7 @@ impl Refusal {
                 inputs.slots.len(),
                 inputs.of
             ),
+            Inputs::Slow(inputs) => return still_slow(inputs),
             _ => "nothing is done".to_owned(),
         };
         match &self.about {
@@ -121,9 +125,45 @@ impl WhyNot {
             Self::NeverCommits => {
                 "is held by a member that takes records and does not commit; look whether it is stuck".to_owned()
             },
+            Self::SlowRecord { offset } => format!("is held up by the record at offset {offset}"),
             Self::InTransit => "is of a partition of which slots are on their way already".to_owned(),
             Self::OwnerAbsent => "is held by a member that is leaving, or away for a moment".to_owned(),
         }
+    }
+}
+
+fn slow(inputs: &SlowInputs, change: &Change) -> String {
+    let record = slow_record(inputs);
+    match &inputs.holder {
+        Some(holder) => format!(
+            "{holder} stands at {record}: {} the {} that it is not at work on",
+            takers(change, "takes", "take"),
+            slots(change)
+        ),
+        None => format!("{} the slot of {record}", takers(change, "gets", "get")),
+    }
+}
+
+fn still_slow(inputs: &SlowInputs) -> String {
+    let record = slow_record(inputs);
+    let state = match &inputs.holder {
+        Some(holder) => format!("{holder} stands at {record}, and nothing more can be moved away from it"),
+        None => format!("{record} waits for a member that has nothing else of the partition"),
+    };
+    match inputs.record.suspects {
+        1 => format!("{state}; raise max.poll.interval.ms, or see `anabranch group skip`"),
+        _ => format!("{state}; raise max.poll.interval.ms"),
+    }
+}
+
+fn slow_record(inputs: &SlowInputs) -> String {
+    let (offset, of) = (inputs.record.offset, &inputs.offer.of);
+    match inputs.record.suspects {
+        1 => format!("the slow record at offset {offset} of {of}"),
+        many => format!(
+            "a slow record of {of}, one of {} from offset {offset} on",
+            number(many)
+        ),
     }
 }
 
@@ -160,8 +200,11 @@ fn takers(change: &Change, one: &str, many: &str) -> String {
     format!("{names} {}", if moved.len() == 1 { one } else { many })
 }
 
-fn slots(change: &Change) -> usize {
-    change.moves.iter().map(|moved| moved.slots.len()).sum()
+fn slots(change: &Change) -> String {
+    match change.moves.iter().map(|moved| moved.slots.len()).sum::<usize>() {
+        1 => "1 slot".to_owned(),
+        many => format!("{many} slots"),
+    }
 }
 
 fn before(change: &Change) -> u64 {

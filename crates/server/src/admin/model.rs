@@ -85,6 +85,8 @@ pub enum MemberState {
     Busy,
     /// It is there and does not read.
     Paused,
+    /// It stands at a record over which another member has lost its place.
+    Stuck,
     /// It is giving up what it holds.
     Leaving,
     /// It has not been heard of for a while and is not given up yet.
@@ -102,6 +104,7 @@ impl MemberState {
             Self::Drained => "drained",
             Self::Busy => "busy",
             Self::Paused => "paused",
+            Self::Stuck => "stuck",
             Self::Leaving => "leaving",
             Self::Away => "away",
             Self::Other => "other",
@@ -125,7 +128,7 @@ pub struct Partition {
     pub log_end: i64,
     /// The committed offset that others see: the lowest resume point; -1 if there is none.
     pub committed: i64,
-    /// Records that are not yet done; never negative.
+    /// Records from the committed offset on, as Kafka's tools count them; never negative. Shares may have done some of them.
     pub lag: u64,
     /// What members hold, in the order of their slices.
     pub shares: Vec<Share>,

@@ -112,6 +112,7 @@ fn member_state(state: elastic::MemberState) -> MemberState {
         elastic::MemberState::Drained => MemberState::Drained,
         elastic::MemberState::Busy => MemberState::Busy,
         elastic::MemberState::Paused => MemberState::Paused,
+        elastic::MemberState::Stuck => MemberState::Stuck,
         elastic::MemberState::Leaving => MemberState::Leaving,
         elastic::MemberState::Away => MemberState::Away,
     }

@@ -16,7 +16,7 @@ pub(super) const KINDS: [Kind; 8] = [
     Kind::Plain,
 ];
 /// The same.
-pub(super) const WHYS: [Why; 7] = [
+pub(super) const WHYS: [Why; 8] = [
     Why::MemberIdle,
     Why::MemberDrained,
     Why::NoHolder,
@@ -24,6 +24,7 @@ pub(super) const WHYS: [Why; 7] = [
     Why::FenceTimeout,
     Why::Quiet,
     Why::SwitchedOff,
+    Why::SlowRecord,
 ];
 /// The same.
 pub(super) const HOWS: [How; 7] = [
@@ -126,6 +127,7 @@ pub(super) fn put_why_not(w: &mut Writer, why_not: &WhyNot) {
         WhyNot::Cooldown { left_ms } | WhyNot::Waiting { left_ms } => w.e.uvar(*left_ms),
         WhyNot::SlicesMax { max } => w.e.uvar(u64::from(*max)),
         WhyNot::HotKey { slot, records } => put_hot_key(w, *slot, *records),
+        WhyNot::SlowRecord { offset } => w.e.ivar(*offset),
         _ => {}
     }
 }
@@ -166,6 +168,7 @@ pub(super) fn get_why_not(r: &mut Reader<'_>) -> Read<WhyNot> {
         19 => WhyNot::Waiting { left_ms: r.d.uvar()? },
         20 => WhyNot::NotQuiet,
         21 => WhyNot::EvenEnough,
+        22 => WhyNot::SlowRecord { offset: r.d.ivar()? },
         tag => return Err(r.unknown("a reason for a refusal", tag)),
     })
 }
@@ -194,5 +197,6 @@ fn number(why_not: &WhyNot) -> u8 {
         WhyNot::Waiting { .. } => 19,
         WhyNot::NotQuiet => 20,
         WhyNot::EvenEnough => 21,
+        WhyNot::SlowRecord { .. } => 22,
     }
 }

@@ -7,9 +7,10 @@ use super::parts::{
 use super::{Read, Reader, Writer};
 use crate::elastic::inputs::{
     BalanceInputs, Candidate, DivideInputs, DivideRules, Facts, FoldInputs, FoldShare, GrantInputs, Inputs,
-    Item, ItemTopic, Load, Needy, PlainInputs, Receiver, ReturnInputs,
+    Item, ItemTopic, Load, Needy, PlainInputs, Receiver, ReturnInputs, SlowInputs,
 };
 use crate::elastic::settings::{CommitEvidence, Mode};
+use crate::elastic::snapshot::SlowRecord;
 use crate::ids::TopicId;
 
 pub(super) fn put(w: &mut Writer, inputs: &Inputs) {
@@ -40,6 +41,14 @@ pub(super) fn put(w: &mut Writer, inputs: &Inputs) {
             w.name(&inputs.member);
             put_quiet(w, inputs.quiet_for_ms, inputs.merge_delay_ms, inputs.mode);
         }
+        Inputs::Slow(inputs) => {
+            w.e.u8(7);
+            w.e.ivar(inputs.record.offset);
+            w.e.uvar(inputs.record.suspects);
+            w.opt(inputs.holder.as_ref(), |w, holder| w.name(holder));
+            w.e.uvar(inputs.wait_left_ms);
+            put_grant(w, &inputs.offer);
+        }
     }
 }
 
@@ -61,6 +70,15 @@ pub(super) fn get(r: &mut Reader<'_>) -> Read<Inputs> {
                 mode,
             }))
         }
+        7 => Inputs::Slow(Box::new(SlowInputs {
+            record: SlowRecord {
+                offset: r.d.ivar()?,
+                suspects: r.d.uvar()?,
+            },
+            holder: r.opt(Reader::name)?,
+            wait_left_ms: r.d.uvar()?,
+            offer: get_grant(r)?,
+        })),
         tag => return Err(r.unknown("inputs of a decision", tag)),
     })
 }

@@ -53,7 +53,11 @@ impl<'a> Gather<'a> {
                         );
                     }
                     Reading::Divided(divided) => {
-                        let shares = divided.shares.iter();
+                        // A cut would wait for a member that may not answer. If it is stuck, all that can leave it does.
+                        let shares = divided
+                            .shares
+                            .iter()
+                            .filter(|(_, share)| !share.holds_suspect && share.stuck.is_none());
                         all.extend(shares.map(|(owner, share)| holding(owner, Some(share), share.remaining)));
                     }
                 }
@@ -79,7 +83,7 @@ impl<'a> Gather<'a> {
         let (mut has, mut now_sharing) = (BTreeSet::from([holding.owner]), 1);
         if let Some(Reading::Divided(divided)) = partition.map(|partition| &partition.reading) {
             has.extend(divided.shares.keys());
-            in_transit |= !divided.transits.is_empty() || !divided.loose.is_empty();
+            in_transit |= !divided.transits.is_empty() || divided.has_loose();
             now_sharing = sharers(divided);
         }
         let subscribes = |needy: &Needy| {
@@ -120,26 +124,22 @@ impl<'a> Gather<'a> {
         }
     }
 
+    /// A member that keeps a topic from being divided, and why.
+    pub(super) fn ineligible(&self, topic: TopicId) -> Option<(MemberId, String)> {
+        let mut members = self.snapshot.members.iter();
+        members.find_map(|(id, member)| match &member.eligibility {
+            Eligibility::No(text) if member.topics.contains(&topic) => Some((id.clone(), text.clone())),
+            _ => None,
+        })
+    }
+
     fn facts(&self, holding: &Holding<'a>, in_transit: bool) -> Facts {
         let owner = self.snapshot.members.get(holding.owner).map(|owner| owner.state);
-        let ineligible = self
-            .snapshot
-            .members
-            .iter()
-            .find_map(|(id, member)| match &member.eligibility {
-                Eligibility::No(text) if member.topics.contains(&holding.topic) => {
-                    Some((id.clone(), text.clone()))
-                }
-                _ => None,
-            });
         let share = holding.share;
         Facts {
             excluded: holding.view.excluded.clone(),
-            ineligible,
-            owner_absent: !matches!(
-                owner,
-                Some(MemberState::Busy | MemberState::Paused | MemberState::Drained | MemberState::Idle)
-            ),
+            ineligible: self.ineligible(holding.topic),
+            owner_absent: matches!(owner, None | Some(MemberState::Leaving | MemberState::Away)),
             in_transit,
             chain_full: share.is_some_and(|share| share.chain_full),
             rewound: share.is_some_and(|share| share.rewound),

@@ -204,6 +204,7 @@ impl Coordinator {
             return;
         }
         for member_id in leaving {
+            self.suspect_records_of(step, group, &member_id);
             self.timers.cancel_member(group, &member_id);
             let held = self.member(group, &member_id).map(|state| state.current.clone());
             self.record(

@@ -16,6 +16,7 @@
 use super::average::{MEASURED_OVER_MS_MIN, mixed};
 use crate::limits::{
     COMMIT_INTERVAL_ASSUMED_MS, HANDED_OUT_AHEAD_MS, HANDED_OUT_RECORDS_MIN, HANDED_OUT_RECORDS_START,
+    SLOW_STILL_MS_MIN, SLOW_SUSPECTS_MAX, SLOW_SUSPECTS_MIN,
 };
 
 /// A part of the window that is not worth an answer of its own, as one in so many.
@@ -24,6 +25,9 @@ const GRAIN: u64 = 8;
 /// After so long without a commit a member is given twice what its measured speed asks for, and so on.
 const BELIEVED_MS: u64 = 30_000;
 
+/// A member stands still when so many of its commits are overdue.
+const COMMITS_MISSED: u64 = 3;
+
 /// How fast a member works, and how often it commits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Pace {
@@ -31,6 +35,13 @@ pub(super) struct Pace {
     pub(super) rate: Option<u64>,
     /// Milliseconds between two commits with progress.
     pub(super) interval_ms: Option<u64>,
+}
+
+impl Pace {
+    /// Milliseconds between two commits, seen or assumed.
+    pub(super) fn commit_interval_ms(self) -> u64 {
+        self.interval_ms.unwrap_or(COMMIT_INTERVAL_ASSUMED_MS)
+    }
 }
 
 /// The window of one member in one partition.
@@ -145,10 +156,30 @@ impl Flow {
         self.pace
     }
 
+    /// Of a member with records in hand: for how many milliseconds it has committed none, if that is not its habit.
+    pub(super) fn stands_still_ms(&self, now_ms: u64) -> Option<u64> {
+        let silent_ms = now_ms.saturating_sub(self.since_ms);
+        let usual_ms = self.pace.commit_interval_ms().saturating_mul(COMMITS_MISSED);
+        (silent_ms >= usual_ms.max(SLOW_STILL_MS_MIN)).then_some(silent_ms)
+    }
+
+    /// How many records it may have got through since its last commit without making another: twice the usual.
+    pub(super) fn reach(&self) -> usize {
+        let usual = self
+            .pace
+            .rate
+            .unwrap_or(0)
+            .saturating_mul(self.pace.commit_interval_ms())
+            / 1_000_000;
+        usize::try_from(2 * usual)
+            .unwrap_or(usize::MAX)
+            .clamp(SLOW_SUSPECTS_MIN, SLOW_SUSPECTS_MAX)
+    }
+
     /// The window for a member that has not committed for so long. Commits come as regularly as timers do: a quarter is for
     /// late ones. `None`: its speed is not known.
     fn wanted(&self, silent_ms: u64) -> Option<u64> {
-        let interval_ms = self.pace.interval_ms.unwrap_or(COMMIT_INTERVAL_ASSUMED_MS);
+        let interval_ms = self.pace.commit_interval_ms();
         let usual_ms = interval_ms.saturating_add(interval_ms / 4);
         let doubtful_ms = u128::from(silent_ms) * u128::from(silent_ms) / u128::from(BELIEVED_MS);
         let silent_ms = u128::from(silent_ms) + doubtful_ms;

@@ -9,6 +9,7 @@ use super::activity::Activity;
 use super::flow::Flow;
 use super::place::Places;
 use super::settled::OpenDecisions;
+use super::suspects::Suspects;
 use super::watch::Watched;
 use super::{Key, Promises};
 use crate::cursor::{Fault, Live, Planted};
@@ -63,6 +64,8 @@ pub(super) struct Division {
     pub(super) flows: BTreeMap<String, Flow>,
     /// When slots last came back to a member since their fence had not opened, monotonic milliseconds.
     pub(super) returned_ms: BTreeMap<String, u64>,
+    /// Records over which members may have lost their place.
+    pub(super) suspects: Suspects,
     /// Members as readers of their shares.
     pub(super) watched: BTreeMap<String, Watched>,
     /// Since when there has been nothing to read, monotonic milliseconds.

@@ -14,6 +14,7 @@
 //! - `planning`: when the planner is asked; `view`: what it sees; `activity`: what members are doing; `act`: what
 //!   becomes of its decisions, and `settled` whether it did; `operate`: what an operator asks, `skip`: gives up on.
 //! - `watch`: members that do not read what they hold.
+//! - `suspects`: the search for a record that takes members longer than they have; `slow`: how it meets the group.
 //! - `average`: of what `flow` and `activity` measure.
 //!
 //! Kafka's protocol was not made for this: most clients do not say who they are where it matters (OffsetFetch,
@@ -59,7 +60,9 @@ mod settled;
 mod shares;
 mod skip;
 mod slices;
+mod slow;
 mod software;
+mod suspects;
 mod view;
 mod watch;
 
@@ -89,6 +92,8 @@ mod room;
 mod settled_test;
 #[cfg(test)]
 mod shares_test;
+#[cfg(test)]
+mod slow_test;
 #[cfg(test)]
 mod space_test;
 #[cfg(test)]

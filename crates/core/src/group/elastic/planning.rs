@@ -112,6 +112,7 @@ impl Coordinator {
     fn plan_group(&mut self, step: &mut Step<'_>, group: &str, counts: &dyn Counts) -> BTreeSet<CountWanted> {
         self.tidy(step, group);
         self.look_at_flows(step, group);
+        self.look_at_suspects(step, group);
         self.settle_decisions(step, group);
         let Some(snapshot) = self.snapshot_for_planner(step, group, counts) else {
             return BTreeSet::new();
@@ -228,7 +229,7 @@ impl Coordinator {
                     );
                     note(
                         &mut division.loose_since_ms,
-                        !divided.loose.is_empty(),
+                        divided.has_loose(),
                         step.now.mono_ms,
                     );
                 }

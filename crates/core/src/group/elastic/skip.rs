@@ -1,7 +1,7 @@
 //! A record that no member can process: an operator has the group go on without it.
 
 use super::Key;
-use crate::cursor::Cursor;
+use crate::cursor::{Cursor, Record};
 use crate::group::coordinator::{Coordinator, Effects, Step};
 use crate::group::topics::Topics;
 use crate::ids::{Now, Offset};
@@ -28,6 +28,9 @@ impl Coordinator {
         offset: Offset,
     ) -> (Result<(), NotSkipped>, Effects) {
         let mut step = Step::new(now, topics);
+        if self.skip_set_aside(&mut step, group, key, offset) {
+            return (Ok(()), step.effects);
+        }
         let found = match self.cursor(group, key) {
             None => Err(NotSkipped::Unknown),
             Some(Cursor::Plain(_)) => Err(NotSkipped::NotDivided),
@@ -57,5 +60,25 @@ impl Coordinator {
             self.keep_promises(&mut step, group, key);
         });
         (done, step.effects)
+    }
+
+    /// The same for a slow record that waits for a member. Says whether it was one.
+    fn skip_set_aside(&mut self, step: &mut Step<'_>, group: &str, key: Key, offset: Offset) -> bool {
+        let mut aside = self.set_aside(step.now.mono_ms, group, key).into_iter();
+        let Some((slot, _)) = aside.find(|(_, aside)| aside.record.offset == offset) else {
+            return false;
+        };
+        let record = Record { offset, slot };
+        if self.edit_cursor(step, group, key, |edit| edit.skip_loose(record)) != Some(Ok(())) {
+            return false;
+        }
+        let topic = step.topics.by_id(key.0).map_or("", |topic| topic.name);
+        let text = format!(
+            "an operator skipped the slow record at offset {offset} of {topic}/{}",
+            key.1
+        );
+        step.notice(group, text);
+        self.plan_soon(step, group);
+        true
     }
 }

@@ -6,6 +6,7 @@ use anabranch_wire::ErrorCode;
 
 use super::activity::Activity;
 use super::flow::{Flow, Pace};
+use super::suspects::Portion;
 use super::{Key, Promises};
 use crate::cursor::{
     ChainState, Committed, Cursor, Found, IdUse, Note, Plain, ReadPlan, Recall, Record, Refusal, Reserved,
@@ -37,6 +38,8 @@ pub struct SliceRead {
     pub plan: ReadPlan,
     /// Most records in one answer: what the member may be handed besides what it has, since that cannot move to another.
     pub records_max: usize,
+    /// The answer ends below this offset, although the slice goes on: a slow record is being looked for.
+    pub until: Option<Offset>,
 }
 
 /// The member has no part of the partition yet.
@@ -71,11 +74,17 @@ impl Coordinator {
         match self.with_live(group, key, |live| cursor.locate(live, id, at.offset())) {
             Found::Unknown | Found::Silent => SliceFetch::Silent,
             Found::Read(plan) => {
-                let records_max = self.room(group, key, cursor, &plan);
+                let room = self.room(group, key, cursor, &plan);
+                let (records_max, until) = match self.portion(group, key, &plan) {
+                    Portion::Nothing => (0, None),
+                    Portion::Until(until) => (room, Some(until)),
+                    Portion::All => (room, None),
+                };
                 let read = Box::new(SliceRead {
                     group: group.to_owned(),
                     plan,
                     records_max: usize::try_from(records_max).unwrap_or(usize::MAX),
+                    until,
                 });
                 match records_max {
                     0 => SliceFetch::Full(read),
@@ -111,7 +120,7 @@ impl Coordinator {
 
     /// The pace of a member that has committed nothing of the partition yet: its own before the division, else that of the
     /// others, who do the same work.
-    fn expected_pace(&self, group: &str, key: Key, member: &str) -> Pace {
+    pub(super) fn expected_pace(&self, group: &str, key: Key, member: &str) -> Pace {
         let Some(memory) = self.elastic.group(group) else {
             return Pace::default();
         };
@@ -155,6 +164,8 @@ impl Coordinator {
         if let Some(Ok(reserved)) = &reserved {
             let handed = records.partition_point(|record| record.offset < reserved.end);
             self.was_handed(&step, group, key, plan.chain, (handed, before));
+            let suspects = &mut self.elastic.division_mut(group, key).suspects;
+            suspects.handed(now.mono_ms, records);
         }
         (reserved.unwrap_or(Err(Refusal::Stale)), step.effects)
     }

@@ -96,7 +96,7 @@ impl Coordinator {
             let end = step.topics.log_end(topic, partition);
             let reading = match self.cursor(group, key) {
                 Some(Cursor::Divided(divided)) => {
-                    Reading::Divided(self.divided_view(group, key, divided, end, counts))
+                    Reading::Divided(self.divided_view(step, group, key, divided, counts))
                 }
                 cursor => {
                     let start = step.topics.log_start(topic, partition);
@@ -159,12 +159,13 @@ impl Coordinator {
 
     fn divided_view(
         &self,
+        step: &Step<'_>,
         group: &str,
         key: Key,
         divided: &Divided,
-        end: Offset,
         counts: &dyn Counts,
     ) -> DividedView {
+        let end = step.topics.log_end(key.0, key.1);
         let chains = self.with_live(group, key, |live| divided.view(live));
         let count = |pieces: &Pieces| count_pieces(key, pieces, counts);
         let (lowest, highest) = self.with_live(group, key, |live| divided.plain_probe(live).range());
@@ -177,6 +178,8 @@ impl Coordinator {
             let division = self.elastic.division(group, key);
             share.returned_ms =
                 division.and_then(|division| division.returned_ms.get(&chain.member).copied());
+            share.holds_suspect = self.holds_suspect(group, key, chain.chain);
+            share.stuck = self.stuck(step.now.mono_ms, group, key, chain.chain);
             view.shares.insert(chain.member.clone(), share);
             for transit in &chain.transits {
                 let slots = transit.pieces.slots();
@@ -190,40 +193,43 @@ impl Coordinator {
             }
         }
         let grantable = self.with_live(group, key, |live| divided.grantable(live));
-        view.loose = self.loose_views(group, key, &grantable, end, &count);
+        view.loose = self.loose_views(step, group, key, &grantable, &count);
         view
     }
 
-    /// What can be granted, in parts: what is promised to each, and what is promised to nobody.
+    /// What can be granted, in parts: what is promised to each, each slot that is set aside, and the rest.
     fn loose_views(
         &self,
+        step: &Step<'_>,
         group: &str,
         key: Key,
         grantable: &Pieces,
-        end: Offset,
         count: &dyn Fn(&Pieces) -> Option<SlotCounts>,
     ) -> Vec<Loose> {
-        let promises = self.elastic.promises(group, key);
-        let mut left = grantable.clone();
-        let mut parts: Vec<(Option<String>, Pieces)> = Vec::new();
-        for (member, promised) in promises.into_iter().flatten() {
-            parts.push((Some(member.clone()), left.restricted(promised)));
-            left.remove(promised);
-        }
-        parts.push((None, left));
+        let end = step.topics.log_end(key.0, key.1);
         let division = self.elastic.division(group, key);
         let since_ms = division.and_then(|division| division.loose_since_ms).unwrap_or(0);
-        parts
-            .into_iter()
-            .filter(|(_, pieces)| !pieces.is_empty())
-            .map(|(promised, pieces)| Loose {
+        let (mut left, mut parts) = (grantable.clone(), Vec::new());
+        let mut part = |slots: &SlotSet, promised: Option<&String>, set_aside| {
+            let pieces = left.restricted(slots);
+            left.remove(slots);
+            parts.extend((!pieces.is_empty()).then(|| Loose {
                 slots: pieces.slots(),
-                promised,
+                promised: promised.cloned(),
                 since_ms,
                 remaining: estimate(&pieces, end, count),
                 counts: count(&pieces),
-            })
-            .collect()
+                set_aside,
+            }));
+        };
+        for (member, promised) in self.elastic.promises(group, key).into_iter().flatten() {
+            part(promised, Some(member), None);
+        }
+        for (slot, aside) in self.set_aside(step.now.mono_ms, group, key) {
+            part(&[slot].into_iter().collect(), None, Some(aside));
+        }
+        part(&SlotSet::all(), None, None);
+        parts
     }
 
     /// The member that most of these slots are promised to.
@@ -252,6 +258,7 @@ impl Coordinator {
             () if state.current.epoch == LEAVE_FOR_A_WHILE => MemberState::Away,
             () if load.holdings == 0 => MemberState::Idle,
             () if load.remaining == 0 && !load.is_unknown => MemberState::Drained,
+            () if load.is_stuck => MemberState::Stuck,
             () if load.reads_nothing() => MemberState::Paused,
             () => MemberState::Busy,
         };
@@ -297,6 +304,7 @@ impl Coordinator {
                             let in_vain = has_work && self.elastic.waits_in_vain(group, key, id);
                             load.holdings += usize::from(!share.slots.is_empty() || has_work);
                             load.with_work += usize::from(has_work);
+                            load.is_stuck |= share.stuck.is_some();
                             load.in_vain += usize::from(in_vain);
                             load.remaining = load.remaining.saturating_add(share.remaining);
                             load.handed_out = load.handed_out.saturating_add(share.handed_out);
@@ -328,6 +336,8 @@ struct Load {
     handed_out: u64,
     /// It may have more to do than `remaining` says.
     is_unknown: bool,
+    /// It stands at a slow record.
+    is_stuck: bool,
 }
 
 impl Load {
@@ -355,6 +365,8 @@ fn share_view(chain: &ChainView, end: Offset, count: &dyn Fn(&Pieces) -> Option<
         rewound: chain.rewound != Rewound::No,
         blind: chain.is_blind,
         returned_ms: None,
+        holds_suspect: false,
+        stuck: None,
     }
 }
 

@@ -1,7 +1,7 @@
 //! Who is in a group: which libraries, how many members, and whether some of them stand in the way of a division.
 
 use super::library::{Ahead, KNOWN, Library, STRANGE, kafkajs};
-use super::{Habits, Style, Whim, plots};
+use super::{Habits, SlowRecords, Style, Whim, plots};
 use crate::rng::Rng;
 
 /// What a group's members are drawn for.
@@ -26,6 +26,9 @@ const PLOT_PERCENT: u64 = 30;
 /// How many groups of a hundred follow one whim all the time, and how often: at least and at most, milliseconds.
 const OBSESSED_PERCENT: u64 = 25;
 const OBSESSED_MS: (u64, u64) = (200, 3_000);
+
+/// How many of a hundred groups whose members share partitions meet slow records.
+const SLOW_PERCENT: u64 = 6;
 
 /// How a group is made up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,7 +98,29 @@ pub fn draw(rng: &mut Rng, scene: Scene<'_>, first: usize) -> Vec<Habits> {
     if scene.commit_means_done {
         members.iter_mut().for_each(|habits| habits.ahead = Ahead::Never);
     }
+    // Chance of its own, so that other runs are what they would be without it.
+    let mut of_slow = Rng::new(rng.clone().bits());
+    if scene.is_elastic && of_slow.percent(SLOW_PERCENT) {
+        slow_down(&mut of_slow, &mut members);
+    }
     members
+}
+
+/// Some records are too slow for all of them. Most commit after their work, or the records would not come again.
+fn slow_down(rng: &mut Rng, members: &mut [Habits]) {
+    let slow = SlowRecords {
+        every: rng.between(30, 150) as i64,
+        poll_interval_ms: rng.between(2_500, 4_500),
+    };
+    for habits in members {
+        habits.slow = Some(slow);
+        if rng.percent(80) && !habits.library.one_line {
+            (habits.manual, habits.ahead) = (true, Ahead::Never);
+            // Often enough that a few seconds without a commit tell.
+            habits.batch_max = habits.batch_max.min(4);
+            habits.instance = None;
+        }
+    }
 }
 
 /// One of them uses a library that nobody knows.

@@ -42,6 +42,17 @@ pub struct Habits {
     pub whim_ms: u64,
     /// How many times of a hundred it does it then.
     pub whim_percent: u64,
+    /// Records that take it longer than its poll interval.
+    pub slow: Option<SlowRecords>,
+}
+
+/// Records that no member of a group gets done, until faults have healed.
+#[derive(Clone, Copy, Debug)]
+pub struct SlowRecords {
+    /// The last of each so many offsets is one.
+    pub every: i64,
+    /// After so long at one, a member leaves without a commit, milliseconds.
+    pub poll_interval_ms: u64,
 }
 
 /// What a member does now and then.
@@ -137,6 +148,7 @@ impl Habits {
                 .collect(),
             whim_ms: WHIM_MS,
             whim_percent: WHIM_PERCENT,
+            slow: None,
         };
         if rng.percent(LINGER_PERCENT) {
             habits.linger_ms = rng.between(1, LINGER_MS_MAX);

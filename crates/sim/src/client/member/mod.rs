@@ -32,7 +32,7 @@ mod work;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-pub use habits::{Habits, Whim};
+pub use habits::{Habits, SlowRecords, Whim};
 pub use library::{Ahead, Library, Stands};
 
 use super::{Client, Clock, Seat};
@@ -50,6 +50,7 @@ const COME_BACK: u32 = 5;
 const WORK: u32 = 6;
 const WHIM: u32 = 7;
 const TAKE: u32 = 8;
+const OVERRUN: u32 = 9;
 
 /// Heartbeat interval of classic members, milliseconds.
 const HEARTBEAT_MS: u64 = 1_000;
@@ -411,6 +412,7 @@ impl Client for Member {
             }
             POLL => self.poll(ctx),
             WORK => self.worked(ctx),
+            OVERRUN => self.overrun(ctx),
             TAKE => self.take_up(ctx),
             RESOLVE => self.resolve(ctx),
             COME_BACK => self.die(ctx),

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::{Ahead, Member, Part, Phase, TAKE, Then, WORK, Work};
+use anabranch_core::cursor::SliceOffset;
+
+use super::{Ahead, Member, OVERRUN, Part, Phase, TAKE, Then, WORK, Work};
 use crate::message::Tp;
 use crate::oracle::work::Worker;
 use crate::run::Ctx;
@@ -121,6 +123,12 @@ impl Member {
                     part.done = part.done.max(work.next);
                 }
             }
+            if let Some(stands_ms) = self.stands_ms(&work) {
+                self.working = true;
+                // It takes no part in rebalances meanwhile.
+                self.deaf_until_ms = ctx.world.elapsed_ms() + stands_ms;
+                return self.seat.wake_in(ctx, stands_ms, OVERRUN);
+            }
             if self.habits.work_us == 0 {
                 self.done(ctx);
                 continue;
@@ -132,6 +140,23 @@ impl Member {
             };
             let work_us = ctx.world.rng.between(mean_us / 2, mean_us * 3 / 2);
             self.seat.wake_in_us(ctx, work_us, WORK);
+        }
+    }
+
+    /// How long it stands at a record, if that is a slow one. Only those of shares are: a group that stops before its first
+    /// division shows nothing.
+    fn stands_ms(&self, work: &Work) -> Option<u64> {
+        let slow = self.habits.slow.filter(|_| !self.settled)?;
+        let at = SliceOffset::from_wire(work.offset).filter(|at| at.slice().is_some())?;
+        ((at.offset() + 1) % slow.every == 0).then_some(slow.poll_interval_ms)
+    }
+
+    /// Its poll interval is over at a slow record.
+    pub(super) fn overrun(&mut self, ctx: &mut Ctx<'_>) {
+        if self.in_hand && self.phase == Phase::In && !self.giving_up && !self.settled {
+            self.say_farewell(ctx);
+        } else {
+            self.worked(ctx);
         }
     }
 

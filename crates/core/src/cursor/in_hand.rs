@@ -1,0 +1,63 @@
+//! What a member has in hand: the records that it was sent and has not committed.
+
+use super::divided::Divided;
+use super::live::{HandedOut, Live, Mark, Record};
+use super::offset::SliceId;
+use crate::ids::Offset;
+use crate::slots::SlotSet;
+
+impl Divided {
+    /// The records in the hands of a chain's member, in the order in which it works on them; those alone that are remembered
+    /// one by one.
+    pub fn in_hand<'a>(&'a self, live: &'a Live, name: SliceId) -> impl Iterator<Item = Record> + 'a {
+        self.handed_out(live, name)
+            .flat_map(|(found, from)| found.undone(from).into_iter().flatten().copied())
+    }
+
+    /// Whether the record at `offset` is one of those.
+    pub fn is_in_hand(&self, live: &Live, name: SliceId, offset: Offset) -> bool {
+        self.handed_out(live, name).any(|(found, from)| {
+            let next = found.undone(from.max(offset)).into_iter().flatten().next();
+            next.is_some_and(|record| record.offset == offset)
+        })
+    }
+
+    /// The slots of a chain's tail whose fence would open at once if they were released now, whatever counts as evidence.
+    /// None if nothing can be released.
+    pub fn not_in_work(&self, live: &Live, name: SliceId) -> SlotSet {
+        let (Some(chain), Some(known)) = (self.chain(name), live.chains.get(&name)) else {
+            return SlotSet::empty();
+        };
+        if known.mark != Mark::Clear || live.is_blind(name) || !self.has_room(name, live) {
+            return SlotSet::empty();
+        }
+        chain
+            .tail()
+            .pieces
+            .slots()
+            .difference(&known.busy(known.sure, None))
+    }
+
+    /// What was handed out of each slice of a chain, and from where on it is not committed.
+    fn handed_out<'a>(
+        &'a self,
+        live: &'a Live,
+        name: SliceId,
+    ) -> impl Iterator<Item = (&'a HandedOut, Offset)> {
+        self.chain(name).into_iter().flat_map(move |chain| {
+            chain.slices.iter().enumerate().filter_map(move |(at, slice)| {
+                let from = if at == 0 { chain.pos } else { slice.start };
+                Some((live.slice(name, slice.id)?, from))
+            })
+        })
+    }
+
+    /// How many records a chain's member was handed and has not committed, about.
+    pub fn outstanding(&self, live: &Live, name: SliceId) -> u64 {
+        let counts = self.handed_out(live, name).map(|(found, from)| {
+            let listed: usize = found.undone(from).iter().map(ExactSizeIterator::len).sum();
+            (listed as u64).saturating_add(found.unlisted(from))
+        });
+        counts.fold(0, u64::saturating_add)
+    }
+}

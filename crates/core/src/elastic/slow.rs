@@ -1,0 +1,44 @@
+//! A slow record is left alone with one member, so that it holds up its own slot and no other.
+//!
+//! While a member stands at it, all that the member is not at work on goes to others, whatever the thresholds: none of it would be
+//! done otherwise. When that member is gone too, the record's slot waits for one that has nothing else of the partition; as a
+//! rule that is one of those that it has cost their place, and that come back. Both are dealt as slots without a holder are.
+
+use super::decision::{How, Kind, Outcome, Why, WhyNot};
+use super::grant;
+use super::inputs::{GrantInputs, SlowInputs};
+
+/// Answers the question.
+pub(super) fn decide(inputs: &SlowInputs) -> Outcome {
+    let mut offer = inputs.offer.clone();
+    // Unlike slots that nobody has, these can wait for room.
+    if offer.sharers >= offer.slices_max && (inputs.holder.is_some() || inputs.wait_left_ms > 0) {
+        offer.receivers.retain(|receiver| receiver.slots > 0);
+    }
+    if inputs.holder.is_none() && (inputs.wait_left_ms > 0 || has_spare(&offer)) {
+        offer.receivers.retain(|receiver| receiver.slots == 0);
+    }
+    match grant::decide(&offer) {
+        Outcome::Change(mut change) if !change.moves.is_empty() => {
+            change.why = Why::SlowRecord;
+            if let Some(holder) = &inputs.holder {
+                change.kind = Kind::Isolate;
+                for moved in &mut change.moves {
+                    (moved.from, moved.how) = (Some(holder.clone()), How::Release);
+                }
+            }
+            Outcome::Change(change)
+        }
+        _ => Outcome::Refused {
+            why_not: WhyNot::SlowRecord {
+                offset: inputs.record.offset,
+            },
+            about: inputs.holder.clone().map(|holder| (offer.of, holder)),
+        },
+    }
+}
+
+/// Whether a member is there that has nothing of the partition, and may have.
+fn has_spare(offer: &GrantInputs) -> bool {
+    offer.sharers < offer.slices_max && offer.receivers.iter().any(|receiver| receiver.slots == 0)
+}
