@@ -64,7 +64,8 @@ STILL_MS_MAX = 500
 def flapping(context):
     """Four members work, a fifth comes and goes every three seconds: it costs the others little, and they never stand still for it."""
     crew = Workers(context, record_us=2000, assignor="cooperative-sticky")
-    crew.write(140_000)
+    # So many that no share runs out during the visits: a member that is done waits for a reason of its own.
+    crew.write(200_000)
     steady = [f"m{number}" for number in range(1, 5)]
     crew.gather(*steady)
     crew.spread(4)
@@ -90,7 +91,7 @@ def flapping(context):
     close = [late - early for early, late in zip(divisions, divisions[1:]) if late - early < COOLDOWN_MS]
     check(not close, f"divisions {close} ms after another")
     check(kept >= 0.7, f"{kept:.2f} of the speed was left")
-    crew.drain()
+    crew.drain(120)
     crew.check()
     # Last, and as something that is late: a machine that stood still is no fault.
     if max(still.values()) > STILL_MS_MAX:
@@ -135,6 +136,30 @@ def slow_record(context, **options):
     crew.join("patient", max_poll_ms=60_000)
     crew.until(FENCED_SECONDS, "everything is committed", lambda: crew.shown()["partitions"][0]["lag"] == 0)
     check(not crew.judge().missing(), "a record came to nobody")
+
+
+@scenario("elastic-slow-skipped", who=("librdkafka",), short=False, settings=SESSION, beyond_kafka=PLAIN)
+def slow_skipped(context):
+    """Two members do not come back from a record: the third is kept from it and does the rest, and an operator skips it."""
+    crew = Workers(context, record_us=500, work={"slow_key": "slow", "slow_ms": 600_000}, max_poll_ms=5000, session_ms=SESSION_MS)
+    crew.write(12_000, keys=200)
+    drivers = {name: context.spawn() for name in ("m1", "m2", "m3")}
+    for name, driver in drivers.items():
+        crew.join(name, driver=driver)
+        crew.until_committed(name)
+    crew.drain()
+    at = len(crew.written) + 500
+    crew.write(4_500, key_of=lambda number: "slow" if number == 500 else f"k{number % 200}")
+    admin = ("--admin", f"http://{context.broker.host}:{context.broker.port + 1}")
+    crew.until(SOON_SECONDS, "a member is shown as stuck", lambda: any(row["state"] == "stuck" for row in crew.shown()["members"]))
+    crew.until(SOON_SECONDS, "only that record is left, with nobody", lambda: crew.remaining() == 1 and crew.holders() == 1)
+    console.run(context, "group", "skip", crew.group, crew.topic, str(at), *admin)
+    crew.until(SOON_SECONDS, "everything is committed", lambda: crew.shown()["partitions"][0]["lag"] == 0)
+    del crew.written[0, at]
+    crew.check()
+    for name, driver in drivers.items():
+        driver.kill()
+        crew.lose(name)
 
 
 @scenario("elastic-poison", who=("kafkajs",), short=False, beyond_kafka=PLAIN)
