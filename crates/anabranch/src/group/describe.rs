@@ -173,8 +173,7 @@ fn complete(admin: &Admin, slices: &Slices, found: GroupDescription) -> Outcome<
     })
 }
 
-/// Adds how the broker divides a partition. The lag of a divided one is not the distance of two offsets: in front of the
-/// committed one, members may be done with much of it.
+/// Adds how the broker divides a partition. The lag of a divided one is taken from the same moment as its shares.
 fn divide(row: &mut Partition, known: &model::Partition) {
     if known.form == model::Form::Divided {
         row.lag = i64::try_from(known.lag).ok();

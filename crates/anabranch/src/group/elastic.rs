@@ -233,10 +233,17 @@ fn describe(group: &Group) -> String {
 
 fn partition(one: &Partition) -> String {
     let place = format!("{}/{}", one.topic, one.partition);
-    let remain = plural(one.lag, "record");
     match one.form {
-        Form::Plain => format!("{place} is plain, {remain} to do.\n"),
+        Form::Plain => format!("{place} is plain, {} to do.\n", plural(one.lag, "record")),
         Form::Divided => {
+            // Not the lag: behind a share that stands still, the others may have done nearly all.
+            let shares = one.shares.iter().map(|share| share.remaining);
+            let transits = one.transits.iter().map(|transit| transit.remaining);
+            let loose = one.loose.iter().map(|loose| loose.remaining);
+            let remain = plural(
+                shares.chain(transits).chain(loose).fold(0, u64::saturating_add),
+                "record",
+            );
             let mut holders: Vec<&str> = one.shares.iter().map(|share| share.member.as_str()).collect();
             holders.sort_unstable();
             holders.dedup();

@@ -91,7 +91,7 @@ fn group(first: &str, second: &str) -> Value {
         ],
         "partitions": [{
             "topic": "orders", "partition": 0, "form": "divided",
-            "log_start": 0, "log_end": 1000, "committed": 100, "lag": 700,
+            "log_start": 0, "log_end": 1000, "committed": 100, "lag": 900,
             "shares": [
                 {"member": first, "slice": 1, "position": 100, "end": 300, "slots": 4096,
                  "slot_runs": [[0, 4095]], "remaining": 50, "remaining_exact": true, "handed_out": 50},
@@ -424,7 +424,7 @@ fn slices_stand_behind_the_columns_of_kafka() {
         .collect();
     assert_eq!(rows[0][9..], ["SLICE", "SLOTS", "REMAINING", "STATE"], "{text}");
     assert_eq!(rows.len(), 5, "{text}");
-    assert_eq!((rows[1][2], rows[1][5]), ("0", "700"), "{text}");
+    assert_eq!((rows[1][2], rows[1][5]), ("0", "900"), "{text}");
     assert_eq!(rows[1][9..], ["1", "4096", "50", "busy"], "{text}");
     assert_eq!(rows[2][3..6], ["-", "-", "-"], "{text}");
     assert_eq!(rows[2][9..], ["2", "2048", "~400", "busy"], "{text}");
@@ -443,6 +443,6 @@ fn slices_stand_behind_the_columns_of_kafka() {
     let described = broker.run(&args).expect(0).json();
     assert_eq!(described[0]["partitions"][0]["form"], "divided");
     assert_eq!(described[0]["partitions"][0]["slices"][1]["slots"], 2048);
-    assert_eq!(described[0]["lag"], 700);
+    assert_eq!(described[0]["lag"], 900);
     assert_eq!(described[0]["elastic"]["mode"], "slices");
 }
