@@ -72,14 +72,18 @@ class Consumer:
         # Next offset to commit for each partition that was handed out since the last commit.
         self.position = {}
         self.assignment = []
+        # An answer whose error was raised, and whose records are still to be handed out.
+        self._kept = None
         driver.call("consumer_open", name=name, bootstrap=context.broker.bootstrap, **options)
 
     def take(self, wait_ms=50, limit=500):
         """Records that have arrived, waiting up to `wait_ms` for the first; updates `assignment`."""
-        answer = self.driver.call("take", name=self.name, max=limit, wait_ms=wait_ms)
+        answer = self._kept or self.driver.call("take", name=self.name, max=limit, wait_ms=wait_ms)
+        self._kept = None
         self.assignment = sorted(tuple(pair) for pair in answer["assignment"])
         if answer.get("error"):
-            error = answer["error"]
+            error = answer.pop("error")
+            self._kept = answer if answer["records"] else None
             raise ClientError("poll", error.get("name"), error.get("code"), error.get("message"))
         records = [Record.from_json(data) for data in answer["records"]]
         for record in records:
