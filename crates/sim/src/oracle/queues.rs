@@ -188,7 +188,12 @@ pub fn unsettled(node: &Node, topic: TopicId, bounds: (u32, u32)) -> Option<Stri
             found.name
         ));
     }
-    let group = node.groups().groups().get(largest)?.consumer()?;
+    let group = node.groups().groups().get(largest)?;
+    let (is_paused, group) = (group.paused, group.consumer()?);
+    // Shares from before queue mode do not flow together while an operator has the group left as it is.
+    if is_paused && group.shared.keys().any(|(shared, _)| *shared == topic) {
+        return None;
+    }
     if usize::try_from(target) != Ok(size) || counts.wish.is_some() {
         return None;
     }
