@@ -243,7 +243,8 @@ impl<J: Journal> Engine<J> {
             return None;
         }
         let mut all = Outcome::nothing(self.node.state_lsn());
-        for (slice, read) in slices(look, reads).filter(|(_, read)| !read.records.is_empty()) {
+        let with_records = || slices(look, reads).filter(|(_, read)| !read.records.is_empty());
+        for (slice, read) in with_records() {
             let (groups, topics) = self.node.groups_mut();
             let handed = (read.records.as_slice(), read.end);
             let (reserved, effects) =
@@ -253,6 +254,15 @@ impl<J: Journal> Engine<J> {
                 "it was fresh"
             );
             all.absorb(self.settle(effects));
+        }
+        // Not before: a request may name a partition twice.
+        for (slice, _) in with_records() {
+            let (groups, topics) = self.node.groups_mut();
+            if let Some(effects) =
+                groups.refresh_fenced(now, &topics, &slice.group, slice.key, slice.plan.chain)
+            {
+                all.absorb(self.settle(effects));
+            }
         }
         all.after = all.after.max(self.node.state_lsn());
         Some(all)

@@ -184,6 +184,41 @@ fn after_a_fence_that_did_not_open_the_share_is_taken_away_and_given_back_once()
     assert!(after.slice() > before && !world.is_full(after));
 }
 
+/// Slots leave `a`, which fetches its last record once more, then takes the rest of its share and commits it, all between two
+/// looks of the planner. Whether they have arrived then.
+fn slots_arrive_after_a_repeated_fetch(is_refreshed: bool) -> bool {
+    let mut world = World::new(&["a", "b"]);
+    let key = world.key();
+    world.bench.topics.ends.insert(key, 600);
+    world.split("a", "b");
+    let start = world.position("a");
+    let last = *world.hold("a", 100).last().unwrap();
+    let leaving = slot(slot_of(last));
+    world.release("a", "b", &[leaving].into_iter().collect());
+    world.read(moved(start, last), &[(last, slot_of(last))], last + 1);
+    if is_refreshed {
+        let (now, topics) = (world.bench.now, world.bench.topics.clone());
+        let (coordinator, chain) = (&mut world.bench.coordinator, start.slice().unwrap());
+        let mut refresh = || coordinator.refresh_fenced(now, &topics, "g", key, chain);
+        let effects = refresh().unwrap();
+        assert!(refresh().is_none(), "one slice for one rewind");
+        world.bench.take(effects);
+    }
+    world.commit("a", moved(start, last + 1));
+    assert!(
+        !world.slots("b").contains(leaving),
+        "it may be at that record again"
+    );
+    assert!(world.work("a", 600).len() > 2);
+    world.slots("b").contains(leaving)
+}
+
+#[test]
+fn a_repeated_fetch_does_not_keep_a_fence_shut_until_the_share_has_run_out() {
+    assert!(slots_arrive_after_a_repeated_fetch(true));
+    assert!(!slots_arrive_after_a_repeated_fetch(false), "what it is for");
+}
+
 #[test]
 fn a_first_window_goes_by_the_members_own_pace_or_else_by_that_of_others_in_the_partition_or_in_the_group() {
     let mut world = World::with_backlog(&["a", "b"], 100_000);

@@ -170,6 +170,30 @@ impl Coordinator {
         (reserved.unwrap_or(Err(Refusal::Stale)), step.effects)
     }
 
+    /// If the member went back while slots wait at its fence, its chain gets a fresh slice now; `None` if there is nothing to do.
+    /// To be called when everything of an answer is reserved, since it ends the slice that was read.
+    ///
+    /// Only commits in a fresh slice open that fence. By the planner's next look the member may have been handed the rest of its
+    /// share, with nothing left for such a slice. Java's KIP-848 consumer goes back in a few of a hundred fetches.
+    pub fn refresh_fenced(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        group: &str,
+        key: Key,
+        chain: SliceId,
+    ) -> Option<Effects> {
+        let Cursor::Divided(divided) = self.cursor(group, key)? else {
+            return None;
+        };
+        if divided.chain(chain)?.transits().is_empty() {
+            return None;
+        }
+        let mut step = Step::new(now, topics);
+        self.edit_cursor(&mut step, group, key, |edit| edit.refresh(chain).ok());
+        (!step.effects.changes.is_empty()).then_some(step.effects)
+    }
+
     /// A search found nothing of a slice up to `to`; the next need not repeat it.
     pub fn note_searched(
         &mut self,
