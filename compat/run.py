@@ -27,7 +27,9 @@ def arguments():
     parser.add_argument("--binary", default=os.path.join(ROOT, "target", "fast", "anabranch"), help="the anabranch binary")
     parser.add_argument("--cache", default=os.path.join(ROOT, ".cache", "compat"), help="where clients are installed")
     parser.add_argument("--lanes", type=int, default=3, help="clients run side by side (default 3)")
-    parser.add_argument("--write-results", action="store_true", help="write compat/RESULTS.md, of a real Kafka compat/RESULTS-kafka.md; of a selection, only its rows")
+    once = parser.add_mutually_exclusive_group()
+    once.add_argument("--repeat", type=int, default=1, metavar="N", help="everything N times, to find what fails now and then")
+    once.add_argument("--write-results", action="store_true", help="write compat/RESULTS.md, of a real Kafka compat/RESULTS-kafka.md; of a selection, only its rows")
     parser.add_argument("--list", action="store_true", help="print clients and scenarios and end")
     return parser.parse_args()
 
@@ -80,7 +82,7 @@ def main():
     results = table.Table(clients.CLIENTS_TABLE, [scenario.name for scenario in scenarios.ALL])
     brokers = Brokers(options.target, environment)
     try:
-        Run(environment, brokers, options.short, results).work(pairs, options.lanes)
+        Run(environment, brokers, options.short, results).work(pairs * options.repeat, options.lanes)
     finally:
         brokers.close()
     if options.write_results:

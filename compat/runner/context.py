@@ -110,6 +110,16 @@ class Consumer:
         if offsets:
             self.driver.call("commit", name=self.name, offsets=[list(row) for row in offsets])
 
+    def commit_unless_overtaken(self):
+        """For a group that is changing. The driver goes on polling between a `take` and its commit, so that the member may have
+        given the partition up meanwhile. Kafka refuses such a commit as well, and the records come again."""
+        try:
+            self.commit()
+        except ClientError as error:
+            if not (error.is_kafka(22, "generation") or error.is_kafka(27, "rebalanc") or error.is_kafka(113, "stale")):
+                raise
+            self._context.log(f"{self.name}: {error}")
+
     def committed(self, partitions):
         """{(topic, partition): (offset, metadata)}; offset -1 where nothing is committed."""
         rows = self.driver.call("committed", name=self.name, partitions=[list(pair) for pair in partitions])["offsets"]

@@ -50,6 +50,7 @@ class Brokers:
             return
         try:
             broker.stop()
+            self._ports.give_back(broker.port)
             if not keep:
                 broker.remove()
         finally:

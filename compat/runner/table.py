@@ -103,7 +103,8 @@ class Table:
     def summary(self):
         """The matrix as lines: a column for each client, a row for each scenario."""
         clients = [name for name in self._clients if any(r.client == name for r in self.results)]
-        cells = {(r.scenario, r.client): r for r in self.results}
+        # Of what was repeated, a failure is what shows.
+        cells = {(r.scenario, r.client): r for r in sorted(self.results, key=lambda r: r.outcome == FAILED)}
         head = ["scenario", *clients]
         rows = []
         for scenario in self._scenarios:
@@ -114,12 +115,9 @@ class Table:
         return ["  ".join(text.ljust(width) for text, width in zip(line, widths)).rstrip() for line in [head, *rows]]
 
     def failures(self):
-        """One line for each failure."""
-        lines = []
-        for result in self.results:
-            if result.outcome == FAILED:
-                lines.append(f"{result.client} {result.scenario}: {result.detail.splitlines()[0]}")
-        return lines
+        """Each failure with all that is known of it: of a long run, often only the end is kept."""
+        failed = [result for result in self.results if result.outcome == FAILED]
+        return [f"{result.client} {result.scenario}: {result.detail}".replace("\n", "\n        ") for result in failed]
 
     def write(self, path, target, depth, earlier=None, about=""):
         """Writes the results as a document that says what it is `about`; with `earlier` ones, in their place in those."""

@@ -35,6 +35,8 @@ class Ports:
 
     def __init__(self, ports=PORTS):
         self._ports, self._lock = list(ports), threading.Lock()
+        # The port of a broker that was killed, and is to come back, only seems free.
+        self._taken = set()
         # Two runs on one machine begin apart: a Kafka binds its ports seconds after they were found free.
         self._at = os.getpid() * 37 % len(self._ports)
 
@@ -44,9 +46,15 @@ class Ports:
             for _ in self._ports:
                 port = self._ports[self._at % len(self._ports)]
                 self._at += 1
-                if _is_free(port) and _is_free(port + 1):
+                if port not in self._taken and _is_free(port) and _is_free(port + 1):
+                    self._taken.add(port)
                     return port
         raise Failure(f"no free port from {self._ports[0]} to {self._ports[-1]}")
+
+    def give_back(self, port):
+        """Its broker has ended for good."""
+        with self._lock:
+            self._taken.discard(port)
 
 
 def _is_free(port):

@@ -14,6 +14,9 @@ from .scenarios.registry import check
 
 # Most records that a member works on at once.
 BATCH = 100
+# Microseconds a record takes while a scenario arranges its members, and once it only waits for the rest. A backlog has to outlast
+# the joins, process starts and fences of a slow machine, and not to take that long on every machine.
+ARRANGING_US, DRAINING_US = 2000, 100
 FOREVER_US = 1 << 62
 # Within this time comes whatever nobody else is waited for.
 SOON_SECONDS = 20
@@ -26,18 +29,20 @@ class Workers(Shown):
     """Members of one group on a topic with one partition; that it may be divided is the default.
 
     Each works `record_us` on a record, `BATCH` records at a time, and commits behind each batch, all in the thread that polls:
-    as the simplest application does it.
+    as the simplest application does it. Without `record_us` they are slow until `drain`, and quick from then on.
     """
 
-    def __init__(self, context, partitions=1, record_us=200, work=None, settings=None, client=None, **options):
+    def __init__(self, context, partitions=1, record_us=None, work=None, settings=None, client=None, **options):
         topic = context.topic("shared", partitions, **(settings or {}))
         super().__init__(context, topic, context.name("group"))
-        self.record_us, self.options = record_us, options
+        self.options = options
+        self._pace, self._draining_us = context.file("pace"), record_us or DRAINING_US
+        _set_pace(self._pace, record_us or ARRANGING_US)
         # Whose members these are, if no other client is named; another one than the scenario's works in one process of its own.
         self.client, self._driver = client or context.client, client and context.driver_of(client)
         # What else the work is like, for all members.
         self.work = work or {}
-        self.members, self.logs = {}, []
+        self.members, self.logs, self._done = {}, [], set()
         # {(partition, offset): (key, number among the records of that key)}
         self.written = {}
         # [(work log, when its process was stopped, when it went on)]
@@ -95,7 +100,10 @@ class Workers(Shown):
         if os.path.exists(log):
             os.remove(log)
         self.logs.append(WorkLog(name, log))
-        work = {"log": log, "batch": BATCH, "record_us": record_us or self.record_us, **self.work}
+        work = {"log": log, "batch": BATCH, "pace": self._pace, **self.work}
+        if record_us:
+            work["pace"] = self.context.file(f"pace-{name}")
+            _set_pace(work["pace"], record_us)
         options = {"session_ms": 6000, **self.options, **options}
         if client.client_ids:
             options["client_id"] = f"{self.group}-{name}"
@@ -128,7 +136,12 @@ class Workers(Shown):
     def read(self):
         """Takes in what the members have written down."""
         for log in self.logs:
-            log.read()
+            self._done.update(one.place for one in log.read())
+
+    def done(self):
+        """The places that anybody has worked on, expelled members too."""
+        self.read()
+        return self._done
 
     def judge(self):
         """The judge of what has happened so far."""
@@ -179,6 +192,7 @@ class Workers(Shown):
         seen = (row["form"], row["committed"], row["lag"])
         check(seen == ("plain", offset, self._end - offset), f"after the reset {row}")
         self.logs.clear()
+        self._done.clear()
         self.written = {place: identity for place, identity in self.written.items() if place[1] >= offset}
 
     def spread(self, count):
@@ -237,7 +251,9 @@ class Workers(Shown):
 
     def drain(self, seconds=FENCED_SECONDS):
         """Waits until all that was written was worked on."""
-        self.until(seconds, "all records are worked on", lambda: not self.judge().missing())
+        _set_pace(self._pace, self._draining_us)
+        # The judge goes through every record: at each look, that would take a core from those who work.
+        self.until(seconds, "all records are worked on", lambda: len(self.done()) >= len(self.written) and not self.judge().missing())
 
     def check(self):
         """Loss, order, overlaps, and what came again after its commit. Notes the figures."""
@@ -252,6 +268,13 @@ class Workers(Shown):
             self.story()
             raise
         return judge
+
+
+def _set_pace(path, record_us):
+    # In one step: members read it before each batch.
+    with open(f"{path}.new", "w", encoding="ascii") as out:
+        out.write(str(record_us))
+    os.replace(f"{path}.new", path)
 
 
 def now_us():

@@ -54,18 +54,20 @@ class WorkLog:
         self._at, self._rest = 0, b""
 
     def read(self):
-        """Takes in what is new."""
+        """Takes in what is new; returns the new deliveries."""
         try:
             with open(self.path, "rb") as log:
                 log.seek(self._at)
                 data = log.read()
         except FileNotFoundError:
-            return
+            return []
+        known = len(self.deliveries)
         self._at += len(data)
         # A member that was killed may have left half a line: it did not get as far as committing that.
         *lines, self._rest = (self._rest + data).split(b"\n")
         for line in lines:
             self._take(line.decode())
+        return self.deliveries[known:]
 
     def _take(self, line):
         kind, *words = line.split(" ")

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -13,11 +14,11 @@ import (
 // working is what an application does with records: it works on them for a while, writes down what it has done, and commits.
 // The file survives a kill of the process; README.md has its lines.
 type working struct {
-	Log      string `json:"log"`
-	Batch    int    `json:"batch"`
-	RecordUs int    `json:"record_us"`
-	mutex    sync.Mutex
-	file     *os.File
+	Log   string `json:"log"`
+	Batch int    `json:"batch"`
+	Pace  string `json:"pace"`
+	mutex sync.Mutex
+	file  *os.File
 }
 
 // errUnanswered is what a commit says whose outcome the library does not tell.
@@ -45,6 +46,19 @@ func (w *working) write(lines string) {
 	}
 }
 
+// recordUs says how many microseconds a record takes now.
+func (w *working) recordUs() int {
+	text, err := os.ReadFile(w.Pace)
+	if err != nil {
+		panic(err)
+	}
+	us, err := strconv.Atoi(string(text))
+	if err != nil {
+		panic(err)
+	}
+	return us
+}
+
 // note writes a line with the time; nobody works where w is nil.
 func (w *working) note(kind string, words ...any) {
 	if w == nil {
@@ -63,7 +77,7 @@ func (w *working) on(items []item, commit func(map[int32]int64) error) {
 		return
 	}
 	begun := time.Now().UnixMicro()
-	time.Sleep(time.Duration(len(items)*w.RecordUs) * time.Microsecond)
+	time.Sleep(time.Duration(len(items)*w.recordUs()) * time.Microsecond)
 	ended := time.Now().UnixMicro()
 	var rows strings.Builder
 	next := map[int32]int64{}

@@ -1,6 +1,6 @@
 // What the Node drivers share: the line protocol, and a store for records that arrive on their own.
 
-import { openSync, writeSync } from 'node:fs'
+import { openSync, readFileSync, writeSync } from 'node:fs'
 import { createInterface } from 'node:readline'
 
 export const pack = data => (data === null || data === undefined ? null : Buffer.from(data).toString('base64'))
@@ -78,10 +78,10 @@ const microseconds = () => Math.round((performance.timeOrigin + performance.now(
 // What an application does with records: it works on them for a while, writes down what it has done, and commits. The file
 // survives a kill of the process; README.md has its lines.
 export class Work {
-  constructor ({ log, batch, record_us: recordUs, poison_key: poisonKey }) {
+  constructor ({ log, batch, pace, poison_key: poisonKey }) {
     this.file = openSync(log, 'a')
     this.batch = batch
-    this.recordUs = recordUs
+    this.pace = pace
     this.poisonKey = poisonKey
   }
 
@@ -101,8 +101,9 @@ export class Work {
   }
 
   async all (records, commit) {
+    const recordUs = Number(readFileSync(this.pace, 'ascii'))
     const begun = microseconds()
-    await new Promise(resolve => setTimeout(resolve, (records.length * this.recordUs) / 1000))
+    await new Promise(resolve => setTimeout(resolve, (records.length * recordUs) / 1000))
     const ended = microseconds()
     writeSync(this.file, records.map(r => `R ${begun} ${ended} ${r.partition} ${r.offset} ${head(r.value)}\n`).join(''))
     const { partition, offset } = records.at(-1)

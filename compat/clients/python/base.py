@@ -37,10 +37,10 @@ class Work:
     The file survives a kill of the process; `README.md` has its lines.
     """
 
-    def __init__(self, log, batch, record_us, slow_key=None, slow_ms=0):
+    def __init__(self, log, batch, pace, slow_key=None, slow_ms=0):
         # Line by line: what is written is in the file even if the process is killed.
         self._log = open(log, "a", buffering=1)
-        self.batch, self._record_us = batch, record_us
+        self.batch, self._pace = batch, pace
         self._slow_key, self._slow_ms = slow_key, slow_ms
         # Held while a batch is in work, until it is committed.
         self.busy = threading.Lock()
@@ -48,6 +48,10 @@ class Work:
     def note(self, *words):
         """Writes a line with the time."""
         self._log.write(" ".join([words[0], str(time.time_ns() // 1000), *map(str, words[1:])]) + "\n")
+
+    def _record_us(self):
+        with open(self._pace, encoding="ascii") as text:
+            return int(text.read())
 
     @staticmethod
     def _head(value):
@@ -58,7 +62,7 @@ class Work:
         heads = [self._head(unpack(record["value"])) for record in records]
         slow = sum(1 for head in heads if head.split(":")[0] == self._slow_key)
         begun = time.time_ns() // 1000
-        time.sleep(len(records) * self._record_us / 1e6 + slow * self._slow_ms / 1e3)
+        time.sleep(len(records) * self._record_us() / 1e6 + slow * self._slow_ms / 1e3)
         ended = time.time_ns() // 1000
         rows, offsets = [], {}
         for record, head in zip(records, heads):

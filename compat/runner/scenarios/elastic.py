@@ -46,7 +46,7 @@ def elastic(name, variants=("", "-cooperative", "-kip848"), short=("", "-coopera
 def split(context, **options):
     """A member joins while another works off a backlog in one partition; where that disturbs nobody, a third one, too: all work."""
     quiet = options.get("assignor") == "cooperative-sticky" or "protocol" in options
-    crew = Workers(context, record_us=400 if quiet else 200, **options)
+    crew = Workers(context, **options)
     crew.write(RECORDS)
     crew.gather("first", "second")
     crew.until_begun("second")
@@ -69,8 +69,8 @@ def _undisturbed(crew):
     announced = [row for row in crew.decisions(done=True) if "gives it up once" in row["text"]]
     given_up = [(moment, log.member) for log in crew.logs for moment in log.given_up if log.first_in_slice and moment > log.first_in_slice]
     for_third = [member for moment, member in given_up if moment < begun]
-    check(not for_third, f"{for_third} had to give up their shares for the third member")
-    check(len(given_up) <= len(announced), f"members had to give up {len(given_up)} times, of which {len(announced)} were decided")
+    check(not for_third, lambda: f"{for_third} had to give up their shares for the third member: {crew.story()}")
+    check(len(given_up) <= len(announced), lambda: f"given up {len(given_up)} times, decided {len(announced)}: {crew.story()}")
 
 
 def _two(context, **options):
@@ -89,7 +89,7 @@ def _two(context, **options):
 def grow(context, **options):
     """One member, then three more at once: a cut in four; they leave one by one, and what they had flows to the others."""
     count = 4 if context.short else 8
-    crew = Workers(context, record_us=400, **options)
+    crew = Workers(context, **options)
     crew.write(30_000 if context.short else 100_000)
     names = [f"m{number}" for number in range(2, count + 1)]
     # Where to begin is the group's matter, never again the reset policy's.
@@ -147,7 +147,7 @@ def steal(context, **options):
 @elastic("rewind", variants=("",), few=("java-3.9", "franz-go"))
 def rewind(context, **options):
     """A divided group is reset: refused while members live, as Kafka does it; once they have left, another member goes on from there."""
-    crew = Workers(context, record_us=400, **options)
+    crew = Workers(context, **options)
     crew.write(RECORDS)
     crew.gather("first", "second")
     crew.spread(2)
@@ -202,7 +202,7 @@ def pause(context, **options):
 @elastic("broker-kill", short=("", "-kip848"), own_broker=True)
 def broker_kill(context, **options):
     """The broker is killed in the phases of a division, and comes back: what was committed stays so, each key in order."""
-    crew = Workers(context, record_us=400, session_ms=10_000, **options)
+    crew = Workers(context, session_ms=10_000, **options)
     crew.write(30_000)
     owners = context.spawn()
     crew.join("first", driver=owners)
@@ -256,7 +256,7 @@ def _kill(crew):
 @elastic("rolling", variants=("", "-cooperative"), short=())
 def rolling(context, **options):
     """Three members are restarted one after the other while they share: each time what one had flows to the others and back."""
-    crew = Workers(context, record_us=400, **options)
+    crew = Workers(context, **options)
     crew.write(60_000)
     crew.gather("m1", "m2", "m3")
     crew.spread(3)

@@ -19,7 +19,7 @@ def several(context, count, **options):
 @scenario("elastic-mixed", who=RAW, others=(*MIXED, "aiokafka"), beyond_kafka=PLAIN)
 def mixed(context):
     """Three libraries divide a partition; a member of an unknown one joins: what is divided stays, and the reason is shown."""
-    crew = Workers(context, record_us=600)
+    crew = Workers(context)
     crew.write(30_000)
     for name in MIXED:
         client = named(name)
@@ -55,15 +55,11 @@ def unfit(context):
 @scenario("elastic-hot-key", who=RAW, others=("librdkafka",), beyond_kafka=PLAIN)
 def hot_key(context):
     """Nine of ten records have one key, four members: that key stands alone and is named, the other keys do not wait for it."""
-    crew, names = several(context, 4, record_us=400)
+    crew, names = several(context, 4)
     crew.write(RECORDS, key_of=lambda number: "hot" if number % 10 else f"k{number // 10 % 200}")
     crew.gather(*names)
-
-    def others_done():
-        done = {one.place for one in crew.judge().deliveries}
-        return not [place for place, (key, _) in crew.written.items() if key != "hot" and place not in done]
-
-    crew.until(SOON_SECONDS, "the other keys are done", others_done)
+    others = {place for place, (key, _) in crew.written.items() if key != "hot"}
+    crew.until(SOON_SECONDS, "the other keys are done", lambda: others <= crew.done())
     check(crew.judge().missing(), "the hot key was done as soon as all others")
     crew.until(SOON_SECONDS, "the hot key is named", lambda: any(row["reason"] == "hot-key" for row in crew.decisions()))
     check(crew.moves() <= 10, lambda: f"{crew.moves()} moves: {crew.story()}")
@@ -121,7 +117,7 @@ def _held(crew):
 @scenario("elastic-reset", who=("kafka-tools",), others=("librdkafka",), beyond_kafka=PLAIN)
 def reset(context):
     """kafka-consumer-groups on a divided group: lag is exact; a reset is refused while members live, and ends the division after that."""
-    crew, names = several(context, 2, record_us=400)
+    crew, names = several(context, 2)
     crew.write(RECORDS)
     crew.gather(*names)
     crew.spread(2)

@@ -7,7 +7,6 @@ import urllib.request
 
 from ..clients import named
 from ..context import Record
-from ..errors import ClientError
 from ..shown import Shown
 from ..worklog import LOG_BITS
 from ..workers import SOON_SECONDS, Workers
@@ -51,7 +50,7 @@ FIVE = ("java-4.3", "librdkafka", "kafka-python-3", "kafkajs", "franz-go")
 @scenario("elastic-large", who=FIVE, short=False, beyond_kafka=PLAIN)
 def large(context):
     """Three records of 5 MB among small ones, and a fetch limit of 64 KB: two members read all of it."""
-    crew = Workers(context, settings={"max_message_bytes": 6_000_000}, fetch_bytes=65_536, record_us=500)
+    crew = Workers(context, settings={"max_message_bytes": 6_000_000}, fetch_bytes=65_536)
     for key in ("k1", "k2", "large"):
         crew.write(4000)
         crew.append([(key, LARGE, 0)], max_bytes=8_000_000)
@@ -85,12 +84,8 @@ def hole(context):
     crew.until_committed("first")
     before = _fetches(context)
     crew.join("second")
-
-    def behind():
-        done = {one.place for one in crew.judge().deliveries}
-        return all((0, offset) in done for offset in range(HOLE, HOLE + 2000))
-
-    crew.until(HOLE_SECONDS, "what is behind the hole is done", behind)
+    behind = {(0, offset) for offset in range(HOLE, HOLE + 2000)}
+    crew.until(HOLE_SECONDS, "what is behind the hole is done", lambda: behind <= crew.done())
     fetches = _fetches(context) - before
     context.log(f"{fetches} fetches")
     check(crew.judge().missing(), "the hole was worked off as soon as what is behind it")
@@ -104,16 +99,6 @@ def _odd(noise, number):
     headers = [(f"h{at}", noise.randbytes(noise.randrange(20))) for at in range(number % 4)]
     key = b"k%d" % noise.randrange(200)
     return Record(noise.randbytes(noise.randrange(1, 300)), key, headers, TIME + number, partition=0)
-
-
-def _commit_unless_overtaken(member):
-    """The driver goes on polling between a `take` and its commit, so that the member may have given the partition up meanwhile.
-    Kafka refuses such a commit as well, and the records come again."""
-    try:
-        member.commit()
-    except ClientError as error:
-        if not (error.is_kafka(22, "generation") or error.is_kafka(27, "rebalanc")):
-            raise
 
 
 @scenario("elastic-codecs", who=FIVE, beyond_kafka=PLAIN)
@@ -133,11 +118,11 @@ def codecs(context):
     def all_came():
         for member in members:
             # A little at a time until both read a share, as if there were work to do: something has to be left to be divided.
-            for record in member.take(500 if len(sharing) == len(members) else 20, 50):
+            for record in member.take(limit=500 if len(sharing) == len(members) else 20):
                 if record.offset >> LOG_BITS:
                     sharing.add(member.name)
                 came[member.name][record.offset & (1 << LOG_BITS) - 1] = record
-            _commit_unless_overtaken(member)
+            member.commit_unless_overtaken()
         return len(set().union(*came.values())) == len(sent)
 
     context.until(SOON_SECONDS, "every record came", all_came)

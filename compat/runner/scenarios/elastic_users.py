@@ -172,12 +172,7 @@ def poison(context):
     crew.gather("m1", "m2", "m3", apart=True)
     crew.spread(3)
     innocent = {place for place, (key, _) in crew.written.items() if key != "bad"}
-
-    def mostly():
-        done = {one.place for one in crew.judge().deliveries}
-        return len(innocent & done) > 0.95 * len(innocent)
-
-    crew.until(20, "the other keys are done", mostly)
+    crew.until(20, "the other keys are done", lambda: len(innocent & crew.done()) > 0.95 * len(innocent))
     committed = lambda: crew.shown()["partitions"][0]["committed"]
     crew.until(10, "the group is seen to stand at that record", lambda: committed() == at)
     check(crew.moves() <= 8, lambda: f"{crew.moves()} moves: {crew.story()}")

@@ -68,10 +68,11 @@ def by_kip848_range(context):
 
 def _restart(context, **options):
     crew = Crew(context, 4, **options)
-    crew.write(80)
     crew.join("first")
     crew.join("second")
     crew.settle()
+    # Not before: what the first takes while the second joins may come again, on any broker.
+    crew.write(80)
     crew.drain()
     for name in ("first", "second"):
         crew.leave(name)

@@ -9,10 +9,12 @@ from ..errors import Failure
 from ..shown import Shown
 from .registry import check, scenario
 
-# The page's backlog takes one member a minute; this one fifteen seconds.
-PAGES_COUNT, COUNT, KEYS = 60_000, 15_000, 200
+# The page's backlog takes one member a minute; this one 24 seconds, three times what the second may need to get a share.
+PAGES_COUNT, COUNT, KEYS = 60_000, 24_000, 200
 # A member that is started may have to wait for two heartbeats of the other, of three seconds each; a Java machine starts in two.
 SOON_SECONDS = 40
+# The programs sleep a millisecond for each record; on a busy machine each wakes up several later.
+WORK_SECONDS = 120
 STOP_SECONDS = 20
 # Less than the shortest session that a library has by default (10 s): who is gone by then has said so.
 LEFT_SECONDS = 8
@@ -103,7 +105,7 @@ def first_split(context):
         for line in after:
             said = shell.run(line)
             check("billing" in said or "orders" in said, f"`{line}` speaks neither of the group nor of the topic")
-        context.until(SOON_SECONDS, "everything is read and committed", lambda: all(row["lag"] == 0 for row in shown.shown()["partitions"]))
+        context.until(WORK_SECONDS, "everything is read and committed", lambda: all(row["lag"] == 0 for row in shown.shown()["partitions"]))
         for name, process in processes.items():
             _stop(context, name, process)
         context.until(LEFT_SECONDS, "both have left the group", lambda: not shown.shown()["members"])

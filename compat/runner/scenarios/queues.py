@@ -32,7 +32,7 @@ class Readers:
             records = member.take(30)
             self.came += [(int(record.value), record.partition) for record in records]
             if records:
-                member.commit()
+                member.commit_unless_overtaken()
 
     def shares(self, queues):
         """How many queues each member has, if together they have exactly the first `queues`; else nothing."""

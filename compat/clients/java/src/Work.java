@@ -2,6 +2,8 @@ import com.fasterxml.jackson.databind.JsonNode;
 import java.io.FileOutputStream;
 import java.io.IOException;
 import java.nio.charset.StandardCharsets;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.time.Instant;
 import java.time.temporal.ChronoUnit;
 import java.util.HashMap;
@@ -18,12 +20,12 @@ import org.apache.kafka.common.TopicPartition;
  */
 final class Work {
     final int batch;
-    private final long recordUs;
+    private final Path pace;
     private final FileOutputStream log;
 
     Work(JsonNode a) {
         batch = a.get("batch").asInt();
-        recordUs = a.get("record_us").asLong();
+        pace = Path.of(a.get("pace").asText());
         try {
             log = new FileOutputStream(a.get("log").asText(), true);
         } catch (IOException error) {
@@ -33,6 +35,14 @@ final class Work {
 
     private static long now() {
         return ChronoUnit.MICROS.between(Instant.EPOCH, Instant.now());
+    }
+
+    private long recordUs() {
+        try {
+            return Long.parseLong(Files.readString(pace));
+        } catch (IOException error) {
+            throw new IllegalStateException(error);
+        }
     }
 
     private void write(String lines) {
@@ -53,7 +63,7 @@ final class Work {
 
     void on(ConsumerRecords<byte[], byte[]> records, KafkaConsumer<byte[], byte[]> consumer) throws InterruptedException {
         long begun = now();
-        Thread.sleep(records.count() * recordUs / 1000);
+        Thread.sleep(records.count() * recordUs() / 1000);
         long ended = now();
         StringBuilder rows = new StringBuilder();
         Map<TopicPartition, OffsetAndMetadata> offsets = new HashMap<>();
