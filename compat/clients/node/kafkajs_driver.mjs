@@ -54,6 +54,8 @@ const client = (bootstrap, retries = 30, clientId = 'compat-kafkajs') =>
     retry: { initialRetryTime: 50, maxRetryTime: 500, retries }
   })
 
+const NO_COORDINATOR = 'Failed to find group coordinator'
+
 const producers = new Map()
 const members = new Map()
 let admin = null
@@ -149,12 +151,15 @@ const operations = {
     library.on(library.events.CRASH, ({ payload }) => {
       console.error('crash', payload.restart, payload.error)
       work?.note('F', 'crash', payload.error)
-      // It starts again by itself after errors that pass.
-      if (!payload.restart) store.fail(translate(payload.error))
+      // It starts again by itself after errors that pass, but for one: it takes a connection that ends during FindCoordinator
+      // for a final answer. There the application has to.
+      if (payload.restart) return
+      if (payload.error.message === NO_COORDINATOR && !member.closed) library.run(running).catch(error => store.fail(translate(error)))
+      else store.fail(translate(payload.error))
     })
     await library.connect()
     await library.subscribe({ topics, fromBeginning: reset !== 'latest' })
-    await library.run({
+    const running = {
       autoCommit: false,
       eachBatchAutoResolve: !work,
       partitionsConsumedConcurrently: 4,
@@ -186,7 +191,8 @@ const operations = {
           }))
         )
       }
-    })
+    }
+    await library.run(running)
     members.set(name, member)
   },
 
@@ -213,6 +219,7 @@ const operations = {
   async consumer_close ({ name }) {
     const member = members.get(name)
     members.delete(name)
+    member.closed = true
     await member.library.disconnect()
     member.work?.note('E')
   },
