@@ -17,6 +17,8 @@ use crate::slots::SlotSet;
 const PARTS_OF_A_SIDE: u64 = 64;
 /// The most slots of an atom, however few records they have: records to come shall be dealt evenly, too.
 const WIDTH_MAX: usize = 64;
+/// A side is heavy if it exceeds an even one by one of so many parts. Nearly every cut leaves some side a little above even.
+const HEAVY_BY_PARTS: u64 = 4;
 
 /// A run of slots that is dealt as a whole. Slots of the run that the share does not have weigh nothing and go nowhere.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -133,7 +135,7 @@ impl Weights {
 ///
 /// Side 0 is the owner: if one slot alone is at least an even side, it stays there, since the owner is at work on it and
 /// whatever moves has to wait for that. Slots without records follow the number of slots, for the sake of records to come,
-/// and stay away from sides that have more than their part.
+/// and stay away from heavy sides, and from an owner to which that one slot is more than its part.
 pub fn deal(weights: &Weights, start: &[u64]) -> Vec<Side> {
     let mut sides = vec![Side::default(); start.len()];
     let mut load = start.to_vec();
@@ -143,6 +145,10 @@ pub fn deal(weights: &Weights, start: &[u64]) -> Vec<Side> {
         .fold(weights.total(), |sum, records| sum.saturating_add(*records));
     let even = total / (start.len().max(1) as u64);
     let pinned = weights.hottest().filter(|hottest| hottest.records >= even.max(1));
+    let is_heavy = |at: usize, records: u64| match (at, pinned) {
+        (0, Some(_)) => records > even,
+        _ => records > even.saturating_add(even / HEAVY_BY_PARTS),
+    };
     let mut order: Vec<Atom> = weights.atoms.clone();
     order.sort_by_key(|atom| (std::cmp::Reverse(atom.records), atom.first));
     for atom in order {
@@ -151,7 +157,10 @@ pub fn deal(weights: &Weights, start: &[u64]) -> Vec<Side> {
             () if is_pinned => Some(0),
             () if atom.records > 0 => lightest(&load, |at| (load.get(at), width.get(at))),
             () => lightest(&load, |at| {
-                (load.get(at).is_some_and(|records| *records > even), width.get(at))
+                (
+                    load.get(at).is_some_and(|records| is_heavy(at, *records)),
+                    width.get(at),
+                )
             }),
         };
         let Some(to) = to else { continue };

@@ -156,6 +156,21 @@ fn slots_without_records_are_dealt_by_number() {
 }
 
 #[test]
+fn a_side_with_a_few_records_more_has_its_part_of_the_keys_to_come() {
+    let keys = (0..64).map(|key| (Slot::new(key * 61).unwrap(), 500 + u64::from(key == 0)));
+    let counts = SlotCounts::exact(keys);
+    for count in [2, 3, 7] {
+        for side in deal(&weigh(&SlotSet::all(), &counts, count), &vec![0; count]) {
+            let slots = side.slots.len();
+            assert!(
+                slots.abs_diff(SLOTS / count) <= 64,
+                "{slots} slots for one of {count}"
+            );
+        }
+    }
+}
+
+#[test]
 fn a_cut_of_uniform_keys_is_a_few_runs_and_a_kilobyte() {
     let counts = workload(Keys::Uniform, 20_000, 1_000_000, 1);
     let weights = weigh(&SlotSet::all(), &counts, 2);

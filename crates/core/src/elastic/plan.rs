@@ -178,6 +178,11 @@ impl Planning<'_> {
                     self.count_candidate(&inputs, choice.victim);
                     continue;
                 }
+            } else {
+                let doubtful = self.gather.underestimated(&inputs);
+                if !doubtful.is_empty() {
+                    return self.plan.uncounted.extend(doubtful);
+                }
             }
             let asked = Inputs::Divide(Box::new(inputs));
             match self.ask(asked.clone()) {

@@ -166,6 +166,8 @@ pub struct ShareView {
     pub remaining: u64,
     /// Those of them that were handed out. They stay with the member, whatever moves.
     pub handed_out: u64,
+    /// Where nothing was counted, `remaining` goes by the number of slots: the share may have up to so many records more.
+    pub underestimate_max: u64,
     /// Per slot, if they were counted.
     pub counts: Option<ShareCounts>,
     /// Whether its chain has no room for another slice.

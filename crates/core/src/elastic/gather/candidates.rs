@@ -8,8 +8,9 @@ use super::{
 };
 use crate::elastic::counts::{Precision, SlotCounts};
 use crate::elastic::cut::{Hottest, weigh};
-use crate::elastic::divide::obstacle;
-use crate::elastic::inputs::{DivideRules, Facts};
+use crate::elastic::divide::{choose, obstacle};
+use crate::elastic::inputs::{DivideInputs, DivideRules, Facts};
+use crate::elastic::plan::Uncounted;
 use crate::elastic::settings::{ElasticSettings, Mode};
 use crate::elastic::snapshot::{Eligibility, MemberId, MemberState, Reading, ShareView, TopicView};
 use crate::slots::SlotSet;
@@ -73,6 +74,36 @@ impl<'a> Gather<'a> {
             )
         });
         all
+    }
+
+    /// After a refusal to divide: the shares that were not counted, and would be divided if they had as many records as they
+    /// may have. With few keys, a few slots have all of a backlog.
+    pub(in crate::elastic) fn underestimated(&self, refused: &DivideInputs) -> Vec<Uncounted> {
+        let may_be_divided = |holding: &Holding<'a>| {
+            let more = holding.share.map_or(0, |share| share.underestimate_max);
+            if more == 0 {
+                return false;
+            }
+            let at_most = Candidate {
+                remaining: holding.remaining.saturating_add(more),
+                ..self.candidate(holding, &refused.needy)
+            };
+            let inputs = DivideInputs {
+                paused: refused.paused,
+                needy: refused.needy.clone(),
+                candidates: vec![at_most],
+                more_candidates: 0,
+                victim: None,
+            };
+            choose(&inputs).is_ok()
+        };
+        let holdings = self.holdings(|of| !self.held.contains(&of)).into_iter();
+        let uncounted = holdings.filter(may_be_divided).map(|holding| Uncounted {
+            topic: holding.topic,
+            partition: holding.partition,
+            member: Some(holding.owner.clone()),
+        });
+        uncounted.collect()
     }
 
     /// A holding with all that matters for dividing it.

@@ -352,3 +352,43 @@ fn a_partition_without_slice_ids_left_is_not_divided() {
         "the owner needs one as well"
     );
 }
+
+/// A log whose records are all in the first eight slots.
+struct FewKeys {
+    end: Offset,
+}
+
+impl Counts for FewKeys {
+    fn records_from(&self, _: TopicId, _: i32, from: Offset) -> Option<SlotCounts> {
+        let records = (from..self.end).map(|offset| (slot(offset as u16 % 8), 1));
+        Some(SlotCounts::exact(records))
+    }
+}
+
+/// `a` has those eight slots, `b` all others and is done. Whether the planner wants a count, and what it decides with it.
+fn plan_for_few_keys(end: Offset) -> (bool, Vec<&'static str>) {
+    let mut world = World::with_backlog(&["a", "b"], end);
+    world.split("a", "b");
+    let empty = world.slots("a").difference(&(0..8).map(slot).collect());
+    world.release("a", "b", &empty);
+    let at = world.position("b");
+    let at = world.read(at, &[], end);
+    world.commit("b", moved(at, end));
+    world.bench.pass(2_000);
+    let (now, topics) = (world.bench.now, world.bench.topics.clone());
+    let (wanted, effects) = world.bench.coordinator.plan(now, &topics, &Uncounted);
+    world.bench.take(effects);
+    let (_, effects) = world.bench.coordinator.plan(now, &topics, &FewKeys { end });
+    world.bench.take(effects);
+    (!wanted.is_empty(), world.kinds())
+}
+
+#[test]
+fn a_share_of_few_slots_is_counted_before_it_is_called_too_small() {
+    assert_eq!(plan_for_few_keys(30_000), (true, vec!["steal"]));
+    assert_eq!(
+        plan_for_few_keys(150),
+        (false, vec![]),
+        "the whole log is too small"
+    );
+}

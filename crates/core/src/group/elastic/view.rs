@@ -356,11 +356,15 @@ fn share_view(chain: &ChainView, end: Offset, count: &dyn Fn(&Pieces) -> Option<
         true => 0,
         false => estimate(&chain.movable, end, count),
     };
+    let counts = count(&chain.movable);
+    let estimated_from = chain.movable.lowest().filter(|_| counts.is_none() && !is_done);
+    let movable_max = estimated_from.and_then(|from| u64::try_from(end.saturating_sub(from)).ok());
     ShareView {
         slots: chain.movable.slots(),
         remaining: movable.saturating_add(undone),
         handed_out: undone,
-        counts: count(&chain.movable).map(|movable| ShareCounts { movable, handed_out }),
+        underestimate_max: movable_max.map_or(0, |most| most.saturating_sub(movable)),
+        counts: counts.map(|movable| ShareCounts { movable, handed_out }),
         chain_full: !chain.has_room,
         rewound: chain.rewound != Rewound::No,
         blind: chain.is_blind,
