@@ -112,9 +112,9 @@ impl WhyNot {
                 "is of a partition without slice ids left; those of shares that are over come back after a week"
                     .to_owned()
             }
-            Self::HotKey { slot, records } => format!(
-                "has its {} records in slot {} alone, which one member must process in order",
-                number(*records),
+            // A share of one slot is not counted, and its estimate is far off just when the key is hot.
+            Self::HotKey { slot, .. } => format!(
+                "has all its records in slot {} alone, which one member must process in order",
                 slot.get()
             ),
             Self::Rewound => {
