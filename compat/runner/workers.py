@@ -29,7 +29,7 @@ class Workers(Shown):
     """Members of one group on a topic with one partition; that it may be divided is the default.
 
     Each works `record_us` on a record, `BATCH` records at a time, and commits behind each batch, all in the thread that polls:
-    as the simplest application does it. Without `record_us` they are slow until `drain`, and quick from then on.
+    as the simplest application does it. Without `record_us` they are slow until `hurry` or `drain`, and quick from then on.
     """
 
     def __init__(self, context, partitions=1, record_us=None, work=None, settings=None, client=None, **options):
@@ -249,9 +249,13 @@ class Workers(Shown):
 
         self.until(seconds, f"{name} works and commits", look)
 
+    def hurry(self):
+        """Members that were given no `record_us` are quick from now on."""
+        _set_pace(self._pace, self._draining_us)
+
     def drain(self, seconds=FENCED_SECONDS):
         """Waits until all that was written was worked on."""
-        _set_pace(self._pace, self._draining_us)
+        self.hurry()
         # The judge goes through every record: at each look, that would take a core from those who work.
         self.until(seconds, "all records are worked on", lambda: len(self.done()) >= len(self.written) and not self.judge().missing())
 

@@ -109,11 +109,11 @@ def grow(context, **options):
 @elastic("stream", few=("java-4.3", "sarama"))
 def stream(context, **options):
     """Records keep coming while members join, share, and leave: each comes to somebody, in order, and no offset is out of range."""
-    crew = Workers(context, record_us=400, **_no_reset(context), **options)
-    crew.write(8_000)
+    crew = Workers(context, **_no_reset(context), **options)
+    crew.write(12_000)
     # Who has no reset policy begins where the group says.
     console.run(context, "group", "reset", crew.group, "--topic", crew.topic, "--to-earliest", "--execute")
-    with crew.writing(3_000):
+    with crew.writing(1_000):
         crew.gather("m1", "m2", "m3")
         crew.spread(3)
         crew.until_begun("m2", "m3")
@@ -122,6 +122,8 @@ def stream(context, **options):
         crew.until_begun("m4", seconds=FENCED_SECONDS)
         crew.leave("m1")
         crew.spread(2)
+        crew.hurry()
+        crew.until(FENCED_SECONDS, "the members have caught up", lambda: len(crew.written) - len(crew.done()) < 1_000)
     crew.drain()
     crew.check()
     check(crew.decisions("split", done=True), "no split in the log of decisions")

@@ -81,6 +81,21 @@ def one_key(context):
     context.log(f"worked: {workers}")
 
 
+@scenario("elastic-few-keys", who=RAW, others=("librdkafka",), beyond_kafka=PLAIN)
+def few_keys(context):
+    """Three keys; a slow member gets two, in a share of two slots: the other takes one of them when it is done with its own."""
+    crew, names = several(context, 1, assignor="cooperative-sticky")
+    crew.write(RECORDS, key_of=lambda number: "most" if number % 50 == 0 else ("most", "b", "c")[number % 3])
+    crew.gather(*names)
+    crew.join("slow", record_us=5000)
+    crew.until_begun("slow")
+    crew.hurry()
+    crew.until(SOON_SECONDS, "a key is taken from the slow member", lambda: crew.decisions("steal", done=True))
+    crew.leave("slow")
+    crew.drain()
+    crew.check()
+
+
 @scenario("elastic-own-assignor", who=("java-4.3",), beyond_kafka=PLAIN)
 def own_assignor(context):
     """Members bring an assignor that the broker does not know: it deals as it would for others, the group stays plain and says why."""

@@ -69,7 +69,7 @@ def _refused(act, code, *words):
 def pages_of_interfaces(context):
     """Every page of the web interfaces shows what there is, with a divided group, a topic in queue mode, and our own console open."""
     console, show = OpenConsole(context.broker), Pages(context)
-    crew = Workers(context, record_us=1500)
+    crew = Workers(context, record_us=3000)
     crew.write(RECORDS)
     crew.gather("first", "second")
     crew.spread(2)
@@ -159,7 +159,7 @@ def _security(show, plain):
 def actions_of_interfaces(context):
     """What web interfaces change: topics, settings, partitions, records, offsets; what cannot be is refused in Kafka's words."""
     show, call, address = Pages(context), context.driver.call, context.broker.bootstrap
-    crew = Workers(context, record_us=1500)
+    crew = Workers(context, record_us=3000)
     crew.write(RECORDS)
     crew.gather("first", "second")
     crew.spread(2)
