@@ -13,6 +13,8 @@ from .wire import Wire
 _NUMBERS = itertools.count(1)
 # Between two looks at a condition.
 LOOK_SECONDS = 0.03
+# An old generation, a rebalance, an old member epoch; or no number, where the library itself refuses to send the commit.
+OVERTAKEN = (22, 27, 113, None)
 
 
 def pack(data):
@@ -116,7 +118,7 @@ class Consumer:
         try:
             self.commit()
         except ClientError as error:
-            if not (error.is_kafka(22, "generation") or error.is_kafka(27, "rebalanc") or error.is_kafka(113, "stale")):
+            if error.code not in OVERTAKEN:
                 raise
             self._context.log(f"{self.name}: {error}")
 

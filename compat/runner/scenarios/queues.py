@@ -26,12 +26,14 @@ class Readers:
             for number in range(size)
         ]
 
-    def pump(self):
-        """Takes what has come."""
+    def pump(self, settled=False):
+        """Takes what has come. Once the group has `settled`, no commit may be refused."""
         for member in self.members:
             records = member.take(30)
             self.came += [(int(record.value), record.partition) for record in records]
-            if records:
+            if records and settled:
+                member.commit()
+            elif records:
                 member.commit_unless_overtaken()
 
     def shares(self, queues):
@@ -51,23 +53,23 @@ def _three_groups(context, **options):
         written += count
         context.produce(topic, [Record(text, text, partition=at % PARTITIONS) for at, text in enumerate(values)])
 
-    def pump():
+    def pump(settled=False):
         for group in groups:
-            group.pump()
+            group.pump(settled)
 
     def is_spread(queues, shares):
         pump()
         return [group.shares(queues) for group in groups] == shares
 
-    def all_came():
-        pump()
+    def all_came(settled=False):
+        pump(settled)
         return all({number for number, _ in group.came} == set(range(written)) for group in groups)
 
     def write_to(queues, so_far=0):
         """While nobody joins or leaves, each record comes to each group once. All from number `so_far` on come from queues in use."""
         before = written
         write(120)
-        context.until(40, "each group has every record", all_came)
+        context.until(40, "each group has every record", lambda: all_came(settled=True))
         for group in groups:
             used = {partition for number, partition in group.came if number >= so_far}
             check(used <= set(range(queues)), f"records came from partitions {sorted(used)}")
