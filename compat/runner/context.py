@@ -118,7 +118,7 @@ class Consumer:
         try:
             self.commit()
         except ClientError as error:
-            if error.code not in OVERTAKEN:
+            if error.code not in OVERTAKEN or error.name == "DRIVER_TIMEOUT":
                 raise
             self._context.log(f"{self.name}: {error}")
 
