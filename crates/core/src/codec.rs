@@ -75,9 +75,11 @@ pub struct Encoder {
 }
 
 impl Encoder {
-    /// An empty encoder.
+    /// An empty encoder, with room for an entry of the usual size.
     pub fn new() -> Self {
-        Self::default()
+        Self {
+            out: Vec::with_capacity(128),
+        }
     }
 
     /// The bytes written.

@@ -16,6 +16,8 @@ const NEVER: Offset = Offset::MAX;
 #[derive(Clone, PartialEq, Eq)]
 pub struct Sieve {
     from: Arc<[Offset; SLOTS]>,
+    /// The lowest of them: every read asks for it.
+    start: Offset,
     to: Offset,
 }
 
@@ -24,6 +26,7 @@ impl Sieve {
     pub fn empty(to: Offset) -> Self {
         Self {
             from: Arc::new([NEVER; SLOTS]),
+            start: NEVER,
             to,
         }
     }
@@ -31,9 +34,11 @@ impl Sieve {
     /// Adds slots, each from the offset `from` on. A slot that is there already has the lower of both.
     pub fn add(&mut self, slots: &SlotSet, from: Offset) {
         let table = Arc::make_mut(&mut self.from);
-        for slot in slots.iter() {
-            let at = &mut table[slot.index()];
-            *at = from.min(*at);
+        for (first, last) in slots.runs() {
+            for at in &mut table[first.index()..=last.index()] {
+                *at = from.min(*at);
+            }
+            self.start = self.start.min(from);
         }
     }
 
@@ -64,19 +69,14 @@ impl Sieve {
     #[must_use]
     pub fn up_to(&self, to: Option<Offset>) -> Self {
         Self {
-            from: Arc::clone(&self.from),
             to: to.unwrap_or(NEVER),
+            ..self.clone()
         }
     }
 
     /// The lowest offset that can belong to the slice, or [`Offset::MAX`] if it has no slots.
     pub fn start(&self) -> Offset {
-        self.from.iter().copied().min().unwrap_or(NEVER)
-    }
-
-    /// Whether the slice has every record in `first..=last`, whatever its slot.
-    pub fn keeps_all(&self, first: Offset, last: Offset) -> bool {
-        last < self.to && self.from.iter().all(|from| *from <= first)
+        self.start
     }
 }
 
@@ -114,10 +114,12 @@ mod tests {
     }
 
     #[test]
-    fn all_slots_together_keep_everything_from_the_latest_start() {
+    fn it_starts_where_its_earliest_slot_does() {
         let mut sieve = Sieve::empty(100);
-        assert!(!sieve.keeps_all(0, 1) && sieve.start() == NEVER);
+        sieve.add(&SlotSet::empty(), 3);
+        assert_eq!(sieve.start(), NEVER);
         sieve.add(&SlotSet::all(), 20);
-        assert!(sieve.keeps_all(20, 99) && !sieve.keeps_all(19, 99) && !sieve.keeps_all(20, 100));
+        sieve.add(&SlotSet::all(), 30);
+        assert_eq!(sieve.up_to(None).start(), 20);
     }
 }

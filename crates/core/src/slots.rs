@@ -4,6 +4,7 @@
 //! moves as whole slots, so a set of them says exactly whose keys are whose.
 
 use std::fmt;
+use std::ops::Range;
 
 use anabranch_wire::slot::{SLOTS, Slot};
 
@@ -43,6 +44,26 @@ impl SlotSet {
         let was_missing = self.words[word] & bit == 0;
         self.words[word] |= bit;
         was_missing
+    }
+
+    /// Adds the slots of these numbers, as far as there are such.
+    pub fn insert_run(&mut self, numbers: Range<usize>) {
+        let (mut next, end) = (numbers.start, numbers.end.min(SLOTS));
+        while next < end {
+            let width = (end - next).min(64 - next % 64);
+            self.words[next / 64] |= u64::MAX >> (64 - width) << (next % 64);
+            next += width;
+        }
+    }
+
+    /// Adds the slots of another set.
+    pub fn insert_all(&mut self, other: &Self) {
+        self.change(other, |a, b| a | b);
+    }
+
+    /// Takes out the slots of another set, as far as they are there.
+    pub fn remove_all(&mut self, other: &Self) {
+        self.change(other, |a, b| a & !b);
     }
 
     /// Takes a slot out; says whether it was there.
@@ -111,7 +132,7 @@ impl SlotSet {
         })
     }
 
-    /// Runs of neighbouring slots as (first, last), both in the set, in rising order. For people to read.
+    /// Runs of neighbouring slots as (first, last), both in the set, in rising order.
     pub fn runs(&self) -> Vec<(Slot, Slot)> {
         let mut runs = Vec::new();
         let mut next = 0;
@@ -149,11 +170,15 @@ impl SlotSet {
     }
 
     fn zip_with(&self, other: &Self, f: impl Fn(u64, u64) -> u64) -> Self {
-        let mut words = Box::new([0; WORDS]);
-        for (out, (a, b)) in words.iter_mut().zip(self.words.iter().zip(other.words.iter())) {
-            *out = f(*a, *b);
+        let mut zipped = self.clone();
+        zipped.change(other, f);
+        zipped
+    }
+
+    fn change(&mut self, other: &Self, f: impl Fn(u64, u64) -> u64) {
+        for (a, b) in self.words.iter_mut().zip(other.words.iter()) {
+            *a = f(*a, *b);
         }
-        Self { words }
     }
 }
 
@@ -215,6 +240,14 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn a_run_is_its_slots_one_by_one(mut a in slots(), first in 0..4_200u16, end in 0..4_200u16) {
+            let mut slots = set(&a);
+            slots.insert_run(first.into()..end.into());
+            a.extend(first..end);
+            prop_assert_eq!(slots, set(&a));
+        }
+
         #[test]
         fn it_is_a_set(a in slots(), b in slots()) {
             let (x, y) = (set(&a), set(&b));

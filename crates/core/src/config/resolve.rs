@@ -1,6 +1,7 @@
 //! Where an effective value comes from.
 
 use super::{ConfigKey, Scope, lookup};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 /// Overrides of one resource: key to value.
@@ -55,13 +56,23 @@ pub fn candidates(
     own: Option<(&Values, Source)>,
     layers: Layers<'_>,
 ) -> Vec<Candidate> {
-    applying(key, own, layers).collect()
+    let candidate = |set: Set<'_>| Candidate {
+        name: set.name,
+        raw: set.raw.to_owned(),
+        value: set.value().into_owned(),
+        source: set.source,
+    };
+    applying(key, own, layers).map(candidate).collect()
 }
 
 /// The value in force; empty if the key has none.
-pub fn effective(key: &'static ConfigKey, own: Option<(&Values, Source)>, layers: Layers<'_>) -> String {
+pub fn effective<'a>(
+    key: &'static ConfigKey,
+    own: Option<(&'a Values, Source)>,
+    layers: Layers<'a>,
+) -> Cow<'a, str> {
     let strongest = applying(key, own, layers).next();
-    strongest.map(|first| first.value).unwrap_or_default()
+    strongest.map(Set::value).unwrap_or_default()
 }
 
 /// Looked for one by one, since most who ask want only the first.
@@ -69,7 +80,7 @@ fn applying<'a>(
     key: &'static ConfigKey,
     own: Option<(&'a Values, Source)>,
     layers: Layers<'a>,
-) -> impl Iterator<Item = Candidate> + 'a {
+) -> impl Iterator<Item = Set<'a>> + 'a {
     let layers = [
         (layers.broker, Source::Broker),
         (layers.cluster, Source::ClusterDefault),
@@ -93,36 +104,48 @@ fn applying<'a>(
 }
 
 /// The default is shown under the broker key that defines it, as Kafka does.
-fn default_of(key: &'static ConfigKey) -> Option<Candidate> {
+fn default_of<'a>(key: &'static ConfigKey) -> Option<Set<'a>> {
     let of_synonym = key.synonyms.iter().rev().find_map(|(name, factor)| {
         let default = lookup(Scope::Broker, name)?.default?;
         Some((*name, *factor, default))
     });
     let (name, factor, raw) = of_synonym.or(key.default.map(|default| (key.name, 1, default)))?;
-    Some(Candidate {
+    Some(Set {
         name,
-        raw: raw.to_owned(),
-        value: scaled(raw, factor),
+        raw,
+        factor,
         source: Source::Default,
     })
 }
 
-fn found(name: &'static str, factor: i64, values: &Values, source: Source) -> Option<Candidate> {
-    values.get(name).map(|raw| Candidate {
+fn found<'a>(name: &'static str, factor: i64, values: &'a Values, source: Source) -> Option<Set<'a>> {
+    values.get(name).map(|raw| Set {
         name,
-        raw: raw.clone(),
-        value: scaled(raw, factor),
+        raw,
+        factor,
         source,
     })
 }
 
-/// A value in a unit `factor` times as fine; -1 means "no bound" in every unit.
-fn scaled(raw: &str, factor: i64) -> String {
-    if factor == 1 {
-        return raw.to_owned();
-    }
-    match raw.trim().parse::<i64>() {
-        Ok(-1) | Err(_) => raw.to_owned(),
-        Ok(number) => number.saturating_mul(factor).to_string(),
+/// A [`Candidate`] of which nothing is copied: commits and the planner read settings all the time.
+#[derive(Clone, Copy)]
+struct Set<'a> {
+    name: &'static str,
+    raw: &'a str,
+    /// The unit of the key that was asked for is so many times as fine.
+    factor: i64,
+    source: Source,
+}
+
+impl<'a> Set<'a> {
+    /// In the unit of the key that was asked for; -1 means "no bound" in every unit.
+    fn value(self) -> Cow<'a, str> {
+        if self.factor == 1 {
+            return self.raw.into();
+        }
+        match self.raw.trim().parse::<i64>() {
+            Ok(-1) | Err(_) => self.raw.into(),
+            Ok(number) => number.saturating_mul(self.factor).to_string().into(),
+        }
     }
 }

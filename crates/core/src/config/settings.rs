@@ -1,8 +1,11 @@
 //! Typed values of the keys that have an effect, computed once when a configuration changes.
 
+use std::borrow::Cow;
+
 use super::resolve::{Layers, Source, Values, effective};
 use super::value::words_of;
-use super::{ConfigKey, Scope, lookup};
+use super::{Scope, lookup};
+use crate::elastic::{ElasticKeys, ElasticSettings, GroupElasticSettings};
 use crate::group::GroupSettings;
 use crate::limits;
 
@@ -50,6 +53,10 @@ pub struct BrokerSettings {
     pub producer_expiration_ms: u64,
     /// How often retention runs, in milliseconds.
     pub retention_check_ms: u64,
+    /// What a topic goes by in a group if neither has an `elastic.*` value of its own.
+    pub elastic: ElasticSettings,
+    /// What a group without such a value goes by as a whole.
+    pub elastic_group: GroupElasticSettings,
 }
 
 /// What one KIP-848 group goes by.
@@ -70,16 +77,16 @@ pub(crate) struct Reader<'a> {
     pub(crate) layers: Layers<'a>,
 }
 
-impl Reader<'_> {
-    pub(crate) fn text(&self, name: &str) -> String {
+impl<'a> Reader<'a> {
+    pub(crate) fn text(&self, name: &str) -> Cow<'a, str> {
         let Some(key) = lookup(self.scope, name) else {
-            return String::new();
+            return Cow::default();
         };
         let value = effective(key, self.own, self.layers);
         if key.check(&value).is_ok() {
             value
         } else {
-            default_of(key)
+            key.default.unwrap_or_default().into()
         }
     }
 
@@ -105,10 +112,6 @@ impl Reader<'_> {
     fn bound(&self, name: &str) -> Option<i64> {
         Some(self.number(name)).filter(|number| *number >= 0)
     }
-}
-
-fn default_of(key: &ConfigKey) -> String {
-    key.default.unwrap_or_default().to_owned()
 }
 
 impl TopicSettings {
@@ -151,6 +154,8 @@ impl BrokerSettings {
             delete_topics: read.flag("delete.topic.enable"),
             producer_expiration_ms: read.count("producer.id.expiration.ms"),
             retention_check_ms: read.count("log.retention.check.interval.ms"),
+            elastic: ElasticKeys::new(&Values::new(), &Values::new(), layers).all(),
+            elastic_group: GroupElasticSettings::new(&Values::new(), layers),
         }
     }
 }

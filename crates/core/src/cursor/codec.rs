@@ -247,7 +247,7 @@ fn get_slots(d: &mut Decoder<'_>) -> Read<SlotSet> {
 
 fn get_runs(d: &mut Decoder<'_>) -> Read<SlotSet> {
     let from = d.position();
-    let mut words = [0u64; 64];
+    let mut slots = SlotSet::empty();
     let mut behind = 0u64;
     d.list(|d| {
         let first = behind.saturating_add(d.uvar()?);
@@ -255,16 +255,14 @@ fn get_runs(d: &mut Decoder<'_>) -> Read<SlotSet> {
         if last >= 4096 {
             return Err(d.invalid("the run of slots before goes beyond the last slot"));
         }
-        for slot in first..=last {
-            words[(slot / 64) as usize] |= 1 << (slot % 64);
-        }
+        slots.insert_run(first as usize..last as usize + 1);
         behind = last + 2;
         Ok(())
     })?;
     if d.position() - from >= WORDS_BYTES {
         return Err(d.invalid("the runs of slots before would be shorter as words"));
     }
-    Ok(SlotSet::from_words(words))
+    Ok(slots)
 }
 
 fn put_pieces(e: &mut Encoder, pieces: &Pieces) {

@@ -39,7 +39,7 @@ impl Pieces {
     pub fn slots(&self) -> SlotSet {
         let mut all = SlotSet::empty();
         for slots in self.0.values() {
-            all = all.union(slots);
+            all.insert_all(slots);
         }
         all
     }
@@ -71,8 +71,7 @@ impl Pieces {
             return;
         }
         self.remove(slots);
-        let set = self.0.entry(from).or_insert_with(SlotSet::empty);
-        *set = set.union(slots);
+        self.0.entry(from).or_default().insert_all(slots);
     }
 
     /// Puts all of `other` in.
@@ -85,9 +84,7 @@ impl Pieces {
     /// Takes slots out, as far as they are here.
     pub fn remove(&mut self, slots: &SlotSet) {
         self.0.retain(|_, set| {
-            if !set.is_disjoint(slots) {
-                *set = set.difference(slots);
-            }
+            set.remove_all(slots);
             !set.is_empty()
         });
     }

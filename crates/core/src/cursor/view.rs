@@ -9,6 +9,7 @@ use super::live::{Live, Mark};
 use super::offset::{Position, SliceId};
 use super::pieces::Pieces;
 use crate::ids::Offset;
+use crate::slots::SlotSet;
 
 /// One chain, for the planner.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -123,7 +124,7 @@ impl Divided {
 fn undone(live: &Live, name: SliceId, chain: &Chain) -> Undone {
     let mut undone = Undone::default();
     // A busy member has tens of thousands of records in work, and this is asked at every look of the planner.
-    let mut by_slot = vec![0u32; SLOTS];
+    let (mut by_slot, mut met) = (Vec::new(), SlotSet::empty());
     for (at, slice) in chain.slices.iter().enumerate() {
         let from = if at == 0 { chain.pos } else { slice.start };
         let Some(found) = live.slice(name, slice.id) else {
@@ -134,14 +135,13 @@ fn undone(live: &Live, name: SliceId, chain: &Chain) -> Undone {
         undone.and_more |= !found.is_known || found.block.is_some_and(|block| block.until > behind);
         undone.unlisted = undone.unlisted.saturating_add(found.unlisted(from));
         for record in found.undone(from).into_iter().flatten() {
-            if let Some(count) = by_slot.get_mut(record.slot.index()) {
-                *count += 1;
+            if by_slot.is_empty() {
+                by_slot = vec![0u32; SLOTS];
             }
+            by_slot[record.slot.index()] += 1;
+            met.insert(record.slot);
         }
     }
-    let counted = (0..).zip(by_slot).filter(|(_, count)| *count > 0);
-    undone.by_slot = counted
-        .filter_map(|(number, count)| Some((Slot::new(number)?, count)))
-        .collect();
+    undone.by_slot = met.iter().map(|slot| (slot, by_slot[slot.index()])).collect();
     undone
 }

@@ -104,11 +104,12 @@ pub struct DecisionLog {
     bytes_max: usize,
 }
 
-/// An entry with its number and its size in bytes.
+/// An entry with its number.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Kept {
     number: u64,
-    size: usize,
+    /// The decision or refusal as a snapshot has it: one is taken while requests wait, and has all entries of all groups.
+    encoded: Box<[u8]>,
     entry: Entry,
     settled: Option<Settled>,
 }
@@ -141,8 +142,7 @@ impl DecisionLog {
 
     /// Adds a decision; its number is larger than that of each entry before it.
     pub fn decide(&mut self, decision: Decision) -> u64 {
-        let size = decision.encode().len();
-        self.push(size, Entry::Decided(decision))
+        self.push(decision.encode().into(), Entry::Decided(decision))
     }
 
     /// Adds a refusal, or counts it if it is among those since the last decision. Only the first of a kind need be durable.
@@ -156,7 +156,7 @@ impl DecisionLog {
             Entry::Refused { refusal: old, .. } => is_same(old, &refusal),
             Entry::Decided(_) => false,
         });
-        let size = refusal.encode().len();
+        let encoded: Box<[u8]> = refusal.encode().into();
         if let Some(kept) = repeated
             && let Entry::Refused {
                 refusal: old, times, ..
@@ -164,8 +164,8 @@ impl DecisionLog {
         {
             *old = refusal;
             *times = times.saturating_add(1);
-            self.bytes = self.bytes - kept.size + size;
-            kept.size = size;
+            self.bytes = self.bytes - kept.encoded.len() + encoded.len();
+            kept.encoded = encoded;
             let number = kept.number;
             self.forget();
             return Noted::Repeated(number);
@@ -176,7 +176,7 @@ impl DecisionLog {
             first_ms,
             times: 1,
         };
-        Noted::New(self.push(size, entry))
+        Noted::New(self.push(encoded, entry))
     }
 
     /// The entry that [`DecisionLog::refuse`] would count up for this refusal.
@@ -228,13 +228,13 @@ impl DecisionLog {
         self.bytes
     }
 
-    fn push(&mut self, size: usize, entry: Entry) -> u64 {
+    fn push(&mut self, encoded: Box<[u8]>, entry: Entry) -> u64 {
         let number = self.next;
         self.next += 1;
-        self.bytes += size;
+        self.bytes += encoded.len();
         self.entries.push_back(Kept {
             number,
-            size,
+            encoded,
             entry,
             settled: None,
         });
@@ -246,7 +246,7 @@ impl DecisionLog {
         while self.entries.len() > 1 && (self.entries.len() > self.entries_max || self.bytes > self.bytes_max)
         {
             if let Some(kept) = self.entries.pop_front() {
-                self.bytes -= kept.size;
+                self.bytes -= kept.encoded.len();
             }
         }
     }
@@ -258,20 +258,16 @@ impl DecisionLog {
         e.list(&self.entries, |e, kept| {
             e.uvar(kept.number);
             match &kept.entry {
-                Entry::Decided(decision) => {
+                Entry::Decided(_) => {
                     e.u8(1);
-                    e.bytes(&decision.encode());
+                    e.bytes(&kept.encoded);
                     e.opt(kept.settled.as_ref(), |e, settled| settled.put(e));
                 }
-                Entry::Refused {
-                    refusal,
-                    first_ms,
-                    times,
-                } => {
+                Entry::Refused { first_ms, times, .. } => {
                     e.u8(2);
                     e.ivar(*first_ms);
                     e.uvar(*times);
-                    e.bytes(&refusal.encode());
+                    e.bytes(&kept.encoded);
                 }
             }
         });
@@ -294,12 +290,12 @@ impl DecisionLog {
         let next = d.uvar()?;
         let mut log = Self::new(entries_max, bytes_max);
         let entries = d.list(|d| Ok::<_, CodecError>((d.uvar()?, get_entry(d, found)?)))?;
-        for (number, (size, entry, settled)) in entries {
+        for (number, (encoded, entry, settled)) in entries {
             if number < log.next || number >= next {
                 return Err(d.invalid("the entries of a decision log are not in order"));
             }
             log.next = number;
-            log.push(size, entry);
+            log.push(encoded.into(), entry);
             if let Some(settled) = settled {
                 log.settle(number, settled);
             }
@@ -309,7 +305,10 @@ impl DecisionLog {
     }
 }
 
-fn get_entry(d: &mut Decoder<'_>, version: u64) -> Result<(usize, Entry, Option<Settled>), CodecError> {
+fn get_entry<'a>(
+    d: &mut Decoder<'a>,
+    version: u64,
+) -> Result<(&'a [u8], Entry, Option<Settled>), CodecError> {
     match d.u8()? {
         1 => {
             let bytes = d.bytes()?;
@@ -318,7 +317,7 @@ fn get_entry(d: &mut Decoder<'_>, version: u64) -> Result<(usize, Entry, Option<
                 1 => None,
                 _ => d.opt(Settled::get)?,
             };
-            Ok((bytes.len(), entry, settled))
+            Ok((bytes, entry, settled))
         }
         2 => {
             let (first_ms, times) = (d.ivar()?, d.uvar()?);
@@ -329,7 +328,7 @@ fn get_entry(d: &mut Decoder<'_>, version: u64) -> Result<(usize, Entry, Option<
                 first_ms,
                 times,
             };
-            Ok((bytes.len(), entry, None))
+            Ok((bytes, entry, None))
         }
         tag => Err(CodecError::UnknownTag {
             at: d.position(),

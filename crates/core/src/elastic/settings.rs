@@ -1,5 +1,7 @@
 //! What an elastic group goes by: typed values of the `elastic.*` keys.
 
+use std::borrow::Cow;
+
 use crate::config::{Layers, Reader, Scope, Source, Values, lookup};
 
 /// How a topic follows the size of its groups (`elastic.mode`).
@@ -104,8 +106,8 @@ impl<'a> ElasticKeys<'a> {
         }
     }
 
-    fn text(&self, key: &str) -> String {
-        self.reader(key).text(key).trim().to_owned()
+    fn text(&self, key: &str) -> Cow<'a, str> {
+        self.reader(key).text(key)
     }
 
     fn count(&self, key: &str) -> u64 {
@@ -115,7 +117,7 @@ impl<'a> ElasticKeys<'a> {
     /// `elastic.mode`. That a topic is in queue mode is not a group's to say; it can only be off for the group, which then
     /// does not count.
     pub fn mode(&self) -> Mode {
-        let mode = mode(&self.text("elastic.mode"));
+        let mode = mode(self.text("elastic.mode").trim());
         match (self.mode_of_topic(), mode) {
             (Mode::Queues, Mode::Slices) => Mode::Queues,
             _ => mode,
@@ -129,7 +131,7 @@ impl<'a> ElasticKeys<'a> {
 
     /// `elastic.commit.evidence`.
     pub fn evidence(&self) -> CommitEvidence {
-        match self.text("elastic.commit.evidence").as_str() {
+        match self.text("elastic.commit.evidence").trim() {
             "latest" => CommitEvidence::Latest,
             _ => CommitEvidence::Previous,
         }

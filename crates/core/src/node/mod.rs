@@ -214,6 +214,7 @@ impl Node {
             state: &self.state,
             logs: &self.logs,
             layers: layers(&self.options, &self.state),
+            settings: &self.settings,
         };
         (&mut self.groups, partitions)
     }
@@ -224,6 +225,7 @@ impl Node {
             state: &self.state,
             logs: &self.logs,
             layers: self.layers(),
+            settings: &self.settings,
         }
     }
 

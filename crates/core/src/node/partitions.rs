@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::config::{Layers, Values};
+use crate::config::{BrokerSettings, Layers, Values};
 use crate::elastic::{CommitEvidence, ElasticKeys, ElasticSettings, GroupElasticSettings, Mode};
 use crate::group::{TopicView, Topics};
 use crate::ids::{LogId, Offset, TopicId};
@@ -18,6 +18,7 @@ pub struct Partitions<'a> {
     pub(super) state: &'a State,
     pub(super) logs: &'a BTreeMap<LogId, Log>,
     pub(super) layers: Layers<'a>,
+    pub(super) settings: &'a BrokerSettings,
 }
 
 impl Partitions<'_> {
@@ -25,11 +26,13 @@ impl Partitions<'_> {
         self.logs.get(&self.state.topic_by_id(topic)?.log(partition)?)
     }
 
-    fn elastic_keys(&self, group: &str, topic: TopicId) -> ElasticKeys<'_> {
+    /// The keys of a topic in a group, if either has one of its own. Most have none, and every commit asks.
+    fn own_keys(&self, group: &str, topic: TopicId) -> Option<ElasticKeys<'_>> {
         let topic = self.state.topic_by_id(topic);
         let of_topic = topic.map_or(&NONE, |topic| &topic.configs);
         let of_group = self.state.group_configs(group).unwrap_or(&NONE);
-        ElasticKeys::new(of_topic, of_group, self.layers)
+        let is_own = has_elastic_key(of_topic) || has_elastic_key(of_group);
+        is_own.then(|| ElasticKeys::new(of_topic, of_group, self.layers))
     }
 }
 
@@ -63,19 +66,25 @@ impl Topics for Partitions<'_> {
     }
 
     fn elastic_mode(&self, group: &str, topic: TopicId) -> Mode {
-        self.elastic_keys(group, topic).mode()
+        let own = self.own_keys(group, topic);
+        own.map_or(self.settings.elastic.mode, |keys| keys.mode())
     }
 
     fn commit_evidence(&self, group: &str, topic: TopicId) -> CommitEvidence {
-        self.elastic_keys(group, topic).evidence()
+        let own = self.own_keys(group, topic);
+        own.map_or(self.settings.elastic.evidence, |keys| keys.evidence())
     }
 
     fn elastic(&self, group: &str, topic: TopicId) -> ElasticSettings {
-        self.elastic_keys(group, topic).all()
+        let own = self.own_keys(group, topic);
+        own.map_or_else(|| self.settings.elastic.clone(), |keys| keys.all())
     }
 
     fn elastic_group(&self, group: &str) -> GroupElasticSettings {
-        GroupElasticSettings::new(self.state.group_configs(group).unwrap_or(&NONE), self.layers)
+        let own = self.state.group_configs(group);
+        own.map_or(self.settings.elastic_group, |own| {
+            GroupElasticSettings::new(own, self.layers)
+        })
     }
 
     fn excluded_from_division(&self, topic: TopicId) -> Option<String> {
@@ -83,9 +92,14 @@ impl Topics for Partitions<'_> {
         if topic.name.starts_with("__") {
             return Some("it is an internal topic".to_owned());
         }
-        let is_compacted = topic.settings(self.layers).compact;
+        // Each of its logs has the topic's settings ready.
+        let is_compacted = self.log(topic.id, 0).is_some_and(|log| log.settings().compact);
         is_compacted.then(|| "it is compacted: its readers want the latest value of each key".to_owned())
     }
+}
+
+fn has_elastic_key(values: &Values) -> bool {
+    values.keys().any(|key| key.starts_with("elastic."))
 }
 
 fn view(topic: &Topic) -> TopicView<'_> {

@@ -225,6 +225,7 @@ impl Node {
             state,
             logs,
             groups,
+            settings,
             queue_watches,
             ..
         } = self;
@@ -232,6 +233,7 @@ impl Node {
             state,
             logs,
             layers: layers(options, state),
+            settings,
         };
         let readers = groups.queue_readers(&partitions, state.queues().keys());
         let surroundings = Surroundings {

@@ -225,6 +225,8 @@ fn starts(sieve: &Sieve) -> Vec<Offset> {
         .map(|slot| sieve.from_of(slot))
         .filter(|from| *from < sieve.to())
         .collect();
+    // Neighbours mostly begin together, so that few are left to be sorted.
+    starts.dedup();
     starts.sort_unstable();
     starts.dedup();
     starts

@@ -28,11 +28,12 @@ struct Writer {
 
 impl Writer {
     fn name(&mut self, name: &str) {
-        let next = self.names.len() as u64;
-        let number = *self.known.entry(name.to_owned()).or_insert(next);
-        if number == next {
+        let number = self.known.get(name).copied().unwrap_or_else(|| {
+            let next = self.names.len() as u64;
+            self.known.insert(name.to_owned(), next);
             self.names.push(name.to_owned());
-        }
+            next
+        });
         self.e.uvar(number);
     }
 

@@ -71,9 +71,7 @@ pub(super) fn get_slots(r: &mut Reader<'_>) -> Read<SlotSet> {
                 if next > SLOTS as u64 {
                     return Err(r.d.invalid("a run of slots goes beyond the last slot"));
                 }
-                for slot in (first as u16..next as u16).filter_map(Slot::new) {
-                    slots.insert(slot);
-                }
+                slots.insert_run(first as usize..next as usize);
             }
         }
         1 => {

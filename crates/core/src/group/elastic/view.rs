@@ -168,9 +168,8 @@ impl Coordinator {
         let end = step.topics.log_end(key.0, key.1);
         let chains = self.with_live(group, key, |live| divided.view(live));
         let count = |pieces: &Pieces| count_pieces(key, pieces, counts);
-        let (lowest, highest) = self.with_live(group, key, |live| divided.plain_probe(live).range());
         let mut view = DividedView {
-            one_position: lowest == highest,
+            one_position: self.with_live(group, key, |live| divided.resume(live).len() <= 1),
             ..DividedView::default()
         };
         for chain in chains.iter().filter(|chain| chain.state == ChainState::Held) {
@@ -188,7 +187,7 @@ impl Coordinator {
                     slots,
                     source: chain.member.clone(),
                     since_ms: transit.since_ms,
-                    remaining: estimate(&transit.pieces, end, &count),
+                    remaining: estimate(&transit.pieces, end, count(&transit.pieces).as_ref()),
                 });
             }
         }
@@ -213,14 +212,18 @@ impl Coordinator {
         let mut part = |slots: &SlotSet, promised: Option<&String>, set_aside| {
             let pieces = left.restricted(slots);
             left.remove(slots);
-            parts.extend((!pieces.is_empty()).then(|| Loose {
+            if pieces.is_empty() {
+                return;
+            }
+            let counts = count(&pieces);
+            parts.push(Loose {
                 slots: pieces.slots(),
                 promised: promised.cloned(),
                 since_ms,
-                remaining: estimate(&pieces, end, count),
-                counts: count(&pieces),
+                remaining: estimate(&pieces, end, counts.as_ref()),
+                counts,
                 set_aside,
-            }));
+            });
         };
         for (member, promised) in self.elastic.promises(group, key).into_iter().flatten() {
             part(promised, Some(member), None);
@@ -349,14 +352,15 @@ impl Load {
 
 fn share_view(chain: &ChainView, end: Offset, count: &dyn Fn(&Pieces) -> Option<SlotCounts>) -> ShareView {
     let by_slot = chain.undone.by_slot.iter();
-    let handed_out = SlotCounts::exact(by_slot.map(|(slot, records)| (*slot, u64::from(*records))));
-    let undone = handed_out.total().saturating_add(chain.undone.unlisted);
+    let handed_out = by_slot.map(|(slot, records)| (*slot, u64::from(*records)));
+    let listed: u64 = handed_out.clone().map(|(_, records)| records).sum();
+    let undone = listed.saturating_add(chain.undone.unlisted);
     let is_done = undone == 0 && !chain.undone.and_more && chain.undone_from.is_none_or(|from| from >= end);
+    let counts = count(&chain.movable);
     let movable = match is_done {
         true => 0,
-        false => estimate(&chain.movable, end, count),
+        false => estimate(&chain.movable, end, counts.as_ref()),
     };
-    let counts = count(&chain.movable);
     let estimated_from = chain.movable.lowest().filter(|_| counts.is_none() && !is_done);
     let movable_max = estimated_from.and_then(|from| u64::try_from(end.saturating_sub(from)).ok());
     ShareView {
@@ -364,7 +368,10 @@ fn share_view(chain: &ChainView, end: Offset, count: &dyn Fn(&Pieces) -> Option<
         remaining: movable.saturating_add(undone),
         handed_out: undone,
         underestimate_max: movable_max.map_or(0, |most| most.saturating_sub(movable)),
-        counts: counts.map(|movable| ShareCounts { movable, handed_out }),
+        counts: counts.map(|movable| ShareCounts {
+            movable,
+            handed_out: SlotCounts::exact(handed_out),
+        }),
         chain_full: !chain.has_room,
         rewound: chain.rewound != Rewound::No,
         blind: chain.is_blind,
@@ -376,17 +383,16 @@ fn share_view(chain: &ChainView, end: Offset, count: &dyn Fn(&Pieces) -> Option<
 
 /// Records of the pieces, if they were counted.
 fn count_pieces(key: Key, pieces: &Pieces, counts: &dyn Counts) -> Option<SlotCounts> {
-    let mut sum = SlotCounts::none();
-    for (from, slots) in pieces.iter() {
-        let counted = counts.records_from(key.0, key.1, from)?;
-        sum = sum.plus(&counted.only(slots));
-    }
-    Some(sum)
+    let mut each = pieces
+        .iter()
+        .map(|(from, slots)| Some(counts.records_from(key.0, key.1, from)?.only(slots)));
+    let first = each.next().unwrap_or_else(|| Some(SlotCounts::none()))?;
+    each.try_fold(first, |sum, counted| Some(sum.plus(&counted?)))
 }
 
 /// The same as one number; where nothing was counted, as if the records of all slots were equally many.
-fn estimate(pieces: &Pieces, end: Offset, count: &dyn Fn(&Pieces) -> Option<SlotCounts>) -> u64 {
-    if let Some(counted) = count(pieces) {
+fn estimate(pieces: &Pieces, end: Offset, counted: Option<&SlotCounts>) -> u64 {
+    if let Some(counted) = counted {
         return counted.total();
     }
     let of_all = anabranch_wire::slot::SLOTS as u64;
