@@ -44,7 +44,7 @@ pub enum Fault {
 
 struct SimFile {
     world: Arc<Mutex<World>>,
-    inode: u64,
+    inode: usize,
     access: Access,
 }
 
@@ -139,7 +139,7 @@ impl SimDisk {
 
     /// All files, by name.
     pub fn files(&self) -> Vec<PathBuf> {
-        lock(&self.world).names.keys().cloned().collect()
+        lock(&self.world).names.keys().map(PathBuf::from).collect()
     }
 }
 
@@ -187,7 +187,7 @@ impl Disk for SimDisk {
     fn lock(&self, path: &Path) -> Result<Box<dyn LockGuard>, LockError> {
         let mut world = lock(&self.world);
         world.powered().map_err(LockError::Io)?;
-        if !world.names.contains_key(path) {
+        if !world.names.contains_key(path.as_os_str()) {
             world.create(path).map_err(LockError::Io)?;
         }
         if !world.locks.insert(path.to_owned()) {

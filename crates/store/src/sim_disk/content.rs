@@ -1,14 +1,49 @@
 //! The bytes of a file, in pages that are shared until one of those who have them writes: what readers see and what is durable
 //! is mostly the same, and a power cut takes a copy of everything.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 /// As a block of direct IO, so that what the store writes is whole pages.
 const PAGE_BYTES: usize = 4096;
 
-type Page = Arc<[u8; PAGE_BYTES]>;
+/// Zeros at the end of a page are looked for so many at a time.
+const STEP_BYTES: usize = 128;
 
-static ZEROS: LazyLock<Page> = LazyLock::new(|| Arc::new([0; PAGE_BYTES]));
+/// [`PAGE_BYTES`] bytes, kept without the zeros at their end: a new segment has nothing else, and a small group is mostly padding.
+#[derive(Clone, Debug, Default)]
+struct Page(Option<Arc<[u8]>>);
+
+impl Page {
+    fn of(whole: &[u8]) -> Self {
+        let (steps, _) = whole.as_chunks();
+        let is_used = |step: &[u8; STEP_BYTES]| step.iter().fold(0, |any, byte| any | byte) != 0;
+        let last = steps.iter().rposition(is_used);
+        Self(last.map(|last| steps[..=last].as_flattened().into()))
+    }
+
+    fn read(&self, from: usize, buf: &mut [u8]) {
+        let kept = self
+            .0
+            .as_deref()
+            .and_then(|kept| kept.get(from..))
+            .unwrap_or_default();
+        let (front, zeros) = buf.split_at_mut(kept.len().min(buf.len()));
+        front.copy_from_slice(&kept[..front.len()]);
+        zeros.fill(0);
+    }
+
+    fn to_array(&self) -> [u8; PAGE_BYTES] {
+        let mut whole = [0; PAGE_BYTES];
+        self.read(0, &mut whole);
+        whole
+    }
+
+    fn change(&mut self, change: impl FnOnce(&mut [u8])) {
+        let mut whole = self.to_array();
+        change(&mut whole);
+        *self = Self::of(&whole);
+    }
+}
 
 /// Some bytes. Behind the last of them, its page is all zeros.
 #[derive(Clone, Debug, Default)]
@@ -38,14 +73,13 @@ impl Content {
 
     /// Cuts it off, or lengthens it with zeros.
     pub(super) fn resize(&mut self, len: usize) {
-        self.pages
-            .resize_with(len.div_ceil(PAGE_BYTES), || Arc::clone(&ZEROS));
+        self.pages.resize(len.div_ceil(PAGE_BYTES), Page::default());
         let used = len % PAGE_BYTES;
         if len < self.len
             && used > 0
             && let Some(last) = self.pages.last_mut()
         {
-            Arc::make_mut(last)[used..].fill(0);
+            last.change(|page| page[used..].fill(0));
         }
         self.len = len;
     }
@@ -58,7 +92,7 @@ impl Content {
         let mut rest = buf;
         for (page, within) in parts(position, rest.len()) {
             let (part, behind) = rest.split_at_mut(within.len());
-            part.copy_from_slice(&self.pages[page][within]);
+            self.pages[page].read(within.start, part);
             rest = behind;
         }
         true
@@ -70,9 +104,11 @@ impl Content {
         let mut rest = bytes;
         for (page, within) in parts(position, bytes.len()) {
             let (part, behind) = rest.split_at(within.len());
-            match part.try_into() {
-                Ok(whole) => self.pages[page] = Arc::new(whole),
-                Err(_) => Arc::make_mut(&mut self.pages[page])[within].copy_from_slice(part),
+            let page = &mut self.pages[page];
+            if part.len() == PAGE_BYTES {
+                *page = Page::of(part);
+            } else {
+                page.change(|page| page[within].copy_from_slice(part));
             }
             rest = behind;
         }
@@ -87,7 +123,10 @@ impl Content {
         let (first, whole) = (position / PAGE_BYTES, other.len / PAGE_BYTES);
         self.pages[first..first + whole].clone_from_slice(&other.pages[..whole]);
         if let Some(last) = other.pages.get(whole) {
-            self.write(position + whole * PAGE_BYTES, &last[..other.len % PAGE_BYTES]);
+            self.write(
+                position + whole * PAGE_BYTES,
+                &last.to_array()[..other.len % PAGE_BYTES],
+            );
         }
     }
 }
@@ -118,7 +157,7 @@ mod tests {
             let page = rng.below(5) as usize * PAGE_BYTES;
             let position = page + [0, rng.below(PAGE_BYTES as u64) as usize][rng.below(2) as usize];
             let len = [PAGE_BYTES, 2 * PAGE_BYTES, rng.below(9_000) as usize][rng.below(3) as usize];
-            let bytes = vec![step as u8 | 1; len];
+            let bytes = vec![if step % 5 == 0 { 0 } else { step as u8 | 1 }; len];
             match rng.below(8) {
                 0 => {
                     content.resize(len);

@@ -1,6 +1,7 @@
 //! What the simulated disk holds: what readers see, what is durable, and what lies between the two.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsString;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -55,11 +56,23 @@ struct Inode {
     changes: Vec<FileChange>,
 }
 
+/// The inode of each file, by its path as text: paths are compared piece by piece, which takes several times as long.
+type Names = BTreeMap<OsString, usize>;
+
 #[derive(Clone, Debug)]
 enum NameChange {
-    Create { path: PathBuf, inode: u64 },
-    Remove { path: PathBuf },
-    Rename { from: PathBuf, to: PathBuf, inode: u64 },
+    Create {
+        path: PathBuf,
+        inode: usize,
+    },
+    Remove {
+        path: PathBuf,
+    },
+    Rename {
+        from: PathBuf,
+        to: PathBuf,
+        inode: usize,
+    },
 }
 
 impl NameChange {
@@ -70,19 +83,19 @@ impl NameChange {
         }
     }
 
-    fn apply(&self, names: &mut BTreeMap<PathBuf, u64>) {
+    fn apply(&self, names: &mut Names) {
         match self {
             NameChange::Create { path, inode } => {
-                names.insert(path.clone(), *inode);
+                names.insert(path.into(), *inode);
             }
             NameChange::Remove { path } => {
-                names.remove(path);
+                names.remove(path.as_os_str());
             }
             NameChange::Rename { from, to, inode } => {
-                if names.get(from) == Some(inode) {
-                    names.remove(from);
+                if names.get(from.as_os_str()) == Some(inode) {
+                    names.remove(from.as_os_str());
                 }
-                names.insert(to.clone(), *inode);
+                names.insert(to.into(), *inode);
             }
         }
     }
@@ -90,9 +103,10 @@ impl NameChange {
 
 #[derive(Debug)]
 pub(super) struct World {
-    inodes: BTreeMap<u64, Inode>,
-    pub(super) names: BTreeMap<PathBuf, u64>,
-    durable_names: BTreeMap<PathBuf, u64>,
+    /// By their numbers.
+    inodes: Vec<Inode>,
+    pub(super) names: Names,
+    durable_names: Names,
     name_changes: Vec<NameChange>,
     folders: BTreeSet<PathBuf>,
     pub(super) locks: BTreeSet<PathBuf>,
@@ -139,7 +153,7 @@ fn apply_some(content: &mut Content, changes: &[FileChange], rng: &mut Rng) {
 impl World {
     pub(super) fn new(seed: u64) -> Self {
         World {
-            inodes: BTreeMap::new(),
+            inodes: Vec::new(),
             names: BTreeMap::new(),
             durable_names: BTreeMap::new(),
             name_changes: Vec::new(),
@@ -184,31 +198,43 @@ impl World {
         }
     }
 
-    pub(super) fn inode(&self, path: &Path) -> io::Result<u64> {
+    pub(super) fn inode(&self, path: &Path) -> io::Result<usize> {
         self.names
-            .get(path)
+            .get(path.as_os_str())
             .copied()
             .ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
     pub(super) fn visible(&self, path: &Path) -> Option<Vec<u8>> {
-        Some(self.inodes.get(self.names.get(path)?)?.visible.to_vec())
+        Some(
+            self.inodes
+                .get(*self.names.get(path.as_os_str())?)?
+                .visible
+                .to_vec(),
+        )
     }
 
     pub(super) fn used(&self) -> u64 {
-        let inodes: BTreeSet<_> = self.names.values().collect();
-        inodes.into_iter().map(|inode| self.len(*inode)).sum()
+        // After a power cut in a rename, a file may have two names.
+        let mut counted = vec![false; self.inodes.len()];
+        let is_new = |inode: &usize| !std::mem::replace(&mut counted[*inode], true);
+        let inodes = self.names.values().copied().filter(is_new);
+        inodes.map(|inode| self.len(inode)).sum()
     }
 
-    pub(super) fn len(&self, inode: u64) -> u64 {
+    pub(super) fn len(&self, inode: usize) -> u64 {
         self.inodes
-            .get(&inode)
+            .get(inode)
             .map_or(0, |inode| inode.visible.len() as u64)
     }
 
     /// Changes a file beyond the control of the operating system.
     pub(super) fn change(&mut self, path: &Path, mut change: impl FnMut(&mut Vec<u8>) -> bool) -> bool {
-        let Some(inode) = self.names.get(path).and_then(|inode| self.inodes.get_mut(inode)) else {
+        let Some(inode) = self
+            .names
+            .get(path.as_os_str())
+            .and_then(|inode| self.inodes.get_mut(*inode))
+        else {
             return false;
         };
         let mut content = inode.visible.to_vec();
@@ -219,22 +245,22 @@ impl World {
         done
     }
 
-    pub(super) fn create(&mut self, path: &Path) -> io::Result<u64> {
+    pub(super) fn create(&mut self, path: &Path) -> io::Result<usize> {
         let fault = self.operate()?;
         if let Some(fault) = fault.filter(|fault| *fault != Fault::PowerCut) {
             return Err(Self::error(fault));
         }
-        let inode = match self.names.get(path) {
+        let inode = match self.names.get(path.as_os_str()) {
             Some(&inode) => {
-                if let Some(file) = self.inodes.get_mut(&inode) {
+                if let Some(file) = self.inodes.get_mut(inode) {
                     file.visible.resize(0);
                     file.changes.push(FileChange::Len(0));
                 }
                 inode
             }
             None => {
-                let inode = self.inodes.len() as u64;
-                self.inodes.insert(inode, Inode::default());
+                let inode = self.inodes.len();
+                self.inodes.push(Inode::default());
                 self.change_name(NameChange::Create {
                     path: path.to_owned(),
                     inode,
@@ -297,7 +323,7 @@ impl World {
         };
         let files = self.names.iter().filter_map(|(child, inode)| {
             Some(DirEntry {
-                name: name_in(child)?,
+                name: name_in(child.as_ref())?,
                 is_dir: false,
                 bytes: self.len(*inode),
             })
@@ -333,17 +359,17 @@ impl World {
         Ok(())
     }
 
-    pub(super) fn read(&self, inode: u64, buf: &mut [u8], position: u64) -> io::Result<()> {
+    pub(super) fn read(&self, inode: usize, buf: &mut [u8], position: u64) -> io::Result<()> {
         self.powered()?;
         let position = place(position)?;
-        let file = self.inodes.get(&inode);
+        let file = self.inodes.get(inode);
         match file.is_some_and(|file| file.visible.read(position, buf)) {
             true => Ok(()),
             false => Err(io::ErrorKind::UnexpectedEof.into()),
         }
     }
 
-    pub(super) fn write(&mut self, inode: u64, buf: &[u8], position: u64) -> io::Result<()> {
+    pub(super) fn write(&mut self, inode: usize, buf: &[u8], position: u64) -> io::Result<()> {
         let fault = self.operate()?;
         let position = place(position)?;
         let growth = (position + buf.len()).saturating_sub(place(self.len(inode))?);
@@ -356,7 +382,7 @@ impl World {
             Some(Fault::IoError) => place(self.rng.below(buf.len() as u64 + 1))?,
             Some(Fault::PowerCut) | None => buf.len(),
         };
-        if let Some(file) = self.inodes.get_mut(&inode).filter(|_| len > 0) {
+        if let Some(file) = self.inodes.get_mut(inode).filter(|_| len > 0) {
             let bytes = Content::from(&buf[..len]);
             file.visible.write_shared(position, &bytes);
             file.changes.push(FileChange::Write { position, bytes });
@@ -364,7 +390,7 @@ impl World {
         fault.map_or(Ok(()), |fault| Err(Self::error(fault)))
     }
 
-    pub(super) fn set_len(&mut self, inode: u64, bytes: u64) -> io::Result<()> {
+    pub(super) fn set_len(&mut self, inode: usize, bytes: u64) -> io::Result<()> {
         if let Some(fault) = self.operate()? {
             return Err(Self::error(fault));
         }
@@ -373,16 +399,16 @@ impl World {
             return Err(Self::error(Fault::NoSpace));
         }
         let len = place(bytes)?;
-        if let Some(file) = self.inodes.get_mut(&inode) {
+        if let Some(file) = self.inodes.get_mut(inode) {
             file.visible.resize(len);
             file.changes.push(FileChange::Len(len));
         }
         Ok(())
     }
 
-    pub(super) fn sync(&mut self, inode: u64) -> io::Result<()> {
+    pub(super) fn sync(&mut self, inode: usize) -> io::Result<()> {
         let fault = self.operate()?;
-        let Some(file) = self.inodes.get_mut(&inode) else {
+        let Some(file) = self.inodes.get_mut(inode) else {
             return Ok(());
         };
         match fault {
@@ -408,8 +434,8 @@ impl World {
     }
 
     pub(super) fn take_away(&mut self, path: &Path) -> bool {
-        self.durable_names.remove(path);
-        self.names.remove(path).is_some()
+        self.durable_names.remove(path.as_os_str());
+        self.names.remove(path.as_os_str()).is_some()
     }
 
     pub(super) fn duplicate(&self) -> World {
@@ -418,16 +444,13 @@ impl World {
         copy.folders.clone_from(&self.folders);
         copy.names.clone_from(&self.names);
         copy.durable_names.clone_from(&self.names);
-        for (inode, file) in &self.inodes {
+        for file in &self.inodes {
             let (visible, durable) = (file.visible.clone(), file.visible.clone());
-            copy.inodes.insert(
-                *inode,
-                Inode {
-                    visible,
-                    durable,
-                    changes: Vec::new(),
-                },
-            );
+            copy.inodes.push(Inode {
+                visible,
+                durable,
+                changes: Vec::new(),
+            });
         }
         copy
     }
@@ -444,17 +467,14 @@ impl World {
                 change.apply(&mut after.names);
             }
         }
-        for (inode, file) in &self.inodes {
+        for file in &self.inodes {
             let mut durable = file.durable.clone();
             apply_some(&mut durable, &file.changes, &mut rng);
-            after.inodes.insert(
-                *inode,
-                Inode {
-                    visible: durable.clone(),
-                    durable,
-                    changes: Vec::new(),
-                },
-            );
+            after.inodes.push(Inode {
+                visible: durable.clone(),
+                durable,
+                changes: Vec::new(),
+            });
         }
         after.durable_names.clone_from(&after.names);
         after
