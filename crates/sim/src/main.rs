@@ -12,6 +12,10 @@ use anabranch_sim::world::Keep;
 use anabranch_sim::{Outcome, Run};
 use clap::Parser;
 
+/// A run makes and drops small things all the time: with the system's allocator that is a sixth of its time.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Runs brokers, clients and faults from seeds, and checks every invariant.
 #[derive(Debug, Parser)]
 struct Args {

@@ -129,7 +129,7 @@ impl Net {
         true
     }
 
-    /// A client will say this of itself from now on.
+    /// A client will say this of itself on the connections that it opens from now on.
     pub fn introduce(&mut self, client: usize, introduction: Introduction) {
         self.introductions.insert(client, introduction);
     }

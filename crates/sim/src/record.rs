@@ -1,6 +1,8 @@
 //! What is in the records: each has a number that no other has, and everything else in it follows from the number.
 //! So whoever reads a record can tell whether it is one that was sent, whole, and to this partition.
 
+use std::sync::LazyLock;
+
 use anabranch_core::ids::TopicId;
 use anabranch_wire::batch::{BatchBuilder, Compression, DecompressLimits, records};
 use bytes::Bytes;
@@ -9,6 +11,9 @@ use crate::rng::Rng;
 
 /// The number of a record, unique in the run.
 pub type RecordId = u64;
+
+/// How many keys there are.
+const KEYS: u64 = 80;
 
 /// Bounds for reading batches back; the model clients send far less.
 const LIMITS: DecompressLimits = DecompressLimits {
@@ -24,7 +29,7 @@ pub struct Sent {
     /// Whether it is idempotent.
     pub idempotent: bool,
     /// Topic name.
-    pub topic: String,
+    pub topic: &'static str,
     /// Topic id, if the producer named the topic by its id.
     pub id: Option<TopicId>,
     /// Partition.
@@ -60,18 +65,17 @@ pub fn value(id: RecordId) -> Vec<u8> {
     } else {
         rng.between(0, 120)
     };
-    let mut value = id.to_be_bytes().to_vec();
+    let mut value = Vec::with_capacity(size_of::<RecordId>() + length as usize);
+    value.extend(id.to_be_bytes());
     value.extend((0..length).map(|at| (at as u8).wrapping_mul(31) ^ (id as u8)));
     value
 }
 
 /// The key of a record, if it has one.
-pub fn key(id: RecordId) -> Option<Vec<u8>> {
-    if id.is_multiple_of(3) {
-        None
-    } else {
-        Some(format!("key-{}", key_number(Rng::new(id).bits())).into_bytes())
-    }
+pub fn key(id: RecordId) -> Option<&'static [u8]> {
+    static ALL: LazyLock<Vec<String>> =
+        LazyLock::new(|| (0..KEYS).map(|number| format!("key-{number}")).collect());
+    (!id.is_multiple_of(3)).then(|| ALL[key_number(Rng::new(id).bits()) as usize].as_bytes())
 }
 
 /// Half of the records have few keys, others more; some keys are seldom used.
@@ -80,7 +84,7 @@ fn key_number(drawn: u64) -> u64 {
     match which {
         0..5 => rest % 4,
         5..8 => 4 + rest % 16,
-        _ => 20 + rest % 60,
+        _ => 20 + rest % (KEYS - 20),
     }
 }
 
@@ -99,7 +103,7 @@ pub fn batch(ids: &[RecordId], timestamp_ms: i64, producer: Option<(i64, i16, i3
     };
     builder.compression(compression, None);
     for id in ids {
-        builder.append(timestamp_ms, key(*id).as_deref(), Some(&value(*id)), &[]);
+        builder.append(timestamp_ms, key(*id), Some(&value(*id)), &[]);
     }
     builder.finish().expect("a few small records make a batch")
 }
@@ -113,7 +117,7 @@ pub fn read(batch: &[u8]) -> Result<Vec<(i64, RecordId)>, String> {
         let offset = set.offset_of(&record);
         let bytes = record.value.unwrap_or_default();
         let id = bytes.first_chunk::<8>().map(|raw| u64::from_be_bytes(*raw));
-        let Some(id) = id.filter(|id| bytes == value(*id) && record.key == key(*id).as_deref()) else {
+        let Some(id) = id.filter(|id| bytes == value(*id) && record.key == key(*id)) else {
             return Err(format!(
                 "the record at offset {offset} has content that nobody sent"
             ));

@@ -114,6 +114,7 @@ sights! {
     DivisionReset: "a division was ended by a reset",
     IdsRetired: "slice ids were retired",
     ReadOvertaken: "a slice was not any more what it was when it was read, and was read again",
+    RefreshedAtFence: "a member went back while slots waited at its fence, and got a fresh slice with that very answer",
     RecalledAfterRestart: "what had been handed out before a restart was read again",
     OrderedByOperator: "an operator had a partition divided, or its shares flow together",
     GroupPaused: "an operator paused a group, or let it go on",

@@ -4,7 +4,6 @@
 //! waiting costs nothing. Two clocks are derived from it, as in a computer: the monotonic one, and the wall clock, which
 //! a fault may set. Events of one instant happen in the order in which they were scheduled.
 
-use std::collections::BTreeMap;
 use std::fmt;
 
 use anabranch_core::ids::Now;
@@ -67,8 +66,8 @@ pub struct World {
     now_us: u64,
     /// How far the wall clock was set off.
     wall_skew_ms: i64,
-    queue: BTreeMap<(u64, u64), Event>,
-    scheduled: u64,
+    /// What will happen and when, the next one last: most events are near when they are scheduled.
+    queue: Vec<(u64, Event)>,
     step: u64,
     /// A hash of when events came, and of the draws before them.
     course: u64,
@@ -102,8 +101,7 @@ impl World {
             rng: Rng::new(seed),
             now_us: 0,
             wall_skew_ms: 0,
-            queue: BTreeMap::new(),
-            scheduled: 0,
+            queue: Vec::new(),
             step: 0,
             course: 0,
             trace: Trace {
@@ -162,8 +160,9 @@ impl World {
 
     /// Lets something happen at a moment, or now if that has passed.
     pub fn at_us(&mut self, at_us: u64, event: Event) {
-        self.scheduled += 1;
-        self.queue.insert((at_us.max(self.now_us), self.scheduled), event);
+        let at_us = at_us.max(self.now_us);
+        let later = self.queue.partition_point(|(other_us, _)| *other_us > at_us);
+        self.queue.insert(later, (at_us, event));
     }
 
     /// Lets something happen when the monotonic clock shows this, or now.
@@ -174,22 +173,15 @@ impl World {
     /// Lets these requests arrive now, in their order.
     pub fn hasten(&mut self, calls: &[CallId]) {
         let is_one = |event: &Event| matches!(event, Event::Arrive(_, call, _) if calls.contains(call));
-        let keys: Vec<_> = self
-            .queue
-            .iter()
-            .filter(|(_, event)| is_one(event))
-            .map(|(key, _)| *key)
-            .collect();
-        for key in keys {
-            if let Some(event) = self.queue.remove(&key) {
-                self.at_us(self.now_us, event);
-            }
+        let found: Vec<_> = self.queue.extract_if(.., |(_, event)| is_one(event)).collect();
+        for (_, event) in found.into_iter().rev() {
+            self.at_us(self.now_us, event);
         }
     }
 
     /// The next event; time moves on to it.
     pub fn advance(&mut self) -> Option<Event> {
-        let ((at_us, _), event) = self.queue.pop_first()?;
+        let (at_us, event) = self.queue.pop()?;
         self.now_us = at_us;
         self.step += 1;
         self.course =

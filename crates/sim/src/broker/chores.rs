@@ -1,6 +1,7 @@
 //! What the broker does by itself, at moments that chance chooses: the server's background tasks and commit thread.
 
-use anabranch_core::ids::Lsn;
+use anabranch_core::ids::{LogId, Lsn};
+use anabranch_core::node::LogEffect;
 use anabranch_engine::{Deleted, log_stats};
 use anabranch_store::Step;
 
@@ -29,7 +30,7 @@ impl Broker {
         match chore {
             Chore::Commit => process.commit_group(ctx, life),
             Chore::Groups => process.on_time(ctx),
-            Chore::Fetches => {}
+            Chore::Fetches => process.stir_due(ctx),
             Chore::Snapshot => process.snapshot(ctx, life),
             Chore::Maintain => process.maintain(ctx, life),
             Chore::Retention => process.retain(ctx, life),
@@ -62,7 +63,10 @@ impl Process {
             self.store().last()
         ));
         let effects = self.engine.committed(committed, &told.tails);
-        self.wakes += u64::from(!told.tails.is_empty() || !effects.is_empty());
+        let grown = told.tails.iter().map(|(log, _)| *log);
+        let moved: Vec<LogId> = grown.chain(effects.iter().map(LogEffect::log)).collect();
+        self.wake(&moved);
+        self.stir_due(ctx);
         self.effects.extend(effects);
         ctx.committed(committed.0, false);
         if committed.0 - before.0 >= MANY {

@@ -25,8 +25,8 @@ pub(super) struct Fetching {
     /// What was read and has not been reserved: the server reads without its lock, so that anything may happen in between.
     held: Option<(Look, Reads)>,
     held_until_ms: u64,
-    /// How often such fetches had been woken when it looked last, if it has looked.
-    looked: Option<u64>,
+    /// The logs in which it has found too little; none: it has not looked, or was woken since.
+    waits_on: Option<Vec<LogId>>,
 }
 
 /// A fetch that looks again so often without waiting looks for ever.
@@ -45,15 +45,20 @@ impl Fetching {
             is_parked: false,
             held: None,
             held_until_ms: 0,
-            looked: None,
+            waits_on: None,
         }
     }
 
-    /// Whether it looks now: for the first time, since it was woken like all that wait, or since its time has come. As in the
+    /// Whether it looks now: for the first time, since it was woken, or since its time has come. As in the
     /// server, nobody looks without a reason.
-    pub(super) fn looks(&self, ctx: &Ctx<'_>, wakes: u64) -> bool {
-        let now_ms = ctx.world.now().mono_ms;
-        self.looked != Some(wakes) || now_ms >= self.until_ms || self.held.is_some()
+    pub(super) fn looks(&self, now_ms: u64) -> bool {
+        self.waits_on.is_none() || now_ms >= self.until_ms
+    }
+
+    /// Something is different in these logs. Says whether that ends its waiting.
+    pub(super) fn wake(&mut self, logs: &[LogId]) -> bool {
+        let is_one = |waited: &mut Vec<LogId>| waited.iter().any(|log| logs.contains(log));
+        self.waits_on.take_if(is_one).is_some()
     }
 
     /// Whether what was just read is to be looked at again only later. Once for each fetch at most.
@@ -116,7 +121,7 @@ impl Process {
         fetching: &mut Fetching,
     ) -> Option<(Vec<Got>, Lsn)> {
         let now = ctx.world.now();
-        fetching.looked = Some(self.wakes);
+        fetching.waits_on = None;
         let is_due = now.mono_ms >= fetching.until_ms;
         if now.mono_ms < fetching.held_until_ms {
             return None;
@@ -133,7 +138,13 @@ impl Process {
                     return None;
                 }
                 let after = match self.engine.reserve(now, &look, &reads) {
-                    Some(outcome) if Fetch::has_slices(&look) => self.pass_on(outcome),
+                    Some(outcome) if Fetch::has_slices(&look) => {
+                        // Nothing else that is done for an answer changes what anybody reads.
+                        if !outcome.look_again.is_empty() {
+                            ctx.saw(Sight::RefreshedAtFence);
+                        }
+                        self.pass_on(outcome)
+                    }
                     Some(_) => Lsn(0),
                     None if self.fault == Some(Fault::ReadUnchecked) => Lsn(0),
                     None => {
@@ -146,6 +157,7 @@ impl Process {
                 return Some((got.collect(), after));
             }
             if !is_searched {
+                fetching.waits_on = Some(look.iter().flatten().map(|seen| seen.log).collect());
                 return None;
             }
         }

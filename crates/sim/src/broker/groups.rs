@@ -1,6 +1,7 @@
 //! Requests about groups: from the model's messages to the coordinator and back.
 
 use std::collections::BTreeSet;
+use std::rc::Rc;
 
 use anabranch_core::group::{
     Answer as GroupAnswer, Caller, CommitAnswer, Connection, ConsumerHeartbeat, OffsetCommit, Token, TopicRef,
@@ -31,25 +32,22 @@ pub(super) fn answer_of(node: &Node, answer: GroupAnswer) -> Answer {
 
 impl Process {
     /// Who speaks: on the connection of the lane, which a client opens with its first request, or on one that has broken.
-    pub(super) fn caller(&mut self, ctx: &Ctx<'_>, lane: Lane, call: CallId) -> Caller {
+    pub(super) fn caller(&mut self, ctx: &Ctx<'_>, lane: Lane, call: CallId) -> Rc<Caller> {
+        let is_late = ctx.net.is_late(call);
+        if let Some(caller) = self.connections.get(&lane).filter(|_| !is_late) {
+            return Rc::clone(caller);
+        }
+        self.last_connection += 1;
         let introduction = ctx.net.introduction(lane.0);
-        let mut caller = Caller {
+        let caller = Rc::new(Caller {
             client_id: introduction.client_id,
             host: introduction.host,
-            connection: Connection(self.last_connection + 1),
+            connection: Connection(self.last_connection),
             software: introduction.software,
-        };
-        if ctx.net.is_late(call) {
-            self.last_connection += 1;
-            return caller;
-        }
-        match self.connections.get(&lane) {
-            Some(connection) => caller.connection = *connection,
-            None => {
-                self.last_connection += 1;
-                self.connections.insert(lane, caller.connection);
-                self.engine.introduced(&caller);
-            }
+        });
+        if !is_late {
+            self.connections.insert(lane, Rc::clone(&caller));
+            self.engine.introduced(&caller);
         }
         caller
     }
@@ -253,8 +251,8 @@ impl Process {
     /// A connection is gone: nobody waits for what is parked on it.
     pub(super) fn disconnected(&mut self, ctx: &mut Ctx<'_>, lane: Lane) {
         self.lanes.remove(&lane);
-        if let Some(connection) = self.connections.remove(&lane) {
-            self.engine.connection_closed(connection);
+        if let Some(caller) = self.connections.remove(&lane) {
+            self.engine.connection_closed(caller.connection);
         }
         let tokens: Vec<_> = self
             .tokens

@@ -32,6 +32,7 @@ impl Broker {
             ctx.world.trace(format_args!("<- {lane:?} #{call} {brief}"));
         }
         process.handle(ctx, lane, call, request);
+        process.stirred.insert(lane);
         if ctx.net.is_orphan(call) {
             // Its connection is gone, so nothing is to wait behind its answer.
             ctx.saw(Sight::LateRequest);

@@ -1,6 +1,6 @@
 //! How a broker process begins and ends.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -48,6 +48,7 @@ impl Settings {
         Options {
             segment_bytes: self.segment_bytes,
             cache_bytes: self.cache_bytes,
+            read_cache_bytes: self.cache_bytes,
             index_cache_bytes: 16 << 10,
             pack_live_percent: self.pack_live_percent,
             spare_segments: 2,
@@ -147,10 +148,10 @@ impl Broker {
             scans: ScanCache::new(SCAN_CACHE_BYTES_MAX),
             disk,
             lanes: BTreeMap::new(),
+            stirred: BTreeSet::new(),
             tokens: BTreeMap::new(),
             connections: BTreeMap::new(),
             last_connection: 0,
-            wakes: 0,
             planning: Planning::default(),
             queueing: Queueing::default(),
             fault: self.settings.fault,

@@ -18,7 +18,8 @@ mod operating;
 mod planning;
 mod queueing;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 
 pub use life::node_options;
@@ -29,7 +30,7 @@ use planning::Planning;
 use queueing::Queueing;
 
 use anabranch_core::cursor::Fault;
-use anabranch_core::group::{Connection, Notice, Reply, Token};
+use anabranch_core::group::{Caller, Notice, Reply, Token};
 use anabranch_core::ids::{LogId, Lsn};
 use anabranch_core::meta::Command;
 use anabranch_core::node::{LogEffect, Node};
@@ -49,7 +50,7 @@ use crate::world::{Chore, Event};
 pub struct Settings {
     /// Size of a segment.
     pub segment_bytes: u64,
-    /// Memory for the newest groups; small, so that reads go to the disk as well.
+    /// Memory for the newest groups, and as much for what was read from disk; small, so that reads go to the disk as well.
     pub cache_bytes: usize,
     /// From which share of live bytes on segments are left alone.
     pub pack_live_percent: u32,
@@ -92,12 +93,12 @@ struct Process {
     scans: ScanCache,
     disk: FaultDisk,
     lanes: BTreeMap<Lane, VecDeque<(CallId, Slot)>>,
+    /// The lanes whose first answer may be ready to leave.
+    stirred: BTreeSet<Lane>,
     tokens: BTreeMap<Token, Lane>,
-    /// The connections that clients have opened, and the number of the newest.
-    connections: BTreeMap<Lane, Connection>,
+    /// The connections that clients have opened, each with who speaks on it, and the number of the newest.
+    connections: BTreeMap<Lane, Rc<Caller>>,
     last_connection: u64,
-    /// How often those that wait for records were woken.
-    wakes: u64,
     planning: Planning,
     queueing: Queueing,
     fault: Option<Fault>,
@@ -223,7 +224,7 @@ impl Process {
     /// Hands out the answers that came of a change. Returns the entry that its own answer waits for.
     fn pass_on(&mut self, outcome: Outcome) -> Lsn {
         let after = outcome.after;
-        self.wakes += u64::from(!outcome.look_again.is_empty());
+        self.wake(&outcome.look_again);
         self.planning.is_wanted |= outcome.plan_soon;
         let noticed = outcome.notices.into_iter().map(|notice| (after, notice));
         self.notices.extend(noticed);
@@ -238,6 +239,7 @@ impl Process {
         let Some(lane) = self.tokens.remove(&token) else {
             return;
         };
+        self.stirred.insert(lane);
         for (_, slot) in self.lanes.entry(lane).or_default() {
             if matches!(slot, Slot::Parked(parked) if *parked == token) {
                 *slot = Slot::Ready(Box::new(answer), after);
@@ -290,10 +292,38 @@ impl Process {
 
     /// Lets the answers go that may.
     fn flush(&mut self, ctx: &mut Ctx<'_>, life: u64) {
-        let waiting = self.lanes.iter().filter(|(_, slots)| !slots.is_empty());
-        let lanes: Vec<Lane> = waiting.map(|(lane, _)| *lane).collect();
-        for lane in lanes {
+        while let Some(lane) = self.stirred.pop_first() {
             while self.flush_front(ctx, life, lane) {}
+        }
+    }
+
+    /// Entries were committed, or a moment has come that a fetch waits for.
+    fn stir_due(&mut self, ctx: &Ctx<'_>) {
+        let (now_ms, committed) = (ctx.world.now().mono_ms, self.store().committed());
+        for (lane, slots) in &self.lanes {
+            let is_due = match slots.front() {
+                Some((_, Slot::Ready(_, after))) => *after <= committed,
+                Some((_, Slot::Fetch(fetching))) => fetching.looks(now_ms),
+                Some((_, Slot::Parked(_))) | None => false,
+            };
+            if is_due {
+                self.stirred.insert(*lane);
+            }
+        }
+    }
+
+    /// Fetches that wait on one of these logs look again. As in the server no other does, so that a wake that the engine
+    /// forgets is not made good by chance.
+    fn wake(&mut self, logs: &[LogId]) {
+        if logs.is_empty() {
+            return;
+        }
+        for (lane, slots) in &mut self.lanes {
+            if let Some((_, Slot::Fetch(fetching))) = slots.front_mut()
+                && fetching.wake(logs)
+            {
+                self.stirred.insert(*lane);
+            }
         }
     }
 
@@ -303,7 +333,7 @@ impl Process {
         };
         let answer = match slot {
             Slot::Ready(answer, after) if self.may_leave(after) => *answer,
-            Slot::Fetch(fetching) if !fetching.looks(ctx, self.wakes) => {
+            Slot::Fetch(fetching) if !fetching.looks(ctx.world.now().mono_ms) => {
                 self.unflush(lane, call, Slot::Fetch(fetching));
                 return false;
             }

@@ -55,7 +55,7 @@ impl Partition {
 #[derive(Debug)]
 pub struct Idempotent {
     seat: Seat,
-    topic: String,
+    topic: &'static str,
     id: Option<TopicId>,
     count: i32,
     producer: Option<(i64, i16)>,
@@ -71,10 +71,10 @@ pub struct Idempotent {
 
 impl Idempotent {
     /// A producer to one topic.
-    pub fn new(seat: Seat, topic: &str, pause_ms: u64) -> Self {
+    pub fn new(seat: Seat, topic: &'static str, pause_ms: u64) -> Self {
         Self {
             seat,
-            topic: topic.to_owned(),
+            topic,
             id: None,
             count: 0,
             producer: None,
@@ -113,7 +113,7 @@ impl Idempotent {
         let intent = Intent {
             session: self.session,
             idempotent: true,
-            topic: &self.topic,
+            topic: self.topic,
             clock_ahead_ms: self.seat.clock.ahead_ms,
             id: Some(id),
             partition: number,
@@ -305,7 +305,7 @@ impl Client for Idempotent {
         self.seat.reborn(ctx);
         *self = Self {
             settled: self.settled,
-            ..Self::new(self.seat.clone(), &self.topic, self.pause_ms)
+            ..Self::new(self.seat.clone(), self.topic, self.pause_ms)
         };
         self.start(ctx);
     }

@@ -34,7 +34,7 @@ struct Attempt {
 #[derive(Debug)]
 pub struct Producer {
     seat: Seat,
-    topic: String,
+    topic: &'static str,
     partitions: i32,
     session: u64,
     ordinals: BTreeMap<i32, u64>,
@@ -47,10 +47,10 @@ pub struct Producer {
 
 impl Producer {
     /// A producer to one topic.
-    pub fn new(seat: Seat, topic: &str, pause_ms: u64) -> Self {
+    pub fn new(seat: Seat, topic: &'static str, pause_ms: u64) -> Self {
         Self {
             seat,
-            topic: topic.to_owned(),
+            topic,
             partitions: 0,
             session: 0,
             ordinals: BTreeMap::new(),
@@ -71,7 +71,7 @@ impl Producer {
         let intent = Intent {
             session: self.session,
             idempotent: false,
-            topic: &self.topic,
+            topic: self.topic,
             clock_ahead_ms: self.seat.clock.ahead_ms,
             id: None,
             partition,
@@ -94,7 +94,7 @@ impl Producer {
     fn attempt(&mut self, ctx: &mut Ctx<'_>) {
         if let Some(attempt) = &mut self.attempt {
             attempt.attempts += 1;
-            let place = Place::Name(self.topic.clone());
+            let place = Place::Name(self.topic.to_owned());
             let request = Request::Produce {
                 place,
                 partition: attempt.partition,
@@ -175,7 +175,7 @@ impl Client for Producer {
         self.seat.reborn(ctx);
         *self = Self {
             settled: self.settled,
-            ..Self::new(self.seat.clone(), &self.topic, self.pause_ms)
+            ..Self::new(self.seat.clone(), self.topic, self.pause_ms)
         };
         self.start(ctx);
     }

@@ -1,8 +1,9 @@
 //! Offset agreement: one (topic id, partition, offset) has one value, for all readers and for ever; and where a
 //! producer was told that its record is, everybody finds it.
 
-use std::collections::BTreeMap;
+use foldhash::HashMap;
 
+use super::by_offset::ByOffset;
 use super::{Verdict, Violation};
 use crate::message::Tp;
 use crate::record::RecordId;
@@ -13,18 +14,18 @@ pub const SENTENCE: &str = "one offset of a partition holds one value, for all r
 /// What was ever seen, or told, at each offset.
 #[derive(Debug, Default)]
 pub struct Agreement {
-    logs: BTreeMap<Tp, BTreeMap<i64, RecordId>>,
+    logs: HashMap<Tp, ByOffset<RecordId>>,
 }
 
 impl Agreement {
     /// What is known to be at an offset.
     pub fn at(&self, tp: Tp, offset: i64) -> Option<RecordId> {
-        self.logs.get(&tp)?.get(&offset).copied()
+        self.logs.get(&tp)?.get(offset)
     }
 
     /// Somebody saw, or was told, that this record is there.
     pub fn observe(&mut self, tp: Tp, offset: i64, id: RecordId, who: &str) -> Verdict {
-        let known = *self.logs.entry(tp).or_default().entry(offset).or_insert(id);
+        let known = *self.logs.entry(tp).or_default().place(offset).get_or_insert(id);
         if known == id {
             return Ok(());
         }

@@ -1,10 +1,10 @@
 //! The batches that were sent, with the records in them. A batch is looked at many times, by each reader and after each
 //! restart; one that is byte for byte as it was sent need not be taken apart again.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
+use foldhash::HashMap;
 
 use crate::record::{self, RecordId};
 
@@ -16,7 +16,7 @@ const CHECKSUM: Range<usize> = 17..21;
 /// All that were sent.
 #[derive(Debug, Default)]
 pub struct Batches {
-    by_checksum: BTreeMap<u32, Vec<(Bytes, Vec<RecordId>)>>,
+    by_checksum: HashMap<u32, Vec<(Bytes, Vec<RecordId>)>>,
 }
 
 impl Batches {

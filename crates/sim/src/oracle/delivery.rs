@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use foldhash::HashMap;
+
 use super::commits::Key;
 use super::{Verdict, Violation};
 
@@ -23,6 +25,13 @@ struct Coverage {
 impl Coverage {
     fn add(&mut self, mut from: i64, mut upto: i64) {
         if from >= upto {
+            return;
+        }
+        // Mostly it is the record behind the last one.
+        if let Some((start, end)) = self.ranges.range_mut(..=upto).next_back()
+            && (*start..=*end).contains(&from)
+        {
+            *end = upto.max(*end);
             return;
         }
         let touching: Vec<(i64, i64)> = self
@@ -64,7 +73,7 @@ impl Coverage {
 /// What each group has processed.
 #[derive(Debug, Default)]
 pub struct Delivery {
-    processed: BTreeMap<Key, Coverage>,
+    processed: HashMap<Key, Coverage>,
 }
 
 impl Delivery {

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use super::by_offset::ByOffset;
 use super::{Verdict, Violation};
 use crate::message::Tp;
 use crate::record::RecordId;
@@ -14,7 +15,7 @@ pub const SENTENCE: &str =
 /// What producers were told.
 #[derive(Debug, Default)]
 pub struct Durability {
-    acked: BTreeMap<Tp, BTreeMap<i64, RecordId>>,
+    acked: BTreeMap<Tp, ByOffset<RecordId>>,
 }
 
 /// All that a partition holds.
@@ -33,12 +34,15 @@ pub struct Audit {
 impl Durability {
     /// A producer was told so.
     pub fn acked(&mut self, tp: Tp, offset: i64, id: RecordId) {
-        self.acked.entry(tp).or_default().insert(offset, id);
+        *self.acked.entry(tp).or_default().place(offset) = Some(id);
     }
 
     /// How many records were acknowledged.
     pub fn count(&self) -> usize {
-        self.acked.values().map(BTreeMap::len).sum()
+        self.acked
+            .values()
+            .flat_map(|acked| acked.range(0, i64::MAX))
+            .count()
     }
 
     /// Compares with all that is there.
@@ -50,7 +54,8 @@ impl Durability {
             found,
         } = audit;
         let wrong = |detail| Err(Violation::new(SENTENCE, detail));
-        let live = found.iter().skip_while(|(offset, _)| offset < start);
+        let deleted = found.iter().take_while(|(offset, _)| offset < start).count();
+        let live = &found[deleted..];
         let mut expected = *start;
         for (offset, _) in live {
             if *offset != expected {
@@ -65,12 +70,14 @@ impl Durability {
                 "{tp:?} ends at {expected}, its high watermark is {high_watermark}"
             ));
         }
-        let found: BTreeMap<i64, RecordId> = found.iter().copied().collect();
         let Some(acked) = self.acked.get(tp) else {
             return Ok(());
         };
-        for (offset, id) in acked.range(start..) {
-            match found.get(offset) {
+        for (offset, id) in acked.range(*start, i64::MAX) {
+            match live
+                .get(offset.abs_diff(*start) as usize)
+                .map(|(_, there)| *there)
+            {
                 Some(there) if there == id => {}
                 other => {
                     return wrong(format!(

@@ -84,7 +84,7 @@ impl Ledger {
         self.add(Sent {
             session,
             idempotent: true,
-            topic: "t".into(),
+            topic: "t",
             id: None,
             partition: 0,
             ordinal,

@@ -4,7 +4,7 @@
 //! A deletion shows once it is durable, so a start does not go back over a crash either: a member that went on from there
 //! would not come back for what is below.
 
-use std::collections::BTreeMap;
+use foldhash::HashMap;
 
 use super::{Verdict, Violation};
 use crate::message::Tp;
@@ -22,8 +22,8 @@ const READ_MS: u64 = 4_000;
 #[derive(Debug, Default)]
 pub struct LogStart {
     /// The highest that was ever shown.
-    shown: BTreeMap<Tp, i64>,
-    allowed: BTreeMap<Tp, i64>,
+    shown: HashMap<Tp, i64>,
+    allowed: HashMap<Tp, i64>,
 }
 
 impl LogStart {

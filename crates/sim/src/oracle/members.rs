@@ -29,17 +29,20 @@ impl Oracles {
             )
         });
         let since = slice_of(offset).and_then(|id| self.slices.since(tp, id));
-        let mut works = std::mem::take(&mut self.work);
         let replay = &self.replay;
         let is_member = |member: &str| replay.is_member(worker.group, member);
         let records = replay.truth().of(tp);
         let verdict = match records.and_then(|records| Some((records, records.at(at)?.1))) {
-            Some((records, slot)) => works.begins(
+            Some((records, slot)) => self.work.begins(
                 worker,
                 &key,
                 (at, slot, since),
                 is_member,
-                &self.facts(records, tp),
+                &progress::Facts {
+                    records,
+                    delivery: &self.delivery,
+                    start: watch::start_of(replay.node(), &self.log_start, tp),
+                },
             ),
             None => Err(Violation::new(
                 work::ORDER,
@@ -47,7 +50,6 @@ impl Oracles {
             )),
         };
         let counts = is_member(worker.member);
-        self.work = works;
         self.judge(verdict.map_err(|violation| violation.about(&key)));
         if counts {
             self.delivery.processed(&key, at, at + 1);

@@ -37,6 +37,7 @@
 
 pub mod agreement;
 pub mod batches;
+mod by_offset;
 pub mod commits;
 pub mod delivery;
 pub mod durability;
@@ -158,13 +159,13 @@ pub struct Oracles {
 
 /// What a producer is about to send.
 #[derive(Clone, Debug)]
-pub struct Intent<'a> {
+pub struct Intent {
     /// Its session.
     pub session: u64,
     /// Whether it is idempotent.
     pub idempotent: bool,
     /// Topic name.
-    pub topic: &'a str,
+    pub topic: &'static str,
     /// How far its clock is ahead, milliseconds.
     pub clock_ahead_ms: i64,
     /// Topic id, if it names the topic so.
@@ -219,11 +220,11 @@ impl Oracles {
     }
 
     /// Numbers for records that are about to be sent.
-    pub fn sending(&mut self, world: &World, intent: &Intent<'_>, count: u64) -> Vec<RecordId> {
+    pub fn sending(&mut self, world: &World, intent: &Intent, count: u64) -> Vec<RecordId> {
         let sent = |n| Sent {
             session: intent.session,
             idempotent: intent.idempotent,
-            topic: intent.topic.to_owned(),
+            topic: intent.topic,
             id: intent.id,
             partition: intent.partition,
             ordinal: intent.ordinal + n,
@@ -351,16 +352,13 @@ impl Oracles {
                 Err(problem) => self.judge(Err(Violation::new(BYTES, format!("{tp:?}: {problem}")))),
             }
         }
-        for (offset, id) in &found {
-            let name = self
-                .replay
-                .node()
-                .topic_by_id(tp.0)
-                .map(|topic| topic.name.as_str());
-            let is_queued = self.queues.was_queued(tp.0);
-            let verdict = self.ledger.check(tp, *offset, *id, name, is_queued);
-            self.judge(verdict);
-        }
+        let topic = self.replay.node().topic_by_id(tp.0);
+        let name = topic.map(|topic| topic.name.as_str());
+        let is_queued = self.queues.was_queued(tp.0);
+        let verdict = found
+            .iter()
+            .try_for_each(|(offset, id)| self.ledger.check(tp, *offset, *id, name, is_queued));
+        self.judge(verdict);
         found
     }
 

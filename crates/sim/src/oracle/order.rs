@@ -1,7 +1,7 @@
 //! Order in real time: a record that was sent after another one was acknowledged comes behind it. For one producer
 //! with one request in flight this is the order of its records.
 
-use std::collections::BTreeMap;
+use foldhash::HashMap;
 
 use super::{Verdict, Violation};
 use crate::message::Tp;
@@ -14,7 +14,7 @@ pub const SENTENCE: &str =
 #[derive(Debug, Default)]
 pub struct Order {
     /// Step -> largest offset acknowledged by then; both ascending.
-    ends: BTreeMap<Tp, Vec<(u64, i64)>>,
+    ends: HashMap<Tp, Vec<(u64, i64)>>,
 }
 
 impl Order {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use anabranch_core::cursor::{Cursor, CursorChange, Edit, Live, Pieces};
 use anabranch_core::slots::SlotSet;
-use anabranch_wire::slot::{SLOTS, Slot};
+use anabranch_wire::slot::Slot;
 
 use super::commits::{Key, NONE};
 use super::delivery::Delivery;
@@ -36,8 +36,7 @@ pub struct Facts<'a> {
 #[derive(Clone, Debug)]
 enum Place {
     Plain(i64),
-    /// By slot; and the same as the cursor says it.
-    Divided(Vec<i64>, Pieces),
+    Divided(Pieces),
 }
 
 /// All cursors that were ever divided.
@@ -56,7 +55,7 @@ impl Progress {
     pub fn resume(&self, key: &Key, slot: Slot) -> Option<i64> {
         match self.places.get(key)? {
             Place::Plain(_) => None,
-            Place::Divided(table, _) => table.get(slot.index()).copied(),
+            Place::Divided(pieces) => Some(position(pieces, slot)),
         }
     }
 
@@ -80,12 +79,11 @@ impl Progress {
                             format!("{key:?}: at {at} before the division, at {} in it", kept.offset);
                         return Err(Violation::new(FORWARD, detail));
                     }
-                    let table = vec![kept.offset; SLOTS];
-                    place = Some(Place::Divided(table, Pieces::of(kept.offset, &SlotSet::all())));
+                    place = Some(Place::Divided(Pieces::of(kept.offset, &SlotSet::all())));
                 }
                 Edit::Plain { plain } => {
                     // Without an offset: the group or the topic goes, and the offset with it.
-                    if let Some(Place::Divided(before, _)) = &place
+                    if let Some(Place::Divided(before)) = &place
                         && !is_reset
                         && plain.offset != NONE
                     {
@@ -100,20 +98,12 @@ impl Progress {
             Cursor::Plain(plain) => Place::Plain(plain.offset),
             Cursor::Divided(divided) => {
                 let resume = divided.resume(&Live::default());
-                if let Some(Place::Divided(_, before)) = &place
-                    && *before == resume
+                if let Some(Place::Divided(before)) = &place
+                    && *before != resume
                 {
-                    self.places.extend(place.map(|place| (key.clone(), place)));
-                    return Ok(());
+                    forward(key, before, &resume, facts)?;
                 }
-                let mut table = vec![i64::MIN; SLOTS];
-                for (from, slots) in resume.iter() {
-                    slots.iter().for_each(|slot| table[slot.index()] = from);
-                }
-                if let Some(Place::Divided(before, _)) = &place {
-                    forward(key, before, &table, facts)?;
-                }
-                Place::Divided(table, resume)
+                Place::Divided(resume)
             }
         };
         self.places.insert(key.clone(), after);
@@ -128,30 +118,35 @@ impl Progress {
     }
 }
 
-/// No slot goes back, and what it leaves behind was delivered.
-fn forward(key: &Key, before: &[i64], after: &[i64], facts: &Facts<'_>) -> Verdict {
-    let both = before.iter().zip(after);
-    if let Some((slot, (before, after))) = both
-        .clone()
-        .enumerate()
-        .find(|(_, (before, after))| after < before)
-    {
-        let detail = format!("{key:?}: slot {slot} goes from {before} back to {after}");
+/// Where a slot goes on; one that is missing is before everything.
+fn position(pieces: &Pieces, slot: Slot) -> i64 {
+    pieces.from_of(slot).unwrap_or(i64::MIN)
+}
+
+/// No slot goes back or is lost, and what it leaves behind was delivered.
+fn forward(key: &Key, before: &Pieces, after: &Pieces, facts: &Facts<'_>) -> Verdict {
+    let lost = before.slots().difference(&after.slots());
+    for (from, were) in before.iter() {
+        for (to, are) in after.iter().chain([(i64::MIN, &lost)]) {
+            if from != to && !were.is_disjoint(are) {
+                moved(key, &were.intersection(are), (from, to), facts)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The same for slots that all go from one position to another.
+fn moved(key: &Key, slots: &SlotSet, (from, to): (i64, i64), facts: &Facts<'_>) -> Verdict {
+    if to < from {
+        let detail = format!("{key:?}: slots {slots:?} go from {from} back to {to}");
         return Err(Violation::new(FORWARD, detail));
     }
-    let moved = both.filter(|(before, after)| before != after);
-    let (mut low, mut high) = (i64::MAX, i64::MIN);
-    for (before, after) in moved {
-        (low, high) = (low.min(*before), high.max(*after));
-    }
-    for (offset, slot) in facts.records.range(low.max(facts.start), high) {
-        let passed = (before[slot.index()]..after[slot.index()]).contains(&offset);
-        if passed && !facts.delivery.has(key, offset) {
+    for (offset, slot) in facts.records.range(from.max(facts.start), to) {
+        if slots.contains(slot) && !facts.delivery.has(key, offset) {
             let detail = format!(
-                "{key:?}: slot {} goes from {} to {}, and nobody was given the record at {offset}",
-                slot.get(),
-                before[slot.index()],
-                after[slot.index()]
+                "{key:?}: slot {} goes from {from} to {to}, and nobody was given the record at {offset}",
+                slot.get()
             );
             return Err(Violation::new(DELIVERED, detail));
         }
@@ -160,11 +155,11 @@ fn forward(key: &Key, before: &[i64], after: &[i64], facts: &Facts<'_>) -> Verdi
 }
 
 /// Each record that lies below `at` was behind its slot's position, and no other.
-fn exact(key: &Key, before: &[i64], at: i64, facts: &Facts<'_>) -> Verdict {
-    let low = before.iter().copied().fold(at, i64::min).max(facts.start);
-    let high = before.iter().copied().fold(at, i64::max);
+fn exact(key: &Key, before: &Pieces, at: i64, facts: &Facts<'_>) -> Verdict {
+    let low = before.lowest().unwrap_or(at).min(at).max(facts.start);
+    let high = before.highest().unwrap_or(at).max(at);
     for (offset, slot) in facts.records.range(low, high) {
-        let was_done = offset < before[slot.index()];
+        let was_done = offset < position(before, slot);
         let wrong = match (was_done, offset < at) {
             (true, false) => Some((FORWARD, "which was done, comes again")),
             (false, true) => Some((DELIVERED, "which was not done, is passed over")),
@@ -196,12 +191,16 @@ mod tests {
             delivery: &delivery,
             start: 0,
         };
-        let slot = records.at(0).unwrap().1.index();
+        let slot = SlotSet::from_iter([records.at(0).unwrap().1]);
         let at = |offset| {
-            let mut table = vec![0; SLOTS];
-            table[slot] = offset;
-            table
+            let mut pieces = Pieces::of(0, &SlotSet::all());
+            pieces.add(offset, &slot);
+            pieces
         };
+        assert!(
+            forward(&key, &at(0), &Pieces::of(0, &slot), &facts).is_err(),
+            "lost"
+        );
         forward(&key, &at(0), &at(1), &facts).unwrap();
         assert!(forward(&key, &at(1), &at(0), &facts).is_err(), "back");
         assert!(forward(&key, &at(0), &at(2), &facts).is_err(), "not delivered");

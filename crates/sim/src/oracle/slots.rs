@@ -1,6 +1,8 @@
 //! A divided cursor has every slot once: in one tail, in one transit, or loose. Counted anew from what is durable, after each
 //! change.
 
+use std::fmt;
+
 use anabranch_core::cursor::Divided;
 use anabranch_core::slots::SlotSet;
 
@@ -14,20 +16,26 @@ pub const SENTENCE: &str =
 /// Counts the slots of a cursor.
 pub fn check(key: &Key, cursor: &Divided) -> Verdict {
     let mut seen = SlotSet::empty();
-    let mut place = |what: String, slots: SlotSet| {
-        let twice = seen.intersection(&slots);
-        seen = seen.union(&slots);
-        match twice.is_empty() {
-            true => Ok(()),
-            false => Err(wrong(key, &format!("{what} has slots again: {twice:?}"))),
+    let mut place = |what: fmt::Arguments<'_>, slots: SlotSet| {
+        if !seen.is_disjoint(&slots) {
+            let twice = seen.intersection(&slots);
+            return Err(wrong(key, &format!("{what} has slots again: {twice:?}")));
         }
+        seen.insert_all(&slots);
+        Ok(())
     };
-    place("what is loose".to_owned(), cursor.loose().slots())?;
+    place(format_args!("what is loose"), cursor.loose().slots())?;
     for (name, chain) in cursor.chains() {
-        let of = |what: &str| format!("{what} of chain {} ({})", name.get(), chain.member());
-        place(of("the tail"), chain.tail().pieces.slots())?;
+        let (name, member) = (name.get(), chain.member());
+        place(
+            format_args!("the tail of chain {name} ({member})"),
+            chain.tail().pieces.slots(),
+        )?;
         for transit in chain.transits() {
-            place(of("a transit"), transit.pieces.slots())?;
+            place(
+                format_args!("a transit of chain {name} ({member})"),
+                transit.pieces.slots(),
+            )?;
         }
     }
     match SlotSet::all().difference(&seen) {

@@ -1,35 +1,35 @@
 //! What the logs really hold, record by record, as the journal has it: which record is at which offset, and in which slot.
 
-use std::collections::BTreeMap;
-
 use anabranch_wire::slot::{Slot, slot_of_batch, slot_of_key};
+use foldhash::HashMap;
 
+use super::by_offset::ByOffset;
 use crate::message::Tp;
 use crate::record::{self, RecordId};
 
 /// One partition.
 #[derive(Debug, Default)]
 pub struct Records {
-    by_offset: BTreeMap<i64, (RecordId, Slot)>,
-    by_slot: BTreeMap<Slot, Vec<i64>>,
+    by_offset: ByOffset<(RecordId, Slot)>,
+    by_slot: HashMap<Slot, Vec<i64>>,
 }
 
 /// All partitions.
 #[derive(Debug, Default)]
 pub struct Truth {
-    logs: BTreeMap<Tp, Records>,
+    logs: HashMap<Tp, Records>,
 }
 
 impl Records {
     /// The record at an offset.
     pub fn at(&self, offset: i64) -> Option<(RecordId, Slot)> {
-        self.by_offset.get(&offset).copied()
+        self.by_offset.get(offset)
     }
 
     /// Offsets and slots from `from` on, below `upto`.
     pub fn range(&self, from: i64, upto: i64) -> impl Iterator<Item = (i64, Slot)> + '_ {
-        let range = self.by_offset.range(from..upto.max(from));
-        range.map(|(offset, (_, slot))| (*offset, *slot))
+        let range = self.by_offset.range(from, upto);
+        range.map(|(offset, (_, slot))| (offset, slot))
     }
 
     /// All offsets of a slot, ascending.
@@ -44,8 +44,8 @@ impl Truth {
         let log = self.logs.entry(tp).or_default();
         for (offset, id) in (base_offset..).zip(ids) {
             let key = record::key(*id);
-            let slot = key.map_or_else(|| slot_of_batch(base_offset), |key| slot_of_key(&key));
-            log.by_offset.insert(offset, (*id, slot));
+            let slot = key.map_or_else(|| slot_of_batch(base_offset), slot_of_key);
+            *log.by_offset.place(offset) = Some((*id, slot));
             let offsets = log.by_slot.entry(slot).or_default();
             if offsets.last().is_none_or(|last| *last < offset) {
                 offsets.push(offset);
@@ -69,7 +69,7 @@ mod tests {
         truth.add(tp, 10, &[3, 4, 6]);
         truth.add(tp, 13, &[4]);
         let log = truth.of(tp).unwrap();
-        let keyed = slot_of_key(&record::key(4).unwrap());
+        let keyed = slot_of_key(record::key(4).unwrap());
         assert_eq!(log.at(10), Some((3, slot_of_batch(10))));
         assert_eq!(log.at(12), Some((6, slot_of_batch(10))));
         assert_eq!(log.of_slot(keyed), [11, 13]);

@@ -1,6 +1,6 @@
 //! The high watermark never goes back, and never shows what a crash then removes.
 
-use std::collections::BTreeMap;
+use foldhash::HashMap;
 
 use super::{Verdict, Violation};
 use crate::message::Tp;
@@ -11,7 +11,7 @@ pub const SENTENCE: &str = "the high watermark never goes back, not even over a 
 /// The highest that was ever shown.
 #[derive(Debug, Default)]
 pub struct Watermark {
-    shown: BTreeMap<Tp, i64>,
+    shown: HashMap<Tp, i64>,
 }
 
 impl Watermark {

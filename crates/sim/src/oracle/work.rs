@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use anabranch_wire::slot::Slot;
+use foldhash::HashMap;
 
 use super::commits::Key;
 use super::progress::Facts;
@@ -51,7 +52,7 @@ struct Way {
 pub struct Works {
     /// By client: one record at a time.
     in_hand: BTreeMap<usize, InHand>,
-    ways: BTreeMap<Key, BTreeMap<Slot, Way>>,
+    ways: HashMap<Key, HashMap<Slot, Way>>,
 }
 
 impl Works {
@@ -81,7 +82,7 @@ impl Works {
         let others = self
             .in_hand
             .iter()
-            .filter(|(_, other)| other.key == *key && other.slot == slot)
+            .filter(|(_, other)| other.slot == slot && other.key == *key)
             .filter(|(_, other)| other.offset >= facts.start);
         let other = others.into_iter().find(|(_, other)| is_member(&other.member));
         if let Some((client, other)) = other {
@@ -104,6 +105,7 @@ impl Works {
                     return wrong(LEFT, &format!("which {member} has gone on with in a newer slice"));
                 }
             }
+            (Some((newest, member)), Some(since)) if *newest == since && member == worker.member => {}
             (_, Some(since)) => way.newest = Some((since, worker.member.to_owned())),
             (_, None) => {}
         }

@@ -130,7 +130,8 @@ impl Member {
 
     /// The commit has failed, perhaps: the next one says it again.
     pub(super) fn forget_commit(&mut self, tp: Tp) {
-        if let Some(part) = self.owned.get_mut(&tp) {
+        // The answer may come while it joins again, and has the partition only in mind.
+        if let Some(part) = self.owned.get_mut(&tp).or(self.kept.get_mut(&tp)) {
             part.committed = -1;
         }
     }

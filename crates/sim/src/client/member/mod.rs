@@ -176,6 +176,8 @@ struct Work {
 #[derive(Debug)]
 pub struct Member {
     seat: Seat,
+    /// What oracles call it.
+    name: String,
     habits: Habits,
     phase: Phase,
     member_id: String,
@@ -229,6 +231,7 @@ impl Member {
                     ..Clock::default()
                 },
             ),
+            name: format!("member {index}"),
             habits,
             phase: Phase::Out,
             member_id: String::new(),

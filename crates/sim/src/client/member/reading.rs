@@ -89,7 +89,6 @@ impl Member {
     /// Takes a partition's records in. Those of a partition that was given up meanwhile are thrown away, and so are those
     /// for another position.
     fn take_in(&mut self, ctx: &mut Ctx<'_>, got: &Got, serial: Option<u64>) {
-        let who = format!("member {}", self.seat.index);
         let tp = got.tp;
         let part = self
             .owned
@@ -106,7 +105,7 @@ impl Member {
             return;
         }
         let reader = Reader {
-            who: &who,
+            who: &self.name,
             group: &self.habits.group,
             member: &self.member_id,
             is_member: ctx.oracle.replay.is_member(&self.habits.group, &self.member_id),
