@@ -12,6 +12,8 @@ pub const SENTENCE: &str = "the epochs of a group and of its members never go ba
 pub struct Epochs {
     groups: BTreeMap<String, i32>,
     members: BTreeMap<(String, String), i32>,
+    /// The step at which a group was last seen to be gone.
+    gone: BTreeMap<String, u64>,
 }
 
 impl Epochs {
@@ -26,8 +28,12 @@ impl Epochs {
         Ok(())
     }
 
-    /// A member is told its epoch.
-    pub fn member(&mut self, group: &str, member: &str, epoch: i32) -> Verdict {
+    /// A member is told its epoch, for which it has asked at a step.
+    pub fn member(&mut self, group: &str, member: &str, epoch: i32, asked: u64) -> Verdict {
+        // A client that stood still may only now hear from a group that is no more.
+        if self.gone.get(group).is_some_and(|gone| asked <= *gone) {
+            return Ok(());
+        }
         let before = self
             .members
             .entry((group.to_owned(), member.to_owned()))
@@ -40,8 +46,9 @@ impl Epochs {
         Ok(())
     }
 
-    /// The group is gone; a new one of the name starts anew.
-    pub fn group_gone(&mut self, group: &str) {
+    /// The group is gone at this step; a new one of the name starts anew.
+    pub fn group_gone(&mut self, group: &str, step: u64) {
+        self.gone.insert(group.to_owned(), step);
         self.groups.remove(group);
         self.members.retain(|(of, _), _| of != group);
     }
@@ -55,12 +62,21 @@ mod tests {
     fn going_back_is_noticed() {
         let mut oracle = Epochs::default();
         oracle.group("g", 3).unwrap();
-        oracle.member("g", "a", 2).unwrap();
-        oracle.member("g", "a", 3).unwrap();
-        assert!(oracle.member("g", "a", 2).is_err());
+        oracle.member("g", "a", 2, 10).unwrap();
+        oracle.member("g", "a", 3, 10).unwrap();
+        assert!(oracle.member("g", "a", 2, 10).is_err());
         assert!(oracle.group("g", 2).is_err());
-        oracle.group_gone("g");
+        oracle.group_gone("g", 20);
         oracle.group("g", 1).unwrap();
-        oracle.member("g", "a", 1).unwrap();
+        oracle.member("g", "a", 1, 30).unwrap();
+    }
+
+    #[test]
+    fn a_late_answer_of_a_group_that_is_gone_says_nothing_of_the_next() {
+        let mut oracle = Epochs::default();
+        oracle.group_gone("g", 20);
+        oracle.member("g", "a", 5, 10).unwrap();
+        oracle.member("g", "a", 2, 30).unwrap();
+        assert!(oracle.member("g", "a", 1, 40).is_err());
     }
 }

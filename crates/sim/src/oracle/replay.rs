@@ -215,16 +215,16 @@ impl Replay {
             self.resets.drain(..before);
             let is_reset = self.resets.iter().any(|(_, group)| group == change.group());
             watch.changed(&self.node, &self.truth, &change, is_reset)?;
-            return self.check_group(&change, watch.epochs);
+            return self.check_group(&change, watch.epochs, watch.step);
         }
         Ok(())
     }
 
     /// Checks after each single change, since a crash may come after any.
-    fn check_group(&self, change: &GroupChange, epochs: &mut Epochs) -> Verdict {
+    fn check_group(&self, change: &GroupChange, epochs: &mut Epochs, step: u64) -> Verdict {
         let group = change.group();
         let Some(found) = self.groups().groups().get(group) else {
-            epochs.group_gone(group);
+            epochs.group_gone(group, step);
             return Ok(());
         };
         let Some(consumer) = found.consumer() else {

@@ -94,7 +94,8 @@ impl Member {
                 .map(|name| ((*name).to_owned(), metadata.clone()))
                 .collect(),
         };
-        self.call(ctx, Line::Group, Request::Join(request), Call::Join);
+        let step = ctx.world.step();
+        self.call(ctx, Line::Group, Request::Join(request), Call::Join { step });
     }
 
     /// Joins again after a while.
@@ -104,12 +105,12 @@ impl Member {
         self.seat.wake_in(ctx, pause_ms, JOIN);
     }
 
-    pub(super) fn joined(&mut self, ctx: &mut Ctx<'_>, answer: Option<Answer>) {
+    pub(super) fn joined(&mut self, ctx: &mut Ctx<'_>, step: u64, answer: Option<Answer>) {
         let Some(Answer::Joined(answer)) = answer else {
             return self.retry(ctx);
         };
         match answer.error {
-            ErrorCode::None => self.sync(ctx, answer),
+            ErrorCode::None => self.sync(ctx, step, answer),
             ErrorCode::MemberIdRequired => {
                 self.member_id = answer.member_id;
                 self.join_classic(ctx);
@@ -124,14 +125,14 @@ impl Member {
         }
     }
 
-    fn sync(&mut self, ctx: &mut Ctx<'_>, joined: JoinAnswer) {
+    fn sync(&mut self, ctx: &mut Ctx<'_>, step: u64, joined: JoinAnswer) {
         self.phase = Phase::Syncing;
         self.member_id = joined.member_id;
         self.epoch = joined.generation_id;
         let verdict = ctx
             .oracle
             .epochs
-            .member(&self.habits.group, &self.member_id, self.epoch);
+            .member(&self.habits.group, &self.member_id, self.epoch, step);
         ctx.oracle.judge(verdict);
         let request = SyncGroup {
             group_id: self.habits.group.clone(),
@@ -203,7 +204,10 @@ impl Member {
             ctx,
             Line::Group,
             Request::Heartbeat(request),
-            Call::Beat { owned: None },
+            Call::Beat {
+                step: ctx.world.step(),
+                owned: None,
+            },
         );
     }
 

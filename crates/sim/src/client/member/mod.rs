@@ -87,9 +87,12 @@ enum Phase {
 /// What a call is about.
 #[derive(Clone, Debug)]
 enum Call {
-    Join,
+    Join {
+        step: u64,
+    },
     Sync,
     Beat {
+        step: u64,
         owned: Option<BTreeSet<Tp>>,
     },
     Leave,
@@ -428,9 +431,9 @@ impl Client for Member {
             return;
         };
         match call {
-            Call::Join => self.joined(ctx, answer),
+            Call::Join { step } => self.joined(ctx, step, answer),
             Call::Sync => self.synced(ctx, answer),
-            Call::Beat { owned } if self.is_modern() => self.beaten_modern(ctx, owned, answer),
+            Call::Beat { step, owned } if self.is_modern() => self.beaten_modern(ctx, step, owned, answer),
             Call::Beat { .. } => self.beaten_classic(ctx, answer.as_ref()),
             // Perhaps it never was away, and what it had done since counts.
             Call::Leave if answer.is_none() => self.remembered.clear(),

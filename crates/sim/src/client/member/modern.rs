@@ -57,6 +57,7 @@ impl Member {
             Line::Group,
             Request::ConsumerHeartbeat(request),
             Call::Beat {
+                step: ctx.world.step(),
                 owned: says.then_some(owned),
             },
         );
@@ -65,6 +66,7 @@ impl Member {
     pub(super) fn beaten_modern(
         &mut self,
         ctx: &mut Ctx<'_>,
+        step: u64,
         owned: Option<BTreeSet<Tp>>,
         answer: Option<Answer>,
     ) {
@@ -81,7 +83,7 @@ impl Member {
                 let verdict = ctx
                     .oracle
                     .epochs
-                    .member(&self.habits.group, &self.member_id, self.epoch);
+                    .member(&self.habits.group, &self.member_id, self.epoch, step);
                 ctx.oracle.judge(verdict);
                 self.insist(ctx);
                 if let Some(assigned) = answer.assignment {

@@ -218,7 +218,7 @@ impl Member {
                     then: Then::Nothing,
                 }
             }
-            Call::Beat { .. } | Call::Join | Call::Sync | Call::Leave | Call::Again => return None,
+            Call::Beat { .. } | Call::Join { .. } | Call::Sync | Call::Leave | Call::Again => return None,
         };
         ctx.saw(Sight::RequestDoubled);
         Some((request.clone(), call))
