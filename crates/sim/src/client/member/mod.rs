@@ -155,7 +155,7 @@ struct Part {
     before: Option<i64>,
     /// What may be committed.
     done: i64,
-    /// The last position that was sent to be committed.
+    /// Up to where no commit is due: the last position that was sent, -1 if that is in doubt, [`i64::MAX`] before it has one.
     committed: i64,
     /// Offsets of some records that the program has had, the latest last.
     past: VecDeque<i64>,

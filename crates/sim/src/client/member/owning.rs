@@ -33,7 +33,7 @@ impl Member {
                 resets: false,
                 before: None,
                 done: -1,
-                committed: -1,
+                committed: i64::MAX,
                 past: VecDeque::new(),
                 end: -1,
             };
@@ -177,7 +177,8 @@ impl Member {
         if let Some(part) = self.owned.get_mut(&tp) {
             part.position = Some(offset);
             part.done = offset;
-            part.committed = offset;
+            // An old commit that it has sent again since it asked may have undone what it was told.
+            part.committed = part.committed.min(offset);
             let key = (self.habits.group.clone(), tp);
             ctx.oracle.resumed(&key, offset);
         }
@@ -219,6 +220,7 @@ impl Member {
                     part.position = Some(*offset);
                     part.resets = false;
                     part.done = *offset;
+                    part.committed = -1;
                     self.drop_held(tp);
                     self.began_anew(ctx, tp, why, *offset);
                 }
