@@ -68,6 +68,26 @@ fn a_group_is_not_completed_by_the_frames_of_another() {
 }
 
 #[test]
+fn a_group_that_was_discarded_is_not_completed_by_the_next_torn_write() {
+    let [old, new] = fork();
+    // Their headers differ, and their second sectors are the same.
+    for ((_, store), word) in [(&old, b"old"), (&new, b"new")] {
+        store.append_state([&word[..], &[7; 600]].concat());
+        assert_eq!(store.commit_once(), Step::Committed);
+    }
+    let (disk, new) = (&killed(old), &killed(new));
+    let put_second_sector = |bytes: &[u8]| {
+        let mut content = disk.content(Path::new(SEGMENT)).unwrap();
+        content[8192 + 512..][..512].copy_from_slice(&bytes[..512]);
+        assert!(disk.replace(Path::new(SEGMENT), &content));
+    };
+    put_second_sector(&[0; 512]);
+    assert_eq!(reopened(disk).1.len(), 1, "the old group is torn");
+    put_second_sector(&new.content(Path::new(SEGMENT)).unwrap()[8192 + 512..]);
+    assert_eq!(reopened(disk).1.len(), 1, "and stays so");
+}
+
+#[test]
 fn a_group_that_followed_another_is_not_taken() {
     let [old, new] = fork();
     for ((_, store), word) in [(&old, b"old"), (&new, b"new")] {

@@ -45,7 +45,7 @@ pub(super) struct End {
 pub(super) struct Scanned {
     /// Where its intact groups end, and where the last of them starts.
     pub(super) end: u64,
-    last_group: Option<(u64, u64)>,
+    last_group: Option<u64>,
     first_lsn: Option<u64>,
     chain: Option<Chain>,
     clean: bool,
@@ -240,7 +240,7 @@ impl<'a> Rebuild<'a> {
                 scanned.first_lsn.get_or_insert(group.header.first_lsn);
             }
             scanned.clean = group.header.flags & FLAG_CLEAN_CLOSE != 0;
-            scanned.last_group = Some((group.position, group.end()));
+            scanned.last_group = Some(group.position);
             scanned.chain = Some(Chain::after(&group.header, group.crc));
             scanned.end = group.end();
         }
@@ -358,13 +358,16 @@ impl<'a> Rebuild<'a> {
 
     /// What a killed process had written may be visible and not yet durable. From now on it counts as committed, so it is
     /// made durable first; the last group is written once more, in case an earlier sync of it failed.
+    ///
+    /// With it the block behind it is cleared. A torn group that kept its header could be made whole by a later torn write in
+    /// its place, and come back after this process has gone on without it.
     fn make_durable(&self, found: &Found, file: &dyn DiskFile, scanned: &Scanned) -> Result<(), OpenError> {
-        let Some((start, end)) = scanned.last_group else {
-            return Ok(());
-        };
-        let mut group = Buffer::zeroed(usize::try_from(end - start).unwrap_or(0));
-        file.read_at(group.as_mut_slice(), start)
-            .and_then(|()| file.write_at(group.as_slice(), start))
+        let start = scanned.last_group.unwrap_or(scanned.end);
+        let cleared_end = found.file_bytes.min(scanned.end + BLOCK_BYTES as u64);
+        let bytes_to = |end: u64| usize::try_from(end.saturating_sub(start)).unwrap_or(0);
+        let mut blocks = Buffer::zeroed(bytes_to(cleared_end));
+        file.read_at(&mut blocks.as_mut_slice()[..bytes_to(scanned.end)], start)
+            .and_then(|()| file.write_at(blocks.as_slice(), start))
             .map_err(|error| OpenError::from_io(&found.path, "write", error))?;
         self.sync(file, found)
     }
