@@ -346,3 +346,24 @@ fn groups_are_held_to_the_bounds_of_the_broker() {
     );
     assert_eq!(node.state().configured_groups(), 0);
 }
+
+#[test]
+fn groups_go_by_the_narrowest_elastic_setting_as_soon_as_it_is_made() {
+    use crate::group::Topics;
+    let mut node = with_topic();
+    let orders = node.topic_by_name("orders").unwrap().id;
+    let mut set = |resource: Resource, key: &str, value: &str| {
+        alter(&mut node, &resource, &[change(key, AlterOp::Set, value)]).unwrap();
+        let topics = node.partitions();
+        let least = topics.elastic("billing", orders).split_min_remaining;
+        (least, topics.elastic_group("billing").interval_ms)
+    };
+    let (least, interval) = ("elastic.split.min.remaining", "elastic.interval.ms");
+    let billing = || Resource::Group("billing".to_owned());
+    assert_eq!(set(topic("orders"), "retention.ms", "5"), (1_000, 1_000));
+    assert_eq!(set(Resource::ClusterDefault, least, "10"), (10, 1_000));
+    assert_eq!(set(Resource::Broker, interval, "200"), (10, 200));
+    assert_eq!(set(topic("orders"), least, "20"), (20, 200));
+    assert_eq!(set(billing(), least, "30"), (30, 200));
+    assert_eq!(set(billing(), interval, "300"), (30, 300));
+}
