@@ -45,11 +45,9 @@ pub(super) fn decide_fold(inputs: &FoldInputs) -> Outcome {
     // The others give their shares up. A release would wait for commits that may never come: where there is nothing to read
     // nobody commits, and slots that come back from a fence that stayed shut would leave again at once, before anybody had
     // read what is in them. Where the topic is not to be divided any more, all give the partition up soon anyway.
-    let others = || {
-        let others = inputs.shares.iter().filter(|share| share.member != target.member);
-        others.filter(|share| !share.slots.is_empty())
-    };
-    let moves: Vec<Move> = others()
+    // A share that has no slot left is given up as well: while anybody holds one, the partition cannot become plain.
+    let others = inputs.shares.iter().filter(|share| share.member != target.member);
+    let moves: Vec<Move> = others
         .map(|share| {
             moved(
                 &inputs.of,

@@ -340,7 +340,7 @@ impl<'a> Gather<'a> {
             let shares: Vec<FoldShare> = shares.collect();
             // A member that is away keeps what it has.
             let away = shares.iter().any(|share| !share.takes);
-            return (!away && shares.iter().filter(|share| !share.slots.is_empty()).count() > 1).then(|| {
+            return (!away).then(|| {
                 Inputs::Fold(Box::new(FoldInputs {
                     of,
                     shares,

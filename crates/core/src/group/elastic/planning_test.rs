@@ -392,3 +392,17 @@ fn a_share_of_few_slots_is_counted_before_it_is_called_too_small() {
         "the whole log is too small"
     );
 }
+
+#[test]
+fn a_member_that_has_no_slot_left_does_not_keep_the_partition_divided() {
+    let mut world = World::with_backlog(&["a", "b"], 1_000);
+    world.split("a", "b");
+    let all_of_b = world.slots("b");
+    world.release("b", "a", &all_of_b);
+    world.calm();
+    assert!(world.slots("a").is_all());
+    while !world.work("a", 500).is_empty() {}
+    world.live(400);
+    assert_eq!(world.kinds(), ["fold", "plain"]);
+    assert!(world.is_plain());
+}
