@@ -101,6 +101,7 @@ impl Member {
     /// Joins again after a while.
     fn retry(&mut self, ctx: &mut Ctx<'_>) {
         self.phase = Phase::Out;
+        self.kept.values_mut().for_each(|part| part.is_stale = true);
         let pause_ms = ctx.world.rng.between(50, 300);
         self.seat.wake_in(ctx, pause_ms, JOIN);
     }

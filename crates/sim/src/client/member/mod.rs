@@ -151,6 +151,8 @@ struct Part {
     position: Option<i64>,
     /// It wants to begin at an end of the partition, and asks for that until it is told.
     resets: bool,
+    /// It was kept over a generation of which the member has not learned the assignment: another may have had it.
+    is_stale: bool,
     /// Where it read before that.
     before: Option<i64>,
     /// What may be committed.
@@ -462,7 +464,7 @@ impl Client for Member {
         *self = Self {
             seat: self.seat.clone(),
             settled: self.settled,
-            ..Self::new(0, self.habits.clone())
+            ..Self::new(self.seat.index, self.habits.clone())
         };
         // Some come back at once, some after everybody has noticed.
         let pause_ms = if ctx.world.rng.percent(50) {

@@ -8,7 +8,7 @@ use anabranch_wire::ErrorCode;
 use super::{Call, Member, Part, RESOLVE, Style, Why};
 use crate::message::{Answer, Edge, Request, Tp};
 use crate::net::Line;
-use crate::oracle::Violation;
+use crate::oracle::{Violation, slice_of};
 use crate::run::Ctx;
 use crate::sights::Sight;
 
@@ -31,6 +31,7 @@ impl Member {
                 serial: self.serials,
                 position: None,
                 resets: false,
+                is_stale: false,
                 before: None,
                 done: -1,
                 committed: i64::MAX,
@@ -38,10 +39,7 @@ impl Member {
                 end: -1,
             };
             let part = match kept.remove(tp) {
-                Some(part) => {
-                    ctx.saw(Sight::PositionKept);
-                    part
-                }
+                Some(part) => self.kept_comes_back(ctx, *tp, part),
                 None => new,
             };
             self.owned.insert(*tp, part);
@@ -52,6 +50,21 @@ impl Member {
         self.drop_work(ctx, |work| serials.get(&work.tp) != Some(&work.serial), |_| false);
         self.resolve(ctx);
         self.poll(ctx);
+    }
+
+    /// It goes on where it was. In a plain partition that is, as on Kafka, before what others have committed in a generation that
+    /// it has missed.
+    fn kept_comes_back(&self, ctx: &mut Ctx<'_>, tp: Tp, mut part: Part) -> Part {
+        ctx.saw(Sight::PositionKept);
+        let group = &self.habits.group;
+        if std::mem::take(&mut part.is_stale)
+            && let Some(committed) = ctx.oracle.replay.groups().committed(group, tp)
+        {
+            ctx.oracle
+                .commits
+                .may_return((group.clone(), tp), part.done, committed);
+        }
+        part
     }
 
     /// It is about to give everything up and to join again: some libraries keep their positions, and what they hold, of each
@@ -141,10 +154,14 @@ impl Member {
                     continue;
                 }
                 let key = (self.habits.group.clone(), *tp);
-                ctx.oracle.found(&key, Some(&self.member_id), found.offset, step);
                 // It may have found another position meanwhile.
-                let is_open = |part: &&Part| part.serial == *serial && part.position.is_none();
-                if self.owned.get(tp).filter(is_open).is_none() {
+                let is_open = |part: &Part| part.serial == *serial && part.position.is_none();
+                let is_wanted = self.owned.get(tp).is_some_and(is_open);
+                // Who reads its share already, and has asked on a new connection, cannot be told from an outsider.
+                let is_known = is_wanted || slice_of(found.offset).is_some();
+                let member = is_known.then_some(self.member_id.as_str());
+                ctx.oracle.found(&key, member, found.offset, step);
+                if !is_wanted {
                     continue;
                 }
                 if found.offset < 0 {
