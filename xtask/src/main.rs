@@ -12,6 +12,7 @@ mod readme;
 mod step;
 mod tasks;
 mod tidy;
+mod tuned;
 
 use std::process::ExitCode;
 
@@ -25,7 +26,7 @@ usage: cargo xtask COMMAND [ARGS]
   compat   real clients against the real binary            (ARGS go to compat/run.py; try --help)
   guides   the programs of docs/first-split.md, done        (part of compat)
   crash    kill -9 under load, then verify                 (--cycles N, default 100; --seed S)
-  sim      brokers, clients and faults from seeds           (--seeds N, --first S; --mutants)
+  sim      brokers, clients and faults from seeds           (--seeds N, --first S; --mutants; --tuned for long runs)
   console  the console in a browser                        (--shots FOLDER: pictures of it)
   explore  every order of events of the divided cursor      (--only NAME, --bound STATES, --walks N)
   bench    side by side with Apache Kafka                   (--quick; --only ID,...)

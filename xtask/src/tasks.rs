@@ -1,8 +1,8 @@
 //! The commands: what `test` is made of, and its parts as commands of their own.
 
-use crate::step::{root, run, run_in, say, timed};
-use crate::{deploy, docs, readme, tidy};
-use anyhow::{Context, Result, bail};
+use crate::step::{root, run, run_in, say, target, timed};
+use crate::{deploy, docs, readme, tidy, tuned};
+use anyhow::{Context, Result, bail, ensure};
 use std::process::Command;
 use std::time::Instant;
 
@@ -106,8 +106,7 @@ fn program(name: &str) -> Result<String> {
 
 /// Where Cargo puts a program of a profile.
 fn built(profile: &str, name: &str) -> String {
-    let target = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
-    let path = root().join(target).join(profile).join(name);
+    let path = target().join(profile).join(name);
     path.to_string_lossy().into_owned()
 }
 
@@ -183,8 +182,20 @@ pub(crate) fn console(args: &[String]) -> Result<String> {
     Ok("the console shows what the broker does, and does what it is told".into())
 }
 
+const HELD: &str = "every invariant held for every seed";
+
 /// Whole brokers with model clients and faults, from seeds.
 pub(crate) fn sim(args: &[String]) -> Result<String> {
+    let is_mutants = args.iter().any(|arg| arg.starts_with("--mutant"));
+    if args.iter().any(|arg| arg == "--tuned") {
+        ensure!(
+            !is_mutants,
+            "--tuned is for long runs of the broker as it is, not for mutants"
+        );
+        let args: Vec<&String> = args.iter().filter(|arg| *arg != "--tuned").collect();
+        run(&tuned::simulator()?.to_string_lossy(), &args)?;
+        return Ok(HELD.into());
+    }
     let mut command: Vec<String> = [
         "run",
         "--locked",
@@ -196,7 +207,6 @@ pub(crate) fn sim(args: &[String]) -> Result<String> {
     ]
     .map(String::from)
     .to_vec();
-    let is_mutants = args.iter().any(|arg| arg.starts_with("--mutant"));
     if is_mutants {
         command.extend(["--features".to_owned(), "planted-faults".to_owned()]);
     }
@@ -208,7 +218,7 @@ pub(crate) fn sim(args: &[String]) -> Result<String> {
     }
     Ok(match is_mutants {
         true => "every mutant was caught".into(),
-        false => "every invariant held for every seed".into(),
+        false => HELD.into(),
     })
 }
 
