@@ -22,6 +22,7 @@ const EXPLORED: &[Fault] = &[
     Fault::ReleaseIgnoresPosition,
     Fault::RewindUnmarked,
     Fault::MarkLostAtRestart,
+    Fault::MarkClearedEarly,
 ];
 
 /// What came of a mutant.
