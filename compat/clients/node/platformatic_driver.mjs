@@ -112,6 +112,9 @@ const operations = {
     if (isolation) options.isolationLevel = isolation === 'read_committed' ? 1 : 0
     if (fetch_bytes) Object.assign(options, { maxBytes: fetch_bytes, maxBytesPerPartition: fetch_bytes })
     const library = new Consumer(options)
+    // A join that `close` cuts short is told as an error. Without a listener Node throws it, out of the socket's `close` event,
+    // whose other listeners are then not called; and `close` waits for one of those.
+    library.on('error', error => console.error('consumer', error))
     const assigned = rows => {
       store.assignment = rows
       store.drop(record => !rows.some(([topic, partition]) => topic === record.topic && partition === record.partition))
