@@ -4,6 +4,7 @@ Each part has a stamp: the hash of the files that describe it. A part whose stam
 that is missing is an error that names it, never a reason to leave a client out.
 """
 
+import contextlib
 import hashlib
 import os
 import shutil
@@ -25,6 +26,8 @@ JAVA_DRIVER_VERSION = "3.9.1"
 JAVA_OLD_VERSIONS = ("1.0.2", "0.10.1.1")
 # A cold fetch of all Java archives on a slow line.
 STEP_SECONDS = 900
+# Maven before 3.9 does not lock its local repository: two that fetch the same file take each other's half of it away.
+_MAVEN = threading.Lock()
 
 
 class SetupError(Exception):
@@ -51,7 +54,8 @@ def _need(program, advice):
 
 def _run(environment, part, command, cwd=None, env=None):
     log = os.path.join(environment.logs, f"setup-{part}.log")
-    with open(log, "ab") as out:
+    is_maven = "mvn" in " ".join(command).split()
+    with _MAVEN if is_maven else contextlib.nullcontext(), open(log, "ab") as out:
         out.write(f"$ {' '.join(command)}\n".encode())
         out.flush()
         try:
