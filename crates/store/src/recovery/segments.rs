@@ -363,7 +363,9 @@ impl<'a> Rebuild<'a> {
     /// its place, and come back after this process has gone on without it.
     fn make_durable(&self, found: &Found, file: &dyn DiskFile, scanned: &Scanned) -> Result<(), OpenError> {
         let start = scanned.last_group.unwrap_or(scanned.end);
-        let cleared_end = found.file_bytes.min(scanned.end + BLOCK_BYTES as u64);
+        let cleared_end = found
+            .file_bytes
+            .clamp(scanned.end, scanned.end + BLOCK_BYTES as u64);
         let bytes_to = |end: u64| usize::try_from(end.saturating_sub(start)).unwrap_or(0);
         let mut blocks = Buffer::zeroed(bytes_to(cleared_end));
         file.read_at(&mut blocks.as_mut_slice()[..bytes_to(scanned.end)], start)
