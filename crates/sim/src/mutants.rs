@@ -10,19 +10,14 @@ use anabranch_core::cursor::Fault;
 use crate::Run;
 use crate::world::Keep;
 
-/// Rules that cost no safety if they are broken, and why nobody can notice.
-const HARMLESS: &[(Fault, &str)] = &[(
-    Fault::EmptySlicesStay,
-    "costs room in a chain, never a record; a chain that is full is released by its member's commits",
-)];
-
-/// Rules whose loss shows only in a story so long that chance seldom tells it: `cargo xtask explore` goes through every order of
-/// events in a small world and finds each of them.
+/// Rules whose loss shows only in a story so long that chance seldom tells it, or costs nothing but room in a chain (the last):
+/// `cargo xtask explore` goes through every order of events in a small world and finds each of them.
 const EXPLORED: &[Fault] = &[
     Fault::ReleaseIgnoresPosition,
     Fault::RewindUnmarked,
     Fault::MarkLostAtRestart,
     Fault::MarkClearedEarly,
+    Fault::EmptySlicesStay,
 ];
 
 /// What came of a mutant.
@@ -124,20 +119,18 @@ fn report(
         caught: count,
     }: Effort,
 ) -> std::io::Result<Option<String>> {
-    let harmless = HARMLESS.iter().find(|(other, _)| *other == fault);
     let effort = match count {
         0..2 => format!("after {seeds} seeds, {steps} steps"),
         _ => format!("{count} of {seeds} seeds, {steps} steps"),
     };
-    match (caught, harmless) {
-        (Caught::By(seed, invariant), _) => {
+    match caught {
+        Caught::By(seed, invariant) => {
             writeln!(out, "{fault:?} -> {invariant} -> seed {seed}, {effort}")?;
         }
-        (Caught::Not, Some((_, why))) => writeln!(out, "{fault:?} -> not to be noticed: {why}")?,
-        (Caught::Not, None) if EXPLORED.contains(&fault) => {
+        Caught::Not if EXPLORED.contains(&fault) => {
             writeln!(out, "{fault:?} -> left to `cargo xtask explore`, {effort}")?;
         }
-        (Caught::Not, None) => {
+        Caught::Not => {
             writeln!(out, "{fault:?} -> NOT CAUGHT {effort}")?;
             return Ok(Some(format!("{fault:?}")));
         }
