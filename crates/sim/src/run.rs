@@ -232,19 +232,29 @@ impl Run {
 
     /// Handles events until all is done or something is wrong.
     fn play(&mut self) {
+        self.begin();
+        while self.step() {}
+    }
+
+    fn begin(&mut self) {
         self.world.after_us(0, Event::Start);
         self.world.after_ms(300, Event::Fault);
         self.with(|ctx, _, clients| clients.iter_mut().for_each(|client| client.start(ctx)));
-        while self.stage != Stage::Done && self.oracle.violation().is_none() {
-            let Some(event) = self.world.advance() else { break };
-            if self.world.step() > STEPS_MAX {
-                let detail = format!("{STEPS_MAX} steps have not brought the run to its end");
-                self.oracle.judge(Err(Violation::new(delivery::DRAINED, detail)));
-            }
-            self.oracle.step = self.world.step();
-            self.oracle.slices.rested.clock(self.world.now().wall_ms);
-            self.handle(event);
+    }
+
+    /// Handles the next event. Says whether the run goes on.
+    fn step(&mut self) -> bool {
+        let Some(event) = self.world.advance() else {
+            return false;
+        };
+        if self.world.step() > STEPS_MAX {
+            let detail = format!("{STEPS_MAX} steps have not brought the run to its end");
+            self.oracle.judge(Err(Violation::new(delivery::DRAINED, detail)));
         }
+        self.oracle.step = self.world.step();
+        self.oracle.slices.rested.clock(self.world.now().wall_ms);
+        self.handle(event);
+        self.stage != Stage::Done && self.oracle.violation().is_none()
     }
 
     /// Lends out everything at once.

@@ -5,6 +5,23 @@ use crate::client::Seat;
 use crate::message::Answer;
 use crate::net::{CallId, Line};
 
+impl Run {
+    /// Stops the first run in which something is found among the durable groups, and does something there. So a test gets a
+    /// state that only a whole broker makes, and does not depend on the course of one seed.
+    pub(crate) fn stop_at<T>(find: impl Fn(&Node) -> Option<T>, act: impl FnOnce(&mut Ctx<'_>, T)) {
+        for seed in 1..=100 {
+            let mut run = Self::new(seed, Keep::Nothing);
+            run.begin();
+            while run.step() {
+                if let Some(found) = find(run.oracle.replay.node()) {
+                    return run.with(|ctx, _, _| act(ctx, found));
+                }
+            }
+        }
+        panic!("it is in none of the runs");
+    }
+}
+
 #[test]
 fn the_same_seed_twice_is_the_same_run_byte_for_byte() {
     let seeds = 1..=5;

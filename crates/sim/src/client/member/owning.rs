@@ -269,3 +269,7 @@ impl Member {
         ctx.oracle.judge(Err(Violation::new(WITHIN, detail)));
     }
 }
+
+#[cfg(test)]
+#[path = "owning_test.rs"]
+mod tests;
