@@ -28,7 +28,7 @@ pub mod client;
 pub mod disk;
 pub mod faults;
 pub mod message;
-#[cfg(feature = "planted-faults")]
+#[cfg(any(test, feature = "planted-faults"))]
 pub mod mutants;
 pub mod net;
 pub mod oracle;

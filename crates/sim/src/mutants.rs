@@ -10,13 +10,14 @@ use anabranch_core::cursor::Fault;
 use crate::Run;
 use crate::world::Keep;
 
-/// Rules whose loss shows only in a story so long that chance seldom tells it, or costs nothing but room in a chain (the last):
-/// `cargo xtask explore` goes through every order of events in a small world and finds each of them.
+/// Rules whose loss shows only in a story so long that chance seldom tells it. After all mutants were tried, `cargo xtask` has the
+/// exploration go through every order of events in a small world, which finds each of them.
 const EXPLORED: &[Fault] = &[
     Fault::ReleaseIgnoresPosition,
     Fault::RewindUnmarked,
     Fault::MarkLostAtRestart,
     Fault::MarkClearedEarly,
+    // Costs room in a chain and never a record: only the exploration has a check for it.
     Fault::EmptySlicesStay,
 ];
 
@@ -83,7 +84,8 @@ pub fn run(out: &mut impl Write, trial: &Trial<'_>) -> std::io::Result<Vec<Strin
     let mut tell = |results: mpsc::Receiver<(Fault, Caught, Effort)>| {
         let mut missed = Vec::new();
         for (fault, caught, effort) in results {
-            missed.extend(report(out, fault, caught, effort)?);
+            let is_explored = trial.only.is_none() && EXPLORED.contains(&fault);
+            missed.extend(report(out, fault, is_explored, caught, effort)?);
             out.flush()?;
         }
         Ok(missed)
@@ -112,6 +114,7 @@ pub fn run(out: &mut impl Write, trial: &Trial<'_>) -> std::io::Result<Vec<Strin
 fn report(
     out: &mut impl Write,
     fault: Fault,
+    is_explored: bool,
     caught: Caught,
     Effort {
         seeds,
@@ -127,7 +130,7 @@ fn report(
         Caught::By(seed, invariant) => {
             writeln!(out, "{fault:?} -> {invariant} -> seed {seed}, {effort}")?;
         }
-        Caught::Not if EXPLORED.contains(&fault) => {
+        Caught::Not if is_explored => {
             writeln!(out, "{fault:?} -> left to `cargo xtask explore`, {effort}")?;
         }
         Caught::Not => {
@@ -175,5 +178,22 @@ mod tests {
         assert!(tried.unwrap_err().to_string().contains("GrantBeforeFence"));
         let missed = run(&mut Vec::new(), &trial("GrantBeforeFence"));
         assert_eq!(missed.unwrap(), ["GrantBeforeFence"], "in no seed at all");
+    }
+
+    #[test]
+    fn a_mutant_is_left_to_the_exploration_only_where_that_follows() {
+        let is_missed = |only| {
+            let trial = Trial {
+                first: 1,
+                seeds: 0,
+                only,
+                is_counted: false,
+                jobs: 1,
+            };
+            let missed = run(&mut Vec::new(), &trial).unwrap();
+            missed.iter().any(|name| name == "MarkClearedEarly")
+        };
+        assert!(!is_missed(None));
+        assert!(is_missed(Some("MarkClearedEarly")));
     }
 }

@@ -18,7 +18,7 @@ impl Run {
                 }
             }
         }
-        panic!("it is in none of the runs");
+        panic!("no run of seeds 1 to 100 has such a state: look for a more common one");
     }
 }
 

@@ -8,7 +8,8 @@
 //! the first group that is not intact. Whether that end is *torn* (a group that was being written when the power went) or
 //! *damage* (a group that had been acknowledged) is decided by proof: each group's header names the last entry that was
 //! durable before it was written, so a later valid header, the next segment, or the snapshot shows that what is missing
-//! had been there. A torn end loses its first block at once. Damage ends the start, and nothing is changed.
+//! had been there. The first block of a torn end is cleared, so that a later torn write cannot complete it. Damage ends the
+//! start, and nothing is changed.
 
 mod folder;
 mod inventory;

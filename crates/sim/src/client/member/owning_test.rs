@@ -8,7 +8,7 @@ use super::*;
 use crate::Run;
 use crate::client::member::library::KNOWN;
 use crate::client::member::{Habits, Then};
-use crate::oracle::commits::Key;
+use crate::oracle::commits::{Commits, Key};
 use crate::oracle::slices::POSITION;
 use crate::rng::Rng;
 
@@ -97,6 +97,8 @@ fn a_commit_that_is_lost_while_positions_are_kept_is_made_again() {
 #[test]
 fn kept_positions_may_be_behind_the_group_only_after_a_missed_generation() {
     Run::stop_at(plain, |ctx, (key, offset)| {
+        // Members of the run may have gone back themselves.
+        ctx.oracle.commits = Commits::default();
         let parts = BTreeSet::from([key.1]);
         let may_go_to = |ctx: &Ctx<'_>, to| ctx.oracle.commits.forward(&key, offset, to).is_ok();
         let mut member = owner(&key, ctx);
