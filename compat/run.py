@@ -5,7 +5,7 @@ import argparse
 import os
 import sys
 
-from runner import clients, scenarios, setup, table, target
+from runner import clients, sample, scenarios, setup, table, target
 from runner.jobs import Brokers, Run
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
@@ -20,7 +20,8 @@ ABOUT = {
 def arguments():
     """The command line."""
     parser = argparse.ArgumentParser(prog="cargo xtask compat", description="Real Kafka clients against the real broker.")
-    parser.add_argument("--short", action="store_true", help="the depth that fits a continuous-integration run")
+    parser.add_argument("--short", action="store_true", help="smaller loads, and without the long scenarios")
+    parser.add_argument("--sample", action="store_true", help="the loads of --short; every client with the core scenarios, every scenario with at least one client")
     parser.add_argument("--client", action="append", default=[], metavar="NAME", help="only this client (repeatable)")
     parser.add_argument("--scenario", action="append", default=[], metavar="TEXT", help="only names that contain this (repeatable)")
     parser.add_argument("--target", choices=["anabranch", "kafka"], default="anabranch", help="the broker under test")
@@ -30,8 +31,12 @@ def arguments():
     once = parser.add_mutually_exclusive_group()
     once.add_argument("--repeat", type=int, default=1, metavar="N", help="everything N times, to find what fails now and then")
     once.add_argument("--write-results", action="store_true", help="write compat/RESULTS.md, of a real Kafka compat/RESULTS-kafka.md; of a selection, only its rows")
+    parser.add_argument("--install-only", action="store_true", help="install the selected clients and end")
     parser.add_argument("--list", action="store_true", help="print clients and scenarios and end")
-    return parser.parse_args()
+    options = parser.parse_args()
+    if options.sample and options.write_results:
+        parser.error("--write-results records the whole matrix; leave out --sample")
+    return options
 
 
 def selected(options):
@@ -40,15 +45,15 @@ def selected(options):
     if unknown:
         known = ", ".join(client.name for client in clients.CLIENTS_TABLE)
         sys.exit(f"no client named {unknown[0]}; there are: {known}")
-    pairs = []
-    for client in clients.CLIENTS_TABLE:
-        if options.client and client.name not in options.client:
-            continue
-        for scenario in scenarios.ALL:
-            if options.scenario and not any(text in scenario.name for text in options.scenario):
-                continue
-            if scenario.concerns(client) and (scenario.is_short(client) or not options.short):
-                pairs.append((client, scenario))
+    pairs = [(client, scenario) for client in clients.CLIENTS_TABLE for scenario in scenarios.ALL if scenario.concerns(client)]
+    if options.sample:
+        pairs = sample.of(pairs)
+    elif options.short:
+        pairs = [(client, scenario) for client, scenario in pairs if scenario.is_short(client)]
+    if options.client:
+        pairs = [(client, scenario) for client, scenario in pairs if client.name in options.client]
+    if options.scenario:
+        pairs = [(client, scenario) for client, scenario in pairs if any(text in scenario.name for text in options.scenario)]
     if not pairs:
         sys.exit("no scenario matches; see --list")
     return pairs
@@ -73,16 +78,18 @@ def main():
     if options.target == "kafka":
         parts.add("tools")
     wants_binary = options.target == "anabranch" or any(client.name == "anabranch-cli" for client in used)
-    if wants_binary and not os.access(environment.binary, os.X_OK):
+    if wants_binary and not options.install_only and not os.access(environment.binary, os.X_OK):
         sys.exit(f"{environment.binary} is not there: build it (cargo build --profile fast -p anabranch) or name it with --binary")
     try:
         setup.ensure(environment, parts)
     except setup.SetupError as error:
         sys.exit(f"set-up failed: {error}")
+    if options.install_only:
+        return 0
     results = table.Table(clients.CLIENTS_TABLE, [scenario.name for scenario in scenarios.ALL])
     brokers = Brokers(options.target, environment)
     try:
-        Run(environment, brokers, options.short, results).work(pairs * options.repeat, options.lanes)
+        Run(environment, brokers, options.short or options.sample, results).work(pairs * options.repeat, options.lanes)
     finally:
         brokers.close()
     if options.write_results:

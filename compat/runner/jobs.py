@@ -93,6 +93,8 @@ class Run:
         for client, _ in pairs:
             if client not in clients:
                 clients.append(client)
+        # The clients with the most scenarios go first, so that no lane is left with a long one at the end.
+        clients.sort(key=lambda client: -sum(owner is client for owner, _ in pairs))
         for client in clients:
             todo.put((client, [scenario for owner, scenario in pairs if owner is client]))
         threads = [threading.Thread(target=self._lane, args=(todo,)) for _ in range(lanes)]

@@ -10,7 +10,7 @@ class Scenario:
 
     `needs` are capabilities (a client that lacks one is shown as not applicable, with its reason); `own_broker` says that
     the scenario stops the broker or changes its settings; `beyond_kafka`, if set, says why a real Kafka does not meet it;
-    `others` names further clients that take part. `short` says whether every run has it, or names the clients with which.
+    `others` names further clients that take part. `short` says whether `--short` has it, or names the clients with which.
     """
 
     def __init__(self, name, run, who, needs, short, own_broker, settings, beyond_kafka, others):
@@ -24,7 +24,7 @@ class Scenario:
         return client.kind in self.who or client.name in self.who
 
     def is_short(self, client):
-        """Whether every run has it with this client, and not only a full one."""
+        """Whether `--short` has it with this client, and not only a full one."""
         return self.short if isinstance(self.short, bool) else client.name in self.short
 
 

@@ -1,0 +1,64 @@
+"""Selects the pairs of `--sample`: every client with the core scenarios, and every scenario with at least one client."""
+
+import zlib
+from collections.abc import Iterable
+from typing import Protocol, TypeVar
+
+# What every client library must pass in every run: records with and without compression, consumer groups of both
+# protocols, commits across a restart, the broker's recognition of the library, and a split.
+CORE = (
+    "records-none",
+    "records-zstd",
+    "group-eager",
+    "group-cooperative",
+    "group-kip848",
+    "group-recognised",
+    "commits-restart",
+    "admin-topics",
+    "elastic-split",
+)
+# The programs of docs/first-split.md have one scenario, and each of them runs it.
+CORE_OF_GUIDES = ("guide-first-split",)
+# These libraries need the least CPU time, so they get the long scenarios.
+LIGHT_CLIENTS = ("librdkafka", "franz-go")
+
+
+class Client(Protocol):
+    """The part of a client that the selection reads."""
+
+    name: str
+
+    def can(self, capability: str) -> bool:
+        """Returns whether the client has the capability."""
+
+
+class Scenario(Protocol):
+    """The part of a scenario that the selection reads."""
+
+    name: str
+    needs: Iterable[str]
+
+    def is_short(self, client: Client) -> bool:
+        """Returns whether `--short` runs the scenario with this client."""
+
+
+C = TypeVar("C", bound=Client)
+S = TypeVar("S", bound=Scenario)
+
+
+def of(matrix: list[tuple[C, S]]) -> list[tuple[C, S]]:
+    """Returns the sample of the (client, scenario) pairs, in their order. It has no pair that is not applicable."""
+    able: dict[str, list[C]] = {}
+    for client, scenario in matrix:
+        if all(client.can(capability) for capability in scenario.needs):
+            able.setdefault(scenario.name, []).append(client)
+    return [(client, scenario) for client, scenario in matrix if client in _clients(scenario, able.get(scenario.name, []))]
+
+
+def _clients(scenario: Scenario, able: list[C]) -> list[C]:
+    if scenario.name in CORE + CORE_OF_GUIDES or not able:
+        return able
+    preferred = [client for client in able if scenario.is_short(client)]
+    preferred = preferred or [client for client in able if client.name in LIGHT_CLIENTS] or able
+    # A hash of the name spreads the scenarios over the clients, and a new scenario moves no other.
+    return [preferred[zlib.crc32(scenario.name.encode()) % len(preferred)]]

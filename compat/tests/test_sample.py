@@ -1,0 +1,47 @@
+"""The pairs that `cargo xtask test` runs. Run: python3 -m unittest discover compat/tests"""
+
+import os
+import subprocess
+import sys
+import unittest
+
+COMPAT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
+
+
+def listed(*arguments, hash_seed="0"):
+    """Returns the (client, scenario) names that the runner selects for these arguments."""
+    command = [sys.executable, os.path.join(COMPAT, "run.py"), "--list", *arguments]
+    output = subprocess.check_output(command, text=True, env={**os.environ, "PYTHONHASHSEED": hash_seed})
+    return [tuple(line.split()[:2]) for line in output.splitlines()]
+
+
+class Sample(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        sys.path.insert(0, COMPAT)
+        from runner import clients, sample, scenarios
+
+        cls.core, cls.clients = sample.CORE, clients.CLIENTS_TABLE
+        needs = {scenario.name: scenario.needs for scenario in scenarios.ALL}
+        cls.matrix, cls.sample = listed(), listed("--sample")
+        cls.applicable = {pair for pair in cls.matrix if all(map(clients.named(pair[0]).can, needs[pair[1]]))}
+        cls.scenarios = set(needs)
+
+    def test_every_scenario_runs_with_a_client(self):
+        self.assertEqual({scenario for _, scenario in self.sample}, self.scenarios)
+
+    def test_every_client_runs(self):
+        self.assertEqual({client for client, _ in self.sample}, {client.name for client in self.clients})
+
+    def test_every_client_runs_each_core_scenario_that_it_is_able_to(self):
+        self.assertLessEqual(set(self.core), self.scenarios)
+        self.assertLessEqual({pair for pair in self.applicable if pair[1] in self.core}, set(self.sample))
+
+    def test_no_pair_is_skipped_as_not_applicable(self):
+        self.assertLessEqual(set(self.sample), self.applicable)
+
+    def test_every_run_selects_the_same_pairs(self):
+        self.assertEqual(listed("--sample", hash_seed="1"), self.sample)
+
+    def test_a_filter_narrows_the_sample_and_adds_no_pair(self):
+        self.assertEqual(listed("--sample", "--client", "sarama"), [pair for pair in self.sample if pair[0] == "sarama"])
