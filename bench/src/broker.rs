@@ -1,12 +1,11 @@
 //! The contenders as processes: fresh data, a known address, what they cost.
 
+use anabranch_testkit::{Launcher, Port, Process};
 use anyhow::{Context, Result, bail, ensure};
 use std::fs::{self, File};
-use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::process::Command;
+use std::time::Instant;
 
 /// Any 16 bytes in Base64 will do: each Kafka has a new folder and meets no other.
 const KAFKA_CLUSTER_ID: &str = "YW5hYnJhbmNoLWJlbmNoMQ";
@@ -45,7 +44,7 @@ impl Contender {
 /// Where things are.
 #[derive(Clone, Debug)]
 pub(crate) struct Places {
-    /// Anabranch's release binary.
+    /// Anabranch's binary.
     pub(crate) binary: PathBuf,
     /// Folder with Kafka's jars.
     pub(crate) jars: PathBuf,
@@ -59,133 +58,136 @@ pub(crate) struct Places {
     pub(crate) kafka_set: Vec<String>,
 }
 
+impl Places {
+    /// Returns the Cargo profile that built Anabranch's binary, or `None` if the binary is not in Cargo's output
+    /// directory, whose name is the only record of it.
+    pub(crate) fn profile(&self) -> Option<String> {
+        let directory = self.binary.parent()?;
+        let name = match directory.file_name()?.to_str()? {
+            "debug" => "dev",
+            name => name,
+        };
+        directory.join(".cargo-lock").exists().then(|| name.to_owned())
+    }
+
+    fn data(&self) -> PathBuf {
+        self.work.join("data")
+    }
+
+    fn log(&self) -> PathBuf {
+        self.work.join("broker.log")
+    }
+}
+
+/// Starts a contender, each time on the same data directory and ports.
+enum Starter {
+    Anabranch(Launcher),
+    Kafka {
+        command: Command,
+        log: PathBuf,
+        /// The broker's listener and the controller's.
+        ports: [Port; 2],
+    },
+}
+
+impl Starter {
+    fn new(contender: Contender, places: &Places, core: Option<u32>) -> Result<Self> {
+        // Whatever becomes of the benchmark, no broker is left behind. Both programs are of util-linux.
+        let mut wrapper = ["setpriv", "--pdeathsig", "KILL"].map(String::from).to_vec();
+        if let Some(core) = core {
+            wrapper.extend(["taskset".into(), "-c".into(), core.to_string()]);
+        }
+        if !contender.is_kafka() {
+            let durability = if contender == Contender::Durable {
+                "durable"
+            } else {
+                "relaxed"
+            };
+            let launcher = Launcher::new(&places.binary, places.data())?
+                .args(["--durability", durability])
+                .wrapper(wrapper)
+                .log(places.log());
+            return Ok(Self::Anabranch(launcher));
+        }
+        let ports = [Port::reserve()?, Port::reserve()?];
+        prepare_kafka(contender, places, ports[0].address(), ports[1].address())?;
+        let heap = &places.kafka_heap;
+        let mut command = Command::new(&wrapper[0]);
+        command.args(&wrapper[1..]).arg("java");
+        command.args([&format!("-Xms{heap}"), &format!("-Xmx{heap}"), "-XX:+UseG1GC"]);
+        command.arg("-cp").arg(places.jars.join("*"));
+        command.args(["-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "kafka.Kafka"]);
+        command.arg(places.work.join("server.properties"));
+        let log = places.log();
+        Ok(Self::Kafka { command, log, ports })
+    }
+
+    fn address(&self) -> &str {
+        match self {
+            Self::Anabranch(launcher) => launcher.kafka(),
+            Self::Kafka { ports, .. } => ports[0].address(),
+        }
+    }
+
+    fn spawn(&mut self) -> Result<Process> {
+        let spawned = match self {
+            Self::Anabranch(launcher) => launcher.spawn(),
+            Self::Kafka { command, log, .. } => Process::spawn_logged("Kafka", command, Some(log)),
+        };
+        spawned.context("cannot start the contender; setpriv and taskset (util-linux) are needed")
+    }
+}
+
 /// A running broker.
 pub(crate) struct Broker {
     pub(crate) contender: Contender,
     pub(crate) address: String,
-    places: Places,
-    child: Child,
+    process: Process,
+    starter: Starter,
 }
 
 impl Broker {
     /// Starts on an empty data folder, pinned to a core if wished, and waits until it accepts connections.
     pub(crate) fn fresh(contender: Contender, places: &Places, core: Option<u32>) -> Result<Self> {
-        let data = places.work.join("data");
+        let data = places.data();
         if data.exists() {
             fs::remove_dir_all(&data).with_context(|| format!("cannot remove {}", data.display()))?;
         }
         fs::create_dir_all(&data)?;
-        let address = free_address()?;
-        if contender.is_kafka() {
-            prepare_kafka(contender, places, &address)?;
-        }
-        Self::start(contender, places, &address, core)
-    }
-
-    /// Starts on the data that is there.
-    pub(crate) fn start(
-        contender: Contender,
-        places: &Places,
-        address: &str,
-        core: Option<u32>,
-    ) -> Result<Self> {
-        let mut broker = Self::spawn(contender, places, address, core)?;
-        broker.wait_until_it_listens()?;
-        Ok(broker)
-    }
-
-    /// Starts without waiting.
-    pub(crate) fn spawn(
-        contender: Contender,
-        places: &Places,
-        address: &str,
-        core: Option<u32>,
-    ) -> Result<Self> {
-        let log = File::create(places.work.join("broker.log"))?;
-        // Whatever becomes of the benchmark, no broker is left behind.
-        let mut command = Command::new("setpriv");
-        command.args(["--pdeathsig", "KILL"]);
-        if let Some(core) = core {
-            command.args(["taskset", "-c", &core.to_string()]);
-        }
-        command.arg(program(contender, places));
-        match contender {
-            Contender::Durable | Contender::Relaxed => {
-                let durability = if contender == Contender::Durable {
-                    "durable"
-                } else {
-                    "relaxed"
-                };
-                command.args([
-                    "serve",
-                    "--listen",
-                    address,
-                    "--http",
-                    &http_address(address)?,
-                    "--durability",
-                    durability,
-                    "--data",
-                ]);
-                command.arg(places.work.join("data"));
-            }
-            Contender::KafkaStock | Contender::KafkaSync => {
-                let heap = &places.kafka_heap;
-                command.args([&format!("-Xms{heap}"), &format!("-Xmx{heap}"), "-XX:+UseG1GC"]);
-                command.arg("-cp").arg(places.jars.join("*"));
-                command.args(["-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "kafka.Kafka"]);
-                command.arg(places.work.join("server.properties"));
-            }
-        }
-        let child = command
-            .stdin(Stdio::null())
-            .stdout(log.try_clone()?)
-            .stderr(log)
-            .spawn()
-            .with_context(|| {
-                let program = command.get_program().display();
-                format!("cannot start {} by {program} (of util-linux)", contender.name())
-            })?;
+        File::create(places.log())?;
+        let mut starter = Starter::new(contender, places, core)?;
+        let mut process = starter.spawn()?;
+        process.wait_until_listening(starter.address())?;
         Ok(Self {
             contender,
-            address: address.into(),
-            places: places.clone(),
-            child,
+            address: starter.address().to_owned(),
+            process,
+            starter,
         })
     }
 
-    fn wait_until_it_listens(&mut self) -> Result<()> {
-        let begin = Instant::now();
-        while TcpStream::connect(&self.address).is_err() {
-            if let Some(status) = self.child.try_wait()? {
-                bail!(
-                    "{} ended with {status}; see {}",
-                    self.contender.name(),
-                    self.places.work.join("broker.log").display()
-                );
-            }
-            ensure!(
-                begin.elapsed() < Duration::from_secs(60),
-                "{} does not answer after 60 s",
-                self.contender.name()
-            );
-            thread::sleep(Duration::from_millis(1));
-        }
+    /// Starts again after [`Self::kill`] or [`Self::terminate`], on the same data and address, without waiting.
+    pub(crate) fn respawn(&mut self) -> Result<()> {
+        self.process = self.starter.spawn()?;
         Ok(())
     }
 
-    /// Where Anabranch's administration API listens.
+    /// Returns the address of Anabranch's administration API. Fails for Kafka, which has none.
     pub(crate) fn http(&self) -> Result<String> {
-        http_address(&self.address)
+        match &self.starter {
+            Starter::Anabranch(launcher) => Ok(launcher.http().to_owned()),
+            Starter::Kafka { .. } => bail!("{} has no administration API", self.contender.name()),
+        }
     }
 
     /// CPU time used so far, in seconds.
     pub(crate) fn cpu_seconds(&self) -> f64 {
-        cpu_seconds(self.child.id()).unwrap_or(f64::NAN)
+        cpu_seconds(self.process.id()).unwrap_or(f64::NAN)
     }
 
     /// Resident memory in MB.
     pub(crate) fn memory_mb(&self) -> f64 {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap_or_default();
+        let status = fs::read_to_string(format!("/proc/{}/status", self.process.id())).unwrap_or_default();
         let line = status
             .lines()
             .find_map(|line| line.strip_prefix("VmRSS:"))
@@ -198,76 +200,27 @@ impl Broker {
 
     /// Open file descriptors.
     pub(crate) fn descriptors(&self) -> f64 {
-        fs::read_dir(format!("/proc/{}/fd", self.child.id()))
+        fs::read_dir(format!("/proc/{}/fd", self.process.id()))
             .map_or(f64::NAN, |entries| entries.count() as f64)
     }
 
     /// SIGKILL, keeping the data.
-    pub(crate) fn kill(mut self) -> Result<()> {
-        self.child.kill()?;
-        self.child.wait()?;
-        Ok(())
+    pub(crate) fn kill(&mut self) -> Result<()> {
+        self.process.kill()
     }
 
     /// SIGTERM; returns the seconds until the process had ended.
-    pub(crate) fn terminate(mut self) -> Result<f64> {
+    pub(crate) fn terminate(&mut self) -> Result<f64> {
         let begin = Instant::now();
-        let pid = rustix::process::Pid::from_child(&self.child);
-        rustix::process::kill_process(pid, rustix::process::Signal::TERM)?;
-        while self.child.try_wait()?.is_none() {
-            ensure!(
-                begin.elapsed() < Duration::from_secs(60),
-                "{} does not end within 60 s",
-                self.contender.name()
-            );
-            thread::sleep(Duration::from_millis(1));
-        }
+        self.process.stop()?;
         Ok(begin.elapsed().as_secs_f64())
     }
 }
 
-impl Drop for Broker {
-    fn drop(&mut self) {
-        // After kill() and terminate() this finds no process; on an error path it is the clean-up.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
-fn program(contender: Contender, places: &Places) -> PathBuf {
-    if contender.is_kafka() {
-        "java".into()
-    } else {
-        places.binary.clone()
-    }
-}
-
-/// A loopback address whose port, and the next, are free.
-///
-/// They lie below the range that the kernel gives to outgoing connections: one of those could take the port between
-/// the death of a broker and its restart.
-pub(crate) fn free_address() -> Result<String> {
-    let free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
-    let port = (26_000..28_000)
-        .step_by(2)
-        .find(|port| free(*port) && free(port + 1));
-    Ok(format!(
-        "127.0.0.1:{}",
-        port.context("no two free ports in a row")?
-    ))
-}
-
-/// The port after the broker's own: Anabranch's administration API, Kafka's controller.
-fn http_address(address: &str) -> Result<String> {
-    let (host, port) = address.rsplit_once(':').context("no port")?;
-    Ok(format!("{host}:{}", port.parse::<u16>()? + 1))
-}
-
-fn prepare_kafka(contender: Contender, places: &Places, address: &str) -> Result<()> {
-    let port: u16 = address.rsplit(':').next().context("no port")?.parse()?;
+fn prepare_kafka(contender: Contender, places: &Places, address: &str, controller: &str) -> Result<()> {
     let mut text = format!(
-        "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@127.0.0.1:{next}\n\
-         listeners=PLAINTEXT://{address},CONTROLLER://127.0.0.1:{next}\nadvertised.listeners=PLAINTEXT://{address}\n\
+        "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@{controller}\n\
+         listeners=PLAINTEXT://{address},CONTROLLER://{controller}\nadvertised.listeners=PLAINTEXT://{address}\n\
          controller.listener.names=CONTROLLER\nlistener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT\n\
          log.dirs={data}\noffsets.topic.replication.factor=1\ntransaction.state.log.replication.factor=1\n\
          transaction.state.log.min.isr=1\nshare.coordinator.state.topic.replication.factor=1\n\
@@ -275,8 +228,7 @@ fn prepare_kafka(contender: Contender, places: &Places, address: &str) -> Result
          group.consumer.min.heartbeat.interval.ms=1000\ngroup.consumer.heartbeat.interval.ms=1000\n\
          group.share.min.heartbeat.interval.ms=1000\ngroup.share.heartbeat.interval.ms=1000\n\
          group.share.max.partition.max.record.locks=10000\ngroup.share.partition.max.record.locks=10000\n",
-        next = port + 1,
-        data = places.work.join("data").display(),
+        data = places.data().display(),
     );
     if contender == Contender::KafkaSync {
         text.push_str("log.flush.interval.messages=1\n");

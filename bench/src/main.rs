@@ -25,7 +25,7 @@ use broker::Places;
 use case::Scale;
 use clap::{Args, Parser, Subcommand};
 use report::Round;
-use results::{Results, SECTIONS};
+use results::{Results, Run, SECTIONS};
 use run::Plan;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -80,7 +80,7 @@ struct RunArgs {
     /// Gigabytes stored before the restart of R1, instead of the scale's own
     #[arg(long)]
     restart_gb: Option<u64>,
-    /// Anabranch's binary; the release build of this workspace if not given
+    /// Anabranch's binary; this workspace's build with the profile `dist` if not given
     #[arg(long)]
     binary: Option<PathBuf>,
     /// Network and IO threads of Kafka, each; its defaults (3 and 8) if not given
@@ -141,10 +141,10 @@ fn run(args: &RunArgs) -> Result<()> {
     let binary = args
         .binary
         .clone()
-        .unwrap_or_else(|| bench.join("../target/release/anabranch"));
+        .unwrap_or_else(|| bench.join("../target/dist/anabranch"));
     let binary = binary.canonicalize().with_context(|| {
         format!(
-            "no binary at {}: build it (cargo build --release -p anabranch) or name one with --binary",
+            "no binary at {}: build it (cargo build --profile dist -p anabranch) or name one with --binary",
             binary.display()
         )
     })?;
@@ -165,6 +165,11 @@ fn run(args: &RunArgs) -> Result<()> {
         kafka_heap: args.kafka_heap.clone(),
         kafka_set: args.kafka_set.clone(),
     };
+    let profile = places.profile().unwrap_or_else(|| "unknown".to_owned());
+    say(&format!(
+        "measuring {}, build profile {profile}",
+        places.binary.display()
+    ));
     let (rounds, done) = Plan {
         places,
         scale,
@@ -177,19 +182,23 @@ fn run(args: &RunArgs) -> Result<()> {
         who: args.who.clone(),
     }
     .run();
-    let kept = keep(args, results, &rounds);
+    let kept = keep(args, results, &rounds, &profile);
     done.and(kept)
 }
 
 /// Prints what is known now, and writes it down unless told not to.
-fn keep(args: &RunArgs, folder: &Path, rounds: &[Round]) -> Result<()> {
+fn keep(args: &RunArgs, folder: &Path, rounds: &[Round], profile: &str) -> Result<()> {
     let words: Vec<String> = std::env::args().skip(2).collect();
     let command = format!("cargo xtask bench {}", measured(&words))
         .trim()
         .to_owned();
+    let run = Run {
+        command,
+        profile: Some(profile.to_owned()),
+    };
     for section in &SECTIONS {
         let mut results = Results::read(section, folder)?;
-        if !results.take(section, rounds, &command, KAFKA, args.note.as_deref()) {
+        if !results.take(section, rounds, &run, KAFKA, args.note.as_deref()) {
             continue;
         }
         say(&results.markdown(section));

@@ -86,10 +86,20 @@ pub(crate) struct Results {
     parts: BTreeMap<String, BTreeMap<String, Part>>,
 }
 
+/// How a run was started.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Run {
+    pub(crate) command: String,
+    /// The Cargo profile of Anabranch's binary; `None` in results that do not record it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) profile: Option<String>,
+}
+
 /// An id of one contender.
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Part {
-    command: String,
+    #[serde(flatten)]
+    run: Run,
     /// Numbers of each round.
     rounds: Vec<Numbers>,
 }
@@ -122,7 +132,7 @@ impl Results {
         &mut self,
         section: &Section,
         rounds: &[Round],
-        command: &str,
+        run: &Run,
         kafka: &str,
         note: Option<&str>,
     ) -> bool {
@@ -142,7 +152,7 @@ impl Results {
                         numbers.insert(format!("{id}.{STREAM}"), probes.stream_mb_s);
                     }
                     let part = fresh.entry((id, who)).or_default();
-                    part.command = command.into();
+                    part.run = run.clone();
                     part.rounds.push(numbers);
                 }
             }
@@ -177,13 +187,13 @@ impl Results {
     /// The rows.
     pub(crate) fn lines(&self, section: &Section) -> Vec<Line> {
         lines(&self.rounds(), |metric, one, other| {
-            self.command(section, metric, one) == self.command(section, metric, other)
+            self.run(section, metric, one) == self.run(section, metric, other)
         })
     }
 
-    fn command(&self, section: &Section, metric: &str, who: Contender) -> Option<&str> {
+    fn run(&self, section: &Section, metric: &str, who: Contender) -> Option<&Run> {
         let part = self.parts.get(section.id_of(metric)?)?.get(who.name())?;
-        Some(&part.command)
+        Some(&part.run)
     }
 
     /// The text under the heading.
@@ -212,8 +222,10 @@ impl Results {
             "\nWhat was run: rounds, the share of the machine that other processes took meanwhile, and before each round what a sync of\n\
              16 KiB cost and, where it was probed, what the disk took in synced writes of 4 MiB:\n\n",
         );
-        for (command, parts) in self.commands(section) {
-            let _ = writeln!(text, "- `{command}`: {}", parts.join("; "));
+        for (Run { command, profile }, parts) in self.commands(section) {
+            let build = profile.as_ref().map(|name| format!(", build profile `{name}`"));
+            let build = build.unwrap_or_default();
+            let _ = writeln!(text, "- `{command}`{build}: {}", parts.join("; "));
         }
         self.numbers(section, &mut text);
         text
@@ -230,8 +242,8 @@ impl Results {
     }
 
     /// Which ids of whom each command measured.
-    fn commands(&self, section: &Section) -> BTreeMap<&str, Vec<String>> {
-        let mut commands: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    fn commands(&self, section: &Section) -> BTreeMap<&Run, Vec<String>> {
+        let mut commands: BTreeMap<&Run, Vec<String>> = BTreeMap::new();
         for id in section.ids {
             for (who, part) in self.parts.get(*id).into_iter().flatten() {
                 let mut told = format!("{id} {who} ({} x", part.rounds.len());
@@ -247,7 +259,7 @@ impl Results {
                         None => Ok(()),
                     };
                 }
-                commands.entry(&part.command).or_default().push(told + ")");
+                commands.entry(&part.run).or_default().push(told + ")");
             }
         }
         commands
@@ -309,6 +321,37 @@ mod tests {
         }
     }
 
+    fn run(command: &str) -> Run {
+        Run {
+            command: command.into(),
+            profile: None,
+        }
+    }
+
+    #[test]
+    fn the_build_profile_is_stored_and_shown_with_the_command() {
+        let dist = Run {
+            profile: Some("dist".into()),
+            ..run("second")
+        };
+        let mut all = Results::default();
+        all.take(
+            BROKER,
+            &[round("durable", "p1.mb_s", 1.0)],
+            &run("first"),
+            "4",
+            None,
+        );
+        all.take(BROKER, &[round("durable", "p2.mb_s", 1.0)], &dist, "4", None);
+        let stored: Results = serde_json::from_str(&serde_json::to_string(&all).unwrap()).unwrap();
+        let text = stored.markdown(BROKER);
+        assert!(text.contains("- `first`: P1 durable"), "{text}");
+        assert!(
+            text.contains("- `second`, build profile `dist`: P2 durable"),
+            "{text}"
+        );
+    }
+
     #[test]
     fn numbers_are_known_by_their_id() {
         assert_eq!(ELASTIC.id_of("e1.broker_p99_ms"), Some("E1"));
@@ -334,26 +377,32 @@ mod tests {
     fn a_run_of_some_ids_leaves_the_others_as_they_were() {
         let mut all = Results::default();
         let first = [round("durable", "e4.even_share", 1.0)];
-        assert!(all.take(ELASTIC, &first, "first", "4", Some("noisy")));
+        assert!(all.take(ELASTIC, &first, &run("first"), "4", Some("noisy")));
         let second = [
             round("durable", "e6_2.read", 1.1),
             round("durable", "e6_2.read", 1.2),
         ];
-        all.take(ELASTIC, &second, "second", "4", None);
-        all.take(ELASTIC, &[round("K0", "e4.even_share", 0.5)], "third", "4", None);
+        all.take(ELASTIC, &second, &run("second"), "4", None);
+        all.take(
+            ELASTIC,
+            &[round("K0", "e4.even_share", 0.5)],
+            &run("third"),
+            "4",
+            None,
+        );
         let text = all.markdown(ELASTIC);
         assert!(text.contains("| e4.even_share | 1.00 | 0.50 |"), "{text}");
         assert!(text.contains("- `second`: E6 durable (2 x)"), "{text}");
         assert!(text.contains("noisy"), "{text}");
         let fourth = [round("durable", "e4.even_share", 0.9)];
-        all.take(ELASTIC, &fourth, "fourth", "4", None);
+        all.take(ELASTIC, &fourth, &run("fourth"), "4", None);
         let text = all.markdown(ELASTIC);
         assert!(
             text.contains("| e4.even_share | 0.90 | 0.50 |") && !text.contains("`first`"),
             "{text}"
         );
         assert!(
-            !all.take(BROKER, &fourth, "fourth", "4", None),
+            !all.take(BROKER, &fourth, &run("fourth"), "4", None),
             "it is of the other"
         );
     }
@@ -370,7 +419,7 @@ mod tests {
             round
         });
         let mut all = Results::default();
-        all.take(BROKER, &rounds, "first", "4", None);
+        all.take(BROKER, &rounds, &run("first"), "4", None);
         let text = all.markdown(BROKER);
         assert!(
             text.contains("P1 durable (2 x, 90 us, 250 to 300 MB/s)"),
@@ -388,9 +437,15 @@ mod tests {
             round
         };
         let mut all = Results::default();
-        all.take(BROKER, &[both(200.0, 100.0)], "first", "4", None);
+        all.take(BROKER, &[both(200.0, 100.0)], &run("first"), "4", None);
         assert!(!all.markdown(BROKER).contains("two runs"));
-        all.take(BROKER, &[round("durable", "p1.mb_s", 300.0)], "second", "4", None);
+        all.take(
+            BROKER,
+            &[round("durable", "p1.mb_s", 300.0)],
+            &run("second"),
+            "4",
+            None,
+        );
         assert!(all.markdown(BROKER).contains("yes, two runs |"));
     }
 }

@@ -109,7 +109,7 @@ fn run(args: &Args) -> Result<()> {
             args.cycles
         ));
     }
-    broker.stop()?;
+    broker.kill()?;
     say(&format!("kills by moment: {}", journal.kills()));
     say(&format!(
         "{done} cycles in {:.0} s, slowest restart to ready {restart_ms_max} ms",

@@ -3,6 +3,7 @@
 use crate::TOPICS;
 use crate::consumer::GROUP;
 use crate::journal::{Journal, Place, Promises, Record};
+use anabranch_checker::{KeyOrder, Position, Replay};
 use anyhow::{Context, Result, bail, ensure};
 use rdkafka::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
@@ -107,7 +108,8 @@ fn check_log(
     counts: &mut Counts,
 ) -> Result<()> {
     let mut seen: BTreeSet<Record> = BTreeSet::new();
-    let mut newest: BTreeMap<u64, u64> = BTreeMap::new();
+    // By producer: each numbers its records in a partition from 0.
+    let mut orders: BTreeMap<u64, KeyOrder> = BTreeMap::new();
     for (offset, record) in log {
         let sent = promises.sent.get(&(place, record.producer)).copied().unwrap_or(0);
         ensure!(record.number < sent, "offset {offset}: {record:?} was never sent");
@@ -119,12 +121,12 @@ fn check_log(
             counts.repeated += 1;
             continue;
         }
-        let expected = newest.entry(record.producer).or_insert(0);
-        ensure!(
-            record.number == *expected,
-            "offset {offset}: {record:?} where number {expected} was to come"
-        );
-        *expected += 1;
+        let order = orders
+            .entry(record.producer)
+            .or_insert(KeyOrder::new(Replay::AnyOrder));
+        if let Position::Earlier { expected } | Position::Gap { expected } = order.deliver(record.number) {
+            bail!("offset {offset}: {record:?} where number {expected} was to come");
+        }
     }
     let acknowledged = promises.acknowledged.get(&place);
     for (record, offset) in acknowledged.into_iter().flatten() {
@@ -180,4 +182,43 @@ fn check_topics(address: &str, promises: &Promises) -> Result<()> {
         );
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Checks a log of one producer that has sent three records; returns the number of repeated records.
+    fn check(idempotent: bool, numbers: &[u64]) -> Result<usize, String> {
+        let place = ("t", 0);
+        let record = |number: &u64| Record {
+            producer: 1,
+            idempotent,
+            number: *number,
+        };
+        let log = (0..).zip(numbers.iter().map(record)).collect();
+        let mut promises = Promises::default();
+        promises.sent.insert((place, 1), 3);
+        promises.acknowledged.insert(place, [(record(&0), 0)].into());
+        let mut counts = Counts::default();
+        check_log(&log, place, &promises, &mut counts).map_err(|error| error.to_string())?;
+        Ok(counts.repeated)
+    }
+
+    #[test]
+    fn only_a_plain_producer_may_repeat_a_record() {
+        assert_eq!(check(true, &[0, 1, 2]), Ok(0));
+        assert_eq!(check(false, &[0, 1, 0, 2]), Ok(1));
+        assert!(check(true, &[0, 1, 0, 2]).unwrap_err().contains("twice"));
+    }
+
+    #[test]
+    fn reordered_invented_and_lost_records_are_found() {
+        for idempotent in [true, false] {
+            let error = |numbers| check(idempotent, numbers).unwrap_err();
+            assert!(error(&[0, 2, 1]).contains("number 1 was to come"));
+            assert!(error(&[0, 1, 2, 3]).contains("never sent"));
+            assert!(error(&[]).contains("which is not there"));
+        }
+    }
 }

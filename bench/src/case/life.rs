@@ -26,7 +26,7 @@ pub(crate) fn start_and_idle(
     scale: Scale,
     numbers: &mut Numbers,
 ) -> Result<()> {
-    let broker = Broker::fresh(contender, places, None)?;
+    let mut broker = Broker::fresh(contender, places, None)?;
     let address = broker.address.clone();
     // A second, clean start: the first one of a contender pays for reading its program from disk.
     broker.terminate()?;
@@ -35,7 +35,7 @@ pub(crate) fn start_and_idle(
         std::fs::remove_dir_all(&data)?;
     }
     let begin = Instant::now();
-    let broker = Broker::spawn(contender, places, &address, None)?;
+    broker.respawn()?;
     first_produce(&address, "first", begin)?;
     numbers.insert("s1.seconds".into(), begin.elapsed().as_secs_f64());
     drop(broker);
@@ -132,13 +132,13 @@ pub(crate) fn restart(
     scale: Scale,
     numbers: &mut Numbers,
 ) -> Result<()> {
-    let broker = Broker::fresh(contender, places, None)?;
+    let mut broker = Broker::fresh(contender, places, None)?;
     let address = broker.address.clone();
     fill(&broker, "r1", scale.restart_gb).context("filling")?;
     let end = Admin::connect(&address)?.end_offset("r1", 0)?;
     broker.kill()?;
     let begin = Instant::now();
-    let broker = Broker::spawn(contender, places, &address, None)?;
+    broker.respawn()?;
     let offset = first_produce(&address, "r1", begin)?;
     ensure!(
         offset == end,
@@ -163,7 +163,7 @@ pub(crate) fn terminate_under_load(
     places: &Places,
     numbers: &mut Numbers,
 ) -> Result<()> {
-    let broker = Broker::fresh(contender, places, None)?;
+    let mut broker = Broker::fresh(contender, places, None)?;
     Admin::connect(&broker.address)?.create_topic("r2", 1, &[])?;
     let address = broker.address.clone();
     let (begun, wait) = std::sync::mpsc::channel();

@@ -1,5 +1,7 @@
 //! What a run delivered, checked record by record.
 
+use anabranch_checker::{Arrival, KeyOrder, KeyOwner, Position, Replay, Tally, Work};
+
 /// Work on one record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Delivery {
@@ -30,33 +32,54 @@ pub(crate) struct Verdict {
 pub(crate) fn check(written: &[u32], mut deliveries: Vec<Delivery>) -> Verdict {
     // What one member began in one go has one start, and stays in the order in which it came.
     deliveries.sort_by_key(|delivery| delivery.start_us);
-    let mut verdict = Verdict::default();
-    let mut seen: Vec<Vec<bool>> = written.iter().map(|count| vec![false; *count as usize]).collect();
-    // Of each key: the next number that is in order, and who worked on it last, until when.
-    let mut states = vec![(0, None::<(u32, u64)>); written.len()];
+    // Record ids run key by key.
+    let mut records = 0;
+    let mut keys = Vec::with_capacity(written.len());
+    for count in written {
+        keys.push(Key {
+            first_id: records,
+            count: *count,
+            order: KeyOrder::new(Replay::AnyOrder),
+            owner: KeyOwner::default(),
+        });
+        records += u64::from(*count);
+    }
+    let mut tally = Tally::new(records);
+    let mut order_breaks = 0;
     for delivery in deliveries {
-        let Some(seen) = seen
-            .get_mut(delivery.key as usize)
-            .and_then(|of_key| of_key.get_mut(delivery.seq as usize))
-        else {
+        let key = keys.get_mut(delivery.key as usize);
+        let Some(key) = key.filter(|key| delivery.seq < key.count) else {
             continue;
         };
-        if std::mem::replace(seen, true) {
-            verdict.again += 1;
+        let seq = u64::from(delivery.seq);
+        if tally.deliver(key.first_id + seq) != Arrival::First {
             continue;
         }
-        verdict.delivered += 1;
-        let (next, last) = &mut states[delivery.key as usize];
-        let overlaps =
-            last.is_some_and(|(member, done_us)| member != delivery.member && delivery.start_us < done_us);
-        verdict.order_breaks += u64::from(delivery.seq < *next || overlaps);
-        *next = (delivery.seq + 1).max(*next);
-        if last.is_none_or(|(_, done_us)| done_us <= delivery.done_us) {
-            *last = Some((delivery.member, delivery.done_us));
-        }
+        // A gap is counted when the skipped record comes, or else as a loss.
+        let is_late = matches!(key.order.deliver(seq), Position::Earlier { .. });
+        let overlapped = key.owner.begin(Work {
+            member: delivery.member.into(),
+            seq,
+            start_us: delivery.start_us,
+            done_us: delivery.done_us,
+        });
+        order_breaks += u64::from(is_late || overlapped.is_some());
     }
-    verdict.lost = written.iter().map(|count| u64::from(*count)).sum::<u64>() - verdict.delivered;
-    verdict
+    Verdict {
+        delivered: tally.delivered(),
+        lost: tally.lost(),
+        again: tally.duplicated(),
+        order_breaks,
+    }
+}
+
+/// The records of one key, and the state of their first deliveries.
+struct Key {
+    /// The id in the [`Tally`] of the key's first record.
+    first_id: u64,
+    count: u32,
+    order: KeyOrder,
+    owner: KeyOwner,
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! What the members of the sharing group took, did and committed, and the rules that this must keep.
 
 use super::writer::Line;
+use anabranch_checker::{KeyOrder, KeyOwner, Position, Replay, Work};
 use anyhow::{Result, bail};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -20,10 +21,10 @@ struct State {
     fates: Vec<Fate>,
     /// Below it all is done.
     done_to: usize,
-    /// The next number of each key.
-    next: BTreeMap<u64, u64>,
-    /// Who is at work on a key.
-    at_work: BTreeMap<u64, u64>,
+    /// By key.
+    orders: BTreeMap<u64, KeyOrder>,
+    /// By key.
+    owners: BTreeMap<u64, KeyOwner>,
     slices: BTreeSet<i64>,
     /// Members that have worked on shares since the last restart.
     sharers: BTreeSet<u64>,
@@ -70,27 +71,27 @@ impl Ledger {
                 state.divided_cycles += 1;
             }
         }
-        if let Some(other) = state
-            .at_work
-            .insert(line.key, member)
-            .filter(|other| *other != member)
+        let owner = state.owners.entry(line.key).or_default();
+        if let Some(other) = owner.begin(Work::until_released(member, line.number)) {
+            state.blame(format!(
+                "members {} and {member} are at key {} at the same time",
+                other.member, line.key
+            ));
+        }
+        let order = state.orders.entry(line.key);
+        match order
+            .or_insert(KeyOrder::new(Replay::AnyOrder))
+            .deliver(line.number)
         {
-            state.blame(format!(
-                "members {other} and {member} are at key {} at the same time",
-                line.key
-            ));
+            Position::Next => {}
+            Position::Earlier { .. } => state.repeats += 1,
+            Position::Gap { expected } => {
+                state.blame(format!(
+                    "{line:?} at offset {offset} is taken where number {expected} was to come"
+                ));
+                return;
+            }
         }
-        let next = state.next.entry(line.key).or_default();
-        if line.number > *next {
-            let expected = *next;
-            state.blame(format!(
-                "{line:?} at offset {offset} is taken where number {expected} was to come"
-            ));
-            return;
-        }
-        let is_first = line.number == *next;
-        *next += u64::from(is_first);
-        state.repeats += u64::from(!is_first);
         let fate = state.fate(offset);
         let (was_committed, before) = (fate.committed, fate.line.replace(line));
         if before.is_some_and(|before| before != line) {
@@ -106,9 +107,7 @@ impl Ledger {
     /// It has done it.
     pub(crate) fn done(&self, member: u64, offset: i64, line: Line) {
         let mut state = self.lock();
-        if state.at_work.get(&line.key) == Some(&member) {
-            state.at_work.remove(&line.key);
-        }
+        state.owners.entry(line.key).or_default().release(member);
         state.fate(offset).done = true;
         while state.fates.get(state.done_to).is_some_and(|fate| fate.done) {
             state.done_to += 1;

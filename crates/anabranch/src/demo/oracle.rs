@@ -1,7 +1,8 @@
 //! The check, record by record: nothing lost, each key in order, one worker per key at a time.
 //!
 //! Pure: it knows neither brokers nor clients, only what was written and what members say they did. Any run that writes
-//! down [`Delivery`]s can be checked.
+//! down [`Delivery`]s can be checked. The rules are those of [`anabranch_checker`]; this file adds commit times, members
+//! that were removed from the group, and the report.
 //!
 //! | rule | meaning |
 //! |---|---|
@@ -9,8 +10,9 @@
 //! | order | first deliveries of a key rise one by one; a replay starts at or before where the key was, runs forward one by one, and never begins below what was committed |
 //! | one worker | the work on one key by two members does not overlap in time, unless one of them had been expelled before |
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use anabranch_checker::{KeyOrder, KeyOwner, Position, Replay, Tally, Work};
 use serde::Serialize;
 
 /// Most examples that are kept of each kind of fault.
@@ -90,16 +92,15 @@ pub(crate) fn check(written: &[Written], deliveries: &[Delivery], expelled: &BTr
         written: written.len() as u64,
         ..Verdict::default()
     };
-    let mut times = vec![0_u64; written.len()];
+    let mut tally = Tally::new(verdict.written);
     let mut committed = vec![false; written.len()];
     let mut of_key: BTreeMap<u32, Vec<(u32, Delivery)>> = BTreeMap::new();
     for delivery in deliveries {
+        tally.deliver(delivery.record.into());
         let at = delivery.record as usize;
-        let (Some(record), Some(times)) = (written.get(at), times.get_mut(at)) else {
-            verdict.unknown += 1;
+        let Some(record) = written.get(at) else {
             continue;
         };
-        *times += 1;
         if let Some(committed) = committed.get_mut(at) {
             *committed |= delivery.committed_us.is_some();
         }
@@ -108,9 +109,10 @@ pub(crate) fn check(written: &[Written], deliveries: &[Delivery], expelled: &BTr
             .or_default()
             .push((record.seq, *delivery));
     }
-    verdict.delivered = times.iter().filter(|times| **times > 0).count() as u64;
-    verdict.lost = verdict.written - verdict.delivered;
-    verdict.duplicated = times.iter().map(|times| times.saturating_sub(1)).sum();
+    verdict.delivered = tally.delivered();
+    verdict.lost = tally.lost();
+    verdict.duplicated = tally.duplicated();
+    verdict.unknown = tally.unknown();
     verdict.committed = committed.iter().filter(|committed| **committed).count() as u64;
     verdict.keys = of_key.len() as u64;
     let mut faults = Faults::default();
@@ -126,20 +128,22 @@ pub(crate) fn check(written: &[Written], deliveries: &[Delivery], expelled: &BTr
             faults.overlap.push((key, fault));
         }
     }
-    verdict.missing = missing(written, &times);
+    verdict.missing = missing(written, &tally);
     verdict.examples = faults.examples();
     verdict
 }
 
 /// The first fault in the order of one key's deliveries.
 fn disorder(deliveries: &[(u32, Delivery)]) -> Option<String> {
-    let mut due = 0;
+    let mut order = KeyOrder::new(Replay::Contiguous);
     // When each of the key's records counts as committed.
     let mut committed: BTreeMap<u32, u64> = BTreeMap::new();
     for (seq, delivery) in deliveries {
         let member = delivery.member;
-        if *seq > due {
-            return Some(format!("member {member} got no. {seq} when no. {due} was due"));
+        if let Position::Gap { expected } = order.deliver((*seq).into()) {
+            return Some(format!(
+                "member {member} got no. {seq} when no. {expected} was due"
+            ));
         }
         if let Some(at) = committed.get(seq).filter(|at| **at < delivery.start_us) {
             let after = delivery.start_us - at;
@@ -147,7 +151,6 @@ fn disorder(deliveries: &[(u32, Delivery)]) -> Option<String> {
                 "member {member} got no. {seq} again {after} us after its commit"
             ));
         }
-        due = seq + 1;
         if let Some(at) = delivery.committed_us {
             committed
                 .entry(*seq)
@@ -160,32 +163,39 @@ fn disorder(deliveries: &[(u32, Delivery)]) -> Option<String> {
 
 /// The first time that two members worked on one key at once.
 fn overlap(deliveries: &[(u32, Delivery)], expelled: &BTreeMap<u32, u64>) -> Option<String> {
-    // Of each member, the work that ended last.
-    let mut latest: BTreeMap<u32, (u32, Delivery)> = BTreeMap::new();
+    let mut owner = KeyOwner::default();
+    // Members that worked on after their removal from the group, which the broker cannot prevent.
+    let mut zombies = BTreeSet::new();
     for (seq, delivery) in deliveries {
-        for (other_seq, other) in latest.values() {
-            let zombie = |one: &Delivery| expelled.get(&one.member).is_some_and(|at| *at < one.done_us);
-            let at_once = other.member != delivery.member && delivery.start_us < other.done_us;
-            if at_once && !zombie(other) && !zombie(delivery) {
-                return Some(format!(
-                    "member {} began no. {seq} while member {} worked on no. {other_seq}",
-                    delivery.member, other.member
-                ));
-            }
+        let work = Work {
+            member: delivery.member.into(),
+            seq: (*seq).into(),
+            start_us: delivery.start_us,
+            done_us: delivery.done_us,
+        };
+        if expelled
+            .get(&delivery.member)
+            .is_some_and(|at| *at < work.done_us)
+        {
+            zombies.insert(work.member);
+        } else if let Some(other) = owner.begin(work) {
+            return Some(format!(
+                "member {} began no. {seq} while member {} worked on no. {}",
+                work.member, other.member, other.seq
+            ));
         }
-        let last = latest.entry(delivery.member).or_insert((*seq, *delivery));
-        if last.1.done_us <= delivery.done_us {
-            *last = (*seq, *delivery);
+        if zombies.contains(&work.member) {
+            owner.release(work.member);
         }
     }
     None
 }
 
 /// A few of the records that were never delivered.
-fn missing(written: &[Written], times: &[u64]) -> Vec<String> {
-    let lost = written.iter().zip(times).filter(|(_, times)| **times == 0);
+fn missing(written: &[Written], tally: &Tally) -> Vec<String> {
+    let lost = tally.lost_ids().filter_map(|id| written.get(id as usize));
     lost.take(EXAMPLES_MAX)
-        .map(|(record, _)| format!("key {}: no. {} was not delivered", record.key, record.seq))
+        .map(|record| format!("key {}: no. {} was not delivered", record.key, record.seq))
         .collect()
 }
 

@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use anabranch_checker::Tally;
 use anabranch_server::admin::model::Queues;
 use serde::Serialize;
 
@@ -135,20 +136,19 @@ fn play(args: &Args, place: &Place, format: Format, interrupted: &Arc<AtomicBool
     for member in members {
         journals.push(member.end()?);
     }
-    let came: Vec<u64> = journals.into_iter().flatten().collect();
-    let delivered = came
-        .iter()
-        .filter(|number| **number < written)
-        .collect::<BTreeSet<_>>()
-        .len() as u64;
+    let mut tally = Tally::new(written);
+    for number in journals.into_iter().flatten() {
+        tally.deliver(number);
+    }
     let queues = api.queues(&place.topic)?;
     Ok(Report {
         broker: place.address().to_owned(),
         topic: place.topic.clone(),
         group: place.group.clone(),
         written,
-        delivered,
-        duplicated: (came.len() as u64).saturating_sub(delivered),
+        delivered: tally.delivered(),
+        // The report has no field for records that were never acknowledged.
+        duplicated: tally.duplicated() + tally.unknown(),
         unread: stage.unread(&queues),
         steps,
         queues,

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use anabranch_testkit::Port;
 use tempfile::TempDir;
 
 use crate::support::{Process, Run, finish, program, run, serve};
@@ -103,12 +104,11 @@ fn a_container_is_driven_as_those_of_kafka_are() {
         container.env(name, value);
     }
     // As the image sets it; the port is this test's own, which others must not take.
-    let http = free_address();
+    let port = Port::reserve().unwrap();
+    let http = port.address();
     let url = format!("http://{http}");
     container.env("ANABRANCH_DATA", folder.path().join("data"));
-    container
-        .env("ANABRANCH_HTTP", &http)
-        .env("ANABRANCH_ADMIN", &url);
+    container.env("ANABRANCH_HTTP", http).env("ANABRANCH_ADMIN", &url);
     let mut container = Process::start(container.stdout(Stdio::piped()).stderr(Stdio::piped()));
 
     let run_script = of_repository("deploy/docker/run");
@@ -193,12 +193,6 @@ impl Drop for Inside {
     fn drop(&mut self) {
         self.signal("-KILL");
     }
-}
-
-/// An address of this machine that nobody listens at.
-fn free_address() -> String {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    listener.local_addr().unwrap().to_string()
 }
 
 fn tool(name: &str, args: &[&str]) -> Run {

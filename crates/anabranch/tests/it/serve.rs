@@ -5,18 +5,34 @@ use std::net::{TcpListener, TcpStream};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use crate::support::{Process, finish, program, run, run_with, serve};
+use crate::support::{Process, finish, launcher, program, run, run_with, serve};
+use anabranch_testkit::Signal;
 use tempfile::TempDir;
 
 #[test]
 fn it_says_where_everything_is_and_ends_in_good_order() {
     let data = TempDir::new().unwrap();
-    let (mut child, started) = serve(data.path(), &["--durability", "relaxed"]);
+    // Not through the launcher: the line must be first on standard output, with the ports that the system chose.
+    let mut command = program();
+    command
+        .args(["serve", "--format", "json", "--durability", "relaxed"])
+        .args(["--listen", "127.0.0.1:0", "--http", "127.0.0.1:0", "--data"])
+        .arg(data.path());
+    let mut child = Process::start(command.stdout(Stdio::piped()).stderr(Stdio::null()));
+    let line = BufReader::new(child.stdout.take().unwrap()).lines().next();
+    let started: serde_json::Value = serde_json::from_str(&line.unwrap().unwrap()).unwrap();
     assert_eq!(started["event"], "started");
     assert_eq!(started["durability"], "relaxed");
     assert_eq!(started["pid"], child.id());
     assert_eq!(started["data"], data.path().to_str().unwrap());
     assert_eq!(started["kafka"][0]["advertised"], serde_json::Value::Null);
+    run(&[
+        "topic",
+        "list",
+        "-b",
+        started["kafka"][0]["address"].as_str().unwrap(),
+    ])
+    .expect(0);
 
     let mut http = TcpStream::connect(started["http"].as_str().unwrap()).unwrap();
     http.write_all(b"GET /readyz HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
@@ -167,21 +183,15 @@ fn the_usual_http_address_may_be_in_use_but_not_a_chosen_one() {
 #[test]
 fn a_second_signal_ends_it_at_once() {
     let data = TempDir::new().unwrap();
-    let (mut child, started) = serve(
-        data.path(),
-        &[
-            "--set",
-            "shutdown.timeout.ms=1min",
-            "--set",
-            "request.stall.timeout.ms=1min",
-        ],
-    );
-    let mut client = TcpStream::connect(started["kafka"][0]["address"].as_str().unwrap()).unwrap();
+    let launcher = launcher(data.path())
+        .set("shutdown.timeout.ms", "1min")
+        .set("request.stall.timeout.ms", "1min");
+    let mut child = launcher.start().unwrap();
+    let mut client = TcpStream::connect(launcher.kafka()).unwrap();
     client.write_all(&[0, 0, 0, 100, 0]).unwrap();
-    let mut log = BufReader::new(child.stderr.take().unwrap()).lines();
-    child.signal("-TERM");
-    assert!(log.any(|line| line.is_ok_and(|line| line.contains("shutting down"))));
-    child.signal("-TERM");
+    child.signal(Signal::TERM).unwrap();
+    child.wait_for_line("shutting down").unwrap();
+    child.signal(Signal::TERM).unwrap();
     let begin = Instant::now();
     assert_eq!(child.wait().unwrap().code(), Some(128 + 15));
     assert!(begin.elapsed() < Duration::from_secs(1), "{:?}", begin.elapsed());
@@ -194,22 +204,18 @@ fn acknowledged_lines_survive_a_kill() {
     let lines: Vec<u8> = (0..3000)
         .flat_map(|i| format!("line {i}\r\n").into_bytes())
         .collect();
-    let (mut child, started) = serve(data.path(), &[]);
-    let address = |started: &serde_json::Value| started["kafka"][0]["address"].as_str().unwrap().to_owned();
-    let at = address(&started);
-    run(&["topic", "create", "kept", "-p", "1", "-b", &at]).expect(0);
-    run_with(&["produce", "kept", "-b", &at], &lines).expect(0);
-    run(&["consume", "kept", "-n", "1000", "-g", "readers", "-b", &at]).expect(0);
-    child.kill().unwrap();
-    child.wait().unwrap();
+    let launcher = launcher(data.path());
+    let at = launcher.kafka();
+    let mut broker = launcher.start().unwrap();
+    run(&["topic", "create", "kept", "-p", "1", "-b", at]).expect(0);
+    run_with(&["produce", "kept", "-b", at], &lines).expect(0);
+    run(&["consume", "kept", "-n", "1000", "-g", "readers", "-b", at]).expect(0);
+    broker.kill().unwrap();
 
-    let (mut child, started) = serve(data.path(), &[]);
-    let at = address(&started);
-    assert!(run(&["consume", "kept", "-e", "-b", &at]).expect(0).out == lines);
-    let rest = run(&["consume", "kept", "-e", "-g", "readers", "-b", &at]).expect(0);
+    let _broker = launcher.start().unwrap();
+    assert!(run(&["consume", "kept", "-e", "-b", at]).expect(0).out == lines);
+    let rest = run(&["consume", "kept", "-e", "-g", "readers", "-b", at]).expect(0);
     assert_eq!(rest.text().lines().count(), 2000);
-    child.kill().unwrap();
-    child.wait().unwrap();
 }
 
 #[test]

@@ -1,12 +1,15 @@
 //! Runs the built program, and brokers for it to talk to.
 
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{Read, Write};
 use std::ops::{Deref, DerefMut};
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 
+use anabranch_testkit::{Launcher, READY, Signal, clean_command};
 use serde_json::Value;
 use tempfile::TempDir;
+
+const BINARY: &str = env!("CARGO_BIN_EXE_anabranch");
 
 /// A run of the program that has ended.
 pub(crate) struct Run {
@@ -42,41 +45,45 @@ impl Run {
 
 /// The program, without the environment of whoever runs the tests.
 pub(crate) fn program() -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_anabranch"));
-    let names = std::env::vars_os().map(|(name, _)| name);
-    for name in names.filter(|name| {
-        name.to_string_lossy().starts_with("ANABRANCH_") || name.to_string_lossy().starts_with("KAFKA_")
-    }) {
-        command.env_remove(name);
-    }
-    command
+    clean_command(BINARY)
+}
+
+/// Returns a launcher of the built broker, for tests that restart it on the same ports.
+pub(crate) fn launcher(data: &Path) -> Launcher {
+    Launcher::new(BINARY, data).expect("ports are free")
 }
 
 /// A process that a test works with; it ends with the test, however that ends.
-pub(crate) struct Process(Child);
+pub(crate) struct Process(anabranch_testkit::Process);
 
 impl Process {
     #[track_caller]
     pub(crate) fn start(command: &mut Command) -> Process {
-        Process(command.spawn().expect("the program starts"))
+        Process(anabranch_testkit::Process::spawn(command).expect("the program starts"))
     }
 
     /// Sends a signal, named as for `kill`.
     #[track_caller]
     pub(crate) fn signal(&self, name: &str) {
-        let id = self.0.id().to_string();
-        let sent = Command::new("kill").args([name, &id]).status();
-        assert!(sent.expect("kill runs").success());
+        let signal = match name {
+            "-INT" => Signal::INT,
+            "-TERM" => Signal::TERM,
+            "-KILL" => Signal::KILL,
+            _ => panic!("add the signal {name} here"),
+        };
+        self.0.signal(signal).expect("the signal is sent");
     }
 
-    /// Waits until it has ended by itself; with what it still had to say on standard error, if that is piped.
+    /// Waits until it has ended by itself. Also returns the rest of its standard error if that is piped, or the whole
+    /// output of a broker from [`serve`].
     #[track_caller]
     pub(crate) fn end(mut self) -> (ExitStatus, String) {
         let mut err = String::new();
         if let Some(mut stderr) = self.0.stderr.take() {
             stderr.read_to_string(&mut err).expect("stderr is UTF-8");
         }
-        (self.0.wait().expect("the program ends"), err)
+        let status = self.0.wait_for_exit().expect("the program ends");
+        (status, self.0.output().unwrap_or(err))
     }
 }
 
@@ -91,13 +98,6 @@ impl Deref for Process {
 impl DerefMut for Process {
     fn deref_mut(&mut self) -> &mut Child {
         &mut self.0
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
     }
 }
 
@@ -184,24 +184,12 @@ impl Broker {
     }
 }
 
-/// Starts `anabranch serve` on ports of the system's choice; returns it with what it says once it is ready.
+/// Starts `anabranch serve` on free ports; returns it with what it says once it is ready.
+#[track_caller]
 pub(crate) fn serve(data: &Path, more: &[&str]) -> (Process, Value) {
-    let mut command = program();
-    command.args(["serve", "--format", "json", "--data"]).arg(data);
-    command
-        .args(["--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"])
-        .args(more);
-    let mut child = Process::start(command.stdout(Stdio::piped()).stderr(Stdio::piped()));
-    let mut line = String::new();
-    let out = child.stdout.take().expect("stdout is piped");
-    BufReader::new(out)
-        .read_line(&mut line)
-        .expect("stdout can be read");
-    if line.is_empty() {
-        panic!("the broker did not start: {}", child.end().1);
-    }
-    (
-        child,
-        serde_json::from_str(&line).expect("the line at the start is JSON"),
-    )
+    let launcher = launcher(data).args(more);
+    let mut broker = launcher.start().expect("the broker starts");
+    let line = broker.wait_for_line(READY).expect("it has printed this line");
+    let started = serde_json::from_str(&line).expect("the line at the start is JSON");
+    (Process(broker), started)
 }
