@@ -38,11 +38,11 @@ jobs:
       - uses: actions/checkout@v4
       - run: sudo apt-get update && sudo apt-get install -y musl-tools g++ make
       - run: rustup target add ${{ matrix.target }}
-      - run: CC=musl-gcc cargo build --locked --release --target ${{ matrix.target }} -p anabranch
+      - run: CC=musl-gcc cargo build --locked --profile dist --target ${{ matrix.target }} -p anabranch
       - name: what is released
         run: |
           mkdir out
-          binary=target/${{ matrix.target }}/release/anabranch
+          binary=target/${{ matrix.target }}/dist/anabranch
           strip "$binary"
           $binary version
           tar -czf out/anabranch-${GITHUB_REF_NAME#v}-${{ matrix.target }}.tar.gz -C "$(dirname $binary)" anabranch -C "$PWD" LICENSE README.md

@@ -63,7 +63,7 @@ func TestTheImageIsMadeOfWhatThereIs(t *testing.T) {
 		}
 	}
 	build := of(steps, "RUN")[1]
-	for _, part := range []string{"--locked", "--release", "-p anabranch", "strip -o /anabranch "} {
+	for _, part := range []string{"--locked", "--profile dist", "/dist/anabranch", "-p anabranch", "strip -o /anabranch "} {
 		if !strings.Contains(build, part) {
 			t.Errorf("no %q in %s", part, build)
 		}

@@ -11,8 +11,8 @@ WORKDIR /src
 COPY . .
 RUN target="$(uname -m)-unknown-linux-musl" \
  && rustup target add "$target" \
- && CC="musl-gcc" cargo build --locked --release --target "$target" -p anabranch \
- && strip -o /anabranch "target/$target/release/anabranch"
+ && CC="musl-gcc" cargo build --locked --profile dist --target "$target" -p anabranch \
+ && strip -o /anabranch "target/$target/dist/anabranch"
 
 # Not an empty image: what drives containers of Kafka in tests needs a shell in them.
 FROM debian:trixie-slim

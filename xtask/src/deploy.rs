@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::step::root;
+use crate::step::{command, finish, root, run_in};
 
 /// The most that `systemd-analyze security` may find exposed, in tenths: 0 is nothing, 100 everything. What is left is the
 /// network and the machine's root folder.
@@ -16,6 +16,23 @@ const EXPOSURE_MAX: &str = "20";
 pub(crate) fn check(binary: &str) -> Result<()> {
     unit(binary)?;
     charts(binary)
+}
+
+/// The alert rules, by Prometheus's own tool: whether they are rules, and whether they fire when they should.
+pub(crate) fn alerts() -> Result<()> {
+    let folder = root().join("deploy/prometheus");
+    run_in(&folder, "promtool", &["check", "config", "prometheus.yml"])?;
+    run_in(
+        &folder,
+        "promtool",
+        &["test", "rules", "anabranch.rules.test.yml"],
+    )
+}
+
+/// Fills Go's build cache for [`check`], by compiling the tests and running none.
+pub(crate) fn compile() -> Result<()> {
+    // The compiler spends a third of its time collecting garbage unless it may use more memory.
+    finish(go_test().arg("-run=^$").env("GOGC", "400"))
 }
 
 /// The service: systemd understands all of it, and finds it closed.
@@ -57,13 +74,12 @@ fn unit(binary: &str) -> Result<()> {
 
 /// The chart and the scalers, by a Go module of tests with Helm's library in it; there, too, the dashboard before a Prometheus.
 fn charts(binary: &str) -> Result<()> {
-    let folder = root().join("deploy/check");
-    let mut command = Command::new("go");
-    command
-        .args(["test", "-count=1", "-vet=off", "-mod=readonly", "./..."])
-        .current_dir(&folder)
-        .env("ANABRANCH", std::path::absolute(binary)?);
-    let status = command.status().context("cannot start go; is Go installed?")?;
-    ensure!(status.success(), "the checks of deploy/ ended with {status}");
-    Ok(())
+    finish(go_test().env("ANABRANCH", std::path::absolute(binary)?))
+}
+
+fn go_test() -> Command {
+    let mut go = command("go");
+    go.args(["test", "-count=1", "-vet=off", "-mod=readonly", "./..."])
+        .current_dir(root().join("deploy/check"));
+    go
 }

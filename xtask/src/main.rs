@@ -1,15 +1,19 @@
 //! The one entry point for developers: `cargo xtask test | compat | guides | console | crash | sim | explore | bench | docs`.
 //!
-//! Every command prints its verdict as the last line and exits non-zero when it fails. `test` is the whole proof, in
-//! the order in which a fault is cheapest to find; the others run one part of it, usually longer.
+//! Every command prints its verdict as the last line and exits non-zero when it fails. `test` runs all checks
+//! (docs/testing.md); the others run one part of it, usually longer.
 
 mod claims;
 mod deploy;
 mod docs;
+mod fuzz;
 mod include;
 mod links;
+mod programs;
 mod readme;
+mod setup;
 mod step;
+mod suite;
 mod tasks;
 mod tidy;
 mod tuned;
@@ -20,7 +24,8 @@ const USAGE: &str = "\
 usage: cargo xtask COMMAND [ARGS]
 
   test     everything: format, lints, tidy, tests, documents, what is deployed, fuzz corpus,
-           simulator, crash cycles, the console in a browser, real clients
+           simulator, crash cycles, the console in a browser, real clients; installs what they need
+             --full               also the whole client matrix and the long runs
              --only STEP[,STEP]   just these steps          --skip STEP[,STEP]   all but these
              --list               names of the steps
   compat   real clients against the real binary            (ARGS go to compat/run.py; try --help)
@@ -40,7 +45,8 @@ fn main() -> ExitCode {
     };
     let rest: Vec<String> = args.collect();
     let done = match command.as_str() {
-        "test" => tasks::test(&rest),
+        "test" => suite::test(&rest),
+        "step" => return step(&rest),
         "compat" => tasks::compat(&rest),
         "guides" => tasks::guides(&rest),
         "crash" => tasks::crash(&rest),
@@ -58,6 +64,17 @@ fn main() -> ExitCode {
         }
         Err(error) => {
             step::say(&format!("{command}: FAILED: {error:#}"));
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Runs one step for `test`, which prints the verdict itself.
+fn step(args: &[String]) -> ExitCode {
+    match suite::step(args) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            step::say(&format!("error: {error:#}"));
             ExitCode::FAILURE
         }
     }

@@ -2,14 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
+use anabranch_testkit::{Launcher, Process, clean_command};
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::step::{self, root, say};
-use crate::tasks::PROFILE;
+use crate::step::{command, root, say};
 
 /// What the page begins with: the main job, and all tests.
 const FIRST: [&str; 2] = ["cargo run --release -- demo", "cargo xtask test"];
@@ -43,19 +42,7 @@ pub(crate) fn run(binary: &str) -> Result<()> {
         lines.get(..2) == Some(&FIRST),
         "the README does not begin with {FIRST:?}"
     );
-    // That line names no package: it must find the broker among those of the workspace.
-    step::run(
-        "cargo",
-        &[
-            "run",
-            "--locked",
-            "--quiet",
-            "--profile",
-            PROFILE,
-            "--",
-            "version",
-        ],
-    )?;
+    runs_the_broker()?;
     say("anabranch demo");
     recorded(binary)?;
     pictures(&page)?;
@@ -81,6 +68,24 @@ pub(crate) fn run(binary: &str) -> Result<()> {
             "the README's lines do not print {expected:?}, but:\n{printed}"
         );
     }
+    Ok(())
+}
+
+/// Checks that the page's `cargo run`, which names no package, has the broker as its only choice. `--bin` without a
+/// name lists the choices and builds nothing; the step `release` of `--full` builds and runs it.
+fn runs_the_broker() -> Result<()> {
+    let output = command("cargo")
+        .args(["run", "--locked", "--color=never", "--bin"])
+        .output()
+        .context("cannot start cargo")?;
+    let said = String::from_utf8_lossy(&output.stderr);
+    let choices = said
+        .split_once("Available binaries:")
+        .map(|(_, names)| names.trim());
+    ensure!(
+        choices == Some("anabranch"),
+        "`cargo run` does not run the broker alone:\n{said}"
+    );
     Ok(())
 }
 
@@ -141,9 +146,8 @@ fn shell_lines(page: &str) -> Vec<&str> {
 
 /// A broker on free ports and an empty folder.
 struct Broker {
-    process: Child,
-    kafka: String,
-    http: String,
+    _process: Process,
+    launcher: Launcher,
 }
 
 impl Broker {
@@ -152,36 +156,11 @@ impl Broker {
         if data.exists() {
             fs::remove_dir_all(&data)?;
         }
-        let mut process = Command::new(binary)
-            .args([
-                "serve",
-                "--listen",
-                "127.0.0.1:0",
-                "--http",
-                "127.0.0.1:0",
-                "--data",
-            ])
-            .arg(&data)
-            .stdout(Stdio::piped())
-            .spawn()
-            .context("cannot start the broker")?;
-        let out = process.stdout.take().context("its output is piped")?;
-        let mut broker = Self {
-            process,
-            kafka: String::new(),
-            http: String::new(),
-        };
-        for line in BufReader::new(out).lines() {
-            let line = line?;
-            let mut words = line.split_whitespace();
-            match (words.next(), words.next()) {
-                (Some("kafka"), Some(address)) => address.clone_into(&mut broker.kafka),
-                (Some("http"), Some(address)) => broker.http = format!("http://{address}"),
-                (Some("stop"), _) => return Ok(broker),
-                _ => {}
-            }
-        }
-        bail!("the broker ended before it was ready")
+        let launcher = Launcher::new(binary, data)?;
+        Ok(Self {
+            _process: launcher.start()?,
+            launcher,
+        })
     }
 
     /// Runs a line of the page; what it printed.
@@ -190,12 +169,17 @@ impl Broker {
             .parent()
             .context("the binary lies in a folder")?;
         let path = std::env::var("PATH").unwrap_or_default();
-        let output = Command::new("bash")
-            .args(["-euo", "pipefail", "-c", &line.replace(ADDRESS, &self.kafka)])
+        let output = clean_command("bash")
+            .args([
+                "-euo",
+                "pipefail",
+                "-c",
+                &line.replace(ADDRESS, self.launcher.kafka()),
+            ])
             .current_dir(root().join("target"))
             .env("PATH", format!("{}:{path}", folder.display()))
-            .env("ANABRANCH_BOOTSTRAP", &self.kafka)
-            .env("ANABRANCH_ADMIN", &self.http)
+            .env("ANABRANCH_BOOTSTRAP", self.launcher.kafka())
+            .env("ANABRANCH_ADMIN", self.launcher.http_url())
             .output()
             .context("cannot start bash")?;
         let printed = [output.stdout, output.stderr].concat();
@@ -206,13 +190,6 @@ impl Broker {
             output.status
         );
         Ok(printed)
-    }
-}
-
-impl Drop for Broker {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 

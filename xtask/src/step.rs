@@ -1,10 +1,9 @@
-//! Running commands as named, timed steps.
+//! Paths of the workspace, and running commands in it.
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, ensure};
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Instant;
 
 /// Prints one line of the task's own report.
 #[expect(clippy::print_stdout, reason = "the report of a developer task is its output")]
@@ -24,6 +23,36 @@ pub(crate) fn target() -> PathBuf {
     root().join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()))
 }
 
+/// Returns where set-up puts the tools that it does not install system-wide.
+pub(crate) fn tools_directory() -> PathBuf {
+    root().join(".cache/tools")
+}
+
+/// Returns a command that starts in the root of the workspace and has those tools first on its `PATH`.
+pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
+    let mut path = tools_directory().join("bin").into_os_string();
+    path.push(":");
+    path.push(std::env::var_os("PATH").unwrap_or_default());
+    let mut command = Command::new(program);
+    command.current_dir(root()).env("PATH", path);
+    command
+}
+
+/// Runs a command to its end; an error if it cannot start or does not exit with 0.
+pub(crate) fn finish(command: &mut Command) -> Result<()> {
+    let program = command.get_program().to_string_lossy().into_owned();
+    let status = command
+        .status()
+        .with_context(|| format!("cannot start {program}; is it installed?"))?;
+    let args: Vec<_> = command.get_args().map(OsStr::to_string_lossy).collect();
+    ensure!(
+        status.success(),
+        "`{program} {}` ended with {status}",
+        args.join(" ")
+    );
+    Ok(())
+}
+
 /// Runs a program in the root of the workspace; an error if it cannot start or does not exit with 0.
 pub(crate) fn run<S: AsRef<OsStr>>(program: &str, args: &[S]) -> Result<()> {
     run_in(&root(), program, args)
@@ -31,27 +60,24 @@ pub(crate) fn run<S: AsRef<OsStr>>(program: &str, args: &[S]) -> Result<()> {
 
 /// As [`run`], in another folder.
 pub(crate) fn run_in<S: AsRef<OsStr>>(folder: &Path, program: &str, args: &[S]) -> Result<()> {
-    let status = Command::new(program)
-        .args(args)
-        .current_dir(folder)
-        .status()
-        .with_context(|| format!("cannot start {program}; is it installed?"))?;
-    if !status.success() {
-        let shown: Vec<_> = args.iter().map(|arg| arg.as_ref().to_string_lossy()).collect();
-        bail!("`{program} {}` ended with {status}", shown.join(" "));
-    }
-    Ok(())
+    finish(command(program).args(args).current_dir(folder))
 }
 
-/// Runs one step and reports its time, failed or not.
-pub(crate) fn timed(name: &str, step: impl FnOnce() -> Result<()>) -> Result<()> {
-    say(&format!("==> {name}"));
-    let start = Instant::now();
-    let done = step().with_context(|| format!("step `{name}`"));
-    let outcome = if done.is_ok() { "passed" } else { "FAILED" };
-    say(&format!(
-        "<== {name}: {outcome} in {:.0} s",
-        start.elapsed().as_secs_f64()
-    ));
-    done
+/// Runs Cargo with these arguments, which are separated by spaces.
+pub(crate) fn cargo(args: &str) -> Result<()> {
+    finish(command("cargo").args(args.split(' ')))
+}
+
+/// Returns the output of `rustc --print WHAT`.
+pub(crate) fn rustc_print(what: &str) -> Result<String> {
+    let output = command("rustc")
+        .args(["--print", what])
+        .output()
+        .context("cannot start rustc")?;
+    ensure!(
+        output.status.success(),
+        "`rustc --print {what}` ended with {}",
+        output.status
+    );
+    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }

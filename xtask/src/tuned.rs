@@ -7,11 +7,11 @@
 //! Its time is spread over all of the broker's code, so that nothing helps as much as laying out what is hot side by side. The runs
 //! are the same as those of any other build: the "course" in the last line shows it.
 
-use crate::step::{root, run, target};
-use anyhow::{Context, Result, ensure};
+use crate::step::{command, finish, run, rustc_print, target};
+use anyhow::{Context, Result};
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 const PACKAGE: &str = "anabranch-sim";
 
@@ -29,64 +29,42 @@ pub(crate) fn simulator() -> Result<PathBuf> {
         fs::remove_dir_all(&counts).with_context(|| format!("cannot remove {}", counts.display()))?;
     }
     // One thread: the counters are shared, and not atomic.
-    let mut training = Command::new(counting);
+    let mut training = command(counting);
     training.args(["--seeds", TRAINING_SEEDS, "--twice", "0", "--jobs", "1"]);
     finish(training.stdout(Stdio::null()))?;
-    finish(
-        Command::new(profdata)
-            .args(["merge", "-o"])
-            .args([&profile, &counts]),
-    )?;
+    finish(command(profdata).args(["merge", "-o"]).args([&profile, &counts]))?;
     build(&folder, "use", &profile)
 }
 
 /// Both builds have one Cargo profile: it goes into the names of symbols, by which counts find their functions.
 fn build(folder: &Path, stage: &str, path: &Path) -> Result<PathBuf> {
     // With a target that is named, build scripts and macros are left without the flags.
-    let host = rustc_says("host-tuple")?;
+    let host = rustc_print("host-tuple")?;
     let flags = format!("-Ctarget-cpu=native\x1f-Cprofile-{stage}={}", path.display());
-    let mut cargo = Command::new("cargo");
+    let mut cargo = command("cargo");
     cargo
         .args([
             "build",
             "--locked",
-            "--release",
+            "--profile",
+            "dist",
             "--package",
             PACKAGE,
             "--target",
             &host,
         ])
         .env("CARGO_TARGET_DIR", folder)
-        .env("CARGO_PROFILE_RELEASE_DEBUG", "false")
+        .env("CARGO_PROFILE_DIST_DEBUG", "false")
         .env("CARGO_ENCODED_RUSTFLAGS", flags);
     finish(&mut cargo)?;
-    Ok(folder.join(host).join("release").join(PACKAGE))
+    Ok(folder.join(host).join("dist").join(PACKAGE))
 }
 
 /// The tool that merges counts, of the compiler's own LLVM; installed if it is missing.
 fn llvm_profdata() -> Result<PathBuf> {
-    let path = Path::new(&rustc_says("target-libdir")?).with_file_name("bin/llvm-profdata");
+    let path = Path::new(&rustc_print("target-libdir")?).with_file_name("bin/llvm-profdata");
     if !path.exists() {
         run("rustup", &["component", "add", "llvm-tools"])?;
     }
     Ok(path)
-}
-
-fn rustc_says(what: &str) -> Result<String> {
-    let mut rustc = Command::new("rustc");
-    let said = rustc.args(["--print", what]).current_dir(root()).output();
-    let said = said.context("cannot start rustc")?;
-    ensure!(
-        said.status.success(),
-        "`rustc --print {what}` ended with {}",
-        said.status
-    );
-    Ok(String::from_utf8_lossy(&said.stdout).trim().to_owned())
-}
-
-fn finish(command: &mut Command) -> Result<()> {
-    let status = command.current_dir(root()).status();
-    let status = status.with_context(|| format!("cannot start {command:?}"))?;
-    ensure!(status.success(), "{command:?} ended with {status}");
-    Ok(())
 }

@@ -1,0 +1,196 @@
+//! `cargo xtask test`: installs what is missing, then runs the steps side by side.
+//!
+//! Each step is a child process (`xtask step NAME`), so that it has a priority and a log of its own. Its output is
+//! printed whole when it ends. The first failure stops all other steps.
+
+mod process;
+mod schedule;
+mod steps;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+use std::{env, fs, thread};
+
+use anyhow::{Context, Result, bail};
+use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
+
+use crate::setup::{self, Host};
+use crate::step::{command, root, say, target};
+use process::Process;
+use steps::{Depth, STEPS, Step};
+
+/// The time between two looks at the running steps.
+const POLL: Duration = Duration::from_millis(100);
+
+/// Settings that make a first build cheaper. A variable that the user has set is left as it is.
+const ENVIRONMENT: [(&str, &str); 4] = [
+    // Incremental state costs time in every build and only pays back in later ones.
+    ("CARGO_INCREMENTAL", "0"),
+    // A panic names its file and line without debug information; only backtraces lose theirs.
+    ("CARGO_PROFILE_DEV_DEBUG", "false"),
+    // No optimisation and no debug information. All Go builds use these flags, so they share the standard library.
+    ("GOFLAGS", "'-gcflags=all=-N -l -dwarf=false' -ldflags=-w"),
+    // Maven ends before the JVM's optimising compiler pays back.
+    ("MAVEN_OPTS", "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"),
+];
+
+/// Runs all steps or the chosen ones, and prints a table of their times.
+pub(crate) fn test(args: &[String]) -> Result<String> {
+    let choice = schedule::choose(STEPS, args)?;
+    if choice.is_listing {
+        choice.steps.iter().for_each(|step| say(step.name));
+        return Ok(format!("{} steps", choice.steps.len()));
+    }
+    let started = Instant::now();
+    let mut tools = Vec::new();
+    for tool in choice.steps.iter().flat_map(|step| step.tools) {
+        if !tools.contains(&tool) {
+            tools.push(tool);
+        }
+    }
+    setup::ensure(&mut Host, &tools)?;
+
+    let count = choice.steps.len();
+    let mut run = Run {
+        started,
+        depth: choice.depth,
+        waiting: choice.steps,
+        running: Vec::new(),
+        table: Vec::new(),
+    };
+    run.row("set-up", "passed", started, None);
+    let result = run.all();
+    run.finish();
+    result.map(|()| format!("{count} steps in {} s", started.elapsed().as_secs()))
+}
+
+/// Runs one step in this process, at its priority: `xtask step NAME [--full]`.
+pub(crate) fn step(args: &[String]) -> Result<()> {
+    let (name, depth) = match args {
+        [name] => (name, Depth::Default),
+        [name, full] if full == "--full" => (name, Depth::Full),
+        _ => bail!("`step` is internal; use `cargo xtask test --only STEP`"),
+    };
+    let step = STEPS
+        .iter()
+        .find(|step| step.name == name)
+        .with_context(|| format!("no step `{name}`"))?;
+    rustix::process::nice(step.load.niceness()).context("cannot lower the priority")?;
+    (step.run)(depth)
+}
+
+struct Run {
+    started: Instant,
+    depth: Depth,
+    waiting: Vec<&'static Step>,
+    running: Vec<(&'static Step, Process)>,
+    /// The rows of the final table.
+    table: Vec<String>,
+}
+
+impl Run {
+    /// Runs steps until all have passed, one fails, or a signal arrives.
+    fn all(&mut self) -> Result<()> {
+        let interrupted = Arc::new(AtomicBool::new(false));
+        for signal in [SIGINT, SIGTERM, SIGHUP] {
+            signal_hook::flag::register(signal, Arc::clone(&interrupted))?;
+        }
+        // Read once: if a step rebuilds xtask, the path of the running program becomes that of a deleted file.
+        let xtask = env::current_exe().context("cannot find xtask's own program")?;
+        while !(self.waiting.is_empty() && self.running.is_empty()) {
+            while let Some(step) = self.next() {
+                self.start(&xtask, step)?;
+            }
+            thread::sleep(POLL);
+            if interrupted.load(Ordering::Relaxed) {
+                // If CI stops a run that hangs, these logs show where.
+                for (step, process) in &self.running {
+                    say(&format!(
+                        "--- {}, unfinished\n{}",
+                        step.name,
+                        process.output().trim_end()
+                    ));
+                }
+                bail!("interrupted");
+            }
+            self.collect()?;
+        }
+        Ok(())
+    }
+
+    fn next(&mut self) -> Option<&'static Step> {
+        let running: Vec<&Step> = self.running.iter().map(|(step, _)| *step).collect();
+        schedule::next(&self.waiting, &running).map(|index| self.waiting.remove(index))
+    }
+
+    fn start(&mut self, xtask: &std::path::Path, step: &'static Step) -> Result<()> {
+        let logs = target().join("test-logs");
+        fs::create_dir_all(&logs).with_context(|| format!("cannot create {}", logs.display()))?;
+        let mut child = command(xtask);
+        child
+            .args(["step", step.name])
+            .args((self.depth == Depth::Full).then_some("--full"));
+        child.envs(
+            ENVIRONMENT
+                .into_iter()
+                .filter(|(name, _)| env::var_os(name).is_none()),
+        );
+        let process = Process::start(&mut child, &logs.join(format!("{}.log", step.name)))?;
+        let log = process.log.strip_prefix(root()).unwrap_or(&process.log);
+        say(&format!("==> {} (log: {})", step.name, log.display()));
+        self.running.push((step, process));
+        Ok(())
+    }
+
+    /// Reports the steps that have ended; an error if one failed.
+    fn collect(&mut self) -> Result<()> {
+        for index in (0..self.running.len()).rev() {
+            let Some((status, cpu_seconds)) = self.running[index].1.ended()? else {
+                continue;
+            };
+            let (step, process) = self.running.remove(index);
+            let output = process.output();
+            if !output.trim().is_empty() {
+                say(&format!("--- {}\n{}", step.name, output.trim_end()));
+            }
+            let result = if status.success() { "passed" } else { "FAILED" };
+            say(&format!(
+                "<== {}: {result} in {} s",
+                step.name,
+                process.started.elapsed().as_secs()
+            ));
+            self.row(step.name, result, process.started, Some(cpu_seconds));
+            if !status.success() {
+                bail!(
+                    "step `{}`; its output is above and in {}",
+                    step.name,
+                    process.log.display()
+                );
+            }
+        }
+        Ok(())
+    }
+
+    fn row(&mut self, name: &str, result: &str, started: Instant, cpu_seconds: Option<u64>) {
+        let (start, wall) = ((started - self.started).as_secs(), started.elapsed().as_secs());
+        let cpu = cpu_seconds.map_or_else(|| "-".to_owned(), |seconds| seconds.to_string());
+        self.table
+            .push(format!("{name:<14}{result:<9}{start:>8}{wall:>8}{cpu:>8}"));
+    }
+
+    /// Stops the steps that still run, and prints the table.
+    fn finish(mut self) {
+        for (step, process) in std::mem::take(&mut self.running) {
+            self.row(step.name, "stopped", process.started, None);
+        }
+        say(&format!(
+            "\n{:<14}{:<9}{:>8}{:>8}{:>8}",
+            "step", "result", "start s", "wall s", "CPU s"
+        ));
+        self.table.iter().for_each(|row| say(row));
+        self.waiting
+            .iter()
+            .for_each(|step| say(&format!("{:<14}not run", step.name)));
+    }
+}

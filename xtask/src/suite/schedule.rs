@@ -1,0 +1,154 @@
+//! Decides which steps run, and which may start next. Starts no process.
+
+use anyhow::{Result, bail};
+
+use super::steps::{Depth, Load, Step};
+
+/// At most this many timing-sensitive steps run at once. More would take CPU time from each other, which
+/// priorities cannot prevent.
+const TIMED_MAX: usize = 2;
+
+/// The command line of `cargo xtask test`.
+#[derive(Debug)]
+pub(super) struct Choice<'a> {
+    pub(super) depth: Depth,
+    pub(super) is_listing: bool,
+    /// The chosen steps and those that they need, in the table's order.
+    pub(super) steps: Vec<&'a Step>,
+}
+
+pub(super) fn choose<'a>(table: &'a [Step], args: &[String]) -> Result<Choice<'a>> {
+    let (mut depth, mut is_listing) = (Depth::Default, false);
+    let (mut chosen, mut named): (Vec<&Step>, _) = (table.iter().collect(), Vec::new());
+    let mut args = args.iter();
+    while let Some(arg) = args.next() {
+        match arg.as_str() {
+            "--full" => depth = Depth::Full,
+            "--list" => is_listing = true,
+            "--only" => {
+                named = names(table, args.next())?;
+                chosen.retain(|step| named.contains(&step.name));
+            }
+            "--skip" => {
+                let skipped = names(table, args.next())?;
+                chosen.retain(|step| !skipped.contains(&step.name));
+            }
+            other => bail!("unknown argument `{other}`; see `cargo xtask`"),
+        }
+    }
+    chosen.retain(|step| depth == Depth::Full || !step.is_full_only || named.contains(&step.name));
+    if chosen.is_empty() {
+        bail!("--only and --skip leave no step to run");
+    }
+    // A step comes after those that it needs, so one pass backwards finds them all.
+    let mut wanted: Vec<&str> = chosen.iter().map(|step| step.name).collect();
+    for step in table.iter().rev() {
+        if wanted.contains(&step.name) {
+            wanted.extend(step.needs);
+        }
+    }
+    let steps = table.iter().filter(|step| wanted.contains(&step.name)).collect();
+    Ok(Choice {
+        depth,
+        is_listing,
+        steps,
+    })
+}
+
+fn names<'a>(table: &[Step], list: Option<&'a String>) -> Result<Vec<&'a str>> {
+    let Some(list) = list else {
+        bail!("which steps? see `cargo xtask test --full --list`")
+    };
+    let names: Vec<&str> = list.split(',').collect();
+    match names
+        .iter()
+        .find(|name| table.iter().all(|step| step.name != **name))
+    {
+        Some(unknown) => bail!("no step `{unknown}`; see `cargo xtask test --full --list`"),
+        None => Ok(names),
+    }
+}
+
+/// Returns the index of the first waiting step that may start. Steps in neither list have passed or were not chosen.
+pub(super) fn next(waiting: &[&Step], running: &[&Step]) -> Option<usize> {
+    let is_open = |name: &&str| waiting.iter().chain(running).any(|step| step.name == *name);
+    let timed = running.iter().filter(|step| step.load == Load::Timed).count();
+    waiting.iter().position(|step| {
+        !step.needs.iter().chain(step.after).any(is_open) && (step.load != Load::Timed || timed < TIMED_MAX)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::steps::STEPS;
+    use super::*;
+
+    fn chosen(line: &str) -> Result<Vec<&'static str>> {
+        let args: Vec<String> = line.split_whitespace().map(String::from).collect();
+        Ok(choose(STEPS, &args)?.steps.iter().map(|step| step.name).collect())
+    }
+
+    #[test]
+    fn a_step_waits_only_for_steps_above_it_in_the_table() {
+        for (index, step) in STEPS.iter().enumerate() {
+            let is_above = |name: &&str| STEPS[..index].iter().any(|above| above.name == *name);
+            assert!(step.needs.iter().chain(step.after).all(is_above), "{}", step.name);
+            assert!(!is_above(&step.name), "{} is there twice", step.name);
+        }
+    }
+
+    #[test]
+    fn the_default_run_has_every_kind_of_check_and_the_full_run_has_all_steps() {
+        let default = chosen("").unwrap();
+        for name in
+            "fmt tidy clippy unit docs build readme alerts deploy fuzz sim crash console compat".split(' ')
+        {
+            assert!(default.contains(&name), "{name}");
+        }
+        assert!(!default.contains(&"mutants"));
+        assert_eq!(chosen("--full").unwrap().len(), STEPS.len());
+    }
+
+    #[test]
+    fn a_chosen_step_brings_what_it_needs_and_nothing_else() {
+        assert_eq!(chosen("--only tidy").unwrap(), ["tidy"]);
+        assert_eq!(chosen("--only sim --skip build").unwrap(), ["build", "sim"]);
+        assert_eq!(chosen("--only explore").unwrap(), ["explore"]);
+        assert!(!chosen("--skip compat,sim").unwrap().contains(&"sim"));
+    }
+
+    #[test]
+    fn mistakes_on_the_command_line_are_errors() {
+        for (line, expected) in [
+            ("--only", "which steps"),
+            ("--skip nope", "no step `nope`"),
+            ("--ful", "unknown argument"),
+            ("--only fmt --skip fmt", "no step to run"),
+        ] {
+            assert!(chosen(line).unwrap_err().to_string().contains(expected), "{line}");
+        }
+    }
+
+    #[test]
+    fn every_step_runs_in_order_and_within_the_limit_whichever_ends_first() {
+        for stride in 0..STEPS.len() {
+            let mut waiting: Vec<&Step> = STEPS.iter().collect();
+            let (mut running, mut ended) = (Vec::new(), Vec::new());
+            for _ in STEPS {
+                while let Some(index) = next(&waiting, &running) {
+                    let step = waiting.remove(index);
+                    assert!(
+                        step.needs
+                            .iter()
+                            .chain(step.after)
+                            .all(|name| ended.contains(name))
+                    );
+                    running.push(step);
+                }
+                assert!(running.iter().filter(|step| step.load == Load::Timed).count() <= TIMED_MAX);
+                ended.push(running.remove(stride % running.len()).name);
+            }
+            assert!(waiting.is_empty() && running.is_empty());
+        }
+    }
+}

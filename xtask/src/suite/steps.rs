@@ -1,0 +1,202 @@
+//! The steps of `cargo xtask test`. A new step is one entry of [`STEPS`] and one row of docs/testing.md.
+
+use anyhow::Result;
+
+use crate::programs::{self, Build};
+use crate::setup::tools::{
+    CHROMIUM, CXX, DPKG, GIT, GO, JDK, KCAT, KILL, MAKE, MAVEN, NODE, PROMETHEUS, PYTHON, SYSTEMD, Tool,
+};
+use crate::step::{cargo, run};
+use crate::{deploy, docs, fuzz, readme, tasks, tidy};
+
+/// Whether `--full` was given.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Depth {
+    Default,
+    Full,
+}
+
+impl Depth {
+    fn pick<T>(self, default: T, full: T) -> T {
+        match self {
+            Depth::Default => default,
+            Depth::Full => full,
+        }
+    }
+
+    fn build(self) -> Build {
+        self.pick(Build::Quick, Build::Fast)
+    }
+}
+
+/// How a step uses the CPU, which decides its priority.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Load {
+    /// Has deadlines or runs for a fixed time, so it gets the CPU whenever it asks.
+    Timed,
+    /// Only computes, and later steps or the developer wait for it.
+    Compute,
+    /// Only computes, and takes the CPU time that the others leave.
+    Background,
+}
+
+impl Load {
+    pub(super) fn niceness(self) -> i32 {
+        match self {
+            Load::Timed => 0,
+            Load::Compute => 12,
+            Load::Background => 19,
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Step {
+    pub(super) name: &'static str,
+    pub(super) load: Load,
+    pub(super) run: fn(Depth) -> Result<()>,
+    /// Steps that must pass first. Choosing this step chooses them too.
+    pub(super) needs: &'static [&'static str],
+    /// Steps that go first if they are chosen. Cargo locks its directory, so this orders the builds.
+    pub(super) after: &'static [&'static str],
+    pub(super) tools: &'static [Tool],
+    pub(super) is_full_only: bool,
+}
+
+const fn step(name: &'static str, load: Load, run: fn(Depth) -> Result<()>) -> Step {
+    Step {
+        name,
+        load,
+        run,
+        needs: &[],
+        after: &[],
+        tools: &[],
+        is_full_only: false,
+    }
+}
+
+impl Step {
+    const fn needs(self, needs: &'static [&'static str]) -> Step {
+        Step { needs, ..self }
+    }
+
+    const fn after(self, after: &'static [&'static str]) -> Step {
+        Step { after, ..self }
+    }
+
+    const fn tools(self, tools: &'static [Tool]) -> Step {
+        Step { tools, ..self }
+    }
+
+    const fn full_only(self) -> Step {
+        Step {
+            is_full_only: true,
+            ..self
+        }
+    }
+}
+
+use Load::{Background, Compute, Timed};
+
+/// Every step comes after those that it waits for. Of the timed steps that are ready, the first ones start.
+pub(super) const STEPS: &[Step] = &[
+    step("fmt", Compute, |_| cargo("fmt --all --check")),
+    step("tidy", Compute, |_| tidy::run()).tools(&[GIT]),
+    step("build", Compute, |depth| programs::build(depth.build())).tools(&[MAKE, CXX]),
+    step("clients", Compute, |_| {
+        run("python3", &["compat/run.py", "--install-only"])
+    })
+    .tools(&[PYTHON, JDK, MAVEN, GO, NODE, KCAT]),
+    step("deploy-build", Background, |_| deploy::compile())
+        .after(&["clients"])
+        .tools(&[GO]),
+    step("fuzz-build", Background, |_| fuzz::build())
+        .after(&["build"])
+        .tools(&[CXX]),
+    step("unit-build", Compute, |_| {
+        cargo("test --workspace --locked --no-run")
+    })
+    .after(&["build"])
+    .tools(&[MAKE, CXX]),
+    step("clippy", Compute, |_| {
+        cargo("clippy --workspace --all-targets --locked -- -D warnings")
+    })
+    .after(&["build", "unit-build"])
+    .tools(&[MAKE, CXX]),
+    step("docs", Compute, |_| docs::run(&["--check".into()]).map(drop))
+        .after(&["build", "unit-build", "clippy"])
+        .tools(&[GIT, MAKE, CXX]),
+    step("alerts", Compute, |_| deploy::alerts()).tools(&[PROMETHEUS]),
+    step("compat", Timed, |depth| {
+        tasks::run_compat(depth.build(), depth.pick(&["--sample"], &[]))
+    })
+    .needs(&["build", "clients"]),
+    step("readme", Timed, |depth| {
+        readme::run(&depth.build().path("anabranch"))
+    })
+    .needs(&["build"])
+    .tools(&[PYTHON, KCAT]),
+    step("console", Timed, |depth| tasks::run_console(depth.build(), None))
+        .needs(&["build"])
+        .tools(&[NODE, CHROMIUM]),
+    step("crash", Timed, |depth| {
+        tasks::run_crash(depth.build(), &["--cycles", depth.pick("100", "1000")])
+    })
+    .needs(&["build"]),
+    step("deploy", Timed, |depth| {
+        deploy::check(&depth.build().path("anabranch"))
+    })
+    .needs(&["build", "deploy-build"])
+    .tools(&[SYSTEMD, PROMETHEUS]),
+    step("fuzz", Timed, |depth| fuzz::run(depth.pick(15, 60))).needs(&["fuzz-build"]),
+    // These tests keep every core busy for minutes, which the clients' deadlines should not have to bear.
+    step("unit", Timed, |_| cargo("test --workspace --locked --quiet"))
+        .needs(&["unit-build"])
+        .after(&["clippy", "docs", "compat"])
+        .tools(&[KILL, DPKG]),
+    step("sim", Background, |depth| {
+        run(
+            &depth.build().path("anabranch-sim"),
+            &["--seeds", depth.pick("2000", "10000")],
+        )
+    })
+    .needs(&["build"])
+    .after(&["docs"]),
+    step("mutants", Background, |_| {
+        tasks::sim(&["--mutants".into()]).map(drop)
+    })
+    .after(&["build"])
+    .full_only(),
+    step("explore", Background, |_| tasks::explore(&[]).map(drop))
+        .after(&["build", "mutants"])
+        .full_only(),
+    step("release", Background, |_| {
+        cargo("run --locked --release -- version")
+    })
+    .after(&["build"])
+    .tools(&[MAKE, CXX])
+    .full_only(),
+    step("public-api", Compute, |_| {
+        cargo("run --locked --quiet --package anabranch-api-check")
+    })
+    .after(&["unit"])
+    .tools(&[GIT])
+    .full_only(),
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_manual_lists_every_step() {
+        let page = std::fs::read_to_string(crate::step::root().join("docs/testing.md")).unwrap();
+        for step in STEPS {
+            assert!(
+                page.contains(&format!("`{}`", step.name)),
+                "docs/testing.md lacks `{}`",
+                step.name
+            );
+        }
+    }
+}
