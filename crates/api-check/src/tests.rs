@@ -1,0 +1,303 @@
+//! Compares pairs of small crates, each documented by the real rustdoc.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::sync::LazyLock;
+
+use rustdoc_types::Crate;
+
+use crate::compare::breaking_changes;
+use crate::exports::Exports;
+use crate::listing::Listing;
+use crate::rustdoc;
+
+const RELEASE: &str = "
+    pub mod log {
+        #[derive(Clone)]
+        pub struct Entry<T> { pub offset: i64, pub value: T }
+        impl<T: Clone> Entry<T> {
+            pub fn merge(&self, other: Entry<T>) -> Self { other }
+        }
+        pub enum Kind { Data(u8), Control { epoch: i32 } }
+        pub trait Sink { fn write(&mut self, kind: Kind); fn flush(&mut self) {} }
+        pub const LIMIT: usize = 1;
+        pub struct Writer { count: u32 }
+    }
+    pub use log::Kind;
+    pub fn read(from: i64) -> Option<log::Entry<Kind>> { None }
+";
+
+fn run(tool: &str, directory: &Path, name: &str, flags: &[&str]) {
+    let output = Command::new(tool)
+        .args([
+            "--edition=2024",
+            "--crate-type=lib",
+            "--out-dir=.",
+            "-L.",
+            &format!("{name}.rs"),
+        ])
+        .args(flags)
+        .current_dir(directory)
+        .env("RUSTC_BOOTSTRAP", "1")
+        .output()
+        .unwrap();
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+}
+
+/// Documents crates given by name and source. Each can use the ones before it.
+fn document(sources: &[(&str, &str)]) -> Vec<Crate> {
+    let directory = tempfile::tempdir().unwrap();
+    let mut crates = Vec::new();
+    for (index, (name, source)) in sources.iter().enumerate() {
+        // Without the standard library, rustdoc has fewer blanket implementations to try.
+        fs::write(
+            directory.path().join(format!("{name}.rs")),
+            format!("#![no_std] {source}"),
+        )
+        .unwrap();
+        run("rustdoc", directory.path(), name, &rustdoc::FLAGS);
+        if index + 1 < sources.len() {
+            run(
+                "rustc",
+                directory.path(),
+                name,
+                &["--emit=metadata", "--cap-lints=allow"],
+            );
+        }
+        crates.push(rustdoc::read(&directory.path().join(format!("{name}.json"))).unwrap());
+    }
+    crates
+}
+
+fn compare(before: &[(&str, &str)], after: &[(&str, &str)]) -> Vec<String> {
+    compare_with_listing(&list(before), after)
+}
+
+fn list(sources: &[(&str, &str)]) -> String {
+    Listing::of(&Exports::new(&document(sources))).to_string()
+}
+
+fn compare_with_listing(released: &str, after: &[(&str, &str)]) -> Vec<String> {
+    let crates = document(after);
+    let exports = Exports::new(&crates);
+    breaking_changes(
+        &Listing::parse(released).unwrap(),
+        &Listing::of(&exports),
+        &exports,
+    )
+}
+
+/// Compares `RELEASE` with what these replacements make of it.
+fn after(edits: &[(&str, &str)]) -> Vec<String> {
+    let edited = edits.iter().fold(RELEASE.to_owned(), |source, (old, new)| {
+        assert!(source.contains(old), "{old}");
+        source.replace(old, new)
+    });
+    static LISTING: LazyLock<String> = LazyLock::new(|| list(&[("lib", RELEASE)]));
+    compare_with_listing(&LISTING, &[("lib", &edited)])
+}
+
+#[test]
+fn additions_are_allowed() {
+    let breaks = after(&[
+        ("pub offset: i64,", "pub offset: i64, pub size: u32,"),
+        ("Data(u8),", "Data(u8), Marker,"),
+        ("epoch: i32", "epoch: i32, id: u8"),
+        ("fn flush", "fn close(&mut self) {} fn flush"),
+        (
+            "pub fn merge",
+            "pub fn new() {} pub const fn first() {} pub fn merge",
+        ),
+        ("#[derive(Clone)]", "#[derive(Clone, Debug)]"),
+        (
+            "pub use log::Kind;",
+            "pub use log::{Entry, Kind}; pub mod more {}",
+        ),
+    ]);
+    assert_eq!(breaks, [""; 0]);
+}
+
+#[test]
+fn every_removal_is_named() {
+    let breaks = after(&[
+        ("pub offset", "offset"),
+        ("Data(u8),", ""),
+        ("pub fn merge", "pub(crate) fn merge"),
+        ("pub const LIMIT", "const LIMIT"),
+        ("fn flush(&mut self) {}", ""),
+        ("pub use log::Kind", "use log::Kind"),
+        ("#[derive(Clone)]", ""),
+    ]);
+    for expected in [
+        "struct lib::log::Entry lost `field offset: i64`",
+        "struct lib::log::Entry lost `fn merge(",
+        "struct lib::log::Entry lost `impl Clone for",
+        "const lib::log::LIMIT is gone",
+        "trait lib::log::Sink lost `fn flush(",
+        "enum lib::Kind is gone",
+    ] {
+        assert!(
+            breaks.iter().any(|found| found.starts_with(expected)),
+            "{expected}: {breaks:#?}"
+        );
+    }
+    assert_eq!(
+        after(&[("Data(u8),", "")]),
+        [
+            "enum lib::Kind lost `field Data.0: u8`",
+            "enum lib::Kind lost `variant Data(_)`"
+        ]
+    );
+}
+
+#[test]
+fn changed_signatures_are_named() {
+    let breaks = after(&[
+        ("from: i64", "from: u64"),
+        ("-> Self { other }", "-> Option<Self> { None }"),
+        ("epoch: i32", "epoch: i16"),
+        ("LIMIT: usize", "LIMIT: u32"),
+        ("fn flush(&mut self) {}", "fn flush(&mut self);"),
+    ]);
+    let entry = "lib::log::Entry<$0>";
+    assert_eq!(
+        breaks,
+        [
+            "enum lib::Kind changed\n    was: field Control.epoch: i32\n    now: field Control.epoch: i16"
+                .to_owned(),
+            format!(
+                "struct lib::log::Entry changed\n    \
+                 was: fn merge(self: &{entry}, {entry}) -> {entry} for {entry} where $0: Clone\n    \
+                 now: fn merge(self: &{entry}, {entry}) -> Option<{entry}> for {entry} where $0: Clone"
+            ),
+            "const lib::log::LIMIT changed\n    was: const : usize\n    now: const : u32".to_owned(),
+            "trait lib::log::Sink now requires `flush`; give it a default".to_owned(),
+            "fn lib::read changed\n    was: fn (i64) -> Option<lib::log::Entry<lib::Kind>>\n    \
+             now: fn (u64) -> Option<lib::log::Entry<lib::Kind>>"
+                .to_owned(),
+        ]
+    );
+}
+
+#[test]
+fn a_private_field_can_cost_send_and_sync() {
+    assert_eq!(
+        after(&[("count: u32", "count: *mut u32")]),
+        [
+            "struct lib::log::Writer lost `impl Send`",
+            "struct lib::log::Writer lost `impl Sync`"
+        ]
+    );
+}
+
+#[test]
+fn a_moved_module_keeps_its_paths_by_re_export() {
+    for old_path in [
+        "pub use storage::wal as log;",
+        "pub mod log { pub use crate::storage::wal::*; }",
+        "#[doc(hidden)] pub mod log { pub use crate::storage::wal::{Entry, Kind, LIMIT, Sink, Writer}; }",
+    ] {
+        let breaks = after(&[
+            ("pub mod log {", "mod storage { pub mod wal {"),
+            ("pub use log::Kind;", &format!("}} {old_path} pub use log::Kind;")),
+        ]);
+        assert_eq!(breaks, [""; 0], "{old_path}");
+    }
+}
+
+#[test]
+fn a_renamed_type_keeps_its_path_by_re_export_or_alias() {
+    let renamed = |old_path: &str| {
+        after(&[
+            ("Entry<T>", "Batch<Value>"),
+            ("value: T", "value: Value"),
+            (
+                "impl<T: Clone> Batch<Value>",
+                "impl<Value> Batch<Value> where Value: Clone",
+            ),
+            ("log::Entry<Kind>", "log::Batch<Kind>"),
+            ("pub enum Kind", &format!("{old_path} pub enum Kind")),
+        ])
+    };
+    assert_eq!(renamed("pub use Batch as Entry;"), [""; 0]);
+    assert_eq!(renamed("pub type Entry<T> = Batch<T>;"), [""; 0]);
+    assert_eq!(renamed("")[0], "struct lib::log::Entry is gone");
+}
+
+#[test]
+fn aliases_in_signatures_are_expanded() {
+    let aliased = |offset: &str| {
+        after(&[(
+            "pub fn read(from: i64) -> Option<log::Entry<Kind>>",
+            &format!(
+                "pub type Offset = {offset}; pub type Found<T = Kind> = Option<log::Entry<T>>;
+                 pub fn read(start: Offset) -> Found"
+            ),
+        )])
+    };
+    assert_eq!(aliased("i64"), [""; 0]);
+    assert_eq!(aliased("i32").len(), 1);
+}
+
+#[test]
+fn two_paths_of_one_type_must_stay_one_type() {
+    let breaks = after(&[(
+        "pub use log::Kind;",
+        "pub enum Kind { Data(u8), Control { epoch: i32 } }",
+    )]);
+    assert!(
+        breaks.contains(&"enum lib::log::Kind lost `= lib::Kind`".to_owned()),
+        "{breaks:#?}"
+    );
+}
+
+#[test]
+fn a_type_can_move_to_another_crate() {
+    let before = [
+        ("base", ""),
+        ("top", "pub struct Id(pub u8); pub fn next(id: Id) {}"),
+    ];
+    let top = "extern crate base; pub use base::LogId as Id; pub fn next(id: base::LogId) {}";
+    let moved = |field: &str| {
+        let base = format!("mod ids {{ pub struct LogId(pub {field}); }} pub use ids::LogId;");
+        compare(&before, &[("base", &base), ("top", top)])
+    };
+    assert_eq!(moved("u8"), [""; 0]);
+    assert_eq!(
+        moved("u16"),
+        ["struct top::Id changed\n    was: field 0: u8\n    now: field 0: u16"]
+    );
+}
+
+#[test]
+fn a_type_without_a_path_keeps_its_members() {
+    let before = "mod inner { pub struct View { pub size: u8 } } pub fn view(_: inner::View) {}";
+    let changed = |after: String| compare(&[("lib", before)], &[("lib", &after)]);
+    assert_eq!(changed(before.replace("mod inner", "pub mod inner")), [""; 0]);
+    assert_eq!(
+        changed(before.replace("pub size", "size")),
+        ["struct lib::_::View lost `field size: u8`"]
+    );
+}
+
+#[test]
+fn the_listing_of_the_release_is_well_formed() {
+    let released = Listing::parse(include_str!("../released.txt")).unwrap();
+    assert!(
+        released
+            .facts("struct", "anabranch_store::Store")
+            .unwrap()
+            .contains("impl Send")
+    );
+    let error = Listing::parse("  fn orphan()").err().unwrap();
+    assert!(
+        error
+            .to_string()
+            .starts_with("line 1 of the listing is malformed")
+    );
+}
