@@ -28,6 +28,8 @@ JAVA_OLD_VERSIONS = ("1.0.2", "0.10.1.1")
 STEP_SECONDS = 900
 # Maven before 3.9 does not lock its local repository: two that fetch the same file take each other's half of it away.
 _MAVEN = threading.Lock()
+# Two Go builds at once would both compile the standard library and franz-go; in turn, the second finds them cached.
+_GO = threading.Lock()
 
 
 class SetupError(Exception):
@@ -54,8 +56,9 @@ def _need(program, advice):
 
 def _run(environment, part, command, cwd=None, env=None):
     log = os.path.join(environment.logs, f"setup-{part}.log")
-    is_maven = "mvn" in " ".join(command).split()
-    with _MAVEN if is_maven else contextlib.nullcontext(), open(log, "ab") as out:
+    words = " ".join(command).split()
+    turn = _MAVEN if "mvn" in words else _GO if "go" in words else contextlib.nullcontext()
+    with turn, open(log, "ab") as out:
         out.write(f"$ {' '.join(command)}\n".encode())
         out.flush()
         try:
