@@ -18,6 +18,8 @@ mod groups;
 #[cfg(test)]
 mod queues;
 #[cfg(test)]
+mod released;
+#[cfg(test)]
 mod running;
 #[cfg(test)]
 mod serve;

@@ -1,0 +1,6 @@
+//! The two compatibility guarantees of `docs/compatibility.md`: the release's data directory opens whole, and
+//! its interface is still there. What the release wrote and listed is in `tests/released`.
+
+mod fixture;
+mod interface;
+mod stored_data;
