@@ -1,11 +1,11 @@
-"""Selects the pairs of `--sample`: every client with the core scenarios, and every scenario with at least one client."""
+"""Selects the pairs of `--sample`: every client with the core scenarios, every scenario with a client."""
 
 import zlib
 from collections.abc import Iterable
 from typing import Protocol, TypeVar
 
-# What every client library must pass in every run: records with and without compression, consumer groups of both
-# protocols, commits across a restart, the broker's recognition of the library, and a split.
+# What every client library must pass in every run: records with and without compression, consumer groups of
+# both protocols, commits across a restart, the broker's recognition of the library, and a split.
 CORE = (
     "records-none",
     "records-zstd",
@@ -47,12 +47,16 @@ S = TypeVar("S", bound=Scenario)
 
 
 def of(matrix: list[tuple[C, S]]) -> list[tuple[C, S]]:
-    """Returns the sample of the (client, scenario) pairs, in their order. It has no pair that is not applicable."""
+    """Returns the sample of the (client, scenario) pairs, in their order. All of them are applicable."""
     able: dict[str, list[C]] = {}
     for client, scenario in matrix:
         if all(client.can(capability) for capability in scenario.needs):
             able.setdefault(scenario.name, []).append(client)
-    return [(client, scenario) for client, scenario in matrix if client in _clients(scenario, able.get(scenario.name, []))]
+    return [
+        (client, scenario)
+        for client, scenario in matrix
+        if client in _clients(scenario, able.get(scenario.name, []))
+    ]
 
 
 def _clients(scenario: Scenario, able: list[C]) -> list[C]:

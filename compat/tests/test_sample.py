@@ -44,4 +44,6 @@ class Sample(unittest.TestCase):
         self.assertEqual(listed("--sample", hash_seed="1"), self.sample)
 
     def test_a_filter_narrows_the_sample_and_adds_no_pair(self):
-        self.assertEqual(listed("--sample", "--client", "sarama"), [pair for pair in self.sample if pair[0] == "sarama"])
+        self.assertEqual(
+            listed("--sample", "--client", "sarama"), [pair for pair in self.sample if pair[0] == "sarama"]
+        )
