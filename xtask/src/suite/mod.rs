@@ -55,6 +55,7 @@ pub(crate) fn test(args: &[String]) -> Result<String> {
     let mut run = Run {
         started,
         depth: choice.depth,
+        chosen: choice.steps.clone(),
         waiting: choice.steps,
         running: Vec::new(),
         table: Vec::new(),
@@ -65,24 +66,25 @@ pub(crate) fn test(args: &[String]) -> Result<String> {
     result.map(|()| format!("{count} steps in {} s", started.elapsed().as_secs()))
 }
 
-/// Runs one step in this process, at its priority: `xtask step NAME [--full]`.
+/// Runs one step in this process, at its priority: `xtask step NAME NICE [--full]`.
 pub(crate) fn step(args: &[String]) -> Result<()> {
-    let (name, depth) = match args {
-        [name] => (name, Depth::Default),
-        [name, full] if full == "--full" => (name, Depth::Full),
+    let (name, nice, depth) = match args {
+        [name, nice] => (name, nice, Depth::Default),
+        [name, nice, full] if full == "--full" => (name, nice, Depth::Full),
         _ => bail!("`step` is internal; use `cargo xtask test --only STEP`"),
     };
     let step = STEPS
         .iter()
         .find(|step| step.name == name)
         .with_context(|| format!("no step `{name}`"))?;
-    rustix::process::nice(step.load.niceness()).context("cannot lower the priority")?;
+    rustix::process::nice(nice.parse()?).context("cannot lower the priority")?;
     (step.run)(depth)
 }
 
 struct Run {
     started: Instant,
     depth: Depth,
+    chosen: Vec<&'static Step>,
     waiting: Vec<&'static Step>,
     running: Vec<(&'static Step, Process)>,
     /// The rows of the final table.
@@ -129,7 +131,11 @@ impl Run {
         fs::create_dir_all(&logs).with_context(|| format!("cannot create {}", logs.display()))?;
         let mut child = command(xtask);
         child
-            .args(["step", step.name])
+            .args([
+                "step",
+                step.name,
+                &schedule::niceness(step, &self.chosen).to_string(),
+            ])
             .args((self.depth == Depth::Full).then_some("--full"));
         child.envs(
             ENVIRONMENT

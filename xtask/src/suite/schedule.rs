@@ -78,6 +78,17 @@ pub(super) fn next(waiting: &[&Step], running: &[&Step]) -> Option<usize> {
     })
 }
 
+/// Returns the nice value of a step. It gives way only if a timed step of this run can run beside it; otherwise it
+/// would only lose CPU time to the machine's other work.
+pub(super) fn niceness(step: &Step, chosen: &[&Step]) -> i32 {
+    let can_overlap = |other: &&Step| other.load == Load::Timed && !other.needs.contains(&step.name);
+    if chosen.iter().any(can_overlap) {
+        step.load.niceness()
+    } else {
+        0
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::super::steps::STEPS;
@@ -115,6 +126,17 @@ mod tests {
         assert_eq!(chosen("--only sim --skip build").unwrap(), ["build", "sim"]);
         assert_eq!(chosen("--only explore").unwrap(), ["explore"]);
         assert!(!chosen("--skip compat,sim").unwrap().contains(&"sim"));
+    }
+
+    #[test]
+    fn a_build_gives_way_only_to_timed_steps_that_can_run_beside_it() {
+        let of_first = |only: &str| {
+            let steps = choose(STEPS, &["--only".into(), only.into()]).unwrap().steps;
+            niceness(steps[0], &steps)
+        };
+        assert_eq!(of_first("clippy"), 0);
+        assert_eq!(of_first("unit"), 0);
+        assert!(of_first("unit,crash") > 0);
     }
 
     #[test]
