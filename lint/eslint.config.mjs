@@ -1,0 +1,13 @@
+import js from "@eslint/js";
+import globals from "globals";
+
+// Patterns are relative to the repository root. xtask/src/lint/javascript.rs has the same directory for tsc.
+const page = ["console/page/**"];
+
+export default [
+  js.configs.recommended,
+  { linterOptions: { reportUnusedDisableDirectives: "error" } },
+  { files: page, languageOptions: { globals: globals.browser } },
+  { ignores: page, languageOptions: { globals: globals.nodeBuiltin } },
+  { files: ["**/*.cjs"], ignores: page, languageOptions: { globals: globals.node } },
+];
