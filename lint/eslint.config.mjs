@@ -9,5 +9,7 @@ export default [
   { linterOptions: { reportUnusedDisableDirectives: "error" } },
   { files: page, languageOptions: { globals: globals.browser } },
   { ignores: page, languageOptions: { globals: globals.nodeBuiltin } },
+  // Browser tests run in Node, and send functions to the page.
+  { files: ["console/browser/**"], languageOptions: { globals: globals.browser } },
   { files: ["**/*.cjs"], ignores: page, languageOptions: { globals: globals.node } },
 ];

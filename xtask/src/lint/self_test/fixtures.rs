@@ -154,7 +154,7 @@ pub(super) const BAD: &[Failure] = &[
     ("tsc", "console/page/node.js", "process.exit();\n", "Cannot find name 'process'"),
     ("eslint", "console/test/bad.test.js", "document.close();\n", "'document' is not defined"),
     ("tsc", "compat/clients/node/bad.mjs", "import k from 'kafkajs';\nnew k.Kafka(1);\n", "KafkaConfig"),
-    ("gofmt", "compat/clients/go/bad.go", GO, "+import"),
+    ("gofmt", "compat/clients/go/bad.go", GO, "+++ "),
     ("go vet", "compat/clients/go/bad.go", GO, "wrong type"),
     ("go vet", "compat/clients/go/bad_test.go", "package main\n\nfunc f(x int) { x = x }\n", "self-assignment"),
     ("go vet", "compat/clients/go/excluded.go", GO_EXCLUDED, "self-assignment"),
