@@ -54,13 +54,14 @@ pub(super) const GOOD: &[(&str, &str)] = &[
         r#"import aiokafka
 import confluent_kafka
 import kafka
+from kafka.admin import NewTopic
 
 from old import untyped
 
 
 class Listener(kafka.ConsumerRebalanceListener):
     def clients(self) -> tuple[aiokafka.AIOKafkaProducer, confluent_kafka.Producer]:
-        return aiokafka.AIOKafkaProducer(), confluent_kafka.Producer(untyped({}))
+        return aiokafka.AIOKafkaProducer(), confluent_kafka.Producer(untyped(NewTopic))
 "#,
     ),
     ("compat/tests/test_good.py", "def untyped(x):\n    return x\n"),
