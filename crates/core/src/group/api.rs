@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use anabranch_wire::ErrorCode;
 
-use super::elastic::ClientSoftware;
+use super::model::client::ClientSoftware;
 use crate::ids::{Offset, TopicId};
 
 /// Names a parked request for the server; chosen by the server, one per request.

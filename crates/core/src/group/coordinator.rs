@@ -5,11 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use anabranch_wire::ErrorCode;
 
 use super::api::{Answer, JoinAnswer, Reply, SyncAnswer, Token};
-use super::change::{GroupChange, Groups, apply};
-use super::classic::{Barrier, Phase};
-use super::codec::{Pools, decode_groups, encode_groups};
-use super::consumer::{Offered, Regexes};
-use super::decisions::Decisions;
+use super::broker_assigned::{PendingIds, Regexes};
+use super::client_assigned::{Barrier, Phase};
 use super::elastic::{Elastic, Identities};
 use super::settings::GroupSettings;
 use super::state::{Group, Kind};
@@ -18,6 +15,9 @@ use super::topics::Topics;
 use crate::codec::CodecError;
 use crate::config::ConsumerGroupSettings;
 use crate::elastic::Totals;
+use crate::group::model::change::{GroupChange, Groups, apply};
+use crate::group::model::codec::{Pools, decode_groups, encode_groups};
+use crate::group::model::decisions::Decisions;
 use crate::ids::{Now, TopicId};
 
 /// All groups of the broker.
@@ -40,7 +40,7 @@ pub struct Coordinator {
     pub(super) timers: Timers,
     pub(super) regexes: Regexes,
     pub(super) identities: Identities,
-    pub(super) offered: Offered,
+    pub(super) pending_ids: PendingIds,
     /// Notices about subscriptions that were given already: members repeat their JoinGroup.
     pub(super) given: BTreeSet<(String, String)>,
 }

@@ -7,10 +7,10 @@
 use anabranch_wire::ErrorCode;
 use bytes::Bytes;
 
-use super::classic::Phase;
-use super::consumer::by_name;
+use super::broker_assigned::by_name;
+use super::client_assigned::Phase;
 use super::coordinator::Coordinator;
-use super::doors::CONSUMER;
+use super::join::CONSUMER;
 use super::protocol::{encode_assignment, encode_subscription};
 use super::state::{ConsumerGroup, Group, Kind, MemberState, Partitions, without_epochs};
 use super::timers::{TimerKey, TimerKind};
@@ -234,7 +234,7 @@ impl Coordinator {
             Some(now.mono_ms.saturating_sub(ends.saturating_sub(session_ms)))
         };
         if let Some(barrier) = self.barriers.get(group) {
-            let view = |(id, player): (&String, &super::classic::Player)| MemberView {
+            let view = |(id, player): (&String, &super::client_assigned::BarrierMember)| MemberView {
                 member_id: id.clone(),
                 instance_id: player.seat.instance_id.clone(),
                 client_id: player.seat.client_id.clone(),
@@ -315,7 +315,7 @@ impl Phase {
     }
 }
 
-impl super::classic::Barrier {
+impl super::client_assigned::Barrier {
     /// Metadata and protocol are shown once the group is stable, as in Kafka.
     fn described(&self) -> Described {
         let stable = self.phase == Phase::Stable;

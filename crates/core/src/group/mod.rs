@@ -5,20 +5,20 @@
 //!
 //! # How the parts play together
 //!
-//! A request enters through a method of [`Coordinator`]. Classic requests pass `doors`, which finds the kind of group;
+//! A request enters through a method of [`Coordinator`]. Classic requests pass `join`, which finds the kind of group;
 //! there are two with members:
 //!
-//! - **The broker assigns** (`consumer`): consumers of the classic protocol and of the consumer protocol (KIP-848),
+//! - **The broker assigns** (`broker_assigned`): consumers of the classic protocol and of the consumer protocol (KIP-848),
 //!   in any mix. One state machine: the group epoch grows with each change of members, subscriptions or topics; a
 //!   target assignment is computed at once (`assign`); each member then moves towards its target by itself
-//!   (`consumer::reconcile`), giving up before anybody gets. There is no barrier, and nobody whose assignment stays
+//!   (`broker_assigned::reconcile`), giving up before anybody gets. There is no barrier, and nobody whose assignment stays
 //!   the same is disturbed. See ADR 0004.
-//! - **A client leads** (`classic`): Connect, Streams, schema registries, assignors that only the clients know. The
+//! - **A client leads** (`client_assigned`): Connect, Streams, schema registries, assignors that only the clients know. The
 //!   classic barrier, plan opaque to the broker.
 //!
 //! Which partitions there are to assign is smaller for a topic in queue mode (`queues`).
 //!
-//! Cursors (`commit`, `offsets`) belong to the group whatever its kind. Where the broker assigns, several members may share a
+//! Cursors (`offsets`) belong to the group whatever its kind. Where the broker assigns, several members may share a
 //! partition (`elastic`).
 //!
 //! # Durability
@@ -35,41 +35,23 @@
 
 mod api;
 mod assign;
-mod change;
-mod classic;
-mod codec;
-mod commit;
-mod consumer;
+mod broker_assigned;
+mod client_assigned;
 mod coordinator;
-mod decisions;
 mod describe;
-mod doors;
 pub mod elastic;
 mod ids;
+mod join;
+pub(crate) mod model;
 mod offsets;
 pub mod protocol;
 mod queues;
 mod settings;
-pub mod state;
 mod timers;
 mod topics;
 
 #[cfg(test)]
-mod codec_test;
-#[cfg(test)]
-mod commit_test;
-#[cfg(test)]
-mod describe_test;
-#[cfg(test)]
-mod harness;
-#[cfg(test)]
-mod harness_topics;
-#[cfg(test)]
-mod offsets_test;
-#[cfg(test)]
-mod requests;
-#[cfg(test)]
-mod walk;
+pub(crate) mod tests;
 
 pub use api::{
     Answer, Caller, CommitAnswer, CommitPartition, Connection, ConsumerHeartbeat, ConsumerHeartbeatAnswer,
@@ -77,12 +59,13 @@ pub use api::{
     Leaver, OffsetCommit, OffsetDeleteAnswer, OffsetFetch, Reply, SyncAnswer, SyncGroup, Token, TopicRef,
 };
 pub use assign::Assignor;
-pub use change::GroupChange;
 pub use coordinator::{Coordinator, Effects, Notice};
 pub use describe::{ConsumerDescribed, ConsumerMember, Described, DescribedMember, Listed, MemberView};
 pub use elastic::{
     CountWanted, Counts, NotSkipped, Numbering, Order, Ordered, SliceFetch, SliceRead, SliceRecall,
 };
+pub use model::change::GroupChange;
+pub use model::state;
 pub use queues::{QueueReader, QueueReaders};
 pub use settings::GroupSettings;
 pub use state::Kind;

@@ -120,7 +120,7 @@ impl Coordinator {
 
 /// Members of a group that a client leads, as far as they are consumers.
 fn count_led(topics: &dyn Topics, generation: &Generation, counted: &mut BTreeMap<TopicId, u32>) {
-    if generation.protocol_type != super::doors::CONSUMER {
+    if generation.protocol_type != super::join::CONSUMER {
         return;
     }
     for seat in generation.members.values() {

@@ -21,4 +21,5 @@ pub use command::{Command, Resource};
 pub use state::{State, Topic};
 
 #[cfg(test)]
+#[path = "tests/samples.rs"]
 pub(crate) mod samples;

@@ -486,7 +486,8 @@ fn layers<'a>(options: &'a Options, state: &'a State) -> Layers<'a> {
 mod tests;
 
 #[cfg(test)]
-mod queues_bench;
+#[path = "tests/queues_fixture.rs"]
+mod queues_fixture;
 
 #[cfg(test)]
 #[path = "groups_test.rs"]

@@ -1,7 +1,7 @@
 //! Queue mode within the node: where batches go, what members are given, when the counts change, what a restart knows.
 
 use super::super::Node;
-use super::super::queues_bench::{Bench, Entry};
+use super::super::queues_fixture::{Bench, Entry};
 use super::super::tests::{at, batch, fresh, options, sequenced, wish};
 use super::*;
 use crate::ids::Offset;

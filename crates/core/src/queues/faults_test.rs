@@ -1,6 +1,6 @@
 //! What is known to have gone wrong in the code of the published design and in systems that followed it, one test each.
 
-use super::harness::World;
+use super::fixture::World;
 use super::{Kind, Phase, Why};
 
 const MINUTE_MS: u64 = 60_000;

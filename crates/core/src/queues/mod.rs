@@ -40,11 +40,13 @@ mod settings;
 mod step;
 
 #[cfg(test)]
+#[path = "tests/codec_samples.rs"]
 pub(crate) mod codec_samples;
 #[cfg(test)]
 mod faults_test;
 #[cfg(test)]
-mod harness;
+#[path = "tests/fixture.rs"]
+mod fixture;
 #[cfg(test)]
 mod world_test;
 

@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 
 use super::codec_samples::any_queues;
-use super::harness::World;
+use super::fixture::World;
 use super::{QueueLog, Queues};
 use crate::codec::{Decoder, Encoder};
 

@@ -44,6 +44,7 @@ pub use survey::{SlotCounts, survey};
 pub use tally::Tally;
 
 #[cfg(test)]
+#[path = "tests/fake.rs"]
 mod fake;
 #[cfg(test)]
 mod store_test;

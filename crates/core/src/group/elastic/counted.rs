@@ -1,8 +1,8 @@
 //! Keeps [`Totals`] of what the planner does, as it does it: a replay of the journal counts nothing.
 
 use crate::elastic::{Entry, Totals};
-use crate::group::change::GroupChange;
 use crate::group::coordinator::Coordinator;
+use crate::group::model::change::GroupChange;
 
 impl Coordinator {
     /// What the planner decided and refused since the process began.

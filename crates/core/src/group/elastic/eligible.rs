@@ -8,10 +8,10 @@ use std::fmt;
 
 use super::family::{Recognised, Since};
 use super::identity::Indistinct;
-use super::software::Version;
 use crate::elastic::Mode;
 use crate::group::assign::Assignor;
 use crate::group::coordinator::Coordinator;
+use crate::group::model::client::Version;
 use crate::group::state::{Group, Kind, Member, MemberState};
 use crate::group::topics::Topics;
 use crate::ids::TopicId;

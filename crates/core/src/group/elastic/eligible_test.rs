@@ -4,7 +4,7 @@ use super::room::{Client, Room, range};
 use super::*;
 use crate::elastic::Mode;
 use crate::group::api::JoinGroup;
-use crate::group::harness::{classic, subscription};
+use crate::group::tests::fixture::{classic, subscription};
 
 /// A group with one member that has asked and committed in partition 0.
 fn good() -> (Room, String, Client) {

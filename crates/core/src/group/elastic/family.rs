@@ -7,7 +7,7 @@ use std::fmt;
 
 use anabranch_wire::ErrorCode;
 
-use super::software::{ClientFacts, ClientSoftware, Version};
+use crate::group::model::client::{ClientFacts, ClientSoftware, Version};
 use crate::group::state::Member;
 
 /// A client library, and for Java the protocol as well, since its two consumers are two programs.

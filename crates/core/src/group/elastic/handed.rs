@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cursor::Cursor;
-use crate::group::change::{GroupChange, Groups};
+use crate::group::model::change::{GroupChange, Groups};
 use crate::group::state::{Held, Kind};
 use crate::ids::TopicId;
 

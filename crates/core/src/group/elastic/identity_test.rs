@@ -6,7 +6,7 @@ use super::moves_test::World;
 use super::room::{Client, Room, range};
 use super::*;
 use crate::group::api::{Caller, Connection, JoinGroup, OffsetFetch, TopicRef};
-use crate::group::harness::{alive, at, classic};
+use crate::group::tests::fixture::{alive, at, classic};
 use crate::group::{GroupChange, OffsetCommit};
 
 /// One connection for the group, another for records: Java, librdkafka, kafka-python, aiokafka, kafkajs.

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use super::software::ClientSoftware;
 use crate::group::api::Caller;
+use crate::group::model::client::ClientSoftware;
 use crate::limits::{CLIENT_ID_BYTES_REMEMBERED_MAX, INTRODUCTIONS_MAX};
 
 /// Client id and address.

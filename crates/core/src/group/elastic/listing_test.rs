@@ -7,7 +7,7 @@ use super::moves_test::{World, moved};
 use super::shares_test::half;
 use crate::cursor::{SliceId, SliceOffset};
 use crate::group::api::{Caller, Connection};
-use crate::group::harness::{Bench, alive};
+use crate::group::tests::fixture::{Bench, alive};
 use crate::ids::Offset;
 
 /// Somebody who is known by the connection alone.

@@ -61,7 +61,6 @@ mod shares;
 mod skip;
 mod slices;
 mod slow;
-mod software;
 mod suspects;
 mod view;
 mod watch;
@@ -104,6 +103,7 @@ use std::collections::BTreeMap;
 use crate::ids::TopicId;
 use crate::slots::SlotSet;
 
+pub use super::model::client::{ClientFacts, ClientSoftware, Version};
 pub use eligible::{Ineligible, Reason};
 pub(super) use family::introduction;
 pub use family::{Family, Habits, Recognised, Rejoin, Since, recognise};
@@ -116,7 +116,6 @@ pub use planning::CountWanted;
 pub use skip::NotSkipped;
 pub(in crate::group) use slices::NotYet;
 pub use slices::{SliceFetch, SliceRead, SliceRecall};
-pub use software::{ClientFacts, ClientSoftware, Version};
 pub use view::Counts;
 
 /// A partition of a topic.

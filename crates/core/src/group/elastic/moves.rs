@@ -10,8 +10,8 @@ use super::promises::holds_chain;
 use super::{Key, Promises};
 use crate::cursor::{self, ChainState, Cursor, Evidence, Live, Plain, SliceId};
 use crate::elastic::CommitEvidence;
-use crate::group::change::GroupChange;
 use crate::group::coordinator::{Coordinator, Step};
+use crate::group::model::change::GroupChange;
 use crate::group::state::{Current, Sharers, Sharing};
 use crate::slots::SlotSet;
 

@@ -9,7 +9,7 @@ use super::{ClientSoftware, Key, SliceFetch, SliceRead};
 use crate::cursor::{ChainState, Cursor, CursorChange, Edit, Record, SliceOffset};
 use crate::elastic::{Change, How};
 use crate::group::coordinator::Step;
-use crate::group::harness::{Bench, alive, at, fetch, modern, simple, t};
+use crate::group::tests::fixture::{Bench, alive, at, fetch, modern, simple, t};
 use crate::group::{Caller, ConsumerHeartbeat, ConsumerHeartbeatAnswer, Coordinator, GroupChange};
 use crate::ids::Offset;
 use crate::slots::SlotSet;

@@ -6,7 +6,7 @@ use super::moves_test::World;
 use super::planning_test::Uncounted;
 use super::shares_test::{half, moves};
 use crate::elastic::{Ended, Entry, How, Mode};
-use crate::group::harness::{Bench, modern};
+use crate::group::tests::fixture::{Bench, modern};
 use crate::ids::Offset;
 
 impl World {

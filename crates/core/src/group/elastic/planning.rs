@@ -9,8 +9,8 @@ use super::Key;
 use super::view::Counts;
 use crate::cursor::Cursor;
 use crate::elastic::{self, Decision, DecisionLog, Entry, Mode, Reading, Refusal, Settled, Snapshot};
-use crate::group::change::GroupChange;
 use crate::group::coordinator::{Coordinator, Effects, Step};
+use crate::group::model::change::GroupChange;
 use crate::group::topics::Topics;
 use crate::ids::{Now, Offset, TopicId};
 

@@ -9,8 +9,8 @@ use super::{Counts, SliceFetch};
 use crate::config::ConsumerGroupSettings;
 use crate::cursor::{SliceId, SliceIdsChange};
 use crate::elastic::{Entry, MemberState, Mode, SlotCounts};
-use crate::group::change::GroupChange;
-use crate::group::harness::{Bench, alive};
+use crate::group::model::change::GroupChange;
+use crate::group::tests::fixture::{Bench, alive};
 use crate::ids::{Offset, TopicId};
 use crate::slots::SlotSet;
 

@@ -6,8 +6,8 @@ use super::*;
 use crate::cursor::SliceId;
 use crate::group::Answer;
 use crate::group::api::{Caller, Connection, Heartbeat, JoinGroup, OffsetFetch, SyncGroup, Token, TopicRef};
-use crate::group::harness::{Bench, classic, modern};
 use crate::group::state::Member;
+use crate::group::tests::fixture::{Bench, classic, modern};
 use crate::ids::TopicId;
 
 /// A client program: its id, its address, what it says about itself, and its connections by number.

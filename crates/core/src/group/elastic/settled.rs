@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use super::Key;
 use crate::cursor::{ChainState, Cursor};
 use crate::elastic::{Change, Ended, Entry, How, Settled};
-use crate::group::change::GroupChange;
 use crate::group::coordinator::{Coordinator, Step};
+use crate::group::model::change::GroupChange;
 use crate::group::state::Sharing;
 use crate::slots::SlotSet;
 

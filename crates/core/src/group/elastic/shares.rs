@@ -16,8 +16,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::group::change::GroupChange;
 use crate::group::coordinator::{Coordinator, Step};
+use crate::group::model::change::GroupChange;
 use crate::group::state::{Sharers, Sharing};
 use crate::ids::TopicId;
 

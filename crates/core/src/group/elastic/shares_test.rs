@@ -8,8 +8,8 @@ use anabranch_wire::slot::Slot;
 use super::Key;
 use crate::elastic::{Change, How, Kind, Move, PartitionRef, Why};
 use crate::group::coordinator::Step;
-use crate::group::harness::{Bench, alive, classic, modern, read_assignment};
 use crate::group::state::Sharing;
+use crate::group::tests::fixture::{Bench, alive, classic, modern, read_assignment};
 use crate::group::{ConsumerHeartbeatAnswer, JoinAnswer};
 use crate::slots::SlotSet;
 

@@ -7,7 +7,7 @@ use super::room::{Client, Room, range, slice};
 use super::*;
 use crate::group::api::{Connection, JoinGroup};
 use crate::group::coordinator::Coordinator;
-use crate::group::harness::classic;
+use crate::group::tests::fixture::classic;
 use crate::limits::{CONNECTION_MEMBERS_MAX, CONNECTIONS_KNOWN_MAX};
 
 /// sarama with two members on one Client.

@@ -11,7 +11,7 @@ use crate::elastic::{
     DividedView, Eligibility, Loose, MemberState, MemberView, PartitionView, PlainView, Reading, ShareCounts,
     ShareView, SlotCounts, Snapshot, TopicView, Transit,
 };
-use crate::group::consumer::LEAVE_FOR_A_WHILE;
+use crate::group::broker_assigned::LEAVE_FOR_A_WHILE;
 use crate::group::coordinator::{Coordinator, Step};
 use crate::group::state::{ConsumerGroup, Sharing};
 use crate::ids::{Offset, TopicId};

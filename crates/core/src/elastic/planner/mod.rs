@@ -1,0 +1,110 @@
+//! Elastic groups: who shall read what, decided from what is still to be read.
+//!
+//! # Find your way
+//!
+//! ```text
+//!   Snapshot  ------->  plan  ------->  Plan { decisions, refusals, uncounted }
+//!  (snapshot.rs)      (plan.rs)                      |
+//!                         |  asks                    +-->  DecisionLog (log.rs)
+//!                         v
+//!                 decide(&Inputs) -> Outcome      the same question later: the same answer
+//!                         |
+//!        +--------+-------+------+--------+
+//!     split     grant <- slow balance    merge
+//!        |        |
+//!        +--> cut: weigh, deal            where the slots of a share are dealt
+//! ```
+//!
+//! - **What is cut, and where**: `split.rs` chooses the victim, [`cut`] deals its slots. A minute is enough for both.
+//! - **What is moved**: [`Move`]s. The planner knows nothing of slices, positions and fences; the coordinator turns each move
+//!   into operations of the cursor.
+//! - **Why something was done, or not**: [`Decision`] and [`Refusal`]: reason codes, a sentence ([`Decision::sentence`]), and
+//!   the [`Inputs`]. [`decide`] of the recorded inputs gives the recorded outcome.
+//!
+//! # Rules
+//!
+//! 1. Nothing happens on fetch activity alone. A plan is made when a member joins, has drained its share, leaves or dies, and
+//!    every `elastic.interval.ms`.
+//! 2. Slots without a holder are given away first, whatever else is true: no cooldown, no threshold, no pause stops them.
+//!    The slot of a slow record alone may wait, and a member that stands at one loses its other slots ([`Inputs::Slow`]).
+//! 3. Whole partitions are placed before shares are cut ([`Inputs::Balance`]).
+//! 4. Members without work then get a part of the share with the most records still to be processed ([`Inputs::Divide`]).
+//!    Slots leave by *release* where that leads anywhere, since it interrupts nobody; where most was handed out already,
+//!    commits are rare or a fence did not open before, the owner gives its share up once and gets its own part back.
+//! 5. Live members keep their shares. These flow together only after a long quiet ([`Inputs::Fold`], [`Inputs::Plain`]).
+//! 6. One partition changes at most once in a plan.
+//!
+//! Each change but a return, and an isolation, which leaves nothing for a second one,
+//! lowers the sum of squares of the members' loads, or gives slots without a holder one, or lowers
+//! the number of shares of a partition with nothing to read. So in a world that stands still planning comes to an end.
+//! Returns cannot keep it going: a share whose fence did not open is divided by give-up the next time.
+//!
+//! All is pure: no clock, no chance, ordered maps only.
+
+mod balance;
+mod codec;
+mod counts;
+pub mod cut;
+mod decision;
+mod gather;
+mod grant;
+mod inputs;
+mod log;
+mod merge;
+mod plan;
+mod settings;
+mod slow;
+mod snapshot;
+mod split;
+mod text;
+mod totals;
+
+#[cfg(test)]
+mod tests;
+
+pub use counts::{Precision, SlotCounts};
+pub use decision::{
+    Change, Decision, How, Kind, Move, Outcome, PassedOver, Refusal, ShareChange, Why, WhyNot,
+};
+/// The released name of [`IdleMember`].
+pub use inputs::IdleMember as Needy;
+pub use inputs::{
+    BALANCE_ITEMS_MAX, BALANCE_MEMBERS_MAX, BalanceInputs, CANDIDATES_MAX, Candidate, DivideInputs,
+    DivideRules, Facts, FoldInputs, FoldShare, GrantInputs, IdleMember, Inputs, Item, ItemTopic, Load,
+    NEEDY_MAX, PartitionRef, PlainInputs, RECEIVERS_MAX, Receiver, ReturnInputs, SlowInputs,
+};
+pub use log::{DecisionLog, Ended, Entry, Noted, Settled};
+pub use plan::{Plan, Uncounted, plan};
+pub use settings::{CommitEvidence, ElasticKeys, ElasticSettings, GroupElasticSettings, Mode};
+pub use snapshot::{
+    Commits, DividedView, Eligibility, Loose, MemberId, MemberState, MemberView, PartitionView, PlainView,
+    Reading, SetAside, ShareCounts, ShareView, SlowRecord, Snapshot, Stuck, TopicView, Transit,
+};
+pub use totals::{Durations, HANDOVER_BOUNDS_MS, Totals};
+
+/// Answers a question of the planner: pure, so that a recorded question has the recorded answer.
+pub fn decide(inputs: &Inputs) -> Outcome {
+    match inputs {
+        Inputs::Divide(inputs) => split::decide(inputs),
+        Inputs::Grant(inputs) => grant::decide(inputs),
+        Inputs::Return(inputs) => merge::decide_return(inputs),
+        Inputs::Balance(inputs) => balance::decide(inputs),
+        Inputs::Fold(inputs) => merge::decide_fold(inputs),
+        Inputs::Plain(inputs) => merge::decide_plain(inputs),
+        Inputs::Slow(inputs) => slow::decide(inputs),
+    }
+}
+
+impl Decision {
+    /// What the recorded inputs lead to today.
+    pub fn replay(&self) -> Outcome {
+        decide(&self.inputs)
+    }
+}
+
+impl Refusal {
+    /// What the recorded inputs lead to today.
+    pub fn replay(&self) -> Outcome {
+        decide(&self.inputs)
+    }
+}

@@ -1,0 +1,12 @@
+//! Tests of the planner alone, on snapshots built by `fixture`.
+
+mod claims;
+mod codec;
+mod cut;
+mod faults;
+mod fixture;
+mod log;
+mod merge;
+mod obstacles;
+mod storm;
+mod world;

@@ -1,0 +1,23 @@
+//! Groups whose assignment the broker makes: one member state machine for both protocols.
+//!
+//! - `group`: members come and go, the group epoch grows, the target assignment is made anew.
+//! - `reconcile`: one step of one member towards its target; pure.
+//! - `heartbeat`: members of the consumer protocol (KIP-848).
+//! - `classic`: members of the classic protocol, without a client leader and without a barrier; `rejoin`: when such a
+//!   member has to join again; `pending_ids`: member ids that were handed out.
+//! - `subscription`: from names and regular expressions to topics.
+
+mod classic;
+mod group;
+mod heartbeat;
+mod pending_ids;
+mod reconcile;
+mod rejoin;
+mod subscription;
+#[cfg(test)]
+mod tests;
+
+pub(super) use classic::by_name;
+pub(super) use heartbeat::LEAVE_FOR_A_WHILE;
+pub(super) use pending_ids::PendingIds;
+pub(super) use subscription::Regexes;

@@ -1,0 +1,7 @@
+//! Tests of broker-assigned groups, through the coordinator's requests.
+
+mod assignor;
+mod classic;
+mod heartbeat;
+mod lifecycle;
+mod static_members;

@@ -1,0 +1,10 @@
+//! Tests of the group coordinator, and the fixtures that other tests of groups share.
+
+mod codec;
+mod commit;
+mod describe;
+pub(crate) mod fixture;
+mod offsets;
+mod requests;
+mod topics_fixture;
+mod walk;
