@@ -1,5 +1,7 @@
 //! House rules as a check: what a lint cannot see.
 
+mod layers;
+
 use crate::claims;
 use crate::step::root;
 use anyhow::{Context, Result, bail};
@@ -36,6 +38,7 @@ pub(crate) fn run() -> Result<()> {
             continue;
         };
         check(file, &text, &mut faults);
+        faults.extend(layers::faults(file, &text));
         if file.starts_with("crates/") {
             claims.extend(claims::tests_in(&text));
         }

@@ -5,9 +5,12 @@
 //! decides a change returns [`meta::Command`]s and changes nothing; [`node::Node::apply`] makes the change, and cannot
 //! fail. The server applies a command and journals its bytes under one lock, so that replaying the journal in order
 //! gives the same state again.
+//!
+//! Groups are the exception: [`group::Coordinator`] applies its changes itself and returns them to be journaled.
 
 pub mod codec;
 pub mod config;
+mod coordinator;
 pub mod cursor;
 pub mod elastic;
 pub mod group;

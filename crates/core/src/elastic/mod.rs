@@ -1,5 +1,61 @@
-//! Elastic groups: the members of a group share the backlog of one partition.
+//! Elastic groups: the members of a group share the backlog of one partition, by key.
+//!
+//! Each part owns its state and calls only the parts above it:
+//!
+//! | part | owns | decides |
+//! |---|---|---|
+//! | `planner` | nothing; it is a pure function | which slots move, and why ([`plan`]) |
+//! | `clients` | connections and what their clients said | who sent a request, and whether its group may be split |
+//! | `ownership` | pending grants, placements, open handovers | who holds which slots; all edits of split cursors |
+//! | `delivery` | flow control, slow records, the fetch watchdog | how much of a slice a Fetch may return |
+//! | `control` | the planning schedule and cooldowns | when to plan, what the planner sees, admin requests |
+//!
+//! All that state is volatile. Durable state is in the group model, which the parts read and change through
+//! `GroupView` and `GroupEdit`. No part calls the group coordinator: one that needs a new group epoch returns
+//! `Rebalance::Needed`. `hooks` routes the coordinator's events to the parts, and
+//! [`Coordinator`](crate::group::Coordinator) routes everything else.
+//!
+//! The items of this module are the planner's. The other parts' public types are in [`crate::group::elastic`].
 
-pub(crate) mod planner;
+pub(crate) mod clients;
+pub(crate) mod control;
+pub(crate) mod delivery;
+mod hooks;
+pub(crate) mod ownership;
+mod partition_map;
+mod planner;
+#[cfg(test)]
+mod tests;
 
 pub use planner::*;
+
+use clients::Clients;
+use control::Control;
+use delivery::Delivery;
+use ownership::Ownership;
+
+/// The volatile state of all elastic groups.
+#[derive(Debug, Default)]
+pub(crate) struct Elastic {
+    pub(crate) clients: Clients,
+    pub(crate) ownership: Ownership,
+    pub(crate) delivery: Delivery,
+    pub(crate) control: Control,
+}
+
+impl Elastic {
+    /// Drops the state of a deleted group.
+    pub(crate) fn forget_group(&mut self, group: &str) {
+        self.ownership.forget_group(group);
+        self.delivery.forget_group(group);
+        self.control.forget_group(group);
+    }
+
+    /// Drops what `delivery` and `control` keep about the splits that `ownership` has ended.
+    fn forget_ended_splits(&mut self) {
+        for (group, tp) in self.ownership.take_ended_splits() {
+            self.delivery.forget_split(&group, tp);
+            self.control.forget_split(&group, tp);
+        }
+    }
+}

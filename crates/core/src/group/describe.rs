@@ -9,7 +9,8 @@ use bytes::Bytes;
 
 use super::broker_assigned::by_name;
 use super::client_assigned::Phase;
-use super::coordinator::Coordinator;
+use super::coordinator::GroupCoordinator;
+use super::hooks::Hooks;
 use super::join::CONSUMER;
 use super::protocol::{encode_assignment, encode_subscription};
 use super::state::{ConsumerGroup, Group, Kind, MemberState, Partitions, without_epochs};
@@ -124,19 +125,24 @@ pub struct MemberView {
     pub silent_ms: Option<u64>,
 }
 
-impl Coordinator {
+impl<H: Hooks> GroupCoordinator<H> {
     /// Handles ListGroups. Empty filters let everything through; names are compared without regard to case.
-    pub fn list(&self, states: &[String], types: &[String]) -> Vec<Listed> {
+    pub(crate) fn list(&self, states: &[String], types: &[String]) -> Vec<Listed> {
         let passes = |filter: &[String], value: &str| {
             filter.is_empty() || filter.iter().any(|wanted| wanted.eq_ignore_ascii_case(value))
         };
         let mut rows: Vec<Listed> = self
-            .groups
+            .model
+            .groups()
             .iter()
             .map(|(id, group)| self.listed(id, group))
             .collect();
         // Groups whose first generation is still being joined are not durable yet.
-        for id in self.barriers.keys().filter(|id| !self.groups.contains_key(*id)) {
+        for id in self
+            .barriers
+            .keys()
+            .filter(|id| !self.model.groups().contains_key(*id))
+        {
             rows.push(self.listed(id, &Group::default()));
         }
         rows.retain(|row| passes(states, row.state) && passes(types, row.group_type));
@@ -162,11 +168,11 @@ impl Coordinator {
     }
 
     /// Handles DescribeGroups for one group.
-    pub fn describe(&self, topics: &dyn Topics, group: &str) -> Described {
+    pub(crate) fn describe(&self, topics: &dyn Topics, group: &str) -> Described {
         if let Some(barrier) = self.barriers.get(group) {
             return barrier.described();
         }
-        match self.groups.get(group).map(|group| &group.kind) {
+        match self.model.groups().get(group).map(|group| &group.kind) {
             None => Described {
                 state: "Dead",
                 ..Described::default()
@@ -191,7 +197,7 @@ impl Coordinator {
                 let protocol = match (consumer.members.is_empty(), first) {
                     (true, _) => String::new(),
                     (false, Some(first)) => first.clone(),
-                    (false, None) => self.assignor(group).name().to_owned(),
+                    (false, None) => self.model.view(group).assignor().name().to_owned(),
                 };
                 Described {
                     state,
@@ -210,7 +216,11 @@ impl Coordinator {
 
     /// Handles ConsumerGroupDescribe for one group. Groups of classic members only are not found, so that tools ask
     /// by DescribeGroups.
-    pub fn describe_consumer(&self, topics: &dyn Topics, group: &str) -> Result<ConsumerDescribed, Refused> {
+    pub(crate) fn describe_consumer(
+        &self,
+        topics: &dyn Topics,
+        group: &str,
+    ) -> Result<ConsumerDescribed, Refused> {
         let Some(consumer) = self.consumer(group).filter(|consumer| consumer.modern) else {
             let text = format!("group {group:?} is not a group of the consumer protocol");
             return Err(Refused::new(ErrorCode::GroupIdNotFound, text));
@@ -218,7 +228,7 @@ impl Coordinator {
         Ok(ConsumerDescribed {
             state: consumer.state(),
             epoch: consumer.epoch,
-            assignor: self.assignor(group).name(),
+            assignor: self.model.view(group).assignor().name(),
             members: consumer
                 .members
                 .values()
@@ -228,7 +238,7 @@ impl Coordinator {
     }
 
     /// The members of a group, for metrics and consoles.
-    pub fn members(&self, now: Now, group: &str) -> Vec<MemberView> {
+    pub(crate) fn members(&self, now: Now, group: &str) -> Vec<MemberView> {
         let silent = |id: &str, session_ms: u64| {
             let ends = self.timers.get(&TimerKey::new(group, id, TimerKind::Session))?;
             Some(now.mono_ms.saturating_sub(ends.saturating_sub(session_ms)))

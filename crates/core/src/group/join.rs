@@ -9,8 +9,10 @@ use super::api::{
     Caller, Heartbeat, JoinAnswer, JoinGroup, LeaveAnswer, LeaveGroup, SyncAnswer, SyncGroup, Token,
 };
 use super::assign::Assignor;
-use super::coordinator::{Coordinator, Effects, Step};
+use super::coordinator::GroupCoordinator;
+use super::hooks::{Event, Hooks};
 use super::protocol::Subscription;
+use super::step::{Effects, Step};
 use super::topics::Topics;
 use crate::ids::Now;
 
@@ -25,10 +27,10 @@ enum Host {
     Leader,
 }
 
-impl Coordinator {
+impl<H: Hooks> GroupCoordinator<H> {
     /// Handles JoinGroup. The answer comes as a reply under `token`: at once where the broker assigns, else when the
     /// join phase ends. `fresh` becomes the id of a new member.
-    pub fn join(
+    pub(crate) fn join(
         &mut self,
         now: Now,
         topics: &dyn Topics,
@@ -50,7 +52,7 @@ impl Coordinator {
                 step.reply_join(token, answer);
             }
             Ok(Host::Leader) => {
-                self.end_divisions(&mut step, &request.group_id, "a client leads the group now");
+                self.emit(&mut step, &request.group_id, Event::ClientAssigns);
                 self.join_barrier(&mut step, fresh, token, caller, request);
             }
         }
@@ -58,7 +60,7 @@ impl Coordinator {
     }
 
     /// Handles SyncGroup. The answer comes as a reply under `token`: at once, or when the leader has sent its plan.
-    pub fn sync(
+    pub(crate) fn sync(
         &mut self,
         now: Now,
         topics: &dyn Topics,
@@ -75,7 +77,7 @@ impl Coordinator {
                 Err(error) => Err(error),
                 Ok(()) => self.sync_consumer(&step, request),
             };
-            self.heard(caller, group, &request.member_id);
+            self.seen(&mut step, caller, group, &request.member_id);
             let refused = |error| SyncAnswer {
                 error,
                 ..SyncAnswer::default()
@@ -86,7 +88,7 @@ impl Coordinator {
     }
 
     /// Handles Heartbeat.
-    pub fn heartbeat(
+    pub(crate) fn heartbeat(
         &mut self,
         now: Now,
         topics: &dyn Topics,
@@ -100,7 +102,7 @@ impl Coordinator {
                 self.heartbeat_barrier(&mut step, request)
             }
             Ok(()) => {
-                self.heard(caller, &request.group_id, &request.member_id);
+                self.seen(&mut step, caller, &request.group_id, &request.member_id);
                 self.heartbeat_consumer(&mut step, request)
             }
         };
@@ -108,7 +110,12 @@ impl Coordinator {
     }
 
     /// Handles LeaveGroup. Others' parked requests may be answered by it.
-    pub fn leave(&mut self, now: Now, topics: &dyn Topics, request: &LeaveGroup) -> (LeaveAnswer, Effects) {
+    pub(crate) fn leave(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        request: &LeaveGroup,
+    ) -> (LeaveAnswer, Effects) {
         let mut step = Step::new(now, topics);
         let answer = match self.check_group_id(&request.group_id) {
             Err(error) => LeaveAnswer {
@@ -121,10 +128,18 @@ impl Coordinator {
         (answer, step.effects)
     }
 
-    /// A request of the group protocol came over a connection: if it names a member, that is who speaks there.
-    pub(super) fn heard(&mut self, caller: &Caller, group: &str, member_id: &str) {
+    /// Reports the connection of a group request to the hooks, if the request names a member.
+    pub(super) fn seen(&mut self, step: &mut Step<'_>, caller: &Caller, group: &str, member_id: &str) {
         if self.member(group, member_id).is_some() {
-            self.identities.bind(caller, group, member_id, false);
+            self.emit(step, group, Event::Seen { caller, member_id });
+        }
+    }
+
+    /// Returns the caller with the client software that the hooks know for it.
+    pub(super) fn with_software(&self, caller: &Caller) -> Caller {
+        Caller {
+            software: self.hooks.client_software(caller),
+            ..caller.clone()
         }
     }
 
@@ -184,7 +199,7 @@ impl Coordinator {
             if !known(first) {
                 let text = format!(
                     "assignor {first:?} is not known; {:?} assigns, since the group's other members let the broker assign",
-                    self.assignor(group).name()
+                    self.model.view(group).assignor().name()
                 );
                 self.notice_once(step, group, text);
             }

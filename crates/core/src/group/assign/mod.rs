@@ -107,7 +107,7 @@ const KNOWN_PROTOCOLS: &[KnownProtocol] = &[
 
 /// Whether members of this protocol give up everything before they join. An unknown protocol says by itself what
 /// its member still owns, so it is taken at its word.
-pub(super) fn is_eager(protocol: &str) -> bool {
+pub(in crate::group) fn is_eager(protocol: &str) -> bool {
     KNOWN_PROTOCOLS
         .iter()
         .any(|known| known.name == protocol && !known.cooperative)

@@ -14,24 +14,25 @@ use std::collections::BTreeSet;
 
 use anabranch_wire::ErrorCode;
 
-use crate::cursor::Fault;
 use crate::group::api::{
     Caller, Heartbeat, JoinAnswer, JoinGroup, LeaveAnswer, LeaveGroup, Leaver, SyncAnswer, SyncGroup,
 };
 use crate::group::assign::is_eager;
-use crate::group::coordinator::{Coordinator, Step, to_ms};
-use crate::group::elastic::{ClientFacts, Rejoin};
+use crate::group::coordinator::{GroupCoordinator, to_ms};
+use crate::group::hooks::{Event, Hooks, OwnershipReport};
 use crate::group::ids::member_id;
 use crate::group::join::CONSUMER;
+use crate::group::model::client::ClientFacts;
 use crate::group::protocol::{Subscription, encode_assignment};
 use crate::group::state::{ClassicMember, Held, Member, MemberState, Partitions, Progress};
+use crate::group::step::Step;
 use crate::group::timers::{TimerKey, TimerKind};
 use crate::group::topics::Topics;
 
 /// From this version on, a new dynamic member must come again with the id it is given (KIP-394).
 const MEMBER_ID_REQUIRED_SINCE: i16 = 4;
 
-impl Coordinator {
+impl<H: Hooks> GroupCoordinator<H> {
     /// JoinGroup.
     pub(in crate::group) fn join_consumer(
         &mut self,
@@ -77,23 +78,24 @@ impl Coordinator {
         if self.put_member(step, group, member) {
             self.next_epoch(step, group, modern);
         }
-        let chains = self.chains_of(group, &id);
+        let before = self.member(group, &id).map(|state| state.current.clone());
         self.reconcile(step, group, &id, Some(&owned), subscription_changed);
-        // A client that keeps its positions over a rejoin has given nothing up by it: it shows that it did when it
-        // heartbeats in a generation without the partition.
-        let released = self
-            .member(group, &id)
-            .is_some_and(|state| state.member.recognised().habits().rejoin.proves_release());
-        if released || self.elastic.is_broken(Fault::JoinTakenAsRelease) {
-            if owned.is_empty() {
-                self.renew_chains(step, group, (&id, chains), &id);
-            }
-            if self.finish_yields(step, group, &id) {
-                self.reconcile(step, group, &id, Some(&owned), false);
-            }
+        let report = OwnershipReport::Join {
+            before: &before.unwrap_or_default(),
+            owns_nothing: owned.is_empty(),
+        };
+        if self.report_ownership(step, group, &id, report) {
+            self.reconcile(step, group, &id, Some(&owned), false);
         }
         self.joined(step.now.mono_ms, group, &id);
-        self.joined_on(caller, group, &id);
+        self.emit(
+            step,
+            group,
+            Event::Joined {
+                caller,
+                member_id: &id,
+            },
+        );
         let generation_id = self.member(group, &id).map_or(-1, |state| state.current.epoch);
         Ok(JoinAnswer {
             generation_id,
@@ -102,24 +104,6 @@ impl Coordinator {
             member_id: id,
             ..JoinAnswer::default()
         })
-    }
-
-    /// Who speaks on the connection from now on, and what it will ask: an eager member for all that it gets, unless it is
-    /// known to keep its positions.
-    fn joined_on(&mut self, caller: &Caller, group: &str, id: &str) {
-        self.identities.bind(caller, group, id, true);
-        let Some(state) = self
-            .groups
-            .get(group)
-            .and_then(|group| group.consumer()?.members.get(id))
-        else {
-            return;
-        };
-        let keeps = state.member.recognised().habits().rejoin == Rejoin::Keeps;
-        if !state.member.is_cooperative() && !keeps {
-            self.identities
-                .forgot_positions(group, id, &state.current.assigned);
-        }
     }
 
     /// The deadlines of a member that has joined: its session, and the time it has to sync.
@@ -246,7 +230,7 @@ impl Coordinator {
             return error;
         }
         self.restart_session(now.mono_ms, group, id);
-        self.finish_yields(step, group, id);
+        self.report_ownership(step, group, id, OwnershipReport::Heartbeat);
         if self.must_rejoin(group, id) {
             self.tell_to_rejoin(now.mono_ms, group, id);
             return ErrorCode::RebalanceInProgress;

@@ -5,23 +5,29 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::group::assign::{self, Assignor, Problem, Seeker, Topic};
-use crate::group::coordinator::{Coordinator, Step};
-use crate::group::elastic::introduction;
+use crate::group::assign::{Assignor, Problem, Seeker, Topic};
+use crate::group::coordinator::GroupCoordinator;
+use crate::group::hooks::{Event, Hooks, OwnershipReport, Rebalance};
+use crate::group::model::GroupView;
 use crate::group::model::change::{GroupChange, header};
 use crate::group::state::{
-    ConsumerGroup, Current, Kind, Member, MemberState, Partitions, Progress, Sharing, same_partitions,
+    ConsumerGroup, Current, Kind, Member, MemberState, Partitions, Progress, Sharers, same_partitions,
 };
+use crate::group::step::Step;
 use crate::group::timers::{TimerKey, TimerKind};
+use crate::group::topics::Topics;
 use crate::ids::TopicId;
+
+/// The topics that each member subscribes to, by member id.
+pub(crate) type Subscriptions = BTreeMap<String, BTreeSet<TopicId>>;
 
 /// Compiled patterns kept before unused ones are looked for.
 const REGEXES_KEPT: usize = 256;
 
-impl Coordinator {
+impl<H: Hooks> GroupCoordinator<H> {
     /// The group, if it is one whose assignment the broker makes.
     pub(in crate::group) fn consumer(&self, group: &str) -> Option<&ConsumerGroup> {
-        self.groups.get(group)?.consumer()
+        self.model.groups().get(group)?.consumer()
     }
 
     /// A member of such a group.
@@ -35,7 +41,7 @@ impl Coordinator {
         if self.consumer(group).is_some() {
             return;
         }
-        let existing = self.groups.get(group);
+        let existing = self.model.groups().get(group);
         let epoch = match existing.map(|group| &group.kind) {
             Some(Kind::Classic(generation)) => generation.generation.max(0),
             _ => 0,
@@ -52,15 +58,13 @@ impl Coordinator {
 
     /// Puts a new or changed member down; returns whether it must be planned for anew.
     pub(in crate::group) fn put_member(&mut self, step: &mut Step<'_>, group: &str, member: Member) -> bool {
-        let before = self.assignor(group);
+        let before = self.model.view(group).assignor();
         let old = self.member(group, &member.member_id).map(|state| &state.member);
         if old == Some(&member) {
             return false;
         }
-        if old.is_none_or(|old| old.recognised() != member.recognised()) {
-            step.notice(group, introduction(&member));
-        }
         let wants_other = old.is_none_or(|old| old.topics != member.topics || old.regex != member.regex);
+        self.emit(step, group, Event::MemberUpdating(&member));
         self.record(
             step,
             GroupChange::Member {
@@ -68,19 +72,17 @@ impl Coordinator {
                 member,
             },
         );
-        wants_other || self.assignor(group) != before
+        wants_other || self.model.view(group).assignor() != before
     }
 
     /// The next epoch: a new target for everybody.
     pub(in crate::group) fn next_epoch(&mut self, step: &mut Step<'_>, group: &str, modern: bool) {
-        self.prune_sharers(step, group);
-        let (problem, topics_hash) = self.problem(step, group);
-        let mut plan = assign::assign(self.assignor(group), &problem);
-        self.keep_places(group, &problem, &mut plan);
+        let mut problem = self.problem(step, group);
+        let plan = self.with_hooks(step, group, |hooks, group| hooks.assign(group, &mut problem));
         let Some(consumer) = self.consumer(group) else {
             return;
         };
-        add_shared(&mut plan, consumer);
+        let topics_hash = hash_topics(&problem.topics, &consumer.shared);
         let epoch = consumer.epoch.saturating_add(1);
         let is_empty = consumer.members.is_empty();
         let targets: Vec<GroupChange> = plan
@@ -108,19 +110,48 @@ impl Coordinator {
         for target in targets {
             self.record(step, target);
         }
-        self.plan_soon(step, group);
     }
 
-    /// What there is to assign, and a hash of the topics it was made from.
-    fn problem(&mut self, step: &Step<'_>, group: &str) -> (Problem, u64) {
+    /// Raises the group epoch, so that target assignments follow what the hooks have changed.
+    pub(crate) fn rebalance(&mut self, step: &mut Step<'_>, group: &str) {
+        let is_kip848 = self.consumer(group).is_some_and(|consumer| consumer.modern);
+        self.next_epoch(step, group, is_kip848);
+    }
+
+    /// Reports to the hooks that a request has shown what a member owns. Returns whether that raised the epoch.
+    pub(super) fn report_ownership(
+        &mut self,
+        step: &mut Step<'_>,
+        group: &str,
+        member_id: &str,
+        report: OwnershipReport<'_>,
+    ) -> bool {
+        let mut edit = self.model.edit(step, group);
+        let is_needed = self.hooks.ownership_reported(&mut edit, member_id, report) == Rebalance::Needed;
+        if is_needed {
+            self.rebalance(step, group);
+        }
+        is_needed
+    }
+
+    /// Returns the existing topics that each member subscribes to, or `None` unless the broker assigns.
+    pub(crate) fn subscriptions(&mut self, topics: &dyn Topics, group: &str) -> Option<Subscriptions> {
+        let members = &self.model.view(group).consumer()?.members;
+        let resolved = members.iter().map(|(id, state)| {
+            let topics = self.regexes.resolve(&state.member, topics, &self.settings);
+            (id.clone(), topics)
+        });
+        Some(resolved.collect())
+    }
+
+    /// Returns the input of the assignor.
+    fn problem(&mut self, step: &Step<'_>, group: &str) -> Problem {
         let mut problem = Problem {
             topics: self.subscribed(step, group),
-            shared: self.shared_partitions(group),
             ..Problem::default()
         };
-        let hash = hash_topics(&problem.topics, &problem.shared);
-        let Some(consumer) = self.groups.get(group).and_then(|group| group.consumer()) else {
-            return (problem, hash);
+        let Some(consumer) = self.model.groups().get(group).and_then(|group| group.consumer()) else {
+            return problem;
         };
         for (id, state) in &consumer.members {
             let seeker = Seeker {
@@ -130,19 +161,13 @@ impl Coordinator {
             };
             problem.members.insert(id.clone(), seeker);
         }
-        (problem, hash)
-    }
-
-    /// What members share: nobody is to be given it whole.
-    fn shared_partitions(&self, group: &str) -> BTreeSet<(TopicId, i32)> {
-        let shared = self.consumer(group).map(|consumer| consumer.shared.keys());
-        shared.into_iter().flatten().copied().collect()
+        problem
     }
 
     /// The existing topics that somebody in the group subscribes to, in the order of their names.
     fn subscribed(&mut self, step: &Step<'_>, group: &str) -> Vec<Topic> {
         let mut found: BTreeMap<&str, Topic> = BTreeMap::new();
-        let consumer = self.groups.get(group).and_then(|group| group.consumer());
+        let consumer = self.model.groups().get(group).and_then(|group| group.consumer());
         for state in consumer
             .into_iter()
             .flat_map(|consumer| consumer.members.values())
@@ -160,28 +185,11 @@ impl Coordinator {
         }
         let mut topics: Vec<Topic> = found.into_values().collect();
         for topic in &mut topics {
-            topic.closed = self.closed_queues(step.topics, group, topic.id);
+            topic.closed = self
+                .hooks
+                .withheld_partitions(self.model.view(group), step.topics, topic.id);
         }
         topics
-    }
-
-    /// The assignor most members ask for; those who ask for none do not count.
-    pub(in crate::group) fn assignor(&self, group: &str) -> Assignor {
-        let mut wishes: BTreeMap<Assignor, usize> = BTreeMap::new();
-        for state in self
-            .consumer(group)
-            .into_iter()
-            .flat_map(|consumer| consumer.members.values())
-        {
-            if let Some(wish) = wish(&state.member) {
-                *wishes.entry(wish).or_default() += 1;
-            }
-        }
-        let most = wishes.values().max().copied();
-        wishes
-            .into_iter()
-            .find(|(_, count)| Some(*count) == most)
-            .map_or_else(Assignor::default, |(a, _)| a)
     }
 
     /// Removes members at once, with one new epoch for those who stay.
@@ -204,7 +212,8 @@ impl Coordinator {
             return;
         }
         for member_id in leaving {
-            self.suspect_records_of(step, group, &member_id);
+            let session = TimerKey::new(group, &member_id, TimerKind::Session);
+            let session_expired = self.timers.get(&session).is_none();
             self.timers.cancel_member(group, &member_id);
             let held = self.member(group, &member_id).map(|state| state.current.clone());
             self.record(
@@ -214,7 +223,12 @@ impl Coordinator {
                     member_id: member_id.clone(),
                 },
             );
-            self.member_gone(step, group, &member_id, &held.unwrap_or_default());
+            let removed = Event::MemberRemoved {
+                member_id: &member_id,
+                held: &held.unwrap_or_default(),
+                session_expired,
+            };
+            self.emit(step, group, removed);
         }
         self.next_epoch(step, group, modern);
         self.prune_regexes();
@@ -231,7 +245,6 @@ impl Coordinator {
         let Some(state) = self.member(group, old).cloned() else {
             return;
         };
-        let chains = self.chains_of(group, old);
         self.timers.cancel_member(group, old);
         self.record(
             step,
@@ -274,7 +287,25 @@ impl Coordinator {
                 current,
             },
         );
-        self.renew_chains(step, &group, (old, chains), new);
+        self.emit(step, &group, Event::MemberReplaced { old, new });
+    }
+
+    /// Replaces a static member's old id by its new one wherever it shares a partition.
+    fn rename_sharer(&mut self, step: &mut Step<'_>, group: &str, old: &str, new: &str) {
+        let shared = self
+            .consumer(group)
+            .into_iter()
+            .flat_map(|consumer| &consumer.shared);
+        let renamed: Vec<_> = shared
+            .filter(|(_, sharers)| sharers.contains_key(old))
+            .map(|(tp, sharers)| (*tp, sharers.clone()))
+            .collect();
+        for (tp, mut sharers) in renamed {
+            if let Some(sharing) = sharers.remove(old) {
+                sharers.insert(new.to_owned(), sharing);
+            }
+            self.model.edit(step, group).set_sharers(tp, sharers);
+        }
     }
 
     /// One step of a member towards its target, given what it says it owns.
@@ -286,7 +317,7 @@ impl Coordinator {
         owned: Option<&Partitions>,
         subscription_changed: bool,
     ) {
-        let Some(consumer) = self.groups.get(group).and_then(|group| group.consumer()) else {
+        let Some(consumer) = self.model.groups().get(group).and_then(|group| group.consumer()) else {
             return;
         };
         let Some(state) = consumer.members.get(member_id) else {
@@ -297,12 +328,13 @@ impl Coordinator {
             return;
         }
         let subscribed = self.regexes.resolve(&state.member, step.topics, &self.settings);
+        let view = self.model.view(group);
         let around = super::reconcile::Surroundings {
             epoch: consumer.epoch,
             target: &state.target,
             subscribed: &subscribed,
             owned,
-            taken: &|topic, partition| !self.may_take(group, (topic, partition), member_id),
+            taken: &|topic, partition| !self.hooks.may_take(view, (topic, partition), member_id),
             subscription_changed,
         };
         let current = super::reconcile::step(&state.current, &around);
@@ -316,7 +348,14 @@ impl Coordinator {
                     current,
                 },
             );
-            self.held_changed(step, group, member_id, &before);
+            self.emit(
+                step,
+                group,
+                Event::AssignmentChanged {
+                    member_id,
+                    before: &before,
+                },
+            );
         }
     }
 
@@ -324,7 +363,8 @@ impl Coordinator {
     pub(in crate::group) fn replan_after_topics(&mut self, step: &mut Step<'_>) {
         self.regexes.refresh();
         let groups: Vec<String> = self
-            .groups
+            .model
+            .groups()
             .iter()
             .filter(|(_, group)| {
                 group
@@ -340,12 +380,11 @@ impl Coordinator {
 
     /// Plans anew if what the group can be given is not what its plan was made from.
     pub(in crate::group) fn replan_if_topics_differ(&mut self, step: &mut Step<'_>, group: &str) {
-        let hash = hash_topics(&self.subscribed(step, group), &self.shared_partitions(group));
+        let topics = self.subscribed(step, group);
         if let Some(consumer) = self.consumer(group)
-            && consumer.topics_hash != hash
+            && consumer.topics_hash != hash_topics(&topics, &consumer.shared)
         {
-            let modern = consumer.modern;
-            self.next_epoch(step, group, modern);
+            self.rebalance(step, group);
         }
     }
 
@@ -377,7 +416,8 @@ impl Coordinator {
             return;
         }
         let used: BTreeSet<&str> = self
-            .groups
+            .model
+            .groups()
             .values()
             .filter_map(|group| group.consumer())
             .flat_map(|consumer| consumer.members.values())
@@ -387,19 +427,26 @@ impl Coordinator {
     }
 }
 
-/// Adds to the plan who is to hold what is shared.
-fn add_shared(plan: &mut assign::Plan, consumer: &ConsumerGroup) {
-    for ((topic, partition), sharers) in &consumer.shared {
-        for (member_id, sharing) in sharers {
-            if let (Sharing::Holds, Some(has)) = (sharing, plan.get_mut(member_id)) {
-                has.entry(*topic).or_default().insert(*partition);
-            }
+impl GroupView<'_> {
+    /// Returns the assignor that most members ask for. Members that ask for none do not count.
+    pub(crate) fn assignor(self) -> Assignor {
+        let mut votes: BTreeMap<Assignor, usize> = BTreeMap::new();
+        for assignor in self
+            .members()
+            .filter_map(|state| preferred_assignor(&state.member))
+        {
+            *votes.entry(assignor).or_default() += 1;
         }
+        let most = votes.values().max().copied();
+        votes
+            .into_iter()
+            .find(|(_, count)| Some(*count) == most)
+            .map_or_else(Assignor::default, |(assignor, _)| assignor)
     }
 }
 
 /// What a member asks for: a server assignor by name, else the first of its classic protocols that is known here.
-fn wish(member: &Member) -> Option<Assignor> {
+fn preferred_assignor(member: &Member) -> Option<Assignor> {
     if let Some(name) = &member.assignor {
         return Assignor::of_server_name(name);
     }
@@ -414,7 +461,7 @@ fn wish(member: &Member) -> Option<Assignor> {
 /// FNV-1a over ids, partition counts, closed partitions and the mode: tells whether the topics are those the target was made
 /// from. Of a topic in queue mode also over what is shared of it, which is from the time before: once it is not shared any more
 /// it is a queue like the others, and they are to be dealt evenly.
-fn hash_topics(topics: &[Topic], shared: &BTreeSet<(TopicId, i32)>) -> u64 {
+fn hash_topics(topics: &[Topic], shared: &BTreeMap<(TopicId, i32), Sharers>) -> u64 {
     let mut hash: u64 = 0xcbf2_9ce4_8422_2325;
     let mut sorted: Vec<_> = topics.iter().collect();
     sorted.sort_unstable_by_key(|topic| topic.id);
@@ -422,7 +469,7 @@ fn hash_topics(topics: &[Topic], shared: &BTreeSet<(TopicId, i32)>) -> u64 {
         let bytes = |partition: &i32| partition.to_be_bytes();
         let closed = topic.closed.iter().flat_map(bytes);
         let shared = shared.range((topic.id, i32::MIN)..=(topic.id, i32::MAX));
-        let shared = shared.flat_map(|(_, partition)| bytes(partition));
+        let shared = shared.flat_map(|((_, partition), _)| bytes(partition));
         let queued = topic.is_queued.then(|| std::iter::once(1).chain(shared));
         let all = topic.id.0.into_iter().chain(topic.partitions.to_be_bytes());
         for byte in all.chain(closed).chain(queued.into_iter().flatten()) {

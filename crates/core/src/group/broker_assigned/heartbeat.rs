@@ -8,11 +8,13 @@ use super::subscription::Regexes;
 use crate::Refused;
 use crate::group::api::{Caller, ConsumerHeartbeat, ConsumerHeartbeatAnswer};
 use crate::group::assign::Assignor;
-use crate::group::coordinator::{Coordinator, Effects, Step, to_ms};
-use crate::group::elastic::ClientFacts;
+use crate::group::coordinator::{GroupCoordinator, to_ms};
+use crate::group::hooks::{Event, Hooks, OwnershipReport};
 use crate::group::ids::member_id;
 use crate::group::model::change::GroupChange;
-use crate::group::state::{Current, Held, Kind, Member, Partitions, Progress};
+use crate::group::model::client::ClientFacts;
+use crate::group::state::{Current, Held, Member, Partitions, Progress};
+use crate::group::step::{Effects, Step};
 use crate::group::timers::{TimerKey, TimerKind};
 use crate::group::topics::Topics;
 use crate::ids::{Now, TopicId};
@@ -22,11 +24,11 @@ const JOIN: i32 = 0;
 /// Leaves.
 const LEAVE: i32 = -1;
 /// A static member that means to come back under its instance id.
-pub(in crate::group) const LEAVE_FOR_A_WHILE: i32 = -2;
+pub(crate) const LEAVE_FOR_A_WHILE: i32 = -2;
 
-impl Coordinator {
+impl<H: Hooks> GroupCoordinator<H> {
     /// Handles ConsumerGroupHeartbeat. `fresh` becomes the member id where the client has none (version 0).
-    pub fn consumer_heartbeat(
+    pub(crate) fn consumer_heartbeat(
         &mut self,
         now: Now,
         topics: &dyn Topics,
@@ -44,12 +46,12 @@ impl Coordinator {
         if let Ok(answer) = &answer
             && request.member_epoch >= JOIN
         {
-            self.spoke_on(
-                caller,
-                &request.group_id,
-                &answer.member_id,
-                request.member_epoch == JOIN,
-            );
+            let member_id = &answer.member_id;
+            let event = match request.member_epoch {
+                JOIN => Event::Joined { caller, member_id },
+                _ => Event::Seen { caller, member_id },
+            };
+            self.emit(&mut step, &request.group_id, event);
         }
         (answer, step.effects)
     }
@@ -143,7 +145,7 @@ impl Coordinator {
         }
         let owned = request.owned.as_ref().map(|owned| to_partitions(owned));
         self.reconcile(step, group, &id, owned.as_ref(), subscription_changed);
-        if self.finish_yields(step, group, &id) {
+        if self.report_ownership(step, group, &id, OwnershipReport::Heartbeat) {
             self.reconcile(step, group, &id, owned.as_ref(), false);
         }
         self.restart_session(step.now.mono_ms, group, &id);
@@ -320,10 +322,15 @@ impl Coordinator {
                 .map(|(topic, held)| (*topic, held.keys().copied().collect()))
                 .collect()
         });
+        let configured_ms = self.timings(group).heartbeat_interval_ms;
         Ok(ConsumerHeartbeatAnswer {
             member_id: id.to_owned(),
             member_epoch: state.current.epoch,
-            heartbeat_interval_ms: self.heartbeat_interval_ms(topics, group),
+            heartbeat_interval_ms: self.hooks.heartbeat_interval_ms(
+                self.model.view(group),
+                topics,
+                configured_ms,
+            ),
             assignment,
         })
     }
@@ -372,7 +379,14 @@ impl Coordinator {
                 },
             );
             // What it was asked to release it has released by that.
-            self.held_changed(step, group, id, &before);
+            self.emit(
+                step,
+                group,
+                Event::AssignmentChanged {
+                    member_id: id,
+                    before: &before,
+                },
+            );
         } else {
             self.remove_members(step, group, &BTreeSet::from([id.to_owned()]));
         }
@@ -404,16 +418,6 @@ impl Coordinator {
             self.timers.set(key, at);
         } else {
             self.timers.cancel(&key);
-        }
-    }
-
-    /// Whether the group has members with a leader of their own.
-    pub(in crate::group) fn is_barrier_occupied(&self, group: &str) -> bool {
-        match self.barriers.get(group) {
-            Some(barrier) => !barrier.is_deserted(),
-            None => self.groups.get(group).is_some_and(
-                |group| matches!(&group.kind, Kind::Classic(generation) if !generation.members.is_empty()),
-            ),
         }
     }
 }

@@ -18,6 +18,7 @@ mod subscription;
 mod tests;
 
 pub(super) use classic::by_name;
-pub(super) use heartbeat::LEAVE_FOR_A_WHILE;
+pub(crate) use group::Subscriptions;
+pub(crate) use heartbeat::LEAVE_FOR_A_WHILE;
 pub(super) use pending_ids::PendingIds;
 pub(super) use subscription::Regexes;

@@ -1,38 +1,10 @@
-//! How soon members learn of changes: when a classic one has to join again, when the others are to be heard of next.
+//! When a classic member of a broker-assigned group has to join again.
 
-use crate::group::coordinator::Coordinator;
-use crate::group::state::MemberState;
-use crate::group::topics::Topics;
+use crate::group::coordinator::GroupCoordinator;
+use crate::group::hooks::Hooks;
 use crate::ids::TopicId;
 
-/// Longest heartbeat interval while a partition is shared, milliseconds.
-const HEARTBEAT_WHILE_SHARED_MS: i32 = 1_000;
-
-/// The same while a member waits for work: two heartbeats pass before it has some, one of whoever gives it up and one of its
-/// own.
-const HEARTBEAT_WHILE_WAITED_FOR_MS: i32 = 500;
-
-impl Coordinator {
-    /// How soon the member is to be heard of again. While a partition is shared, or a member waits for work that could be
-    /// divided, members are to learn of changes soon.
-    pub(super) fn heartbeat_interval_ms(&self, topics: &dyn Topics, group: &str) -> i32 {
-        let usual = self.timings(group).heartbeat_interval_ms;
-        let Some(consumer) = self.consumer(group) else {
-            return usual;
-        };
-        let waits = |state: &MemberState| state.target.is_empty();
-        let is_waited_for = consumer.members.len() > 1
-            && consumer.members.values().any(waits)
-            && self.concerns_planner(topics, group);
-        if is_waited_for {
-            usual.min(HEARTBEAT_WHILE_WAITED_FOR_MS)
-        } else if consumer.shared.is_empty() {
-            usual
-        } else {
-            usual.min(HEARTBEAT_WHILE_SHARED_MS)
-        }
-    }
-
+impl<H: Hooks> GroupCoordinator<H> {
     /// Whether a classic member has to rejoin: it must give something up, or what it waits for has become free. A
     /// member whose assignment stays as it is is left alone, however often the epoch grows.
     pub(in crate::group) fn must_rejoin(&self, group: &str, member_id: &str) -> bool {
@@ -62,7 +34,8 @@ impl Coordinator {
                     .map(move |partition| (*topic, *partition))
             })
         };
-        let is_free = |key| self.may_take(group, key, member_id);
+        let view = self.model.view(group);
+        let is_free = |key| self.hooks.may_take(view, key, member_id);
         let gains = if takes_part {
             lacking().any(is_free)
         } else {

@@ -6,10 +6,12 @@ use anabranch_wire::ErrorCode;
 
 use super::{Barrier, BarrierContext, BarrierMember, Phase, rebalance_timeout_ms, replaced_join};
 use crate::group::api::{Caller, JoinGroup, Token};
-use crate::group::coordinator::{Coordinator, Step, to_ms};
+use crate::group::coordinator::{GroupCoordinator, to_ms};
+use crate::group::hooks::Hooks;
 use crate::group::ids::member_id;
 use crate::group::join::refused_join;
 use crate::group::state::GenerationMember;
+use crate::group::step::Step;
 use crate::group::timers::TimerKind;
 
 /// From this version on, a new dynamic member must come again with the id it is given (KIP-394).
@@ -17,7 +19,7 @@ const MEMBER_ID_REQUIRED_SINCE: i16 = 4;
 /// From this version on, a leader may be told that it need not make a plan (KIP-814).
 const SKIP_ASSIGNMENT_SINCE: i16 = 9;
 
-impl Coordinator {
+impl<H: Hooks> GroupCoordinator<H> {
     /// JoinGroup.
     pub(in crate::group) fn join_barrier(
         &mut self,

@@ -19,9 +19,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use anabranch_wire::ErrorCode;
 
 use super::api::{JoinAnswer, JoinGroup, JoinedMember, Reply, SyncAnswer, Token};
-use super::coordinator::{Coordinator, Step};
+use super::coordinator::GroupCoordinator;
+use super::hooks::Hooks;
 use super::settings::GroupSettings;
 use super::state::{Generation, GenerationMember, Kind};
+use super::step::Step;
 use super::timers::{TimerKey, TimerKind, Timers};
 use crate::group::model::change::GroupChange;
 
@@ -253,7 +255,17 @@ fn names(seat: &GenerationMember) -> BTreeSet<&str> {
     seat.protocols.iter().map(|(name, _)| name.as_str()).collect()
 }
 
-impl Coordinator {
+impl<H: Hooks> GroupCoordinator<H> {
+    /// Whether the group has members with a leader of their own.
+    pub(in crate::group) fn is_barrier_occupied(&self, group: &str) -> bool {
+        match self.barriers.get(group) {
+            Some(barrier) => !barrier.is_deserted(),
+            None => self.model.groups().get(group).is_some_and(
+                |group| matches!(&group.kind, Kind::Classic(generation) if !generation.members.is_empty()),
+            ),
+        }
+    }
+
     /// Runs one step of a group's barrier, and makes durable what it wants to be.
     fn at_barrier<T>(
         &mut self,
@@ -288,7 +300,7 @@ impl Coordinator {
         if let Some(barrier) = self.barriers.remove(group) {
             return barrier;
         }
-        match self.groups.get(group).map(|group| &group.kind) {
+        match self.model.groups().get(group).map(|group| &group.kind) {
             Some(Kind::Classic(generation)) => Barrier::restored(generation),
             Some(Kind::Consumer(consumer)) => Barrier {
                 generation: consumer.epoch,
@@ -300,12 +312,12 @@ impl Coordinator {
 
     /// The client of a parked request has disconnected. Its request is forgotten; a member that was never told its
     /// id can not come back as the same, so it goes, and the others do not wait for it.
-    pub fn disconnected(
+    pub(crate) fn disconnected(
         &mut self,
         now: crate::ids::Now,
         topics: &dyn super::topics::Topics,
         token: Token,
-    ) -> super::coordinator::Effects {
+    ) -> super::step::Effects {
         let mut step = Step::new(now, topics);
         let parked = |player: &BarrierMember| player.join == Some(token) || player.sync == Some(token);
         let found = self.barriers.iter().find_map(|(group, barrier)| {

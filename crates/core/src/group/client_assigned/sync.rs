@@ -7,10 +7,12 @@ use bytes::Bytes;
 
 use super::{Barrier, BarrierContext, Phase, refused_sync};
 use crate::group::api::{Heartbeat, LeaveAnswer, LeaveGroup, Leaver, SyncAnswer, SyncGroup, Token};
-use crate::group::coordinator::{Coordinator, Step};
+use crate::group::coordinator::GroupCoordinator;
+use crate::group::hooks::Hooks;
+use crate::group::step::Step;
 use crate::group::timers::TimerKind;
 
-impl Coordinator {
+impl<H: Hooks> GroupCoordinator<H> {
     /// SyncGroup.
     pub(in crate::group) fn sync_barrier(&mut self, step: &mut Step<'_>, token: Token, request: &SyncGroup) {
         self.at_barrier(step, &request.group_id, |barrier, context| {

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use crate::cursor::{Cursor, CursorChange, SliceIdsChange};
 use crate::elastic::{Decision, Refusal, Settled};
 use crate::group::state::{
-    ConsumerGroup, Current, Generation, Group, Held, Kind, Member, MemberState, Partitions, Sharers,
+    ConsumerGroup, Current, Generation, Group, Kind, Member, MemberState, Partitions, Sharers, partitions_of,
 };
 use crate::ids::TopicId;
 
@@ -406,7 +406,7 @@ impl ConsumerGroup {
         let old = std::mem::replace(&mut state.current, current);
         let new = state.current.clone();
         self.disown(member_id, &old);
-        for (topic, partition) in each(&new.assigned).chain(each(&new.revoking)) {
+        for (topic, partition) in partitions_of(&new.assigned).chain(partitions_of(&new.revoking)) {
             let owners = self.owners.entry((topic, partition)).or_default();
             owners.insert(member_id.to_owned());
         }
@@ -427,7 +427,7 @@ impl ConsumerGroup {
     /// Removes what the member holds from the index, but never somebody else's entry: in a replay over a newer
     /// state the partition may belong to another member already.
     fn disown(&mut self, member_id: &str, current: &Current) {
-        for key in each(&current.assigned).chain(each(&current.revoking)) {
+        for key in partitions_of(&current.assigned).chain(partitions_of(&current.revoking)) {
             if let Some(owners) = self.owners.get_mut(&key) {
                 owners.remove(member_id);
                 if owners.is_empty() {
@@ -436,9 +436,4 @@ impl ConsumerGroup {
             }
         }
     }
-}
-
-fn each(held: &Held) -> impl Iterator<Item = (TopicId, i32)> {
-    held.iter()
-        .flat_map(|(&topic, partitions)| partitions.keys().map(move |&p| (topic, p)))
 }

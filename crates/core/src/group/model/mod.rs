@@ -1,7 +1,155 @@
-//! The durable state of groups, its changes and their bytes.
+//! The durable state of all groups. It changes only through [`GroupChange`]s, so the journal rebuilds it.
+//!
+//! - `state`: groups, members and assignments; `client`: what is stored of a member's client.
+//! - `change`: the changes, and the function that applies them; `codec`: their bytes, and those of snapshots.
+//! - `decisions`: the decision log of each group.
+//! - `access`: one group of the model, to read ([`GroupView`]) or to change ([`GroupEdit`]).
 
+mod access;
 pub(crate) mod change;
 pub(crate) mod client;
 pub(crate) mod codec;
 pub(crate) mod decisions;
 pub mod state;
+
+pub(crate) use access::{GroupEdit, GroupView};
+
+use super::step::Step;
+use crate::codec::CodecError;
+use crate::cursor::{IdUse, SliceId, SliceIds};
+use crate::elastic::{Entry, Totals, WhyNot};
+use crate::ids::TopicId;
+use change::{GroupChange, Groups};
+use codec::{Pools, decode_groups, encode_groups};
+use decisions::Decisions;
+
+/// A partition: topic id and partition number.
+pub(crate) type TopicPartition = (TopicId, i32);
+
+/// Groups, slice ids and decision logs.
+#[derive(Debug, Default)]
+pub(crate) struct Model {
+    groups: Groups,
+    /// The slice ids of each partition that was ever split. All groups draw from one pool per partition.
+    slice_ids: Pools,
+    decisions: Decisions,
+    /// Counts the entries that this process added to the decision logs. Not durable: a replay counts nothing.
+    totals: Totals,
+}
+
+impl Model {
+    /// Reads a snapshot that [`Model::encode`] wrote.
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
+        let (groups, slice_ids, decisions) = decode_groups(bytes)?;
+        Ok(Self {
+            groups,
+            slice_ids,
+            decisions,
+            totals: Totals::default(),
+        })
+    }
+
+    /// Encodes a snapshot.
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        encode_groups(&self.groups, &self.slice_ids, &self.decisions)
+    }
+
+    pub(crate) fn groups(&self) -> &Groups {
+        &self.groups
+    }
+
+    pub(crate) fn decisions(&self) -> &Decisions {
+        &self.decisions
+    }
+
+    pub(crate) fn totals(&self) -> &Totals {
+        &self.totals
+    }
+
+    /// Returns the slice ids of a partition, or `None` if none is in use or retired.
+    pub(crate) fn slice_ids(&self, tp: TopicPartition) -> Option<&SliceIds> {
+        self.slice_ids.get(&tp)
+    }
+
+    /// Returns the slice ids of all partitions that have any.
+    pub(crate) fn slice_id_pools(&self) -> &Pools {
+        &self.slice_ids
+    }
+
+    /// Returns the group that uses a slice id, or `None` if the id is free or retired.
+    pub(crate) fn group_of_slice(&self, tp: TopicPartition, slice: SliceId) -> Option<GroupView<'_>> {
+        match self.slice_ids(tp)?.get(slice)? {
+            IdUse::Taken { group } => Some(self.view(group)),
+            IdUse::Retired { .. } => None,
+        }
+    }
+
+    /// Applies a change. Pure and total: both a replay and [`Model::record`] go through here.
+    pub(crate) fn apply(&mut self, change: &GroupChange) {
+        change::apply(&mut self.groups, change);
+        match change {
+            GroupChange::SliceIds {
+                topic,
+                partition,
+                changes,
+                ..
+            } => {
+                let pool = self.slice_ids.entry((*topic, *partition)).or_default();
+                changes.iter().for_each(|change| pool.apply(change));
+            }
+            GroupChange::Decided { group, decision } => {
+                let log = self.decisions.log_at(group, decision.at_ms);
+                log.decide((**decision).clone());
+            }
+            GroupChange::Refused { group, refusal } => {
+                let log = self.decisions.log_at(group, refusal.at_ms);
+                log.refuse((**refusal).clone());
+            }
+            GroupChange::Settled {
+                group,
+                number,
+                settled,
+            } => {
+                if let Some(log) = self.decisions.get_mut(group) {
+                    log.settle(*number, *settled);
+                }
+            }
+            GroupChange::Gone { group } => self.decisions.remove(group),
+            _ => {}
+        }
+    }
+
+    /// Applies a change and adds it to the effects, for the journal.
+    pub(crate) fn record(&mut self, step: &mut Step<'_>, change: GroupChange) {
+        self.count(&change);
+        self.apply(&change);
+        step.effects.changes.push(change);
+    }
+
+    /// Takes an id for a decision that is not about a group.
+    pub(crate) fn take_decision_number(&mut self, at_ms: i64) -> u64 {
+        self.decisions.take_number(at_ms)
+    }
+
+    fn count(&mut self, change: &GroupChange) {
+        match change {
+            GroupChange::Decided { decision, .. } => self.totals.add_decision(decision.change.kind),
+            GroupChange::Refused { refusal, .. } => self.count_refusal(&refusal.why_not),
+            GroupChange::Settled {
+                group,
+                number,
+                settled,
+            } => {
+                let log = self.decisions.get(group);
+                if let Some(Entry::Decided(decision)) = log.and_then(|log| log.entry(*number)) {
+                    self.totals.add_end(decision.change.kind, *settled);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn count_refusal(&mut self, why_not: &WhyNot) {
+        self.totals.add_refusal(why_not);
+    }
+}

@@ -222,6 +222,15 @@ impl Group {
     }
 }
 
+impl Current {
+    /// Returns the partitions that the member may be working on: those assigned and those it is revoking.
+    pub(crate) fn partitions(&self) -> BTreeSet<(TopicId, i32)> {
+        partitions_of(&self.assigned)
+            .chain(partitions_of(&self.revoking))
+            .collect()
+    }
+}
+
 impl Member {
     /// Whether the member speaks the classic protocol.
     pub fn is_classic(&self) -> bool {
@@ -256,6 +265,12 @@ impl ConsumerGroup {
             }
         }
     }
+}
+
+/// Iterates over the partitions of `held`.
+pub(crate) fn partitions_of(held: &Held) -> impl Iterator<Item = (TopicId, i32)> {
+    held.iter()
+        .flat_map(|(&topic, partitions)| partitions.keys().map(move |&partition| (topic, partition)))
 }
 
 /// The partitions of `held`, without their epochs.

@@ -11,13 +11,15 @@
 
 use anabranch_wire::ErrorCode;
 
+use super::find;
 use crate::cursor::{Cursor, Fault, Plain};
 use crate::group::api::{Caller, CommitAnswer, CommitPartition, OffsetCommit, TopicRef};
 use crate::group::client_assigned::Phase;
-use crate::group::coordinator::{Coordinator, Effects, Step};
+use crate::group::coordinator::GroupCoordinator;
+use crate::group::hooks::{Committer, Hooks};
 use crate::group::model::change::GroupChange;
-use crate::group::offsets::find;
 use crate::group::state::{ConsumerGroup, Kind};
+use crate::group::step::{Effects, Step};
 use crate::group::timers::{TimerKey, TimerKind};
 use crate::group::topics::{TopicView, Topics};
 use crate::ids::Now;
@@ -34,10 +36,10 @@ enum Right {
     HeldAt(i32),
 }
 
-impl Coordinator {
+impl<H: Hooks> GroupCoordinator<H> {
     /// Handles OffsetCommit. An error that concerns the sender stands at every partition, and nothing is stored;
     /// one that concerns a partition stands there alone.
-    pub fn commit(
+    pub(crate) fn commit(
         &mut self,
         now: Now,
         topics: &dyn Topics,
@@ -53,7 +55,12 @@ impl Coordinator {
             return (answer_all(request, error), step.effects);
         }
         self.commit_keeps_session(now, request);
-        self.heard(caller, &request.group_id, &request.member_id);
+        self.seen(&mut step, caller, &request.group_id, &request.member_id);
+        let committer = Committer {
+            member_id: &request.member_id,
+            epoch: request.generation_or_epoch,
+            group_has_members: self.has_members(&request.group_id),
+        };
         let mut cursors = Vec::new();
         let mut answer = Vec::with_capacity(request.topics.len().min(64));
         for (topic, partitions) in &request.topics {
@@ -64,14 +71,10 @@ impl Coordinator {
                 if let (true, Some(found)) = (error.is_ok(), found) {
                     let key = (found.id, partition.partition);
                     let plain = to_plain(now, request, partition);
-                    let sender = (request.member_id.as_str(), request.generation_or_epoch);
-                    match self.commit_slice(&mut step, &request.group_id, sender, key, &plain) {
-                        Some(done) => error = done,
-                        None => {
-                            let what = (request.member_id.as_str(), plain.offset);
-                            self.note_plain_commit(&step, &request.group_id, key, what);
-                            cursors.push((found.id, partition.partition, Cursor::Plain(plain)));
-                        }
+                    let mut group = self.model.edit(&mut step, &request.group_id);
+                    match self.hooks.commit_offset(&mut group, committer, key, &plain) {
+                        Some(handled) => error = handled,
+                        None => cursors.push((found.id, partition.partition, Cursor::Plain(plain))),
                     }
                 }
                 answered.push((partition.partition, error));
@@ -92,7 +95,7 @@ impl Coordinator {
         if self.is_barrier_occupied(group) {
             return self.may_commit_at_barrier(request);
         }
-        let Some(found) = self.groups.get(group) else {
+        let Some(found) = self.model.groups().get(group) else {
             return match epoch {
                 ..0 if self.has_room_for(group) => Ok(Right::All),
                 ..0 => Err(ErrorCode::GroupMaxSizeReached),
@@ -163,7 +166,7 @@ impl Coordinator {
                     .is_some_and(|since| since <= epoch);
                 let unowned = !consumer.owners.contains_key(&(topic.id, partition));
                 let accepted = held || (joins && unowned);
-                if !accepted && !self.elastic.is_broken(Fault::OlderEpochUnchecked) {
+                if !accepted && !self.planted.is(Fault::OlderEpochUnchecked) {
                     return Err(refusal);
                 }
             }

@@ -8,17 +8,18 @@ use anabranch_wire::ErrorCode;
 
 use crate::cursor::Cursor;
 use crate::group::api::{Caller, FetchAnswer, FetchedOffset, OffsetDeleteAnswer, OffsetFetch, TopicRef};
-use crate::group::coordinator::{Coordinator, Effects, Step};
-use crate::group::elastic::{Asker, Identity, NotYet};
+use crate::group::coordinator::GroupCoordinator;
+use crate::group::hooks::{Event, Hooks};
 use crate::group::join::CONSUMER;
 use crate::group::model::change::GroupChange;
 use crate::group::protocol::Subscription;
+use crate::group::step::{Effects, Step};
 use crate::group::topics::{TopicView, Topics};
 use crate::ids::{Now, TopicId};
 
-impl Coordinator {
+impl<H: Hooks> GroupCoordinator<H> {
     /// Handles one group of an OffsetFetch. A group that does not exist has committed nothing, which is no error.
-    pub fn fetch(
+    pub(crate) fn fetch(
         &mut self,
         now: Now,
         topics: &dyn Topics,
@@ -26,24 +27,19 @@ impl Coordinator {
         request: &OffsetFetch,
     ) -> (Result<FetchAnswer, ErrorCode>, Effects) {
         let mut step = Step::new(now, topics);
-        let answer = self.look_up(topics, caller, request);
-        if answer.is_ok() {
-            self.note_asked(&mut step, caller, request);
+        let mut answer = self.look_up(topics, request);
+        if let Ok(response) = &mut answer {
+            let mut group = self.model.edit(&mut step, &request.group_id);
+            self.hooks.fetch_offsets(&mut group, caller, request, response);
         }
         (answer, step.effects)
     }
 
-    fn look_up(
-        &self,
-        topics: &dyn Topics,
-        caller: &Caller,
-        request: &OffsetFetch,
-    ) -> Result<FetchAnswer, ErrorCode> {
+    fn look_up(&self, topics: &dyn Topics, request: &OffsetFetch) -> Result<FetchAnswer, ErrorCode> {
         self.check_group_id(&request.group_id)?;
         self.check_fetch(request)?;
-        let group = self.groups.get(&request.group_id);
-        let asker = self.asker(&request.group_id, caller, request.member_id.as_deref());
-        let fetched = |key: (TopicId, i32)| self.fetched(&request.group_id, &asker, key);
+        let group = self.model.groups().get(&request.group_id);
+        let fetched = |key: (TopicId, i32)| committed(key.1, group.and_then(|group| group.cursors.get(&key)));
         if let Some(wanted) = &request.topics {
             let answer = wanted.iter().map(|(topic, partitions)| {
                 let found = find(topics, topic);
@@ -74,82 +70,6 @@ impl Coordinator {
         Ok(answer)
     }
 
-    /// What one partition's cursor is to whoever asks. A member that shares the partition gets a position in its slice;
-    /// if it has none yet, or it cannot be told who asks, it is told to ask again. Everybody else sees one offset.
-    fn fetched(&self, group: &str, asker: &Asker<'_>, key: (TopicId, i32)) -> FetchedOffset {
-        let nothing = none_committed(key.1, ErrorCode::None);
-        let Some(cursor) = self.cursor(group, key) else {
-            return nothing;
-        };
-        if matches!(cursor, Cursor::Divided(_)) {
-            match asker.of(key.0, key.1) {
-                Identity::NotYet(error) => return none_committed(key.1, error),
-                Identity::Member(member) if self.holds(group, member, key) => {
-                    return match self.slice_position(group, key, member) {
-                        Some(Ok(offset)) => FetchedOffset { offset, ..nothing },
-                        Some(Err(NotYet)) | None => none_committed(key.1, self.not_yet(group, member)),
-                    };
-                }
-                Identity::Member(_) | Identity::Outsider => {}
-            }
-        }
-        let plain = self.with_live(group, key, |live| cursor.outside_view(Some(live)));
-        FetchedOffset {
-            offset: plain.offset,
-            leader_epoch: plain.leader_epoch,
-            metadata: plain.metadata,
-            ..nothing
-        }
-    }
-
-    /// The error that makes this member ask again.
-    fn not_yet(&self, group: &str, member_id: &str) -> ErrorCode {
-        let state = self.member(group, member_id);
-        state.map_or(ErrorCode::UnstableOffsetCommit, |state| {
-            state.member.recognised().habits().not_yet
-        })
-    }
-
-    fn holds(&self, group: &str, member_id: &str, key: (TopicId, i32)) -> bool {
-        let owners = self
-            .consumer(group)
-            .and_then(|consumer| consumer.owners.get(&key));
-        owners.is_some_and(|owners| owners.contains(member_id))
-    }
-
-    /// Remembers that a member asks where to begin in partitions of its assignment: in memory which, durably that it
-    /// does so at all.
-    fn note_asked(&mut self, step: &mut Step<'_>, caller: &Caller, request: &OffsetFetch) {
-        let group = request.group_id.as_str();
-        let Some(state) = self.asker(group, caller, request.member_id.as_deref()).member() else {
-            return;
-        };
-        let assigned = &state.current.assigned;
-        let mut asked = Vec::new();
-        for (topic, partitions) in request.topics.iter().flatten() {
-            let Some(topic) = find(step.topics, topic) else {
-                continue;
-            };
-            let Some(held) = assigned.get(&topic.id) else {
-                continue;
-            };
-            let own = partitions.iter().filter(|partition| held.contains_key(partition));
-            asked.extend(own.map(|partition| (topic.id, *partition)));
-        }
-        if asked.is_empty() {
-            return;
-        }
-        let mut member = state.member.clone();
-        // The answer may be lost: who shares a partition has heard it once it fetches what it was told.
-        asked.retain(|key| !matches!(self.cursor(group, *key), Some(Cursor::Divided(_))));
-        self.identities.asked(group, &member.member_id, asked.into_iter());
-        if !member.client.asks_position {
-            member.client.asks_position = true;
-            let group = group.to_owned();
-            self.record(step, GroupChange::Member { group, member });
-        }
-    }
-
     /// Members of the consumer protocol name themselves; a stale one is told to heartbeat first. An unknown one gets
     /// the same answer: clients retry quietly and learn the truth from their heartbeat, while UNKNOWN_MEMBER_ID
     /// would reach the application. Classic members are not checked, as in Kafka's classic groups.
@@ -168,7 +88,7 @@ impl Coordinator {
     }
 
     /// Handles OffsetDelete: only what nobody in the group subscribes to can be deleted.
-    pub fn delete_offsets(
+    pub(crate) fn delete_offsets(
         &mut self,
         now: Now,
         topics: &dyn Topics,
@@ -192,7 +112,7 @@ impl Coordinator {
                 Some(_) => ErrorCode::None,
             };
             if let (Some(topic), true) = (found, error.is_ok()) {
-                let cursors = self.groups.get(group).map(|group| &group.cursors);
+                let cursors = self.model.groups().get(group).map(|group| &group.cursors);
                 let has = |partition: &i32| cursors.is_some_and(|c| c.contains_key(&(topic.id, *partition)));
                 gone.extend(partitions.iter().filter(|p| has(p)).map(|p| (topic.id, *p)));
             }
@@ -219,7 +139,7 @@ impl Coordinator {
                 Err(ErrorCode::NonEmptyGroup)
             };
         }
-        if self.groups.contains_key(group) {
+        if self.model.groups().contains_key(group) {
             Ok(())
         } else {
             Err(ErrorCode::GroupIdNotFound)
@@ -239,7 +159,7 @@ impl Coordinator {
                 })
             });
         }
-        let Some(consumer) = self.groups.get(group).and_then(|group| group.consumer()) else {
+        let Some(consumer) = self.model.groups().get(group).and_then(|group| group.consumer()) else {
             return false;
         };
         consumer.members.values().any(|state| {
@@ -250,22 +170,28 @@ impl Coordinator {
     }
 
     /// Handles DeleteGroups for one group.
-    pub fn delete_group(&mut self, now: Now, topics: &dyn Topics, group: &str) -> (ErrorCode, Effects) {
+    pub(crate) fn delete_group(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        group: &str,
+    ) -> (ErrorCode, Effects) {
         let mut step = Step::new(now, topics);
         let error = match self.check_group_id(group) {
             Err(error) => error,
             Ok(()) if self.has_members(group) => ErrorCode::NonEmptyGroup,
-            Ok(()) if !self.groups.contains_key(group) => ErrorCode::GroupIdNotFound,
+            Ok(()) if !self.model.groups().contains_key(group) => ErrorCode::GroupIdNotFound,
             Ok(()) => {
                 self.timers.cancel_group(group);
                 let all: Vec<_> = self
-                    .groups
+                    .model
+                    .groups()
                     .get(group)
                     .into_iter()
                     .flat_map(|g| g.cursors.keys())
                     .copied()
                     .collect();
-                self.forget_cursors(&mut step, group, &all);
+                self.emit(&mut step, group, Event::DeletingOffsets(&all));
                 self.record(
                     &mut step,
                     GroupChange::Gone {
@@ -287,15 +213,19 @@ impl Coordinator {
 
     /// Drops cursors that nobody needs any more, and groups that have neither members nor cursors. Call it every
     /// few minutes.
-    pub fn expire(&mut self, now: Now, topics: &dyn Topics) -> Effects {
+    pub(crate) fn expire(&mut self, now: Now, topics: &dyn Topics) -> Effects {
         let mut step = Step::new(now, topics);
-        let ids: Vec<String> = self.groups.keys().cloned().collect();
+        let ids: Vec<String> = self.model.groups().keys().cloned().collect();
         for id in ids {
             let expired = self.expired_cursors(now, topics, &id);
             if !expired.is_empty() {
                 self.drop_cursors(&mut step, &id, expired);
             }
-            let is_bare = self.groups.get(&id).is_some_and(|group| group.cursors.is_empty());
+            let is_bare = self
+                .model
+                .groups()
+                .get(&id)
+                .is_some_and(|group| group.cursors.is_empty());
             if is_bare && !self.has_members(&id) {
                 self.timers.cancel_group(&id);
                 self.record(&mut step, GroupChange::Gone { group: id });
@@ -310,7 +240,7 @@ impl Coordinator {
     fn expired_cursors(&mut self, now: Now, topics: &dyn Topics, id: &str) -> Vec<(TopicId, i32)> {
         let occupied = self.has_members(id);
         let retention = self.settings.offset_retention_ms;
-        let Some(group) = self.groups.get(id) else {
+        let Some(group) = self.model.groups().get(id) else {
             return Vec::new();
         };
         let idle_since = if occupied { None } else { group.empty_since_ms };
@@ -340,7 +270,7 @@ impl Coordinator {
     /// Cursors of deleted topics go at once: the id never comes back.
     pub(in crate::group) fn drop_cursors_of_deleted_topics(&mut self, step: &mut Step<'_>) {
         let mut gone = Vec::new();
-        for (id, group) in &self.groups {
+        for (id, group) in self.model.groups() {
             let deleted: BTreeSet<TopicId> = group
                 .cursors
                 .keys()
@@ -363,20 +293,35 @@ impl Coordinator {
     }
 
     fn drop_cursors(&mut self, step: &mut Step<'_>, group: &str, partitions: Vec<(TopicId, i32)>) {
-        self.forget_cursors(step, group, &partitions);
+        self.emit(step, group, Event::DeletingOffsets(&partitions));
         let group = group.to_owned();
         self.record(step, GroupChange::CursorsGone { group, partitions });
     }
 }
 
-pub(in crate::group) fn find<'a>(topics: &'a dyn Topics, topic: &TopicRef) -> Option<TopicView<'a>> {
+pub(crate) fn find<'a>(topics: &'a dyn Topics, topic: &TopicRef) -> Option<TopicView<'a>> {
     match topic {
         TopicRef::Name(name) => topics.by_name(name),
         TopicRef::Id(id) => topics.by_id(*id),
     }
 }
 
-fn none_committed(partition: i32, error: ErrorCode) -> FetchedOffset {
+/// Returns a partition's entry in an OffsetFetch response.
+fn committed(partition: i32, cursor: Option<&Cursor>) -> FetchedOffset {
+    let Some(plain) = cursor.map(|cursor| cursor.outside_view(None)) else {
+        return none_committed(partition, ErrorCode::None);
+    };
+    FetchedOffset {
+        partition,
+        offset: plain.offset,
+        leader_epoch: plain.leader_epoch,
+        metadata: plain.metadata,
+        error: ErrorCode::None,
+    }
+}
+
+/// Returns a partition's entry in an OffsetFetch response that has no offset.
+pub(crate) fn none_committed(partition: i32, error: ErrorCode) -> FetchedOffset {
     FetchedOffset {
         partition,
         offset: -1,

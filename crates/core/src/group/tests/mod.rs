@@ -4,6 +4,7 @@ mod codec;
 mod commit;
 mod describe;
 pub(crate) mod fixture;
+mod hooks;
 mod offsets;
 mod requests;
 mod topics_fixture;

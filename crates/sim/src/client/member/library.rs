@@ -1,6 +1,6 @@
 //! Client libraries as the broker meets them: what each says of itself, and the manners that it does not share with all.
 //!
-//! From reading the libraries and running them; the broker's own table (`core::group::elastic::family`) is not looked at, so
+//! From reading the libraries and running them; the broker's own table (`core::elastic::clients::client_profile`) is not looked at, so
 //! that one checks the other.
 
 use anabranch_core::group::elastic::ClientSoftware;

@@ -9,10 +9,13 @@ use crate::group::{Assignor, ConsumerHeartbeat, JoinGroup};
 fn the_assignor_is_what_most_members_ask_for() {
     let mut bench = Bench::new(&[("t", 2)]);
     let (a, _) = bench.enter("", "RoundRobinAssigner", &["t"]);
-    assert_eq!(bench.coordinator.assignor("g"), Assignor::RoundRobin);
+    assert_eq!(
+        bench.coordinator.model().view("g").assignor(),
+        Assignor::RoundRobin
+    );
     bench.consumer(&modern("m", &["t"])).unwrap();
     assert_eq!(
-        bench.coordinator.assignor("g"),
+        bench.coordinator.model().view("g").assignor(),
         Assignor::RoundRobin,
         "who asks for nothing does not count"
     );
@@ -22,7 +25,7 @@ fn the_assignor_is_what_most_members_ask_for() {
     };
     let n = bench.consumer(&range).unwrap();
     assert_eq!(
-        bench.coordinator.assignor("g"),
+        bench.coordinator.model().view("g").assignor(),
         Assignor::Range,
         "an even vote goes to the simpler one"
     );
@@ -33,7 +36,7 @@ fn the_assignor_is_what_most_members_ask_for() {
         ..alive("n", n.member_epoch, None)
     };
     bench.consumer(&changes).unwrap();
-    assert_eq!(bench.coordinator.assignor("g"), Assignor::Sticky);
+    assert_eq!(bench.coordinator.model().view("g").assignor(), Assignor::Sticky);
     assert!(bench.coordinator.groups()["g"].consumer().unwrap().epoch > epoch);
 }
 

@@ -78,7 +78,10 @@ impl Walk {
         let mut subscriptions = group.members.values().map(|state| &state.member.topics);
         let first = subscriptions.next();
         let equal = subscriptions.all(|topics| Some(topics) == first);
-        if equal && self.bench.coordinator.assignor("g") != Assignor::Range && !loads.is_empty() {
+        if equal
+            && self.bench.coordinator.model().view("g").assignor() != Assignor::Range
+            && !loads.is_empty()
+        {
             let (low, high) = (loads.iter().min().unwrap(), loads.iter().max().unwrap());
             assert!(high - low <= 1, "loads {loads:?}");
         }

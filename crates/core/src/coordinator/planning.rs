@@ -1,0 +1,211 @@
+//! Planning rounds, the decision log, and admin requests.
+//!
+//! The engine calls [`Coordinator::plan`] when effects ask for it ([`Effects::plan_soon`]) and at
+//! [`Coordinator::next_plan`]. If the planner needs record counts, the engine counts without the lock and calls
+//! again.
+
+use std::collections::BTreeSet;
+
+use super::Coordinator;
+use crate::elastic::control::{self, Control};
+use crate::elastic::{self, Decision, Elastic, Entry, Settled, Snapshot, Totals};
+use crate::group::hooks::Rebalance;
+use crate::group::model::{GroupEdit, TopicPartition};
+use crate::group::step::Step;
+use crate::group::{CountWanted, Counts, Effects, NotSkipped, Order, Ordered, Topics};
+use crate::ids::{Now, Offset};
+
+impl Coordinator {
+    /// Returns when [`Coordinator::plan`] is to be called next, in monotonic milliseconds. `None` means that no
+    /// group is split or could be.
+    pub fn next_plan(&self) -> Option<u64> {
+        self.elastic().control.next_round_ms()
+    }
+
+    /// Runs a planning round for each group that is due. Returns the records to count: count them, and call again
+    /// at once.
+    pub fn plan(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        counts: &dyn Counts,
+    ) -> (BTreeSet<CountWanted>, Effects) {
+        let mut step = Step::new(now, topics);
+        let mut wanted = BTreeSet::new();
+        let groups = control::watched_groups(self.model(), &self.elastic().ownership);
+        for group in &groups {
+            if !self.elastic().control.is_due(group, now) {
+                continue;
+            }
+            let uncounted = self.plan_group(&mut step, group, counts);
+            let wait_ms = match uncounted.is_empty() {
+                true => topics.elastic_group(group).interval_ms,
+                false => 0,
+            };
+            wanted.extend(uncounted);
+            let control = &mut self.inner.parts_mut().1.control;
+            control.schedule(group, now.mono_ms.saturating_add(wait_ms));
+        }
+        self.inner.parts_mut().1.control.schedule_earliest(&groups);
+        (wanted, step.effects)
+    }
+
+    /// Returns a group as the planner sees it, or `None` unless the broker assigns its partitions.
+    pub fn look_at(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        group: &str,
+        counts: &dyn Counts,
+    ) -> Option<Snapshot> {
+        self.snapshot(&mut Step::new(now, topics), group, counts)
+    }
+
+    /// Returns the counts that [`Coordinator::look_at`] needs to be exact about split partitions.
+    pub fn counts_of_divided(&self, _now: Now, topics: &dyn Topics, group: &str) -> BTreeSet<CountWanted> {
+        let group = self.model().view(group);
+        let split = group.split_cursors().map(|(tp, _)| tp);
+        control::counts_wanted(group, &self.elastic().ownership, topics, split)
+    }
+
+    /// Plans for an admin request, and applies the decisions unless it is a dry run. Returns `None` if there is no
+    /// such broker-assigned group.
+    pub fn order(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        group: &str,
+        counts: &dyn Counts,
+        (order, dry_run): (Order, bool),
+    ) -> (Option<Ordered>, Effects) {
+        let mut step = Step::new(now, topics);
+        let Some(snapshot) = self.snapshot(&mut step, group, counts) else {
+            return (None, step.effects);
+        };
+        let result = self.inner.with_hooks(&mut step, group, |elastic, group| {
+            order.plan(group, &elastic.ownership, snapshot)
+        });
+        if !dry_run && result.wanted.is_empty() {
+            for decision in &result.decisions {
+                self.apply_decision(&mut step, group, decision.clone());
+            }
+        }
+        (Some(result), step.effects)
+    }
+
+    /// Pauses or resumes all decisions about a group except those that keep records flowing. Returns whether the
+    /// group exists.
+    pub fn set_paused(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        group: &str,
+        paused: bool,
+    ) -> (bool, Effects) {
+        self.edit(now, topics, group, |elastic, group| {
+            elastic.control.set_paused(group, paused)
+        })
+    }
+
+    /// Marks a member's first uncommitted record as processed. A client that has fetched it keeps it until it
+    /// fetches its position again.
+    pub fn skip_record(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        group: &str,
+        key: TopicPartition,
+        offset: Offset,
+    ) -> (Result<(), NotSkipped>, Effects) {
+        self.edit(now, topics, group, |elastic, group| {
+            let parts = (&mut elastic.ownership, &elastic.delivery);
+            elastic.control.skip_record(group, parts, key, offset)
+        })
+    }
+
+    /// Iterates over a group's decision log, oldest first: id, entry, and how often a refusal was repeated.
+    pub fn decisions_of(&self, group: &str) -> impl DoubleEndedIterator<Item = (u64, &Entry, u64)> {
+        self.elastic().control.decisions(self.model(), group)
+    }
+
+    /// Returns the result of a decision, or `None` while its slots are in transit.
+    pub fn settled(&self, group: &str, number: u64) -> Option<Settled> {
+        self.model().decisions().get(group)?.settled(number)
+    }
+
+    /// Iterates over the groups that have a decision log.
+    pub fn groups_with_decisions(&self) -> impl Iterator<Item = &str> {
+        self.model().decisions().iter().map(|(group, _)| group.as_str())
+    }
+
+    /// Returns the counts of decisions and refusals since the process started.
+    pub fn totals(&self) -> &Totals {
+        self.model().totals()
+    }
+
+    /// Runs one planning round. Returns the records to count before the next.
+    fn plan_group(&mut self, step: &mut Step<'_>, group: &str, counts: &dyn Counts) -> BTreeSet<CountWanted> {
+        if !control::concerns_planner(self.model().view(group), &self.elastic().ownership, step.topics) {
+            return BTreeSet::new();
+        }
+        self.change(step, group, |elastic, group| elastic.ownership.repair(group));
+        self.inner.with_hooks(step, group, |elastic, group| {
+            elastic.delivery.review(group, &elastic.ownership);
+            elastic.ownership.settle_handovers(group);
+        });
+        let Some(snapshot) = self.snapshot(step, group, counts) else {
+            return BTreeSet::new();
+        };
+        self.change(step, group, |elastic, group| {
+            elastic.control.observe(group.view(), &snapshot);
+            elastic
+                .delivery
+                .check_fetches(group, &mut elastic.ownership, &snapshot)
+        });
+        let plan = elastic::plan(&snapshot);
+        for decision in plan.decisions {
+            self.apply_decision(step, group, decision);
+        }
+        self.inner.with_hooks(step, group, |elastic, group| {
+            for refusal in plan.refusals {
+                elastic.control.record_refusal(group, refusal);
+            }
+            let uncounted = plan.uncounted.iter().map(|one| (one.topic, one.partition));
+            control::counts_wanted(group.view(), &elastic.ownership, group.topics(), uncounted)
+        })
+    }
+
+    fn snapshot(&mut self, step: &mut Step<'_>, group: &str, counts: &dyn Counts) -> Option<Snapshot> {
+        let subscriptions = self.inner.subscriptions(step.topics, group)?;
+        Some(self.inner.with_hooks(step, group, |elastic, group| {
+            let parts = (&elastic.clients, &elastic.ownership, &mut elastic.delivery);
+            elastic.control.snapshot(group, parts, subscriptions, counts)
+        }))
+    }
+
+    /// Logs a decision, starts its moves, and tracks its handover.
+    fn apply_decision(&mut self, step: &mut Step<'_>, group: &str, decision: Decision) {
+        let change = decision.change.clone();
+        let number = self
+            .inner
+            .with_hooks(step, group, |_, group| Control::record_decision(group, decision));
+        self.change(step, group, |elastic, group| {
+            elastic.control.apply(group, &mut elastic.ownership, &change)
+        });
+        self.inner.with_hooks(step, group, |elastic, group| {
+            elastic.ownership.track_handover(group, number, &change);
+        });
+    }
+
+    /// Lets the elastic parts change a group, and raises its epoch if they ask for that.
+    pub(crate) fn change(
+        &mut self,
+        step: &mut Step<'_>,
+        group: &str,
+        call: impl FnOnce(&mut Elastic, &mut GroupEdit<'_, '_>) -> Rebalance,
+    ) {
+        if self.inner.with_hooks(step, group, call) == Rebalance::Needed {
+            self.inner.rebalance(step, group);
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! Kafka's group APIs and the coordinator's timers. All of these go straight to [`crate::group`].
+
+use anabranch_wire::ErrorCode;
+
+use super::Coordinator;
+use crate::Refused;
+use crate::group::{
+    Caller, CommitAnswer, ConsumerDescribed, ConsumerHeartbeat, ConsumerHeartbeatAnswer, Described, Effects,
+    FetchAnswer, Heartbeat, JoinGroup, LeaveAnswer, LeaveGroup, Listed, MemberView, OffsetCommit,
+    OffsetDeleteAnswer, OffsetFetch, QueueReaders, SyncGroup, Token, Topics,
+};
+use crate::ids::{Now, TopicId};
+
+impl Coordinator {
+    /// Handles JoinGroup. The response is a reply under `token`: at once if the broker assigns, else when the join
+    /// phase ends. `fresh` becomes the id of a new member.
+    pub fn join(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        fresh: [u8; 16],
+        token: Token,
+        caller: &Caller,
+        request: &JoinGroup,
+    ) -> Effects {
+        self.inner.join(now, topics, fresh, token, caller, request)
+    }
+
+    /// Handles SyncGroup. The response is a reply under `token`: at once, or when the leader has sent the
+    /// assignment.
+    pub fn sync(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        token: Token,
+        caller: &Caller,
+        request: &SyncGroup,
+    ) -> Effects {
+        self.inner.sync(now, topics, token, caller, request)
+    }
+
+    /// Handles Heartbeat.
+    pub fn heartbeat(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        caller: &Caller,
+        request: &Heartbeat,
+    ) -> (ErrorCode, Effects) {
+        self.inner.heartbeat(now, topics, caller, request)
+    }
+
+    /// Handles LeaveGroup. The effects may hold replies to parked requests of other members.
+    pub fn leave(&mut self, now: Now, topics: &dyn Topics, request: &LeaveGroup) -> (LeaveAnswer, Effects) {
+        self.inner.leave(now, topics, request)
+    }
+
+    /// Handles ConsumerGroupHeartbeat. `fresh` becomes the member id if the client has none (version 0).
+    pub fn consumer_heartbeat(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        fresh: [u8; 16],
+        caller: &Caller,
+        request: &ConsumerHeartbeat,
+    ) -> (Result<ConsumerHeartbeatAnswer, Refused>, Effects) {
+        self.inner.consumer_heartbeat(now, topics, fresh, caller, request)
+    }
+
+    /// Handles OffsetCommit. An error about the sender is returned for every partition, and nothing is stored. An
+    /// error about one partition is returned for that one alone.
+    pub fn commit(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        caller: &Caller,
+        request: &OffsetCommit,
+    ) -> (CommitAnswer, Effects) {
+        self.inner.commit(now, topics, caller, request)
+    }
+
+    /// Handles one group of an OffsetFetch. A group that does not exist has no offsets, which is no error.
+    pub fn fetch(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        caller: &Caller,
+        request: &OffsetFetch,
+    ) -> (Result<FetchAnswer, ErrorCode>, Effects) {
+        self.inner.fetch(now, topics, caller, request)
+    }
+
+    /// Handles OffsetDelete. Offsets of a topic that a member subscribes to cannot be deleted.
+    pub fn delete_offsets(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        group: &str,
+        wanted: &[(String, Vec<i32>)],
+    ) -> (Result<OffsetDeleteAnswer, ErrorCode>, Effects) {
+        self.inner.delete_offsets(now, topics, group, wanted)
+    }
+
+    /// Handles DeleteGroups for one group.
+    pub fn delete_group(&mut self, now: Now, topics: &dyn Topics, group: &str) -> (ErrorCode, Effects) {
+        self.inner.delete_group(now, topics, group)
+    }
+
+    /// Handles ListGroups. An empty filter matches every group; names are compared case-insensitively.
+    pub fn list(&self, states: &[String], types: &[String]) -> Vec<Listed> {
+        self.inner.list(states, types)
+    }
+
+    /// Handles DescribeGroups for one group.
+    pub fn describe(&self, topics: &dyn Topics, group: &str) -> Described {
+        self.inner.describe(topics, group)
+    }
+
+    /// Handles ConsumerGroupDescribe for one group. A group of classic members only is not found, so that tools
+    /// fall back to DescribeGroups.
+    pub fn describe_consumer(&self, topics: &dyn Topics, group: &str) -> Result<ConsumerDescribed, Refused> {
+        self.inner.describe_consumer(topics, group)
+    }
+
+    /// Returns the members of a group, for metrics and consoles.
+    pub fn members(&self, now: Now, group: &str) -> Vec<MemberView> {
+        self.inner.members(now, group)
+    }
+
+    /// Forgets a parked request whose connection has closed. A member that never learned its id is removed, so that
+    /// the others do not wait for it.
+    pub fn disconnected(&mut self, now: Now, topics: &dyn Topics, token: Token) -> Effects {
+        self.inner.disconnected(now, topics, token)
+    }
+
+    /// Rebalances the groups whose topics were created, deleted or grown. Call it after every such change.
+    pub fn topics_changed(&mut self, now: Now, topics: &dyn Topics) -> Effects {
+        self.inner.topics_changed(now, topics)
+    }
+
+    /// Returns when [`Coordinator::on_time`] is to be called next, in monotonic milliseconds.
+    pub fn next_deadline(&self) -> Option<u64> {
+        self.inner.next_deadline()
+    }
+
+    /// Handles all deadlines that have passed.
+    pub fn on_time(&mut self, now: Now, topics: &dyn Topics) -> Effects {
+        self.inner.handle_timeouts(now, topics)
+    }
+
+    /// Deletes expired offsets, and groups that have neither members nor offsets. Call it every few minutes.
+    pub fn expire(&mut self, now: Now, topics: &dyn Topics) -> Effects {
+        self.inner.expire(now, topics)
+    }
+
+    /// Returns the groups that read these topics in queue mode, with the number of their members that do.
+    pub fn queue_readers<'a>(
+        &mut self,
+        topics: &dyn Topics,
+        of: impl Iterator<Item = &'a TopicId>,
+    ) -> QueueReaders {
+        self.inner.queue_readers(topics, of)
+    }
+
+    /// Rebalances groups that have finished a queue above the read queue count, or that no longer share a partition
+    /// of a topic in queue mode. Call it periodically.
+    pub fn recheck_queues(&mut self, now: Now, topics: &dyn Topics) -> Effects {
+        self.inner.recheck_queues(now, topics)
+    }
+}

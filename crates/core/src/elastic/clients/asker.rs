@@ -1,0 +1,127 @@
+//! Which member sent an OffsetFetch.
+//!
+//! ```text
+//! the request names a member ------------------------------------> that member, or one that has left
+//!   | no
+//! a member of the group is bound to the connection --------------> that member
+//!   | none
+//! a member with the same client id and address was assigned the
+//! partition, and has not fetched its offset, or has not fetched
+//! its slice since (the response may be lost) --------------------> retry; the member will be bound by then
+//!   | none
+//! a client outside the group: it gets log offsets
+//! ```
+//!
+//! After a restart of the broker a member is bound by its first heartbeat. Until then, an OffsetFetch that could be
+//! its own has to be retried.
+
+use anabranch_wire::ErrorCode;
+
+use super::pending_offset_fetch::Pending;
+use super::{Clients, is_same_client};
+use crate::group::Caller;
+use crate::group::model::GroupView;
+use crate::group::state::{Held, Member, MemberState};
+use crate::ids::TopicId;
+
+/// Who asks for the committed offsets of a group.
+#[derive(Debug)]
+pub enum Asker<'a> {
+    /// A member.
+    Member(&'a MemberState),
+    /// One of several members that share the connection.
+    Several(Vec<&'a MemberState>),
+    /// A client that names a member that the group does not have (any more).
+    Gone,
+    /// A client that names no member, on a connection that none is bound to, and the members it could be.
+    Unbound(Vec<Lookalike<'a>>),
+}
+
+/// A member that an unbound request could come from.
+#[derive(Debug)]
+pub struct Lookalike<'a> {
+    member: &'a Member,
+    pending: Pending<'a>,
+}
+
+/// Who asks for one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Identity<'a> {
+    /// This member, by id.
+    Member(&'a str),
+    /// The broker cannot tell yet. The error makes the client retry.
+    NotYet(ErrorCode),
+    /// No member.
+    Outsider,
+}
+
+impl Clients {
+    /// Finds who asks for the committed offsets of a group. `named` is the member id in the request.
+    pub(crate) fn asker<'a>(
+        &'a self,
+        group: GroupView<'a>,
+        caller: &Caller,
+        named: Option<&str>,
+    ) -> Asker<'a> {
+        let Some(consumer) = group.consumer() else {
+            return Asker::Unbound(Vec::new());
+        };
+        if let Some(id) = named.filter(|id| !id.is_empty()) {
+            return consumer.members.get(id).map_or(Asker::Gone, Asker::Member);
+        }
+        let bound = self.bound(caller.connection, group.id);
+        let bound: Vec<&MemberState> = bound.filter_map(|id| consumer.members.get(id)).collect();
+        match bound[..] {
+            [] => {}
+            [state] => return Asker::Member(state),
+            _ => return Asker::Several(bound),
+        }
+        let members = consumer.members.values().map(|state| &state.member);
+        let lookalikes = members
+            .filter(|member| is_same_client(member, caller) && !member.recognised().names_itself())
+            .map(|member| Lookalike {
+                member,
+                pending: self.pending_fetches.of_member(group.id, &member.member_id),
+            });
+        Asker::Unbound(lookalikes.collect())
+    }
+}
+
+impl<'a> Asker<'a> {
+    /// Who asks for one partition.
+    pub fn of(&self, topic: TopicId, partition: i32) -> Identity<'_> {
+        match self {
+            Self::Member(state) => Identity::Member(&state.member.member_id),
+            Self::Several(states) => one_that_holds(states, topic, partition),
+            // Only families that take this error well name themselves.
+            Self::Gone => Identity::NotYet(ErrorCode::UnstableOffsetCommit),
+            Self::Unbound(lookalikes) => lookalikes
+                .iter()
+                .find(|one| one.pending.may_include(&(topic, partition)))
+                .map_or(Identity::Outsider, |one| {
+                    Identity::NotYet(one.member.recognised().habits().not_yet)
+                }),
+        }
+    }
+
+    /// The member, if there is no doubt.
+    pub fn member(&self) -> Option<&'a MemberState> {
+        match self {
+            Self::Member(state) => Some(state),
+            Self::Several(_) | Self::Gone | Self::Unbound(_) => None,
+        }
+    }
+}
+
+/// Members on one connection are never given slices of one partition, so at most one of them holds it.
+fn one_that_holds<'a>(states: &[&'a MemberState], topic: TopicId, partition: i32) -> Identity<'a> {
+    let holds = |held: &Held| held.get(&topic).is_some_and(|held| held.contains_key(&partition));
+    let mut holders = states
+        .iter()
+        .filter(|state| holds(&state.current.assigned) || holds(&state.current.revoking));
+    match (holders.next(), holders.next()) {
+        (None, _) => Identity::Outsider,
+        (Some(state), None) => Identity::Member(&state.member.member_id),
+        (Some(state), Some(_)) => Identity::NotYet(state.member.recognised().habits().not_yet),
+    }
+}

@@ -1,0 +1,291 @@
+//! Who sent a request, and whether its group may be split.
+//!
+//! Most clients do not say who they are in the requests where it matters (OffsetFetch, ListOffsets, Fetch), and
+//! each library has habits that decide what the broker can do with it.
+//!
+//! - `client_profile`: one row per client library, with the versions that may hold slices, and its habits.
+//! - `eligibility`: whether a group may be split, and if not, why.
+//! - Here: which members use each connection. A connection is *bound* to a member by each group request that the
+//!   coordinator accepts from that member on it.
+//! - `introductions`: the software that clients reported, for those of their connections on which they report none.
+//! - `asker`: which member sent an OffsetFetch; `pending_offset_fetch`: which ones the broker still expects.
+//! - `numbering`: the offsets in a response to ListOffsets; `last_fetch`: the slices that a connection has fetched.
+//!
+//! Only a member's [`ClientFacts`](crate::group::elastic::ClientFacts) are durable. The rest is bounded, and is
+//! rebuilt as clients reconnect.
+
+mod asker;
+mod client_profile;
+mod eligibility;
+mod introductions;
+mod last_fetch;
+mod numbering;
+mod pending_offset_fetch;
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+pub use asker::{Asker, Identity};
+pub use client_profile::{Family, Habits, Recognised, Rejoin, Since, recognise};
+pub(super) use eligibility::member_eligibility;
+pub use eligibility::{Ineligible, Reason};
+pub use numbering::Numbering;
+#[cfg(test)]
+pub(super) use {eligibility::Indistinct, numbering::Space};
+
+use crate::cursor::SliceId;
+use crate::group::model::client::ClientSoftware;
+use crate::group::model::{GroupEdit, GroupView, Model, TopicPartition};
+use crate::group::offsets::find;
+use crate::group::state::Member;
+use crate::group::{Caller, Connection, GroupChange, OffsetFetch};
+use crate::limits::{CONNECTION_MEMBERS_MAX, CONNECTIONS_KNOWN_MAX};
+use introductions::{Fingerprint, Introductions};
+use last_fetch::LastFetches;
+use pending_offset_fetch::PendingOffsetFetches;
+
+/// Group id and member id.
+type MemberKey = (String, String);
+
+/// What the broker knows of open connections and of the members that use them.
+#[derive(Debug, Default)]
+pub(crate) struct Clients {
+    connections: BTreeMap<Connection, ConnectionState>,
+    /// To how many of these each member is bound.
+    connection_counts: BTreeMap<MemberKey, usize>,
+    introductions: Introductions,
+    pending_fetches: PendingOffsetFetches,
+}
+
+#[derive(Debug, Default)]
+struct ConnectionState {
+    /// Whether the client sent ApiVersions here, with or without the name of its software.
+    introduced: bool,
+    /// Its entry in `introductions`.
+    noted: Option<(Fingerprint, Option<ClientSoftware>)>,
+    /// The members that are bound to the connection, the latest last. They may have left their groups since.
+    bound: Vec<MemberKey>,
+    last_fetches: LastFetches,
+}
+
+impl Clients {
+    /// Returns the state after a restart of the broker, in which no member is bound yet.
+    pub(crate) fn after_restart(model: &Model) -> Self {
+        Self {
+            pending_fetches: PendingOffsetFetches::after_restart(model),
+            ..Self::default()
+        }
+    }
+
+    /// Notes the software that a client reported in ApiVersions.
+    pub(crate) fn introduced(&mut self, caller: &Caller) {
+        let noted = self.introductions.note(caller);
+        let connection = self.connection(caller.connection);
+        connection.introduced = true;
+        let before = connection.noted.take();
+        connection.noted = noted.map(|key| (key, caller.software.clone()));
+        if let Some((key, software)) = before {
+            self.introductions.parted(key, software.as_ref());
+        }
+    }
+
+    pub(crate) fn connection_closed(&mut self, connection: Connection) {
+        if let Some(state) = self.connections.remove(&connection) {
+            self.forget(state);
+        }
+    }
+
+    /// Notes a Fetch of a slice that exists. Returns the group id and member id of the slice's owner, which has
+    /// now shown that it got its position.
+    pub(crate) fn slice_fetched<'a>(
+        &mut self,
+        model: &'a Model,
+        connection: Connection,
+        tp: TopicPartition,
+        slice: SliceId,
+    ) -> Option<(&'a str, &'a str)> {
+        self.connection(connection).last_fetches.note(tp.0, tp.1, slice);
+        let group = model.group_of_slice(tp, slice)?;
+        let (_, chain) = group.split_cursor(tp)?.chain_with(slice)?;
+        self.pending_fetches.fetched(group.id, chain.member(), [tp]);
+        Some((group.id, chain.member()))
+    }
+
+    /// Returns the software that the caller reported on this connection, or else the software that it must be.
+    pub(super) fn software(&self, caller: &Caller) -> Option<ClientSoftware> {
+        let connection = self.connections.get(&caller.connection);
+        if connection.is_some_and(|connection| connection.introduced) || caller.software.is_some() {
+            return caller.software.clone();
+        }
+        self.introductions.guess(caller).cloned()
+    }
+
+    /// Notes a change that is about to be made to a group.
+    pub(super) fn observe(&mut self, model: &Model, change: &GroupChange) {
+        self.pending_fetches.observe(model, change);
+    }
+
+    /// Binds a connection to a member that has joined on it. A KIP-848 member then fetches all its positions
+    /// again, and so does an eager one, unless its client is known to keep them.
+    pub(super) fn member_joined(&mut self, group: GroupView<'_>, caller: &Caller, member_id: &str) {
+        self.bind(caller, group.id, member_id, true);
+        let Some(state) = group.member(member_id) else {
+            return;
+        };
+        let member = &state.member;
+        let keeps_positions = member.is_classic()
+            && (member.is_cooperative() || member.recognised().habits().rejoin == Rejoin::Keeps);
+        if !keeps_positions {
+            self.pending_fetches
+                .expect_all(group.id, member_id, &state.current.assigned);
+        }
+    }
+
+    /// Binds a connection to a member that has sent another group request on it.
+    pub(super) fn member_seen(&mut self, group: &str, caller: &Caller, member_id: &str) {
+        self.bind(caller, group, member_id, false);
+    }
+
+    /// Notes a member's OffsetFetch for partitions of its assignment: in memory for which ones, and durably that
+    /// it sends any.
+    pub(super) fn offsets_fetched(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        member_id: &str,
+        request: &OffsetFetch,
+    ) {
+        let view = group.view();
+        let Some(state) = view.member(member_id) else {
+            return;
+        };
+        let mut own = Vec::new();
+        for (topic, partitions) in request.topics.iter().flatten() {
+            if let Some(topic) = find(group.topics(), topic)
+                && let Some(assigned) = state.current.assigned.get(&topic.id)
+            {
+                let partitions = partitions
+                    .iter()
+                    .filter(|partition| assigned.contains_key(partition));
+                own.extend(partitions.map(|partition| (topic.id, *partition)));
+            }
+        }
+        if own.is_empty() {
+            return;
+        }
+        // The response may be lost. For a split partition, only a Fetch of the slice shows that it has arrived.
+        own.retain(|tp| !view.is_split(*tp));
+        self.pending_fetches.fetched(view.id, member_id, own);
+        if !state.member.client.asks_position {
+            let mut member = state.member.clone();
+            member.client.asks_position = true;
+            let id = group.id.to_owned();
+            group.record(GroupChange::Member { group: id, member });
+        }
+    }
+
+    /// Returns the state of a connection, evicting the oldest one if there are too many.
+    fn connection(&mut self, connection: Connection) -> &mut ConnectionState {
+        if !self.connections.contains_key(&connection)
+            && self.connections.len() >= CONNECTIONS_KNOWN_MAX
+            && let Some((_, oldest)) = self.connections.pop_first()
+        {
+            self.forget(oldest);
+        }
+        self.connections.entry(connection).or_default()
+    }
+
+    fn forget(&mut self, connection: ConnectionState) {
+        for member in connection.bound {
+            self.unbind(member);
+        }
+        if let Some((key, software)) = connection.noted {
+            self.introductions.parted(key, software.as_ref());
+        }
+    }
+
+    /// Binds a connection to a member. One that joins replaces the others of its group: a client that lost its
+    /// member id comes back as a new member, while the old one stays in the group until its session expires.
+    fn bind(&mut self, caller: &Caller, group: &str, member_id: &str, joins: bool) {
+        self.pending_fetches.member_seen(group, member_id);
+        let bound = &mut self.connection(caller.connection).bound;
+        if bound.iter().any(|(g, m)| g == group && m == member_id) {
+            return;
+        }
+        let mut replaced = match joins {
+            true => bound.extract_if(.., |(g, _)| g == group).collect(),
+            false => Vec::new(),
+        };
+        if bound.len() >= CONNECTION_MEMBERS_MAX {
+            replaced.push(bound.remove(0));
+        }
+        let member = (group.to_owned(), member_id.to_owned());
+        bound.push(member.clone());
+        *self.connection_counts.entry(member).or_default() += 1;
+        for member in replaced {
+            self.unbind(member);
+        }
+    }
+
+    fn unbind(&mut self, member: MemberKey) {
+        if let Entry::Occupied(mut count) = self.connection_counts.entry(member) {
+            *count.get_mut() -= 1;
+            if *count.get() == 0 {
+                count.remove();
+            }
+        }
+    }
+
+    /// Returns whether a member is bound to an open connection. A dead one is not, although it stays a member
+    /// until its session expires.
+    fn is_connected(&self, group: &str, member_id: &str) -> bool {
+        self.connection_counts
+            .contains_key(&(group.to_owned(), member_id.to_owned()))
+    }
+
+    /// Iterates over the ids of a group's members that are bound to a connection.
+    fn bound<'a>(&'a self, connection: Connection, group: &'a str) -> impl Iterator<Item = &'a str> {
+        let state = self.connections.get(&connection).into_iter();
+        state
+            .flat_map(|state| &state.bound)
+            .filter(move |(of, _)| of == group)
+            .map(|(_, member_id)| member_id.as_str())
+    }
+}
+
+/// Logs which client library a member is taken for, if the member is new or that is about to change.
+pub(super) fn log_client_profile(group: &mut GroupEdit<'_, '_>, member: &Member) {
+    let old = group.view().member(&member.member_id);
+    if old.is_none_or(|old| old.member.recognised() != member.recognised()) {
+        group.notice(client_profile::introduction(member));
+    }
+}
+
+fn is_same_client(member: &Member, caller: &Caller) -> bool {
+    member.client_id == caller.client_id && member.client_host == caller.host
+}
+
+#[cfg(test)]
+impl Clients {
+    pub(super) fn connections_known(&self) -> usize {
+        self.connections.len()
+    }
+
+    /// Returns whether `connection_counts` agrees with the connections.
+    pub(super) fn is_consistent(&self) -> bool {
+        let mut counted: BTreeMap<MemberKey, usize> = BTreeMap::new();
+        for member in self.connections.values().flat_map(|state| &state.bound) {
+            *counted.entry(member.clone()).or_default() += 1;
+        }
+        counted == self.connection_counts
+    }
+
+    pub(super) fn members_on(&self, connection: Connection) -> usize {
+        self.connections
+            .get(&connection)
+            .map_or(0, |state| state.bound.len())
+    }
+
+    pub(super) fn may_still_ask(&self, group: &str, member_id: &str, tp: TopicPartition) -> bool {
+        self.pending_fetches.of_member(group, member_id).may_include(&tp)
+    }
+}

@@ -1,0 +1,78 @@
+//! An operator's requests to the planner: a dry run, a split or a merge.
+
+use std::collections::BTreeSet;
+
+use super::{CountWanted, counts_wanted};
+use crate::elastic::ownership::Ownership;
+use crate::elastic::{self, Decision, Refusal, Snapshot};
+use crate::group::model::{GroupEdit, TopicPartition};
+
+/// An admin request to the planner.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Order {
+    /// Do what the planner would do now.
+    Plan,
+    /// Split a partition for the idle members, however small its backlog and however recent its last split.
+    Split(TopicPartition),
+    /// Merge the slices of a partition, however busy it is.
+    Merge(TopicPartition),
+}
+
+/// The result of an admin request.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Ordered {
+    /// The decisions. They were applied, unless the request was a dry run.
+    pub decisions: Vec<Decision>,
+    /// The planner's refusals.
+    pub refusals: Vec<Refusal>,
+    /// The records to count first. If there are any, nothing was applied: count them and repeat the request.
+    pub wanted: BTreeSet<CountWanted>,
+}
+
+impl Order {
+    /// Asks the planner what to do about this request. Applies nothing.
+    pub(crate) fn plan(
+        self,
+        group: &GroupEdit<'_, '_>,
+        ownership: &Ownership,
+        mut snapshot: Snapshot,
+    ) -> Ordered {
+        lift_limits(&mut snapshot, self);
+        let mut plan = elastic::plan(&snapshot);
+        if let Self::Split(tp) | Self::Merge(tp) = self {
+            plan.decisions.retain(|decision| {
+                let mut moves = decision.change.moves.iter();
+                moves.any(|one| (one.of.topic, one.of.partition) == tp)
+            });
+        }
+        let uncounted = plan.uncounted.iter().map(|one| (one.topic, one.partition));
+        Ordered {
+            wanted: counts_wanted(group.view(), ownership, group.topics(), uncounted),
+            decisions: plan.decisions,
+            refusals: plan.refusals,
+        }
+    }
+}
+
+/// Lets an admin request override thresholds, cooldowns and a pause, and nothing else.
+fn lift_limits(snapshot: &mut Snapshot, order: Order) {
+    let tp = match order {
+        Order::Plan => return,
+        Order::Split(tp) | Order::Merge(tp) => tp,
+    };
+    snapshot.paused = false;
+    let Some(topic) = snapshot.topics.get_mut(&tp.0) else {
+        return;
+    };
+    topic.settings.split_min_remaining = 1;
+    topic.settings.split_cooldown_ms = 0;
+    topic.settings.steal_min_remaining = 1;
+    topic.settings.steal_min_ms = 0;
+    topic.divided_ms = None;
+    if let Order::Merge(_) = order
+        && let Some(partition) = topic.partitions.get_mut(&tp.1)
+    {
+        topic.settings.merge_delay_ms = 0;
+        partition.quiet_since_ms = Some(snapshot.now.mono_ms);
+    }
+}

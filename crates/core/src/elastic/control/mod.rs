@@ -1,0 +1,273 @@
+//! When the planner runs for a group, what it sees, and the record of what it decides.
+//!
+//! - Here: the schedule, the times that cooldowns and merge delays count from, and entries of the decision log.
+//! - `snapshot`: the planner's view of a group.
+//! - `admin`, `skip`: an operator's requests.
+//!
+//! The steps of one planning round are in [`Coordinator::plan`](crate::group::Coordinator::plan), because the group
+//! epoch may have to be raised between them.
+
+mod admin;
+mod skip;
+mod snapshot;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+pub use admin::{Order, Ordered};
+pub use skip::NotSkipped;
+pub use snapshot::Counts;
+
+use super::ownership::Ownership;
+use super::partition_map::PartitionMap;
+use super::{Change, Decision, DecisionLog, Entry, How, Kind, Mode, Reading, Refusal, Snapshot};
+use crate::cursor::{Cursor, Pieces};
+use crate::group::hooks::Rebalance;
+use crate::group::model::{GroupEdit, GroupView, Model, TopicPartition};
+use crate::group::{GroupChange, Topics};
+use crate::ids::{Now, Offset, TopicId};
+
+/// Records to count before the planner can decide: those of a partition, by slot, from an offset to the log end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct CountWanted {
+    /// The topic.
+    pub topic: TopicId,
+    /// The partition.
+    pub partition: i32,
+    /// The first offset to count.
+    pub from: Offset,
+}
+
+/// The volatile state of planning for all groups. All times are monotonic milliseconds.
+#[derive(Debug, Default)]
+pub(crate) struct Control {
+    groups: BTreeMap<String, GroupPlanning>,
+    splits: PartitionMap<SplitTimes>,
+    /// The earliest `next_round_ms` of the groups that the planner watches.
+    next_round_ms: Option<u64>,
+}
+
+#[derive(Debug, Default)]
+struct GroupPlanning {
+    /// When the next round is due; `None`: at once.
+    next_round_ms: Option<u64>,
+    /// When each topic was last split.
+    split_ms: BTreeMap<TopicId, u64>,
+    /// When the planner last placed a whole partition.
+    balanced_ms: Option<u64>,
+    /// How often each refusal in the decision log was repeated, by its id.
+    repeats: BTreeMap<u64, u64>,
+}
+
+#[derive(Debug, Default)]
+struct SplitTimes {
+    /// Since when the partition has had no remaining records.
+    quiet_since_ms: Option<u64>,
+    /// Since when it has had slots without an owner.
+    unowned_since_ms: Option<u64>,
+}
+
+impl Control {
+    /// Returns when the next planning round is due, or `None` if the planner watches no group.
+    pub(crate) fn next_round_ms(&self) -> Option<u64> {
+        self.next_round_ms
+    }
+
+    /// Makes a planning round for the group due at once.
+    pub(crate) fn plan_soon(&mut self, group: &mut GroupEdit<'_, '_>) {
+        if let Some(state) = self.groups.get_mut(group.id) {
+            state.next_round_ms = None;
+        }
+        group.effects().plan_soon = true;
+    }
+
+    pub(crate) fn is_due(&self, group: &str, now: Now) -> bool {
+        let at_ms = self.groups.get(group).and_then(|state| state.next_round_ms);
+        at_ms.is_none_or(|at_ms| at_ms <= now.mono_ms)
+    }
+
+    /// Schedules the next round of a group.
+    pub(crate) fn schedule(&mut self, group: &str, at_ms: u64) {
+        self.group_mut(group).next_round_ms = Some(at_ms);
+    }
+
+    /// Sets [`Self::next_round_ms`] to the earliest round of these groups.
+    pub(crate) fn schedule_earliest(&mut self, groups: &[String]) {
+        let rounds = groups
+            .iter()
+            .filter_map(|group| self.groups.get(group)?.next_round_ms);
+        self.next_round_ms = rounds.min();
+    }
+
+    /// Updates the times that a snapshot shows to have started or ended, and drops what is kept about deleted
+    /// topics and about entries that have left the decision log.
+    pub(crate) fn observe(&mut self, group: GroupView<'_>, snapshot: &Snapshot) {
+        let since = |before: Option<u64>, is_so: bool| is_so.then(|| before.unwrap_or(snapshot.now.mono_ms));
+        for (topic, view) in &snapshot.topics {
+            for (partition, view) in &view.partitions {
+                if let Reading::Divided(split) = &view.reading {
+                    let times = self.splits.get_or_default(group.id, (*topic, *partition));
+                    times.quiet_since_ms = since(times.quiet_since_ms, view.remaining() == 0);
+                    times.unowned_since_ms = since(times.unowned_since_ms, split.has_loose());
+                }
+            }
+        }
+        let log = group.model.decisions().get(group.id);
+        let oldest = log.and_then(|log| log.entries().next()).map(|(number, _)| number);
+        let state = self.group_mut(group.id);
+        state
+            .split_ms
+            .retain(|topic, _| snapshot.topics.contains_key(topic));
+        state
+            .repeats
+            .retain(|number, _| oldest.is_some_and(|oldest| *number >= oldest));
+    }
+
+    /// Adds a decision to the decision log. Returns its id.
+    pub(crate) fn record_decision(group: &mut GroupEdit<'_, '_>, decision: Decision) -> u64 {
+        group.notice(decision.sentence());
+        let number = group.model().decisions().next_number(decision.at_ms);
+        group.record(GroupChange::Decided {
+            group: group.id.to_owned(),
+            decision: Box::new(decision),
+        });
+        number
+    }
+
+    /// Starts the moves of a decision, and the cooldowns that follow from it.
+    pub(crate) fn apply(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        ownership: &mut Ownership,
+        change: &Change,
+    ) -> Rebalance {
+        let (now_ms, state) = (group.now().mono_ms, self.group_mut(group.id));
+        for one in &change.moves {
+            if matches!(change.kind, Kind::Split | Kind::Steal | Kind::Isolate) {
+                state.split_ms.insert(one.of.topic, now_ms);
+            }
+            if one.how == How::Assign {
+                state.balanced_ms = Some(now_ms);
+            }
+        }
+        ownership.apply_change(group, change)
+    }
+
+    /// Adds a refusal to the decision log if it is new. A repeat is only counted.
+    pub(crate) fn record_refusal(&mut self, group: &mut GroupEdit<'_, '_>, refusal: Refusal) {
+        let log = group.model().decisions().get(group.id);
+        if let Some(number) = log.and_then(|log| log.repeated(&refusal)) {
+            group.count_repeated_refusal(&refusal.why_not);
+            let repeats = self.group_mut(group.id).repeats.entry(number).or_default();
+            *repeats = repeats.saturating_add(1);
+            return;
+        }
+        group.record(GroupChange::Refused {
+            group: group.id.to_owned(),
+            refusal: Box::new(refusal),
+        });
+    }
+
+    /// Iterates over a group's decision log, oldest first: id, entry, and how often a refusal was repeated.
+    pub(crate) fn decisions<'a>(
+        &'a self,
+        model: &'a Model,
+        group: &str,
+    ) -> impl DoubleEndedIterator<Item = (u64, &'a Entry, u64)> + use<'a> {
+        let entries = model.decisions().get(group).map(DecisionLog::entries);
+        let repeats = self.groups.get(group).map(|state| &state.repeats);
+        entries.into_iter().flatten().map(move |(number, entry)| {
+            let repeats = repeats.and_then(|repeats| repeats.get(&number));
+            (number, entry, repeats.copied().unwrap_or(0))
+        })
+    }
+
+    /// Pauses or resumes the planner for a group. Returns whether the group exists.
+    pub(crate) fn set_paused(&mut self, group: &mut GroupEdit<'_, '_>, paused: bool) -> bool {
+        let was_paused = group.view().state.map(|state| state.paused);
+        if was_paused == Some(!paused) {
+            group.record(GroupChange::Paused {
+                group: group.id.to_owned(),
+                paused,
+            });
+            self.plan_soon(group);
+        }
+        was_paused.is_some()
+    }
+
+    pub(super) fn forget_split(&mut self, group: &str, tp: TopicPartition) {
+        self.splits.remove(group, tp);
+    }
+
+    pub(super) fn forget_group(&mut self, group: &str) {
+        self.groups.remove(group);
+        self.splits.remove_group(group);
+    }
+
+    fn group_mut(&mut self, group: &str) -> &mut GroupPlanning {
+        self.groups.entry(group.to_owned()).or_default()
+    }
+}
+
+/// Returns the groups that the planner watches: broker-assigned ones with several members or a split.
+pub(crate) fn watched_groups(model: &Model, ownership: &Ownership) -> Vec<String> {
+    let watched = model.views().filter(|group| {
+        let consumer = group.consumer();
+        consumer.is_some_and(|consumer| consumer.members.len() > 1 || has_splits(*group, ownership))
+    });
+    watched.map(|group| group.id.to_owned()).collect()
+}
+
+/// Returns whether there can be anything to decide: a partition of the group is split, or one of its topics may be.
+pub(crate) fn concerns_planner(group: GroupView<'_>, ownership: &Ownership, topics: &dyn Topics) -> bool {
+    if has_splits(group, ownership) {
+        return true;
+    }
+    // Every partition that is not shared is in a member's target assignment.
+    let read: BTreeSet<&TopicId> = group.members().flat_map(|state| state.target.keys()).collect();
+    read.into_iter()
+        .any(|topic| topics.elastic_mode(group.id, *topic) == Mode::Slices)
+}
+
+/// Returns the counts that make a snapshot of these partitions exact: one for each offset at which slots resume.
+pub(crate) fn counts_wanted(
+    group: GroupView<'_>,
+    ownership: &Ownership,
+    topics: &dyn Topics,
+    partitions: impl IntoIterator<Item = TopicPartition>,
+) -> BTreeSet<CountWanted> {
+    let mut wanted = BTreeSet::new();
+    for tp @ (topic, partition) in partitions {
+        let mut want = |from| {
+            wanted.insert(CountWanted {
+                topic,
+                partition,
+                from,
+            })
+        };
+        match group.cursor(tp) {
+            None => {}
+            Some(Cursor::Plain(unsplit)) => {
+                want(unsplit.offset.max(topics.log_start(topic, partition)));
+            }
+            Some(Cursor::Divided(split)) => ownership.positions(group).with_live(tp, |live| {
+                let (chains, unowned) = (split.view(live), split.grantable(live));
+                let owned = chains.iter().flat_map(|chain| {
+                    let in_transit = chain.transits.iter().map(|transit| &transit.pieces);
+                    in_transit.chain([&chain.movable])
+                });
+                for (from, _) in owned.chain([&unowned]).flat_map(Pieces::iter) {
+                    want(from);
+                }
+            }),
+        }
+    }
+    wanted
+}
+
+/// Returns whether a partition of the group is split or about to be.
+fn has_splits(group: GroupView<'_>, ownership: &Ownership) -> bool {
+    group
+        .consumer()
+        .is_some_and(|consumer| !consumer.shared.is_empty())
+        || ownership.has_splits(group.id)
+}

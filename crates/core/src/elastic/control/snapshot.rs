@@ -1,0 +1,363 @@
+//! Builds the planner's [`Snapshot`] of a group.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use anabranch_wire::slot::Slot;
+
+use super::Control;
+use crate::cursor::{ChainState, ChainView, Divided, Pieces, Rewound};
+use crate::elastic::clients::{Clients, member_eligibility};
+use crate::elastic::delivery::Delivery;
+use crate::elastic::ownership::{Ownership, largest_usable_id, places_by_load, whole_owner};
+use crate::elastic::{
+    DividedView, Eligibility, Loose, MemberState, MemberView, PartitionView, PlainView, Reading, SetAside,
+    ShareCounts, ShareView, SlotCounts, Snapshot, TopicView, Transit,
+};
+use crate::group::model::{GroupEdit, GroupView, TopicPartition};
+use crate::group::state::Sharing;
+use crate::group::{LEAVE_FOR_A_WHILE, Subscriptions, Topics};
+use crate::ids::{Now, Offset, TopicId};
+use crate::slots::SlotSet;
+
+/// A source of record counts by slot.
+pub trait Counts {
+    /// The records of a partition by slot, from an offset to the end of its log; `None` if they were not counted.
+    fn records_from(&self, topic: TopicId, partition: i32, from: Offset) -> Option<SlotCounts>;
+}
+
+impl Control {
+    /// Builds the snapshot of a broker-assigned group, and tells `delivery` in which state each member is.
+    pub(crate) fn snapshot(
+        &self,
+        group: &GroupEdit<'_, '_>,
+        (clients, ownership, delivery): (&Clients, &Ownership, &mut Delivery),
+        subscriptions: Subscriptions,
+        counts: &dyn Counts,
+    ) -> Snapshot {
+        let (now, view) = (group.now(), group.view());
+        let sources = Sources {
+            group: view,
+            now,
+            topics: group.topics(),
+            counts,
+            control: self,
+            ownership,
+            delivery,
+        };
+        let mut snapshot = sources.without_members(&subscriptions);
+        let indistinct = clients.indistinct(view);
+        for (id, topics) in subscriptions {
+            let Some(member) = view.member(&id) else {
+                continue;
+            };
+            let load = Load::of(view, &id, &snapshot, delivery);
+            let state = match member.current.epoch {
+                LEAVE_FOR_A_WHILE => MemberState::Away,
+                _ => load.state(),
+            };
+            let activity = delivery.observe_member(now.mono_ms, view.id, &id, state, load.uncommitted > 0);
+            let member = MemberView {
+                state: activity.state,
+                since_ms: activity.since_ms,
+                is_static: member.member.instance_id.is_some(),
+                eligibility: match member_eligibility(member, &indistinct) {
+                    Ok(()) => Eligibility::Yes,
+                    Err(why) => Eligibility::No(why.text),
+                },
+                topics,
+                rate: activity.rate,
+                commits: activity.commits,
+                uncommitted_ms: activity.uncommitted_ms,
+            };
+            snapshot.members.insert(id, member);
+        }
+        snapshot
+    }
+}
+
+/// Everything that the views of topics and partitions are read from.
+struct Sources<'a> {
+    group: GroupView<'a>,
+    now: Now,
+    topics: &'a dyn Topics,
+    counts: &'a dyn Counts,
+    control: &'a Control,
+    ownership: &'a Ownership,
+    delivery: &'a Delivery,
+}
+
+impl Sources<'_> {
+    /// Builds a snapshot of the topics that members subscribe to or that the group has offsets in.
+    fn without_members(&self, subscriptions: &Subscriptions) -> Snapshot {
+        let group = self.group;
+        let committed = group.state.into_iter().flat_map(|state| state.cursors.keys());
+        let subscribed = subscriptions.values().flatten().copied();
+        let ids: BTreeSet<TopicId> = subscribed.chain(committed.map(|(topic, _)| *topic)).collect();
+        Snapshot {
+            now: self.now,
+            settings: self.topics.elastic_group(group.id),
+            balanced_ms: self
+                .control
+                .groups
+                .get(group.id)
+                .and_then(|state| state.balanced_ms),
+            dealt_by_number: !places_by_load(group),
+            paused: group.state.is_some_and(|state| state.paused),
+            topics: ids
+                .into_iter()
+                .filter_map(|id| Some((id, self.topic(id)?)))
+                .collect(),
+            ..Snapshot::default()
+        }
+    }
+
+    fn topic(&self, topic: TopicId) -> Option<TopicView> {
+        let (group, found) = (self.group, self.topics.by_id(topic)?);
+        let closed = self.ownership.positions(group).closed_queues(self.topics, topic);
+        let largest_id = largest_usable_id(group);
+        let mut partitions = BTreeMap::new();
+        for partition in 0..found.partitions {
+            let tp = (topic, partition);
+            // A closed queue matters only while it is split, since that has to end.
+            if closed.contains(&partition) && !group.is_split(tp) {
+                continue;
+            }
+            let (reading, is_moving) = match group.split_cursor(tp) {
+                Some(split) => (Reading::Divided(self.split(tp, split)), false),
+                None => {
+                    let (owner, is_moving) = whole_owner(group, tp);
+                    (Reading::Plain(self.unsplit(tp, owner)), is_moving)
+                }
+            };
+            let mut sharing = group.sharers(tp).into_iter().flat_map(BTreeMap::values);
+            let view = PartitionView {
+                reading,
+                ids_left: match group.model.slice_ids(tp) {
+                    Some(pool) => pool.left(largest_id, self.now.wall_ms),
+                    None => largest_id.get(),
+                },
+                quiet_since_ms: self
+                    .control
+                    .splits
+                    .get(group.id, tp)
+                    .and_then(|split| split.quiet_since_ms),
+                awaits_yield: is_moving || sharing.any(|sharing| *sharing == Sharing::Yields),
+            };
+            partitions.insert(partition, view);
+        }
+        let state = self.control.groups.get(group.id);
+        Some(TopicView {
+            name: found.name.to_owned(),
+            settings: self.topics.elastic(group.id, topic),
+            excluded: self.topics.excluded_from_division(topic),
+            divided_ms: state.and_then(|state| state.split_ms.get(&topic).copied()),
+            partitions,
+        })
+    }
+
+    fn unsplit(&self, tp: TopicPartition, holder: Option<String>) -> PlainView {
+        let log: Range<Offset> = self.topics.log_start(tp.0, tp.1)..self.topics.log_end(tp.0, tp.1);
+        // Without a committed offset there is no position to split at.
+        let Some(committed) = self.ownership.positions(self.group).lowest(tp) else {
+            return PlainView {
+                holder,
+                without_position: !log.is_empty(),
+                ..PlainView::default()
+            };
+        };
+        let from = committed.max(log.start);
+        PlainView {
+            holder,
+            remaining: u64::try_from(log.end.saturating_sub(from)).unwrap_or(0),
+            counts: self.counts.records_from(tp.0, tp.1, from),
+            without_position: false,
+        }
+    }
+
+    fn split(&self, tp: TopicPartition, split: &Divided) -> DividedView {
+        let (group, now_ms) = (self.group, self.now.mono_ms);
+        let end = self.topics.log_end(tp.0, tp.1);
+        let positions = self.ownership.positions(group);
+        let searches = self.delivery.searches(group, self.ownership, tp);
+        let count = |pieces: &Pieces| count_pieces(tp, pieces, self.counts);
+        let mut view = DividedView {
+            one_position: positions.with_live(tp, |live| split.resume(live).len() <= 1),
+            ..DividedView::default()
+        };
+        for chain in positions
+            .chains(tp)
+            .iter()
+            .filter(|chain| chain.state == ChainState::Held)
+        {
+            let mut slice = slice_view(chain, end, &count);
+            slice.returned_ms = self.ownership.returned_ms(group.id, tp, &chain.member);
+            if let Some(searches) = &searches {
+                slice.holds_suspect = searches.holds_suspect(chain.chain);
+                slice.stuck = searches.stuck(now_ms, chain.chain);
+            }
+            view.shares.insert(chain.member.clone(), slice);
+            for transit in &chain.transits {
+                let slots = transit.pieces.slots();
+                view.transits.push(Transit {
+                    target: self.ownership.grants().main_receiver(group.id, tp, &slots),
+                    slots,
+                    source: chain.member.clone(),
+                    since_ms: transit.since_ms,
+                    remaining: estimate(&transit.pieces, end, count(&transit.pieces).as_ref()),
+                });
+            }
+        }
+        let set_aside = searches
+            .map(|searches| searches.set_aside(now_ms))
+            .unwrap_or_default();
+        view.loose = self.unowned(
+            tp,
+            positions.with_live(tp, |live| split.grantable(live)),
+            set_aside,
+        );
+        view
+    }
+
+    /// Sorts the slots without an owner into parts: each pending grant, each slot that is set aside, and the rest.
+    fn unowned(&self, tp: TopicPartition, mut left: Pieces, set_aside: Vec<(Slot, SetAside)>) -> Vec<Loose> {
+        let end = self.topics.log_end(tp.0, tp.1);
+        let times = self.control.splits.get(self.group.id, tp);
+        let since_ms = times.and_then(|times| times.unowned_since_ms).unwrap_or(0);
+        let mut parts = Vec::new();
+        let mut take = |slots: &SlotSet, receiver: Option<&String>, set_aside| {
+            let pieces = left.restricted(slots);
+            left.remove(slots);
+            if pieces.is_empty() {
+                return;
+            }
+            let counts = count_pieces(tp, &pieces, self.counts);
+            parts.push(Loose {
+                slots: pieces.slots(),
+                promised: receiver.cloned(),
+                since_ms,
+                remaining: estimate(&pieces, end, counts.as_ref()),
+                counts,
+                set_aside,
+            });
+        };
+        for (member_id, slots) in self.ownership.grants().of_partition(self.group.id, tp) {
+            take(slots, Some(member_id), None);
+        }
+        for (slot, aside) in set_aside {
+            take(&[slot].into_iter().collect(), None, Some(aside));
+        }
+        take(&SlotSet::all(), None, None);
+        parts
+    }
+}
+
+/// The work of one member, over all its partitions and slices.
+#[derive(Default)]
+struct Load {
+    holdings: usize,
+    /// Holdings with remaining records, and how many of those the member has paused.
+    with_work: usize,
+    paused: usize,
+    remaining: u64,
+    uncommitted: u64,
+    /// It may have more to do than `remaining` says.
+    is_unknown: bool,
+    /// It is stalled at a slow record.
+    is_stuck: bool,
+}
+
+impl Load {
+    fn of(group: GroupView<'_>, member_id: &str, snapshot: &Snapshot, delivery: &Delivery) -> Self {
+        let mut load = Self::default();
+        for (topic, view) in &snapshot.topics {
+            for (partition, view) in &view.partitions {
+                let tp = (*topic, *partition);
+                match &view.reading {
+                    Reading::Plain(unsplit) if group.is_owner(tp, member_id) => {
+                        load.holdings += 1;
+                        load.with_work += usize::from(unsplit.remaining > 0);
+                        load.remaining = load.remaining.saturating_add(unsplit.remaining);
+                        load.is_unknown |= unsplit.without_position;
+                    }
+                    Reading::Plain(_) => {}
+                    Reading::Divided(split) => {
+                        if let Some(slice) = split.shares.get(member_id) {
+                            let has_work = slice.remaining > 0;
+                            load.holdings += usize::from(!slice.slots.is_empty() || has_work);
+                            load.with_work += usize::from(has_work);
+                            load.is_stuck |= slice.stuck.is_some();
+                            load.paused +=
+                                usize::from(has_work && delivery.is_paused(group.id, tp, member_id));
+                            load.remaining = load.remaining.saturating_add(slice.remaining);
+                            load.uncommitted = load.uncommitted.saturating_add(slice.handed_out);
+                        }
+                    }
+                }
+            }
+        }
+        load
+    }
+
+    fn state(&self) -> MemberState {
+        match () {
+            () if self.holdings == 0 => MemberState::Idle,
+            () if self.remaining == 0 && !self.is_unknown => MemberState::Drained,
+            () if self.is_stuck => MemberState::Stuck,
+            () if self.with_work > 0 && self.paused == self.with_work => MemberState::Paused,
+            () => MemberState::Busy,
+        }
+    }
+}
+
+fn slice_view(chain: &ChainView, end: Offset, count: &dyn Fn(&Pieces) -> Option<SlotCounts>) -> ShareView {
+    let by_slot = chain.undone.by_slot.iter();
+    let handed_out = by_slot.map(|(slot, records)| (*slot, u64::from(*records)));
+    let listed: u64 = handed_out.clone().map(|(_, records)| records).sum();
+    let undone = listed.saturating_add(chain.undone.unlisted);
+    let is_done = undone == 0 && !chain.undone.and_more && chain.undone_from.is_none_or(|from| from >= end);
+    let counts = count(&chain.movable);
+    let movable = match is_done {
+        true => 0,
+        false => estimate(&chain.movable, end, counts.as_ref()),
+    };
+    let estimated_from = chain.movable.lowest().filter(|_| counts.is_none() && !is_done);
+    let movable_max = estimated_from.and_then(|from| u64::try_from(end.saturating_sub(from)).ok());
+    ShareView {
+        slots: chain.movable.slots(),
+        remaining: movable.saturating_add(undone),
+        handed_out: undone,
+        underestimate_max: movable_max.map_or(0, |most| most.saturating_sub(movable)),
+        counts: counts.map(|movable| ShareCounts {
+            movable,
+            handed_out: SlotCounts::exact(handed_out),
+        }),
+        chain_full: !chain.has_room,
+        rewound: chain.rewound != Rewound::No,
+        blind: chain.is_blind,
+        returned_ms: None,
+        holds_suspect: false,
+        stuck: None,
+    }
+}
+
+/// Returns the records of the pieces by slot, or `None` if they were not counted.
+fn count_pieces(tp: TopicPartition, pieces: &Pieces, counts: &dyn Counts) -> Option<SlotCounts> {
+    let mut each = pieces
+        .iter()
+        .map(|(from, slots)| Some(counts.records_from(tp.0, tp.1, from)?.only(slots)));
+    let first = each.next().unwrap_or_else(|| Some(SlotCounts::none()))?;
+    each.try_fold(first, |sum, counted| Some(sum.plus(&counted?)))
+}
+
+/// Returns the number of records in the pieces. Without counts, assumes that all slots have equally many.
+fn estimate(pieces: &Pieces, end: Offset, counted: Option<&SlotCounts>) -> u64 {
+    if let Some(counted) = counted {
+        return counted.total();
+    }
+    let of_all = anabranch_wire::slot::SLOTS as u64;
+    pieces.iter().fold(0, |sum, (from, slots)| {
+        let records = u64::try_from(end.saturating_sub(from)).unwrap_or(0);
+        sum.saturating_add(records.saturating_mul(slots.len() as u64).div_ceil(of_all))
+    })
+}

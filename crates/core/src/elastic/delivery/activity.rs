@@ -1,0 +1,201 @@
+//! What members are doing: how fast they work, how often they commit, and since when they are idle.
+//!
+//! All volatile. After a restart every member is new here, and the planner is cautious with what it does not know.
+
+use std::collections::BTreeMap;
+
+use super::average::{MEASURED_OVER_MS_MIN, mixed};
+use crate::elastic::{Commits, MemberState};
+
+/// The activity of members, by group and member id.
+#[derive(Debug, Default)]
+pub(in crate::elastic) struct Activities {
+    groups: BTreeMap<String, BTreeMap<String, Activity>>,
+}
+
+impl Activities {
+    pub(super) fn get(&self, group: &str, member_id: &str) -> Option<&Activity> {
+        self.groups.get(group)?.get(member_id)
+    }
+
+    pub(super) fn get_mut(&mut self, group: &str, member_id: &str) -> Option<&mut Activity> {
+        self.groups.get_mut(group)?.get_mut(member_id)
+    }
+
+    /// Returns a member's activity, which starts now if the member is new.
+    pub(in crate::elastic) fn get_or_start(
+        &mut self,
+        now_ms: u64,
+        group: &str,
+        member_id: &str,
+    ) -> &mut Activity {
+        let members = self.groups.entry(group.to_owned()).or_default();
+        members
+            .entry(member_id.to_owned())
+            .or_insert_with(|| Activity::new(now_ms))
+    }
+
+    pub(super) fn of_group(&self, group: &str) -> impl Iterator<Item = &Activity> {
+        self.groups.get(group).into_iter().flat_map(BTreeMap::values)
+    }
+
+    pub(super) fn forget_member(&mut self, group: &str, member_id: &str) {
+        if let Some(members) = self.groups.get_mut(group) {
+            members.remove(member_id);
+        }
+    }
+
+    pub(super) fn forget_group(&mut self, group: &str) {
+        self.groups.remove(group);
+    }
+}
+
+/// What is known of one member's work.
+#[derive(Clone, Debug)]
+pub(in crate::elastic) struct Activity {
+    /// What it is doing, and since when, in monotonic milliseconds.
+    pub(in crate::elastic) state: MemberState,
+    pub(in crate::elastic) since_ms: u64,
+    /// Its commits with progress.
+    pub(in crate::elastic) commits: Commits,
+    /// Records a second.
+    pub(in crate::elastic) rate: Option<u64>,
+    /// Since when it has had a record that it has not committed, and made no progress.
+    pub(in crate::elastic) uncommitted_ms: Option<u64>,
+    /// Records that it has committed.
+    done: u64,
+    /// `done` and the time when its rate was last measured.
+    measured: Option<(u64, u64)>,
+}
+
+impl Activity {
+    pub(in crate::elastic) fn new(now_ms: u64) -> Self {
+        Self {
+            state: MemberState::Idle,
+            since_ms: now_ms,
+            commits: Commits::default(),
+            rate: None,
+            uncommitted_ms: None,
+            done: 0,
+            measured: None,
+        }
+    }
+
+    /// Notes that records of slices were delivered to the member.
+    pub(super) fn delivered(&mut self, now_ms: u64, records: usize) {
+        if records > 0 {
+            self.uncommitted_ms.get_or_insert(now_ms);
+        }
+    }
+
+    /// Notes a commit that covers `records` more records. A commit of several partitions counts once.
+    pub(super) fn committed(&mut self, now_ms: u64, records: u64) {
+        self.done = self.done.saturating_add(records);
+        let commits = &mut self.commits;
+        if commits.last_ms == Some(now_ms) {
+            return;
+        }
+        commits.seen = commits.seen.saturating_add(1);
+        if let Some(last) = commits.last_ms {
+            // Having had nothing to do is not being slow to commit.
+            let between = now_ms.saturating_sub(self.uncommitted_ms.unwrap_or(last).max(last));
+            commits.interval_ms = Some(mixed(commits.interval_ms, between));
+        }
+        commits.last_ms = Some(now_ms);
+        self.uncommitted_ms = Some(now_ms);
+    }
+
+    /// Notes the first commit in a partition. The member's start is not known, so measuring starts only now.
+    pub(super) fn began(&mut self, now_ms: u64) {
+        self.commits.last_ms = Some(now_ms);
+        self.measured = Some((self.done, now_ms));
+    }
+
+    /// Notes the member's state, and whether records of slices are delivered to it and uncommitted.
+    pub(super) fn observe(&mut self, now_ms: u64, state: MemberState, has_uncommitted: bool) {
+        let (done, was_busy) = (self.done, self.state == MemberState::Busy);
+        let is_busy = state == MemberState::Busy;
+        match self.measured {
+            Some((_, at)) if now_ms.saturating_sub(at) < MEASURED_OVER_MS_MIN && state == self.state => {}
+            // Progress is seen at commits, and these may be rare: it is measured from one to another.
+            Some((before, _)) if done == before && is_busy && was_busy => {}
+            Some((before, at)) => {
+                let passed_ms = now_ms.saturating_sub(at).max(1);
+                if was_busy && done > before {
+                    let rate = (done - before).saturating_mul(1000) / passed_ms;
+                    self.rate = Some(mixed(self.rate, rate));
+                }
+                self.measured = Some((done, now_ms));
+            }
+            None => self.measured = Some((done, now_ms)),
+        }
+        if !has_uncommitted {
+            self.uncommitted_ms = None;
+        }
+        if state != self.state {
+            self.state = state;
+            self.since_ms = now_ms;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rate_is_measured_while_there_is_work() {
+        let mut activity = Activity::new(0);
+        activity.observe(0, MemberState::Busy, false);
+        activity.delivered(0, 500);
+        activity.committed(1_000, 200);
+        activity.observe(1_000, MemberState::Busy, true);
+        assert_eq!(activity.rate, Some(200));
+        activity.committed(2_000, 300);
+        activity.observe(2_000, MemberState::Drained, false);
+        assert_eq!(activity.rate, Some(240), "300 more in a second, averaged");
+        activity.observe(9_000, MemberState::Busy, false);
+        assert_eq!(activity.rate, Some(240), "having nothing to do is not being slow");
+        assert_eq!(activity.since_ms, 9_000);
+    }
+
+    #[test]
+    fn the_rate_of_a_member_that_commits_rarely_is_that_of_the_time_between() {
+        let mut activity = Activity::new(0);
+        activity.observe(0, MemberState::Busy, true);
+        for second in 1..=20 {
+            let now_ms = second * 1_000;
+            if second % 5 == 0 {
+                activity.committed(now_ms, 5_000);
+            }
+            activity.observe(now_ms, MemberState::Busy, true);
+        }
+        assert_eq!(activity.rate, Some(1_000));
+        assert_eq!(activity.commits.interval_ms, Some(5_000));
+    }
+
+    #[test]
+    fn commits_have_an_interval_and_end_the_wait_for_one() {
+        let mut activity = Activity::new(0);
+        activity.delivered(10, 1);
+        assert_eq!(activity.uncommitted_ms, Some(10));
+        activity.committed(1_000, 1);
+        activity.committed(2_000, 1);
+        activity.committed(2_000, 1);
+        assert_eq!(
+            activity.commits.interval_ms,
+            Some(1_000),
+            "two partitions in one commit"
+        );
+        assert_eq!((activity.commits.seen, activity.uncommitted_ms), (2, Some(2_000)));
+        activity.observe(2_500, MemberState::Drained, false);
+        assert_eq!(activity.uncommitted_ms, None);
+        activity.delivered(60_000, 1);
+        activity.committed(61_000, 1);
+        assert_eq!(
+            activity.commits.interval_ms,
+            Some(1_000),
+            "having had nothing to commit is not being slow to commit"
+        );
+    }
+}

@@ -1,0 +1,186 @@
+//! A Fetch of a slice offset: where it reads, how much it may return, and the reservation of what it returns.
+
+use super::Delivery;
+use super::slow_record_search::Portion;
+use crate::cursor::{
+    Divided, Found, IdUse, Live, ReadPlan, Recall, Record, Refusal, Reserved, SliceId, SliceOffset,
+};
+use crate::elastic::ownership::Ownership;
+use crate::group::model::{GroupEdit, Model, TopicPartition};
+use crate::ids::Offset;
+
+/// What a Fetch of a slice offset is to do.
+#[derive(Clone, Debug)]
+pub enum SliceFetch {
+    /// The offset is out of range: its slice id never named a slice here, or did so too long ago.
+    Unknown,
+    /// No data and no error: wait as for a log without new records. The high watermark is the requested offset.
+    Silent,
+    /// Read these records.
+    Read(Box<SliceRead>),
+    /// The member's window is full until it commits: wait as for a log without new records.
+    Full(Box<SliceRead>),
+}
+
+/// The records to read for a Fetch of a slice offset.
+#[derive(Clone, Debug)]
+pub struct SliceRead {
+    /// The group that the slice belongs to.
+    pub group: String,
+    /// Where to read, and which records.
+    pub plan: ReadPlan,
+    /// Most records in the response. Delivered records cannot move to another member, so their number is bounded.
+    pub records_max: usize,
+    /// The response ends below this offset although the slice goes on, during a search for a slow record.
+    pub until: Option<Offset>,
+}
+
+/// A range that must be read again after a restart.
+#[derive(Clone, Debug)]
+pub struct SliceRecall {
+    /// The group.
+    pub group: String,
+    /// The topic and partition.
+    pub key: TopicPartition,
+    /// What to read.
+    pub recall: Recall,
+}
+
+impl Delivery {
+    /// Finds where a Fetch of a slice offset reads. Changes nothing.
+    pub(crate) fn locate(
+        &self,
+        model: &Model,
+        ownership: &Ownership,
+        tp: TopicPartition,
+        at: SliceOffset,
+    ) -> SliceFetch {
+        let (Some(id), Some(pool)) = (at.slice(), model.slice_ids(tp)) else {
+            return SliceFetch::Unknown;
+        };
+        let group = match pool.get(id) {
+            None => return SliceFetch::Unknown,
+            Some(IdUse::Retired { .. }) => return SliceFetch::Silent,
+            Some(IdUse::Taken { group }) => model.view(group),
+        };
+        let Some(split) = group.split_cursor(tp) else {
+            return SliceFetch::Silent;
+        };
+        ownership.positions(group).with_live(tp, |live| {
+            let Found::Read(plan) = split.locate(live, id, at.offset()) else {
+                return SliceFetch::Silent;
+            };
+            let (records_max, until) = self.bounds(group.id, tp, (split, live), &plan);
+            let read = Box::new(SliceRead {
+                group: group.id.to_owned(),
+                plan,
+                records_max: usize::try_from(records_max).unwrap_or(usize::MAX),
+                until,
+            });
+            match records_max {
+                0 => SliceFetch::Full(read),
+                _ => SliceFetch::Read(read),
+            }
+        })
+    }
+
+    /// Reserves the records that were read for a Fetch, up to `end`; see [`crate::cursor::Step::reserve`].
+    pub(crate) fn reserve(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        ownership: &mut Ownership,
+        tp: TopicPartition,
+        plan: &ReadPlan,
+        (records, end): (&[Record], Offset),
+    ) -> Result<Reserved, Refusal> {
+        let before = ownership.positions(group.view()).uncommitted(tp, plan.chain);
+        let reserved = ownership.edit_cursor(group, tp, |edit| edit.reserve(plan, records, end));
+        // A reservation changes no member's slice, so it wakes no fetch.
+        group.effects().moved.remove(&tp);
+        let reserved = reserved.unwrap_or(Err(Refusal::Stale))?;
+        let now_ms = group.now().mono_ms;
+        if let Some(chain) = group
+            .view()
+            .split_cursor(tp)
+            .and_then(|split| split.chain(plan.chain))
+        {
+            let delivered = records.partition_point(|record| record.offset < reserved.end);
+            let activity = self.activities.get_or_start(now_ms, group.id, chain.member());
+            activity.delivered(now_ms, delivered);
+            let flow = self
+                .flows
+                .get_or_start(now_ms, group.id, tp, chain.member(), &self.activities);
+            flow.delivered(now_ms, before);
+        }
+        self.slow_records.delivered(now_ms, group.id, tp, records);
+        Ok(reserved)
+    }
+
+    /// Returns the most records that a read may return, and the offset below which it must end.
+    ///
+    /// Records that the member was sent before do not count against it: the response was lost, or the client went
+    /// back.
+    fn bounds(
+        &self,
+        group: &str,
+        tp: TopicPartition,
+        (split, live): (&Divided, &Live),
+        plan: &ReadPlan,
+    ) -> (u64, Option<Offset>) {
+        let member_id = split.chain(plan.chain).map_or("", |chain| chain.member());
+        let flow = self.flows.get_or_initial(group, tp, member_id, &self.activities);
+        let is_repeated = split.is_repeated(live, plan);
+        let room = flow.room(if is_repeated {
+            0
+        } else {
+            split.outstanding(live, plan.chain)
+        });
+        let portion = self.slow_records.get(group, tp).map_or(Portion::All, |suspects| {
+            let is_uncommitted = |offset| !is_repeated && split.is_in_hand(live, plan.chain, offset);
+            suspects.portion(plan, flow.pace().commit_interval_ms(), is_uncommitted)
+        });
+        match portion {
+            Portion::Nothing => (0, None),
+            Portion::Until(until) => (room, Some(until)),
+            Portion::All => (room, None),
+        }
+    }
+}
+
+/// Gives a chain a fresh slice if its member went back while slots wait at its fence.
+pub(crate) fn refresh_fenced(
+    group: &mut GroupEdit<'_, '_>,
+    ownership: &mut Ownership,
+    tp: TopicPartition,
+    chain: SliceId,
+) {
+    let found = group.view().split_cursor(tp).and_then(|split| split.chain(chain));
+    if found.is_some_and(|found| !found.transits().is_empty()) {
+        ownership.edit_cursor(group, tp, |edit| edit.refresh(chain).ok());
+    }
+}
+
+/// Remembers that a slice has no records up to `to`, so that the next Fetch need not scan that range.
+pub(crate) fn note_searched(
+    group: &mut GroupEdit<'_, '_>,
+    ownership: &mut Ownership,
+    tp: TopicPartition,
+    plan: &ReadPlan,
+    to: Offset,
+) {
+    ownership.edit_cursor(group, tp, |edit| edit.memo(plan, to));
+}
+
+/// Gives the cursor the records of a range that was read again after a restart.
+pub(crate) fn recall_slice(
+    group: &mut GroupEdit<'_, '_>,
+    ownership: &mut Ownership,
+    wanted: &SliceRecall,
+    records: &[Record],
+) {
+    // A cursor that has changed meanwhile has no use for them.
+    ownership.edit_cursor(group, wanted.key, |edit| {
+        edit.recall(&wanted.recall, records).ok()
+    });
+    ownership.grant_pending(group, wanted.key);
+}

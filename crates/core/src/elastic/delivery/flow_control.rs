@@ -1,0 +1,132 @@
+//! The flow control windows of all members that read slices.
+
+use std::collections::BTreeMap;
+
+use super::activity::{Activities, Activity};
+use super::flow_window::{Flow, Pace};
+use crate::cursor::{ChainState, Divided, Live};
+use crate::elastic::partition_map::PartitionMap;
+use crate::group::model::TopicPartition;
+
+/// One window per group, split partition and member.
+#[derive(Debug, Default)]
+pub(in crate::elastic) struct FlowControl {
+    windows: PartitionMap<BTreeMap<String, Flow>>,
+}
+
+impl FlowControl {
+    pub(super) fn get(&self, group: &str, tp: TopicPartition, member_id: &str) -> Option<&Flow> {
+        self.windows.get(group, tp)?.get(member_id)
+    }
+
+    /// Returns a member's window, or the one that it would start with.
+    pub(super) fn get_or_initial(
+        &self,
+        group: &str,
+        tp: TopicPartition,
+        member_id: &str,
+        activities: &Activities,
+    ) -> Flow {
+        let known = self.get(group, tp, member_id).cloned();
+        known.unwrap_or_else(|| Flow::new(0, self.expected_pace(group, tp, member_id, activities)))
+    }
+
+    /// Returns a member's window, which starts now if it has none.
+    pub(super) fn get_or_start(
+        &mut self,
+        now_ms: u64,
+        group: &str,
+        tp: TopicPartition,
+        member_id: &str,
+        activities: &Activities,
+    ) -> &mut Flow {
+        let pace = match self.get(group, tp, member_id) {
+            Some(flow) => flow.pace(),
+            None => self.expected_pace(group, tp, member_id, activities),
+        };
+        let windows = self.windows.get_or_default(group, tp);
+        windows
+            .entry(member_id.to_owned())
+            .or_insert_with(|| Flow::new(now_ms, pace))
+    }
+
+    /// Widens the full windows of a partition where that is due, and drops those of members that hold no chain.
+    /// Returns whether a member may get more records now.
+    pub(super) fn review(
+        &mut self,
+        now_ms: u64,
+        group: &str,
+        tp: TopicPartition,
+        (split, live): (&Divided, &Live),
+        activities: &Activities,
+    ) -> bool {
+        let held = split
+            .chains()
+            .filter(|(_, chain)| chain.state() == ChainState::Held);
+        let uncommitted: BTreeMap<&str, u64> = held
+            .map(|(name, chain)| (chain.member(), split.outstanding(live, name)))
+            .collect();
+        // After a restart a member's window may be full before the broker has seen a request of it.
+        for (member_id, _) in uncommitted.iter().filter(|(_, records)| **records > 0) {
+            self.get_or_start(now_ms, group, tp, member_id, activities);
+        }
+        let mut has_room = false;
+        self.windows.get_or_default(group, tp).retain(|member_id, flow| {
+            let records = uncommitted.get(member_id.as_str());
+            has_room |= records.is_some_and(|records| flow.review(now_ms, *records));
+            records.is_some()
+        });
+        has_room
+    }
+
+    pub(super) fn forget_split(&mut self, group: &str, tp: TopicPartition) {
+        self.windows.remove(group, tp);
+    }
+
+    pub(super) fn forget_group(&mut self, group: &str) {
+        self.windows.remove_group(group);
+    }
+
+    /// Estimates the pace of a member that has committed nothing of the partition yet: its own from before the
+    /// split, else the mean of the partition's other readers, else that of the group.
+    fn expected_pace(
+        &self,
+        group: &str,
+        tp: TopicPartition,
+        member_id: &str,
+        activities: &Activities,
+    ) -> Pace {
+        let measured = |activity: &Activity| Pace {
+            rate: activity.rate.map(|rate| rate.saturating_mul(1_000)),
+            interval_ms: activity.commits.interval_ms,
+        };
+        let own = activities.get(group, member_id).map(measured).unwrap_or_default();
+        let windows = self.windows.get(group, tp).into_iter().flatten();
+        let of_partition: Vec<Pace> = windows.map(|(_, flow)| flow.pace()).collect();
+        let of_group: Vec<Pace> = activities.of_group(group).map(measured).collect();
+        let estimate = |field: fn(&Pace) -> Option<u64>| {
+            field(&own)
+                .or_else(|| mean(&of_partition, field))
+                .or_else(|| mean(&of_group, field))
+        };
+        Pace {
+            rate: estimate(|pace| pace.rate),
+            interval_ms: estimate(|pace| pace.interval_ms),
+        }
+    }
+
+    #[cfg(test)]
+    pub(in crate::elastic) fn windows_mut(
+        &mut self,
+        group: &str,
+        tp: TopicPartition,
+    ) -> &mut BTreeMap<String, Flow> {
+        self.windows.get_or_default(group, tp)
+    }
+}
+
+fn mean(paces: &[Pace], field: fn(&Pace) -> Option<u64>) -> Option<u64> {
+    let known: Vec<u64> = paces.iter().filter_map(field).collect();
+    let sum = known.iter().fold(0, |sum: u64, one| sum.saturating_add(*one));
+    sum.checked_div(known.len() as u64)
+}

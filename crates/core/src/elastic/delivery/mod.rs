@@ -1,0 +1,209 @@
+//! The delivery of slices: all that a Fetch reads or changes, and the offset commits that let it go on.
+//!
+//! - `fetch`: where a Fetch of a slice offset reads, and how much. The records that it returns are reserved in the
+//!   cursor through [`Ownership`], before the response leaves.
+//! - `activity`: how fast each member works and how often it commits.
+//! - `flow_control`: how many records a member may have delivered and uncommitted; `flow_window` has the rules.
+//! - `slow_records`: records that take a member longer than its group waits; `slow_record_search` has the rules.
+//! - `fetch_watchdog`: members that do not fetch the slices that they hold.
+//!
+//! All of it is volatile, and none of it bears on order or loss.
+
+mod activity;
+mod average;
+mod fetch;
+mod fetch_watchdog;
+mod flow_control;
+mod flow_window;
+mod slow_record_search;
+mod slow_records;
+
+pub(super) use activity::Activity;
+pub use fetch::{SliceFetch, SliceRead, SliceRecall};
+pub(crate) use fetch::{note_searched, recall_slice, refresh_fenced};
+#[cfg(test)]
+pub(super) use flow_window::{Flow, Pace};
+
+use super::ownership::Ownership;
+use super::{MemberState, Snapshot};
+use crate::cursor::{Committed, Cursor, Note, Plain, SliceId};
+use crate::group::hooks::{Committer, Rebalance};
+use crate::group::model::{GroupEdit, GroupView, TopicPartition};
+use crate::group::state::Current;
+use crate::ids::{Now, Offset};
+use activity::Activities;
+use fetch_watchdog::FetchWatchdog;
+use flow_control::FlowControl;
+use slow_records::SlowRecords;
+
+/// The volatile state of delivery in all groups.
+#[derive(Debug, Default)]
+pub(crate) struct Delivery {
+    activities: Activities,
+    flows: FlowControl,
+    slow_records: SlowRecords,
+    watchdog: FetchWatchdog,
+}
+
+impl Delivery {
+    /// Applies a member's commit of an offset in a slice.
+    pub(super) fn commit_slice(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        ownership: &mut Ownership,
+        Committer { member_id, epoch, .. }: Committer<'_>,
+        tp: TopicPartition,
+        (slice, offset): (SliceId, Offset),
+        commit: &Plain,
+    ) {
+        let note = Note {
+            metadata: commit.metadata.clone(),
+            commit_ms: commit.commit_ms,
+            expires_ms: commit.expires_ms,
+        };
+        let uncommitted = |group: GroupView<'_>, ownership: &Ownership| {
+            let chain = group.split_cursor(tp).and_then(|split| split.chain_of(member_id));
+            chain.map_or(0, |(name, _)| ownership.positions(group).uncommitted(tp, name))
+        };
+        let before = uncommitted(group.view(), ownership);
+        let result = ownership.edit_cursor(group, tp, |edit| {
+            edit.commit(member_id, epoch, slice, offset, note)
+        });
+        if result != Some(Committed::Moved) {
+            return;
+        }
+        let (now_ms, after) = (group.now().mono_ms, uncommitted(group.view(), ownership));
+        let activity = self.activities.get_or_start(now_ms, group.id, member_id);
+        activity.committed(now_ms, before.saturating_sub(after));
+        let flow = self
+            .flows
+            .get_or_start(now_ms, group.id, tp, member_id, &self.activities);
+        flow.committed(now_ms, before, after);
+        ownership.grant_pending(group, tp);
+    }
+
+    /// Measures a member's progress by a commit that is about to be stored for an unsplit partition.
+    pub(super) fn unsplit_commit(
+        &mut self,
+        group: GroupView<'_>,
+        now: Now,
+        member_id: &str,
+        tp: TopicPartition,
+        offset: Offset,
+    ) {
+        let Some(activity) = self.activities.get_mut(group.id, member_id) else {
+            return;
+        };
+        match group.cursor(tp) {
+            None => activity.began(now.mono_ms),
+            Some(Cursor::Plain(before)) if offset > before.offset => {
+                activity.committed(now.mono_ms, offset.saturating_sub(before.offset).unsigned_abs());
+            }
+            Some(_) => {}
+        }
+    }
+
+    /// Forgets a member that was removed. If it was stalled, its first uncommitted records become suspects.
+    pub(super) fn member_removed(
+        &mut self,
+        group: &GroupEdit<'_, '_>,
+        ownership: &mut Ownership,
+        member_id: &str,
+        held: &Current,
+        session_expired: bool,
+    ) {
+        let (view, now_ms) = (group.view(), group.now().mono_ms);
+        for tp in held.partitions() {
+            let departure = self.departure(view, ownership, now_ms, tp, member_id, session_expired);
+            let set_aside = departure.and_then(|one| self.slow_records.member_left(now_ms, view.id, tp, one));
+            if let Some(record) = set_aside {
+                // The member that was to get its slot has other work.
+                ownership.cancel_grants(view.id, tp, &[record.slot].into_iter().collect());
+            }
+        }
+        self.activities.forget_member(view.id, member_id);
+    }
+
+    /// Widens the windows of members that do not commit, advances the searches for slow records, and wakes the
+    /// fetches that may read more now. Runs before each planning round.
+    pub(crate) fn review(&mut self, group: &mut GroupEdit<'_, '_>, ownership: &Ownership) {
+        let (id, now_ms) = (group.id, group.now().mono_ms);
+        let mut woken = Vec::new();
+        for (tp, split, live) in ownership.splits(group.view()) {
+            let has_room = self.flows.review(now_ms, id, tp, (split, live), &self.activities);
+            let may_read_on = self
+                .slow_records
+                .review(now_ms, id, tp, (split, live), &self.flows);
+            if has_room || may_read_on {
+                woken.push(tp);
+            }
+        }
+        group.effects().moved.extend(woken);
+    }
+
+    /// Makes each member that has not fetched its slices for too long revoke the partition and get it back.
+    pub(crate) fn check_fetches(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        ownership: &mut Ownership,
+        snapshot: &Snapshot,
+    ) -> Rebalance {
+        let mut rebalance = Rebalance::NotNeeded;
+        for (tp, member_id, slots) in self.watchdog.overdue(group.id, snapshot) {
+            group.notice(format!(
+                "member {member_id} does not read its share of partition {}: it gives the partition up and gets it back",
+                tp.1
+            ));
+            rebalance |= ownership.regrant(group, tp, member_id, slots);
+        }
+        rebalance
+    }
+
+    /// Notes that a member fetches its slice, and waits for records until `until_ms` (monotonic).
+    pub(crate) fn fetched(&mut self, group: &str, tp: TopicPartition, member_id: &str, until_ms: u64) {
+        self.watchdog.fetched(group, tp, member_id, until_ms);
+    }
+
+    /// Returns whether a member still does not fetch a partition after it was assigned again.
+    pub(super) fn is_paused(&self, group: &str, tp: TopicPartition, member_id: &str) -> bool {
+        self.watchdog.is_paused(group, tp, member_id)
+    }
+
+    /// Notes the state in which the planner sees a member, and returns what is known of its work.
+    pub(super) fn observe_member(
+        &mut self,
+        now_ms: u64,
+        group: &str,
+        member_id: &str,
+        state: MemberState,
+        has_uncommitted: bool,
+    ) -> &Activity {
+        let activity = self.activities.get_or_start(now_ms, group, member_id);
+        activity.observe(now_ms, state, has_uncommitted);
+        activity
+    }
+
+    pub(super) fn forget_split(&mut self, group: &str, tp: TopicPartition) {
+        self.flows.forget_split(group, tp);
+        self.slow_records.forget_split(group, tp);
+        self.watchdog.forget_split(group, tp);
+    }
+
+    pub(super) fn forget_group(&mut self, group: &str) {
+        self.activities.forget_group(group);
+        self.flows.forget_group(group);
+        self.slow_records.forget_group(group);
+        self.watchdog.forget_group(group);
+    }
+}
+
+#[cfg(test)]
+impl Delivery {
+    pub(super) fn activities_mut(&mut self) -> &mut Activities {
+        &mut self.activities
+    }
+
+    pub(super) fn flows_mut(&mut self) -> &mut FlowControl {
+        &mut self.flows
+    }
+}

@@ -1,0 +1,209 @@
+//! The group coordinator's hooks, routed to the parts of [`Elastic`].
+
+use std::collections::BTreeSet;
+
+use anabranch_wire::ErrorCode;
+
+use super::Elastic;
+use super::clients::Identity;
+use crate::cursor::{Fault, Plain, SliceOffset};
+use crate::group::assign::{Plan, Problem};
+use crate::group::hooks::{Committer, Event, Hooks, OwnershipReport, Rebalance};
+use crate::group::model::client::ClientSoftware;
+use crate::group::model::{GroupEdit, GroupView, TopicPartition};
+use crate::group::offsets::{find, none_committed};
+use crate::group::{Caller, FetchAnswer, FetchedOffset, GroupChange, OffsetFetch, Topics};
+use crate::ids::TopicId;
+
+/// Longest heartbeat interval while a partition is shared, in milliseconds.
+const HEARTBEAT_WHILE_SHARED_MS: i32 = 1_000;
+
+/// Longest heartbeat interval while a member is idle, in milliseconds. Two heartbeats pass before it has work: one
+/// of the member that revokes the partition, and one of its own.
+const HEARTBEAT_WHILE_IDLE_MS: i32 = 500;
+
+impl Hooks for Elastic {
+    fn client_software(&self, caller: &Caller) -> Option<ClientSoftware> {
+        self.clients.software(caller)
+    }
+
+    fn on_event(&mut self, group: &mut GroupEdit<'_, '_>, event: Event<'_>) {
+        match event {
+            Event::Joined { caller, member_id } => {
+                self.clients.member_joined(group.view(), caller, member_id);
+            }
+            Event::Seen { caller, member_id } => self.clients.member_seen(group.id, caller, member_id),
+            Event::MemberUpdating(member) => super::clients::log_client_profile(group, member),
+            Event::AssignmentChanged { member_id, before } => {
+                self.ownership.assignment_changed(group, member_id, before);
+            }
+            Event::MemberRemoved {
+                member_id,
+                held,
+                session_expired,
+            } => {
+                self.delivery
+                    .member_removed(group, &mut self.ownership, member_id, held, session_expired);
+                self.ownership.member_removed(group, member_id, held);
+            }
+            Event::MemberReplaced { old, new } => self.ownership.member_replaced(group, old, new),
+            Event::ClientAssigns => self.ownership.end_splits(group, "a client leads the group now"),
+            Event::DeletingOffsets(partitions) => self.ownership.deleting_offsets(group, partitions),
+            Event::Recording(GroupChange::Gone { .. }) => self.forget_group(group.id),
+            Event::Recording(change) => self.clients.observe(group.model(), change),
+        }
+        self.forget_ended_splits();
+    }
+
+    fn withheld_partitions(
+        &self,
+        group: GroupView<'_>,
+        topics: &dyn Topics,
+        topic: TopicId,
+    ) -> BTreeSet<i32> {
+        self.ownership.positions(group).closed_queues(topics, topic)
+    }
+
+    fn assign(&mut self, group: &mut GroupEdit<'_, '_>, problem: &mut Problem) -> Plan {
+        self.control.plan_soon(group);
+        self.ownership.assign(group, problem)
+    }
+
+    fn may_take(&self, group: GroupView<'_>, tp: TopicPartition, member_id: &str) -> bool {
+        self.ownership.may_take(group, tp, member_id)
+    }
+
+    fn ownership_reported(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        member_id: &str,
+        report: OwnershipReport<'_>,
+    ) -> Rebalance {
+        if let OwnershipReport::Join { before, owns_nothing } = report {
+            // A client that keeps its positions over a rejoin has revoked nothing by it. Its proof is a heartbeat
+            // in a generation without the partition.
+            let member = group.view().member(member_id);
+            let has_revoked =
+                member.is_some_and(|state| state.member.recognised().habits().rejoin.proves_release());
+            if !has_revoked && !self.ownership.is_planted(Fault::JoinTakenAsRelease) {
+                return Rebalance::NotNeeded;
+            }
+            if owns_nothing {
+                self.ownership.renew_chains(group, member_id, member_id, before);
+            }
+        }
+        super::ownership::finish_yields(group, member_id)
+    }
+
+    fn heartbeat_interval_ms(&self, group: GroupView<'_>, topics: &dyn Topics, configured_ms: i32) -> i32 {
+        let Some(consumer) = group.consumer() else {
+            return configured_ms;
+        };
+        let has_idle_member =
+            consumer.members.len() > 1 && group.members().any(|state| state.target.is_empty());
+        if has_idle_member && super::control::concerns_planner(group, &self.ownership, topics) {
+            configured_ms.min(HEARTBEAT_WHILE_IDLE_MS)
+        } else if consumer.shared.is_empty() {
+            configured_ms
+        } else {
+            configured_ms.min(HEARTBEAT_WHILE_SHARED_MS)
+        }
+    }
+
+    /// Handles a commit to a split partition, or of a slice offset.
+    ///
+    /// A member's commit always succeeds, since an error would make its client rejoin or stop. Others may commit
+    /// only while the group has no members, and only a log offset, which ends the split.
+    fn commit_offset(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        committer: Committer<'_>,
+        tp: TopicPartition,
+        commit: &Plain,
+    ) -> Option<ErrorCode> {
+        let is_split = group.view().is_split(tp);
+        let is_member = !committer.member_id.is_empty() && committer.group_has_members;
+        // `None`: the offset is negative.
+        let at = SliceOffset::from_wire(commit.offset);
+        match at.map(|at| (at.slice(), at.offset())) {
+            Some((Some(slice), offset)) if is_member => {
+                self.delivery.commit_slice(
+                    group,
+                    &mut self.ownership,
+                    committer,
+                    tp,
+                    (slice, offset),
+                    commit,
+                );
+            }
+            Some((Some(_), _)) => return Some(ErrorCode::InvalidRequest),
+            Some((None, _)) if is_split && is_member => {}
+            Some((None, _)) if is_split => self.ownership.reset_offset(group, tp, commit.clone()),
+            None if is_split && !committer.member_id.is_empty() => {}
+            Some((None, _)) | None => {
+                self.delivery.unsplit_commit(
+                    group.view(),
+                    group.now(),
+                    committer.member_id,
+                    tp,
+                    commit.offset,
+                );
+                return None;
+            }
+        }
+        self.forget_ended_splits();
+        Some(ErrorCode::None)
+    }
+
+    /// Gives a member that holds a split partition its position in its slice. If it has no slice yet, or the
+    /// sender cannot be identified, the response makes the client retry. Everyone else gets one log offset.
+    fn fetch_offsets(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        caller: &Caller,
+        request: &OffsetFetch,
+        response: &mut FetchAnswer,
+    ) {
+        let view = group.view();
+        let asker = self.clients.asker(view, caller, request.member_id.as_deref());
+        let positions = self.ownership.positions(view);
+        for (topic, partitions) in response {
+            let Some(topic) = find(group.topics(), topic) else {
+                continue;
+            };
+            for fetched in partitions
+                .iter_mut()
+                .filter(|one| view.is_split((topic.id, one.partition)))
+            {
+                let tp = (topic.id, fetched.partition);
+                match asker.of(tp.0, tp.1) {
+                    Identity::NotYet(error) => *fetched = none_committed(tp.1, error),
+                    Identity::Member(member_id) if view.is_owner(tp, member_id) => {
+                        *fetched = match positions.slice_position(tp, member_id) {
+                            Some(at) => FetchedOffset {
+                                offset: at.to_wire(),
+                                ..none_committed(tp.1, ErrorCode::None)
+                            },
+                            None => none_committed(tp.1, retry_error(view, member_id)),
+                        };
+                    }
+                    Identity::Member(_) | Identity::Outsider => {
+                        fetched.offset = positions.lowest(tp).unwrap_or(fetched.offset);
+                    }
+                }
+            }
+        }
+        if let Some(member_id) = asker.member().map(|state| state.member.member_id.clone()) {
+            self.clients.offsets_fetched(group, &member_id, request);
+        }
+    }
+}
+
+/// Returns the error that makes a member's client repeat its OffsetFetch.
+fn retry_error(group: GroupView<'_>, member_id: &str) -> ErrorCode {
+    group
+        .member(member_id)
+        .map_or(ErrorCode::UnstableOffsetCommit, |state| {
+            state.member.recognised().habits().not_yet
+        })
+}

@@ -1,0 +1,172 @@
+//! From the planner's moves to pending grants, lists of sharers and cursor operations.
+
+use std::collections::BTreeMap;
+
+use super::Ownership;
+use super::sharers::shared;
+use crate::cursor::{Fault, Refusal, Rewound, SliceId};
+use crate::elastic::{Change, How, Move};
+use crate::group::hooks::Rebalance;
+use crate::group::model::{GroupEdit, GroupView, TopicPartition};
+use crate::group::state::{Sharers, Sharing};
+use crate::slots::SlotSet;
+
+impl Ownership {
+    /// Starts the moves of a decision.
+    pub(in crate::elastic) fn apply_change(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        change: &Change,
+    ) -> Rebalance {
+        let mut by_partition: BTreeMap<TopicPartition, Vec<&Move>> = BTreeMap::new();
+        for one in &change.moves {
+            by_partition
+                .entry((one.of.topic, one.of.partition))
+                .or_default()
+                .push(one);
+        }
+        let mut rebalance = Rebalance::NotNeeded;
+        for (tp, moves) in by_partition {
+            self.release_slots(group, tp, &moves);
+            rebalance |= self.return_slots(group, tp, &moves);
+            rebalance |= self.add_receivers(group, tp, &moves);
+            self.grant_pending(group, tp);
+        }
+        rebalance
+    }
+
+    /// Cleans up after a restart or an overtaken decision: drops sharers that have no slots and no pending grant,
+    /// retries grants that found no slice id, and gives a fresh slice to members that went back in theirs.
+    pub(crate) fn repair(&mut self, group: &mut GroupEdit<'_, '_>) -> Rebalance {
+        let all = shared(group.view()).map(|(tp, sharers)| (*tp, sharers.clone()));
+        let mut rebalance = Rebalance::NotNeeded;
+        for (tp, sharers) in all.collect::<Vec<_>>() {
+            let needed = self.needed_sharers(group.view(), tp, &sharers);
+            if needed != sharers {
+                group.set_sharers(tp, needed);
+                rebalance = Rebalance::Needed;
+            }
+            self.grant_pending(group, tp);
+            if self.is_out_of_ids(group, tp) {
+                rebalance |= self.consolidate(group, tp);
+            }
+            for chain in self.positions(group.view()).chains(tp) {
+                if chain.rewound == Rewound::NeedsRefresh && chain.has_room {
+                    self.edit_cursor(group, tp, |edit| edit.refresh(chain.chain).is_ok());
+                }
+            }
+        }
+        let view = group.view();
+        self.splits.retain(view.id, |tp, split| {
+            split
+                .returned_ms
+                .retain(|member_id, _| view.held_chain(tp, member_id).is_some());
+            true
+        });
+        rebalance
+    }
+
+    /// Takes the slots that are released out of their owners' chains.
+    fn release_slots(&mut self, group: &mut GroupEdit<'_, '_>, tp: TopicPartition, moves: &[&Move]) {
+        let mut released: BTreeMap<&str, SlotSet> = BTreeMap::new();
+        for one in moves.iter().filter(|one| one.how == How::Release) {
+            if let Some(from) = &one.from {
+                let slots = released.entry(from).or_insert_with(SlotSet::empty);
+                *slots = slots.union(&one.slots);
+            }
+        }
+        for (from, slots) in released {
+            if let Some((chain, _)) = group.view().held_chain(tp, from) {
+                let result = self.edit_cursor(group, tp, |edit| edit.release(chain, &slots));
+                log_rejection(group, tp, result);
+            }
+        }
+    }
+
+    /// Returns slots whose fence did not open to their former owners.
+    fn return_slots(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        tp: TopicPartition,
+        moves: &[&Move],
+    ) -> Rebalance {
+        let mut rebalance = Rebalance::NotNeeded;
+        for one in moves.iter().filter(|one| one.how == How::Return) {
+            self.grants.cancel(group.id, tp, &one.slots);
+            let Some((chain, _)) = group.view().held_chain(tp, &one.to) else {
+                continue;
+            };
+            let result = self.edit_cursor(group, tp, |edit| edit.return_transit(chain, &one.slots));
+            let returned_ms = &mut self.split_mut(group.id, tp).returned_ms;
+            returned_ms.insert(one.to.clone(), group.now().mono_ms);
+            if matches!(result, Some(Err(Refusal::NoId))) {
+                rebalance |= self.consolidate(group, tp);
+            }
+            log_rejection(group, tp, result);
+        }
+        rebalance
+    }
+
+    /// Adds the receivers' pending grants and placements, and lists who shares and who yields the partition.
+    fn add_receivers(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        tp: TopicPartition,
+        moves: &[&Move],
+    ) -> Rebalance {
+        let before = group.view().sharers(tp).cloned().unwrap_or_default();
+        let mut sharers = before.clone();
+        let mut rebalance = Rebalance::NotNeeded;
+        for one in moves {
+            if matches!(one.how, How::Release | How::Grant | How::Divide | How::Regrant) {
+                self.grants.add(group.id, tp, &one.to, &one.slots);
+                sharers.entry(one.to.clone()).or_insert(Sharing::Holds);
+            }
+            let yields = |member_id: &String| (member_id.clone(), Sharing::Yields);
+            match one.how {
+                How::Divide if self.is_planted(Fault::OwnerNotAsked) => {}
+                How::Divide => sharers.extend(group.view().owners(tp).into_iter().flatten().map(yields)),
+                How::Regrant => sharers.extend(one.from.iter().map(yields)),
+                How::Plain => sharers.extend([yields(&one.to)]),
+                How::Assign => {
+                    self.placements.place(group.id, tp, &one.to);
+                    rebalance = Rebalance::Needed;
+                }
+                How::Release | How::Grant | How::Return => {}
+            }
+        }
+        if sharers != before {
+            group.set_sharers(tp, sharers);
+            rebalance = Rebalance::Needed;
+        }
+        rebalance
+    }
+
+    /// Returns those sharers of a partition that still have a reason to be listed.
+    fn needed_sharers(&self, group: GroupView<'_>, tp: TopicPartition, sharers: &Sharers) -> Sharers {
+        if !group.is_split(tp) && self.grants.of_partition(group.id, tp).next().is_none() {
+            // No member waits for a yield, and one that is alone has the whole partition anyway.
+            return Sharers::new();
+        }
+        let mut needed = sharers.clone();
+        needed.retain(|member_id, sharing| {
+            *sharing == Sharing::Yields
+                || sharers.len() == 1
+                || group.held_chain(tp, member_id).is_some()
+                || !self.grants.of_member(group.id, tp, member_id).is_empty()
+        });
+        needed
+    }
+}
+
+/// Logs that slots stay where they are. Their pending grant holds until they become free, or until the planner
+/// decides about them again.
+fn log_rejection(
+    group: &mut GroupEdit<'_, '_>,
+    tp: TopicPartition,
+    result: Option<Result<SliceId, Refusal>>,
+) {
+    if let Some(Err(refusal)) = result {
+        group.notice(format!("slots of partition {} did not move: {refusal}", tp.1));
+    }
+}

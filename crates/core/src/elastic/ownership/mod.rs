@@ -1,0 +1,196 @@
+//! Who holds which slots of a partition, and how slots change owner.
+//!
+//! What a member reads is the matter of the cursor ([`crate::cursor`]), and who should get what that of the
+//! planner. This part turns decisions and changes of membership into cursor operations, all of which go through
+//! [`Ownership::edit_cursor`].
+//!
+//! State, all volatile:
+//! - here: the volatile half of each split cursor, which `positions` reads;
+//! - `pending_grants`: slots that a member is to get once no other member can be working on them;
+//! - `placements`: whole partitions that the planner has placed by load;
+//! - `handovers`: decisions whose slots have not all arrived.
+//!
+//! Operations:
+//! - `sharers`: which members hold a partition together, and their target assignments;
+//! - `moves`: a member gets or revokes a partition, leaves, or comes back;
+//! - `apply_decision`: the planner's moves; `id_exhaustion`: a partition without a free slice id;
+//! - `recovery`: after a restart. Pending grants are lost then, and the planner makes them again.
+
+mod apply_decision;
+mod handovers;
+mod id_exhaustion;
+mod moves;
+mod pending_grants;
+mod placements;
+mod positions;
+mod recovery;
+mod sharers;
+
+use std::collections::BTreeMap;
+
+pub(super) use pending_grants::PendingGrants;
+pub(super) use placements::{places_by_load, whole_owner};
+
+pub(crate) use positions::Positions;
+pub(super) use sharers::finish_yields;
+
+use super::partition_map::PartitionMap;
+use super::{Change, CommitEvidence};
+use crate::cursor::{self, Divided, Evidence, Fault, Live, Planted, SliceId};
+use crate::group::model::{GroupEdit, GroupView, TopicPartition};
+use crate::slots::SlotSet;
+use handovers::Handovers;
+use placements::Placements;
+
+/// The volatile state of slot ownership in all groups.
+#[derive(Debug, Default)]
+pub(crate) struct Ownership {
+    splits: PartitionMap<Split>,
+    /// Splits that ended since the last call of [`Ownership::take_ended_splits`].
+    ended_splits: Vec<(String, TopicPartition)>,
+    grants: PendingGrants,
+    placements: Placements,
+    handovers: Handovers,
+    /// The fault that a simulator has injected into every cursor.
+    planted: Planted,
+}
+
+/// The volatile state of one split cursor.
+#[derive(Debug, Default)]
+struct Split {
+    /// What was delivered.
+    live: Live,
+    /// When slots last returned to each member because their fence did not open, in monotonic milliseconds.
+    returned_ms: BTreeMap<String, u64>,
+}
+
+impl Ownership {
+    /// Injects a fault, for simulators.
+    #[cfg(any(test, feature = "planted-faults"))]
+    pub(crate) fn plant(&mut self, planted: Planted) {
+        self.planted = planted;
+    }
+
+    /// Returns whether a fault is injected. Always false in the shipped broker.
+    #[inline]
+    pub(super) fn is_planted(&self, fault: Fault) -> bool {
+        self.planted.is(fault)
+    }
+
+    pub(super) fn grants(&self) -> &PendingGrants {
+        &self.grants
+    }
+
+    /// Cancels the pending grants of these slots, to whichever member.
+    pub(super) fn cancel_grants(&mut self, group: &str, tp: TopicPartition, slots: &SlotSet) {
+        self.grants.cancel(group, tp, slots);
+    }
+
+    #[cfg(test)]
+    pub(super) fn add_grant(&mut self, group: &str, tp: TopicPartition, member_id: &str, slots: &SlotSet) {
+        self.grants.add(group, tp, member_id, slots);
+    }
+
+    /// Returns whether any cursor of the group is split.
+    pub(super) fn has_splits(&self, group: &str) -> bool {
+        self.splits.has_group(group)
+    }
+
+    /// Iterates over both halves of the group's split cursors.
+    pub(super) fn splits<'a>(
+        &'a self,
+        group: GroupView<'a>,
+    ) -> impl Iterator<Item = (TopicPartition, &'a Divided, &'a Live)> {
+        let splits = self.splits.of_group(group.id);
+        splits.filter_map(move |(tp, split)| Some((tp, group.split_cursor(tp)?, &split.live)))
+    }
+
+    /// Returns both halves of a split cursor.
+    pub(super) fn split<'a>(
+        &'a self,
+        group: GroupView<'a>,
+        tp: TopicPartition,
+    ) -> Option<(&'a Divided, &'a Live)> {
+        Some((group.split_cursor(tp)?, &self.splits.get(group.id, tp)?.live))
+    }
+
+    /// Returns when slots last returned to a member, in monotonic milliseconds.
+    pub(super) fn returned_ms(&self, group: &str, tp: TopicPartition, member_id: &str) -> Option<u64> {
+        self.splits.get(group, tp)?.returned_ms.get(member_id).copied()
+    }
+
+    /// Runs cursor operations on a partition and records their changes. Returns `None` if the group has no cursor
+    /// there.
+    pub(super) fn edit_cursor<T>(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        tp: TopicPartition,
+        operations: impl FnOnce(&mut cursor::Step<'_>) -> T,
+    ) -> Option<T> {
+        group.view().cursor(tp)?;
+        let world = cursor::World {
+            group: group.id,
+            now: group.now(),
+            log_end: group.topics().log_end(tp.0, tp.1),
+            evidence: match group.topics().commit_evidence(group.id, tp.0) {
+                CommitEvidence::Previous => Evidence::Previous,
+                CommitEvidence::Latest => Evidence::Latest,
+            },
+            ids_up_to: largest_usable_id(group.view()),
+        };
+        let was_split = self.splits.get(group.id, tp).is_some();
+        let live = &mut self.split_mut(group.id, tp).live;
+        let (result, has_changed) = group.edit_cursor(tp, live, world, operations)?;
+        if !group.view().is_split(tp) {
+            self.splits.remove(group.id, tp);
+            if was_split {
+                self.ended_splits.push((group.id.to_owned(), tp));
+            }
+        }
+        if has_changed {
+            self.settle_handovers(group);
+        }
+        Some(result)
+    }
+
+    /// Starts to track the handover of a decision that was applied.
+    pub(crate) fn track_handover(&mut self, group: &mut GroupEdit<'_, '_>, number: u64, change: &Change) {
+        if self.handovers.open(group.id, group.now(), number, change) {
+            self.settle_handovers(group);
+        }
+    }
+
+    /// Records the result of each handover of the group that has ended.
+    pub(crate) fn settle_handovers(&mut self, group: &mut GroupEdit<'_, '_>) {
+        self.handovers.settle(group, &self.grants, &self.placements);
+    }
+
+    pub(super) fn take_ended_splits(&mut self) -> Vec<(String, TopicPartition)> {
+        std::mem::take(&mut self.ended_splits)
+    }
+
+    pub(super) fn forget_group(&mut self, group: &str) {
+        self.splits.remove_group(group);
+        self.grants.forget_group(group);
+        self.placements.forget_group(group);
+        self.handovers.forget_group(group);
+    }
+
+    /// Returns the volatile state of a cursor that is split or about to be.
+    fn split_mut(&mut self, group: &str, tp: TopicPartition) -> &mut Split {
+        let split = self.splits.get_or_default(group, tp);
+        split.live.planted = self.planted;
+        split
+    }
+}
+
+/// Returns the largest slice id that the clients of all members can represent in their offsets.
+pub(super) fn largest_usable_id(group: GroupView<'_>) -> SliceId {
+    match group
+        .members()
+        .any(|state| state.member.recognised().habits().needs_small_ids)
+    {
+        true => SliceId::LAST_EXACT_IN_DOUBLE,
+        false => SliceId::LAST,
+    }
+}

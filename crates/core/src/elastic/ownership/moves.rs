@@ -1,0 +1,284 @@
+//! What happens to split cursors when members get partitions, revoke them, leave or come back.
+//!
+//! A crash may come after any change of a step, and the group goes on from each. A member that owns a partition
+//! without a chain has not been told of it yet, and `recovery` frees a chain whose member does not own the
+//! partition.
+
+use super::Ownership;
+use crate::cursor::{Plain, Refusal};
+use crate::group::model::{GroupEdit, TopicPartition};
+use crate::group::state::{Current, Sharers, Sharing};
+use crate::slots::SlotSet;
+
+impl Ownership {
+    /// Frees a member's slots in the partitions that it revoked, and grants it slots in those that it got.
+    pub(in crate::elastic) fn assignment_changed(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        member_id: &str,
+        before: &Current,
+    ) {
+        let Some(state) = group.view().member(member_id) else {
+            return;
+        };
+        let (old, new, epoch) = (
+            before.partitions(),
+            state.current.partitions(),
+            state.current.epoch,
+        );
+        for &tp in old.difference(&new) {
+            if group.view().held_chain(tp, member_id).is_some() {
+                self.edit_cursor(group, tp, |edit| edit.give_up(member_id));
+                self.grant_pending(group, tp);
+            }
+        }
+        for &tp in new.difference(&old) {
+            self.partition_assigned(group, tp, member_id, epoch);
+        }
+        self.settle_handovers(group);
+    }
+
+    /// Frees the slots of a member that left or was removed. Its commits have no effect from now on.
+    pub(in crate::elastic) fn member_removed(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        member_id: &str,
+        held: &Current,
+    ) {
+        self.grants.cancel_member(group.id, member_id);
+        for tp in held.partitions() {
+            if group.view().is_split(tp) {
+                self.edit_cursor(group, tp, |edit| edit.dead(member_id));
+                self.grant_pending(group, tp);
+            }
+        }
+    }
+
+    /// Passes the slots of a static member to the process that took its place.
+    pub(in crate::elastic) fn member_replaced(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        old: &str,
+        new: &str,
+    ) {
+        if let Some(held) = group.view().member(new).map(|state| state.current.clone()) {
+            self.renew_chains(group, old, new, &held);
+        }
+    }
+
+    /// Grants the chains that `old` holds in the partitions of `held` to `new`, under fresh slice ids.
+    ///
+    /// The two are the same for an eager member that revoked everything by rejoining and gets it back at once.
+    /// Either way the client fetches its positions again, and commits from the time before must not count.
+    pub(in crate::elastic) fn renew_chains(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        old: &str,
+        new: &str,
+        held: &Current,
+    ) {
+        let Some(epoch) = group.view().member(new).map(|state| state.current.epoch) else {
+            return;
+        };
+        for tp in held.partitions() {
+            let Some((_, chain)) = group.view().held_chain(tp, old) else {
+                continue;
+            };
+            let slots = chain
+                .slots()
+                .difference(&self.grants.of_others(group.id, tp, new));
+            self.free_chain(group, tp, old, old == new);
+            self.grant(group, tp, new, epoch, &slots);
+            self.grant_pending(group, tp);
+        }
+    }
+
+    /// Grants pending slots that are free to members that hold a chain. Others get theirs with the partition.
+    pub(in crate::elastic) fn grant_pending(&mut self, group: &mut GroupEdit<'_, '_>, tp: TopicPartition) {
+        let receivers = self.grants.of_partition(group.id, tp);
+        let receivers: Vec<String> = receivers.map(|(member_id, _)| member_id.clone()).collect();
+        for member_id in receivers {
+            let Some((chain, _)) = group.view().held_chain(tp, &member_id) else {
+                continue;
+            };
+            let slots = self.grantable(group.view(), tp, &member_id);
+            if slots.is_empty() {
+                continue;
+            }
+            if let Some(Ok(_)) = self.edit_cursor(group, tp, |edit| edit.jump_grant(chain, &slots)) {
+                self.grants.cancel(group.id, tp, &slots);
+            }
+        }
+    }
+
+    /// Ends all splits of a group, each at the lowest offset that a member may still need. Records may be
+    /// delivered again. `why` goes into the broker's log.
+    pub(in crate::elastic) fn end_splits(&mut self, group: &mut GroupEdit<'_, '_>, why: &str) {
+        let split: Vec<TopicPartition> = group.view().split_cursors().map(|(tp, _)| tp).collect();
+        for tp in split {
+            self.end_split(group, tp, why);
+        }
+    }
+
+    /// Ends a split at an offset that a tool has committed.
+    pub(in crate::elastic) fn reset_offset(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        tp: TopicPartition,
+        commit: Plain,
+    ) {
+        group.notice(format!(
+            "the division of partition {} ends: its offset was set to {}",
+            tp.1, commit.offset
+        ));
+        self.collapse(group, tp, commit);
+    }
+
+    /// Retires the slice ids of cursors that are about to be deleted.
+    pub(in crate::elastic) fn deleting_offsets(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        partitions: &[TopicPartition],
+    ) {
+        for &tp in partitions {
+            if group.view().is_split(tp) {
+                // If only this change survives a crash, the group has no offset there, rather than offset 0.
+                let none = Plain {
+                    offset: -1,
+                    ..Plain::default()
+                };
+                self.collapse(group, tp, none);
+            }
+            self.grants.cancel_partition(group.id, tp);
+        }
+    }
+
+    /// Frees the slots of a member's chain, either because it revoked the partition or because it is gone.
+    pub(super) fn free_chain(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        tp: TopicPartition,
+        member_id: &str,
+        has_revoked: bool,
+    ) {
+        self.edit_cursor(group, tp, |edit| {
+            if has_revoked {
+                edit.give_up(member_id);
+            } else {
+                edit.dead(member_id);
+            }
+        });
+    }
+
+    /// Grants a member its slots of a partition that it was just assigned, splitting the cursor if necessary.
+    fn partition_assigned(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        tp: TopicPartition,
+        member_id: &str,
+        epoch: i32,
+    ) {
+        let is_split = group.view().is_split(tp);
+        let sharers = group.view().sharers(tp).map_or(0, Sharers::len);
+        if sharers <= 1 {
+            if is_split || sharers == 1 {
+                self.assign_whole(group, tp, member_id, epoch);
+            }
+            return;
+        }
+        if is_split || self.edit_cursor(group, tp, |edit| edit.divide().is_ok()) == Some(true) {
+            let slots = self.grantable(group.view(), tp, member_id);
+            self.grant(group, tp, member_id, epoch, &slots);
+        }
+    }
+
+    /// Gives one member all slots of a partition that is still split, or that was about to be split.
+    fn assign_whole(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        tp: TopicPartition,
+        member_id: &str,
+        epoch: i32,
+    ) {
+        self.grants.cancel_partition(group.id, tp);
+        let member = group.view().member(member_id);
+        match member.and_then(|state| state.member.eligibility().err()) {
+            Some(why) => self.end_split(group, tp, &why.to_string()),
+            None => {
+                self.unsplit_if_exact(group, tp);
+            }
+        }
+        if !group.view().is_split(tp) {
+            group.set_sharers(tp, Sharers::new());
+            return;
+        }
+        group.set_sharers(tp, [(member_id.to_owned(), Sharing::Holds)].into());
+        if let Some(why @ Refusal::NoId) = self.grant(group, tp, member_id, epoch, &SlotSet::all()) {
+            self.end_split(group, tp, &why.to_string());
+            group.set_sharers(tp, Sharers::new());
+        }
+    }
+
+    /// Grants slots to a member that holds no chain. Returns the reason if the cursor rejects that.
+    fn grant(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        tp: TopicPartition,
+        member_id: &str,
+        epoch: i32,
+        slots: &SlotSet,
+    ) -> Option<Refusal> {
+        match self.edit_cursor(group, tp, |edit| edit.grant(member_id, epoch, slots))? {
+            Ok(_) => {
+                self.grants.cancel(group.id, tp, slots);
+                self.split_mut(group.id, tp).returned_ms.remove(member_id);
+                None
+            }
+            Err(refusal) => {
+                group.notice(format!(
+                    "member {member_id} gets nothing of partition {} for now: {refusal}",
+                    tp.1
+                ));
+                Some(refusal)
+            }
+        }
+    }
+
+    /// Turns a split cursor into one offset if that redelivers nothing and no member reads its slices. Returns
+    /// whether the cursor is unsplit now.
+    fn unsplit_if_exact(&mut self, group: &mut GroupEdit<'_, '_>, tp: TopicPartition) -> bool {
+        let Some(split) = group.view().split_cursor(tp) else {
+            return true;
+        };
+        let probe = self
+            .positions(group.view())
+            .with_live(tp, |live| split.plain_probe(live));
+        probe.needs_no_record()
+            && self
+                .edit_cursor(group, tp, |edit| edit.back_to_plain(&probe))
+                .is_some_and(|done| done.is_ok())
+    }
+
+    /// Ends one split at the lowest offset that a member may still need.
+    fn end_split(&mut self, group: &mut GroupEdit<'_, '_>, tp: TopicPartition, why: &str) {
+        if self.unsplit_if_exact(group, tp) {
+            return;
+        }
+        let Some(cursor) = group.view().cursor(tp) else {
+            return;
+        };
+        let lowest = self
+            .positions(group.view())
+            .with_live(tp, |live| cursor.outside_view(Some(live)));
+        group.notice(format!(
+            "partition {} is read from offset {} again, undivided: {why}",
+            tp.1, lowest.offset
+        ));
+        self.collapse(group, tp, lowest);
+    }
+
+    fn collapse(&mut self, group: &mut GroupEdit<'_, '_>, tp: TopicPartition, to: Plain) {
+        self.edit_cursor(group, tp, |edit| edit.collapse(to));
+        self.grants.cancel_partition(group.id, tp);
+    }
+}

@@ -1,0 +1,97 @@
+//! Slots that members are to get.
+//!
+//! A move of slots is decided at once and happens later, when the fence has opened or the owner has revoked the
+//! partition. Until then the grant is pending. Pending grants are volatile: when the planner finds slots without
+//! an owner and without a pending grant, it decides again.
+
+use std::collections::BTreeMap;
+
+use crate::elastic::partition_map::PartitionMap;
+use crate::group::model::TopicPartition;
+use crate::slots::SlotSet;
+
+/// The slots that each member is to get. Within a partition the sets are disjoint, and none is empty.
+#[derive(Debug, Default)]
+pub(in crate::elastic) struct PendingGrants {
+    partitions: PartitionMap<BTreeMap<String, SlotSet>>,
+}
+
+impl PendingGrants {
+    /// Iterates over the pending grants of a partition, in the order of member ids.
+    pub(in crate::elastic) fn of_partition(
+        &self,
+        group: &str,
+        tp: TopicPartition,
+    ) -> impl Iterator<Item = (&String, &SlotSet)> {
+        self.partitions.get(group, tp).into_iter().flatten()
+    }
+
+    /// Returns the slots of a partition that a member is to get.
+    pub(super) fn of_member(&self, group: &str, tp: TopicPartition, member_id: &str) -> SlotSet {
+        let slots = self
+            .partitions
+            .get(group, tp)
+            .and_then(|grants| grants.get(member_id));
+        slots.cloned().unwrap_or_else(SlotSet::empty)
+    }
+
+    /// Returns the slots of a partition that other members than this one are to get.
+    pub(super) fn of_others(&self, group: &str, tp: TopicPartition, member_id: &str) -> SlotSet {
+        let others = self.of_partition(group, tp).filter(|(id, _)| *id != member_id);
+        others.fold(SlotSet::empty(), |all, (_, slots)| all.union(slots))
+    }
+
+    /// Returns the member that is to get most of these slots.
+    pub(in crate::elastic) fn main_receiver(
+        &self,
+        group: &str,
+        tp: TopicPartition,
+        slots: &SlotSet,
+    ) -> Option<String> {
+        self.of_partition(group, tp)
+            .map(|(member, pending)| (pending.intersection(slots).len(), member))
+            .filter(|(common, _)| *common > 0)
+            .max()
+            .map(|(_, member)| member.clone())
+    }
+
+    /// Adds a pending grant. It replaces the pending grants of the same slots to other members.
+    pub(super) fn add(&mut self, group: &str, tp: TopicPartition, member_id: &str, slots: &SlotSet) {
+        if slots.is_empty() {
+            return;
+        }
+        self.cancel(group, tp, slots);
+        let grants = self.partitions.get_or_default(group, tp);
+        let pending = grants.entry(member_id.to_owned()).or_insert_with(SlotSet::empty);
+        *pending = pending.union(slots);
+    }
+
+    /// Cancels the pending grants of these slots, to whichever member.
+    pub(super) fn cancel(&mut self, group: &str, tp: TopicPartition, slots: &SlotSet) {
+        let Some(grants) = self.partitions.get_mut(group, tp) else {
+            return;
+        };
+        grants.retain(|_, pending| {
+            *pending = pending.difference(slots);
+            !pending.is_empty()
+        });
+        if grants.is_empty() {
+            self.cancel_partition(group, tp);
+        }
+    }
+
+    pub(super) fn cancel_partition(&mut self, group: &str, tp: TopicPartition) {
+        self.partitions.remove(group, tp);
+    }
+
+    pub(super) fn cancel_member(&mut self, group: &str, member_id: &str) {
+        self.partitions.retain(group, |_, grants| {
+            grants.remove(member_id);
+            !grants.is_empty()
+        });
+    }
+
+    pub(super) fn forget_group(&mut self, group: &str) {
+        self.partitions.remove_group(group);
+    }
+}

@@ -1,0 +1,99 @@
+//! Whole partitions that the planner has placed by load.
+//!
+//! The assignor balances the number of partitions. When the planner finds that members have unequal work, it moves
+//! a partition, which then stays with its new member whatever the assignor says. The placement ends when the
+//! member leaves, unsubscribes or shares the partition, or when the topic goes to queue mode. Placements are
+//! volatile: after a restart the next epoch balances by number again, and the planner decides again.
+//!
+//! Groups whose assignor keeps partitions together (range) or fixes their order are left alone.
+
+use std::collections::BTreeSet;
+
+use crate::elastic::partition_map::PartitionMap;
+use crate::group::assign::{Assignor, Plan, Problem};
+use crate::group::model::{GroupView, TopicPartition};
+use crate::ids::TopicId;
+
+/// The member with which each partition was placed.
+#[derive(Debug, Default)]
+pub(super) struct Placements {
+    members: PartitionMap<String>,
+}
+
+impl Placements {
+    pub(super) fn place(&mut self, group: &str, tp: TopicPartition, member_id: &str) {
+        member_id.clone_into(self.members.get_or_default(group, tp));
+    }
+
+    pub(super) fn is_placed_with(&self, group: &str, tp: TopicPartition, member_id: &str) -> bool {
+        self.members.get(group, tp).is_some_and(|id| id == member_id)
+    }
+
+    /// Moves the placed partitions to their members in an assignment, and drops the placements that have ended.
+    pub(super) fn apply(&mut self, group: GroupView<'_>, problem: &Problem, assignment: &mut Plan) {
+        if !self.members.has_group(group.id) {
+            return;
+        }
+        let by_load = places_by_load(group);
+        let queued = problem.topics.iter().filter(|topic| topic.is_queued);
+        let queued: BTreeSet<TopicId> = queued.map(|topic| topic.id).collect();
+        self.members.retain(group.id, |(topic, partition), member_id| {
+            let member = problem.members.get(member_id);
+            let subscribes = member.is_some_and(|member| member.topics.contains(&topic));
+            let is_kept =
+                by_load && subscribes && !queued.contains(&topic) && take_out(assignment, (topic, partition));
+            if is_kept {
+                let assigned = assignment.entry(member_id.clone()).or_default();
+                assigned.entry(topic).or_default().insert(partition);
+            }
+            is_kept
+        });
+    }
+
+    pub(super) fn forget_group(&mut self, group: &str) {
+        self.members.remove_group(group);
+    }
+}
+
+/// Removes a partition from an assignment. Returns whether a member had it.
+fn take_out(assignment: &mut Plan, (topic, partition): TopicPartition) -> bool {
+    assignment.values_mut().any(|assigned| {
+        let had_it = assigned
+            .get_mut(&topic)
+            .is_some_and(|partitions| partitions.remove(&partition));
+        if had_it {
+            assigned.retain(|_, partitions| !partitions.is_empty());
+        }
+        had_it
+    })
+}
+
+/// Returns whether the planner may place whole partitions of a group.
+pub(in crate::elastic) fn places_by_load(group: GroupView<'_>) -> bool {
+    group.assignor() == Assignor::Sticky
+}
+
+/// Returns the member that is to own a partition whole, and whether the partition is still moving.
+pub(in crate::elastic) fn whole_owner(group: GroupView<'_>, tp: TopicPartition) -> (Option<String>, bool) {
+    let mut members = group
+        .consumer()
+        .into_iter()
+        .flat_map(|consumer| &consumer.members);
+    let target = members.find(|(_, state)| {
+        state
+            .target
+            .get(&tp.0)
+            .is_some_and(|target| target.contains(&tp.1))
+    });
+    let owners = group.owners(tp);
+    match target {
+        Some((id, _)) => {
+            let has_it = owners.is_some_and(|owners| owners.len() == 1 && owners.contains(id));
+            (Some(id.clone()), !has_it)
+        }
+        None => (
+            owners.and_then(|owners| owners.first()).cloned(),
+            owners.is_some(),
+        ),
+    }
+}

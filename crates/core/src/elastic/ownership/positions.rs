@@ -1,0 +1,146 @@
+//! How far a group has read: queries that need both the durable and the volatile half of its cursors.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{Range, RangeBounds};
+
+use super::Ownership;
+use crate::cursor::{ChainView, Cursor, Live, SliceId, SliceOffset};
+use crate::group::model::{GroupView, Model, TopicPartition};
+use crate::group::{QueueReader, Topics};
+use crate::ids::{Offset, TopicId};
+use crate::queues::Blocked;
+
+/// The cursors of one group, to read.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Positions<'a> {
+    group: GroupView<'a>,
+    ownership: &'a Ownership,
+}
+
+impl Ownership {
+    pub(crate) fn positions<'a>(&'a self, group: GroupView<'a>) -> Positions<'a> {
+        Positions {
+            group,
+            ownership: self,
+        }
+    }
+
+    /// Returns the first of the queues `ids` in which a group has unread records. A group counts if it is among
+    /// the `readers`, or has committed an offset of the topic after `oldest_ms` (wall clock).
+    pub(crate) fn unread_queue(
+        &self,
+        model: &Model,
+        topics: &dyn Topics,
+        topic: TopicId,
+        ids: Range<u32>,
+        readers: &BTreeMap<String, QueueReader>,
+        oldest_ms: i64,
+    ) -> Option<Blocked> {
+        let counts = |group: &GroupView<'_>| {
+            readers.contains_key(group.id)
+                || newest_commit_ms(*group, topic).is_some_and(|at_ms| at_ms > oldest_ms)
+        };
+        let groups: Vec<GroupView<'_>> = model.views().filter(counts).collect();
+        ids.into_iter().find_map(|queue| {
+            let tp = (topic, i32::try_from(queue).ok()?);
+            groups.iter().find_map(|group| {
+                let unread = self.positions(*group).unread(topics, tp);
+                (unread > 0).then(|| Blocked {
+                    group: group.id.to_owned(),
+                    queue,
+                    unread,
+                })
+            })
+        })
+    }
+}
+
+impl<'a> Positions<'a> {
+    /// Calls `read` with the volatile half of a cursor, which is empty unless the cursor is split.
+    pub(in crate::elastic) fn with_live<T>(self, tp: TopicPartition, read: impl FnOnce(&Live) -> T) -> T {
+        match self.ownership.splits.get(self.group.id, tp) {
+            Some(split) => read(&split.live),
+            None => read(&Live::default()),
+        }
+    }
+
+    /// Returns the lowest offset that the group still needs, which is negative if it committed "no offset".
+    /// Returns `None` if it has no cursor in the partition.
+    pub(in crate::elastic) fn lowest(self, tp: TopicPartition) -> Option<Offset> {
+        Some(self.lowest_of(tp, self.group.cursor(tp)?))
+    }
+
+    /// Returns the committed offset as clients outside the group see it.
+    pub(crate) fn committed(self, tp: TopicPartition) -> Option<Offset> {
+        self.lowest(tp).filter(|offset| *offset >= 0)
+    }
+
+    /// Iterates over the cursors in a range of partitions that have a [committed](Self::committed) offset.
+    pub(crate) fn committed_in(
+        self,
+        range: impl RangeBounds<TopicPartition>,
+    ) -> impl Iterator<Item = (TopicPartition, &'a Cursor, Offset)> {
+        let cursors = self.group.state.map(|group| group.cursors.range(range));
+        let all = cursors.into_iter().flatten();
+        all.map(move |(tp, cursor)| (*tp, cursor, self.lowest_of(*tp, cursor)))
+            .filter(|(_, _, offset)| *offset >= 0)
+    }
+
+    /// Returns the slice chains of a partition; none if it is unsplit.
+    pub(crate) fn chains(self, tp: TopicPartition) -> Vec<ChainView> {
+        let split = self.group.split_cursor(tp);
+        split.map_or_else(Vec::new, |split| self.with_live(tp, |live| split.view(live)))
+    }
+
+    /// Returns the offset at which a member starts to read its slices, or `None` if it holds no chain.
+    pub(in crate::elastic) fn slice_position(
+        self,
+        tp: TopicPartition,
+        member_id: &str,
+    ) -> Option<SliceOffset> {
+        self.group.held_chain(tp, member_id)?;
+        let cursor = self.group.cursor(tp)?;
+        let position = self.with_live(tp, |live| cursor.offset_fetch(live, member_id))?;
+        SliceOffset::new(Some(position.slice), position.offset)
+    }
+
+    /// Counts the records of a slice chain that are delivered and uncommitted.
+    pub(in crate::elastic) fn uncommitted(self, tp: TopicPartition, chain: SliceId) -> u64 {
+        let split = self.group.split_cursor(tp);
+        split.map_or(0, |split| {
+            self.with_live(tp, |live| split.outstanding(live, chain))
+        })
+    }
+
+    /// Counts the records from the committed offset on, durable or not; all records if there is no such offset.
+    pub(crate) fn unread(self, topics: &dyn Topics, tp: TopicPartition) -> u64 {
+        let start = topics.log_start(tp.0, tp.1);
+        let from = self.committed(tp).unwrap_or(start).max(start);
+        u64::try_from(topics.next_offset(tp.0, tp.1).saturating_sub(from)).unwrap_or(0)
+    }
+
+    /// Returns the partitions of a topic in queue mode that are not assigned to the group: those from the read
+    /// queue count on in which it has nothing left to read.
+    pub(in crate::elastic) fn closed_queues(self, topics: &dyn Topics, topic: TopicId) -> BTreeSet<i32> {
+        let (Some(read), Some(found)) = (topics.read_queues(topic), topics.by_id(topic)) else {
+            return BTreeSet::new();
+        };
+        let is_read = |partition: &i32| self.unread(topics, (topic, *partition)) == 0;
+        (read..found.partitions).filter(is_read).collect()
+    }
+
+    fn lowest_of(self, tp: TopicPartition, cursor: &Cursor) -> Offset {
+        match cursor {
+            Cursor::Plain(plain) => plain.offset,
+            Cursor::Divided(split) => self.with_live(tp, |live| split.outside_offset(live)),
+        }
+    }
+}
+
+/// Returns when a group last committed an offset of a topic, in wall-clock milliseconds.
+fn newest_commit_ms(group: GroupView<'_>, topic: TopicId) -> Option<i64> {
+    let of_topic = group.state?.cursors.range((topic, i32::MIN)..=(topic, i32::MAX));
+    of_topic
+        .map(|(_, cursor)| cursor.outside_view(None).commit_ms)
+        .max()
+}

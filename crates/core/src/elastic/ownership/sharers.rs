@@ -1,0 +1,140 @@
+//! Partitions that several members hold at the same time.
+//!
+//! The assignor gives each partition to one member. A *shared* partition bypasses it: its sharers are listed
+//! durably, and each has it in its target assignment. A member that owns the whole partition must stop before
+//! another gets a part, so a partition becomes shared in two steps:
+//!
+//! 1. The receivers are listed, and the owner is listed as one that *yields*. The partition is then only in the
+//!    receivers' targets, and they wait.
+//! 2. The owner revokes it, as for any other move. [`finish_yields`] then makes it an ordinary sharer, and all get
+//!    the partition.
+//!
+//! A sharer that has to drop what it has buffered yields in the same way.
+//!
+//! A sharer that leaves the group or unsubscribes is dropped from the list at the next epoch. An empty list
+//! returns the partition to the assignor.
+
+use super::Ownership;
+use crate::cursor::Cursor;
+use crate::group::assign::{self, Plan, Problem};
+use crate::group::hooks::Rebalance;
+use crate::group::model::{GroupEdit, GroupView, TopicPartition};
+use crate::group::state::{Sharers, Sharing};
+use crate::slots::SlotSet;
+
+impl Ownership {
+    /// Computes the target assignment: the assignor's for partitions that are not shared, changed by the planner's
+    /// placements, and each shared partition for all its sharers.
+    pub(in crate::elastic) fn assign(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        problem: &mut Problem,
+    ) -> Plan {
+        drop_unsubscribed(group, problem);
+        let group = group.view();
+        problem.shared = shared(group).map(|(tp, _)| *tp).collect();
+        let mut assignment = assign::assign(group.assignor(), problem);
+        self.placements.apply(group, problem, &mut assignment);
+        for ((topic, partition), sharers) in shared(group) {
+            for (member_id, sharing) in sharers {
+                if let (Sharing::Holds, Some(assigned)) = (sharing, assignment.get_mut(member_id)) {
+                    assigned.entry(*topic).or_default().insert(*partition);
+                }
+            }
+        }
+        assignment
+    }
+
+    /// Returns whether a member may get a partition of its target assignment now.
+    ///
+    /// It may get a shared one if it holds a chain of it already, or if a part of its pending grant is free.
+    /// Before the first split, that is as soon as no member owns the whole partition.
+    pub(in crate::elastic) fn may_take(
+        &self,
+        group: GroupView<'_>,
+        tp: TopicPartition,
+        member_id: &str,
+    ) -> bool {
+        if !group
+            .consumer()
+            .is_some_and(|consumer| consumer.is_free_for(tp, member_id))
+        {
+            return false;
+        }
+        let is_alone = group.sharers(tp).is_none_or(|sharers| sharers.len() == 1);
+        // Without a committed offset there is nothing to split.
+        is_alone
+            || group.cursor(tp).is_none()
+            || group.held_chain(tp, member_id).is_some()
+            || !self.grantable(group, tp, member_id).is_empty()
+    }
+
+    /// Makes a member revoke a shared partition and get these slots again, so that it fetches its position again.
+    pub(in crate::elastic) fn regrant(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        tp: TopicPartition,
+        member_id: &str,
+        slots: &SlotSet,
+    ) -> Rebalance {
+        self.grants.add(group.id, tp, member_id, slots);
+        let mut sharers = group.view().sharers(tp).cloned().unwrap_or_default();
+        sharers.insert(member_id.to_owned(), Sharing::Yields);
+        group.set_sharers(tp, sharers);
+        Rebalance::Needed
+    }
+
+    /// Returns the slots of a member's pending grant that it can get now.
+    pub(super) fn grantable(&self, group: GroupView<'_>, tp: TopicPartition, member_id: &str) -> SlotSet {
+        let pending = self.grants.of_member(group.id, tp, member_id);
+        match group.cursor(tp) {
+            Some(Cursor::Divided(split)) if !pending.is_empty() => {
+                let free = self.positions(group).with_live(tp, |live| split.grantable(live));
+                pending.intersection(&free.slots())
+            }
+            _ => pending,
+        }
+    }
+}
+
+/// Makes a member an ordinary sharer of each partition that it had to yield and has revoked.
+pub(in crate::elastic) fn finish_yields(group: &mut GroupEdit<'_, '_>, member_id: &str) -> Rebalance {
+    let view = group.view();
+    let revoked: Vec<(TopicPartition, Sharers)> = shared(view)
+        .filter(|(tp, sharers)| {
+            sharers.get(member_id) == Some(&Sharing::Yields) && !view.is_owner(**tp, member_id)
+        })
+        .map(|(tp, sharers)| (*tp, sharers.clone()))
+        .collect();
+    let rebalance = Rebalance::needed_if(!revoked.is_empty());
+    for (tp, mut sharers) in revoked {
+        sharers.insert(member_id.to_owned(), Sharing::Holds);
+        group.set_sharers(tp, sharers);
+    }
+    rebalance
+}
+
+/// Iterates over the shared partitions of a group.
+pub(super) fn shared(group: GroupView<'_>) -> impl Iterator<Item = (&TopicPartition, &Sharers)> {
+    group.consumer().into_iter().flat_map(|consumer| &consumer.shared)
+}
+
+/// Drops the sharers that have left the group or no longer subscribe to the topic.
+fn drop_unsubscribed(group: &mut GroupEdit<'_, '_>, problem: &Problem) {
+    let mut changed = Vec::new();
+    for (tp, sharers) in shared(group.view()) {
+        let mut left = sharers.clone();
+        left.retain(|id, _| {
+            problem
+                .members
+                .get(id)
+                .is_some_and(|member| member.topics.contains(&tp.0))
+        });
+        if left.len() < sharers.len() {
+            changed.push((*tp, left));
+        }
+    }
+    for (tp, sharers) in changed {
+        group.set_sharers(tp, sharers);
+    }
+}

@@ -1,0 +1,69 @@
+//! A map by group and partition, for the volatile state of elastic groups.
+
+use std::collections::BTreeMap;
+
+use crate::group::model::TopicPartition;
+
+/// Values by group id and partition. A group without values takes no memory.
+#[derive(Debug, Default)]
+pub(super) struct PartitionMap<T> {
+    groups: BTreeMap<String, BTreeMap<TopicPartition, T>>,
+}
+
+impl<T: Default> PartitionMap<T> {
+    pub(super) fn get(&self, group: &str, tp: TopicPartition) -> Option<&T> {
+        self.groups.get(group)?.get(&tp)
+    }
+
+    pub(super) fn get_mut(&mut self, group: &str, tp: TopicPartition) -> Option<&mut T> {
+        self.groups.get_mut(group)?.get_mut(&tp)
+    }
+
+    pub(super) fn get_or_default(&mut self, group: &str, tp: TopicPartition) -> &mut T {
+        self.groups
+            .entry(group.to_owned())
+            .or_default()
+            .entry(tp)
+            .or_default()
+    }
+
+    /// Iterates over the values of one group, in the order of their partitions.
+    pub(super) fn of_group(&self, group: &str) -> impl Iterator<Item = (TopicPartition, &T)> {
+        let values = self.groups.get(group).into_iter().flatten();
+        values.map(|(tp, value)| (*tp, value))
+    }
+
+    /// Iterates over all values, in the order of their groups and partitions.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&str, TopicPartition, &T)> {
+        self.groups
+            .iter()
+            .flat_map(|(group, values)| values.iter().map(|(tp, value)| (group.as_str(), *tp, value)))
+    }
+
+    pub(super) fn has_group(&self, group: &str) -> bool {
+        self.groups.contains_key(group)
+    }
+
+    pub(super) fn remove(&mut self, group: &str, tp: TopicPartition) {
+        if let Some(values) = self.groups.get_mut(group) {
+            values.remove(&tp);
+            if values.is_empty() {
+                self.groups.remove(group);
+            }
+        }
+    }
+
+    /// Keeps those values of one group for which `keep` returns true.
+    pub(super) fn retain(&mut self, group: &str, mut keep: impl FnMut(TopicPartition, &mut T) -> bool) {
+        if let Some(values) = self.groups.get_mut(group) {
+            values.retain(|tp, value| keep(*tp, value));
+            if values.is_empty() {
+                self.groups.remove(group);
+            }
+        }
+    }
+
+    pub(super) fn remove_group(&mut self, group: &str) {
+        self.groups.remove(group);
+    }
+}

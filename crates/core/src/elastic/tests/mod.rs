@@ -1,0 +1,29 @@
+//! Tests of elastic groups, through the coordinator.
+
+mod claims;
+mod client_fixture;
+mod client_profile;
+mod eligibility;
+mod fetch_watchdog;
+mod flow_control;
+mod handovers;
+mod id_exhaustion;
+mod identity;
+mod moves;
+mod number_space;
+mod numbering;
+mod placements;
+mod planning;
+mod sharers;
+mod slow_records;
+
+use super::Change;
+use crate::group::Coordinator;
+use crate::group::step::Step;
+
+/// Applies moves to group "g" as if the planner had decided them.
+fn apply(coordinator: &mut Coordinator, step: &mut Step<'_>, change: &Change) {
+    coordinator.change(step, "g", |elastic, group| {
+        elastic.control.apply(group, &mut elastic.ownership, change)
+    });
+}

@@ -1,0 +1,160 @@
+//! The only way from the group coordinator to elastic groups.
+//!
+//! Every method has a default that does what Kafka does, so a coordinator whose hooks override nothing never
+//! splits a partition. A hook reads the model and records changes of cursors, sharers and the decision log. It
+//! cannot call the coordinator: when it needs a new group epoch, it returns [`Rebalance::Needed`].
+
+use std::collections::BTreeSet;
+
+use anabranch_wire::ErrorCode;
+
+use super::api::{Caller, FetchAnswer, OffsetFetch};
+use super::assign::{self, Plan, Problem};
+use super::model::change::GroupChange;
+use super::model::client::ClientSoftware;
+use super::model::state::{Current, Member};
+use super::model::{GroupEdit, GroupView, TopicPartition};
+use super::topics::Topics;
+use crate::cursor::Plain;
+use crate::ids::TopicId;
+
+/// Extension points of [`GroupCoordinator`](super::coordinator::GroupCoordinator).
+pub(crate) trait Hooks {
+    /// Returns the software of the client that sent a request, or `None` if it is not known.
+    fn client_software(&self, caller: &Caller) -> Option<ClientSoftware> {
+        caller.software.clone()
+    }
+
+    /// Reports an event in a group.
+    fn on_event(&mut self, _group: &mut GroupEdit<'_, '_>, _event: Event<'_>) {}
+
+    /// Returns the partitions of a topic that no member of the group is to be assigned.
+    fn withheld_partitions(
+        &self,
+        _group: GroupView<'_>,
+        _topics: &dyn Topics,
+        _topic: TopicId,
+    ) -> BTreeSet<i32> {
+        BTreeSet::new()
+    }
+
+    /// Computes the target assignment of a new group epoch.
+    fn assign(&mut self, group: &mut GroupEdit<'_, '_>, problem: &mut Problem) -> Plan {
+        assign::assign(group.view().assignor(), problem)
+    }
+
+    /// Returns whether a member may get a partition of its target assignment now.
+    fn may_take(&self, group: GroupView<'_>, tp: TopicPartition, member_id: &str) -> bool {
+        group
+            .consumer()
+            .is_some_and(|consumer| consumer.is_free_for(tp, member_id))
+    }
+
+    /// Runs after a request has shown which partitions a member still owns.
+    fn ownership_reported(
+        &mut self,
+        _group: &mut GroupEdit<'_, '_>,
+        _member_id: &str,
+        _report: OwnershipReport<'_>,
+    ) -> Rebalance {
+        Rebalance::NotNeeded
+    }
+
+    /// Returns the heartbeat interval for KIP-848 members, in milliseconds.
+    fn heartbeat_interval_ms(&self, _group: GroupView<'_>, _topics: &dyn Topics, configured_ms: i32) -> i32 {
+        configured_ms
+    }
+
+    /// Sees an offset commit that passed Kafka's checks. Returns the partition's error code if the hook has
+    /// handled the commit, or `None` if the coordinator is to store it.
+    fn commit_offset(
+        &mut self,
+        _group: &mut GroupEdit<'_, '_>,
+        _committer: Committer<'_>,
+        _tp: TopicPartition,
+        _commit: &Plain,
+    ) -> Option<ErrorCode> {
+        None
+    }
+
+    /// Sees the response to a successful OffsetFetch, and may replace offsets in it.
+    fn fetch_offsets(
+        &mut self,
+        _group: &mut GroupEdit<'_, '_>,
+        _caller: &Caller,
+        _request: &OffsetFetch,
+        _response: &mut FetchAnswer,
+    ) {
+    }
+}
+
+/// Kafka's coordinator, without elastic groups.
+impl Hooks for () {}
+
+/// An event in a group. All but the last three concern broker-assigned groups only.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Event<'a> {
+    /// A member joined or rejoined over the caller's connection.
+    Joined { caller: &'a Caller, member_id: &'a str },
+    /// A member sent another group request over the caller's connection.
+    Seen { caller: &'a Caller, member_id: &'a str },
+    /// A member is about to be added or updated to this value, at its own request.
+    MemberUpdating(&'a Member),
+    /// A member's current assignment changed.
+    AssignmentChanged { member_id: &'a str, before: &'a Current },
+    /// A member left or was removed from the group. `held` was its assignment.
+    MemberRemoved {
+        member_id: &'a str,
+        held: &'a Current,
+        session_expired: bool,
+    },
+    /// A static member came back and took over the assignment of `old`. The two ids may be equal.
+    MemberReplaced { old: &'a str, new: &'a str },
+    /// A member is about to join with an assignor that runs in a client.
+    ClientAssigns,
+    /// The committed offsets of these partitions are about to be deleted.
+    DeletingOffsets(&'a [TopicPartition]),
+    /// The coordinator is about to record this change.
+    Recording(&'a GroupChange),
+}
+
+/// The request that showed which partitions a member owns.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum OwnershipReport<'a> {
+    /// Heartbeat or ConsumerGroupHeartbeat.
+    Heartbeat,
+    /// JoinGroup. `before` was the member's assignment until then.
+    Join { before: &'a Current, owns_nothing: bool },
+}
+
+/// The sender of an offset commit.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Committer<'a> {
+    /// Empty for a tool or a consumer with a manual assignment.
+    pub(crate) member_id: &'a str,
+    /// Generation or member epoch.
+    pub(crate) epoch: i32,
+    pub(crate) group_has_members: bool,
+}
+
+/// Whether the coordinator has to raise the group epoch, so that target assignments follow a change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[must_use = "target assignments stay as they are until the group epoch is raised"]
+pub(crate) enum Rebalance {
+    NotNeeded,
+    Needed,
+}
+
+impl Rebalance {
+    pub(crate) fn needed_if(is_needed: bool) -> Self {
+        if is_needed { Self::Needed } else { Self::NotNeeded }
+    }
+}
+
+impl std::ops::BitOrAssign for Rebalance {
+    fn bitor_assign(&mut self, other: Self) {
+        if other == Self::Needed {
+            *self = other;
+        }
+    }
+}
