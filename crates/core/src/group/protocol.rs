@@ -1,9 +1,12 @@
-//! The bytes inside classic group messages: what a consumer subscribes to and what it is assigned.
+//! Subscriptions and assignments inside classic group messages, in the coordinator's terms.
 //!
-//! Formats: Kafka's ConsumerProtocolSubscription version 0 to 3 and ConsumerProtocolAssignment version 0. A newer
-//! version only appends fields, so what follows the known ones is ignored, as Kafka's consumers do.
+//! The codec is [`anabranch_wire::msg::consumer_protocol`].
 
-use bytes::{BufMut, Bytes, BytesMut};
+use anabranch_wire::msg::consumer_protocol::{
+    ConsumerProtocolAssignment, ConsumerProtocolSubscription, TopicPartition,
+};
+use anabranch_wire::prim::{DecodeError, DecodeErrorKind};
+use bytes::Bytes;
 use thiserror::Error;
 
 /// Why subscription bytes were not accepted.
@@ -38,161 +41,84 @@ pub struct Subscription {
 }
 
 impl Subscription {
-    /// Reads the metadata of a member. Counts are not trusted: memory grows with the bytes really there.
+    /// Reads the metadata of a member. Fields that are missing at the end get their defaults, and bytes after the
+    /// newest known version's fields are ignored.
     ///
-    /// Bytes that end where a field of a later version would begin are taken for the older version: segmentio's kafka-go
-    /// says version 1 and writes version 0.
+    /// # Errors
+    /// [`ProtocolError`] if the bytes are no subscription.
     pub fn parse(bytes: &Bytes) -> Result<Self, ProtocolError> {
-        let mut r = Reader { bytes, at: 0 };
-        let version = r.i16()?;
-        if version < 0 {
-            return Err(ProtocolError::Negative(0));
-        }
-        let mut subscription = Self {
+        let (version, read) =
+            ConsumerProtocolSubscription::parse_lenient(bytes).map_err(|error| ProtocolError::of(&error))?;
+        let owned = read.owned_partitions.into_iter();
+        Ok(Self {
             version,
-            generation_id: -1,
-            ..Self::default()
+            topics: read.topics,
+            user_data: read.user_data,
+            owned: owned.map(|owned| (owned.topic, owned.partitions)).collect(),
+            generation_id: read.generation_id,
+            rack_id: read.rack_id,
+        })
+    }
+}
+
+impl ProtocolError {
+    /// Converts an error of the codec. That reports the position after a bad length; this type reports its start.
+    fn of(error: &DecodeError) -> Self {
+        /// Where the first topic name can begin: after the version and the number of topics.
+        const FIRST_TOPIC: usize = 6;
+        let is_string = match error.field {
+            "ConsumerProtocolSubscription.topics" => error.position > FIRST_TOPIC,
+            field => matches!(
+                field,
+                "ConsumerProtocolSubscription.rack_id" | "TopicPartition.topic"
+            ),
         };
-        for _ in 0..r.count()? {
-            subscription.topics.push(r.string()?);
+        let length_at = error.position.saturating_sub(if is_string { 2 } else { 4 });
+        match error.kind {
+            DecodeErrorKind::Version(_) => Self::Negative(0),
+            DecodeErrorKind::NegativeLength(_) | DecodeErrorKind::Null => Self::Negative(length_at),
+            DecodeErrorKind::Count { .. } => Self::Short(error.position.saturating_sub(4)),
+            DecodeErrorKind::Utf8 => Self::Utf8(error.position),
+            _ => Self::Short(error.position),
         }
-        subscription.user_data = r.nullable_bytes()?;
-        if version >= 1 && !r.is_at_end() {
-            for _ in 0..r.count()? {
-                let topic = r.string()?;
-                let mut partitions = Vec::new();
-                for _ in 0..r.count()? {
-                    partitions.push(r.i32()?);
-                }
-                subscription.owned.push((topic, partitions));
-            }
-        }
-        if version >= 2 && !r.is_at_end() {
-            subscription.generation_id = r.i32()?;
-        }
-        if version >= 3 && !r.is_at_end() {
-            subscription.rack_id = r.nullable_string()?;
-        }
-        Ok(subscription)
     }
 }
 
-/// A subscription of version 0 without user data: what tools are shown for a member.
+const NAMES_FIT: &str = "topic names are at most 249 bytes, or came as a short string";
+
+/// Encodes a subscription of version 0 without user data, which is what tools are shown for a member.
 pub fn encode_subscription<'a>(topics: impl ExactSizeIterator<Item = &'a str>) -> Bytes {
-    let mut out = BytesMut::new();
-    out.put_i16(0);
-    out.put_i32(count(topics.len()));
-    for topic in topics {
-        put_string(&mut out, topic);
-    }
-    out.put_i32(-1);
-    out.freeze()
+    let subscription = ConsumerProtocolSubscription {
+        topics: topics.map(str::to_owned).collect(),
+        ..ConsumerProtocolSubscription::default()
+    };
+    subscription.to_bytes(0).expect(NAMES_FIT)
 }
 
-/// An assignment of version 0 without user data. An empty one is well formed, too: some clients cannot read an
-/// assignment of zero bytes.
+/// Encodes an assignment of version 0 without user data. An empty one is well formed, too: some clients cannot read
+/// an assignment of zero bytes.
 pub fn encode_assignment(topics: &[(String, Vec<i32>)]) -> Bytes {
-    let mut out = BytesMut::new();
-    out.put_i16(0);
-    out.put_i32(count(topics.len()));
-    for (topic, partitions) in topics {
-        put_string(&mut out, topic);
-        out.put_i32(count(partitions.len()));
-        for partition in partitions {
-            out.put_i32(*partition);
-        }
-    }
-    out.put_i32(-1);
-    out.freeze()
-}
-
-fn count(len: usize) -> i32 {
-    i32::try_from(len).expect("subscriptions and partitions are bounded far below 2^31")
-}
-
-fn put_string(out: &mut BytesMut, value: &str) {
-    let len =
-        i16::try_from(value.len()).expect("topic names are at most 249 bytes, or came as a short string");
-    out.put_i16(len);
-    out.put_slice(value.as_bytes());
-}
-
-struct Reader<'a> {
-    bytes: &'a Bytes,
-    at: usize,
-}
-
-impl Reader<'_> {
-    fn is_at_end(&self) -> bool {
-        self.at == self.bytes.len()
-    }
-
-    fn take(&mut self, len: usize) -> Result<&[u8], ProtocolError> {
-        let end = self.at.checked_add(len).ok_or(ProtocolError::Short(self.at))?;
-        let taken = self
-            .bytes
-            .get(self.at..end)
-            .ok_or(ProtocolError::Short(self.at))?;
-        self.at = end;
-        Ok(taken)
-    }
-
-    fn i16(&mut self) -> Result<i16, ProtocolError> {
-        let mut raw = [0; 2];
-        raw.copy_from_slice(self.take(2)?);
-        Ok(i16::from_be_bytes(raw))
-    }
-
-    fn i32(&mut self) -> Result<i32, ProtocolError> {
-        let mut raw = [0; 4];
-        raw.copy_from_slice(self.take(4)?);
-        Ok(i32::from_be_bytes(raw))
-    }
-
-    /// A count of values of at least two bytes each, or an error if the bytes left cannot hold them.
-    fn count(&mut self) -> Result<usize, ProtocolError> {
-        let at = self.at;
-        let count = usize::try_from(self.i32()?).map_err(|_| ProtocolError::Negative(at))?;
-        if count > (self.bytes.len() - self.at) / 2 {
-            return Err(ProtocolError::Short(at));
-        }
-        Ok(count)
-    }
-
-    fn string(&mut self) -> Result<String, ProtocolError> {
-        let at = self.at;
-        self.nullable_string()?.ok_or(ProtocolError::Negative(at))
-    }
-
-    fn nullable_string(&mut self) -> Result<Option<String>, ProtocolError> {
-        let at = self.at;
-        let len = self.i16()?;
-        if len == -1 {
-            return Ok(None);
-        }
-        let len = usize::try_from(len).map_err(|_| ProtocolError::Negative(at))?;
-        let text = std::str::from_utf8(self.take(len)?).map_err(|_| ProtocolError::Utf8(at))?;
-        Ok(Some(text.to_owned()))
-    }
-
-    fn nullable_bytes(&mut self) -> Result<Option<Bytes>, ProtocolError> {
-        let at = self.at;
-        let len = self.i32()?;
-        if len == -1 {
-            return Ok(None);
-        }
-        let len = usize::try_from(len).map_err(|_| ProtocolError::Negative(at))?;
-        let from = self.at;
-        self.take(len)?;
-        Ok(Some(self.bytes.slice(from..from + len)))
-    }
+    let assigned = topics.iter().cloned();
+    let assignment = ConsumerProtocolAssignment {
+        assigned_partitions: assigned
+            .map(|(topic, partitions)| TopicPartition { topic, partitions })
+            .collect(),
+        user_data: None,
+    };
+    assignment.to_bytes(0).expect(NAMES_FIT)
 }
 
 #[cfg(test)]
 mod tests {
+    use bytes::{BufMut, BytesMut};
     use proptest::prelude::*;
 
     use super::*;
+
+    fn put_string(out: &mut BytesMut, value: &str) {
+        out.put_i16(value.len() as i16);
+        out.put_slice(value.as_bytes());
+    }
 
     /// The bytes of a subscription as the Java client of the given version writes them.
     fn subscription_bytes(version: i16) -> Bytes {
@@ -289,6 +215,19 @@ mod tests {
             Subscription::parse(&version.freeze()),
             Err(ProtocolError::Negative(0))
         );
+    }
+
+    #[test]
+    fn a_negative_length_is_reported_where_it_begins() {
+        // Of the topics, the first topic, the user data, the owned topics, the first one, its partitions, the rack.
+        for (at, width) in [(2, 4), (6, 2), (13, 4), (20, 4), (24, 2), (27, 4), (43, 2)] {
+            let mut bytes = BytesMut::from(&subscription_bytes(3)[..]);
+            bytes[at..at + width].fill(0xf0);
+            assert_eq!(
+                Subscription::parse(&bytes.freeze()),
+                Err(ProtocolError::Negative(at))
+            );
+        }
     }
 
     #[test]

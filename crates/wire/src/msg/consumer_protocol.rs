@@ -51,6 +51,23 @@ impl ConsumerProtocolSubscription {
         parse(bytes, "ConsumerProtocolSubscription.version")
     }
 
+    /// Reads like [`Self::parse`], but also accepts bytes that are exactly a subscription of an older version than
+    /// they state. segmentio's kafka-go states version 1 and writes version 0.
+    ///
+    /// # Errors
+    /// The [`DecodeError`] for the stated version, if the bytes are no subscription of an older one either.
+    pub fn parse_lenient(bytes: &Bytes) -> Result<(i16, Self), DecodeError> {
+        Self::parse(bytes.clone()).or_else(|error| {
+            let mut body = Reader::new(bytes.clone());
+            let stated = i16::read(&mut body, 0).map_err(|_| error.clone())?;
+            let older = (0..stated.min(VERSION_MAX)).find_map(|version| {
+                let mut r = body.clone();
+                Self::read(&mut r, version).ok().filter(|_| r.left() == 0)
+            });
+            older.map(|subscription| (stated, subscription)).ok_or(error)
+        })
+    }
+
     /// Writes version and struct.
     ///
     /// # Errors
