@@ -9,6 +9,7 @@ mod docs;
 mod fuzz;
 mod include;
 mod links;
+mod lint;
 mod programs;
 mod readme;
 mod setup;

@@ -72,6 +72,12 @@ pub(crate) const MAVEN: Tool = apt(
     "command -v mvn",
     &["maven"],
 );
+pub(crate) const SHELLCHECK: Tool = apt(
+    "shellcheck",
+    "lints shell scripts",
+    "shellcheck --version",
+    &["shellcheck"],
+);
 pub(crate) const SYSTEMD: Tool = apt(
     "systemd-analyze",
     "checks the systemd unit",

@@ -4,10 +4,11 @@ use anyhow::Result;
 
 use crate::programs::{self, Build};
 use crate::setup::tools::{
-    CHROMIUM, CXX, DPKG, GIT, GO, JDK, KCAT, KILL, MAKE, MAVEN, NODE, PROMETHEUS, PYTHON, SYSTEMD, Tool,
+    CHROMIUM, CXX, DPKG, GIT, GO, JDK, KCAT, KILL, MAKE, MAVEN, NODE, PROMETHEUS, PYTHON, SHELLCHECK,
+    SYSTEMD, Tool,
 };
 use crate::step::{cargo, run};
-use crate::{deploy, docs, fuzz, readme, tasks, tidy};
+use crate::{deploy, docs, fuzz, lint, readme, tasks, tidy};
 
 /// Whether `--full` was given.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -98,6 +99,8 @@ impl Step {
 
 use Load::{Background, Compute, Timed};
 
+const LINTERS: &[Tool] = &[GIT, PYTHON, NODE, GO, JDK, MAVEN, SHELLCHECK];
+
 /// Every step comes after those that it waits for. Of the timed steps that are ready, the first ones start.
 pub(super) const STEPS: &[Step] = &[
     step("fmt", Compute, |_| cargo("fmt --all --check")),
@@ -107,6 +110,10 @@ pub(super) const STEPS: &[Step] = &[
         run("python3", &["compat/run.py", "--install-only"])
     })
     .tools(&[PYTHON, JDK, MAVEN, GO, NODE, KCAT]),
+    // After `clients`, because two Mavens must not fill one local repository at the same time.
+    step("lint", Compute, |_| lint::run())
+        .after(&["clients"])
+        .tools(LINTERS),
     step("deploy-build", Background, |_| deploy::compile())
         .after(&["clients"])
         .tools(&[GO]),
@@ -162,6 +169,10 @@ pub(super) const STEPS: &[Step] = &[
     })
     .needs(&["build"])
     .after(&["docs"]),
+    step("lint-self-test", Compute, |_| lint::self_test())
+        .after(&["clients", "lint"])
+        .tools(LINTERS)
+        .full_only(),
     step("mutants", Background, |_| {
         tasks::sim(&["--mutants".into()]).map(drop)
     })
