@@ -156,10 +156,11 @@ pub(super) const STEPS: &[Step] = &[
     .needs(&["build", "deploy-build"])
     .tools(&[SYSTEMD, PROMETHEUS]),
     step("fuzz", Timed, |depth| fuzz::run(depth.pick(15, 60))).needs(&["fuzz-build"]),
-    // These tests keep every core busy for minutes, which the clients' deadlines should not have to bear.
+    // These tests keep every core busy for minutes, which the clients' deadlines should not have to bear. Cargo
+    // unlocks its directory before it runs them, so Clippy and rustdoc can use the time in which they wait.
     step("unit", Timed, |_| cargo("test --workspace --locked --quiet"))
         .needs(&["unit-build"])
-        .after(&["clippy", "docs", "compat"])
+        .after(&["compat"])
         .tools(&[KILL, DPKG]),
     step("sim", Background, |depth| {
         run(
@@ -168,7 +169,7 @@ pub(super) const STEPS: &[Step] = &[
         )
     })
     .needs(&["build"])
-    .after(&["docs"]),
+    .after(&["unit-build"]),
     step("lint-self-test", Compute, |_| lint::self_test())
         .after(&["clients", "lint"])
         .tools(LINTERS)

@@ -1,17 +1,15 @@
 //! Random use of a store against a plain list: reads, lookups by time and statistics, across rolls, freeing, packing and
 //! new starts.
 
-mod common;
-
 use std::path::Path;
 use std::sync::Arc;
 
+use crate::common::workload::split;
+use crate::common::{Recorder, batch, open_manual, small, stored};
 use anabranch_core::ids::{LogId, Lsn, Offset};
 use anabranch_store::sim_disk::SimDisk;
 use anabranch_store::{Options, Step, Store};
 use bytes::Bytes;
-use common::workload::split;
-use common::{Recorder, batch, open_manual, small, stored};
 use proptest::prelude::*;
 
 const LOGS: u32 = 3;

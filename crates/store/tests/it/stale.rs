@@ -1,15 +1,13 @@
 //! Remains of groups that were discarded, and of earlier uses of a file, are never taken for a part of the log.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
-mod common;
-
 use std::path::Path;
 use std::sync::Arc;
 
+use crate::common::{Item, batch, open_manual, small, stored};
 use anabranch_core::ids::Lsn;
 use anabranch_store::sim_disk::SimDisk;
 use anabranch_store::{Durability, OpenError, Options, Step, Store};
-use common::{Item, batch, open_manual, small, stored};
 
 const FOLDER: &str = "/d";
 const SEGMENT: &str = "/d/wal/0000000000000001.seg";

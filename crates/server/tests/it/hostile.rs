@@ -1,16 +1,12 @@
 //! What strangers and faulty clients send: a code or the end of the connection, bounded cost, and no effect on others.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
-mod common;
-
 use std::time::Duration;
 
+use crate::common::*;
 use anabranch_wire::batch::{BatchBuilder, Compression};
 use anabranch_wire::msg::*;
 use anabranch_wire::prim::Records;
 use bytes::Bytes;
-use common::*;
 
 /// Sends raw bytes on a connection of their own and expects its end, while another one works as before.
 async fn expect_expulsion(server: &TestServer, bytes: &[u8]) {

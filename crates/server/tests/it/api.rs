@@ -1,14 +1,10 @@
 //! The administration API through the wire: what the console and programs see; who is let in is in `doors`.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
-mod common;
-
+use crate::common::group::*;
+use crate::common::*;
 use anabranch_server::admin::model::*;
 use anabranch_wire::batch::BatchBuilder;
 use anabranch_wire::msg::*;
-use common::group::*;
-use common::*;
 use serde::de::DeserializeOwned;
 use tokio::io::AsyncReadExt;
 

@@ -1,17 +1,15 @@
 //! The bytes on disk against `docs/format`, and against a folder that was stored once and must stay readable.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
-mod common;
-
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use crate::common::{Item, batch, open_manual, read_all, small, stored};
 use anabranch_core::ids::{LogId, Lsn};
 use anabranch_store::sim_disk::SimDisk;
 use anabranch_store::{Access, Disk, Options, Step};
-use common::{Item, batch, open_manual, read_all, small, stored};
 
 const FOLDER: &str = "/d";
 const FIXTURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/folder-v1.txt");

@@ -1,16 +1,14 @@
 //! Space: what is dead is freed, what little lives is packed, a full disk stops nothing but taking in more.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
-mod common;
-
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use crate::common::{Item, batch, open, open_manual, read_all, small, stored};
 use anabranch_core::ids::{LogId, Lsn};
 use anabranch_store::sim_disk::{Fault, SimDisk};
 use anabranch_store::{Event, OpenError, Options, RealDisk, SnapshotError, Step, Store};
-use common::{Item, batch, open, open_manual, read_all, small, stored};
 
 const FOLDER: &str = "/d";
 

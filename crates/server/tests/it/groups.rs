@@ -1,13 +1,9 @@
 //! Groups through the wire: joining, committing, describing, restarting, ending.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
-mod common;
-
+use crate::common::group::*;
+use crate::common::*;
 use anabranch_wire::msg::*;
 use bytes::Bytes;
-use common::group::*;
-use common::*;
 
 /// Joins with the two steps of version 4 and later.
 async fn join_fully(client: &mut Client, group: &str, topic: &str) -> JoinGroupResponse {

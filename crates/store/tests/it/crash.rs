@@ -1,17 +1,15 @@
 //! Power cuts at every operation of a workload, with many different survivors each; kills; crashes while a crash is being
 //! recovered from; failed writes and syncs; relaxed mode.
 
-mod common;
-
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
+use crate::common::workload::{FOLDER, Ledger, Owner, drain, open_checked, step};
+use crate::common::{batch, open_manual, read_all, small};
 use anabranch_core::ids::LogId;
 use anabranch_store::sim_disk::{Fault, Rng, SimDisk};
 use anabranch_store::{Disk, Durability, Options, Step, Store};
-use common::workload::{FOLDER, Ledger, Owner, drain, open_checked, step};
-use common::{batch, open_manual, read_all, small};
 
 /// Runs a workload from a fresh disk until it ends or the disk fails.
 fn run(disk: &Arc<SimDisk>, options: &Options, seed: u64, steps: usize) -> Ledger {

@@ -1,15 +1,13 @@
 //! What a commit group makes of the queue.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
-mod common;
-
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
+use crate::common::{Item, batch, joined, open_manual, read_all, small, stored};
 use anabranch_core::ids::{LogId, Lsn};
 use anabranch_store::sim_disk::SimDisk;
 use anabranch_store::{Options, Step, Store};
-use common::{Item, batch, joined, open_manual, read_all, small, stored};
 
 const FOLDER: &str = "/d";
 

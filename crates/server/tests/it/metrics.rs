@@ -1,13 +1,9 @@
 //! `/metrics` through the wire: what Prometheus reads of topics, groups and requests.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
-mod common;
-
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::common::*;
 use anabranch_wire::msg::*;
-use common::*;
 
 /// The samples by name and labels; panics at what a scraper would refuse.
 fn samples(text: &str) -> BTreeMap<String, f64> {

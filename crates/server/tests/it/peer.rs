@@ -1,11 +1,7 @@
 //! The project's own client, as a member that loses its place.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
-mod common;
-
+use crate::common::*;
 use anabranch_peer::{Member, Told};
-use common::*;
 use std::time::{Duration, Instant};
 
 /// Offsets of what it reads next; heartbeats until there is something.

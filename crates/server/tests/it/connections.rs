@@ -1,14 +1,10 @@
 //! Connections that are too many, that are not read from, or that end early: bounded, and no matter of others.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
-mod common;
-
 use std::time::Duration;
 
+use crate::common::*;
 use anabranch_wire::frame::encode_request;
 use anabranch_wire::msg::*;
-use common::*;
 use tokio::io::AsyncWriteExt;
 
 #[tokio::test]

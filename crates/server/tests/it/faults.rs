@@ -1,20 +1,16 @@
 //! When the disk fails or fills, when the server ends, and what is said over HTTP meanwhile.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
-mod common;
-
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use crate::common::group::{LIBRDKAFKA, Member, numbered};
+use crate::common::*;
 use anabranch_server::{Config, Server, StartError};
 use anabranch_store::{Access, DirEntry, Disk, DiskFile, LockError, LockGuard, RealDisk};
 use anabranch_wire::msg::*;
-use common::group::{LIBRDKAFKA, Member, numbered};
-use common::*;
 use tokio::net::TcpStream;
 
 /// A real disk with three switches.

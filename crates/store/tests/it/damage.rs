@@ -1,15 +1,13 @@
 //! Flipped bits, zeroed blocks, cut and missing files: noticed, named, never silently wrong, and nothing is deleted.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
-mod common;
-
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use crate::common::{Recorder, batch, open_manual, small, stored};
 use anabranch_core::ids::{LogId, Lsn, Offset};
 use anabranch_store::sim_disk::{Rng, SimDisk};
 use anabranch_store::{OpenError, ReadError, Step, Store};
-use common::{Recorder, batch, open_manual, small, stored};
 
 const FOLDER: &str = "/d";
 const LOGS: u32 = 3;
@@ -143,14 +141,14 @@ fn check_replay(folder: &Folder, store: &Store, recorder: &Recorder, what: &str)
         // Batches and states alternate.
         let n = (expected - 1) / 2;
         match item {
-            common::Item::Batch(log, bytes) => {
+            crate::common::Item::Batch(log, bytes) => {
                 let (expected_log, _, expected_bytes) = &folder.batches[n as usize];
                 assert!(
                     log == expected_log && bytes == expected_bytes,
                     "{what}: entry {lsn}"
                 );
             }
-            common::Item::State(bytes) => assert_eq!(bytes, &vec![n as u8; 20], "{what}: entry {lsn}"),
+            crate::common::Item::State(bytes) => assert_eq!(bytes, &vec![n as u8; 20], "{what}: entry {lsn}"),
         }
     }
 }

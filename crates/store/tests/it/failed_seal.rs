@@ -2,15 +2,13 @@
 //! sync brings it there. The next start must write it again before the log goes on.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
-mod common;
-
 use std::path::Path;
 use std::sync::Arc;
 
+use crate::common::{batch, open_manual, small};
 use anabranch_core::ids::Lsn;
 use anabranch_store::sim_disk::{Fault, SimDisk};
 use anabranch_store::{Step, Store};
-use common::{batch, open_manual, small};
 
 const FOLDER: &str = "/d";
 /// What survives is a matter of chance.

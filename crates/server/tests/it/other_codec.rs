@@ -1,11 +1,7 @@
 //! A conversation in somebody else's codec: what a foreign implementation encodes we understand, and the other way.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
-mod common;
-
+use crate::common::{Client, TestServer};
 use bytes::{Buf, Bytes, BytesMut};
-use common::{Client, TestServer};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;

@@ -1,15 +1,11 @@
 //! Members that share a partition, through the wire: what is told to requests that carry no offset.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
-mod common;
-
+use crate::common::group::*;
+use crate::common::*;
 use anabranch_core::cursor::{SliceId, SliceOffset};
 use anabranch_server::admin::model;
 use anabranch_wire::batch::BatchIter;
 use anabranch_wire::msg::*;
-use common::group::*;
-use common::*;
 
 /// Enough for a division; the default of `elastic.split.min.remaining` is 1,000.
 const RECORDS: i64 = 4_000;

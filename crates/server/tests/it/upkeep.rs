@@ -1,14 +1,10 @@
 //! What happens by itself: old records go, space comes back, snapshots keep restarts short.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
-mod common;
-
 use std::path::Path;
 
+use crate::common::*;
 use anabranch_server::Config;
 use anabranch_wire::msg::*;
-use common::*;
 
 fn often(config: &mut Config) {
     config

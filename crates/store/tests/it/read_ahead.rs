@@ -1,16 +1,14 @@
 //! Reading sealed segments: ahead of who reads on, within a bound, and never past damage in silence.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
-mod common;
-
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use crate::common::{batch, joined, open, open_manual, small, stored};
 use anabranch_core::ids::LogId;
 use anabranch_store::sim_disk::SimDisk;
 use anabranch_store::{Options, ReadError, Step, Store};
-use common::{batch, joined, open, open_manual, small, stored};
 
 const FOLDER: &str = "/d";
 const LOG: LogId = LogId(1);

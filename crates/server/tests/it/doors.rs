@@ -1,10 +1,6 @@
 //! The HTTP listener: who is let in, and what the page may load.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
-mod common;
-
-use common::*;
+use crate::common::*;
 
 #[tokio::test]
 async fn pages_of_others_neither_read_nor_order() {

@@ -1,12 +1,10 @@
 //! The store on the operating system's files.
 
-mod common;
-
 use std::sync::{Arc, Mutex};
 
+use crate::common::{Item, Recorder, batch, joined, open, read_all, small, stored};
 use anabranch_core::ids::{LogId, Lsn};
 use anabranch_store::{Event, OpenError, Options, RealDisk, Store};
-use common::{Item, Recorder, batch, joined, open, read_all, small, stored};
 
 fn disk() -> Arc<RealDisk> {
     Arc::new(RealDisk)

@@ -1,15 +1,11 @@
 //! Records in, records out: offsets, waiting, limits, order, restarts.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
-mod common;
-
 use std::time::Duration;
 
+use crate::common::*;
 use anabranch_wire::batch::{BatchBuilder, BatchHeader, Compression};
 use anabranch_wire::msg::*;
 use anabranch_wire::prim::Records;
-use common::*;
 
 #[tokio::test]
 async fn what_is_produced_is_fetched_with_consecutive_offsets() {

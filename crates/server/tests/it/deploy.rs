@@ -1,16 +1,11 @@
 //! The dashboard, the alert rules and the scalers in `deploy/` against what a broker serves: names, labels, and whether a metric is used
 //! as what it is.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
-
-mod common;
-mod promql;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use common::*;
-use promql::{Expression, Use};
+use crate::common::*;
+use crate::promql::{Expression, Use};
 use serde_json::Value;
 
 /// What Prometheus adds to what it scrapes.
@@ -56,7 +51,9 @@ async fn served() -> Metrics {
         .lines()
         .filter(|line| !line.starts_with('#') && line.contains('{'))
     {
-        let used = promql::read(line.rsplit_once(' ').unwrap().0).uses.remove(0);
+        let used = crate::promql::read(line.rsplit_once(' ').unwrap().0)
+            .uses
+            .remove(0);
         let (name, _) = base(&metrics, &used.name).unwrap_or_else(|| panic!("{line}"));
         for label in used.labels.iter().filter(|label| *label != "le") {
             assert!(
@@ -81,7 +78,7 @@ fn base<'a>(metrics: &'a Metrics, name: &str) -> Option<(&'a str, Option<&'stati
 
 /// Labels that an expression can have, if all of its metrics exist and are used as what they are.
 fn check(metrics: &Metrics, expression: &str) -> BTreeSet<String> {
-    let found = promql::read(expression);
+    let found = crate::promql::read(expression);
     assert!(!found.uses.is_empty(), "{expression} uses nothing");
     let mut labels: BTreeSet<String> = ADDED.iter().map(ToString::to_string).collect();
     for used in &found.uses {
@@ -224,7 +221,12 @@ async fn every_panel_uses_what_a_broker_serves_as_what_it_is() {
                     "{label} of the legend {legend}: {expression}"
                 );
             }
-            used.extend(promql::read(&expression).uses.into_iter().map(|one| one.name));
+            used.extend(
+                crate::promql::read(&expression)
+                    .uses
+                    .into_iter()
+                    .map(|one| one.name),
+            );
             for name in variables
                 .iter()
                 .map(|variable| variable["name"].as_str().unwrap())

@@ -1,16 +1,14 @@
 //! When snapshots are due: seldom enough to cost little, often enough that a start replays a bounded part of the log.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
-mod common;
-
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::common::{Item, batch, open_manual, small};
 use anabranch_core::ids::{LogId, Lsn};
 use anabranch_store::sim_disk::SimDisk;
 use anabranch_store::{Options, Step, Store};
-use common::{Item, batch, open_manual, small};
 
 const FOLDER: &str = "/d";
 const SEGMENT_BYTES: u64 = 64 << 10;

@@ -1,0 +1,24 @@
+//! The server through its sockets. One test binary, so that it is compiled and linked once.
+//!
+//! `apis.rs` is a binary of its own: it captures log lines, and `tracing` caches per process which are enabled.
+
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+
+#[path = "../common/mod.rs"]
+mod common;
+
+mod admin;
+mod api;
+mod connections;
+mod deploy;
+mod divided;
+mod doors;
+mod faults;
+mod groups;
+mod hostile;
+mod metrics;
+mod other_codec;
+mod peer;
+mod produce_fetch;
+mod promql;
+mod upkeep;

@@ -1,0 +1,14 @@
+//! The store through its public interface. One test binary, so that it is compiled and linked once.
+
+mod append;
+mod common;
+mod crash;
+mod damage;
+mod failed_seal;
+mod format;
+mod model;
+mod read_ahead;
+mod real_disk;
+mod snapshot_pace;
+mod space;
+mod stale;
