@@ -186,7 +186,7 @@ impl Run {
         let (start, wall) = ((started - self.started).as_secs(), started.elapsed().as_secs());
         let cpu = cpu_seconds.map_or_else(|| "-".to_owned(), |seconds| seconds.to_string());
         self.table
-            .push(format!("{name:<14}{result:<9}{start:>8}{wall:>8}{cpu:>8}"));
+            .push(format!("{name:<16}{result:<9}{start:>8}{wall:>8}{cpu:>8}"));
     }
 
     /// Stops the steps that still run, and prints the table.
@@ -195,12 +195,12 @@ impl Run {
             self.row(step.name, "stopped", process.started, None);
         }
         say(&format!(
-            "\n{:<14}{:<9}{:>8}{:>8}{:>8}",
+            "\n{:<16}{:<9}{:>8}{:>8}{:>8}",
             "step", "result", "start s", "wall s", "CPU s"
         ));
         self.table.iter().for_each(|row| say(row));
         self.waiting
             .iter()
-            .for_each(|step| say(&format!("{:<14}not run", step.name)));
+            .for_each(|step| say(&format!("{:<16}not run", step.name)));
     }
 }
