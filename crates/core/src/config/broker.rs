@@ -45,6 +45,7 @@ pub const KEYS: &[ConfigKey] = &[
     elastic::BROKER_BALANCE_COOLDOWN,
     elastic::COMMIT_EVIDENCE.broker,
     elastic::FENCE_TIMEOUT.broker,
+    elastic::HANDOVER.broker,
     elastic::BROKER_INTERVAL,
     elastic::MERGE_DELAY.broker,
     elastic::MODE.broker,

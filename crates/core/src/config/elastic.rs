@@ -36,6 +36,11 @@ rows! {
         "How long slots wait for the commits of the member that gives them up, in milliseconds; no longer than \
          elastic.split.cooldown.ms once that member has nothing left to do. After that they go back to it, and the next \
          attempt takes the whole share away and grants it anew.";
+    HANDOVER: "elastic.handover", String, "revoke", Check::OneOf(&["revoke", "seamless"]),
+        "How keys change owner in a split partition. revoke: a member that loses keys has the partition revoked, and has \
+         finished its callback, before another gets them; a member that gains keys gets an assignment callback first. \
+         seamless: after the first split keys move without callbacks, once offset commits cover their delivered records; only \
+         for applications that keep nothing per key in memory and commit at most one batch ahead of their work.";
     MERGE_DELAY: "elastic.merge.delay.ms", Long, "300000", Check::AtLeast(0),
         "A divided partition without any record to read for so long, in milliseconds, flows together at one member and \
          becomes plain again. Shares of members that left do not wait for it.";

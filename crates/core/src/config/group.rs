@@ -16,6 +16,7 @@ pub const KEYS: &[ConfigKey] = &[
     elastic::GROUP_BALANCE_COOLDOWN,
     elastic::COMMIT_EVIDENCE.group,
     elastic::FENCE_TIMEOUT.group,
+    elastic::HANDOVER.group,
     elastic::GROUP_INTERVAL,
     elastic::MERGE_DELAY.group,
     elastic::MODE.group,

@@ -35,6 +35,7 @@ pub const KEYS: &[ConfigKey] = &[
         .accepted_only().from(&[("log.cleaner.delete.retention.ms", 1)]),
     elastic::COMMIT_EVIDENCE.topic,
     elastic::FENCE_TIMEOUT.topic,
+    elastic::HANDOVER.topic,
     elastic::MERGE_DELAY.topic,
     elastic::MODE.topic,
     elastic::QUEUES_DRAIN_DELAY.topic,

@@ -1,6 +1,6 @@
 //! The coordinator's view of the topics, so that it depends on nobody who keeps them.
 
-use crate::elastic::{CommitEvidence, ElasticSettings, GroupElasticSettings, Mode};
+use crate::elastic::{CommitEvidence, ElasticSettings, GroupElasticSettings, Handover, Mode};
 use crate::ids::{Offset, TopicId};
 
 /// One topic, as the coordinator needs to know it.
@@ -36,6 +36,10 @@ pub trait Topics {
     fn elastic_mode(&self, group: &str, topic: TopicId) -> Mode;
     /// What a commit proves: [`ElasticSettings::evidence`] of it, at the cost of one key.
     fn commit_evidence(&self, group: &str, topic: TopicId) -> CommitEvidence;
+    /// Returns how slots change owner: [`ElasticSettings::handover`].
+    fn handover(&self, group: &str, topic: TopicId) -> Handover {
+        self.elastic(group, topic).handover
+    }
     /// All that a topic goes by when a group divides it.
     fn elastic(&self, group: &str, topic: TopicId) -> ElasticSettings;
     /// What a group as a whole goes by.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::config::{BrokerSettings, Layers, Values};
-use crate::elastic::{CommitEvidence, ElasticKeys, ElasticSettings, GroupElasticSettings, Mode};
+use crate::elastic::{CommitEvidence, ElasticKeys, ElasticSettings, GroupElasticSettings, Handover, Mode};
 use crate::group::{TopicView, Topics};
 use crate::ids::{LogId, Offset, TopicId};
 use crate::log::Log;
@@ -73,6 +73,11 @@ impl Topics for Partitions<'_> {
     fn commit_evidence(&self, group: &str, topic: TopicId) -> CommitEvidence {
         let own = self.own_keys(group, topic);
         own.map_or(self.settings.elastic.evidence, |keys| keys.evidence())
+    }
+
+    fn handover(&self, group: &str, topic: TopicId) -> Handover {
+        let own = self.own_keys(group, topic);
+        own.map_or(self.settings.elastic.handover, |keys| keys.handover())
     }
 
     fn elastic(&self, group: &str, topic: TopicId) -> ElasticSettings {

@@ -52,6 +52,8 @@ pub enum Reason {
     NeverAsks,
     /// The broker could take a member for another one of the group.
     Indistinct,
+    /// A member did something that is only correct on a whole partition, and the group is marked for it.
+    Marked,
 }
 
 impl Ineligible {
@@ -222,6 +224,7 @@ impl Clients {
         let Some(found) = group.state else {
             return Err(Ineligible::new(Reason::NoMembers, "there is no such group"));
         };
+        check_mark(group)?;
         // First: one that is taken for another may seem not to have asked, too.
         match self.indistinct(group).pop_first() {
             Some((id, why)) => Err(why.refuses(id)),
@@ -269,14 +272,23 @@ impl Clients {
 
 /// Checks whether a member may hold slices. `indistinct` is [`Clients::indistinct`] of its group.
 pub(in crate::elastic) fn member_eligibility(
+    group: GroupView<'_>,
     state: &MemberState,
     indistinct: &BTreeMap<String, Indistinct>,
 ) -> Result<(), Ineligible> {
+    check_mark(group)?;
     let id = &state.member.member_id;
     match indistinct.get(id) {
         Some(why) => Err(why.refuses(id.clone())),
         None => state.eligibility(),
     }
+}
+
+fn check_mark(group: GroupView<'_>) -> Result<(), Ineligible> {
+    group.never_split().map_or(Ok(()), |reason| {
+        let text = format!("{reason}; `anabranch group resume` allows splits again");
+        Err(Ineligible::new(Reason::Marked, text))
+    })
 }
 
 impl Indistinct {

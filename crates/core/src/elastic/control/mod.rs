@@ -181,8 +181,16 @@ impl Control {
         })
     }
 
-    /// Pauses or resumes the planner for a group. Returns whether the group exists.
+    /// Pauses or resumes the planner for a group. Resuming also clears the mark of a group that is not split.
+    /// Returns whether the group exists.
     pub(crate) fn set_paused(&mut self, group: &mut GroupEdit<'_, '_>, paused: bool) -> bool {
+        if !paused && group.view().never_split().is_some() {
+            group.record(GroupChange::NeverSplit {
+                group: group.id.to_owned(),
+                reason: None,
+            });
+            self.plan_soon(group);
+        }
         let was_paused = group.view().state.map(|state| state.paused);
         if was_paused == Some(!paused) {
             group.record(GroupChange::Paused {

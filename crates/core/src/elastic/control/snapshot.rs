@@ -61,7 +61,7 @@ impl Control {
                 state: activity.state,
                 since_ms: activity.since_ms,
                 is_static: member.member.instance_id.is_some(),
-                eligibility: match member_eligibility(member, &indistinct) {
+                eligibility: match member_eligibility(view, member, &indistinct) {
                     Ok(()) => Eligibility::Yes,
                     Err(why) => Eligibility::No(why.text),
                 },

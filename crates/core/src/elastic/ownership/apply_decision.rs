@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::Ownership;
 use super::sharers::shared;
 use crate::cursor::{Fault, Refusal, Rewound, SliceId};
-use crate::elastic::{Change, How, Move};
+use crate::elastic::{Change, Handover, How, Move};
 use crate::group::hooks::Rebalance;
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::group::state::{Sharers, Sharing};
@@ -31,6 +31,7 @@ impl Ownership {
             rebalance |= self.return_slots(group, tp, &moves);
             rebalance |= self.add_receivers(group, tp, &moves);
             self.grant_pending(group, tp);
+            rebalance |= self.reassign_receivers(group, tp);
         }
         rebalance
     }
@@ -38,8 +39,8 @@ impl Ownership {
     /// Cleans up after a restart or an overtaken decision: drops sharers that have no slots and no pending grant,
     /// retries grants that found no slice id, and gives a fresh slice to members that went back in theirs.
     pub(crate) fn repair(&mut self, group: &mut GroupEdit<'_, '_>) -> Rebalance {
+        let mut rebalance = self.end_forbidden_splits(group);
         let all = shared(group.view()).map(|(tp, sharers)| (*tp, sharers.clone()));
-        let mut rebalance = Rebalance::NotNeeded;
         for (tp, sharers) in all.collect::<Vec<_>>() {
             let needed = self.needed_sharers(group.view(), tp, &sharers);
             if needed != sharers {
@@ -49,9 +50,14 @@ impl Ownership {
             self.grant_pending(group, tp);
             if self.is_out_of_ids(group, tp) {
                 rebalance |= self.consolidate(group, tp);
+            } else {
+                rebalance |= self.reassign_receivers(group, tp);
             }
+            // A fresh slice lets commits open fences again. Revocations need no fence.
+            let has_fences = group.topics().handover(group.id, tp.0) == Handover::Seamless;
             for chain in self.positions(group.view()).chains(tp) {
-                if chain.rewound == Rewound::NeedsRefresh && chain.has_room {
+                let needs_fence = has_fences || !chain.transits.is_empty();
+                if needs_fence && chain.rewound == Rewound::NeedsRefresh && chain.has_room {
                     self.edit_cursor(group, tp, |edit| edit.refresh(chain.chain).is_ok());
                 }
             }

@@ -14,6 +14,7 @@
 //! - `sharers`: which members hold a partition together, and their target assignments;
 //! - `moves`: a member gets or revokes a partition, leaves, or comes back;
 //! - `apply_decision`: the planner's moves; `id_exhaustion`: a partition without a free slice id;
+//! - `unsplit`: ending a split while members are at work;
 //! - `recovery`: after a restart. Pending grants are lost then, and the planner makes them again.
 
 mod apply_decision;
@@ -25,6 +26,7 @@ mod placements;
 mod positions;
 mod recovery;
 mod sharers;
+mod unsplit;
 
 use std::collections::BTreeMap;
 

@@ -6,6 +6,7 @@
 
 use super::Ownership;
 use crate::cursor::{Plain, Refusal};
+use crate::elastic::Handover;
 use crate::group::model::{GroupEdit, TopicPartition};
 use crate::group::state::{Current, Sharers, Sharing};
 use crate::slots::SlotSet;
@@ -84,17 +85,22 @@ impl Ownership {
             let Some((_, chain)) = group.view().held_chain(tp, old) else {
                 continue;
             };
-            let slots = chain
+            let mut slots = chain
                 .slots()
                 .difference(&self.grants.of_others(group.id, tp, new));
             self.free_chain(group, tp, old, old == new);
+            slots.insert_all(&self.grantable(group.view(), tp, new));
             self.grant(group, tp, new, epoch, &slots);
             self.grant_pending(group, tp);
         }
     }
 
-    /// Grants pending slots that are free to members that hold a chain. Others get theirs with the partition.
+    /// Grants pending slots that are free to members that hold a chain, if the handover is seamless. Others get
+    /// theirs with the partition.
     pub(in crate::elastic) fn grant_pending(&mut self, group: &mut GroupEdit<'_, '_>, tp: TopicPartition) {
+        if group.topics().handover(group.id, tp.0) == Handover::Revoke {
+            return;
+        }
         let receivers = self.grants.of_partition(group.id, tp);
         let receivers: Vec<String> = receivers.map(|(member_id, _)| member_id.clone()).collect();
         for member_id in receivers {
@@ -202,8 +208,9 @@ impl Ownership {
     ) {
         self.grants.cancel_partition(group.id, tp);
         let member = group.view().member(member_id);
-        match member.and_then(|state| state.member.eligibility().err()) {
-            Some(why) => self.end_split(group, tp, &why.to_string()),
+        let unfit = member.and_then(|state| Some(state.member.eligibility().err()?.to_string()));
+        match unfit.or_else(|| group.view().never_split().map(str::to_owned)) {
+            Some(why) => self.end_split(group, tp, &why),
             None => {
                 self.unsplit_if_exact(group, tp);
             }

@@ -9,13 +9,14 @@
 //! 2. The owner revokes it, as for any other move. [`finish_yields`] then makes it an ordinary sharer, and all get
 //!    the partition.
 //!
-//! A sharer that has to drop what it has buffered yields in the same way.
+//! A sharer that loses slots yields in the same way, and under `elastic.handover=revoke` one that gains slots too.
 //!
 //! A sharer that leaves the group or unsubscribes is dropped from the list at the next epoch. An empty list
 //! returns the partition to the assignor.
 
 use super::Ownership;
 use crate::cursor::Cursor;
+use crate::elastic::Handover;
 use crate::group::assign::{self, Plan, Problem};
 use crate::group::hooks::Rebalance;
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
@@ -55,13 +56,19 @@ impl Ownership {
         tp: TopicPartition,
         member_id: &str,
     ) -> bool {
-        if !group
-            .consumer()
-            .is_some_and(|consumer| consumer.is_free_for(tp, member_id))
-        {
+        let is_alone = group.sharers(tp).is_none_or(|sharers| sharers.len() == 1);
+        let is_free = match group.sharers(tp) {
+            // The cursor keeps the slots of other members, so one that is slow to revoke holds up only its own.
+            Some(sharers) if !is_alone && group.is_split(tp) => {
+                sharers.get(member_id) == Some(&Sharing::Holds)
+            }
+            _ => group
+                .consumer()
+                .is_some_and(|consumer| consumer.is_free_for(tp, member_id)),
+        };
+        if !is_free {
             return false;
         }
-        let is_alone = group.sharers(tp).is_none_or(|sharers| sharers.len() == 1);
         // Without a committed offset there is nothing to split.
         is_alone
             || group.cursor(tp).is_none()
@@ -82,6 +89,42 @@ impl Ownership {
         sharers.insert(member_id.to_owned(), Sharing::Yields);
         group.set_sharers(tp, sharers);
         Rebalance::Needed
+    }
+
+    /// Revokes a partition from each owner whose pending grant is free and can only come with an assignment.
+    ///
+    /// Free slots without unread records wait for the rest of the grant, so that one revocation brings them all.
+    pub(super) fn reassign_receivers(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        tp: TopicPartition,
+    ) -> Rebalance {
+        let view = group.view();
+        let (Some(sharers), Some((split, live))) = (view.sharers(tp), self.split(view, tp)) else {
+            return Rebalance::NotNeeded;
+        };
+        let is_seamless = group.topics().handover(group.id, tp.0) == Handover::Seamless;
+        let log_end = group.topics().log_end(tp.0, tp.1);
+        let mut due = Vec::new();
+        for (member_id, pending) in self.grants.of_partition(group.id, tp) {
+            let own = view.held_chain(tp, member_id).map(|(_, chain)| chain.slots());
+            let holds = sharers.get(member_id) == Some(&Sharing::Holds) && view.is_owner(tp, member_id);
+            if !holds || (is_seamless && own.is_some()) {
+                continue;
+            }
+            let own = own.unwrap_or_default();
+            let free = split.grantable(live).restricted(pending);
+            let is_complete = free.slots() == pending.difference(&own);
+            if free.lowest().is_some_and(|from| is_complete || from < log_end) {
+                let kept = own.difference(&self.grants.of_others(group.id, tp, member_id));
+                due.push((member_id.clone(), kept));
+            }
+        }
+        let mut rebalance = Rebalance::NotNeeded;
+        for (member_id, kept) in due {
+            rebalance |= self.regrant(group, tp, &member_id, &kept);
+        }
+        rebalance
     }
 
     /// Returns the slots of a member's pending grant that it can get now.

@@ -11,7 +11,7 @@ use super::inputs::{
     FoldInputs, FoldShare, GrantInputs, IdleMember, Inputs, Item, ItemTopic, Load, NEEDY_MAX, PartitionRef,
     PlainInputs, RECEIVERS_MAX, Receiver, ReturnInputs,
 };
-use super::settings::Mode;
+use super::settings::{Handover, Mode};
 use super::snapshot::{DividedView, Loose, MemberId, MemberState, Reading, Snapshot, TopicView, Transit};
 use super::split::obstacle;
 use crate::ids::TopicId;
@@ -315,7 +315,8 @@ impl<'a> Gather<'a> {
         // commit will come any more, so that a division which is to end would never do.
         let is_over = |share: &super::ShareView| view.settings.mode != Mode::Slices && share.remaining == 0;
         let steady = |share: &super::ShareView| {
-            (!share.rewound || is_over(share)) && !share.blind && !share.chain_full
+            let is_revoked = view.settings.handover == Handover::Revoke;
+            is_revoked || ((!share.rewound || is_over(share)) && !share.blind && !share.chain_full)
         };
         if !settled || !divided.shares.values().all(steady) {
             return None;

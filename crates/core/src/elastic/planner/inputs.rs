@@ -5,7 +5,7 @@
 
 use super::counts::Precision;
 use super::cut::{Hottest, Weights};
-use super::settings::{CommitEvidence, Mode};
+use super::settings::{CommitEvidence, Handover, Mode};
 use super::snapshot::{MemberId, SlowRecord};
 use crate::ids::TopicId;
 use crate::slots::SlotSet;
@@ -153,6 +153,8 @@ pub struct DivideRules {
     pub mode: Mode,
     /// `elastic.commit.evidence`.
     pub evidence: CommitEvidence,
+    /// `elastic.handover`.
+    pub handover: Handover,
     /// `elastic.split.min.remaining`, records.
     pub split_min_remaining: u64,
     /// `elastic.steal.min.remaining`, records.

@@ -29,8 +29,8 @@
 //!    The slot of a slow record alone may wait, and a member that stands at one loses its other slots ([`Inputs::Slow`]).
 //! 3. Whole partitions are placed before shares are cut ([`Inputs::Balance`]).
 //! 4. Members without work then get a part of the share with the most records still to be processed ([`Inputs::Divide`]).
-//!    Slots leave by *release* where that leads anywhere, since it interrupts nobody; where most was handed out already,
-//!    commits are rare or a fence did not open before, the owner gives its share up once and gets its own part back.
+//!    The partition is revoked from the owner, which gets its own part back. Under [`Handover::Seamless`] slots leave by
+//!    *release* instead, unless most records were delivered already, commits are rare or a fence did not open before.
 //! 5. Live members keep their shares. These flow together only after a long quiet ([`Inputs::Fold`], [`Inputs::Plain`]).
 //! 6. One partition changes at most once in a plan.
 //!
@@ -75,7 +75,7 @@ pub use inputs::{
 };
 pub use log::{DecisionLog, Ended, Entry, Noted, Settled};
 pub use plan::{Plan, Uncounted, plan};
-pub use settings::{CommitEvidence, ElasticKeys, ElasticSettings, GroupElasticSettings, Mode};
+pub use settings::{CommitEvidence, ElasticKeys, ElasticSettings, GroupElasticSettings, Handover, Mode};
 pub use snapshot::{
     Commits, DividedView, Eligibility, Loose, MemberId, MemberState, MemberView, PartitionView, PlainView,
     Reading, SetAside, ShareCounts, ShareView, SlowRecord, Snapshot, Stuck, TopicView, Transit,

@@ -25,6 +25,16 @@ pub enum CommitEvidence {
     Latest,
 }
 
+/// How slots change owner between living members (`elastic.handover`).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Handover {
+    /// Only by a revocation and an assignment, so that the application's rebalance callbacks run.
+    #[default]
+    Revoke,
+    /// By release, fence and grant where possible, without callbacks.
+    Seamless,
+}
+
 impl CommitEvidence {
     /// How many commits with progress it takes until what was handed out is proven.
     pub fn commits(self) -> u64 {
@@ -42,6 +52,8 @@ pub struct ElasticSettings {
     pub mode: Mode,
     /// `elastic.commit.evidence`.
     pub evidence: CommitEvidence,
+    /// `elastic.handover`.
+    pub handover: Handover,
     /// `elastic.slices.max`: members that share one partition.
     pub slices_max: u32,
     /// `elastic.split.min.remaining`, records.
@@ -137,11 +149,20 @@ impl<'a> ElasticKeys<'a> {
         }
     }
 
+    /// `elastic.handover`.
+    pub fn handover(&self) -> Handover {
+        match self.text("elastic.handover").trim() {
+            "seamless" => Handover::Seamless,
+            _ => Handover::Revoke,
+        }
+    }
+
     /// All of them.
     pub fn all(&self) -> ElasticSettings {
         ElasticSettings {
             mode: self.mode(),
             evidence: self.evidence(),
+            handover: self.handover(),
             slices_max: u32::try_from(self.count("elastic.slices.max")).unwrap_or(u32::MAX),
             split_min_remaining: self.count("elastic.split.min.remaining"),
             split_cooldown_ms: self.count("elastic.split.cooldown.ms"),
@@ -253,6 +274,7 @@ mod tests {
         assert_eq!(settings.split_min_remaining, 1000);
         assert_eq!(settings.slices_max, 64);
         assert_eq!(settings.evidence, CommitEvidence::Previous);
+        assert_eq!(settings.handover, Handover::Revoke);
         assert_eq!(GroupElasticSettings::default().interval_ms, 1000);
     }
 

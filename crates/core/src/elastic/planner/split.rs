@@ -12,7 +12,7 @@ use std::cmp::{Ordering, Reverse};
 use super::cut::{Side, Weights, deal};
 use super::decision::{Change, How, Kind, Move, Outcome, PassedOver, ShareChange, Why, WhyNot};
 use super::inputs::{Candidate, DivideInputs, IdleMember};
-use super::settings::Mode;
+use super::settings::{Handover, Mode};
 use crate::slots::SlotSet;
 
 /// A slot that has so many times the records of all others, and is left alone with its owner, is called a hot key.
@@ -220,6 +220,12 @@ pub(super) fn obstacle(candidate: &Candidate) -> Option<WhyNot> {
     if facts.in_transit {
         return Some(WhyNot::InTransit);
     }
+    if candidate.rules.handover == Handover::Revoke {
+        // A revocation ends the whole chain, so it does not matter what the chain's commits can prove.
+        return hot_key(candidate)
+            .or_else(|| commits(candidate))
+            .or_else(|| cooldown(candidate));
+    }
     hot_key(candidate)
         .or_else(|| commits(candidate))
         .or_else(|| (facts.rewound && !is_mostly_handed_out(candidate, 1)).then_some(WhyNot::Rewound))
@@ -298,10 +304,13 @@ fn fits(
     ((candidate.ids_left as usize) < has + 2).then_some(WhyNot::IdsExhausted)
 }
 
-/// By release if that leads anywhere, since it interrupts nobody; else the owner gives its share up once.
+/// Returns how the slots leave their owner: by a revocation, or by a release if that is allowed and leads anywhere.
 fn how(candidate: &Candidate, served: usize) -> How {
     if candidate.plain {
         return How::Divide;
+    }
+    if candidate.rules.handover == Handover::Revoke {
+        return How::Regrant;
     }
     let handed_out = candidate.handed_out;
     if handed_out == 0 {

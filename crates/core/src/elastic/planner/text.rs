@@ -220,9 +220,7 @@ fn why(change: &Change) -> &'static str {
 
 fn means(change: &Change) -> &'static str {
     match change.moves.first().map(|moved| moved.how) {
-        Some(How::Regrant) => {
-            " (its owner gives it up once, since much was handed out already or commits are rare)"
-        }
+        Some(How::Regrant) => " (the partition is revoked from its owner and assigned again)",
         Some(How::Divide) => " (its owner gives the partition up once, this first time)",
         _ => "",
     }

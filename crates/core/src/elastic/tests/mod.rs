@@ -14,6 +14,7 @@ mod number_space;
 mod numbering;
 mod placements;
 mod planning;
+mod revoke;
 mod sharers;
 mod slow_records;
 

@@ -6,7 +6,7 @@ use anabranch_wire::slot::Slot;
 
 use super::sharers::{half, moves};
 use crate::cursor::{ChainState, Cursor, CursorChange, Edit, Record, SliceOffset};
-use crate::elastic::{Change, How};
+use crate::elastic::{Change, Handover, How};
 use crate::group::elastic::{ClientSoftware, SliceFetch, SliceRead};
 use crate::group::model::TopicPartition;
 use crate::group::step::Step;
@@ -28,7 +28,7 @@ pub(super) struct World {
 }
 
 impl World {
-    /// Members join in order; the first holds the partition, and has committed offset 100 of 1,000.
+    /// Members join in order; the first holds the partition, and has committed offset 100 of 1,000. The handover is seamless.
     pub(super) fn new(names: &[&'static str]) -> Self {
         let mut world = Self::uncommitted(names);
         world.commit(names[0], SliceOffset::new(None, 100).unwrap());
@@ -40,6 +40,7 @@ impl World {
         let mut bench = Bench::new(&[("t", 1)]);
         let key = (bench.topics.id("t"), 0);
         bench.topics.ends.insert(key, 1_000);
+        bench.topics.elastic.handover = Handover::Seamless;
         let mut world = Self {
             bench,
             members: BTreeMap::new(),

@@ -92,6 +92,11 @@ impl<'a> GroupView<'a> {
         self.consumer()?.shared.get(&tp)
     }
 
+    /// Returns the reason if the group is marked as one that is not split.
+    pub(crate) fn never_split(self) -> Option<&'a str> {
+        self.state?.never_split.as_deref()
+    }
+
     pub(crate) fn cursor(self, tp: TopicPartition) -> Option<&'a Cursor> {
         self.state?.cursors.get(&tp)
     }

@@ -148,6 +148,13 @@ pub enum GroupChange {
         /// Whether it is stopped.
         paused: bool,
     },
+    /// The group is marked as one that is not split, or an operator clears the mark.
+    NeverSplit {
+        /// Group id.
+        group: String,
+        /// The reason, as a sentence; `None` clears the mark.
+        reason: Option<String>,
+    },
     /// The group is gone with all it had.
     Gone {
         /// Group id.
@@ -174,6 +181,7 @@ impl GroupChange {
             | Self::Refused { group, .. }
             | Self::Settled { group, .. }
             | Self::Paused { group, .. }
+            | Self::NeverSplit { group, .. }
             | Self::Gone { group } => group,
         }
     }
@@ -277,6 +285,11 @@ pub(crate) fn apply(groups: &mut Groups, change: &GroupChange) {
                 group.paused = *paused;
             }
         }
+        GroupChange::NeverSplit { group, reason } => {
+            if let Some(group) = groups.get_mut(group) {
+                group.never_split.clone_from(reason);
+            }
+        }
         GroupChange::SliceIds { .. }
         | GroupChange::Decided { .. }
         | GroupChange::Refused { .. }
@@ -352,6 +365,12 @@ pub(crate) fn rebuild(groups: &Groups) -> Vec<GroupChange> {
             changes.push(GroupChange::Paused {
                 group: id.clone(),
                 paused: true,
+            });
+        }
+        if group.never_split.is_some() {
+            changes.push(GroupChange::NeverSplit {
+                group: id.clone(),
+                reason: group.never_split.clone(),
             });
         }
     }

@@ -166,6 +166,10 @@ impl GroupChange {
                 start(e, 16, group);
                 e.bool(*paused);
             }
+            Self::NeverSplit { group, reason } => {
+                start(e, 17, group);
+                e.opt(reason.as_deref(), Encoder::str);
+            }
         }
     }
 
@@ -249,6 +253,10 @@ impl GroupChange {
             16 => Self::Paused {
                 group,
                 paused: d.bool()?,
+            },
+            17 => Self::NeverSplit {
+                group,
+                reason: d.opt(Decoder::string)?,
             },
             tag => {
                 return Err(CodecError::UnknownTag {

@@ -31,6 +31,8 @@ pub struct Group {
     pub empty_since_ms: Option<i64>,
     /// An operator has stopped what the planner does of its own accord.
     pub paused: bool,
+    /// Why the group is not split any more: a member did something that is only correct on a whole partition.
+    pub never_split: Option<String>,
 }
 
 /// The protocol family of a group.

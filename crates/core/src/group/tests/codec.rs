@@ -224,6 +224,8 @@ fn change() -> impl Strategy<Value = GroupChange> {
             }
         ),
         (group(), any::<bool>()).prop_map(|(group, paused)| GroupChange::Paused { group, paused }),
+        (group(), prop::option::of(".{0,20}"))
+            .prop_map(|(group, reason)| GroupChange::NeverSplit { group, reason }),
         (group(), any::<u64>(), settled()).prop_map(|(group, number, settled)| GroupChange::Settled {
             group,
             number,

@@ -9,7 +9,7 @@ use crate::elastic::planner::inputs::{
     BalanceInputs, Candidate, DivideInputs, DivideRules, Facts, FoldInputs, FoldShare, GrantInputs,
     IdleMember, Inputs, Item, ItemTopic, Load, PlainInputs, Receiver, ReturnInputs, SlowInputs,
 };
-use crate::elastic::planner::settings::{CommitEvidence, Mode};
+use crate::elastic::planner::settings::{CommitEvidence, Handover, Mode};
 use crate::elastic::planner::snapshot::SlowRecord;
 use crate::ids::TopicId;
 
@@ -205,7 +205,8 @@ fn get_facts(r: &mut Reader<'_>) -> Read<Facts> {
 
 fn put_rules(w: &mut Writer, rules: &DivideRules) {
     put_mode(w, rules.mode);
-    w.e.bool(rules.evidence == CommitEvidence::Latest);
+    let is_latest = u8::from(rules.evidence == CommitEvidence::Latest);
+    w.e.u8(is_latest | u8::from(rules.handover == Handover::Revoke) << 1);
     for number in [
         rules.split_min_remaining,
         rules.steal_min_remaining,
@@ -220,13 +221,18 @@ fn put_rules(w: &mut Writer, rules: &DivideRules) {
 }
 
 fn get_rules(r: &mut Reader<'_>) -> Read<DivideRules> {
+    let mode = get_mode(r)?;
+    let (evidence, handover) = match r.d.u8()? {
+        0 => (CommitEvidence::Previous, Handover::Seamless),
+        1 => (CommitEvidence::Latest, Handover::Seamless),
+        2 => (CommitEvidence::Previous, Handover::Revoke),
+        3 => (CommitEvidence::Latest, Handover::Revoke),
+        _ => return Err(r.d.invalid("the byte before is no commit evidence and handover")),
+    };
     Ok(DivideRules {
-        mode: get_mode(r)?,
-        evidence: if r.d.bool()? {
-            CommitEvidence::Latest
-        } else {
-            CommitEvidence::Previous
-        },
+        mode,
+        evidence,
+        handover,
         split_min_remaining: r.d.uvar()?,
         steal_min_remaining: r.d.uvar()?,
         steal_min_ms: r.d.uvar()?,

@@ -355,6 +355,7 @@ fn rules(settings: &ElasticSettings) -> DivideRules {
     DivideRules {
         mode: settings.mode,
         evidence: settings.evidence,
+        handover: settings.handover,
         split_min_remaining: settings.split_min_remaining,
         steal_min_remaining: settings.steal_min_remaining,
         steal_min_ms: settings.steal_min_ms,

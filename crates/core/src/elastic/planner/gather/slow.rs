@@ -2,7 +2,7 @@
 
 use super::{Gather, Place, sharing};
 use crate::elastic::planner::inputs::SlowInputs;
-use crate::elastic::planner::settings::Mode;
+use crate::elastic::planner::settings::{Handover, Mode};
 use crate::elastic::planner::snapshot::{DividedView, Loose, MemberId, SetAside, ShareView, TopicView};
 
 /// Slice ids that an isolation needs besides one for each taker: one for the holder, and the last, which is kept.
@@ -38,7 +38,8 @@ impl Gather<'_> {
         let ids_left = view.partitions.get(&partition)?.ids_left as usize;
         offer.receivers.retain(|receiver| receiver.id != *holder);
         offer.receivers.truncate(ids_left.saturating_sub(IDS_BESIDES));
-        if self.ineligible(topic).is_some() {
+        // A stalled member cannot run its revocation callback.
+        if self.ineligible(topic).is_some() || view.settings.handover == Handover::Revoke {
             offer.receivers.clear();
         }
         Some(SlowInputs {

@@ -59,7 +59,10 @@ impl World {
     pub(super) fn new() -> Self {
         let topic = TopicView {
             name: "orders".into(),
-            settings: ElasticSettings::default(),
+            settings: ElasticSettings {
+                handover: Handover::Seamless,
+                ..ElasticSettings::default()
+            },
             excluded: None,
             divided_ms: None,
             partitions: BTreeMap::new(),

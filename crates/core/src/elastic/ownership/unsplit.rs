@@ -1,0 +1,68 @@
+//! Ending a split while members are at work.
+//!
+//! All sharers revoke the partition, and one of them gets it whole (`assign_whole` in `moves`). The list of sharers
+//! and the mark of a group that is not split any more are durable, so a restart of the broker changes nothing.
+
+use super::Ownership;
+use super::sharers::shared;
+use crate::group::GroupChange;
+use crate::group::hooks::Rebalance;
+use crate::group::model::{GroupEdit, TopicPartition};
+use crate::group::state::{Sharers, Sharing};
+use crate::slots::SlotSet;
+
+impl Ownership {
+    /// Marks a group as one that is not split, and starts to end its splits. `reason` names the member and what it
+    /// did, without a full stop. A group keeps its first reason.
+    pub(in crate::elastic) fn stop_splitting(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        reason: &str,
+    ) -> Rebalance {
+        if group.view().never_split().is_none() {
+            group.notice(format!(
+                "the group is not split any more: {reason}; `anabranch group resume` allows it again"
+            ));
+            group.record(GroupChange::NeverSplit {
+                group: group.id.to_owned(),
+                reason: Some(reason.to_owned()),
+            });
+        }
+        self.end_forbidden_splits(group)
+    }
+
+    /// Starts to end each split of a marked group that is not ending yet.
+    pub(super) fn end_forbidden_splits(&mut self, group: &mut GroupEdit<'_, '_>) -> Rebalance {
+        let view = group.view();
+        if view.never_split().is_none() {
+            return Rebalance::NotNeeded;
+        }
+        let goes_on = |tp: TopicPartition, sharers: &Sharers| {
+            let reads = |(member_id, sharing): (&String, &Sharing)| {
+                *sharing == Sharing::Holds && view.held_chain(tp, member_id).is_some()
+            };
+            sharers.len() > 1 || sharers.iter().any(reads)
+        };
+        let going_on = shared(view).filter(|(tp, sharers)| goes_on(**tp, sharers));
+        let mut rebalance = Rebalance::NotNeeded;
+        for tp in going_on.map(|(tp, _)| *tp).collect::<Vec<_>>() {
+            rebalance |= self.revoke_from_all(group, tp);
+        }
+        rebalance
+    }
+
+    /// Revokes a partition from all its sharers, and arranges for one of them to get it whole.
+    pub(super) fn revoke_from_all(&mut self, group: &mut GroupEdit<'_, '_>, tp: TopicPartition) -> Rebalance {
+        self.grants.cancel_partition(group.id, tp);
+        let view = group.view();
+        let receiver = view.owners(tp).and_then(|owners| owners.first()).cloned();
+        let mut sharers = Sharers::new();
+        if let Some(receiver) = receiver.filter(|_| view.is_split(tp)) {
+            // All slots, so that those that become free meanwhile are granted to no other member.
+            self.grants.add(group.id, tp, &receiver, &SlotSet::all());
+            sharers.insert(receiver, Sharing::Yields);
+        }
+        group.set_sharers(tp, sharers);
+        Rebalance::Needed
+    }
+}
