@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use anabranch_wire::slot::{SLOTS, Slot};
+use anabranch_wire::slot::{SLOTS, Slot, SlotRule};
 
 use crate::ids::Offset;
 use crate::slots::SlotSet;
@@ -19,16 +19,30 @@ pub struct Sieve {
     /// The lowest of them: every read asks for it.
     start: Offset,
     to: Offset,
+    rule: SlotRule,
 }
 
 impl Sieve {
-    /// A slice without slots that ends at `to` (exclusive; [`Offset::MAX`]: open-ended).
+    /// A slice without slots that ends at `to` (exclusive; [`Offset::MAX`]: open-ended). Its rule is
+    /// [`SlotRule::ByBatch`] until [`Self::with_rule`] sets another.
     pub fn empty(to: Offset) -> Self {
         Self {
             from: Arc::new([NEVER; SLOTS]),
             start: NEVER,
             to,
+            rule: SlotRule::ByBatch,
         }
+    }
+
+    /// Returns the slice with `rule` for the slots of records without a key.
+    #[must_use]
+    pub fn with_rule(self, rule: SlotRule) -> Self {
+        Self { rule, ..self }
+    }
+
+    /// Returns the rule by which a reader must compute the slots that it asks [`Self::keeps`] about.
+    pub fn rule(&self) -> SlotRule {
+        self.rule
     }
 
     /// Adds slots, each from the offset `from` on. A slot that is there already has the lower of both.
@@ -86,7 +100,8 @@ impl std::fmt::Debug for Sieve {
         let mut out = f.debug_struct("Sieve");
         out.field("slots", &slots)
             .field("start", &self.start())
-            .field("to", &self.to);
+            .field("to", &self.to)
+            .field("rule", &self.rule);
         out.finish()
     }
 }

@@ -13,7 +13,7 @@ use anabranch_core::limits::{SURVEY_BYTES_MAX, TALLIES_MAX, TALLY_BYTES_MAX, TAL
 use anabranch_core::sieve::Sieve;
 use anabranch_core::slots::SlotSet;
 use anabranch_store::Store;
-use anabranch_wire::slot::{SLOTS, Slot};
+use anabranch_wire::slot::{SLOTS, Slot, SlotRule};
 
 use crate::slices::{self, FromDisk, ScanCache, SourceError, Tally};
 use crate::{Engine, Journal, Outcome};
@@ -30,17 +30,32 @@ pub struct CountTask {
     high_watermark: Offset,
 }
 
+impl CountTask {
+    fn tally_key(&self) -> (LogId, SlotRule) {
+        (self.log, self.wanted.rule)
+    }
+}
+
 /// Counted records, for one [`Thought`] of the planner.
 #[derive(Debug, Default)]
 pub struct Counted {
-    counts: BTreeMap<(TopicId, i32), BTreeMap<Offset, (Offset, SlotCounts)>>,
+    counts: BTreeMap<((TopicId, i32), SlotRule), ByStart>,
 }
 
+/// Counts of one partition by the offset that they begin at, each with the offset that it ends at.
+type ByStart = BTreeMap<Offset, (Offset, SlotCounts)>;
+
 impl Counts for Counted {
+    /// Returns the count under whichever rule it was asked for; the current one if under both.
+    fn records_from(&self, topic: TopicId, partition: i32, from: Offset) -> Option<SlotCounts> {
+        let by = |rule| self.records_by_rule((topic, partition), from, rule);
+        by(SlotRule::CURRENT).or_else(|| by(SlotRule::ByBatch))
+    }
+
     /// The count from that offset, or from one that lies before it by no more than a fiftieth of the records behind it: while
     /// records are counted, members go on.
-    fn records_from(&self, topic: TopicId, partition: i32, from: Offset) -> Option<SlotCounts> {
-        let of_partition = self.counts.get(&(topic, partition))?;
+    fn records_by_rule(&self, tp: (TopicId, i32), from: Offset, rule: SlotRule) -> Option<SlotCounts> {
+        let of_partition = self.counts.get(&(tp, rule))?;
         let (counted, (end, counts)) = of_partition.range(..=from).next_back()?;
         let missed = from - counted;
         let behind = end.saturating_sub(from).max(0);
@@ -89,10 +104,10 @@ impl Thought {
     }
 }
 
-/// Tallies of the logs that are counted.
+/// Tallies of the logs that are counted, one for each slot rule in use.
 #[derive(Debug, Default)]
 pub struct Counting {
-    tallies: BTreeMap<LogId, Tally>,
+    tallies: BTreeMap<(LogId, SlotRule), Tally>,
 }
 
 impl Counting {
@@ -107,17 +122,17 @@ impl Counting {
         tasks: &[CountTask],
     ) -> Result<Counted, (LogId, SourceError)> {
         let mut counted = Counted::default();
-        let mut lowest: BTreeMap<LogId, Offset> = BTreeMap::new();
+        let mut lowest: BTreeMap<(LogId, SlotRule), Offset> = BTreeMap::new();
         for task in tasks {
-            let low = lowest.entry(task.log).or_insert(task.wanted.from);
+            let low = lowest.entry(task.tally_key()).or_insert(task.wanted.from);
             *low = task.wanted.from.min(*low);
         }
         for task in tasks {
-            let low = lowest.get(&task.log).copied().unwrap_or(task.wanted.from);
+            let low = lowest.get(&task.tally_key()).copied().unwrap_or(task.wanted.from);
             let counts = self
                 .count_one(store, scans, task, low)
                 .map_err(|error| (task.log, error))?;
-            let key = (task.wanted.topic, task.wanted.partition);
+            let key = ((task.wanted.topic, task.wanted.partition), task.wanted.rule);
             let value = (task.high_watermark, counts);
             counted
                 .counts
@@ -140,20 +155,20 @@ impl Counting {
             return Ok(SlotCounts::none());
         }
         let source = FromDisk(store);
-        let tally = self.tally(task.log, lowest.max(task.log_start));
+        let tally = self.tally(task.tally_key(), lowest.max(task.log_start));
         scans.note(tally.advance(&source, task.high_watermark, TALLY_STEP_BYTES)?);
-        let mut sieve = Sieve::empty(Offset::MAX);
+        let mut sieve = Sieve::empty(Offset::MAX).with_rule(task.wanted.rule);
         sieve.add(&SlotSet::all(), from);
         let counts = tally.remaining(&source, scans, &sieve, task.high_watermark, SURVEY_BYTES_MAX)?;
         Ok(to_planner(&counts, task.high_watermark - from))
     }
 
-    fn tally(&mut self, log: LogId, lowest: Offset) -> &mut Tally {
-        if !self.tallies.contains_key(&log) && self.tallies.len() >= TALLIES_MAX {
+    fn tally(&mut self, key: (LogId, SlotRule), lowest: Offset) -> &mut Tally {
+        if !self.tallies.contains_key(&key) && self.tallies.len() >= TALLIES_MAX {
             self.tallies.pop_first();
         }
-        let fresh = || Tally::new(log, lowest, TALLY_BYTES_MAX);
-        let tally = self.tallies.entry(log).or_insert_with(fresh);
+        let fresh = || Tally::by_rule(key.0, key.1, lowest, TALLY_BYTES_MAX);
+        let tally = self.tallies.entry(key).or_insert_with(fresh);
         if tally.start() > lowest {
             // Another group reads further back: begin anew.
             *tally = fresh();
@@ -243,7 +258,12 @@ impl<J: Journal> Engine<J> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use anabranch_store::sim_disk::SimDisk;
+
     use super::*;
+    use crate::tests::{at, batch, commit, create, open};
 
     fn task(from: Offset) -> CountTask {
         CountTask {
@@ -251,6 +271,7 @@ mod tests {
                 topic: TopicId::default(),
                 partition: 0,
                 from,
+                rule: SlotRule::CURRENT,
             },
             log: LogId::default(),
             log_start: 0,
@@ -263,7 +284,30 @@ mod tests {
             .iter()
             .map(|task| (task.wanted.from, (100, SlotCounts::none())));
         Counted {
-            counts: BTreeMap::from([((TopicId::default(), 0), by_offset.collect())]),
+            counts: BTreeMap::from([(((TopicId::default(), 0), SlotRule::CURRENT), by_offset.collect())]),
+        }
+    }
+
+    #[test]
+    fn two_groups_with_different_rules_get_their_own_counts_of_one_partition() {
+        let mut engine = open(&Arc::new(SimDisk::new(1)));
+        let log = create(&mut engine, &[]);
+        let (header, bytes) = batch(100, 10, None);
+        let _appended = engine.append(at(2), log, &header, bytes).unwrap();
+        commit(&mut engine);
+        let tp = (engine.node().topic_by_name("t").unwrap().id, 0);
+        let rules = [SlotRule::ByBatch, SlotRule::ByOffset];
+        let tasks = engine.count_tasks(rules.map(|rule| CountWanted {
+            topic: tp.0,
+            partition: tp.1,
+            from: 0,
+            rule,
+        }));
+        let counted = Counting::default().count(engine.store(), &ScanCache::new(1 << 20), &tasks);
+        let counted = counted.unwrap();
+        for rule in rules {
+            let expected = SlotCounts::exact((0..100).map(|offset| (rule.slot(None, 0, offset), 1)));
+            assert_eq!(counted.records_by_rule(tp, 0, rule), Some(expected));
         }
     }
 

@@ -59,7 +59,7 @@ pub(super) fn commit(engine: &mut Tested) -> Vec<LogEffect> {
     engine.committed(upto, &tails)
 }
 
-fn create(engine: &mut Tested, configs: &[(&str, &str)]) -> LogId {
+pub(super) fn create(engine: &mut Tested, configs: &[(&str, &str)]) -> LogId {
     let configs = configs
         .iter()
         .map(|(key, value)| ((*key).to_owned(), Some((*value).to_owned())));

@@ -41,12 +41,44 @@ pub fn slot_of_key(key: &[u8]) -> Slot {
     Slot((positive >> SHIFT) as u16)
 }
 
-/// The slot of all records without a key of the batch that begins at `base_offset`.
+/// How a record without a key gets its slot. A split cursor keeps one rule for as long as it is split.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum SlotRule {
+    /// By the base offset of its batch ([`slot_of_batch`]): the rule of splits made in data format 1.
+    ByBatch,
+    /// By its own offset ([`slot_of_offset`]).
+    ByOffset,
+}
+
+impl SlotRule {
+    /// The rule of every new split.
+    pub const CURRENT: Self = Self::ByOffset;
+
+    /// Returns the slot of the record at log offset `offset`, in the batch that begins at `base_offset`.
+    #[inline]
+    pub fn slot(self, key: Option<&[u8]>, base_offset: i64, offset: i64) -> Slot {
+        match (key, self) {
+            (Some(key), _) => slot_of_key(key),
+            (None, Self::ByBatch) => slot_of_batch(base_offset),
+            (None, Self::ByOffset) => slot_of_offset(offset),
+        }
+    }
+}
+
+/// Returns the slot of the record without a key at log offset `offset`, under [`SlotRule::ByOffset`].
+///
+/// Such records have no order to keep; the hash spreads them however the producer batched them.
+#[inline]
+pub fn slot_of_offset(offset: i64) -> Slot {
+    slot_of_key(&offset.to_be_bytes())
+}
+
+/// The slot of all records without a key of the batch that begins at `base_offset`, under [`SlotRule::ByBatch`].
 ///
 /// Such records have no order to keep among batches; the hash spreads them, whatever the size of the batches.
 #[inline]
 pub fn slot_of_batch(base_offset: i64) -> Slot {
-    slot_of_key(&base_offset.to_be_bytes())
+    slot_of_offset(base_offset)
 }
 
 /// Kafka's murmur2: 32 bit, little-endian words, seed `0x9747b28c`.
@@ -123,6 +155,17 @@ mod tests {
                 (0..4096).map(|n| slot_of_batch(n * size).get()).collect();
             assert!(slots.len() > 2_000, "batches of {size}: {} slots", slots.len());
         }
+    }
+
+    #[test]
+    fn only_records_without_a_key_depend_on_the_rule() {
+        for rule in [SlotRule::ByBatch, SlotRule::ByOffset] {
+            assert_eq!(rule.slot(Some(b""), 10, 12), slot_of_key(b""));
+        }
+        // Stored cursors depend on these: the hash of the offset as 8 bytes, big-endian.
+        let hashed = |last| slot_of_key(&[0, 0, 0, 0, 0, 0, 0, last]);
+        assert_eq!(SlotRule::ByBatch.slot(None, 10, 12), hashed(10));
+        assert_eq!(SlotRule::ByOffset.slot(None, 10, 12), hashed(12));
     }
 
     #[test]

@@ -12,7 +12,8 @@ use std::sync::mpsc::Sender;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use anabranch_wire::slot::{Slot, slot_of_batch, slot_of_key};
+use anabranch_core::cursor::SliceOffset;
+use anabranch_wire::slot::{Slot, slot_of_key, slot_of_offset};
 use clap::ValueEnum;
 
 use super::backlog::HEADER;
@@ -145,9 +146,10 @@ fn number(header: Option<&[u8]>) -> u32 {
     text.and_then(|text| text.parse().ok()).unwrap_or(u32::MAX)
 }
 
+/// Returns the slot of a record in a new split. `offset` is as the member sees it, and may carry a slice id.
 fn slot(key: Option<&[u8]>, offset: i64) -> Slot {
     match key {
         Some(key) => slot_of_key(key),
-        None => slot_of_batch(offset),
+        None => slot_of_offset(SliceOffset::from_wire(offset).map_or(offset, SliceOffset::offset)),
     }
 }

@@ -4,6 +4,8 @@
 //! changes that a state already has are recognised by their version; those that begin or end a division set the
 //! whole state and are made always. So replaying a whole run over the state that it led to changes nothing.
 
+use anabranch_wire::slot::SlotRule;
+
 use super::divided::{Chain, ChainState, Divided, Slice, Transit};
 use super::offset::SliceId;
 use super::pieces::Pieces;
@@ -24,7 +26,7 @@ pub struct CursorChange {
 /// What a change says.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Edit {
-    /// The cursor is divided: all slots are loose at the plain offset.
+    /// The cursor is divided: all slots are loose at the plain offset. Its rule is [`SlotRule::ByBatch`].
     Divide {
         /// The plain cursor before.
         kept: Plain,
@@ -85,6 +87,9 @@ pub enum Edit {
         /// The plain cursor.
         plain: Plain,
     },
+    /// Records without a key get their slots by [`SlotRule::ByOffset`]. Directly follows [`Edit::Divide`], in the
+    /// same journal entry; data format 1 does not have it.
+    SlotsByOffset,
 }
 
 /// What a client said with a commit, beside the position.
@@ -107,6 +112,7 @@ impl CursorChange {
                 kept: kept.clone(),
                 chains: std::collections::BTreeMap::new(),
                 loose: Pieces::of(kept.offset, &SlotSet::all()),
+                rule: SlotRule::ByBatch,
             }))),
             Edit::Plain { plain } => Some(Cursor::Plain(plain.clone())),
             _ => None,
@@ -141,6 +147,7 @@ impl Divided {
         let mut forgotten = Vec::new();
         match edit {
             Edit::Divide { .. } | Edit::Plain { .. } => {}
+            Edit::SlotsByOffset => self.rule = SlotRule::ByOffset,
             Edit::Grant { member, epoch, slice } => self.grant(member, *epoch, slice),
             Edit::Succeed {
                 chain,

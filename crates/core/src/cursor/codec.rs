@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use anabranch_wire::slot::SlotRule;
+
 use super::change::{CursorChange, Edit, Note};
 use super::divided::{Chain, ChainState, Divided, Slice, Transit};
 use super::ids::{get_id, get_ids, put_id, put_ids};
@@ -21,7 +23,10 @@ impl Cursor {
                 put_plain(e, plain);
             }
             Self::Divided(divided) => {
-                e.u8(1);
+                e.u8(match divided.rule {
+                    SlotRule::ByBatch => 1,
+                    SlotRule::ByOffset => 2,
+                });
                 put_divided(e, divided);
             }
         }
@@ -31,7 +36,8 @@ impl Cursor {
     pub fn get(d: &mut Decoder<'_>) -> Read<Self> {
         match d.u8()? {
             0 => Ok(Self::Plain(get_plain(d)?)),
-            1 => Ok(Self::Divided(Box::new(get_divided(d)?))),
+            1 => Ok(Self::Divided(Box::new(get_divided(d, SlotRule::ByBatch)?))),
+            2 => Ok(Self::Divided(Box::new(get_divided(d, SlotRule::ByOffset)?))),
             _ => Err(d.invalid("the byte before is no kind of cursor")),
         }
     }
@@ -99,6 +105,7 @@ impl CursorChange {
                 e.u8(7);
                 put_plain(e, plain);
             }
+            Edit::SlotsByOffset => e.u8(8),
         }
     }
 
@@ -137,6 +144,7 @@ impl CursorChange {
                 ceiling: d.ivar()?,
             },
             7 => Edit::Plain { plain: get_plain(d)? },
+            8 => Edit::SlotsByOffset,
             tag => {
                 return Err(CodecError::UnknownTag {
                     at,
@@ -316,7 +324,7 @@ fn put_divided(e: &mut Encoder, divided: &Divided) {
     put_pieces(e, &divided.loose);
 }
 
-fn get_divided(d: &mut Decoder<'_>) -> Read<Divided> {
+fn get_divided(d: &mut Decoder<'_>, rule: SlotRule) -> Read<Divided> {
     let version = d.uvar()?;
     let kept = get_plain(d)?;
     let chains = d.list(|d| Ok::<_, CodecError>((get_id(d)?, get_chain(d)?)))?;
@@ -328,6 +336,7 @@ fn get_divided(d: &mut Decoder<'_>) -> Read<Divided> {
         kept,
         chains: chains.into_iter().collect::<BTreeMap<_, _>>(),
         loose: get_pieces(d)?,
+        rule,
     };
     match divided.check() {
         Ok(()) => Ok(divided),

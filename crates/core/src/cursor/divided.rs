@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use anabranch_wire::slot::SlotRule;
+
 use super::Plain;
 use super::fault::Fault;
 use super::live::Live;
@@ -22,6 +24,8 @@ pub struct Divided {
     pub(super) chains: BTreeMap<SliceId, Chain>,
     /// Slots that nobody has, each with the offset from which it waits.
     pub(super) loose: Pieces,
+    /// Which slot a record without a key is in. Fixed in the step that splits the cursor.
+    pub(super) rule: SlotRule,
 }
 
 /// A member's share: its slices, oldest first. Only the last, the *tail*, is open-ended.
@@ -205,6 +209,11 @@ impl Chain {
 }
 
 impl Divided {
+    /// Returns the rule that gives records without a key their slots in this split.
+    pub fn slot_rule(&self) -> SlotRule {
+        self.rule
+    }
+
     /// The chains, by the first id each ever had, which names it.
     pub fn chains(&self) -> impl ExactSizeIterator<Item = (SliceId, &Chain)> {
         self.chains.iter().map(|(id, chain)| (*id, chain))

@@ -13,7 +13,8 @@ use crate::ids::Offset;
 use crate::sieve::Sieve;
 
 /// Finds out whether one plain offset means the same for all slots. Feed it the records of the plain log in
-/// `[from, to)`, in order; [`PlainProbe::finish`] gives the offset, if there is one.
+/// `[from, to)`, in order, with their slots under [`Divided::slot_rule`];
+/// [`PlainProbe::finish`] gives the offset, if there is one.
 #[derive(Clone, Debug)]
 pub struct PlainProbe {
     version: u64,

@@ -111,7 +111,7 @@ impl Divided {
             slice: slice.id,
             from,
             scan_from,
-            sieve: live.sieve(name, slice),
+            sieve: live.sieve(name, slice).with_rule(self.rule),
             next,
         })
     }
@@ -138,7 +138,7 @@ impl Divided {
                 slice: slice.id,
                 from,
                 to: slice.to.unwrap_or(found.served).max(from),
-                sieve: live.sieve(chain, slice),
+                sieve: live.sieve(chain, slice).with_rule(self.rule),
             })
         });
         wanted.collect()

@@ -216,7 +216,11 @@ impl<'a> Step<'a> {
                     live.advance(chain, !opened.is_empty());
                 }
             }
-            Edit::Divide { .. } | Edit::State { .. } | Edit::Ceiling { .. } | Edit::Plain { .. } => {}
+            Edit::Divide { .. }
+            | Edit::State { .. }
+            | Edit::Ceiling { .. }
+            | Edit::Plain { .. }
+            | Edit::SlotsByOffset => {}
         }
     }
 
@@ -229,6 +233,7 @@ impl<'a> Step<'a> {
         SliceOffset::new(None, plain.offset).ok_or(Refusal::NoPosition)?;
         let kept = plain.clone();
         self.make(Edit::Divide { kept });
+        self.make(Edit::SlotsByOffset);
         Ok(())
     }
 

@@ -20,6 +20,9 @@
 //!
 //! Nothing here decides anything or waits for anything but the disk, and nothing is async.
 //!
+//! The slot of a record without a key depends on the rule of the reader's cursor, which its sieve carries. The cache has
+//! the slots under both rules; a tally counts under one.
+//!
 //! # Batches that have no slot
 //! Control batches belong to no slice; they are passed on where they lie between data of one answer, so that a reader of
 //! transactions sees the ends that it expects, and they never make an answer alone. A batch whose records cannot be
@@ -46,5 +49,8 @@ pub use tally::Tally;
 #[cfg(test)]
 #[path = "tests/fake.rs"]
 mod fake;
+#[cfg(test)]
+#[path = "tests/keyless.rs"]
+mod keyless_test;
 #[cfg(test)]
 mod store_test;

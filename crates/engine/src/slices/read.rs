@@ -189,7 +189,7 @@ impl<'a> Answer<'a> {
         };
         let (query, end) = (self.query, self.end);
         let keep = |slot, offset| offset >= query.from && offset < end && query.sieve.keeps(slot, offset);
-        let selection = index.select(&room, keep, &mut self.records);
+        let selection = index.select_by(query.sieve.rule(), &room, keep, &mut self.records);
         self.next = selection.next();
         if selection.records() > 0 {
             self.send_pending();
@@ -223,7 +223,7 @@ impl<'a> Answer<'a> {
 }
 
 /// The one record that a batch counts as which cannot be read: at its last offset, so that it lies below the end of any
-/// slice that has it, in the slot of its base offset.
+/// slice that has it, in the slot of its base offset under either rule.
 pub(super) fn unit(batch: &Opened) -> (Offset, Slot) {
     (
         batch.header.last_offset(),

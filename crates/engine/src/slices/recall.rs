@@ -52,7 +52,9 @@ pub fn recall(
     let list = |batch: &Opened| {
         match &batch.content {
             Content::Records(index) => {
-                let kept = index.iter().filter(|(offset, slot)| keeps(*slot, *offset));
+                let kept = index
+                    .slots(query.sieve.rule())
+                    .filter(|(offset, slot)| keeps(*slot, *offset));
                 records.extend(kept);
             }
             Content::Unreadable(_) => {

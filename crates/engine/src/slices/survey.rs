@@ -14,7 +14,7 @@ use anabranch_core::ids::{LogId, Offset};
 use anabranch_core::sieve::Sieve;
 use anabranch_core::slots::SlotSet;
 use anabranch_wire::batch::BatchIter;
-use anabranch_wire::slot::{SLOTS, Slot};
+use anabranch_wire::slot::{SLOTS, Slot, SlotRule};
 use bytes::Bytes;
 
 use super::read::unit;
@@ -179,9 +179,9 @@ pub(super) fn survey_part(
 }
 
 /// Offset and slot of each record of a batch.
-pub(super) fn records_of(batch: &Opened) -> impl Iterator<Item = (Offset, Slot)> + '_ {
+pub(super) fn records_of(batch: &Opened, rule: SlotRule) -> impl Iterator<Item = (Offset, Slot)> + '_ {
     let index = match &batch.content {
-        Content::Records(index) => Some(index.iter()),
+        Content::Records(index) => Some(index.slots(rule)),
         Content::Control | Content::Unreadable(_) => None,
     };
     let alone = matches!(batch.content, Content::Unreadable(_)).then(|| unit(batch));
@@ -204,7 +204,7 @@ fn count(
     };
     let mut cost = Cost::default();
     let walked = walk(source, cache, way, &mut cost, |batch| {
-        for (offset, slot) in records_of(batch) {
+        for (offset, slot) in records_of(batch, part.sieve.rule()) {
             if offset >= part.from && offset < part.upto && part.sieve.keeps(slot, offset) {
                 counts.add(slot.index(), 1.0);
             }
@@ -255,7 +255,7 @@ impl Sample {
             spent.read += slices.iter().map(|slice| slice.len() as u64).sum::<u64>();
             let opened = open(&slices, bytes_each);
             spent.opened += opened.iter().map(|batch| batch.body_bytes() as u64).sum::<u64>();
-            chunks.extend(chunk(&opened));
+            chunks.extend(chunk(&opened, part.sieve.rule()));
         }
         chunks.sort_unstable_by_key(|chunk| chunk.first);
         *cost += spent;
@@ -349,11 +349,11 @@ fn open(slices: &[Bytes], bytes_max: usize) -> Vec<Opened> {
     opened
 }
 
-fn chunk(opened: &[Opened]) -> Option<Chunk> {
+fn chunk(opened: &[Opened], rule: SlotRule) -> Option<Chunk> {
     let first = opened.first()?.header.base_offset;
     let next = opened.last()?.header.next_offset();
     let mut slots = std::collections::BTreeMap::new();
-    for (_, slot) in opened.iter().flat_map(records_of) {
+    for (_, slot) in opened.iter().flat_map(|batch| records_of(batch, rule)) {
         *slots.entry(slot.get()).or_default() += 1;
     }
     (first < next).then(|| Chunk {

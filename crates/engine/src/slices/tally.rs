@@ -11,11 +11,11 @@ use std::collections::VecDeque;
 use anabranch_core::ids::{LogId, Offset};
 use anabranch_core::sieve::Sieve;
 use anabranch_wire::batch::BatchIter;
-use anabranch_wire::slot::{SLOTS, Slot};
+use anabranch_wire::slot::{SLOTS, Slot, SlotRule};
 
 use super::scan_cache::{Cost, Opened, ScanCache};
 use super::source::{Source, SourceError};
-use super::survey::{Part, SlotCounts, records_of, survey_part};
+use super::survey::{Part, SlotCounts, records_of, survey, survey_part};
 
 /// Records of a block before any were merged.
 const BLOCK_RECORDS: u64 = 4096;
@@ -26,6 +26,7 @@ const BLOCKS_MIN: usize = 4;
 #[derive(Debug)]
 pub struct Tally {
     log: LogId,
+    rule: SlotRule,
     /// In order, each beginning where the one before ends.
     blocks: VecDeque<Block>,
     end: Offset,
@@ -63,10 +64,16 @@ impl Block {
 
 impl Tally {
     /// A tally that begins at `start` with nothing counted. It takes at most `bytes_max` bytes, but room for four blocks of
-    /// 16 KiB; see [`TALLY_BYTES_MAX`](anabranch_core::limits::TALLY_BYTES_MAX).
+    /// 16 KiB; see [`TALLY_BYTES_MAX`](anabranch_core::limits::TALLY_BYTES_MAX). It counts under [`SlotRule::ByBatch`].
     pub fn new(log: LogId, start: Offset, bytes_max: usize) -> Self {
+        Self::by_rule(log, SlotRule::ByBatch, start, bytes_max)
+    }
+
+    /// Returns a tally as [`Self::new`] does that counts under `rule`.
+    pub fn by_rule(log: LogId, rule: SlotRule, start: Offset, bytes_max: usize) -> Self {
         Self {
             log,
+            rule,
             blocks: VecDeque::new(),
             end: start,
             block_records: BLOCK_RECORDS,
@@ -140,7 +147,7 @@ impl Tally {
         let Some(block) = self.blocks.back_mut() else {
             return;
         };
-        for (_, slot) in records_of(batch).filter(|(offset, _)| *offset >= from) {
+        for (_, slot) in records_of(batch, self.rule).filter(|(offset, _)| *offset >= from) {
             block.counts[slot.index()] = block.counts[slot.index()].saturating_add(1);
             block.records += 1;
         }
@@ -167,7 +174,7 @@ impl Tally {
     ///
     /// Whole blocks are exact. Blocks that a start of the sieve or its end cuts, and what lies outside of what is covered, are
     /// surveyed with `bytes_max` bytes altogether; a cut block for which the source would have to wait is interpolated instead,
-    /// and the result says how far it may be off.
+    /// and the result says how far it may be off. A sieve with another rule than the tally's is surveyed whole.
     ///
     /// # Errors
     /// Those of the source, for what the tally does not cover.
@@ -179,6 +186,9 @@ impl Tally {
         high_watermark: Offset,
         bytes_max: usize,
     ) -> Result<SlotCounts, SourceError> {
+        if sieve.rule() != self.rule {
+            return survey(source, cache, self.log, sieve, 0, high_watermark, bytes_max);
+        }
         let upto = high_watermark.min(sieve.to());
         let starts = starts(sieve);
         let mut counts = SlotCounts::default();

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use anabranch_core::cursor::Cursor;
 use anabranch_core::ids::{LogId, Offset};
 use anabranch_core::limits::{
     ADMIN_ANSWER_BYTES_MAX, ADMIN_SEARCH_BYTES_MAX, ADMIN_SEARCH_RECORDS_MAX, DECOMPRESSED_BATCH_BYTES_MAX,
@@ -9,7 +10,7 @@ use anabranch_core::limits::{
 };
 use anabranch_store::ReadError;
 use anabranch_wire::batch::{BatchHeader, BatchIter, DecompressLimits, Record, RecordSet, records};
-use anabranch_wire::slot::{murmur2, slot_of_batch, slot_of_key};
+use anabranch_wire::slot::{SlotRule, murmur2};
 use axum::Json;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
@@ -52,12 +53,15 @@ pub(super) struct Wanted {
     limit: Option<usize>,
     /// Bytes of a key or value that are shown, at most 65,536; 4,096 if left out.
     bytes: Option<usize>,
+    /// Show slots as this group's split has them. That matters only for records without a key, in a split that release 0.1.0 made.
+    group: Option<String>,
 }
 
 /// What exists of a partition and can be read.
 struct Range {
     partition: i32,
     log: LogId,
+    rule: SlotRule,
     start: Offset,
     end: Offset,
 }
@@ -118,8 +122,11 @@ fn range(broker: &Arc<Broker>, topic: &str, wanted: &Wanted) -> Result<Range, Bo
             let text = format!("there is no partition {partition} of topic {topic:?}");
             Box::new(refused(StatusCode::NOT_FOUND, "not-found", &text))
         })?;
+        let cursor_of = |group| core.node().groups().cursor_of(group, (found.id, partition));
+        let cursor = wanted.group.as_deref().and_then(cursor_of);
         Ok(Range {
             partition,
+            rule: cursor.map_or(SlotRule::CURRENT, Cursor::slot_rule),
             log: log.id(),
             start: log.start(),
             end: log.high_watermark(),
@@ -130,6 +137,7 @@ fn range(broker: &Arc<Broker>, topic: &str, wanted: &Wanted) -> Result<Range, Bo
 /// A search under way.
 struct Search {
     found: Messages,
+    rule: SlotRule,
     limit: usize,
     bytes_max: usize,
     text_bytes: usize,
@@ -145,6 +153,7 @@ impl Search {
                 log_end: range.end,
                 ..Messages::default()
             },
+            rule: range.rule,
             limit: wanted.limit.unwrap_or(LIMIT).clamp(1, LIMIT_MAX),
             bytes_max: wanted.bytes.unwrap_or(BYTES).min(BYTES_MAX),
             text_bytes: 0,
@@ -228,10 +237,9 @@ impl Search {
     }
 
     fn message(&mut self, set: &RecordSet<'_>, record: &Record<'_>) -> Message {
-        let slot = match record.key {
-            Some(key) => slot_of_key(key),
-            None => slot_of_batch(set.header().base_offset),
-        };
+        let slot = self
+            .rule
+            .slot(record.key, set.header().base_offset, set.offset_of(record));
         let headers = record.headers.into_iter().flatten().take(HEADERS_MAX);
         let headers: Vec<Header> = headers
             .map(|header| Header {

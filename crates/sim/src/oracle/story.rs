@@ -44,6 +44,7 @@ const DIVIDED: &str = "the cursor is divided";
 pub fn edit(edit: &Edit) -> String {
     match edit {
         Edit::Divide { .. } => DIVIDED.to_owned(),
+        Edit::SlotsByOffset => "records without a key get their slots by offset".to_owned(),
         Edit::Grant { member, slice, epoch } => {
             format!("{member} is granted {} in epoch {epoch}", words(slice))
         }

@@ -1,6 +1,6 @@
 //! What the logs really hold, record by record, as the journal has it: which record is at which offset, and in which slot.
 
-use anabranch_wire::slot::{Slot, slot_of_batch, slot_of_key};
+use anabranch_wire::slot::{Slot, SlotRule};
 use foldhash::HashMap;
 
 use super::by_offset::ByOffset;
@@ -44,7 +44,8 @@ impl Truth {
         let log = self.logs.entry(tp).or_default();
         for (offset, id) in (base_offset..).zip(ids) {
             let key = record::key(*id);
-            let slot = key.map_or_else(|| slot_of_batch(base_offset), slot_of_key);
+            // A run starts with an empty disk, so all its splits are new.
+            let slot = SlotRule::CURRENT.slot(key, base_offset, offset);
             *log.by_offset.place(offset) = Some((*id, slot));
             let offsets = log.by_slot.entry(slot).or_default();
             if offsets.last().is_none_or(|last| *last < offset) {
@@ -61,17 +62,19 @@ impl Truth {
 
 #[cfg(test)]
 mod tests {
+    use anabranch_wire::slot::{slot_of_key, slot_of_offset};
+
     use super::*;
 
     #[test]
-    fn records_have_the_slots_of_their_keys_and_the_others_that_of_their_batch() {
+    fn records_have_the_slots_of_their_keys_and_the_others_that_of_their_offset() {
         let (tp, mut truth) = (Tp::default(), Truth::default());
         truth.add(tp, 10, &[3, 4, 6]);
         truth.add(tp, 13, &[4]);
         let log = truth.of(tp).unwrap();
         let keyed = slot_of_key(record::key(4).unwrap());
-        assert_eq!(log.at(10), Some((3, slot_of_batch(10))));
-        assert_eq!(log.at(12), Some((6, slot_of_batch(10))));
+        assert_eq!(log.at(10), Some((3, slot_of_offset(10))));
+        assert_eq!(log.at(12), Some((6, slot_of_offset(12))));
         assert_eq!(log.of_slot(keyed), [11, 13]);
         assert_eq!(log.range(11, 13).count(), 2);
     }

@@ -13,7 +13,7 @@ use super::error::BatchError;
 use super::header::{BatchHeader, HEADER_LEN};
 use super::records::{RecordSet, records};
 use super::varint::Cursor;
-use crate::slot::{Slot, slot_of_batch, slot_of_key};
+use crate::slot::{Slot, SlotRule, slot_of_batch, slot_of_key, slot_of_offset};
 
 /// A record in the body of its batch. Records lie one behind the other, so an end is also the next one's start.
 #[derive(Clone, Copy, Debug)]
@@ -24,7 +24,19 @@ pub(super) struct Entry {
     pub(super) offset_delta: i32,
     /// Milliseconds after the base timestamp, or [`FAR`].
     timestamp_delta: i32,
-    pub(super) slot: Slot,
+    /// Its slot under each [`SlotRule`], so that groups with different rules share one index.
+    by_batch: Slot,
+    by_offset: Slot,
+}
+
+impl Entry {
+    #[inline]
+    pub(super) fn slot(&self, rule: SlotRule) -> Slot {
+        match rule {
+            SlotRule::ByBatch => self.by_batch,
+            SlotRule::ByOffset => self.by_offset,
+        }
+    }
 }
 
 /// Stands for a timestamp delta that takes more than 32 bits: it is read again where it is needed.
@@ -44,7 +56,7 @@ pub struct IndexedBatch {
 
 /// Opens the batch at the start of `batch` and finds its records. The checksum is not looked at.
 ///
-/// A record's slot is that of its key; records without a key have the slot of the batch's base offset, so the batch
+/// A record's slot is that of its key; records without a key get theirs from an offset ([`SlotRule`]), so the batch
 /// must be as it is stored, with its own base offset.
 ///
 /// # Errors
@@ -81,11 +93,14 @@ fn find(set: &RecordSet<'_>) -> Result<Vec<Entry>, BatchError> {
             return Err(misplaced(&entries, "its offset is not above the one before"));
         }
         last = record.offset_delta;
+        let keyed = record.key.map(slot_of_key);
+        let offset = header.base_offset.saturating_add(i64::from(last));
         entries.push(Entry {
             end: place(end).ok_or_else(|| misplaced(&entries, "it lies beyond 2 GiB"))?,
             offset_delta: last,
             timestamp_delta: i32::try_from(record.timestamp_delta).unwrap_or(FAR),
-            slot: record.key.map_or(keyless, slot_of_key),
+            by_batch: keyed.unwrap_or(keyless),
+            by_offset: keyed.unwrap_or_else(|| slot_of_offset(offset)),
         });
     }
     if last > header.last_offset_delta {
@@ -144,11 +159,16 @@ impl IndexedBatch {
         size_of::<Self>() + own_body + self.entries.len() * size_of::<Entry>()
     }
 
-    /// Offset and slot of each record, in order.
+    /// Offset and slot of each record, in order, under [`SlotRule::ByBatch`].
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (i64, Slot)> + '_ {
+        self.slots(SlotRule::ByBatch)
+    }
+
+    /// Iterates over the offset of each record and its slot under `rule`, in order.
+    pub fn slots(&self, rule: SlotRule) -> impl ExactSizeIterator<Item = (i64, Slot)> + '_ {
         self.entries
             .iter()
-            .map(|entry| (self.offset_of(entry), entry.slot))
+            .map(move |entry| (self.offset_of(entry), entry.slot(rule)))
     }
 
     pub(super) fn entries(&self) -> &[Entry] {
@@ -217,6 +237,9 @@ mod tests {
                 (507, slot_of_key(b"")),
             ];
             assert_eq!(index.iter().collect::<Vec<_>>(), expected, "{compression}");
+            let by_offset: Vec<_> = index.slots(SlotRule::ByOffset).collect();
+            assert_eq!(by_offset, [expected[0], (501, slot_of_offset(501)), expected[2]]);
+            assert_eq!(size_of::<Entry>(), 16);
             assert_eq!((index.len(), index.is_empty()), (3, false));
             assert_eq!(index.stored(), &stored);
             assert_eq!(

@@ -27,7 +27,7 @@ use super::compress::DecompressLimits;
 use super::error::BatchError;
 use super::header::{BatchHeader, HEADER_LEN, LENGTH_END, patch, seal};
 use super::index::{IndexedBatch, index_records};
-use crate::slot::Slot;
+use crate::slot::{Slot, SlotRule};
 
 /// A shared piece smaller than this is copied instead, bytes: a piece of its own costs more than the copy.
 const SHARED_BYTES_MIN: usize = 2 << 10;
@@ -113,18 +113,29 @@ impl Selection {
 }
 
 impl IndexedBatch {
-    /// Selects the records that `keep` wants, from the first on, as far as there is room. Offset and slot of each
-    /// selected one are appended to `taken`.
-    ///
-    /// If that is all of them, the batch is selected as it is stored; compressed, it needs only so much room.
+    /// Calls [`Self::select_by`] with [`SlotRule::ByBatch`].
     pub fn select(
         &self,
         room: &Room,
         keep: impl Fn(Slot, i64) -> bool,
         taken: &mut Vec<(i64, Slot)>,
     ) -> Selection {
-        if self.fits_whole(room) && self.iter().all(|(offset, slot)| keep(slot, offset)) {
-            taken.extend(self.iter());
+        self.select_by(SlotRule::ByBatch, room, keep, taken)
+    }
+
+    /// Selects the records that `keep` wants, from the first on, as far as there is room. Offset and slot of each
+    /// selected one, under `rule`, are appended to `taken`.
+    ///
+    /// If that is all of them, the batch is selected as it is stored; compressed, it needs only so much room.
+    pub fn select_by(
+        &self,
+        rule: SlotRule,
+        room: &Room,
+        keep: impl Fn(Slot, i64) -> bool,
+        taken: &mut Vec<(i64, Slot)>,
+    ) -> Selection {
+        if self.fits_whole(room) && self.slots(rule).all(|(offset, slot)| keep(slot, offset)) {
+            taken.extend(self.slots(rule));
             return self.whole();
         }
         let mut out = Selection {
@@ -135,7 +146,7 @@ impl IndexedBatch {
         for entry in self.entries() {
             let (at, offset) = (start, self.offset_of(entry));
             start = entry.end;
-            if !keep(entry.slot, offset) {
+            if !keep(entry.slot(rule), offset) {
                 continue;
             }
             if offset >= room.upto || !out.take(at..entry.end, room) {
@@ -144,7 +155,7 @@ impl IndexedBatch {
             }
             let timestamp_delta = self.timestamp_delta_of(at, entry);
             out.max_timestamp_delta = out.max_timestamp_delta.max(timestamp_delta);
-            taken.push((offset, entry.slot));
+            taken.push((offset, entry.slot(rule)));
         }
         let last = self.header().last_offset();
         if out.records == self.len() && out.records > 0 && last < room.upto {
@@ -233,6 +244,7 @@ pub fn share_batch(batch: &Bytes, id_bits: i64, out: &mut Gather) {
 }
 
 /// Filters one stored batch in one call: index, select, write. For a single reader without a bound on its answer.
+/// Slots are those of [`SlotRule::ByBatch`].
 ///
 /// Returns what was appended to `out`: `None` if the slice has no record in the batch.
 ///

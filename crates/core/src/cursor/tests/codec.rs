@@ -179,6 +179,7 @@ fn change() -> impl Strategy<Value = CursorChange> {
             ceiling
         }),
         plain().prop_map(|plain| Edit::Plain { plain }),
+        Just(Edit::SlotsByOffset),
     ];
     (any::<u64>(), edit).prop_map(|(version, edit)| CursorChange { version, edit })
 }
@@ -339,6 +340,7 @@ fn every_kind() -> Vec<(CursorChange, &'static str)> {
             "Ceiling",
         ),
         (Edit::Plain { plain: kept }, "Plain"),
+        (Edit::SlotsByOffset, "SlotsByOffset"),
     ];
     let numbered = (1..).zip(edits);
     numbered

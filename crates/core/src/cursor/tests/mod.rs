@@ -8,3 +8,4 @@ mod explore;
 mod moves;
 mod reads;
 mod regressions;
+mod slot_rule;

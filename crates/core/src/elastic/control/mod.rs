@@ -13,6 +13,8 @@ mod snapshot;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use anabranch_wire::slot::SlotRule;
+
 pub use admin::{Order, Ordered};
 pub use skip::NotSkipped;
 pub use snapshot::Counts;
@@ -35,6 +37,8 @@ pub struct CountWanted {
     pub partition: i32,
     /// The first offset to count.
     pub from: Offset,
+    /// The rule for the slots of records without a key: that of the group's cursor.
+    pub rule: SlotRule,
 }
 
 /// The volatile state of planning for all groups. All times are monotonic milliseconds.
@@ -245,11 +249,13 @@ pub(crate) fn counts_wanted(
 ) -> BTreeSet<CountWanted> {
     let mut wanted = BTreeSet::new();
     for tp @ (topic, partition) in partitions {
+        let rule = group.cursor(tp).map_or(SlotRule::CURRENT, Cursor::slot_rule);
         let mut want = |from| {
             wanted.insert(CountWanted {
                 topic,
                 partition,
                 from,
+                rule,
             })
         };
         match group.cursor(tp) {

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use anabranch_wire::slot::Slot;
+use anabranch_wire::slot::{Slot, SlotRule};
 
 use super::Control;
-use crate::cursor::{ChainState, ChainView, Divided, Pieces, Rewound};
+use crate::cursor::{ChainState, ChainView, Cursor, Divided, Pieces, Rewound};
 use crate::elastic::clients::{Clients, member_eligibility};
 use crate::elastic::delivery::Delivery;
 use crate::elastic::ownership::{Ownership, largest_usable_id, places_by_load, whole_owner};
@@ -24,6 +24,12 @@ use crate::slots::SlotSet;
 pub trait Counts {
     /// The records of a partition by slot, from an offset to the end of its log; `None` if they were not counted.
     fn records_from(&self, topic: TopicId, partition: i32, from: Offset) -> Option<SlotCounts>;
+
+    /// Returns the counts of [`Self::records_from`] if they were made under `rule`. The default suits a source whose
+    /// records all have keys.
+    fn records_by_rule(&self, tp: (TopicId, i32), from: Offset, _rule: SlotRule) -> Option<SlotCounts> {
+        self.records_from(tp.0, tp.1, from)
+    }
 }
 
 impl Control {
@@ -170,7 +176,7 @@ impl Sources<'_> {
         PlainView {
             holder,
             remaining: u64::try_from(log.end.saturating_sub(from)).unwrap_or(0),
-            counts: self.counts.records_from(tp.0, tp.1, from),
+            counts: self.counts.records_by_rule(tp, from, SlotRule::CURRENT),
             without_position: false,
         }
     }
@@ -180,7 +186,7 @@ impl Sources<'_> {
         let end = self.topics.log_end(tp.0, tp.1);
         let positions = self.ownership.positions(group);
         let searches = self.delivery.searches(group, self.ownership, tp);
-        let count = |pieces: &Pieces| count_pieces(tp, pieces, self.counts);
+        let count = |pieces: &Pieces| self.count_pieces(tp, pieces);
         let mut view = DividedView {
             one_position: positions.with_live(tp, |live| split.resume(live).len() <= 1),
             ..DividedView::default()
@@ -219,6 +225,16 @@ impl Sources<'_> {
         view
     }
 
+    /// Returns the records of the pieces by slot, or `None` if they were not counted.
+    fn count_pieces(&self, tp: TopicPartition, pieces: &Pieces) -> Option<SlotCounts> {
+        let rule = self.group.cursor(tp).map_or(SlotRule::CURRENT, Cursor::slot_rule);
+        let mut each = pieces
+            .iter()
+            .map(|(from, slots)| Some(self.counts.records_by_rule(tp, from, rule)?.only(slots)));
+        let first = each.next().unwrap_or_else(|| Some(SlotCounts::none()))?;
+        each.try_fold(first, |sum, counted| Some(sum.plus(&counted?)))
+    }
+
     /// Sorts the slots without an owner into parts: each pending grant, each slot that is set aside, and the rest.
     fn unowned(&self, tp: TopicPartition, mut left: Pieces, set_aside: Vec<(Slot, SetAside)>) -> Vec<Loose> {
         let end = self.topics.log_end(tp.0, tp.1);
@@ -231,7 +247,7 @@ impl Sources<'_> {
             if pieces.is_empty() {
                 return;
             }
-            let counts = count_pieces(tp, &pieces, self.counts);
+            let counts = self.count_pieces(tp, &pieces);
             parts.push(Loose {
                 slots: pieces.slots(),
                 promised: receiver.cloned(),
@@ -339,15 +355,6 @@ fn slice_view(chain: &ChainView, end: Offset, count: &dyn Fn(&Pieces) -> Option<
         holds_suspect: false,
         stuck: None,
     }
-}
-
-/// Returns the records of the pieces by slot, or `None` if they were not counted.
-fn count_pieces(tp: TopicPartition, pieces: &Pieces, counts: &dyn Counts) -> Option<SlotCounts> {
-    let mut each = pieces
-        .iter()
-        .map(|(from, slots)| Some(counts.records_from(tp.0, tp.1, from)?.only(slots)));
-    let first = each.next().unwrap_or_else(|| Some(SlotCounts::none()))?;
-    each.try_fold(first, |sum, counted| Some(sum.plus(&counted?)))
 }
 
 /// Returns the number of records in the pieces. Without counts, assumes that all slots have equally many.
