@@ -1,4 +1,7 @@
 //! Range: per topic, consecutive partitions to the subscribers in order; the first ones get one more.
+//!
+//! A shared partition keeps its place in the ranges. Otherwise a split in one topic would shift the partitions after
+//! it, and separate them from those of the same number in other topics.
 
 use super::{Plan, Problem, give};
 
@@ -13,13 +16,20 @@ pub(super) fn assign(problem: &Problem) -> Plan {
         if takers.is_empty() {
             continue;
         }
-        let open = problem.open(topic);
+        let open = match topic.is_queued {
+            // Queues are to be spread evenly, and carry no key order that would tie them to another topic.
+            true => problem.open(topic),
+            false => (0..topic.partitions).collect(),
+        };
         let (each, more) = (open.len() / takers.len(), open.len() % takers.len());
         let mut rest = open.as_slice();
         for (rank, (id, _)) in takers.into_iter().enumerate() {
             let (share, behind) = rest.split_at(each + usize::from(rank < more));
             for partition in share {
-                give(&mut plan, id, topic.id, *partition);
+                let is_shared = problem.shared.contains(&(topic.id, *partition));
+                if !is_shared && !topic.closed.contains(partition) {
+                    give(&mut plan, id, topic.id, *partition);
+                }
             }
             rest = behind;
         }

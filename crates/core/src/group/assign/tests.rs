@@ -87,6 +87,15 @@ fn range_gives_runs_and_aligns_topics() {
 }
 
 #[test]
+fn a_shared_partition_does_not_shift_the_ranges() {
+    let mut with = problem(&[4, 4], &[("a", &[0, 1]), ("b", &[0, 1])]);
+    with.shared.insert((id(0), 0));
+    let plan = assign(Assignor::Range, &with);
+    assert_eq!(of(&plan, "a"), [(0, vec![1]), (1, vec![0, 1])]);
+    assert_eq!(of(&plan, "b"), [(0, vec![2, 3]), (1, vec![2, 3])]);
+}
+
+#[test]
 fn round_robin_goes_in_turn_and_skips_who_does_not_want() {
     let plan = assign(
         Assignor::RoundRobin,
