@@ -22,6 +22,18 @@ pub trait Topics {
     fn by_id(&self, id: TopicId) -> Option<TopicView<'_>>;
     /// Visits every topic, in the order of names.
     fn each(&self, visit: &mut dyn FnMut(TopicView<'_>));
+    /// Visits the topics whose names begin with `prefix`, in the order of names.
+    fn each_with_prefix(&self, prefix: &str, visit: &mut dyn FnMut(TopicView<'_>)) {
+        self.each(&mut |topic| {
+            if topic.name.starts_with(prefix) {
+                visit(topic);
+            }
+        });
+    }
+    /// Returns whether the `cleanup.policy` of a topic includes `compact`.
+    fn is_compacted(&self, _topic: TopicId) -> bool {
+        false
+    }
     /// The first offset of a partition's log that readers may not see yet (its high watermark); 0 if there is no
     /// such partition.
     fn log_end(&self, topic: TopicId, partition: i32) -> Offset;

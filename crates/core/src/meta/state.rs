@@ -7,6 +7,7 @@ use crate::ids::{LogId, TopicId};
 use crate::limits;
 use crate::queues::{Decision, QueueLog, Queues};
 use std::collections::BTreeMap;
+use std::ops::Bound;
 
 /// A topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,6 +77,15 @@ impl State {
     /// All topics in name order.
     pub fn topics(&self) -> impl ExactSizeIterator<Item = &Topic> {
         self.topics.values()
+    }
+
+    /// Iterates over the topics whose names begin with `prefix`, in name order.
+    pub(crate) fn topics_with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Topic> {
+        let from = self
+            .topics
+            .range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
+        from.take_while(move |(name, _)| name.starts_with(prefix))
+            .map(|(_, topic)| topic)
     }
 
     /// The topic whose name differs from this one in `.` and `_` only, or not at all.

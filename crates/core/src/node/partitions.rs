@@ -49,6 +49,15 @@ impl Topics for Partitions<'_> {
         self.state.topics().map(view).for_each(visit);
     }
 
+    fn each_with_prefix(&self, prefix: &str, visit: &mut dyn FnMut(TopicView<'_>)) {
+        self.state.topics_with_prefix(prefix).map(view).for_each(visit);
+    }
+
+    fn is_compacted(&self, topic: TopicId) -> bool {
+        // Each of its logs has the topic's settings ready.
+        self.log(topic, 0).is_some_and(|log| log.settings().compact)
+    }
+
     fn log_end(&self, topic: TopicId, partition: i32) -> Offset {
         self.log(topic, partition).map_or(0, Log::high_watermark)
     }
@@ -97,9 +106,8 @@ impl Topics for Partitions<'_> {
         if topic.name.starts_with("__") {
             return Some("it is an internal topic".to_owned());
         }
-        // Each of its logs has the topic's settings ready.
-        let is_compacted = self.log(topic.id, 0).is_some_and(|log| log.settings().compact);
-        is_compacted.then(|| "it is compacted: its readers want the latest value of each key".to_owned())
+        self.is_compacted(topic.id)
+            .then(|| "it is compacted: its readers want the latest value of each key".to_owned())
     }
 }
 

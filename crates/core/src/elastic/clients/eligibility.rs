@@ -32,7 +32,7 @@ pub struct Ineligible {
 pub enum Reason {
     /// `elastic.mode` is `off` or `queues`.
     Mode,
-    /// The topic does not suit it: it is an internal one, or compacted.
+    /// The topic does not suit it: it is an internal one, or compacted, or the group has a topic with state.
     Topic,
     /// There is no such group, or it has no members.
     NoMembers,
@@ -225,6 +225,7 @@ impl Clients {
             return Err(Ineligible::new(Reason::NoMembers, "there is no such group"));
         };
         check_mark(group)?;
+        super::check_stateless(group, topics)?;
         // First: one that is taken for another may seem not to have asked, too.
         match self.indistinct(group).pop_first() {
             Some((id, why)) => Err(why.refuses(id)),

@@ -4,7 +4,7 @@
 //! each library has habits that decide what the broker can do with it.
 //!
 //! - `client_profile`: one row per client library, with the versions that may hold slices, and its habits.
-//! - `eligibility`: whether a group may be split, and if not, why.
+//! - `eligibility`: whether a group may be split, and if not, why; `stateful_groups`: signs in its id and topics.
 //! - Here: which members use each connection. A connection is *bound* to a member by each group request that the
 //!   coordinator accepts from that member on it.
 //! - `introductions`: the software that clients reported, for those of their connections on which they report none.
@@ -21,6 +21,7 @@ mod introductions;
 mod last_fetch;
 mod numbering;
 mod pending_offset_fetch;
+mod stateful_groups;
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -30,6 +31,7 @@ pub use client_profile::{Family, Habits, Recognised, Rejoin, Since, recognise};
 pub(super) use eligibility::member_eligibility;
 pub use eligibility::{Ineligible, Reason};
 pub use numbering::Numbering;
+pub(super) use stateful_groups::check_stateless;
 #[cfg(test)]
 pub(super) use {eligibility::Indistinct, numbering::Space};
 

@@ -7,7 +7,7 @@ use anabranch_wire::slot::{Slot, SlotRule};
 
 use super::Control;
 use crate::cursor::{ChainState, ChainView, Cursor, Divided, Pieces, Rewound};
-use crate::elastic::clients::{Clients, member_eligibility};
+use crate::elastic::clients::{Clients, check_stateless, member_eligibility};
 use crate::elastic::delivery::Delivery;
 use crate::elastic::ownership::{Ownership, largest_usable_id, places_by_load, whole_owner};
 use crate::elastic::{
@@ -52,6 +52,11 @@ impl Control {
             delivery,
         };
         let mut snapshot = sources.without_members(&subscriptions);
+        if let Err(why) = check_stateless(view, group.topics()) {
+            for topic in snapshot.topics.values_mut() {
+                topic.excluded.get_or_insert_with(|| why.text.clone());
+            }
+        }
         let indistinct = clients.indistinct(view);
         for (id, topics) in subscriptions {
             let Some(member) = view.member(&id) else {

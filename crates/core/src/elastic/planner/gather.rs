@@ -310,10 +310,12 @@ impl<'a> Gather<'a> {
         partition: i32,
         divided: &DividedView,
     ) -> Option<Inputs> {
+        // A topic can become excluded while it is split.
+        let mode = view.excluded.as_ref().map_or(view.settings.mode, |_| Mode::Off);
         let settled = divided.transits.is_empty() && divided.loose.is_empty();
         // Who has gone back to read again is waited for until its commits tell where it is. Where nothing is left to read no
         // commit will come any more, so that a division which is to end would never do.
-        let is_over = |share: &super::ShareView| view.settings.mode != Mode::Slices && share.remaining == 0;
+        let is_over = |share: &super::ShareView| mode != Mode::Slices && share.remaining == 0;
         let steady = |share: &super::ShareView| {
             let is_revoked = view.settings.handover == Handover::Revoke;
             is_revoked || ((!share.rewound || is_over(share)) && !share.blind && !share.chain_full)
@@ -323,7 +325,7 @@ impl<'a> Gather<'a> {
         }
         let quiet_since = view.partitions.get(&partition)?.quiet_since_ms;
         let quiet_for_ms = quiet_since.map(|since| self.age(since));
-        let (mode, merge_delay_ms) = (view.settings.mode, view.settings.merge_delay_ms);
+        let merge_delay_ms = view.settings.merge_delay_ms;
         let of = of(topic, view, partition);
         let takes = |id: &MemberId| {
             self.snapshot

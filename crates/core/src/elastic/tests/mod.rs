@@ -17,6 +17,7 @@ mod planning;
 mod revoke;
 mod sharers;
 mod slow_records;
+mod stateful_groups;
 
 use super::Change;
 use crate::group::Coordinator;

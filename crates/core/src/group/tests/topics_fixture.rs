@@ -15,6 +15,10 @@ pub(crate) struct TestTopics {
     pub(crate) elastic: crate::elastic::ElasticSettings,
     /// Why no topic may be divided.
     pub(crate) excluded: Option<String>,
+    /// The compacted topics.
+    pub(crate) compacted: Vec<TopicId>,
+    /// Topics with `elastic.mode=off` of their own.
+    pub(crate) off: Vec<TopicId>,
     made: u8,
 }
 
@@ -60,6 +64,9 @@ impl Topics for TestTopics {
     fn each(&self, visit: &mut dyn FnMut(TopicView<'_>)) {
         self.rows.iter().map(view).for_each(visit);
     }
+    fn is_compacted(&self, topic: TopicId) -> bool {
+        self.compacted.contains(&topic)
+    }
     fn log_end(&self, topic: TopicId, partition: i32) -> i64 {
         self.ends.get(&(topic, partition)).copied().unwrap_or(0)
     }
@@ -72,14 +79,20 @@ impl Topics for TestTopics {
     fn read_queues(&self, _: TopicId) -> Option<i32> {
         self.read_queues
     }
-    fn elastic_mode(&self, _: &str, _: TopicId) -> crate::elastic::Mode {
-        self.elastic.mode
+    fn elastic_mode(&self, _: &str, topic: TopicId) -> crate::elastic::Mode {
+        match self.off.contains(&topic) {
+            true => crate::elastic::Mode::Off,
+            false => self.elastic.mode,
+        }
     }
     fn commit_evidence(&self, _: &str, _: TopicId) -> crate::elastic::CommitEvidence {
         self.elastic.evidence
     }
-    fn elastic(&self, _: &str, _: TopicId) -> crate::elastic::ElasticSettings {
-        self.elastic.clone()
+    fn elastic(&self, group: &str, topic: TopicId) -> crate::elastic::ElasticSettings {
+        crate::elastic::ElasticSettings {
+            mode: self.elastic_mode(group, topic),
+            ..self.elastic.clone()
+        }
     }
     fn elastic_group(&self, _: &str) -> crate::elastic::GroupElasticSettings {
         crate::elastic::GroupElasticSettings::default()
