@@ -8,6 +8,7 @@ import { drainMs, drainWords, loads as loadsOf } from "../lib/load.js";
 import { Owners } from "../lib/owners.js";
 import { badge, copyButton, link, panel, tiles } from "../lib/parts.js";
 import { readers, unread } from "../lib/slots.js";
+import { canResume, statusBadge, statusText } from "../lib/status.js";
 import { table } from "../lib/table.js";
 import { orderDialog, resetDialog, setPaused } from "./actions.js";
 import { decisionList } from "./decisions.js";
@@ -126,16 +127,13 @@ function split(partitions) {
 }
 
 function head(badges, about, group) {
-  const parts = [[group.state, group.state === "Stable" ? "good" : ""], [`${group.protocol} protocol`, ""]];
-  if (group.elastic.paused) parts.push(["planner paused", "warn"]);
-  else if (group.elastic.eligible) parts.push([`elastic: ${group.elastic.mode}`, "accent"]);
-  else parts.push(["plain", ""]);
+  const parts = [[group.state, group.state === "Stable" ? "good" : ""], [`${group.protocol} protocol`, ""], statusBadge(group.elastic)];
   const words = parts.map(([one]) => one).join("|");
   if (badges.dataset.words !== words) {
     badges.dataset.words = words;
     badges.replaceChildren(...parts.map(([one, tone]) => h("span", { class: `badge ${tone}` }, one)));
   }
-  put(about, group.elastic.reason ? `Its partitions stay whole: ${group.elastic.reason}.` : "");
+  put(about, statusText(group));
 }
 
 function numbers(sums, group, loads, row) {
@@ -162,7 +160,7 @@ function actions(app, name, owners) {
   let group = null;
   const split = button("Split…", () => orderDialog(app, name, "split", group, owners));
   const merge = button("Merge…", () => orderDialog(app, name, "merge", group, owners));
-  const pause = button("Pause", () => setPaused(app, name, !group.elastic.paused));
+  const pause = button("Pause", () => setPaused(app, name, !canResume(group.elastic)));
   const reset = button("Reset offsets…", () => resetDialog(app, name));
   const copy = copyButton(() => cli.explain(name));
   return {
@@ -171,8 +169,8 @@ function actions(app, name, owners) {
       group = now;
       for (const one of [split, merge, pause]) one.hidden = !now;
       if (!now) return;
-      put(pause, now.elastic.paused ? "Resume" : "Pause");
-      attribute(pause, "title", now.elastic.paused ? "Let the planner go on with this group" : "Have the planner leave this group alone");
+      put(pause, canResume(now.elastic) ? "Resume" : "Pause");
+      attribute(pause, "title", canResume(now.elastic) ? "Let the planner go on with this group" : "Have the planner leave this group alone");
       reset.disabled = now.members.length > 0;
       attribute(reset, "title", now.members.length > 0 ? "Only of a group without members can offsets be reset" : null);
     },

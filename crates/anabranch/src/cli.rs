@@ -81,7 +81,7 @@ pub(crate) enum Command {
     Doctor(doctor::Args),
     /// Write an archive for a bug report: settings, groups, decisions, metrics; no records, no secrets.
     Bundle(bundle::Args),
-    /// Show the cluster's id and nodes.
+    /// Show the cluster's id and nodes; show and change the running broker's settings.
     Cluster(cluster::Args),
     /// Tell by the exit code whether a broker serves clients.
     Health(health::Args),

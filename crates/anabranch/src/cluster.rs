@@ -1,21 +1,34 @@
-//! `anabranch cluster`: which cluster this is, and its nodes.
+//! `anabranch cluster`: which cluster this is, its nodes, and the settings that its broker stores.
 
+use clap::Subcommand;
 use serde::Serialize;
 
-use crate::client::{Admin, Connection, Node};
-use crate::failure::Outcome;
+use crate::client::{Admin, ConfigOwner, Connection, Node};
+use crate::failure::{Failure, Outcome};
 use crate::output::{self, Format, Table};
+use crate::stored_config;
 
 const EXAMPLES: &str = "\
 Examples:
   anabranch cluster
-  anabranch cluster -b broker.example:9092 --format json";
+  anabranch cluster -b broker.example:9092 --format json
+  anabranch cluster config                          the settings of the running broker
+  anabranch cluster config elastic.mode=off         split nothing, except where a topic or group says so
+  anabranch cluster config --unset elastic.mode";
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = EXAMPLES)]
+#[command(after_help = EXAMPLES, disable_help_subcommand = true)]
 pub(crate) struct Args {
     #[command(flatten)]
     pub(crate) connection: Connection,
+    #[command(subcommand)]
+    command: Option<ClusterCommand>,
+}
+
+#[derive(Debug, Subcommand)]
+enum ClusterCommand {
+    /// Show or change settings of the running broker. A stored value survives restarts and overrides the broker's file and flags.
+    Config(stored_config::Changes),
 }
 
 #[derive(Debug, Serialize)]
@@ -33,6 +46,15 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
     let (cluster_id, mut nodes, controller) = admin.describe_cluster()?;
     nodes.sort_by_key(|node| node.id);
     let id = controller.or(nodes.first().map(|node| node.id));
+    if let Some(ClusterCommand::Config(changes)) = &args.command {
+        let id = id.ok_or_else(|| Failure::failed("the cluster reports no broker"))?;
+        if nodes.len() > 1 {
+            output::say(&format!(
+                "the cluster has several brokers; this concerns only broker {id}"
+            ));
+        }
+        return stored_config::run(&admin, ConfigOwner::Broker(id), changes, format);
+    }
     let protocol = match id {
         Some(id) => admin.broker_config(id, "inter.broker.protocol.version")?,
         None => None,

@@ -1,7 +1,7 @@
 //! `anabranch group`: list, describe, reset and delete consumer groups; see and steer how their partitions are divided.
 //!
 //! ```text
-//! list, describe, reset, delete                 -> client::Admin     -> any Kafka broker
+//! list, describe, reset, delete, config         -> client::Admin     -> any Kafka broker
 //! describe (slices), split ... explain          -> client::AdminApi  -> Anabranch's HTTP listener
 //! ```
 
@@ -9,15 +9,17 @@ mod describe;
 mod elastic;
 mod reset;
 mod shares;
+mod status;
 
 use clap::Subcommand;
 use rdkafka::error::RDKafkaErrorCode;
 use regex::Regex;
 use serde::Serialize;
 
-use crate::client::{Admin, AdminUrl, ApiError, Connection, GroupDescription};
+use crate::client::{Admin, AdminUrl, ApiError, ConfigOwner, Connection, GroupDescription};
 use crate::failure::{Failure, Outcome};
 use crate::output::{self, Format, Table};
+use crate::stored_config;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -27,6 +29,7 @@ Examples:
   anabranch group reset billing --topic orders --to-earliest       shows what would change
   anabranch group reset billing --topic orders:0 --to-datetime 2026-01-31T12:00:00Z --execute
   anabranch group delete billing
+  anabranch group config billing elastic.mode=off                  never split this group
   anabranch group explain billing                                  why it is divided as it is, or not at all
   anabranch group split billing orders --dry-run
   anabranch group skip billing orders:0 170805                     go on without a record that nobody can process";
@@ -60,13 +63,21 @@ enum GroupCommand {
         #[arg(required = true, value_name = "GROUP", value_parser = clap::builder::NonEmptyStringValueParser::new())]
         groups: Vec<String>,
     },
+    /// Show or change the settings of a group, also before it exists. They override those of topics and the broker.
+    Config {
+        /// The group.
+        #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
+        group: String,
+        #[command(flatten)]
+        changes: stored_config::Changes,
+    },
     /// Give a part of a partition's unread records to another member.
     Split(elastic::MoveArgs),
     /// Unite what is divided: a member gives up its part to others.
     Merge(elastic::MoveArgs),
     /// Leave a group as it is: no split or merge by itself until it is resumed.
     Pause(elastic::GroupArgs),
-    /// Divide a paused group again where that helps.
+    /// Split a group again where that helps: ends a pause, and clears the broker's mark that it is not to be split.
     Resume(elastic::GroupArgs),
     /// Have a group go on without a record at which one of its members stands.
     Skip(elastic::SkipArgs),
@@ -87,6 +98,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
         }
         GroupCommand::Reset(args) => reset::run(&kafka()?, args, format),
         GroupCommand::Delete { groups } => delete(&kafka()?, groups, format),
+        GroupCommand::Config { group, changes } => config(&kafka()?, group, changes, format),
         GroupCommand::Split(what) => elastic::move_slots(&api()?, "split", what, format),
         GroupCommand::Merge(what) => elastic::move_slots(&api()?, "merge", what, format),
         GroupCommand::Pause(what) => elastic::switch(&api()?, "pause", what.name(), format),
@@ -95,6 +107,25 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
         GroupCommand::Plan(what) => elastic::plan(&api()?, what, format),
         GroupCommand::Explain(what) => elastic::explain(&api()?, what, format),
     }
+}
+
+fn config(admin: &Admin, group: &str, changes: &stored_config::Changes, format: Format) -> Outcome {
+    // `group config elastic.mode=off` would show the settings of a group of that name, and look like a success.
+    if changes.is_empty() && group.contains('=') && find(admin, group)?.is_none() {
+        return Err(Failure::usage(format!(
+            "\"{group}\" looks like a setting, and no group has that name"
+        ))
+        .hint(format!(
+            "name the group first: `anabranch group config GROUP {group}`"
+        )));
+    }
+    stored_config::run(admin, ConfigOwner::Group(group), changes, format)?;
+    if format == Format::Text && matches!(find(admin, group), Ok(None)) {
+        output::say(&format!(
+            "there is no group \"{group}\" yet; these settings apply once there is"
+        ));
+    }
+    Ok(())
 }
 
 /// One line of `group list`.

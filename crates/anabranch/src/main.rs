@@ -37,6 +37,7 @@ mod record;
 mod reference;
 mod serve;
 mod sourcing;
+mod stored_config;
 mod time;
 mod top;
 mod topic;

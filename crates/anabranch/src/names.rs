@@ -83,6 +83,8 @@ mod tests {
                 eligible: true,
                 reason: None,
                 paused: false,
+                never_split: None,
+                gain: None,
             },
             members: members.iter().map(member).collect(),
             partitions: Vec::new(),

@@ -11,6 +11,7 @@
 
 use std::io::{self, IsTerminal};
 
+use anabranch_core::elastic::{Mode, UNDETECTABLE_HABITS, split_warning};
 use anabranch_server::settings::{LogFormat, LogLevel, NamedAddress, Origin, Resolved, Settings};
 use anabranch_server::{Config, Durability, Running, Server};
 use sd_notify::NotifyState;
@@ -201,6 +202,11 @@ struct Started {
     data: String,
     durability: &'static str,
     pid: u32,
+    /// The broker's `elastic.mode`.
+    elastic_mode: &'static str,
+    /// What a split can break, and the cure; absent if the mode is `off`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warning: Option<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -216,6 +222,7 @@ impl Started {
             address: address.to_string(),
             advertised: settings.advertised(listener).map(ToString::to_string),
         };
+        let mode = running.elastic_mode();
         Started {
             event: "started",
             version: env!("CARGO_PKG_VERSION"),
@@ -236,6 +243,12 @@ impl Started {
                 Durability::Relaxed => "relaxed",
             },
             pid: std::process::id(),
+            elastic_mode: match mode {
+                Mode::Slices => "slices",
+                Mode::Queues => "queues",
+                Mode::Off => "off",
+            },
+            warning: (mode != Mode::Off).then(|| split_warning("GROUP")),
         }
     }
 
@@ -250,6 +263,25 @@ impl Started {
 
     fn json(&self) -> String {
         serde_json::to_string(self).unwrap_or_default()
+    }
+
+    /// Returns the lines about splitting.
+    fn splitting(&self) -> String {
+        let mode = self.elastic_mode;
+        if self.warning.is_none() {
+            return format!(
+                "  splitting   {mode}, except for topics and groups with an elastic.mode of their own\n"
+            );
+        }
+        let mut lines = vec![format!(
+            "  splitting   elastic.mode={mode}. A split backlog gives wrong results in an application that"
+        )];
+        lines.extend(UNDETECTABLE_HABITS.map(|habit| format!("- {habit}")));
+        lines.push(
+            "The broker cannot detect these. Cure: anabranch group config GROUP elastic.mode=off".to_owned(),
+        );
+        lines.push("or for all groups: anabranch cluster config elastic.mode=off\n".to_owned());
+        lines.join("\n              ")
     }
 
     fn text(&self, settings: &Settings) -> String {
@@ -272,6 +304,7 @@ impl Started {
             Durability::Relaxed => "acknowledged messages survive a crash of the process, not a power cut",
         };
         text.push_str(&format!("  durability  {}: {meaning}\n", self.durability));
+        text.push_str(&self.splitting());
         text.push_str("  stop        Ctrl-C or SIGTERM; a second one ends it at once\n");
         text
     }

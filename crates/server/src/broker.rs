@@ -282,7 +282,11 @@ impl Broker {
         core.group_clock.queued(after, self.clock.now().mono_ms);
         core.replies.deliver(replies, after);
         for notice in notices {
-            tracing::info!(group = notice.group, "{}", notice.text);
+            if notice.is_warning {
+                tracing::warn!(group = notice.group, "{}", notice.text);
+            } else {
+                tracing::info!(group = notice.group, "{}", notice.text);
+            }
         }
         look_again.into_iter().for_each(|log| core.waits.wake(log));
         if plan_soon {

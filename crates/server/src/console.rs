@@ -59,6 +59,7 @@ static FILES: &[File] = files! {
     "/console/lib/parts.js" SCRIPT "lib/parts.js";
     "/console/lib/queues.js" SCRIPT "lib/queues.js";
     "/console/lib/slots.js" SCRIPT "lib/slots.js";
+    "/console/lib/status.js" SCRIPT "lib/status.js";
     "/console/lib/table.js" SCRIPT "lib/table.js";
     "/console/views/actions.js" SCRIPT "views/actions.js";
     "/console/views/decisions.js" SCRIPT "views/decisions.js";

@@ -11,7 +11,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use anabranch_core::ids::Lsn;
+use anabranch_core::elastic::Mode;
+use anabranch_core::group::Topics;
+use anabranch_core::ids::{Lsn, TopicId};
 use anabranch_core::limits::RECEIVE_BUFFERS_LARGE_MAX;
 use anabranch_core::node::Options as NodeOptions;
 use anabranch_engine::{Engine, Recovery};
@@ -331,6 +333,12 @@ impl Running {
     /// The id of the cluster, as clients see it.
     pub fn cluster_id(&self) -> &str {
         &self.broker.cluster_id
+    }
+
+    /// Returns the `elastic.mode` of topics and groups that have none of their own. A stored value counts.
+    pub fn elastic_mode(&self) -> Mode {
+        self.broker
+            .with(|core| core.node().partitions().elastic_mode("", TopicId::default()))
     }
 
     /// Where the data lies.

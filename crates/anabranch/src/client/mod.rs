@@ -24,8 +24,8 @@ pub(crate) use connection::{Connection, Early, is_loopback, property};
 pub(crate) use http::{AdminApi, AdminUrl, Wanted};
 pub(crate) use message::received;
 pub(crate) use native::{
-    Admin, ApiError, ConfigChange, ConfigEntry, GroupDescription, GroupMember, NewTopic, Node, OffsetSpec,
-    PartitionDescription, PartitionOffset, TopicDescription, TopicPartition,
+    Admin, ApiError, ConfigChange, ConfigEntry, ConfigOwner, GroupDescription, GroupMember, NewTopic, Node,
+    OffsetSpec, PartitionDescription, PartitionOffset, TopicDescription, TopicPartition,
 };
 pub(crate) use probe::{Silence, metadata};
 pub(crate) use retried::{DEBUG_FETCH, DEBUG_PRODUCE, FetchRefusal, produce_refusal};

@@ -197,6 +197,9 @@ fn print_text(groups: &[Group], args: &Args) -> Outcome {
         };
         let gap = if i == 0 { "" } else { "\n" };
         output::print(&format!("{gap}{}", table.render()))?;
+        for line in group.sliced.iter().flat_map(super::status::lines) {
+            output::say(&line);
+        }
         if group.members.is_empty() && !args.state {
             output::say(&format!("group {} has no active members", group.group));
         }

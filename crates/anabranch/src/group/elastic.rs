@@ -2,6 +2,7 @@
 
 use anabranch_server::admin::model::{Decisions, Form, Group, Order, Partition, Skip};
 
+use super::status;
 use crate::client::{AdminApi, Wanted};
 use crate::decisions;
 use crate::failure::{Failure, Outcome};
@@ -205,10 +206,14 @@ fn describe(group: &Group) -> String {
     );
     match (&elastic.reason, elastic.eligible) {
         (_, true) => text.push_str("Its partitions may be divided.\n"),
+        (Some(reason), false) if status::repeats_mark(group, reason) => {}
         (Some(reason), false) => {
             text.push_str(&format!("It stays plain: {}.\n", reason.trim_end_matches('.')));
         }
         (None, false) => text.push_str("It stays plain.\n"),
+    }
+    for line in status::lines(group) {
+        text.push_str(&format!("{line}\n"));
     }
     if elastic.paused {
         text.push_str(&format!(
@@ -217,7 +222,9 @@ fn describe(group: &Group) -> String {
         ));
     }
     for member in &group.members {
-        if let Some(reason) = &member.ineligible {
+        if let Some(reason) = &member.ineligible
+            && !status::repeats_mark(group, reason)
+        {
             let (name, software) = (name_of(group, &member.member), &member.software);
             text.push_str(&format!(
                 "Member {name} ({software}) gets no slice: {}.\n",

@@ -113,6 +113,8 @@ fn picture(groups: usize) -> Picture {
                 eligible: true,
                 reason: None,
                 paused: false,
+                never_split: None,
+                gain: None,
             },
             members: vec![member(0, "app-1"), member(1, "app-2")],
             partitions: vec![partition()],

@@ -348,6 +348,27 @@ fn a_group_is_explained() {
     );
 }
 
+#[test]
+fn a_mark_is_explained_once_with_the_command_that_clears_it() {
+    let fake = Fake::start(|_, path| {
+        if path.contains("decisions") {
+            return (200, json!({"decisions": [], "next": 0}));
+        }
+        let mut document = group("m-1", "m-2");
+        let reason = "a member seeks; resume allows splits again";
+        document["elastic"] = json!({"mode": "slices", "eligible": false, "reason": reason, "paused": false,
+                                     "never_split": "a member seeks"});
+        document["members"][0]["ineligible"] = json!(reason);
+        (200, document)
+    });
+    let text = fake.run(&["group", "explain", "billing"]).expect(0).text();
+    assert_eq!(text.matches("a member seeks").count(), 1, "{text}");
+    assert!(
+        text.contains("`anabranch group resume billing` clears the mark"),
+        "{text}"
+    );
+}
+
 /// Without the API the message says which address, what is wrong there, and what helps.
 #[test]
 fn no_api_is_said_with_cause_and_remedy() {

@@ -28,6 +28,8 @@ mod settings;
 #[cfg(test)]
 mod support;
 #[cfg(test)]
+mod switching_off;
+#[cfg(test)]
 mod top;
 #[cfg(test)]
 mod usage;

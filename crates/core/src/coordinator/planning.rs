@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use super::Coordinator;
 use crate::elastic::control::{self, Control};
-use crate::elastic::{self, Decision, Elastic, Entry, Settled, Snapshot, Totals};
+use crate::elastic::{self, Decision, Elastic, Entry, Gain, Settled, Snapshot, Totals};
 use crate::group::hooks::Rebalance;
 use crate::group::model::{GroupEdit, TopicPartition};
 use crate::group::step::Step;
@@ -33,11 +33,13 @@ impl Coordinator {
         let mut step = Step::new(now, topics);
         let mut wanted = BTreeSet::new();
         let groups = control::watched_groups(self.model(), &self.elastic().ownership);
+        self.inner.parts_mut().1.control.gains.retain(&groups);
         for group in &groups {
             if !self.elastic().control.is_due(group, now) {
                 continue;
             }
             let uncounted = self.plan_group(&mut step, group, counts);
+            self.measure_gain(&mut step, group, counts);
             let wait_ms = match uncounted.is_empty() {
                 true => topics.elastic_group(group).interval_ms,
                 false => 0,
@@ -141,6 +143,24 @@ impl Coordinator {
     /// Returns the counts of decisions and refusals since the process started.
     pub fn totals(&self) -> &Totals {
         self.model().totals()
+    }
+
+    /// Iterates over the groups that would gain from splitting a topic whose mode is `off`, as of their latest
+    /// planning round.
+    pub fn gains(&self) -> impl Iterator<Item = (&str, &Gain)> {
+        self.elastic().control.gains.iter()
+    }
+
+    /// Measures what splitting would gain where the mode is `off`. Changes nothing durable.
+    fn measure_gain(&mut self, step: &mut Step<'_>, group: &str, counts: &dyn Counts) {
+        let (view, elastic) = (self.model().view(group), self.elastic());
+        let is_idle = control::is_idle_beside_backlog(view, &elastic.ownership, step.topics);
+        if (is_idle || elastic.control.gains.is_measuring(group))
+            && let Some(snapshot) = self.snapshot(step, group, counts)
+        {
+            let gains = &mut self.inner.parts_mut().1.control.gains;
+            gains.observe(group, &snapshot, is_idle);
+        }
     }
 
     /// Runs one planning round. Returns the records to count before the next.

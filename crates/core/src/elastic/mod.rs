@@ -15,11 +15,14 @@
 //! `Rebalance::Needed`. `hooks` routes the coordinator's events to the parts, and
 //! [`Coordinator`](crate::group::Coordinator) routes everything else.
 //!
-//! The items of this module are the planner's. The other parts' public types are in [`crate::group::elastic`].
+//! The items of this module are the planner's, and those of `gain` and `caveats`, which inform the operator.
+//! The other parts' public types are in [`crate::group::elastic`].
 
+mod caveats;
 pub(crate) mod clients;
 pub(crate) mod control;
 pub(crate) mod delivery;
+mod gain;
 mod hooks;
 pub(crate) mod ownership;
 mod partition_map;
@@ -27,6 +30,8 @@ mod planner;
 #[cfg(test)]
 mod tests;
 
+pub use caveats::{UNDETECTABLE_HABITS, split_warning};
+pub use gain::{DrainTimes, Gain};
 pub use planner::*;
 
 use clients::Clients;

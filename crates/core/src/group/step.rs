@@ -31,6 +31,8 @@ pub struct Notice {
     pub group: String,
     /// What happened and why, as a sentence.
     pub text: String,
+    /// Whether the operator may have to act: it is logged as a warning.
+    pub is_warning: bool,
 }
 
 /// One request while it is handled.
@@ -67,6 +69,15 @@ impl<'a> Step<'a> {
         self.effects.notices.push(Notice {
             group: group.to_owned(),
             text,
+            is_warning: false,
+        });
+    }
+
+    pub(crate) fn warn(&mut self, group: &str, text: String) {
+        self.effects.notices.push(Notice {
+            group: group.to_owned(),
+            text,
+            is_warning: true,
         });
     }
 }

@@ -6,6 +6,7 @@
 //!
 //! Fields that are unknown to a reader are ignored, so that a newer server can say more.
 
+mod gain;
 mod messages;
 mod offsets;
 mod overview;
@@ -13,6 +14,7 @@ mod topic;
 
 use serde::{Deserialize, Serialize};
 
+pub use gain::Gain;
 pub use messages::{Header, Message, Messages, Text};
 pub use offsets::{Offsets, Place, Reset, ResetOrder, ResetStep, ResetTo};
 pub use overview::{GroupRow, Overview, TopicRow, Totals};
@@ -48,6 +50,12 @@ pub struct Elastic {
     pub reason: Option<String>,
     /// An operator has told the planner to leave the group alone.
     pub paused: bool,
+    /// Why the broker has marked the group as one that is not split; absent without a mark. Resuming the group clears it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub never_split: Option<String>,
+    /// What splitting would gain now where the mode is `off`; absent unless a member is idle beside a backlog.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gain: Option<Gain>,
 }
 
 /// A member of a group.

@@ -69,11 +69,14 @@ fn elastic(core: &Core, group: &str, snapshot: &Snapshot) -> Elastic {
         Err(why) if !verdicts.any(|verdict| verdict.is_ok()) => Some(why.to_string()),
         _ => None,
     };
+    let state = core.node().groups().groups().get(group);
     Elastic {
         mode: mode_name(mode).to_owned(),
         eligible: reason.is_none(),
         reason,
         paused: snapshot.paused,
+        never_split: state.and_then(|state| state.never_split.clone()),
+        gain: snapshot.gain().map(Into::into),
     }
 }
 

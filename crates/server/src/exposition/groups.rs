@@ -16,6 +16,8 @@ rows! {
     LAG_SUM: Gauge "kafka_consumergroup_lag_sum" ["consumergroup", "topic"] "Sum of the lag over the topic's partitions";
     IDLE: Gauge "anabranch_group_idle_members" ["consumergroup"] "Members that hold no partition, nor a share of one";
     DESIRED: Gauge "anabranch_group_desired_members" ["consumergroup"] "Members that would read what is unread, and what comes in meanwhile, within a minute, by the speed at which members of the group were seen to work; at most as many as can have work, past the number of partitions where these may be divided; 0 if there is nothing to read";
+    GAIN_RECORDS: Gauge "anabranch_group_split_gain_records" ["consumergroup"] "Uncommitted records that idle members would share if `elastic.mode` were not `off`; absent without such a backlog, or if the group would not be split anyway";
+    GAIN_SECONDS: Gauge "anabranch_group_split_gain_seconds" ["consumergroup"] "How much sooner those records would be done, at the owners' measured rate and if keys spread evenly; absent until a rate is measured";
     LAG_SECONDS: Gauge "anabranch_group_lag_seconds" ["consumergroup", "topic"] "Age of the batch with the oldest record that is not committed, by the newest of its timestamps, of all partitions of the topic; 0 if everything is read; absent until it is known";
     STUCK: Gauge "anabranch_group_stuck_seconds" ["consumergroup", "topic"] "For how long the committed offset of a partition has not moved, though there are records behind it and the group has members, as seen by scrapes; of the partition where that is longest";
     HOTTEST: Gauge "anabranch_group_hottest_slot_share" ["consumergroup", "topic"] "Part of the unread records of a divided partition that lies in its fullest slot, which one member must read alone: 0 to 1; of the partition where it is largest, as counted after the scrape before; absent below 100 records";
@@ -33,6 +35,7 @@ pub(super) fn families(scrape: &Scrape, outlook: &Outlook) -> Vec<Family> {
     let shown = all.min(METRIC_SERIES_MAX);
     let topics = outlook.topics.len();
     let of_group = |group: &Group| vec![group.id.clone()];
+    let gains = || scrape.gains.iter();
     vec![
         MEMBERS.with(
             scrape
@@ -56,6 +59,13 @@ pub(super) fn families(scrape: &Scrape, outlook: &Outlook) -> Vec<Family> {
                 .iter()
                 .map(|(group, desired)| (vec![group.clone()], Value::Count(*desired))),
         ),
+        GAIN_RECORDS.with(gains().map(|(group, gain)| (vec![group.clone()], Value::Count(gain.records)))),
+        GAIN_SECONDS.with(gains().filter_map(|(group, gain)| {
+            let saved_ms = gain
+                .times
+                .map(|times| times.unsplit_ms.saturating_sub(times.split_ms))?;
+            Some((vec![group.clone()], Value::Real(saved_ms as f64 / 1e3)))
+        })),
         of_topics(&LAG_SECONDS, outlook, OfTopic::lag_s),
         of_topics(&STUCK, outlook, |topic| Some(topic.stuck_s)),
         of_topics(&HOTTEST, outlook, |topic| topic.hottest),

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use anabranch_core::cursor::{ChainState, Cursor};
-use anabranch_core::elastic::{Mode, Totals};
+use anabranch_core::elastic::{Gain, Mode, Totals};
 use anabranch_core::group::Topics;
 use anabranch_core::ids::{LogId, Lsn, Now, TopicId};
 use anabranch_core::node::{Node, Partitions};
@@ -22,6 +22,8 @@ pub(super) struct Scrape {
     pub(super) state_bytes: u64,
     /// What the planner of elastic groups did.
     pub(super) totals: Totals,
+    /// The groups that would be split if their mode were not `off`.
+    pub(super) gains: Vec<(String, Gain)>,
     pub(super) queue_changes: BTreeMap<QueueChange, u64>,
     /// In the order of their names.
     pub(super) topics: Vec<Topic>,
@@ -105,6 +107,11 @@ impl Scrape {
             node_id: node.node_id(),
             state_bytes: core.engine.state_bytes(),
             totals: groups.totals().clone(),
+            gains: groups
+                .gains()
+                .filter(|(_, gain)| gain.obstacle.is_none())
+                .map(|(group, gain)| (group.to_owned(), gain.clone()))
+                .collect(),
             queue_changes: core.engine.queue_changes().clone(),
             topics,
             groups: groups

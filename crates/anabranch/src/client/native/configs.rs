@@ -1,4 +1,4 @@
-//! Configuration of topics and brokers.
+//! Configuration of topics, groups and brokers.
 
 use rdkafka::bindings as sys;
 use serde::Serialize;
@@ -8,7 +8,30 @@ use super::topics::PerName;
 use super::{Admin, ApiError, c_text};
 use crate::failure::{Failure, Outcome};
 
-/// One configuration value of a topic.
+/// A group or a broker, as the owner of settings.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum ConfigOwner<'a> {
+    Group(&'a str),
+    /// By its node id.
+    Broker(i32),
+}
+
+impl ConfigOwner<'_> {
+    fn resource(self) -> (sys::rd_kafka_ResourceType_t, String) {
+        match self {
+            Self::Group(id) => (
+                sys::rd_kafka_ResourceType_t::RD_KAFKA_RESOURCE_GROUP,
+                id.to_owned(),
+            ),
+            Self::Broker(id) => (
+                sys::rd_kafka_ResourceType_t::RD_KAFKA_RESOURCE_BROKER,
+                id.to_string(),
+            ),
+        }
+    }
+}
+
+/// One configuration value.
 #[derive(Debug, Clone, Serialize)]
 pub(crate) struct ConfigEntry {
     pub(crate) name: String,
@@ -17,13 +40,16 @@ pub(crate) struct ConfigEntry {
     pub(crate) of_topic: bool,
     /// Whether nobody set it.
     pub(crate) default: bool,
+    /// Where it was set, by the numbers of DescribeConfigs.
+    #[serde(skip)]
+    pub(crate) source: i32,
 }
 
 /// A change of one configuration value: set, or back to the broker's.
 #[derive(Debug, Clone)]
 pub(crate) struct ConfigChange {
     pub(crate) name: String,
-    /// `None` removes the topic's own value.
+    /// `None` removes the resource's own value.
     pub(crate) value: Option<String>,
 }
 
@@ -49,6 +75,13 @@ impl Admin {
             .filter_map(|(_, entries)| entries.ok())
             .flatten();
         Ok(entries.find(|entry| entry.name == name).map(|entry| entry.value))
+    }
+
+    /// Returns all settings of a group or a broker.
+    pub(crate) fn configs_of(&self, owner: ConfigOwner<'_>) -> Outcome<Result<Vec<ConfigEntry>, ApiError>> {
+        let (kind, name) = owner.resource();
+        let described = self.describe_configs(kind, &[name])?.pop();
+        Ok(described.map_or(Ok(Vec::new()), |(_, entries)| entries))
     }
 
     fn describe_configs(
@@ -84,7 +117,30 @@ impl Admin {
 
     /// Changes settings of one topic, all or none.
     pub(crate) fn alter_topic(&self, name: &str, changes: &[ConfigChange]) -> Outcome<Result<(), ApiError>> {
-        let resource = resource(sys::rd_kafka_ResourceType_t::RD_KAFKA_RESOURCE_TOPIC, name)?;
+        self.alter(
+            sys::rd_kafka_ResourceType_t::RD_KAFKA_RESOURCE_TOPIC,
+            name,
+            changes,
+        )
+    }
+
+    /// Changes settings of a group or a broker, all or none.
+    pub(crate) fn alter_configs_of(
+        &self,
+        owner: ConfigOwner<'_>,
+        changes: &[ConfigChange],
+    ) -> Outcome<Result<(), ApiError>> {
+        let (kind, name) = owner.resource();
+        self.alter(kind, &name, changes)
+    }
+
+    fn alter(
+        &self,
+        kind: sys::rd_kafka_ResourceType_t,
+        name: &str,
+        changes: &[ConfigChange],
+    ) -> Outcome<Result<(), ApiError>> {
+        let resource = resource(kind, name)?;
         for change in changes {
             let key = c_text(&change.name)?;
             let value = change.value.as_deref().map(c_text).transpose()?;
@@ -184,6 +240,7 @@ unsafe fn describe_resource(
                 value: copy_text(sys::rd_kafka_ConfigEntry_value(*entry)),
                 of_topic: source == SOURCE_TOPIC,
                 default: source == SOURCE_DEFAULT,
+                source,
             }
         };
         (name, Ok(entries.iter().map(entry).collect()))

@@ -36,7 +36,7 @@ use crate::client::{Connection, Watch, no_broker};
 use crate::failure::{Failure, Outcome};
 use memory::{Guard, copy_text};
 
-pub(crate) use configs::{ConfigChange, ConfigEntry};
+pub(crate) use configs::{ConfigChange, ConfigEntry, ConfigOwner};
 pub(crate) use groups::{GroupDescription, GroupMember};
 pub(crate) use offsets::{OffsetSpec, PartitionOffset, TopicPartition};
 pub(crate) use topics::{NewTopic, Node, PartitionDescription, TopicDescription};

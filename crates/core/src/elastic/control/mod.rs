@@ -2,12 +2,14 @@
 //!
 //! - Here: the schedule, the times that cooldowns and merge delays count from, and entries of the decision log.
 //! - `snapshot`: the planner's view of a group.
+//! - `gains`: what splitting would gain where it is switched off.
 //! - `admin`, `skip`: an operator's requests.
 //!
 //! The steps of one planning round are in [`Coordinator::plan`](crate::group::Coordinator::plan), because the group
 //! epoch may have to be raised between them.
 
 mod admin;
+mod gains;
 mod skip;
 mod snapshot;
 
@@ -16,6 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anabranch_wire::slot::SlotRule;
 
 pub use admin::{Order, Ordered};
+pub(crate) use gains::is_idle_beside_backlog;
 pub use skip::NotSkipped;
 pub use snapshot::Counts;
 
@@ -46,6 +49,7 @@ pub struct CountWanted {
 pub(crate) struct Control {
     groups: BTreeMap<String, GroupPlanning>,
     splits: PartitionMap<SplitTimes>,
+    pub(crate) gains: gains::Gains,
     /// The earliest `next_round_ms` of the groups that the planner watches.
     next_round_ms: Option<u64>,
 }
@@ -60,6 +64,8 @@ struct GroupPlanning {
     balanced_ms: Option<u64>,
     /// How often each refusal in the decision log was repeated, by its id.
     repeats: BTreeMap<u64, u64>,
+    /// Whether the operator was warned of what a split can break.
+    has_warned: bool,
 }
 
 #[derive(Debug, Default)]
@@ -145,8 +151,15 @@ impl Control {
         change: &Change,
     ) -> Rebalance {
         let (now_ms, state) = (group.now().mono_ms, self.group_mut(group.id));
+        let is_split = matches!(change.kind, Kind::Split | Kind::Steal | Kind::Isolate);
+        if is_split && !std::mem::replace(&mut state.has_warned, true) {
+            let caveats = super::split_warning(group.id);
+            group.warn(format!(
+                "members of this group now share a partition by key; {caveats}"
+            ));
+        }
         for one in &change.moves {
-            if matches!(change.kind, Kind::Split | Kind::Steal | Kind::Isolate) {
+            if is_split {
                 state.split_ms.insert(one.of.topic, now_ms);
             }
             if one.how == How::Assign {
@@ -213,6 +226,7 @@ impl Control {
     pub(super) fn forget_group(&mut self, group: &str) {
         self.groups.remove(group);
         self.splits.remove_group(group);
+        self.gains.forget_group(group);
     }
 
     fn group_mut(&mut self, group: &str) -> &mut GroupPlanning {

@@ -80,6 +80,7 @@ pub use snapshot::{
     Commits, DividedView, Eligibility, Loose, MemberId, MemberState, MemberView, PartitionView, PlainView,
     Reading, SetAside, ShareCounts, ShareView, SlowRecord, Snapshot, Stuck, TopicView, Transit,
 };
+pub(super) use text::number;
 pub use totals::{Durations, HANDOVER_BOUNDS_MS, Totals};
 
 /// Answers a question of the planner: pure, so that a recorded question has the recorded answer.

@@ -246,7 +246,7 @@ fn list<T>(values: &[T], text: impl Fn(&T) -> String) -> String {
 }
 
 /// A number with its thousands apart.
-fn number(value: u64) -> String {
+pub(in crate::elastic) fn number(value: u64) -> String {
     let digits = value.to_string();
     let mut out = String::with_capacity(digits.len() + digits.len() / 3);
     for (at, digit) in digits.chars().enumerate() {

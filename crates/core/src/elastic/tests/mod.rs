@@ -6,6 +6,7 @@ mod client_profile;
 mod eligibility;
 mod fetch_watchdog;
 mod flow_control;
+mod gain;
 mod handovers;
 mod id_exhaustion;
 mod identity;

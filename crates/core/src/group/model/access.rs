@@ -155,6 +155,11 @@ impl<'s> GroupEdit<'_, 's> {
         self.step.notice(self.id, text);
     }
 
+    /// Adds a warning about the group to the broker's log.
+    pub(crate) fn warn(&mut self, text: String) {
+        self.step.warn(self.id, text);
+    }
+
     /// Applies a change and adds it to the effects.
     pub(crate) fn record(&mut self, change: GroupChange) {
         self.model.record(self.step, change);

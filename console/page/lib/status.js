@@ -1,0 +1,23 @@
+// Whether a group is split, why not, and what splitting would gain, in words.
+
+/** Returns the badge of a group's `elastic` document: its words and its tone. */
+export function statusBadge(elastic) {
+  if (elastic.never_split) return ["marked: not split", "warn"];
+  if (elastic.paused) return ["planner paused", "warn"];
+  return elastic.eligible ? [`elastic: ${elastic.mode}`, "accent"] : ["plain", ""];
+}
+
+/** Returns the sentences under a group's heading; empty if the group may be split. */
+export function statusText({ group, elastic }) {
+  const { reason, never_split: mark, gain } = elastic;
+  const sentences = [];
+  if (reason && !(mark && reason.includes(mark))) sentences.push(`Its partitions stay whole: ${reason}.`);
+  if (mark) sentences.push(`The broker has marked it as not to be split: ${mark}. Resume, or "anabranch group resume ${group}", clears the mark.`);
+  if (gain) sentences.push(`What splitting would gain now: ${gain.text}.`);
+  return sentences.join(" ");
+}
+
+/** Returns whether resuming the group would change anything. */
+export function canResume(elastic) {
+  return elastic.paused || Boolean(elastic.never_split);
+}

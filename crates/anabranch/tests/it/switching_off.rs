@@ -1,0 +1,217 @@
+//! The tools around `elastic.mode=off`: setting it, what it costs, and the warnings that lead to it.
+
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+use std::process::Stdio;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use anabranch_core::elastic::UNDETECTABLE_HABITS;
+use anabranch_peer::{Member, Told};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::support::{Process, Run, finish, program, serve};
+
+/// A broker. Dropping it kills it.
+struct Server {
+    process: Process,
+    kafka: String,
+    http: String,
+    started: Value,
+}
+
+impl Server {
+    fn start(data: &Path, flags: &[&str]) -> Server {
+        let (process, started) = serve(data, flags);
+        Server {
+            process,
+            kafka: started["kafka"][0]["address"].as_str().unwrap().to_owned(),
+            http: format!("http://{}", started["http"].as_str().unwrap()),
+            started,
+        }
+    }
+
+    /// Runs a command line, whose arguments are separated by spaces.
+    fn run_with(&self, line: &str, input: &[u8]) -> Run {
+        let mut command = program();
+        command
+            .env("ANABRANCH_BOOTSTRAP", &self.kafka)
+            .env("ANABRANCH_ADMIN", &self.http);
+        finish(command.args(line.split(' ')), input)
+    }
+
+    fn run(&self, line: &str) -> Run {
+        self.run_with(line, b"")
+    }
+
+    /// Returns value and source of `elastic.mode` in the output of a `config` command.
+    fn mode(&self, line: &str) -> Value {
+        let rows = self.run(&format!("{line} --format json")).expect(0).json();
+        let mut rows = rows.as_array().unwrap().iter();
+        let row = rows.find(|row| row["name"] == "elastic.mode").unwrap();
+        json!([row["value"], row["source"]])
+    }
+
+    fn get(&self, path: &str) -> String {
+        let agent = ureq::Agent::new_with_config(ureq::Agent::config_builder().proxy(None).build());
+        let mut response = agent.get(format!("{}{path}", self.http)).call().unwrap();
+        response.body_mut().read_to_string().unwrap()
+    }
+}
+
+/// Lets members read and commit slowly until a condition holds.
+fn work_until(members: &mut [Member], what: &str, is_reached: impl Fn() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !is_reached() {
+        assert!(Instant::now() < deadline, "timed out waiting for {what}");
+        for member in &mut *members {
+            let must_revoke = member.beat().unwrap() == Told::GiveUp;
+            let read = member.read(200, Duration::from_millis(10), |offset, _| Some(offset));
+            for offset in read.unwrap() {
+                member.done(offset);
+            }
+            member.commit().unwrap();
+            if must_revoke && member.is_committed() {
+                member.give_up();
+            }
+        }
+        sleep(Duration::from_millis(100));
+    }
+}
+
+#[test]
+fn settings_of_groups_and_the_broker_are_set_and_unset_and_survive_a_kill() {
+    let data = TempDir::new().unwrap();
+    let server = Server::start(data.path(), &[]);
+    assert_eq!(
+        server.mode("group config billing"),
+        json!(["slices", "inherited"])
+    );
+    let set = server
+        .run("group config billing elastic.mode=slices elastic.slices.max=8")
+        .expect(0);
+    assert_eq!(set.text().lines().count(), 3, "{}", set.text());
+    assert!(set.err.contains("no group \"billing\" yet"), "{}", set.err);
+    assert_eq!(
+        server.mode("cluster config elastic.mode=off"),
+        json!(["off", "broker"])
+    );
+
+    drop(server);
+    let server = Server::start(data.path(), &["--set", "elastic.mode=queues"]);
+    assert_eq!(server.started["elastic_mode"], "off");
+    assert_eq!(server.started.get("warning"), None);
+    assert_eq!(server.mode("cluster config"), json!(["off", "broker"]));
+    assert_eq!(server.mode("group config other"), json!(["off", "inherited"]));
+    assert_eq!(server.mode("group config billing"), json!(["slices", "group"]));
+    assert_eq!(
+        server.mode("group config billing --unset elastic.mode"),
+        json!(["off", "inherited"])
+    );
+    assert_eq!(
+        server.mode("cluster config --unset elastic.mode"),
+        json!(["queues", "startup"])
+    );
+}
+
+#[test]
+fn a_wrong_setting_changes_nothing_and_is_named() {
+    let data = TempDir::new().unwrap();
+    let server = Server::start(data.path(), &[]);
+    for (line, code, named) in [
+        ("group config g elastic.mode=of", 1, "elastic.mode"),
+        (
+            "group config g elastic.mode=off elastic.mood=off",
+            1,
+            "elastic.mood",
+        ),
+        (
+            "cluster config elastic.mode=off elastic.slices.max=0",
+            1,
+            "elastic.slices.max",
+        ),
+        ("group config g elastic.mode", 2, "KEY=VALUE"),
+        ("group config elastic.mode=off", 2, "name the group first"),
+    ] {
+        let failed = server.run(line).expect(code);
+        assert!(failed.err.contains(named), "{line}: {}", failed.err);
+    }
+    assert_eq!(server.mode("group config g"), json!(["slices", "inherited"]));
+}
+
+#[test]
+fn the_start_up_text_lists_what_a_split_breaks_unless_the_mode_is_off() {
+    for (mode, is_listed) in [("slices", true), ("off", false)] {
+        let data = TempDir::new().unwrap();
+        let mut command = program();
+        command
+            .args(["serve", "--listen", "127.0.0.1:0", "--http", "none"])
+            .args(["--set", &format!("elastic.mode={mode}"), "--data"])
+            .arg(data.path());
+        let mut child = Process::start(command.stdout(Stdio::piped()).stderr(Stdio::null()));
+        let lines = BufReader::new(child.stdout.take().unwrap())
+            .lines()
+            .map(Result::unwrap);
+        let lines: Vec<String> = lines.take_while(|line| !line.contains("Ctrl-C")).collect();
+        let text = lines.join("\n");
+        assert!(text.contains("is ready"), "{text}");
+        for part in UNDETECTABLE_HABITS
+            .into_iter()
+            .chain(["group config GROUP elastic.mode=off"])
+        {
+            assert_eq!(text.contains(part), is_listed, "{part}: {text}");
+        }
+    }
+}
+
+#[test]
+fn the_gain_is_shown_while_the_mode_is_off_and_the_first_split_warns() {
+    let data = TempDir::new().unwrap();
+    let server = Server::start(data.path(), &[]);
+    server.run("cluster config elastic.mode=off").expect(0);
+    server.run("topic create jobs -p 1").expect(0);
+    let jobs = "a job\n".repeat(20_000);
+    server
+        .run_with("produce jobs -X batch.num.messages=10", jobs.as_bytes())
+        .expect(0);
+    server
+        .run("group reset billing --topic jobs --to-earliest --execute")
+        .expect(0);
+    let mut members = ["one", "two"].map(|id| Member::connect(&server.kafka, "billing", "jobs", id).unwrap());
+
+    let metric = "anabranch_group_split_gain_seconds{consumergroup=\"billing\"}";
+    work_until(&mut members, "the metric", || {
+        server.get("/metrics").contains(metric)
+    });
+    let explained = server.run("group explain billing --format json").expect(0).json();
+    let gain = &explained["elastic"]["gain"];
+    assert_eq!(
+        (&gain["idle_members"], &gain["obstacle"]),
+        (&json!(1), &Value::Null)
+    );
+    assert_eq!(
+        gain["split_ms"].as_u64().unwrap(),
+        gain["unsplit_ms"].as_u64().unwrap() / 2
+    );
+    let text = server.run("group explain billing").expect(0).text();
+    for part in [
+        "1 idle member beside 1",
+        " instead of ",
+        "group config billing elastic.mode=slices",
+    ] {
+        assert!(text.contains(part), "{part}: {text}");
+    }
+
+    server.run("group config billing elastic.mode=slices").expect(0);
+    let group = || server.get("/api/v1/groups/billing");
+    work_until(&mut members, "the split", || group().contains("\"divided\""));
+    assert!(!group().contains("\"gain\"") && !server.get("/metrics").contains(metric));
+    server.process.signal("-TERM");
+    drop(members);
+    let (_, log) = server.process.end();
+    let warnings = log
+        .lines()
+        .filter(|line| line.contains("WARN") && line.contains("group config billing"));
+    assert_eq!(warnings.count(), 1, "{log}");
+}

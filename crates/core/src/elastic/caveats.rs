@@ -1,0 +1,22 @@
+//! What an application may rely on with Kafka, a split breaks, and no request shows to the broker.
+
+/// The habits that make an application wrong in a split group. Each completes "an application that ...".
+pub const UNDETECTABLE_HABITS: [&str; 4] = [
+    "needs order across different keys of one partition",
+    "keeps state per partition",
+    "uses offsets as a record's identity",
+    "skips whatever is below the highest offset that any member has stored",
+];
+
+/// Returns one line with [`UNDETECTABLE_HABITS`] and the command that switches splitting off for `group`.
+pub fn split_warning(group: &str) -> String {
+    // A client chooses the id, and an operator pastes this command into a shell.
+    let is_word = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+    let is_safe = group.chars().all(is_word) && !group.starts_with('-');
+    format!(
+        "a split gives wrong results, which the broker cannot detect, in an application that {}. For such an \
+         application run `anabranch group config {} elastic.mode=off`",
+        UNDETECTABLE_HABITS.join(", or "),
+        if is_safe { group } else { "GROUP" },
+    )
+}

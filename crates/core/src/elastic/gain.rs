@@ -1,0 +1,172 @@
+//! Estimates what splitting would gain now in the topics for which a group has `elastic.mode=off`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::planner::number;
+use super::{Eligibility, Mode, Reading, Snapshot, TopicView};
+use crate::ids::TopicId;
+
+/// A backlog below `elastic.split.min.remaining` is reported if it takes at least this long, in milliseconds.
+const SLOW_BACKLOG_MS: u64 = 5_000;
+
+/// Idle members beside a backlog that is not split because the mode is `off`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Gain {
+    /// Members without work that subscribe to a topic of the backlog.
+    pub idle_members: u32,
+    /// Uncommitted records of those topics.
+    pub records: u64,
+    /// How long the backlog takes. `None` until the rate of one of its owners is measured.
+    pub times: Option<DrainTimes>,
+    /// Why the group would not be split with the mode on either, as a sentence without a full stop.
+    pub obstacle: Option<String>,
+}
+
+/// Milliseconds to process a backlog, not counting records that arrive meanwhile.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DrainTimes {
+    /// As it is assigned now.
+    pub unsplit_ms: u64,
+    /// At best: keys spread evenly, and idle members are as fast as the average owner.
+    pub split_ms: u64,
+}
+
+impl Gain {
+    /// Returns the gain as a sentence without a full stop.
+    pub fn sentence(&self) -> String {
+        let plural = |count: u64| if count == 1 { "" } else { "s" };
+        let (idle, records) = (u64::from(self.idle_members), self.records);
+        let times = self.times.map_or_else(String::new, |times| {
+            format!(
+                ": {} instead of {}",
+                duration(times.split_ms),
+                duration(times.unsplit_ms)
+            )
+        });
+        let obstacle = self.obstacle.as_ref().map_or_else(String::new, |obstacle| {
+            format!("; but the group would not be split anyway: {obstacle}")
+        });
+        format!(
+            "{idle} idle member{} beside {} record{}{times}{obstacle}",
+            plural(idle),
+            number(records),
+            plural(records)
+        )
+    }
+}
+
+impl Snapshot {
+    /// Returns what splitting would gain. `None` if no member is idle beside a backlog that is worth splitting, in a
+    /// topic whose mode is `off`.
+    pub fn gain(&self) -> Option<Gain> {
+        let mut backlog = Backlog::default();
+        for (id, topic) in &self.topics {
+            if topic.settings.mode == Mode::Off {
+                backlog.add(self, *id, topic);
+            }
+        }
+        let records = backlog.records();
+        let times = backlog.times(self);
+        let is_slow = times.is_some_and(|times| times.unsplit_ms >= SLOW_BACKLOG_MS);
+        (records > 1 && backlog.room > 0 && (backlog.is_large || is_slow)).then(|| Gain {
+            idle_members: u32::try_from(backlog.idle.len()).unwrap_or(u32::MAX),
+            records,
+            times,
+            obstacle: backlog.obstacle(self),
+        })
+    }
+}
+
+/// The unsplit partitions that idle members could help with.
+#[derive(Default)]
+struct Backlog<'a> {
+    topics: Vec<&'a TopicView>,
+    /// Remaining records by owner.
+    owners: BTreeMap<&'a str, u64>,
+    idle: BTreeSet<&'a str>,
+    /// How many more members `elastic.slices.max` admits.
+    room: u64,
+    /// Whether a partition has `elastic.split.min.remaining` records.
+    is_large: bool,
+}
+
+impl<'a> Backlog<'a> {
+    fn add(&mut self, snapshot: &'a Snapshot, id: TopicId, topic: &'a TopicView) {
+        let idle = snapshot.members.iter();
+        let mut idle = idle
+            .filter(|(_, member)| member.is_needy() && member.topics.contains(&id))
+            .peekable();
+        if idle.peek().is_none() {
+            return;
+        }
+        let mut has_records = false;
+        for partition in topic.partitions.values() {
+            if let Reading::Plain(unsplit) = &partition.reading
+                && let Some(owner) = &unsplit.holder
+                && unsplit.remaining > 0
+            {
+                let load = self.owners.entry(owner).or_default();
+                *load = load.saturating_add(unsplit.remaining);
+                self.room += unsplit
+                    .remaining
+                    .min(topic.settings.slices_max.into())
+                    .saturating_sub(1);
+                self.is_large |= unsplit.remaining >= topic.settings.split_min_remaining;
+                has_records = true;
+            }
+        }
+        if has_records {
+            self.topics.push(topic);
+            self.idle.extend(idle.map(|(member_id, _)| member_id.as_str()));
+        }
+    }
+
+    fn records(&self) -> u64 {
+        self.owners.values().copied().fold(0, u64::saturating_add)
+    }
+
+    fn times(&self, snapshot: &Snapshot) -> Option<DrainTimes> {
+        let rate_of = |owner: &str| {
+            let rate = snapshot.members.get(owner)?.rate? as f64;
+            (rate > 0.0).then_some(rate)
+        };
+        let rates: Vec<f64> = self.owners.keys().filter_map(|owner| rate_of(owner)).collect();
+        if rates.is_empty() {
+            return None;
+        }
+        let mean = rates.iter().sum::<f64>() / rates.len() as f64;
+        let each = self.owners.iter();
+        let unsplit_s = each
+            .map(|(owner, records)| *records as f64 / rate_of(owner).unwrap_or(mean))
+            .fold(0.0, f64::max);
+        let members = self.owners.len() as u64 + self.room.min(self.idle.len() as u64);
+        let split_s = self.records() as f64 / (mean * members as f64);
+        Some(DrainTimes {
+            unsplit_ms: (unsplit_s * 1e3) as u64,
+            split_ms: (split_s.min(unsplit_s) * 1e3) as u64,
+        })
+    }
+
+    fn obstacle(&self, snapshot: &Snapshot) -> Option<String> {
+        if self.topics.iter().all(|topic| topic.excluded.is_some()) {
+            let topic = self.topics.first()?;
+            return Some(format!("topic {}: {}", topic.name, topic.excluded.as_ref()?));
+        }
+        for (member_id, member) in &snapshot.members {
+            if let Eligibility::No(why) = &member.eligibility {
+                return Some(format!("member {member_id}: {why}"));
+            }
+        }
+        snapshot.paused.then(|| "an operator has paused it".to_owned())
+    }
+}
+
+/// Formats a time in the largest unit of which it has at least two.
+fn duration(ms: u64) -> String {
+    let rounded = |unit_ms: u64| number((ms.saturating_add(unit_ms / 2) / unit_ms).max(1));
+    match ms {
+        ..120_000 => format!("{} s", rounded(1_000)),
+        120_000..7_200_000 => format!("{} min", rounded(60_000)),
+        _ => format!("{} h", rounded(3_600_000)),
+    }
+}
