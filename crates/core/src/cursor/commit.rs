@@ -8,6 +8,7 @@ use super::offset::{Position, SliceId};
 use super::step::{Refusal, Step};
 use super::{Cursor, Evidence};
 use crate::ids::Offset;
+use crate::limits::CHAIN_CLOSED_IDS_MAX;
 use crate::slots::SlotSet;
 
 /// What a commit did.
@@ -15,7 +16,7 @@ use crate::slots::SlotSet;
 pub enum Committed {
     /// The member's position moved.
     Moved,
-    /// Nothing; the client gets a success all the same.
+    /// The position stays; the client gets a success all the same. New metadata is stored at [`Why::NotForward`].
     Nothing(Why),
 }
 
@@ -45,8 +46,34 @@ impl Step<'_> {
                 self.advance(name, to, Some(note));
                 Committed::Moved
             }
+            Err(Why::NotForward) => {
+                self.store_metadata(id, note);
+                Committed::Nothing(Why::NotForward)
+            }
             Err(why) => Committed::Nothing(why),
         }
+    }
+
+    /// Stores the metadata of a commit in the slice `id` that moves no position, if it is new.
+    fn store_metadata(&mut self, id: SliceId, note: Note) {
+        let Ok(divided) = self.divided() else { return };
+        let Some((name, chain)) = divided.chain_with(id) else {
+            return;
+        };
+        // A stored commit makes a long chain forget its oldest ids, and the member still uses this one.
+        let newer_closed = chain.closed.iter().filter(|closed| **closed > id).count();
+        if divided.kept.metadata == note.metadata || newer_closed >= CHAIN_CLOSED_IDS_MAX / 2 {
+            return;
+        }
+        let at = chain.position();
+        self.make(Edit::Advance {
+            chain: name,
+            front: at.slice,
+            pos: at.offset,
+            closed: Vec::new(),
+            opened: SlotSet::empty(),
+            note: Some(note),
+        });
     }
 
     /// The chain and the position that a commit means.

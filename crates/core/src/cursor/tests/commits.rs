@@ -194,7 +194,7 @@ fn a_restart_forgets_evidence_and_the_next_commit_restores_it() {
 }
 
 #[test]
-fn the_text_of_a_commit_is_not_shown_with_another_offset() {
+fn the_latest_commit_metadata_survives_a_split_and_a_merge() {
     let mut bench = Bench::new(&[0, 1, 0, 1]);
     bench.cursor = Cursor::Plain(Plain {
         metadata: "at 0".into(),
@@ -211,14 +211,19 @@ fn the_text_of_a_commit_is_not_shown_with_another_offset() {
     bench.step(|step| step.commit("a", 1, id(1), 3, note));
     let text = |bench: &Bench| bench.cursor.outside_view(Some(&bench.live)).metadata;
     assert!(bench.outside() < 3);
-    assert_eq!(text(&bench), "");
+    assert_eq!(text(&bench), "at 3");
     bench.fetch(2, 0, 9);
     bench.commit("b", 2, 4);
+    let note = Note {
+        metadata: "still at 4".into(),
+        ..Note::default()
+    };
+    bench.step(|step| step.commit("b", 1, id(2), 4, note));
     bench.step(|step| step.give_up("a"));
     bench.step(|step| step.give_up("b"));
     let (probe, _) = bench.probe();
     assert_eq!(bench.step(|step| step.back_to_plain(&probe)), Ok(4));
-    assert_eq!(text(&bench), "");
+    assert_eq!(text(&bench), "still at 4");
 }
 
 #[test]

@@ -3,6 +3,7 @@
 mod claims;
 mod client_fixture;
 mod client_profile;
+mod commit_metadata;
 mod eligibility;
 mod fetch_watchdog;
 mod flow_control;
