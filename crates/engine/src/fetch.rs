@@ -82,6 +82,8 @@ pub struct Seen {
     pub bounds: FetchBounds,
     /// Which of its records are asked for.
     pub part: Part,
+    /// Of a slice: whether an empty response has the requested offset as its high watermark.
+    pub shows_end: bool,
 }
 
 /// One look at everything that is asked for: one item per [`Want`], in order.
@@ -262,6 +264,7 @@ fn see<'a>(node: &'a Node, wanted: &'a WantTopic) -> impl Iterator<Item = Result
             log: log.id(),
             bounds: log.fetch_bounds(want.offset)?,
             part: Part::Whole,
+            shows_end: false,
         })
     })
 }

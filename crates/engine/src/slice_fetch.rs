@@ -91,7 +91,11 @@ pub(crate) fn see_slice(
             until: read.until,
         })
     };
-    let part = match node.groups().locate_slice(key, at) {
+    let found = node.groups().locate_slice(key, at);
+    let shows_end = node
+        .groups()
+        .slice_shows_end(key, at, &found, bounds.high_watermark);
+    let part = match found {
         SliceFetch::Unknown => return Err(ErrorCode::OffsetOutOfRange),
         SliceFetch::Silent => Part::Nothing,
         SliceFetch::Read(read) => Part::Slice(seen(read)),
@@ -101,6 +105,7 @@ pub(crate) fn see_slice(
         log: log.id(),
         bounds,
         part,
+        shows_end,
     })
 }
 
@@ -168,25 +173,25 @@ impl SliceSeen {
 
 /// The bounds of a partition in the number space of the offset that was asked for.
 ///
-/// A member that gets records sees the end of the log in the space of their slice; one that gets none sees its own
-/// position as the high watermark: that is what says "nothing to do" to every client.
+/// A response with records has the end of the log in the space of their slice. An empty one has the requested offset
+/// as its high watermark only if [`Seen::shows_end`]: clients take that for the end of the partition.
 pub fn bounds_seen(seen: &Seen, asked: Offset, is_empty: bool) -> FetchBounds {
     let slice = match &seen.part {
         Part::Whole => return seen.bounds,
-        Part::Slice(slice) | Part::Later(slice) => Some(slice.plan.slice),
-        Part::Nothing => None,
+        Part::Slice(slice) if !is_empty => Some(slice.plan.slice),
+        Part::Slice(_) | Part::Later(_) | Part::Nothing => {
+            SliceOffset::from_wire(asked).and_then(SliceOffset::slice)
+        }
     };
-    let asked_slice = SliceOffset::from_wire(asked).and_then(SliceOffset::slice);
-    let shifted = |offset| {
-        let shifted = SliceOffset::new(slice.or(asked_slice), offset);
-        shifted.map_or(asked, SliceOffset::to_wire)
-    };
+    let shifted = |offset| SliceOffset::new(slice, offset).map_or(asked, SliceOffset::to_wire);
+    let end = shifted(seen.bounds.high_watermark);
     FetchBounds {
         start: shifted(seen.bounds.start).min(asked),
-        high_watermark: if is_empty {
-            asked
-        } else {
-            shifted(seen.bounds.high_watermark)
+        high_watermark: match (is_empty, seen.shows_end) {
+            (false, _) => end,
+            (true, true) => asked,
+            // The member that got the last record of the log must not see the end before the others either.
+            (true, false) => end.max(asked.saturating_add(1)),
         },
     }
 }
@@ -209,6 +214,9 @@ impl<J: Journal> Engine<J> {
     /// Notes what was searched in vain. Says whether looking again at once may find more: a slice was over, or a search
     /// ended because of its budget, or of a portion whose records were deleted.
     pub fn note_searches(&mut self, now: Now, look: &Look, reads: &Reads) -> bool {
+        for seen in look.iter().flatten() {
+            self.note_position(now, seen);
+        }
         let mut is_open = false;
         for (slice, read) in slices(look, reads).filter(|(_, read)| read.records.is_empty()) {
             let (groups, topics) = self.node.groups_mut();
@@ -225,6 +233,18 @@ impl<J: Journal> Engine<J> {
             is_open |= is_over || was_cut || matches!(read.stop, Stop::Budget | Stop::NeedsDisk);
         }
         is_open
+    }
+
+    /// Notes what the requested offset alone says: that a member is at the end of its slice, where nothing is searched.
+    fn note_position(&mut self, now: Now, seen: &Seen) {
+        let (Part::Slice(slice) | Part::Later(slice)) = &seen.part else {
+            return;
+        };
+        let (groups, topics) = self.node.groups_mut();
+        let end = seen.bounds.high_watermark;
+        if slice.plan.next.is_none() && slice.plan.scan_from == end {
+            groups.note_searched(now, &topics, &slice.group, slice.key, &slice.plan, end);
+        }
     }
 
     /// Reserves the records of slices for an answer that is about to leave. `None` if some slice is not what it was when it

@@ -109,6 +109,20 @@ impl Coordinator {
         elastic.delivery.locate(self.model(), &elastic.ownership, key, at)
     }
 
+    /// Returns whether an empty response to a Fetch of a slice has the requested offset as its high watermark, which
+    /// clients take for the end of the partition. `found` is the result of [`Coordinator::locate_slice`].
+    pub fn slice_shows_end(
+        &self,
+        key: TopicPartition,
+        at: SliceOffset,
+        found: &SliceFetch,
+        log_end: Offset,
+    ) -> bool {
+        let (model, ownership) = (self.model(), &self.elastic().ownership);
+        at.slice()
+            .is_some_and(|id| delivery::shows_end(model, ownership, (key, id), found, log_end))
+    }
+
     /// Notes a Fetch of a slice that exists. It waits for records until `until_ms`, in monotonic milliseconds.
     pub fn slice_fetched(
         &mut self,

@@ -26,7 +26,7 @@
 //!
 //! | event | calls |
 //! |---|---|
-//! | Fetch with a slice id | [`SliceIds::get`] for the group, then [`Cursor::locate`]. `Unknown`: out of range, or silence if the pool has it retired. `Silent`: no data, long poll, high watermark = the offset asked for. `Read`: read from `scan_from` with the sieve |
+//! | Fetch with a slice id | [`SliceIds::get`] for the group, then [`Cursor::locate`]. `Unknown`: out of range, or silence if the pool has it retired. `Silent`: no data, long poll. `Read`: read from `scan_from` with the sieve |
 //! | records were found | [`Step::reserve`] in one locked step, **before** the answer leaves; cut the answer at [`Reserved::end`]. `Stale`: locate again. The first answer of a slice, and one in every [`crate::limits::SERVED_CEILING_STEP`] offsets, has a change to wait for |
 //! | nothing was found | [`Step::memo`] with the end of the search. If the slice ends there and [`ReadPlan::next`] is given, locate that; else long poll |
 //! | OffsetCommit with a slice id | after the checks of who it is: [`Step::commit`]. Whatever it says, the client gets a success. A commit with a plain number while the cursor is divided has no effect |
@@ -57,11 +57,13 @@
 //! `offset` ids and numbers · `ids` the pool · `pieces` slots with offsets · `divided` the durable state and what
 //! follows from it · `change`, `codec` its changes and their bytes · `live` the volatile half · `step` moves · `commit`
 //! commits and settling · `read` lookup, reservation, recall · `skip` giving up on a record · `plain` the ways back ·
+//! `delivered` whether the end is reached ·
 //! `in_hand` what a member has not committed · `view` for the planner · `fault` planted faults.
 
 mod change;
 mod codec;
 mod commit;
+mod delivered;
 mod divided;
 mod fault;
 mod ids;

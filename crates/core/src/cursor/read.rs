@@ -18,7 +18,7 @@ pub enum Found {
     /// The id is none of this cursor's. If the partition's pool has it retired, treat it as [`Found::Silent`]; else
     /// the offset is out of range.
     Unknown,
-    /// The slice is of a chain that is no longer held: no data, a long poll, high watermark = the offset asked for.
+    /// The slice is of a chain that is no longer held: no data, and a long poll.
     Silent,
     /// Read this.
     Read(ReadPlan),

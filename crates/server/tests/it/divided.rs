@@ -8,10 +8,10 @@ use anabranch_wire::batch::BatchIter;
 use anabranch_wire::msg::*;
 
 /// Enough for a division; the default of `elastic.split.min.remaining` is 1,000.
-const RECORDS: i64 = 4_000;
+pub const RECORDS: i64 = 4_000;
 
 /// A partition with a backlog, divided by the planner among two members; with where each begins.
-async fn divided(server: &TestServer, library: Library) -> [(Member, SliceOffset); 2] {
+pub async fn divided(server: &TestServer, library: Library) -> [(Member, SliceOffset); 2] {
     divided_with(server, library, &[]).await
 }
 
@@ -82,7 +82,7 @@ async fn all_listed(client: &mut Client) -> [i64; 4] {
 
 const PLAIN: [i64; 4] = [0, RECORDS, 1_500, RECORDS - 1];
 
-fn wire(slice: Option<SliceId>, offset: i64) -> i64 {
+pub fn wire(slice: Option<SliceId>, offset: i64) -> i64 {
     SliceOffset::new(slice, offset).unwrap().to_wire()
 }
 

@@ -21,4 +21,5 @@ mod other_codec;
 mod peer;
 mod produce_fetch;
 mod promql;
+mod slice_bounds;
 mod upkeep;

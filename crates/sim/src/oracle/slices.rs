@@ -178,7 +178,9 @@ impl Slices {
             let detail = format!("{} reads {:?} from {asked:?}: {what}", reader.who, got.tp);
             Violation::new(RECORDS, detail)
         };
-        if got.batches.is_empty() && got.high_watermark != got.asked {
+        let end = SliceOffset::from_wire(got.high_watermark);
+        let is_comparable = end.map(SliceOffset::slice) == asked.map(SliceOffset::slice);
+        if got.batches.is_empty() && (got.high_watermark < got.asked || !is_comparable) {
             return Err(of(format!("nothing, and the end at {}", got.high_watermark)));
         }
         let mut slice = None;

@@ -104,6 +104,8 @@ pub struct Habits {
     /// Whether it checks the position that it starts from against ListOffsets, which therefore must answer in the number
     /// space of the slice on connections that never fetched: by client id and address, widened if several match.
     pub checks_start: bool,
+    /// Whether it drops its connection at an empty Fetch response whose high watermark is not the requested offset.
+    pub needs_end_when_empty: bool,
     /// What rules the library out in every version, as the end of a sentence that begins with its name.
     pub unfit: Option<&'static str>,
     /// Whether consumers of one process may share what they remember of committed offsets. Two members with the same
@@ -122,6 +124,7 @@ const PLAIN: Habits = Habits {
     not_yet: ErrorCode::UnstableOffsetCommit,
     needs_small_ids: false,
     checks_start: false,
+    needs_end_when_empty: false,
     unfit: None,
     shares_offsets: false,
 };
@@ -187,6 +190,7 @@ const KAFKA_GO: Habits = Habits {
     classic: Since::Always,
     not_yet: ErrorCode::CoordinatorLoadInProgress,
     checks_start: true,
+    needs_end_when_empty: true,
     ..PLAIN
 };
 

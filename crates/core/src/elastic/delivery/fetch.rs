@@ -14,7 +14,7 @@ use crate::ids::Offset;
 pub enum SliceFetch {
     /// The offset is out of range: its slice id never named a slice here, or did so too long ago.
     Unknown,
-    /// No data and no error: wait as for a log without new records. The high watermark is the requested offset.
+    /// No data and no error: wait as for a log without new records.
     Silent,
     /// Read these records.
     Read(Box<SliceRead>),

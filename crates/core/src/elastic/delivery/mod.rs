@@ -2,6 +2,7 @@
 //!
 //! - `fetch`: where a Fetch of a slice offset reads, and how much. The records that it returns are reserved in the
 //!   cursor through [`Ownership`], before the response leaves.
+//! - `partition_end`: when an empty response tells a client that it is at the end of the partition.
 //! - `activity`: how fast each member works and how often it commits.
 //! - `flow_control`: how many records a member may have delivered and uncommitted; `flow_window` has the rules.
 //! - `slow_records`: records that take a member longer than its group waits; `slow_record_search` has the rules.
@@ -15,6 +16,7 @@ mod fetch;
 mod fetch_watchdog;
 mod flow_control;
 mod flow_window;
+mod partition_end;
 mod slow_record_search;
 mod slow_records;
 
@@ -23,6 +25,7 @@ pub use fetch::{SliceFetch, SliceRead, SliceRecall};
 pub(crate) use fetch::{note_searched, recall_slice, refresh_fenced};
 #[cfg(test)]
 pub(super) use flow_window::{Flow, Pace};
+pub(crate) use partition_end::shows_end;
 
 use super::ownership::Ownership;
 use super::{MemberState, Snapshot};

@@ -14,6 +14,7 @@ mod identity;
 mod moves;
 mod number_space;
 mod numbering;
+mod partition_end;
 mod placements;
 mod planning;
 mod revoke;
