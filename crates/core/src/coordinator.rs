@@ -8,6 +8,7 @@
 //! - `slices`: connections, positions, and fetches of slices.
 //! - `planning`: planning rounds, the decision log, and admin requests.
 
+mod deleted_records;
 mod planning;
 mod requests;
 mod slices;

@@ -275,6 +275,11 @@ impl<J: Journal> Update<'_, J> {
 
     /// Applies and journals what was decided.
     pub fn run(&mut self, commands: Vec<Command>) {
+        for command in &commands {
+            if let Command::AdvanceLogStart { log, offset } = command {
+                self.prepare_deletion(*log, *offset);
+            }
+        }
         let Engine {
             node,
             journal,
@@ -302,5 +307,16 @@ impl<J: Journal> Update<'_, J> {
             *state_bytes += entry.len() as u64;
             node.journaled(journal.append_state(entry), effects);
         }
+    }
+
+    /// Journals what split groups need before the records of a log below `log_start` are deleted.
+    fn prepare_deletion(&mut self, log: LogId, log_start: Offset) {
+        let Some(key) = self.node().log(log).map(|log| (log.topic(), log.partition())) else {
+            return;
+        };
+        let ((), outcome) = self.engine.group(self.now, |groups, topics, now| {
+            ((), groups.deleting_records(now, topics, key, log_start))
+        });
+        self.gone.extend(outcome.look_again);
     }
 }

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use anabranch_core::cursor::{ReadPlan, Record, SliceOffset};
+use anabranch_core::group::elastic::DeletedRecords;
 use anabranch_core::group::{Connection, SliceFetch, SliceRead};
 use anabranch_core::ids::{LogId, Now, Offset, TopicId};
 use anabranch_core::limits::{SLICE_ANSWER_BYTES_MAX, SLICE_SCAN_BYTES_MAX};
@@ -42,6 +43,7 @@ pub struct SliceSeen {
     records_max: usize,
     /// Where this answer ends at the latest, if not where the slice does.
     until: Option<Offset>,
+    deleted: DeletedRecords,
 }
 
 /// Records of a slice that were read.
@@ -61,7 +63,9 @@ impl PartialEq for Part {
         match (self, other) {
             (Self::Whole, Self::Whole) | (Self::Nothing, Self::Nothing) => true,
             (Self::Slice(a), Self::Slice(b)) => {
-                a.is_same(&b.plan) && a.plan.scan_from == b.plan.scan_from && a.until == b.until
+                a.is_same(&b.plan)
+                    && a.plan.scan_from == b.plan.scan_from
+                    && (a.until, a.deleted) == (b.until, b.deleted)
             }
             (Self::Later(a), Self::Later(b)) => a.is_same(&b.plan),
             _ => false,
@@ -84,6 +88,7 @@ pub(crate) fn see_slice(
     };
     let seen = |read: Box<SliceRead>| {
         Arc::new(SliceSeen {
+            deleted: node.groups().deleted_in_slice(key, at, &read, bounds.start),
             group: read.group,
             key,
             plan: read.plan,
@@ -99,7 +104,10 @@ pub(crate) fn see_slice(
         SliceFetch::Unknown => return Err(ErrorCode::OffsetOutOfRange),
         SliceFetch::Silent => Part::Nothing,
         SliceFetch::Read(read) => Part::Slice(seen(read)),
-        SliceFetch::Full(read) => Part::Later(seen(read)),
+        SliceFetch::Full(read) => match seen(read) {
+            slice if slice.deleted == DeletedRecords::Unread => Part::Slice(slice),
+            slice => Part::Later(slice),
+        },
     };
     Ok(Seen {
         log: log.id(),
@@ -119,7 +127,9 @@ impl SliceSeen {
 
     /// Whether nothing of the slice can be there to be read.
     pub(crate) fn is_at_end(&self, high_watermark: Offset) -> bool {
-        self.plan.next.is_none() && self.plan.scan_from >= high_watermark
+        self.deleted != DeletedRecords::Unread
+            && self.plan.next.is_none()
+            && self.plan.scan_from >= high_watermark
     }
 
     /// Reads it; `None` if the disk is needed and must not be used.
@@ -130,13 +140,16 @@ impl SliceSeen {
         (log, bounds, bytes_max): (LogId, FetchBounds, usize),
         source: Source,
     ) -> Option<Result<Read, FetchError>> {
+        // Not an error of the look: the connection must be known to fetch this slice when its client asks ListOffsets.
+        if self.deleted == DeletedRecords::Unread {
+            return Some(Err(FetchError::Refused(ErrorCode::OffsetOutOfRange)));
+        }
         let id = SliceOffset::new(Some(self.plan.slice), 0).map_or(0, SliceOffset::to_wire);
         let shorter = self.until.map(|until| self.plan.sieve.up_to(Some(until)));
         let query = SliceQuery {
             log,
             id_bits: id,
             sieve: shorter.as_ref().unwrap_or(&self.plan.sieve),
-            // What was deleted is passed over, as after compaction.
             from: self.plan.scan_from.max(bounds.start),
             upto: bounds.high_watermark,
         };
@@ -235,14 +248,18 @@ impl<J: Journal> Engine<J> {
         is_open
     }
 
-    /// Notes what the requested offset alone says: that a member is at the end of its slice, where nothing is searched.
+    /// Notes what the requested offset alone says: that a member skips deleted records, or is at the end of its slice,
+    /// where nothing is searched.
     fn note_position(&mut self, now: Now, seen: &Seen) {
         let (Part::Slice(slice) | Part::Later(slice)) = &seen.part else {
             return;
         };
         let (groups, topics) = self.node.groups_mut();
+        if slice.deleted == DeletedRecords::Skipped {
+            groups.note_deleted_skipped(now, &topics, &slice.group, slice.key, slice.plan.chain);
+        }
         let end = seen.bounds.high_watermark;
-        if slice.plan.next.is_none() && slice.plan.scan_from == end {
+        if slice.is_at_end(end) && slice.plan.scan_from == end {
             groups.note_searched(now, &topics, &slice.group, slice.key, &slice.plan, end);
         }
     }

@@ -163,6 +163,9 @@ fn finish(
                 (Ok(seen), Ok(Read { batches, .. })) => {
                     (Ok(bounds_seen(&seen, want.offset, batches.is_empty())), batches)
                 }
+                (Ok(_), Err(FetchError::Refused(ErrorCode::OffsetOutOfRange))) => {
+                    (Err(ErrorCode::OffsetOutOfRange), Vec::new())
+                }
                 (Ok(seen), Err(error)) => {
                     tracing::error!(log = %seen.log, offset = want.offset, %error, "cannot read");
                     (Err(error.code()), Vec::new())

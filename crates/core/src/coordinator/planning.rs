@@ -170,6 +170,7 @@ impl Coordinator {
         }
         self.change(step, group, |elastic, group| elastic.ownership.repair(group));
         self.inner.with_hooks(step, group, |elastic, group| {
+            elastic::delivery::save_all_searched(group, &mut elastic.ownership);
             elastic.delivery.review(group, &elastic.ownership);
             elastic.ownership.settle_handovers(group);
         });

@@ -40,6 +40,7 @@
 //! | a fence does not open in time | [`Step::return_transit`] |
 //! | a chain is marked as rewound | [`Step::refresh`], as soon as there is room |
 //! | an operator's reset, a member that cannot read slices | [`Step::collapse`] |
+//! | records are deleted | [`Step::save_searched`] before the log start moves. [`Divided::is_overtaken`] makes a Fetch out of range; [`Step::pass_deleted`] when the client has reset its offset |
 //! | an operator gives up on a record | [`Step::skip`] |
 //! | start of the program | replay; then for each divided cursor [`Live::recover`], [`SliceIds::strays`], and in the background [`Divided::recall_wanted`] and [`Step::recall`]. Until that is done the chains are blind: commits move positions, but nothing settles and nothing is released. A recovery grants, frees and expels nothing |
 //!
@@ -57,12 +58,13 @@
 //! `offset` ids and numbers · `ids` the pool · `pieces` slots with offsets · `divided` the durable state and what
 //! follows from it · `change`, `codec` its changes and their bytes · `live` the volatile half · `step` moves · `commit`
 //! commits and settling · `read` lookup, reservation, recall · `skip` giving up on a record · `plain` the ways back ·
-//! `delivered` whether the end is reached ·
+//! `deleted` slices that the log start has passed · `delivered` whether the end is reached ·
 //! `in_hand` what a member has not committed · `view` for the planner · `fault` planted faults.
 
 mod change;
 mod codec;
 mod commit;
+mod deleted;
 mod delivered;
 mod divided;
 mod fault;

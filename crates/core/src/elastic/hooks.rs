@@ -123,6 +123,10 @@ impl Hooks for Elastic {
     ) -> Option<ErrorCode> {
         let is_split = group.view().is_split(tp);
         let is_member = !committer.member_id.is_empty() && committer.group_has_members;
+        let owner = (tp, committer.member_id);
+        if super::delivery::reset_by_commit(group, &mut self.ownership, owner, commit.offset) {
+            return Some(ErrorCode::None);
+        }
         // `None`: the offset is negative.
         let at = SliceOffset::from_wire(commit.offset);
         match at.map(|at| (at.slice(), at.offset())) {

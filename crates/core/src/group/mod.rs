@@ -80,5 +80,5 @@ pub mod elastic {
         Asker, Family, Habits, Identity, Ineligible, Numbering, Reason, Recognised, Rejoin, Since, recognise,
     };
     pub use crate::elastic::control::{CountWanted, Counts, NotSkipped, Order, Ordered};
-    pub use crate::elastic::delivery::{SliceFetch, SliceRead, SliceRecall};
+    pub use crate::elastic::delivery::{DeletedRecords, SliceFetch, SliceRead, SliceRecall};
 }

@@ -8,10 +8,10 @@ use anabranch_wire::batch::BatchIter;
 use anabranch_wire::msg::*;
 
 /// Enough for a division; the default of `elastic.split.min.remaining` is 1,000.
-pub const RECORDS: i64 = 4_000;
+pub(crate) const RECORDS: i64 = 4_000;
 
 /// A partition with a backlog, divided by the planner among two members; with where each begins.
-pub async fn divided(server: &TestServer, library: Library) -> [(Member, SliceOffset); 2] {
+pub(crate) async fn divided(server: &TestServer, library: Library) -> [(Member, SliceOffset); 2] {
     divided_with(server, library, &[]).await
 }
 
@@ -52,7 +52,7 @@ async fn divided_with(
 }
 
 /// Error, offset and leader epoch in the answer to a ListOffsets.
-async fn listed(client: &mut Client, timestamp: i64, epoch: i32) -> (i16, i64, i32) {
+pub(crate) async fn listed(client: &mut Client, timestamp: i64, epoch: i32) -> (i16, i64, i32) {
     let request = ListOffsetsRequest {
         replica_id: -1,
         topics: vec![list_offsets::ListOffsetsTopic {
@@ -82,7 +82,7 @@ async fn all_listed(client: &mut Client) -> [i64; 4] {
 
 const PLAIN: [i64; 4] = [0, RECORDS, 1_500, RECORDS - 1];
 
-pub fn wire(slice: Option<SliceId>, offset: i64) -> i64 {
+pub(crate) fn wire(slice: Option<SliceId>, offset: i64) -> i64 {
     SliceOffset::new(slice, offset).unwrap().to_wire()
 }
 
@@ -320,34 +320,6 @@ async fn claim_15_the_program_divides_what_remains_of_a_partition_between_two_me
     let mut all = [of_a, of_b].concat();
     all.sort_unstable();
     assert!(all.into_iter().eq(0..RECORDS), "each record once");
-}
-
-#[tokio::test]
-async fn what_was_deleted_is_passed_over_by_whoever_shares_a_partition() {
-    let server = TestServer::start().await;
-    let members = divided(&server, LIBRDKAFKA).await;
-    let delete = DeleteRecordsRequest {
-        topics: vec![delete_records::DeleteRecordsTopic {
-            name: "t".to_owned(),
-            partitions: vec![delete_records::DeleteRecordsPartition {
-                partition_index: 0,
-                offset: 2_250,
-            }],
-        }],
-        ..Default::default()
-    };
-    let mut admin = server.client().await;
-    assert_eq!(admin.call(2, &delete).await.topics[0].partitions[0].error_code, 0);
-    for (mut member, at) in members {
-        assert_eq!(at.offset(), 0);
-        let fetched = member.client.fetch("t", 0, at.to_wire(), 0).await;
-        assert_eq!(fetched.error_code, 0);
-        let numbers = values(&fetched)
-            .into_iter()
-            .map(|value| value.parse::<i64>().unwrap());
-        let lowest = numbers.min().unwrap();
-        assert!((2_250..2_300).contains(&lowest), "{lowest}");
-    }
 }
 
 #[tokio::test]

@@ -220,6 +220,7 @@ impl Process {
                     batches,
                 }
             }
+            Err(FetchError::Refused(error @ ErrorCode::OffsetOutOfRange)) => refused(topic, error),
             Err(error) => {
                 // Only a process that has just ended may fail to read.
                 if self.disk.ended().is_none() {

@@ -106,6 +106,9 @@ pub struct Habits {
     pub checks_start: bool,
     /// Whether it drops its connection at an empty Fetch response whose high watermark is not the requested offset.
     pub needs_end_when_empty: bool,
+    /// Whether it always goes on at the log start when records were deleted unread. It does so only if its offset is
+    /// below the one that ListOffsets returns, and fetches in a tight loop otherwise, so the broker skips for it.
+    pub skips_deleted: bool,
     /// What rules the library out in every version, as the end of a sentence that begins with its name.
     pub unfit: Option<&'static str>,
     /// Whether consumers of one process may share what they remember of committed offsets. Two members with the same
@@ -125,6 +128,7 @@ const PLAIN: Habits = Habits {
     needs_small_ids: false,
     checks_start: false,
     needs_end_when_empty: false,
+    skips_deleted: false,
     unfit: None,
     shares_offsets: false,
 };
@@ -191,6 +195,7 @@ const KAFKA_GO: Habits = Habits {
     not_yet: ErrorCode::CoordinatorLoadInProgress,
     checks_start: true,
     needs_end_when_empty: true,
+    skips_deleted: true,
     ..PLAIN
 };
 

@@ -178,8 +178,10 @@ pub(crate) fn recall_slice(
     wanted: &SliceRecall,
     records: &[Record],
 ) {
+    let log_start = group.topics().log_start(wanted.key.0, wanted.key.1);
     // A cursor that has changed meanwhile has no use for them.
     ownership.edit_cursor(group, wanted.key, |edit| {
+        edit.recall_deleted(&wanted.recall, log_start);
         edit.recall(&wanted.recall, records).ok()
     });
     ownership.grant_pending(group, wanted.key);

@@ -3,6 +3,7 @@
 //! - `fetch`: where a Fetch of a slice offset reads, and how much. The records that it returns are reserved in the
 //!   cursor through [`Ownership`], before the response leaves.
 //! - `partition_end`: when an empty response tells a client that it is at the end of the partition.
+//! - `deleted_records`: when a Fetch of a slice is out of range, and how its client goes on.
 //! - `activity`: how fast each member works and how often it commits.
 //! - `flow_control`: how many records a member may have delivered and uncommitted; `flow_window` has the rules.
 //! - `slow_records`: records that take a member longer than its group waits; `slow_record_search` has the rules.
@@ -12,6 +13,7 @@
 
 mod activity;
 mod average;
+mod deleted_records;
 mod fetch;
 mod fetch_watchdog;
 mod flow_control;
@@ -21,6 +23,9 @@ mod slow_record_search;
 mod slow_records;
 
 pub(super) use activity::Activity;
+pub use deleted_records::DeletedRecords;
+pub(super) use deleted_records::reset_by_commit;
+pub(crate) use deleted_records::{deleted_records, pass_deleted, save_all_searched, save_searched};
 pub use fetch::{SliceFetch, SliceRead, SliceRecall};
 pub(crate) use fetch::{note_searched, recall_slice, refresh_fenced};
 #[cfg(test)]

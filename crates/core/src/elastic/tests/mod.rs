@@ -4,6 +4,7 @@ mod claims;
 mod client_fixture;
 mod client_profile;
 mod commit_metadata;
+mod deleted_records;
 mod eligibility;
 mod fetch_watchdog;
 mod flow_control;

@@ -74,7 +74,14 @@ impl<H: Hooks> GroupCoordinator<H> {
                     let mut group = self.model.edit(&mut step, &request.group_id);
                     match self.hooks.commit_offset(&mut group, committer, key, &plain) {
                         Some(handled) => error = handled,
-                        None => cursors.push((found.id, partition.partition, Cursor::Plain(plain))),
+                        None => {
+                            let offset = plain.offset.max(-1);
+                            cursors.push((
+                                found.id,
+                                partition.partition,
+                                Cursor::Plain(Plain { offset, ..plain }),
+                            ));
+                        }
                     }
                 }
                 answered.push((partition.partition, error));
@@ -207,7 +214,8 @@ impl<H: Hooks> GroupCoordinator<H> {
             ErrorCode::UnknownTopicOrPartition
         } else if length > self.settings.offset_metadata_bytes_max {
             ErrorCode::OffsetMetadataTooLarge
-        } else if partition.offset < -1 {
+        } else if partition.offset < -2 {
+            // kafkajs commits -1 (latest) or -2 (earliest) to reset an offset that is out of range.
             ErrorCode::InvalidRequest
         } else {
             ErrorCode::None

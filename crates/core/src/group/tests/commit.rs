@@ -39,8 +39,8 @@ fn each_partition_has_its_own_error() {
         },
         at(2, 1),
         at(-1, 1),
+        at(1, -3),
         at(1, -2),
-        at(1, -1),
     ];
     request
         .topics

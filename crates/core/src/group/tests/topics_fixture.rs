@@ -9,6 +9,8 @@ pub(crate) struct TestTopics {
     rows: Vec<(String, TopicId, i32)>,
     /// Ends of logs.
     pub(crate) ends: std::collections::BTreeMap<(TopicId, i32), i64>,
+    /// The start of all logs.
+    pub(crate) start: i64,
     /// The read queue count of all topics, if they are in queue mode.
     pub(crate) read_queues: Option<i32>,
     /// What all topics go by.
@@ -71,7 +73,7 @@ impl Topics for TestTopics {
         self.ends.get(&(topic, partition)).copied().unwrap_or(0)
     }
     fn log_start(&self, _: TopicId, _: i32) -> i64 {
-        0
+        self.start
     }
     fn next_offset(&self, topic: TopicId, partition: i32) -> i64 {
         self.log_end(topic, partition)

@@ -1,0 +1,58 @@
+//! Split partitions whose records are deleted.
+
+use super::Coordinator;
+use crate::cursor::{SliceId, SliceIds, SliceOffset};
+use crate::elastic::delivery;
+use crate::group::elastic::{DeletedRecords, SliceRead};
+use crate::group::model::TopicPartition;
+use crate::group::step::Step;
+use crate::group::{Effects, Topics};
+use crate::ids::{Now, Offset};
+
+impl Coordinator {
+    /// Finds what deleted records mean for a Fetch of a slice. `read` is from [`Coordinator::locate_slice`].
+    pub fn deleted_in_slice(
+        &self,
+        key: TopicPartition,
+        at: SliceOffset,
+        read: &SliceRead,
+        log_start: Offset,
+    ) -> DeletedRecords {
+        let group = self.model().view(&read.group);
+        delivery::deleted_records(group, &self.elastic().ownership, (key, at), read, log_start)
+    }
+
+    /// Notes a Fetch with [`DeletedRecords::Skipped`], so that no slice of the chain is out of range for these records.
+    pub fn note_deleted_skipped(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        group: &str,
+        key: TopicPartition,
+        chain: SliceId,
+    ) {
+        let (_, effects) = self.edit(now, topics, group, |elastic, group| {
+            delivery::pass_deleted(group, &mut elastic.ownership, key, chain)
+        });
+        debug_assert!(effects.changes.is_empty(), "what was skipped is volatile");
+    }
+
+    /// Prepares the groups that split a partition for the deletion of its records below `log_start`. Journal the
+    /// effects before the deletion: a slice that has lost nothing then gets no error after a crash either.
+    pub fn deleting_records(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        key: TopicPartition,
+        log_start: Offset,
+    ) -> Effects {
+        let groups = self.model().slice_ids(key).into_iter().flat_map(SliceIds::groups);
+        let mut step = Step::new(now, topics);
+        for group in groups.map(str::to_owned).collect::<Vec<_>>() {
+            self.inner.with_hooks(&mut step, &group, |elastic, group| {
+                delivery::save_searched(group, &mut elastic.ownership, key, log_start);
+            });
+        }
+        step.effects
+    }
+}

@@ -1,0 +1,130 @@
+//! Split partitions whose log start passes a slice.
+
+use super::moves::{World, moved};
+use super::sharers::half;
+use crate::cursor::SliceOffset;
+use crate::group::elastic::{DeletedRecords, SliceFetch};
+use crate::ids::Offset;
+
+impl World {
+    pub(super) fn delete_below(&mut self, log_start: Offset) {
+        let (key, bench) = (self.key(), &mut self.bench);
+        let effects = bench
+            .coordinator
+            .deleting_records(bench.now, &bench.topics, key, log_start);
+        bench.take(effects);
+        bench.topics.start = log_start;
+    }
+
+    /// Fetches at an offset, as far as deleted records are concerned.
+    pub(super) fn deleted(&mut self, at: SliceOffset) -> DeletedRecords {
+        let (key, bench) = (self.key(), &mut self.bench);
+        let SliceFetch::Read(read) = bench.coordinator.locate_slice(key, at) else {
+            panic!("{at:?} cannot be read");
+        };
+        let deleted = bench
+            .coordinator
+            .deleted_in_slice(key, at, &read, bench.topics.start);
+        if deleted == DeletedRecords::Skipped {
+            bench
+                .coordinator
+                .note_deleted_skipped(bench.now, &bench.topics, "g", key, read.plan.chain);
+        }
+        deleted
+    }
+}
+
+/// Returns a split at offset 100, and the position of "a".
+fn split() -> (World, SliceOffset) {
+    let mut world = World::new(&["a", "b"]);
+    world.split("a", "b");
+    let a = world.position("a");
+    (world, a)
+}
+
+#[test]
+fn an_overtaken_slice_is_out_of_range_and_stays_so_after_a_restart() {
+    let (mut world, a) = split();
+    world.read(a, &[(150, 5)], 151);
+    world.commit("a", moved(a, 151));
+    world.delete_below(500);
+    assert_eq!(world.deleted(moved(a, 151)), DeletedRecords::Unread);
+    world.plan();
+    world.restart();
+    world.recall(&[(600, 5)]);
+    assert_eq!(world.position("a"), moved(a, 151));
+    assert_eq!(world.deleted(moved(a, 151)), DeletedRecords::Unread);
+    assert_eq!(
+        world.deleted(moved(a, 1_000)),
+        DeletedRecords::None,
+        "reset to the end"
+    );
+}
+
+#[test]
+fn a_slice_that_was_searched_beyond_the_log_start_has_lost_nothing() {
+    let (mut world, a) = split();
+    world.search(a, 900);
+    world.delete_below(500);
+    assert_eq!(world.deleted(a), DeletedRecords::None);
+    world.restart();
+    assert_eq!(world.deleted(a), DeletedRecords::None);
+}
+
+#[test]
+fn a_commit_after_the_deletion_is_made_to_last_by_the_next_planning_round() {
+    let (mut world, a) = split();
+    world.read(a, &[(150, 5)], 151);
+    let next = moved(a, 151);
+    world.search(next, 900);
+    world.delete_below(500);
+    assert_eq!(world.position("a"), a, "the record at 150 is uncommitted");
+    assert_eq!(world.deleted(next), DeletedRecords::None);
+    world.commit("a", next);
+    world.plan();
+    world.commit("a", next);
+    world.restart();
+    world.recall(&[]);
+    assert_eq!(world.deleted(next), DeletedRecords::None);
+}
+
+#[test]
+fn deleting_up_to_the_first_uncommitted_record_is_no_loss() {
+    let (mut world, a) = split();
+    world.read(a, &[(150, 5)], 151);
+    world.bench.topics.start = 150;
+    assert_eq!(world.deleted(a), DeletedRecords::None);
+    world.bench.topics.start = 151;
+    assert_eq!(world.deleted(a), DeletedRecords::Unread);
+}
+
+#[test]
+fn one_reset_to_the_log_start_holds_for_all_slices_of_a_chain() {
+    let (mut world, a) = split();
+    world.read(a, &[(700, 5)], 701);
+    world.leave("b");
+    world.live(1);
+    assert!(
+        half(true).is_subset(&world.slots("a")),
+        "a successor from offset 100"
+    );
+    world.delete_below(500);
+    let next = moved(a, 701);
+    assert_eq!(world.deleted(next), DeletedRecords::Unread);
+    assert_eq!(world.deleted(moved(a, 500)), DeletedRecords::Skipped);
+    assert_eq!(world.deleted(next), DeletedRecords::None);
+}
+
+#[test]
+fn a_commit_of_minus_two_or_minus_one_resets_an_overtaken_slice() {
+    for (logical, reset_to) in [(-2, 500), (-1, 1_000)] {
+        let (mut world, a) = split();
+        world.delete_below(500);
+        let epoch = world.members["a"].member_epoch;
+        assert!(world.bench.commit("a", epoch, "t", 0, logical).is_ok());
+        let position = world.position("a");
+        assert_eq!(world.deleted(position), DeletedRecords::None);
+        world.plan();
+        assert_eq!(world.position("a"), moved(a, reset_to));
+    }
+}
