@@ -8,7 +8,8 @@ use std::sync::mpsc;
 use anabranch_core::cursor::Fault;
 
 use crate::Run;
-use crate::world::Keep;
+use crate::plan::Plan;
+use crate::world::{Keep, World};
 
 /// Rules whose loss shows only in a story so long that chance seldom tells it. After all mutants were tried, `cargo xtask` has the
 /// exploration go through every order of events in a small world, which finds each of them.
@@ -33,7 +34,7 @@ pub enum Caught {
 /// What it took.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Effort {
-    /// Seeds that were run, with divided groups.
+    /// Seeds that were run: those of the kind in which the fault can show.
     pub seeds: u64,
     /// Their steps.
     pub steps: u64,
@@ -141,13 +142,26 @@ fn report(
     Ok(None)
 }
 
+/// Returns whether a run is of the kind in which a fault is likely to show.
+fn can_show(fault: Fault, plan: &Plan) -> bool {
+    let is_of_kind = match fault {
+        Fault::ReleaseUnderRevoke | Fault::GrantWithoutCallback => !plan.broker.is_seamless(),
+        Fault::IdleMembersIgnored | Fault::DrainedMembersIgnored => {
+            plan.groups.iter().any(|group| group.backlog_until_ms.is_some())
+        }
+        // Only `seamless` has releases, fences and transits.
+        _ if Fault::ALL.contains(&fault) => plan.broker.is_seamless(),
+        _ => true,
+    };
+    is_of_kind && plan.broker.is_elastic()
+}
+
 fn catch(fault: Fault, trial: &Trial<'_>) -> (Caught, Effort) {
     let (mut seed, mut effort, mut first) = (trial.first, Effort::default(), Caught::Not);
     while effort.seeds < trial.seeds && (trial.is_counted || effort.caught == 0) {
-        let run = Run::with_fault(seed, Keep::Nothing, Some(fault));
-        if run.is_elastic() {
+        if can_show(fault, &Plan::draw(&mut World::new(seed, Keep::Nothing).rng)) {
             effort.seeds += 1;
-            let outcome = run.finish();
+            let outcome = Run::with_fault(seed, Keep::Nothing, Some(fault)).finish();
             effort.steps += outcome.steps;
             if let Some(violation) = outcome.violation {
                 effort.caught += 1;

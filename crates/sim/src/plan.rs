@@ -2,7 +2,7 @@
 //! there, and so situations arise that an even mixture would never show.
 
 use crate::broker::Settings;
-use crate::client::admin::{AGEING, Admin, FLEETING, LONELY_GROUP, QUEUED, SHRINKING, STEADY, TOPICS};
+use crate::client::admin::{AGEING, Admin, FLEETING, LONELY_GROUP, QUEUED, SHRINKING, STEADY, Scope, TOPICS};
 use crate::client::idempotent::Idempotent;
 use crate::client::member::Member;
 use crate::client::member::cast::{self, Scene};
@@ -10,6 +10,7 @@ use crate::client::outsider::Outsider;
 use crate::client::producer::Producer;
 use crate::client::{Client, Clock, Seat};
 use crate::faults::Faults;
+use crate::oracle::callbacks::HANDOVER;
 use crate::rng::Rng;
 
 /// A group and what it reads.
@@ -19,6 +20,8 @@ pub struct Group {
     pub name: String,
     /// Topics.
     pub topics: Vec<String>,
+    /// It has a backlog until then, in milliseconds since the start of the run, and may be split.
+    pub backlog_until_ms: Option<u64>,
 }
 
 /// All of it.
@@ -40,33 +43,30 @@ impl Plan {
     pub fn draw(rng: &mut Rng) -> Self {
         // Chance of their own, so that runs without queues are what they would be if there were none at all.
         let mut of_queues = Rng::new(rng.clone().bits());
-        let mut broker = Settings {
-            segment_bytes: rng
-                .pick(&[64 << 10, 128 << 10, 256 << 10])
-                .copied()
-                .unwrap_or(64 << 10),
-            cache_bytes: if rng.percent(50) { 64 << 10 } else { 512 << 10 },
-            pack_live_percent: if rng.percent(20) { 0 } else { 80 },
-            commit_pause_us: rng.between(1_000, 80_000),
-            session_ms: rng.between(5_000, 10_000),
-            elastic: draw_elastic(rng),
-            queues: Vec::new(),
-            operator_ms_max: None,
-            fault: None,
-        };
+        let has_backlog = rng.percent(BACKLOG_PERCENT);
+        let mut broker = draw_broker(rng, has_backlog);
         let is_elastic = broker.is_elastic();
-        let mut groups = draw_groups(rng, is_elastic);
+        let mut chaos_ms = draw_chaos(rng);
+        let mut groups = draw_groups(rng, is_elastic, has_backlog.then_some(chaos_ms + BACKLOG_MS));
         let mut of_operator = Rng::new(of_queues.clone().bits());
-        if is_elastic && of_operator.percent(OPERATOR_PERCENT) {
+        if is_elastic && !has_backlog && of_operator.percent(OPERATOR_PERCENT) {
             broker.operator_ms_max = Some(of_operator.between(20, 2_000));
         }
-        if of_queues.percent(40) {
+        if !has_backlog && of_queues.percent(40) {
             broker.queues = draw_queues(&mut of_queues, &mut groups);
         }
         let has_queues = !broker.queues.is_empty();
         let names: Vec<String> = groups.iter().map(|group| group.name.clone()).collect();
-        let mut clients: Vec<Box<dyn Client>> =
-            vec![Box::new(Admin::new(0, names.clone(), is_elastic, has_queues))];
+        let scope = Scope {
+            is_elastic,
+            has_queues,
+            switches_handover: is_elastic && rng.percent(SWITCH_PERCENT),
+            keeps_records: has_backlog,
+        };
+        let mut clients: Vec<Box<dyn Client>> = vec![Box::new(Admin::new(0, names.clone(), scope))];
+        if has_backlog {
+            clients.push(Box::new(Producer::new(Seat::new(clients.len()), STEADY, 20)));
+        }
         for _ in 0..rng.between(1, 2) {
             let (seat, topic) = (draw_seat(rng, clients.len()), draw_topic(rng));
             clients.push(Box::new(Producer::new(seat, topic, rng.between(20, 400))));
@@ -87,7 +87,7 @@ impl Plan {
         }
         let looked_at = names.into_iter().chain([LONELY_GROUP.to_owned()]).collect();
         clients.push(Box::new(Outsider::new(clients.len(), looked_at)));
-        let (mut faults, mut chaos_ms) = (Faults::draw(rng), draw_chaos(rng));
+        let mut faults = Faults::draw(rng);
         if has_slow_records {
             // It takes two poll intervals to find one, and a restart forgets the search.
             faults.thin_out(rng.between(4_000, 16_000));
@@ -100,6 +100,30 @@ impl Plan {
             faults,
             chaos_ms,
         }
+    }
+}
+
+/// How many runs of a hundred have one group with a backlog that outlasts the faults, and by how long, in milliseconds.
+const BACKLOG_PERCENT: u64 = 6;
+const BACKLOG_MS: u64 = 45_000;
+
+/// How many of a hundred runs whose groups divide partitions change `elastic.handover` on the way.
+const SWITCH_PERCENT: u64 = 15;
+
+fn draw_broker(rng: &mut Rng, has_backlog: bool) -> Settings {
+    Settings {
+        segment_bytes: rng
+            .pick(&[64 << 10, 128 << 10, 256 << 10])
+            .copied()
+            .unwrap_or(64 << 10),
+        cache_bytes: if rng.percent(50) { 64 << 10 } else { 512 << 10 },
+        pack_live_percent: if rng.percent(20) { 0 } else { 80 },
+        commit_pause_us: rng.between(1_000, 80_000),
+        session_ms: rng.between(5_000, 10_000),
+        elastic: draw_elastic(rng, has_backlog),
+        queues: Vec::new(),
+        operator_ms_max: None,
+        fault: None,
     }
 }
 
@@ -122,8 +146,8 @@ fn draw_topic(rng: &mut Rng) -> &'static str {
 }
 
 /// Settings of groups whose members share partitions; in some runs they do not. All times are short, so that much happens.
-fn draw_elastic(rng: &mut Rng) -> Vec<(&'static str, String)> {
-    if rng.percent(35) {
+fn draw_elastic(rng: &mut Rng, has_backlog: bool) -> Vec<(&'static str, String)> {
+    if !has_backlog && rng.percent(30) {
         return vec![("elastic.mode", "off".to_owned())];
     }
     let mut drawn = vec![("elastic.mode", "slices".to_owned())];
@@ -143,6 +167,10 @@ fn draw_elastic(rng: &mut Rng) -> Vec<(&'static str, String)> {
     if rng.percent(40) {
         drawn.push(("elastic.commit.evidence", "latest".to_owned()));
     }
+    // The others have the default, `revoke`.
+    if rng.percent(45) {
+        drawn.push((HANDOVER, "seamless".to_owned()));
+    }
     // Most runs have the defaults of these, which are as good as none for groups so small and short.
     let rare = [
         ("elastic.slices.max", 1, 3),
@@ -150,7 +178,7 @@ fn draw_elastic(rng: &mut Rng) -> Vec<(&'static str, String)> {
         ("elastic.watchdog.fetch.ms", 300, 4_000),
     ];
     for setting in rare {
-        if rng.percent(15) {
+        if !has_backlog && rng.percent(15) {
             drawn.extend(draw_numbers(rng, &[setting]));
         }
     }
@@ -167,6 +195,7 @@ fn draw_queues(rng: &mut Rng, groups: &mut Vec<Group>) -> Vec<(&'static str, Str
     groups.push(Group {
         name: "gamma".to_owned(),
         topics: vec![QUEUED.to_owned()],
+        backlog_until_ms: None,
     });
     draw_numbers(
         rng,
@@ -189,11 +218,15 @@ fn draw_numbers(rng: &mut Rng, settings: &[(&'static str, u64, u64)]) -> Vec<(&'
         .collect()
 }
 
-fn draw_groups(rng: &mut Rng, is_elastic: bool) -> Vec<Group> {
+fn draw_groups(rng: &mut Rng, is_elastic: bool, backlog_until_ms: Option<u64>) -> Vec<Group> {
     let group = |name: &str, topics: &[&str]| Group {
         name: name.to_owned(),
         topics: topics.iter().map(|topic| (*topic).to_owned()).collect(),
+        backlog_until_ms,
     };
+    if backlog_until_ms.is_some() {
+        return vec![group("alpha", &[STEADY])];
+    }
     // Few partitions for many members.
     let topics: &[&str] = match is_elastic && rng.percent(60) {
         true => &[STEADY],
@@ -222,6 +255,7 @@ fn draw_members(
         work_us_max: work_ms_max * 1_000,
         is_elastic: settings.is_elastic(),
         commit_means_done: settings.elastic.iter().any(takes_latest),
+        backlog_until_ms: group.backlog_until_ms,
     };
     let members = cast::draw(rng, scene, clients.len());
     let has_slow_records = members.iter().any(|habits| habits.slow.is_some());

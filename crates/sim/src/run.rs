@@ -170,6 +170,7 @@ impl Run {
         let options = node_options(&plan.broker, world.now());
         let node = Node::new(options).expect("the configuration of the simulation is valid");
         let mut oracle = Oracles::new(node);
+        oracle.callbacks.is_seamless_by_default = plan.broker.is_seamless();
         if keep == Keep::Whole {
             oracle.story.keep();
         }
@@ -361,6 +362,14 @@ impl Run {
                 self.world.after_ms(1_000, Event::Fault);
             }
             Stage::Calm(mut patience) => {
+                for group in self
+                    .groups
+                    .iter()
+                    .filter(|group| group.backlog_until_ms.is_some())
+                {
+                    self.oracle
+                        .look_for_idle_members(&group.name, &group.topics, now_ms);
+                }
                 match self.backlog() {
                     None => {
                         self.world.trace(format_args!("== drained"));

@@ -129,5 +129,13 @@ faults! {
         AnswersBeforeDurable,
         /// A slice that has changed since it was read is answered with what was read, which nobody has reserved.
         ReadUnchecked,
+        /// With `elastic.handover=revoke`, slots leave a member by a release.
+        ReleaseUnderRevoke,
+        /// With `elastic.handover=revoke`, a member that holds a chain gets more slots without an assignment callback.
+        GrantWithoutCallback,
+        /// The planner takes members that hold nothing for busy.
+        IdleMembersIgnored,
+        /// The planner takes members that have read all they hold for busy.
+        DrainedMembersIgnored,
     }
 }

@@ -42,6 +42,7 @@ use anabranch_store::{Event as StoreEvent, Store};
 use crate::disk::FaultDisk;
 use crate::message::Answer;
 use crate::net::{CallId, Lane};
+use crate::oracle::callbacks::HANDOVER;
 use crate::run::Ctx;
 use crate::world::{Chore, Event};
 
@@ -72,6 +73,11 @@ impl Settings {
     /// Whether groups divide partitions.
     pub fn is_elastic(&self) -> bool {
         self.elastic.contains(&("elastic.mode", "slices".to_owned()))
+    }
+
+    /// Returns whether the broker's value of `elastic.handover` is `seamless`.
+    pub fn is_seamless(&self) -> bool {
+        self.elastic.contains(&(HANDOVER, "seamless".to_owned()))
     }
 }
 

@@ -10,6 +10,7 @@ use anabranch_wire::ErrorCode;
 use super::{Client, Seat};
 use crate::message::{Answer, Request, Tp};
 use crate::net::{CallId, Line};
+use crate::oracle::callbacks::HANDOVER;
 use crate::oracle::commits::{Key, NONE};
 use crate::oracle::topics::Change;
 use crate::run::Ctx;
@@ -52,23 +53,32 @@ pub struct Admin {
     /// Topics that were deleted once.
     deleted: BTreeMap<String, u32>,
     settled: bool,
+    scope: Scope,
+}
+
+/// What the administrator needs to know of a run.
+#[derive(Clone, Copy, Debug)]
+pub struct Scope {
     /// Groups divide partitions here: there are few of them.
-    is_elastic: bool,
+    pub is_elastic: bool,
     /// A topic is in queue mode.
-    has_queues: bool,
+    pub has_queues: bool,
+    /// `elastic.handover` of a topic changes while groups read it.
+    pub switches_handover: bool,
+    /// No records are deleted, so that a backlog lasts.
+    pub keeps_records: bool,
 }
 
 impl Admin {
     /// The administrator, who may also set back these groups.
-    pub fn new(index: usize, groups: Vec<String>, is_elastic: bool, has_queues: bool) -> Self {
+    pub fn new(index: usize, groups: Vec<String>, scope: Scope) -> Self {
         Self {
             seat: Seat::new(index),
             deed: None,
             groups,
             deleted: BTreeMap::new(),
             settled: false,
-            is_elastic,
-            has_queues,
+            scope,
         }
     }
 
@@ -85,15 +95,20 @@ impl Admin {
         if let Some(name) = missing {
             return self.create(ctx, name);
         }
-        if self.has_queues && ctx.oracle.replay.node().topic_by_name(QUEUED).is_none() {
+        if self.scope.has_queues && ctx.oracle.replay.node().topic_by_name(QUEUED).is_none() {
             let partitions = ctx.world.rng.between(2, 6) as i32;
             return self.topic(ctx, QUEUED, Change::CreateQueued(partitions));
         }
         if self.settled {
             return;
         }
-        if self.has_queues && ctx.world.rng.percent(20) {
+        if self.scope.has_queues && ctx.world.rng.percent(20) {
             return self.steer_queues(ctx);
+        }
+        if self.scope.switches_handover && ctx.world.rng.percent(12) {
+            let values = [Some("revoke"), Some("seamless"), None];
+            let value = ctx.world.rng.pick(&values).copied().flatten().map(str::to_owned);
+            return self.topic(ctx, STEADY, Change::Set(HANDOVER.to_owned(), value));
         }
         let deserted = |group: &&String| {
             let found = ctx.oracle.replay.groups().groups().get(*group);
@@ -108,7 +123,7 @@ impl Admin {
             0 => self.topic(ctx, FLEETING, Change::Delete),
             1 | 2 => self.grow(ctx),
             3 => self.alter(ctx),
-            4..7 => self.delete_records(ctx),
+            4..7 if !self.scope.keeps_records => self.delete_records(ctx),
             7 => self.delete_offset(ctx),
             _ => self.commit_lonely(ctx),
         }
@@ -138,6 +153,7 @@ impl Admin {
             Change::Set(key, value) => {
                 let key = match key.as_str() {
                     "elastic.mode" => "elastic.mode",
+                    HANDOVER => HANDOVER,
                     "retention.ms" => "retention.ms",
                     _ => "retention.bytes",
                 };
@@ -160,7 +176,7 @@ impl Admin {
     }
 
     fn create(&mut self, ctx: &mut Ctx<'_>, name: &str) {
-        let most = if self.is_elastic && ctx.world.rng.percent(75) {
+        let most = if self.scope.is_elastic && ctx.world.rng.percent(75) {
             1
         } else {
             3
@@ -179,7 +195,7 @@ impl Admin {
             .node()
             .topic_by_name(name)
             .map_or(0, anabranch_core::meta::Topic::partitions);
-        let is_enough = self.is_elastic && !ctx.world.rng.percent(10);
+        let is_enough = self.scope.is_elastic && !ctx.world.rng.percent(10);
         if partitions >= PARTITIONS_MAX || is_enough {
             return self.rest(ctx, 100);
         }
@@ -337,6 +353,7 @@ impl Admin {
             Change::Create(_) if self.deleted.contains_key(name) => ctx.saw(Sight::TopicReborn),
             Change::Grow(_) => ctx.saw(Sight::TopicGrown),
             Change::Set(key, _) if key == "elastic.mode" => ctx.saw(Sight::QueueModeLeft),
+            Change::Set(key, _) if key == HANDOVER => ctx.saw(Sight::HandoverSwitched),
             _ => {}
         }
     }

@@ -1,9 +1,12 @@
 //! What members and outsiders tell the oracles of groups whose members may share partitions.
 
 use anabranch_core::cursor::SliceOffset;
+use anabranch_wire::slot::Slot;
 
 use super::commits::Key;
-use super::{Oracles, Violation, log_offset, outside, progress, slice_of, slices, truth, watch, work};
+use super::{
+    Oracles, Verdict, Violation, log_offset, outside, progress, slice_of, slices, truth, watch, work,
+};
 use crate::message::{Got, Tp};
 
 impl Oracles {
@@ -14,6 +17,45 @@ impl Oracles {
             delivery: &self.delivery,
             start: watch::start_of(self.replay.node(), &self.log_start, tp),
         }
+    }
+
+    /// Notes a member's assignment callback for a partition.
+    pub fn take(&mut self, group: &str, tp: Tp, client: usize, member: &str) {
+        let key = (group.to_owned(), tp);
+        self.story.add(self.step, Some(&key), || {
+            format!("client {client} ({member}) is assigned the partition")
+        });
+        self.callbacks.assigned(&key, client, member, self.step);
+        let replay = &self.replay;
+        // Of a topic that was deleted while the answer was under way there is nothing to own: those who shared a partition of
+        // it give it up one by one, as the broker's own state shows (`Ownership::durable`).
+        let is_gone = replay.node().topic_by_id(tp.0).is_none();
+        if is_gone || replay.is_shared(group, tp) {
+            return self.ownership.share((group, tp), client, member);
+        }
+        let verdict = self.ownership.take((group, tp), client, member, |member| {
+            replay.is_member(group, member)
+        });
+        self.judge(verdict);
+    }
+
+    /// Notes that a member has finished its revocation callback for a partition, or has lost the partition.
+    pub fn revoked(&mut self, worker: &work::Worker<'_>, tp: Tp) {
+        let (key, client) = ((worker.group.to_owned(), tp), worker.client);
+        self.story.add(self.step, Some(&key), || {
+            format!("client {client} ({}) has revoked the partition", worker.member)
+        });
+        self.ownership.give_up(worker.group, tp, client);
+        let is_member = self.replay.is_member(worker.group, worker.member);
+        self.callbacks
+            .revoked(&key, client, is_member.then_some(self.step));
+    }
+
+    /// Notes that a client's process has ended, without any callback.
+    pub fn died(&mut self, client: usize) {
+        self.ownership.died(client);
+        self.callbacks.died(client);
+        self.rising.forget(client);
     }
 
     /// A member takes a record in hand: that is its delivery.
@@ -53,7 +95,27 @@ impl Oracles {
         self.judge(verdict.map_err(|violation| violation.about(&key)));
         if counts {
             self.delivery.processed(&key, at, at + 1);
+            self.idle.worked(worker.member);
+            if let Some((_, slot)) = slot {
+                let verdict = self.check_owner(worker, &key, slot, at);
+                self.judge(verdict.map_err(|violation| violation.about(&key)));
+            }
         }
+    }
+
+    /// Checks how the slot of a record came to the member that begins it.
+    fn check_owner(&mut self, worker: &work::Worker<'_>, key: &Key, slot: Slot, at: i64) -> Verdict {
+        let replay = &self.replay;
+        // The others go on without a record that was deleted after its delivery.
+        if at < watch::start_of(replay.node(), &self.log_start, key.1) {
+            return Ok(());
+        }
+        let is_member = |member: &str| replay.is_member(worker.group, member);
+        let seen = self
+            .callbacks
+            .begins(key, worker.client, slot, self.step, is_member)?;
+        self.sights.extend(seen);
+        Ok(())
     }
 
     /// A member has got an answer to its fetch. Returns the records at or behind the position that it asked for.

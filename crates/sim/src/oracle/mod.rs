@@ -31,6 +31,9 @@
 //! | `progress` | 2: at least once; positions go forward, divisions begin and end where they are exact |
 //! | `work` | 3: a slot's records in order, one member at a time |
 //! | `slices`, `rested` | 4: ids are durable before they are seen, and grow; a slice is read as it is |
+//! | `callbacks` | with `elastic.handover=revoke`, no slot changes owner without the rebalance callbacks |
+//! | `idle` | no member is idle beside a backlog that could be split |
+//! | `rising` | offsets never fall for a living member |
 //! | `strangers` | who cannot live with shares stays out of it |
 //! | `outside` | 5: outsiders see a plain offset, the lowest |
 //! | `agreement`, `durability`, and the bytes below | 6 and 7: the log stays as it is, also for those who read slices |
@@ -38,11 +41,13 @@
 pub mod agreement;
 pub mod batches;
 mod by_offset;
+pub mod callbacks;
 pub mod commits;
 pub mod delivery;
 pub mod durability;
 pub mod epochs;
 pub mod idempotence;
+pub mod idle;
 pub mod ledger;
 pub mod log_start;
 mod members;
@@ -55,6 +60,7 @@ pub mod progress;
 pub mod queues;
 pub mod replay;
 pub mod rested;
+pub mod rising;
 pub mod slices;
 pub mod slots;
 pub mod story;
@@ -151,6 +157,9 @@ pub struct Oracles {
     pub story: story::Story,
     pub strangers: strangers::Strangers,
     pub queues: queues::Queues,
+    pub callbacks: callbacks::Callbacks,
+    pub idle: idle::Idle,
+    pub rising: rising::Rising,
     /// The step of the run.
     pub step: u64,
     sights: Vec<Sight>,
@@ -201,6 +210,9 @@ impl Oracles {
             story: story::Story::default(),
             strangers: strangers::Strangers::default(),
             queues: queues::Queues::default(),
+            callbacks: callbacks::Callbacks::default(),
+            idle: idle::Idle::default(),
+            rising: rising::Rising::default(),
             step: 0,
             sights: Vec::new(),
             violation: None,
@@ -404,6 +416,7 @@ impl Oracles {
             queues,
             sights,
             batches,
+            callbacks,
             ..
         } = self;
         let mut watch = watch::Watch {
@@ -419,6 +432,7 @@ impl Oracles {
             story,
             sights,
             batches,
+            callbacks,
             step,
         };
         let verdict = match is_restart {
@@ -431,21 +445,6 @@ impl Oracles {
     /// What was seen in what became durable, since the last call.
     pub fn take_sights(&mut self) -> Vec<Sight> {
         std::mem::take(&mut self.sights)
-    }
-
-    /// A member takes a partition.
-    pub fn take(&mut self, group: &str, tp: Tp, client: usize, member: &str) {
-        let replay = &self.replay;
-        // Of a topic that was deleted while the answer was under way there is nothing to own: those who shared a partition of
-        // it give it up one by one, as the broker's own state shows (`Ownership::durable`).
-        let is_gone = replay.node().topic_by_id(tp.0).is_none();
-        if is_gone || replay.is_shared(group, tp) {
-            return self.ownership.share((group, tp), client, member);
-        }
-        let verdict = self.ownership.take((group, tp), client, member, |member| {
-            replay.is_member(group, member)
-        });
-        self.judge(verdict);
     }
 
     /// A member resumes a partition at its group's committed position.

@@ -13,6 +13,7 @@ use anabranch_core::meta::Command;
 use anabranch_core::node::Node;
 use bytes::Bytes;
 
+use super::callbacks::HANDOVER;
 use super::epochs::Epochs;
 use super::ownership::Ownership;
 use super::truth::Truth;
@@ -216,6 +217,12 @@ impl Replay {
             let is_reset = self.resets.iter().any(|(_, group)| group == change.group());
             watch.changed(&self.node, &self.truth, &change, is_reset)?;
             return self.check_group(&change, watch.epochs, watch.step);
+        }
+        if matches!(entry, Entry::State(_)) {
+            for topic in self.node.topics() {
+                let value = topic.configs.get(HANDOVER).map(String::as_str);
+                watch.callbacks.configured(topic.id, value, watch.step);
+            }
         }
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! What concerned each group's partition, in the order in which it happened: of a run that is known to fail, told again.
 
 use anabranch_core::cursor::{Edit, Pieces, Slice};
+use anabranch_core::group::GroupChange;
 
 use super::commits::Key;
 
@@ -21,6 +22,24 @@ impl Story {
     pub fn add(&mut self, step: u64, key: Option<&Key>, text: impl FnOnce() -> String) {
         if let Some(lines) = &mut self.lines {
             lines.push((step, key.cloned(), text()));
+        }
+    }
+
+    /// Notes what the planner has decided or refused, who shares a partition, and why a group is not split.
+    pub fn group_changed(&mut self, step: u64, change: &GroupChange) {
+        let group = change.group();
+        match change {
+            GroupChange::Decided { decision, .. } => {
+                self.add(step, None, || format!("{group}: {}", decision.sentence()));
+            }
+            GroupChange::Refused { refusal, .. } => self.add(step, None, || {
+                let owner = refusal.about.as_ref().map(|(_, owner)| owner);
+                format!("{group}: refused, {:?}, about {owner:?}", refusal.why_not)
+            }),
+            GroupChange::Shared { .. } | GroupChange::NeverSplit { .. } => {
+                self.add(step, None, || format!("{change:?}"))
+            }
+            _ => {}
         }
     }
 

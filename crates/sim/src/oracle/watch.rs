@@ -7,6 +7,7 @@ use anabranch_core::group::GroupChange;
 use anabranch_core::node::Node;
 
 use super::batches::Batches;
+use super::callbacks::Callbacks;
 use super::commits::Key;
 use super::delivery::Delivery;
 use super::epochs::Epochs;
@@ -41,6 +42,7 @@ pub struct Watch<'a> {
     pub queues: &'a mut Queues,
     pub story: &'a mut Story,
     pub batches: &'a Batches,
+    pub callbacks: &'a mut Callbacks,
     /// What is seen.
     pub sights: &'a mut Vec<Sight>,
     /// The step of the run.
@@ -56,6 +58,7 @@ impl Watch<'_> {
         change: &GroupChange,
         is_reset: bool,
     ) -> Verdict {
+        self.story.group_changed(self.step, change);
         match change {
             GroupChange::CursorEdits {
                 group,

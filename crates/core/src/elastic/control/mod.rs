@@ -10,6 +10,7 @@
 
 mod admin;
 mod gains;
+mod planted;
 mod skip;
 mod snapshot;
 

@@ -83,6 +83,7 @@ impl Control {
             };
             snapshot.members.insert(id, member);
         }
+        super::planted::falsify(&mut snapshot, ownership);
         snapshot
     }
 }

@@ -5,7 +5,7 @@
 //! partition.
 
 use super::Ownership;
-use crate::cursor::{Plain, Refusal};
+use crate::cursor::{Fault, Plain, Refusal};
 use crate::elastic::Handover;
 use crate::group::model::{GroupEdit, TopicPartition};
 use crate::group::state::{Current, Sharers, Sharing};
@@ -98,7 +98,9 @@ impl Ownership {
     /// Grants pending slots that are free to members that hold a chain, if the handover is seamless. Others get
     /// theirs with the partition.
     pub(in crate::elastic) fn grant_pending(&mut self, group: &mut GroupEdit<'_, '_>, tp: TopicPartition) {
-        if group.topics().handover(group.id, tp.0) == Handover::Revoke {
+        if group.topics().handover(group.id, tp.0) == Handover::Revoke
+            && !self.is_planted(Fault::GrantWithoutCallback)
+        {
             return;
         }
         let receivers = self.grants.of_partition(group.id, tp);

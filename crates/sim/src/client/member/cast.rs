@@ -19,6 +19,9 @@ pub struct Scene<'a> {
     pub commit_means_done: bool,
     /// Its members share partitions.
     pub is_elastic: bool,
+    /// The group has a backlog until then, in milliseconds since the start of the run, and nothing in its members stands in
+    /// the way of a split.
+    pub backlog_until_ms: Option<u64>,
 }
 
 /// How many of a hundred groups whose members share partitions have one with a plot.
@@ -79,6 +82,10 @@ pub fn draw(rng: &mut Rng, scene: Scene<'_>, first: usize) -> Vec<Habits> {
         habits.work_us = rng.between(0, work_us_max);
         members.push(habits);
     }
+    if let Some(until_ms) = scene.backlog_until_ms {
+        fall_behind(rng, scene, &mut members, until_ms);
+        return members;
+    }
     let mut has_plot = false;
     if rng.percent(10) {
         estrange(rng, scene, &mut members, first);
@@ -104,6 +111,22 @@ pub fn draw(rng: &mut Rng, scene: Scene<'_>, first: usize) -> Vec<Habits> {
         slow_down(&mut of_slow, &mut members);
     }
     members
+}
+
+/// Makes the first member, and some of the others, so slow that a backlog lasts. The rest run out of work again and again.
+fn fall_behind(rng: &mut Rng, scene: Scene<'_>, members: &mut [Habits], until_ms: u64) {
+    for (nth, habits) in members.iter_mut().enumerate() {
+        let is_slow = nth == 0 || rng.percent(50);
+        let (low_ms, high_ms) = if is_slow { (400, 900) } else { (20, 100) };
+        habits.work_us = rng.between(low_ms, high_ms) * 1_000;
+        habits.slow_until_ms = until_ms;
+        // A commit ahead of a large batch would hide the backlog from any broker.
+        habits.batch_max = habits.batch_max.min(4);
+        habits.whims.retain(|whim| !whim.is_seek());
+        if scene.commit_means_done {
+            habits.ahead = Ahead::Never;
+        }
+    }
 }
 
 /// Some records are too slow for all of them. Most commit after their work, or the records would not come again.
@@ -153,6 +176,7 @@ mod tests {
             work_us_max: 1_000,
             commit_means_done: false,
             is_elastic: true,
+            backlog_until_ms: None,
         };
         let mut rng = Rng::new(1);
         let all: Vec<Habits> = (0..200).flat_map(|_| draw(&mut rng, scene, 7)).collect();

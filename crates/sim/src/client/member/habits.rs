@@ -28,6 +28,8 @@ pub struct Habits {
     pub commit_ms: u64,
     /// How long a record takes, microseconds.
     pub work_us: u64,
+    /// Until when a record takes that long even after faults have healed, in milliseconds since the start of the run.
+    pub slow_until_ms: u64,
     /// Most records that the program takes at once.
     pub batch_max: usize,
     /// It fetches more while it holds fewer records than this.
@@ -132,6 +134,7 @@ impl Habits {
             manual: rng.percent(40),
             commit_ms: rng.between(300, 3_000),
             work_us: 0,
+            slow_until_ms: 0,
             batch_max: rng.pick(&batches).copied().unwrap_or(1),
             buffer_min: rng.pick(&buffers).copied().unwrap_or(1),
             linger_ms: 0,

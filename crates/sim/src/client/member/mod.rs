@@ -5,6 +5,7 @@
 //! plots.rs     members whose habits fit each other
 //! library.rs   what clients say of themselves, and the manners of each library
 //! habits.rs    one member's habits: those of its library, of its program, and of its clock
+//! events.rs    timers, responses and faults, routed to the files below
 //! classic.rs   JoinGroup, SyncGroup, Heartbeat: eager (gives up all before it joins) and cooperative
 //! modern.rs    ConsumerGroupHeartbeat (KIP-848)
 //! owning.rs    taking and giving up partitions, resuming at the committed offset
@@ -21,6 +22,7 @@
 pub mod cast;
 mod classic;
 mod commits;
+mod events;
 mod habits;
 mod library;
 mod modern;
@@ -35,8 +37,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 pub use habits::{Habits, SlowRecords, Whim};
 pub use library::{Ahead, Library, Stands};
 
-use super::{Client, Clock, Seat};
-use crate::message::{Answer, Request, Tp};
+use super::{Clock, Seat};
+use crate::message::{Request, Tp};
 use crate::net::{CallId, Line};
 use crate::run::Ctx;
 use crate::sights::Sight;
@@ -375,6 +377,7 @@ impl Member {
         self.remember();
         let all: BTreeSet<Tp> = self.owned.keys().copied().collect();
         self.give_up(ctx, &all);
+        ctx.oracle.rising.forget(self.seat.index);
         self.giving_up = false;
         self.target = None;
         self.told = None;
@@ -393,100 +396,5 @@ impl Member {
         ctx.saw(Sight::EpochFenced);
         self.expelled(ctx);
         self.stay_away(ctx);
-    }
-}
-
-impl Client for Member {
-    fn start(&mut self, ctx: &mut Ctx<'_>) {
-        self.begin(ctx, 1);
-    }
-
-    fn wake(&mut self, ctx: &mut Ctx<'_>, what: u32) {
-        match what {
-            JOIN if self.phase == Phase::Out => self.join(ctx),
-            BEAT => {
-                self.seat.wake_in(ctx, HEARTBEAT_MS, BEAT);
-                if self.phase == Phase::In && !self.is_deaf(ctx) {
-                    self.beat(ctx);
-                }
-            }
-            WHIM => {
-                self.seat.wake_in(ctx, self.habits.whim_ms, WHIM);
-                self.indulge(ctx);
-            }
-            COMMIT => {
-                self.seat.wake_in(ctx, self.habits.commit_ms, COMMIT);
-                self.commit_on_time(ctx);
-            }
-            POLL => self.poll(ctx),
-            WORK => self.worked(ctx),
-            OVERRUN => self.overrun(ctx),
-            TAKE => self.take_up(ctx),
-            RESOLVE => self.resolve(ctx),
-            COME_BACK => self.die(ctx),
-            _ => {}
-        }
-    }
-
-    fn answer(&mut self, ctx: &mut Ctx<'_>, _line: Line, call: CallId, answer: Option<Answer>) {
-        let Some(call) = self.calls.remove(&call) else {
-            return;
-        };
-        match call {
-            Call::Join { step } => self.joined(ctx, step, answer),
-            Call::Sync => self.synced(ctx, answer),
-            Call::Beat { step, owned } if self.is_modern() => self.beaten_modern(ctx, step, owned, answer),
-            Call::Beat { .. } => self.beaten_classic(ctx, answer.as_ref()),
-            // Perhaps it never was away, and what it had done since counts.
-            Call::Leave if answer.is_none() => self.remembered.clear(),
-            Call::Leave | Call::Again => {}
-            Call::Commit { offsets, step, then } => self.committed(ctx, &offsets, step, then, answer),
-            Call::Offsets { step, parts } => self.resolved(ctx, step, &parts, answer),
-            Call::Edge { tp, serial, why } => self.found_edge(ctx, (tp, serial), why, answer.as_ref()),
-            Call::Fetch { serials } => self.fetched(ctx, &serials, answer),
-        }
-    }
-
-    fn settle(&mut self, ctx: &mut Ctx<'_>) {
-        self.settled = true;
-        if self.phase == Phase::Gone {
-            self.die(ctx);
-        }
-    }
-
-    fn die(&mut self, ctx: &mut Ctx<'_>) {
-        self.seat.reborn(ctx);
-        ctx.oracle.ownership.died(self.seat.index);
-        ctx.oracle.work.dropped(self.seat.index);
-        if self.habits.instance.is_some() {
-            ctx.saw(Sight::StaticReplaced);
-        }
-        *self = Self {
-            seat: self.seat.clone(),
-            settled: self.settled,
-            ..Self::new(self.seat.index, self.habits.clone())
-        };
-        // Some come back at once, some after everybody has noticed.
-        let pause_ms = if ctx.world.rng.percent(50) {
-            200
-        } else {
-            ctx.world.rng.between(3_000, 12_000)
-        };
-        self.begin(ctx, pause_ms);
-    }
-
-    fn leave(&mut self, ctx: &mut Ctx<'_>) {
-        if self.phase == Phase::In && !self.giving_up {
-            self.giving_up = true;
-            self.commit(ctx, None, Then::Leave);
-        }
-    }
-
-    fn seat(&self) -> &Seat {
-        &self.seat
-    }
-
-    fn group(&self) -> Option<&str> {
-        Some(&self.habits.group)
     }
 }

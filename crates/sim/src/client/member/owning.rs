@@ -84,9 +84,7 @@ impl Member {
         }
         for tp in parts {
             self.owned.remove(tp);
-            ctx.oracle
-                .ownership
-                .give_up(&self.habits.group, *tp, self.seat.index);
+            ctx.oracle.revoked(&self.worker(), *tp);
         }
         let kept: BTreeSet<Tp> = self.kept.keys().copied().collect();
         self.drop_work(

@@ -160,6 +160,7 @@ impl Member {
             return;
         };
         self.note_seek(ctx, tp, whim, to);
+        ctx.oracle.rising.forget(self.seat.index);
         self.drop_work(ctx, |work| work.tp == tp, |_| false);
         self.serials += 1;
         let serial = self.serials;

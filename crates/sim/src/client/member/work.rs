@@ -134,7 +134,7 @@ impl Member {
                 continue;
             }
             self.working = true;
-            let mean_us = match self.settled {
+            let mean_us = match self.settled && ctx.world.elapsed_ms() >= self.habits.slow_until_ms {
                 true => self.habits.work_us.min(CALM_WORK_US_MAX),
                 false => self.habits.work_us,
             };

@@ -25,6 +25,8 @@ pub(super) enum Act {
     Skip(usize),
     Restart(usize),
     GiveUp(usize),
+    /// A member revokes the partition in order to get slots that have no owner.
+    Yield(usize),
     Leave(usize),
     Die(usize),
     /// The group notices that a member is gone.
@@ -179,14 +181,23 @@ fn of_planner(scene: &Scene, setting: &Setting, at: usize, client: &Client, acts
         }
         return;
     };
+    let gains = || subsets(setting, &grantable);
+    let may_revoke = client.role == Role::Member && client.work.is_empty();
+    if !setting.jump_grants && may_revoke && gains().next().is_some() {
+        acts.push(Act::Yield(at));
+    }
     if !has_room(scene, setting, name, chain) {
         return;
     }
     let tail = chain.tail().pieces.slots();
     let all = subsets(setting, &tail).max().unwrap_or(0);
     let releases = subsets(setting, &tail).filter(|set| setting.empties || *set != all);
-    acts.extend(releases.map(|set| Act::Release(at, set)));
-    acts.extend(subsets(setting, &grantable).map(|set| Act::JumpGrant(at, set)));
+    if setting.releases {
+        acts.extend(releases.map(|set| Act::Release(at, set)));
+    }
+    if setting.jump_grants {
+        acts.extend(gains().map(|set| Act::JumpGrant(at, set)));
+    }
     if setting.returns {
         acts.extend(subsets(setting, &chain.transit_slots()).map(|set| Act::Return(at, set)));
     }

@@ -136,6 +136,31 @@ impl Scene {
             return Err(format!("I7: {name} processes {offset} once more, for no reason"));
         }
         self.processed |= 1 << offset;
+        match setting.needs_callbacks {
+            true => self.moves_with_callbacks(at, slot),
+            false => Ok(()),
+        }
+    }
+
+    /// Invariant 8: a slot changes owner only after the old owner's revocation, and before the new owner's assignment.
+    fn moves_with_callbacks(&mut self, at: usize, slot: u16) -> Result<(), String> {
+        let (bit, name) = (1 << slot, NAMES[at]);
+        if self.clients[at].foreign_slots & bit != 0 {
+            return Err(format!("I8: {name} gains slot {slot} without an assignment"));
+        }
+        self.clients[at].own_slots |= bit;
+        for other in (0..self.clients.len()).filter(|other| *other != at) {
+            if self.clients[other].role != Role::Member {
+                continue;
+            }
+            if self.clients[other].own_slots & bit != 0 {
+                let other = NAMES[other];
+                return Err(format!("I8: {other} loses slot {slot} without a revocation"));
+            }
+            if self.held(other).is_some() {
+                self.clients[other].foreign_slots |= bit;
+            }
+        }
         Ok(())
     }
 

@@ -40,6 +40,10 @@ pub(super) struct Client {
     pub(super) commits: Vec<(i32, Position)>,
     pub(super) fetches: Vec<Position>,
     pub(super) answers: Vec<Answer>,
+    /// The slots that it has processed since its last rebalance callback, a bit each.
+    pub(super) own_slots: u16,
+    /// The slots that other members have processed since its last assignment callback.
+    pub(super) foreign_slots: u16,
 }
 
 pub(super) fn after(place: Position) -> Position {
@@ -62,6 +66,8 @@ impl Client {
             commits: Vec::new(),
             fetches: Vec::new(),
             answers: Vec::new(),
+            own_slots: 0,
+            foreign_slots: 0,
         }
     }
 

@@ -117,10 +117,14 @@ impl Scene {
             Act::Skip(at) => self.skip(setting, at),
             Act::Restart(at) => {
                 self.budget.restarts -= 1;
-                self.clients[at].forget(setting);
+                // No callback comes with it.
+                let client = &mut self.clients[at];
+                let slots = (client.own_slots, client.foreign_slots);
+                client.forget(setting);
+                (client.own_slots, client.foreign_slots) = slots;
             }
-            Act::GiveUp(at) => {
-                self.budget.give_ups -= 1;
+            Act::GiveUp(at) | Act::Yield(at) => {
+                self.budget.give_ups -= u8::from(act == Act::GiveUp(at));
                 if !setting.false_give_up {
                     self.clients[at].forget(setting);
                 }

@@ -109,6 +109,8 @@ impl Scene {
         for client in &self.clients {
             bytes.number(client.role as i64);
             bytes.epoch(client.epoch);
+            bytes.number(i64::from(client.own_slots));
+            bytes.number(i64::from(client.foreign_slots));
             for list in [&client.buffer, &client.work, &client.fetches] {
                 list.iter().for_each(|place| bytes.place(*place));
                 bytes.number(-2);

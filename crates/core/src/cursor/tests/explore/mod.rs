@@ -9,6 +9,9 @@
 //! wrong does (give-ups, leaves, silent deaths, expulsions of clients that go on, crashes of the broker, seeks, skips,
 //! restarts, foreign fetches, duplicates, losses). Every order of events is gone through.
 //!
+//! Both values of `elastic.handover` are settings. With `revoke` the planner has no release and no jump grant: a member
+//! revokes the partition, to lose slots or to gain some, and gets a fresh chain.
+//!
 //! One to three of the 4096 slots have records; the others lie with a member that is gone, and stay there. The cursor begins
 //! divided: one member has all slots that have records in one slice, the other none. The way back to plain is taken where it
 //! is exact, and divides again at once. Not here, since it is not the cursor's: who is a member, what is durable before
@@ -23,8 +26,9 @@
 //!
 //! After each event: every slot is in one place (I1); what counts as done was processed (I2); no two members have records of
 //! one slot, and each processes a slot's records in order (I3); ids grow along chains and mean something (I4); outsiders see
-//! the lowest (I5); positions do not go back (I7); only the tail of a chain may be empty (F4). When all worlds were seen:
-//! from each the goal, everything processed and committed, can be reached (I6).
+//! the lowest (I5); positions do not go back (I7); only the tail of a chain may be empty (F4); with `revoke`, no slot
+//! changes owner without the rebalance callbacks (I8). When all worlds were seen: from each the goal, everything processed
+//! and committed, can be reached (I6).
 //!
 //! A check that cannot fail proves nothing. So each planted fault ([`crate::cursor::Fault`]) is explored as well, and must
 //! break the check that it is meant to break; so must clients that are never divided for what they do.

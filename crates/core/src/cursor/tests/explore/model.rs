@@ -39,6 +39,12 @@ pub(super) struct Setting {
     pub(super) empties: bool,
     /// Whether a transit may be returned.
     pub(super) returns: bool,
+    /// Whether slots may leave a member that keeps the partition.
+    pub(super) releases: bool,
+    /// Whether a member that holds a chain may get more slots without revoking the partition.
+    pub(super) jump_grants: bool,
+    /// Whether applications keep state by key between their rebalance callbacks, so that I8 must hold.
+    pub(super) needs_callbacks: bool,
     pub(super) budget: Budget,
     /// The rule of the cursor that is broken.
     pub(super) fault: Option<Fault>,
@@ -103,10 +109,23 @@ impl Setting {
             lenient: false,
             empties: false,
             returns: true,
+            releases: true,
+            jump_grants: true,
+            needs_callbacks: false,
             budget: Budget::default(),
             fault: None,
             false_give_up: false,
             takes_late_answers: false,
+        }
+    }
+
+    /// Changes to `elastic.handover=revoke`: slots move only by a revocation and a fresh grant.
+    pub(super) fn revoking(self) -> Self {
+        Self {
+            releases: false,
+            jump_grants: false,
+            needs_callbacks: true,
+            ..self
         }
     }
 

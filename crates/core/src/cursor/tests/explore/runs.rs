@@ -3,7 +3,7 @@
 
 use super::model::Setting;
 use super::search::{Order, Outcome, explore};
-use super::settings::{Check, faults, large, small, unfit_clients};
+use super::settings::{Check, faults, large, moves_without_callbacks, small, unfit_clients};
 use crate::cursor::Fault;
 
 /// Most worlds of a search in every test run.
@@ -77,7 +77,7 @@ fn found(setting: &Setting) -> (Option<Check>, String) {
     let states = outcome.states;
     match (outcome.broken, outcome.dead) {
         (Some((broken, path)), _) => {
-            let names = ["I1", "I2", "I3", "I4", "I5", "I7", "F4"];
+            let names = ["I1", "I2", "I3", "I4", "I5", "I7", "I8", "F4"];
             let check = names.into_iter().find(|check| broken.starts_with(check));
             let text = format!("{broken}, in {} steps, {states} states", path.len());
             (check.map(Check::Named), text)
@@ -138,5 +138,14 @@ fn clients_that_must_not_be_divided_break_what_the_cursor_promises() {
         let (by, text) = found(&setting);
         say(&format!("a client that {what}: {text}"));
         assert_eq!(by, Some(expected), "{what}: {text}");
+    }
+}
+
+#[test]
+fn a_release_and_a_jump_grant_each_move_slots_without_a_callback() {
+    for (words, setting) in moves_without_callbacks() {
+        let (by, text) = found(&setting);
+        assert_eq!(by, Some(Check::Named("I8")), "{text}");
+        assert!(text.contains(words), "{text}");
     }
 }

@@ -21,6 +21,15 @@ fn ahead(count: usize, change: impl FnOnce(&mut Setting)) -> Setting {
     })
 }
 
+/// `elastic.handover=revoke`, with one revocation beside those that give slots without an owner to a member.
+fn revoking(change: impl FnOnce(&mut Setting)) -> Setting {
+    let setting = with(|s| {
+        s.budget.give_ups = 1;
+        change(s);
+    });
+    setting.revoking()
+}
+
 /// Settings of every test run: complete, at most some thousand worlds each.
 pub(super) fn small() -> Vec<Named> {
     vec![
@@ -54,6 +63,7 @@ pub(super) fn small() -> Vec<Named> {
                 s.budget.leaves = 1;
             }),
         ),
+        ("revoke, 2 records", revoking(|s| s.log = &[0, 1])),
     ]
 }
 
@@ -63,7 +73,54 @@ pub(super) fn large() -> Vec<Named> {
     all.extend(two_things_go_wrong());
     all.extend(larger_worlds());
     all.extend(commits_ahead());
+    all.extend(handover_by_revocation());
     all
+}
+
+fn handover_by_revocation() -> Vec<Named> {
+    let short = |change: fn(&mut Setting)| {
+        revoking(|s| {
+            s.log = &[0, 1];
+            change(s);
+        })
+    };
+    vec![
+        ("revoke", revoking(|_| {})),
+        ("revoke twice", revoking(|s| s.budget.give_ups = 2)),
+        ("revoke, leave", revoking(|s| s.budget.leaves = 1)),
+        ("revoke, silent death", revoking(|s| s.budget.deaths = 1)),
+        ("revoke, expulsion", short(|s| s.budget.expulsions = 1)),
+        ("revoke, crash", short(|s| s.budget.crashes = 1)),
+        ("revoke, seek", short(|s| s.budget.seeks = 1)),
+        ("revoke, sent again", short(|s| s.budget.resends = 1)),
+        ("revoke, 3 members", short(|s| s.clients = 3)),
+        // The revocation is the proof: what a commit means does not matter.
+        ("revoke, ahead by a batch", revoking(|s| s.ahead = 2)),
+    ]
+}
+
+/// The two operations that `elastic.handover=revoke` must not use, each with what I8 then reports.
+pub(super) fn moves_without_callbacks() -> [(&'static str, Setting); 2] {
+    let checked = |give_ups| {
+        one_slot(|s| {
+            (s.needs_callbacks, s.answer_max) = (true, 1);
+            s.budget.give_ups = give_ups;
+        })
+    };
+    let releases = Setting {
+        jump_grants: false,
+        ..checked(0)
+    };
+    let jump_grants = Setting {
+        releases: false,
+        log: &[0, 1],
+        slots: 2,
+        ..checked(2)
+    };
+    [
+        ("without a revocation", releases),
+        ("without an assignment", jump_grants),
+    ]
 }
 
 fn one_thing_goes_wrong() -> Vec<Named> {

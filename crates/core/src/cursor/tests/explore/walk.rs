@@ -112,3 +112,12 @@ fn walks_with_commits_ahead_of_the_work() {
     walks("previous", &setting(Evidence::Previous, 1, false));
     walks("previous, batches", &setting(Evidence::Previous, 2, true));
 }
+
+#[test]
+fn walks_with_handover_by_revocation() {
+    walks("revoke", &setting(Evidence::Latest, 0, false).revoking());
+    walks(
+        "revoke, batches",
+        &setting(Evidence::Previous, 2, true).revoking(),
+    );
+}
