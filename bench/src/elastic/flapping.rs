@@ -8,7 +8,7 @@ use anabranch_core::elastic::{
     Change, Commits, DividedView, Eligibility, How, Kind, Loose, MemberId, MemberState, MemberView,
     PartitionView, PlainView, Reading, ShareCounts, ShareView, SlotCounts, Snapshot, TopicView, plan,
 };
-use anabranch_core::elastic::{ElasticSettings, Why};
+use anabranch_core::elastic::{ElasticSettings, Progress, Why};
 use anabranch_core::ids::{Now, TopicId};
 use anabranch_core::slots::SlotSet;
 use anabranch_wire::slot::{SLOTS, Slot};
@@ -236,6 +236,7 @@ impl World {
                 interval_ms: Some(1000),
             },
             uncommitted_ms: None,
+            progress: Progress::default(),
         }
     }
 

@@ -247,6 +247,14 @@ limits! {
             "The same for a member of a group of which nobody's speed is known yet; it doubles every second until the first commit.";
         COMMIT_INTERVAL_ASSUMED_MS: u64 = 5_000, "commit.interval.assumed.ms", "milliseconds",
             "Time between two commits of a member that has not been seen to commit twice: the default of Kafka's clients.";
+        SPLIT_FIRST_WORK_MS: u64 = 10_000, "split.first.work.ms", "milliseconds of work",
+            "Unless `elastic.split.min.remaining` is set, a partition with fewer records than that is split too if its owner needs so long for them, plus its time between two commits.";
+        SPLIT_WORK_MS: u64 = 4_000, "split.work.ms", "milliseconds of work",
+            "The same for a slice, and for each further member that gets a part. It applies to steals unless `elastic.steal.min.remaining` is set.";
+        HANDOVER_ASSUMED_MS: u64 = 2_000, "handover.assumed.ms", "milliseconds",
+            "Time that a move by revocation is taken to need until one has been measured in the group. Unless `elastic.steal.min.ms` is set, a steal by revocation needs twice that time in remaining work.";
+        HANDOVER_COUNTED_MS_MAX: u64 = 5_000, "handover.counted.ms.max", "milliseconds",
+            "A longer measured time counts as this, so that one stall does not prevent later steals.";
         SLOW_STILL_MS_MIN: u64 = 2_000, "slow.still.ms.min", "milliseconds",
             "A member stands still when it has committed none of its records for so long, and for three times its usual time between two commits.";
         SLOW_SUSPECTS_MIN: usize = 500, "slow.suspects.min", "records",

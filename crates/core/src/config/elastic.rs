@@ -53,13 +53,15 @@ rows! {
     SPLIT_COOLDOWN: "elastic.split.cooldown.ms", Long, "1000", Check::AtLeast(0),
         "The least time between two divisions of a topic in one group, in milliseconds.";
     SPLIT_MIN_REMAINING: "elastic.split.min.remaining", Long, "1000", Check::AtLeast(1),
-        "A share is divided for members without work only if so many of its records are still to be processed.";
+        "A share is divided for members without work only if so many of its records are still to be processed. While \
+         this is set in no scope, fewer are enough if they take the owner 10 seconds (4 once the partition is split).";
     STEAL_MIN_MS: "elastic.steal.min.ms", Long, "500", Check::AtLeast(0),
         "A member that has drained its own share takes from another only if that one has work for so long, in \
-         milliseconds at its measured rate.";
+         milliseconds at its measured rate. While this is set in no scope, a steal by revocation also needs twice the \
+         measured time of a handover.";
     STEAL_MIN_REMAINING: "elastic.steal.min.remaining", Long, "1000", Check::AtLeast(1),
         "A member that has drained its own share takes from another only if so many of that one's records are still to \
-         be processed.";
+         be processed. While this is set in no scope, fewer are enough if they take their owner 4 seconds.";
     WATCHDOG_COMMIT: "elastic.watchdog.commit.ms", Long, "60000", Check::AtLeast(1000),
         "A member that was handed records and has not committed anything for so long, in milliseconds, counts as one \
          that never commits: nothing is moved away from it until it does.";

@@ -75,6 +75,12 @@ pub fn effective<'a>(
     strongest.map(Set::value).unwrap_or_default()
 }
 
+/// Returns whether the value in force was set somewhere, even if it equals the default.
+pub(super) fn is_set(key: &'static ConfigKey, own: Option<(&Values, Source)>, layers: Layers<'_>) -> bool {
+    let strongest = applying(key, own, layers).next();
+    strongest.is_some_and(|set| set.source != Source::Default)
+}
+
 /// Looked for one by one, since most who ask want only the first.
 fn applying<'a>(
     key: &'static ConfigKey,

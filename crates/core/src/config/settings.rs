@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use super::resolve::{Layers, Source, Values, effective};
+use super::resolve::{Layers, Source, Values, effective, is_set};
 use super::value::words_of;
 use super::{Scope, lookup};
 use crate::elastic::{ElasticKeys, ElasticSettings, GroupElasticSettings};
@@ -88,6 +88,11 @@ impl<'a> Reader<'a> {
         } else {
             key.default.unwrap_or_default().into()
         }
+    }
+
+    /// Returns whether no scope has a value for the key.
+    pub(crate) fn is_default(&self, name: &str) -> bool {
+        lookup(self.scope, name).is_none_or(|key| !is_set(key, self.own, self.layers))
     }
 
     fn number(&self, name: &str) -> i64 {

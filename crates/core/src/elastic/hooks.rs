@@ -46,7 +46,10 @@ impl Hooks for Elastic {
                     .member_removed(group, &mut self.ownership, member_id, held, session_expired);
                 self.ownership.member_removed(group, member_id, held);
             }
-            Event::MemberReplaced { old, new } => self.ownership.member_replaced(group, old, new),
+            Event::MemberReplaced { old, new } => {
+                self.delivery.member_replaced(group.id, old);
+                self.ownership.member_replaced(group, old, new);
+            }
             Event::ClientAssigns => self.ownership.end_splits(group, "a client leads the group now"),
             Event::DeletingOffsets(partitions) => self.ownership.deleting_offsets(group, partitions),
             Event::Recording(GroupChange::Gone { .. }) => self.forget_group(group.id),
@@ -145,13 +148,8 @@ impl Hooks for Elastic {
             Some((None, _)) if is_split => self.ownership.reset_offset(group, tp, commit.clone()),
             None if is_split && !committer.member_id.is_empty() => {}
             Some((None, _)) | None => {
-                self.delivery.unsplit_commit(
-                    group.view(),
-                    group.now(),
-                    committer.member_id,
-                    tp,
-                    commit.offset,
-                );
+                self.delivery
+                    .unsplit_commit(group, committer.member_id, tp, commit.offset);
                 return None;
             }
         }

@@ -99,7 +99,7 @@ fn members(core: &Core, group: &str, snapshot: &Snapshot, now: Now) -> Vec<Membe
                 .map_or_else(String::new, ToString::to_string),
             state: member_state(view.state),
             since_ms: now.mono_ms.saturating_sub(view.since_ms),
-            rate: view.rate.map(|rate| rate as f64),
+            rate: records_per_second(view),
             ineligible: match &view.eligibility {
                 Eligibility::Yes => None,
                 Eligibility::No(text) => Some(text.clone()),
@@ -107,6 +107,15 @@ fn members(core: &Core, group: &str, snapshot: &Snapshot, now: Now) -> Vec<Membe
         }
     };
     snapshot.members.iter().map(member).collect()
+}
+
+/// Returns a member's rate, with a fraction if it is slow and has a backlog.
+fn records_per_second(view: &MemberView) -> Option<f64> {
+    let record_us = view.progress.record_us.filter(|_| view.progress.is_behind);
+    match record_us.filter(|us| *us > 100_000) {
+        Some(record_us) => Some(1e6 / record_us as f64),
+        None => view.rate.map(|rate| rate as f64),
+    }
 }
 
 fn member_state(state: elastic::MemberState) -> MemberState {

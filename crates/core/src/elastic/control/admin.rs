@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{CountWanted, counts_wanted};
 use crate::elastic::ownership::Ownership;
-use crate::elastic::{self, Decision, Refusal, Snapshot};
+use crate::elastic::{self, Adaptive, Decision, Refusal, Snapshot};
 use crate::group::model::{GroupEdit, TopicPartition};
 
 /// An admin request to the planner.
@@ -68,6 +68,7 @@ fn lift_limits(snapshot: &mut Snapshot, order: Order) {
     topic.settings.split_cooldown_ms = 0;
     topic.settings.steal_min_remaining = 1;
     topic.settings.steal_min_ms = 0;
+    topic.settings.adaptive = Adaptive::default();
     topic.divided_ms = None;
     if let Order::Merge(_) = order
         && let Some(partition) = topic.partitions.get_mut(&tp.1)

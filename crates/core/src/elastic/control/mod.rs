@@ -3,6 +3,7 @@
 //! - Here: the schedule, the times that cooldowns and merge delays count from, and entries of the decision log.
 //! - `snapshot`: the planner's view of a group.
 //! - `gains`: what splitting would gain where it is switched off.
+//! - `revocations`: since when members have been asked to revoke.
 //! - `admin`, `skip`: an operator's requests.
 //!
 //! The steps of one planning round are in [`Coordinator::plan`](crate::group::Coordinator::plan), because the group
@@ -11,6 +12,7 @@
 mod admin;
 mod gains;
 mod planted;
+mod revocations;
 mod skip;
 mod snapshot;
 
@@ -31,6 +33,7 @@ use crate::group::hooks::Rebalance;
 use crate::group::model::{GroupEdit, GroupView, Model, TopicPartition};
 use crate::group::{GroupChange, Topics};
 use crate::ids::{Now, Offset, TopicId};
+use revocations::Revocations;
 
 /// Records to count before the planner can decide: those of a partition, by slot, from an offset to the log end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -67,6 +70,7 @@ struct GroupPlanning {
     repeats: BTreeMap<u64, u64>,
     /// Whether the operator was warned of what a split can break.
     has_warned: bool,
+    revocations: Revocations,
 }
 
 #[derive(Debug, Default)]
@@ -125,6 +129,7 @@ impl Control {
         let log = group.model.decisions().get(group.id);
         let oldest = log.and_then(|log| log.entries().next()).map(|(number, _)| number);
         let state = self.group_mut(group.id);
+        state.revocations.observe(snapshot);
         state
             .split_ms
             .retain(|topic, _| snapshot.topics.contains_key(topic));

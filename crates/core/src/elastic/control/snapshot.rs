@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use anabranch_wire::slot::{Slot, SlotRule};
 
-use super::Control;
+use super::{Control, Revocations};
 use crate::cursor::{ChainState, ChainView, Cursor, Divided, Pieces, Rewound};
 use crate::elastic::clients::{Clients, check_stateless, member_eligibility};
 use crate::elastic::delivery::Delivery;
@@ -67,7 +67,13 @@ impl Control {
                 LEAVE_FOR_A_WHILE => MemberState::Away,
                 _ => load.state(),
             };
-            let activity = delivery.observe_member(now.mono_ms, view.id, &id, state, load.uncommitted > 0);
+            let activity = delivery.observe_member(
+                now.mono_ms,
+                view.id,
+                &id,
+                state,
+                (load.remaining, load.uncommitted),
+            );
             let member = MemberView {
                 state: activity.state,
                 since_ms: activity.since_ms,
@@ -80,9 +86,13 @@ impl Control {
                 rate: activity.rate,
                 commits: activity.commits,
                 uncommitted_ms: activity.uncommitted_ms,
+                progress: activity.progress(now.mono_ms, load.has_unsplit_work),
             };
             snapshot.members.insert(id, member);
         }
+        let none = Revocations::default();
+        let revocations = self.groups.get(view.id).map_or(&none, |state| &state.revocations);
+        revocations.describe(view, ownership, &mut snapshot);
         super::planted::falsify(&mut snapshot, ownership);
         snapshot
     }
@@ -285,6 +295,8 @@ struct Load {
     uncommitted: u64,
     /// It may have more to do than `remaining` says.
     is_unknown: bool,
+    /// It has records to process in an unsplit partition.
+    has_unsplit_work: bool,
     /// It is stalled at a slow record.
     is_stuck: bool,
 }
@@ -300,6 +312,7 @@ impl Load {
                         load.holdings += 1;
                         load.with_work += usize::from(unsplit.remaining > 0);
                         load.remaining = load.remaining.saturating_add(unsplit.remaining);
+                        load.has_unsplit_work |= unsplit.remaining > 0;
                         load.is_unknown |= unsplit.without_position;
                     }
                     Reading::Plain(_) => {}

@@ -5,7 +5,9 @@
 use std::collections::BTreeMap;
 
 use super::average::{MEASURED_OVER_MS_MIN, mixed};
-use crate::elastic::{Commits, MemberState};
+use super::backlog_pace::BacklogPace;
+use crate::elastic::{Commits, MemberState, Progress};
+use crate::limits::{COMMIT_INTERVAL_ASSUMED_MS, SLOW_STILL_MS_MIN};
 
 /// The activity of members, by group and member id.
 #[derive(Debug, Default)]
@@ -16,10 +18,6 @@ pub(in crate::elastic) struct Activities {
 impl Activities {
     pub(super) fn get(&self, group: &str, member_id: &str) -> Option<&Activity> {
         self.groups.get(group)?.get(member_id)
-    }
-
-    pub(super) fn get_mut(&mut self, group: &str, member_id: &str) -> Option<&mut Activity> {
-        self.groups.get_mut(group)?.get_mut(member_id)
     }
 
     /// Returns a member's activity, which starts now if the member is new.
@@ -62,6 +60,8 @@ pub(in crate::elastic) struct Activity {
     pub(in crate::elastic) rate: Option<u64>,
     /// Since when it has had a record that it has not committed, and made no progress.
     pub(in crate::elastic) uncommitted_ms: Option<u64>,
+    /// Its time per record, which stays exact below one record a second.
+    pub(super) backlog: BacklogPace,
     /// Records that it has committed.
     done: u64,
     /// `done` and the time when its rate was last measured.
@@ -76,8 +76,24 @@ impl Activity {
             commits: Commits::default(),
             rate: None,
             uncommitted_ms: None,
+            backlog: BacklogPace::default(),
             done: 0,
             measured: None,
+        }
+    }
+
+    /// Returns the member's pace, and whether two of its commits are overdue. Deliveries from unsplit partitions are
+    /// not tracked, so `has_unsplit_work` says whether it may have records of those.
+    pub(in crate::elastic) fn progress(&self, now_ms: u64, has_unsplit_work: bool) -> Progress {
+        let seen_ms = self.commits.last_ms.max(self.uncommitted_ms).unwrap_or(0);
+        let silent_ms = now_ms.saturating_sub(seen_ms.max(self.since_ms));
+        let interval_ms = self.commits.interval_ms.unwrap_or(COMMIT_INTERVAL_ASSUMED_MS);
+        let has_work = has_unsplit_work || self.uncommitted_ms.is_some();
+        Progress {
+            record_us: self.backlog.record_us,
+            is_behind: self.backlog.is_behind,
+            is_stalled: has_work && silent_ms >= interval_ms.saturating_mul(2).max(SLOW_STILL_MS_MIN),
+            ..Progress::default()
         }
     }
 

@@ -4,7 +4,7 @@
 //!   cursor through [`Ownership`], before the response leaves.
 //! - `partition_end`: when an empty response tells a client that it is at the end of the partition.
 //! - `deleted_records`: when a Fetch of a slice is out of range, and how its client goes on.
-//! - `activity`: how fast each member works and how often it commits.
+//! - `activity`: how fast each member works and how often it commits; `backlog_pace`: its time per record.
 //! - `flow_control`: how many records a member may have delivered and uncommitted; `flow_window` has the rules.
 //! - `slow_records`: records that take a member longer than its group waits; `slow_record_search` has the rules.
 //! - `fetch_watchdog`: members that do not fetch the slices that they hold.
@@ -13,6 +13,7 @@
 
 mod activity;
 mod average;
+mod backlog_pace;
 mod deleted_records;
 mod fetch;
 mod fetch_watchdog;
@@ -38,7 +39,7 @@ use crate::cursor::{Committed, Cursor, Note, Plain, SliceId};
 use crate::group::hooks::{Committer, Rebalance};
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::group::state::Current;
-use crate::ids::{Now, Offset};
+use crate::ids::Offset;
 use activity::Activities;
 use fetch_watchdog::FetchWatchdog;
 use flow_control::FlowControl;
@@ -83,6 +84,9 @@ impl Delivery {
         let (now_ms, after) = (group.now().mono_ms, uncommitted(group.view(), ownership));
         let activity = self.activities.get_or_start(now_ms, group.id, member_id);
         activity.committed(now_ms, before.saturating_sub(after));
+        activity
+            .backlog
+            .committed(now_ms, before.saturating_sub(after), after);
         let flow = self
             .flows
             .get_or_start(now_ms, group.id, tp, member_id, &self.activities);
@@ -93,22 +97,37 @@ impl Delivery {
     /// Measures a member's progress by a commit that is about to be stored for an unsplit partition.
     pub(super) fn unsplit_commit(
         &mut self,
-        group: GroupView<'_>,
-        now: Now,
+        group: &GroupEdit<'_, '_>,
         member_id: &str,
         tp: TopicPartition,
         offset: Offset,
     ) {
-        let Some(activity) = self.activities.get_mut(group.id, member_id) else {
+        let (view, now_ms, topics) = (group.view(), group.now().mono_ms, group.topics());
+        // A member that is alone is measured too, so that the first newcomer need not wait for that.
+        if view.member(member_id).is_none() {
             return;
-        };
-        match group.cursor(tp) {
-            None => activity.began(now.mono_ms),
+        }
+        let activity = self.activities.get_or_start(now_ms, view.id, member_id);
+        let between = |from: Offset, to: Offset| u64::try_from(to.saturating_sub(from)).unwrap_or(0);
+        let left = between(offset.max(0), topics.log_end(tp.0, tp.1));
+        match view.cursor(tp) {
+            None => {
+                activity.began(now_ms);
+                let records = between(topics.log_start(tp.0, tp.1), offset);
+                activity.backlog.began(now_ms, records, left);
+            }
             Some(Cursor::Plain(before)) if offset > before.offset => {
-                activity.committed(now.mono_ms, offset.saturating_sub(before.offset).unsigned_abs());
+                let records = between(before.offset, offset);
+                activity.committed(now_ms, records);
+                activity.backlog.committed(now_ms, records, left);
             }
             Some(_) => {}
         }
+    }
+
+    /// Forgets the activity of a static member's former process.
+    pub(super) fn member_replaced(&mut self, group: &str, old: &str) {
+        self.activities.forget_member(group, old);
     }
 
     /// Forgets a member that was removed. If it was stalled, its first uncommitted records become suspects.
@@ -184,10 +203,12 @@ impl Delivery {
         group: &str,
         member_id: &str,
         state: MemberState,
-        has_uncommitted: bool,
+        (remaining, uncommitted): (u64, u64),
     ) -> &Activity {
         let activity = self.activities.get_or_start(now_ms, group, member_id);
-        activity.observe(now_ms, state, has_uncommitted);
+        activity.observe(now_ms, state, uncommitted > 0);
+        let is_busy = state == MemberState::Busy;
+        activity.backlog.observe(now_ms, is_busy.then_some(remaining));
         activity
     }
 

@@ -14,10 +14,13 @@ use super::inputs::{
 use super::settings::{Handover, Mode};
 use super::snapshot::{DividedView, Loose, MemberId, MemberState, Reading, Snapshot, TopicView, Transit};
 use super::split::obstacle;
+use super::thresholds::part_records;
 use crate::ids::TopicId;
 use crate::slots::SlotSet;
+use in_flight::is_unresponsive;
 
 mod candidates;
+mod in_flight;
 mod slow;
 
 /// A partition, for the planner.
@@ -34,6 +37,8 @@ pub(super) struct Gather<'a> {
     held: BTreeSet<Place>,
     /// Whole partitions that this plan has assigned.
     assigned: BTreeMap<Place, MemberId>,
+    /// Members whose pending slots are with an unresponsive member.
+    kept_waiting: BTreeSet<&'a str>,
 }
 
 impl<'a> Gather<'a> {
@@ -44,6 +49,13 @@ impl<'a> Gather<'a> {
             load.0 = load.0.saturating_add(records);
             load.1 = load.1.saturating_add(items);
         };
+        let mut kept_waiting = BTreeSet::new();
+        for (id, member) in &snapshot.members {
+            let mut sources = member.progress.waits_for.iter();
+            if sources.any(|source| is_unresponsive(snapshot, source)) {
+                kept_waiting.insert(id.as_str());
+            }
+        }
         for partition in snapshot
             .topics
             .values()
@@ -59,10 +71,11 @@ impl<'a> Gather<'a> {
                     for (member, share) in &divided.shares {
                         add(member, share.remaining, 1);
                     }
-                    let coming = divided
-                        .transits
-                        .iter()
-                        .map(|transit| (&transit.target, transit.remaining));
+                    let is_late = |transit: &&Transit| is_unresponsive(snapshot, &transit.source);
+                    let late = divided.transits.iter().filter(is_late);
+                    kept_waiting.extend(late.filter_map(|transit| transit.target.as_deref()));
+                    let coming = divided.transits.iter().filter(|transit| !is_late(transit));
+                    let coming = coming.map(|transit| (&transit.target, transit.remaining));
                     let promised = divided
                         .loose
                         .iter()
@@ -81,6 +94,7 @@ impl<'a> Gather<'a> {
             served: BTreeSet::new(),
             held: BTreeSet::new(),
             assigned: BTreeMap::new(),
+            kept_waiting,
         }
     }
 
@@ -131,15 +145,6 @@ impl<'a> Gather<'a> {
         self.held.contains(&place)
     }
 
-    /// Whether loose slots are about to go to somebody by an earlier decision.
-    pub(super) fn is_promised(&self, loose: &Loose) -> bool {
-        let promised = loose
-            .promised
-            .as_ref()
-            .and_then(|to| self.snapshot.members.get(to));
-        promised.is_some_and(super::snapshot::MemberView::takes)
-    }
-
     fn load(&self, member: &str) -> (u64, u32) {
         self.loads.get(member).copied().unwrap_or_default()
     }
@@ -155,6 +160,7 @@ impl<'a> Gather<'a> {
             .members
             .iter()
             .filter(|(id, member)| member.is_needy() && self.load(id).0 == 0 && !self.served.contains(*id))
+            .filter(|(_, member)| !self.is_in_a_move(member))
             .map(|(id, member)| IdleMember {
                 id: id.clone(),
                 drained: member.state == MemberState::Drained,
@@ -212,6 +218,8 @@ impl<'a> Gather<'a> {
             })
             .collect();
         receivers.sort_by(|a, b| (a.load, a.slots, &a.id).cmp(&(b.load, b.slots, &b.id)));
+        let has_room = sharers(divided) < view.settings.slices_max;
+        self.choose_receivers(&mut receivers, view.settings.handover, has_room);
         receivers.truncate(RECEIVERS_MAX);
         let mut inputs = GrantInputs {
             of: of(topic, view, partition),
@@ -222,7 +230,7 @@ impl<'a> Gather<'a> {
             receivers,
             sharers: sharers(divided),
             slices_max: view.settings.slices_max,
-            split_min_remaining: view.settings.split_min_remaining,
+            split_min_remaining: part_records(self.snapshot, &view.settings, loose.remaining),
         };
         let sides = grant::takers(&inputs).len();
         if sides > 1 {
@@ -258,7 +266,7 @@ impl<'a> Gather<'a> {
                 continue;
             }
             // Shares that cannot be divided are there to be named; they must not crowd out one that can.
-            if obstacle(&candidate).is_some() {
+            if candidate.is_stalled || obstacle(&candidate).is_some() {
                 blocked += 1;
                 if blocked > CANDIDATES_MAX / 2 {
                     continue;

@@ -117,6 +117,10 @@ pub struct Candidate {
     pub returned_ago_ms: Option<u64>,
     /// The owner's rate, records a second.
     pub rate: Option<u64>,
+    /// Microseconds that a record takes the owner. If known, it counts instead of `rate`.
+    pub record_us: Option<u64>,
+    /// Whether the owner is stalled or overdue with a revocation. Any other candidate then comes first.
+    pub is_stalled: bool,
     /// Commits with progress of the owner.
     pub commits: u64,
     /// The usual time between two of them, in milliseconds.
@@ -146,7 +150,7 @@ pub struct Facts {
     pub blind: bool,
 }
 
-/// The settings that a division depends on.
+/// The settings that a division depends on, with the thresholds as adapted to the owner ([`super::Adaptive`]).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DivideRules {
     /// `elastic.mode`.
@@ -190,7 +194,7 @@ pub struct GrantInputs {
     pub sharers: u32,
     /// `elastic.slices.max`, members.
     pub slices_max: u32,
-    /// `elastic.split.min.remaining`, records.
+    /// `elastic.split.min.remaining` as adapted to the group's pace, records.
     pub split_min_remaining: u64,
 }
 

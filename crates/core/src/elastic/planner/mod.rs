@@ -31,6 +31,7 @@
 //! 4. Members without work then get a part of the share with the most records still to be processed ([`Inputs::Divide`]).
 //!    The partition is revoked from the owner, which gets its own part back. Under [`Handover::Seamless`] slots leave by
 //!    *release* instead, unless most records were delivered already, commits are rare or a fence did not open before.
+//!    `thresholds.rs` says from what size on that pays, and `gather/in_flight.rs` how long a stalled member is waited for.
 //! 5. Live members keep their shares. These flow together only after a long quiet ([`Inputs::Fold`], [`Inputs::Plain`]).
 //! 6. One partition changes at most once in a plan.
 //!
@@ -57,6 +58,7 @@ mod slow;
 mod snapshot;
 mod split;
 mod text;
+mod thresholds;
 mod totals;
 
 #[cfg(test)]
@@ -75,10 +77,12 @@ pub use inputs::{
 };
 pub use log::{DecisionLog, Ended, Entry, Noted, Settled};
 pub use plan::{Plan, Uncounted, plan};
-pub use settings::{CommitEvidence, ElasticKeys, ElasticSettings, GroupElasticSettings, Handover, Mode};
+pub use settings::{
+    Adaptive, CommitEvidence, ElasticKeys, ElasticSettings, GroupElasticSettings, Handover, Mode,
+};
 pub use snapshot::{
     Commits, DividedView, Eligibility, Loose, MemberId, MemberState, MemberView, PartitionView, PlainView,
-    Reading, SetAside, ShareCounts, ShareView, SlowRecord, Snapshot, Stuck, TopicView, Transit,
+    Progress, Reading, SetAside, ShareCounts, ShareView, SlowRecord, Snapshot, Stuck, TopicView, Transit,
 };
 pub(super) use text::number;
 pub use totals::{Durations, HANDOVER_BOUNDS_MS, Totals};

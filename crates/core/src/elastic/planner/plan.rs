@@ -7,6 +7,7 @@ use super::inputs::{DivideInputs, Inputs};
 use super::settings::Mode;
 use super::snapshot::{DividedView, Eligibility, MemberId, Reading, Snapshot, TopicView};
 use super::split;
+use super::thresholds::part_records;
 use crate::ids::TopicId;
 
 /// Most questions about whole partitions in one plan.
@@ -92,9 +93,16 @@ impl Planning<'_> {
         }
     }
 
+    /// Returns the split partitions that do not wait for a revocation.
+    fn decidable<'s>(&self, snapshot: &'s Snapshot) -> Vec<(TopicId, &'s TopicView, i32, &'s DividedView)> {
+        divided(snapshot)
+            .filter(|(topic, _, partition, _)| !self.gather.awaits_revocation((*topic, *partition)))
+            .collect()
+    }
+
     /// Slots whose fence does not open go back.
     fn give_back(&mut self, snapshot: &Snapshot) {
-        for (topic, view, partition, divided) in divided(snapshot) {
+        for (topic, view, partition, divided) in self.decidable(snapshot) {
             for transit in &divided.transits {
                 if snapshot.members.contains_key(&transit.source) {
                     let inputs = self.gather.give_back(topic, view, partition, transit);
@@ -106,10 +114,10 @@ impl Planning<'_> {
 
     /// Slots without a holder are given away.
     fn give_away(&mut self, snapshot: &Snapshot) {
-        for (topic, view, partition, divided) in divided(snapshot) {
+        for (topic, view, partition, divided) in self.decidable(snapshot) {
             for loose in &divided.loose {
                 let waits = loose.set_aside.is_some() && self.gather.isolates(view);
-                if waits || self.gather.is_promised(loose) {
+                if waits || self.gather.is_promised(topic, loose) {
                     continue;
                 }
                 let inputs = Inputs::Grant(Box::new(
@@ -125,7 +133,7 @@ impl Planning<'_> {
 
     /// Slow records are left alone with one member each.
     fn isolate(&mut self, snapshot: &Snapshot) {
-        for (topic, view, partition, divided) in divided(snapshot) {
+        for (topic, view, partition, divided) in self.decidable(snapshot) {
             let (place, gather) = ((topic, partition), &self.gather);
             // Who has nothing is not known before the other slots have been given away.
             let mut uncounted = self.plan.uncounted.iter();
@@ -168,7 +176,13 @@ impl Planning<'_> {
             let Some(mut inputs) = self.gather.divide(snapshot) else {
                 return;
             };
-            if let Ok(choice) = split::choose(&inputs) {
+            let mut choice = split::choose(&inputs).ok();
+            if let Some(first) = &choice
+                && self.gather.add_finishing(&mut inputs, first.victim)
+            {
+                choice = split::choose(&inputs).ok();
+            }
+            if let Some(choice) = choice {
                 let sides = choice.served.len() + 1;
                 inputs.victim = self
                     .gather
@@ -217,7 +231,11 @@ impl Planning<'_> {
     /// Quiet partitions flow together, and become plain.
     fn calm_down(&mut self, snapshot: &Snapshot) {
         for (topic, view, partition, divided) in divided(snapshot) {
-            if self.gather.is_held((topic, partition)) {
+            let is_moving = view
+                .partitions
+                .get(&partition)
+                .is_some_and(|one| one.awaits_yield);
+            if is_moving || self.gather.is_held((topic, partition)) {
                 continue;
             }
             if let Some(inputs) = self.gather.fold(topic, view, partition, divided) {
@@ -227,12 +245,11 @@ impl Planning<'_> {
     }
 }
 
-/// All divided partitions of which anything can be decided, in order.
+/// All divided partitions, in order.
 fn divided(snapshot: &Snapshot) -> impl Iterator<Item = (TopicId, &TopicView, i32, &DividedView)> {
     snapshot.topics.iter().flat_map(|(topic, view)| {
         view.partitions
             .iter()
-            .filter(|(_, partition)| !partition.awaits_yield)
             .filter_map(move |(number, partition)| match &partition.reading {
                 Reading::Divided(divided) => Some((*topic, view, *number, divided)),
                 Reading::Plain(_) => None,
@@ -250,7 +267,7 @@ fn useful_members(snapshot: &Snapshot) -> u32 {
             .any(|member| member.topics.contains(topic) && member.eligibility != Eligibility::Yes);
         let whole = blocked || view.excluded.is_some() || view.settings.mode != Mode::Slices;
         for partition in view.partitions.values() {
-            let parts = partition.remaining() / view.settings.split_min_remaining.max(1);
+            let parts = partition.remaining() / part_records(snapshot, &view.settings, partition.remaining());
             let parts = u32::try_from(parts)
                 .unwrap_or(u32::MAX)
                 .min(view.settings.slices_max);

@@ -72,6 +72,19 @@ pub struct ElasticSettings {
     pub watchdog_commit_ms: u64,
     /// `elastic.watchdog.fetch.ms`, milliseconds.
     pub watchdog_fetch_ms: u64,
+    /// Which thresholds the operator has left to the planner.
+    pub adaptive: Adaptive,
+}
+
+/// The thresholds that the planner may adapt to what it measures: those that are set in no scope.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Adaptive {
+    /// `elastic.split.min.remaining`: fewer records are enough if they take long.
+    pub split_records: bool,
+    /// `elastic.steal.min.remaining`: fewer records are enough if they take long.
+    pub steal_records: bool,
+    /// `elastic.steal.min.ms`: more work is needed if a steal costs revocations.
+    pub steal_ms: bool,
 }
 
 /// What a group goes by as a whole.
@@ -126,6 +139,10 @@ impl<'a> ElasticKeys<'a> {
         self.reader(key).count(key)
     }
 
+    fn is_default(&self, key: &str) -> bool {
+        self.reader(key).is_default(key)
+    }
+
     /// `elastic.mode`. That a topic is in queue mode is not a group's to say; it can only be off for the group, which then
     /// does not count.
     pub fn mode(&self) -> Mode {
@@ -172,6 +189,11 @@ impl<'a> ElasticKeys<'a> {
             fence_timeout_ms: self.count("elastic.fence.timeout.ms"),
             watchdog_commit_ms: self.count("elastic.watchdog.commit.ms"),
             watchdog_fetch_ms: self.count("elastic.watchdog.fetch.ms"),
+            adaptive: Adaptive {
+                split_records: self.is_default("elastic.split.min.remaining"),
+                steal_records: self.is_default("elastic.steal.min.remaining"),
+                steal_ms: self.is_default("elastic.steal.min.ms"),
+            },
         }
     }
 }
@@ -251,6 +273,22 @@ mod tests {
         assert_eq!(least(&topic, &none), (20, Mode::Off));
         assert_eq!(least(&topic, &group), (30, Mode::Slices));
         assert_eq!(least(&none, &group), (30, Mode::Slices));
+    }
+
+    #[test]
+    fn a_threshold_that_is_set_to_its_default_in_any_scope_is_not_adapted() {
+        let (none, set) = (Values::new(), values(&[("elastic.split.min.remaining", "1000")]));
+        for scope in 0..=5 {
+            let of = |number| if number == scope { &set } else { &none };
+            let layers = Layers {
+                broker: of(1),
+                cluster: of(2),
+                fixed: of(3),
+            };
+            let adaptive = ElasticKeys::new(of(4), of(5), layers).all().adaptive;
+            assert_eq!(adaptive.split_records, scope == 0, "scope {scope}");
+            assert!(adaptive.steal_records && adaptive.steal_ms);
+        }
     }
 
     #[test]

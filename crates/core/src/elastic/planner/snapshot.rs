@@ -26,6 +26,8 @@ pub struct Snapshot {
     pub balanced_ms: Option<u64>,
     /// Whole partitions are dealt by number alone: the members chose a plan in which they belong together.
     pub dealt_by_number: bool,
+    /// How long a move by revocation usually takes in this group, in milliseconds; none: not measured yet.
+    pub handover_ms: Option<u64>,
     /// The members.
     pub members: BTreeMap<MemberId, MemberView>,
     /// The topics that any of them subscribes to, or that the group has unread records of.
@@ -73,6 +75,21 @@ pub struct Commits {
     pub interval_ms: Option<u64>,
 }
 
+/// How a member gets on with its records and with moves.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Progress {
+    /// Microseconds that a record takes it, as last measured while it had a backlog.
+    pub record_us: Option<u64>,
+    /// Whether it still has that backlog.
+    pub is_behind: bool,
+    /// Whether it has records in work and has missed its usual commits.
+    pub is_stalled: bool,
+    /// Since when it has been asked to revoke a partition so that slots can move.
+    pub revoking_since_ms: Option<u64>,
+    /// The members that have to revoke before it gets its pending slots.
+    pub waits_for: BTreeSet<MemberId>,
+}
+
 /// One member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberView {
@@ -92,6 +109,8 @@ pub struct MemberView {
     pub commits: Commits,
     /// When it was first handed a record that it has not committed; none: there is no such record.
     pub uncommitted_ms: Option<u64>,
+    /// How it gets on.
+    pub progress: Progress,
 }
 
 /// One topic, in the eyes of the group.

@@ -13,6 +13,7 @@ use super::cut::{Side, Weights, deal};
 use super::decision::{Change, How, Kind, Move, Outcome, PassedOver, ShareChange, Why, WhyNot};
 use super::inputs::{Candidate, DivideInputs, IdleMember};
 use super::settings::{Handover, Mode};
+use super::thresholds::work_ms;
 use crate::slots::SlotSet;
 
 /// A slot that has so many times the records of all others, and is left alone with its owner, is called a hot key.
@@ -49,7 +50,7 @@ pub(super) fn choose(inputs: &DivideInputs) -> Result<Choice, (WhyNot, Option<us
             let why_not = why_not.or_else(|| fits(candidate, needy, has, new_sharer, inputs, &served));
             if let Some(why_not) = why_not {
                 refused = refused.or(Some((number, why_not)));
-            } else if best.is_none_or(|best| larger_part(inputs, &served, number, best)) {
+            } else if best.is_none_or(|best| is_better(inputs, &served, number, best)) {
                 best = Some(number);
             }
         }
@@ -60,7 +61,14 @@ pub(super) fn choose(inputs: &DivideInputs) -> Result<Choice, (WhyNot, Option<us
     }
     let chosen =
         (0..inputs.candidates.len()).filter(|number| served.get(*number).is_some_and(|s| !s.is_empty()));
-    let victim = chosen.max_by_key(|number| (remaining(inputs, *number), Reverse(*number)));
+    let rank = |number: usize| {
+        (
+            responds(inputs, number),
+            remaining(inputs, number),
+            Reverse(number),
+        )
+    };
+    let victim = chosen.max_by_key(|number| rank(*number));
     let Some(victim) = victim else {
         // The largest share in the way is what people want to hear about.
         return Err(match refusals.into_iter().min_by_key(|(number, _)| *number) {
@@ -169,7 +177,7 @@ fn passed_over(inputs: &DivideInputs, choice: &Choice) -> Vec<PassedOver> {
         Some(PassedOver {
             of: candidate.of.clone(),
             owner: candidate.owner.clone(),
-            why_not: obstacle(candidate)?,
+            why_not: obstacle(candidate).or_else(|| candidate.is_stalled.then_some(WhyNot::NeverCommits))?,
         })
     });
     passed.collect()
@@ -189,12 +197,20 @@ fn taker(candidate: &Candidate, needy: usize) -> Option<bool> {
     Some(found.1)
 }
 
-/// Whether the parts of the first are larger than those of the second.
-fn larger_part(inputs: &DivideInputs, served: &[Vec<usize>], first: usize, second: usize) -> bool {
+fn responds(inputs: &DivideInputs, number: usize) -> bool {
+    let candidate = inputs.candidates.get(number);
+    candidate.is_some_and(|candidate| !candidate.is_stalled)
+}
+
+/// Returns whether the first is the better one to split: only its owner responds, or else its parts are larger.
+fn is_better(inputs: &DivideInputs, served: &[Vec<usize>], first: usize, second: usize) -> bool {
     let parts = |number: usize| served.get(number).map_or(1, |served| served.len() as u128 + 1);
     let records = |number: usize| u128::from(remaining(inputs, number));
     let compared = (records(first) * parts(second)).cmp(&(records(second) * parts(first)));
-    compared == Ordering::Greater
+    responds(inputs, first)
+        .cmp(&responds(inputs, second))
+        .then(compared)
+        == Ordering::Greater
 }
 
 /// What stands in the way of dividing this share at all.
@@ -283,14 +299,12 @@ fn fits(
             needed,
         });
     }
-    if let (true, Some(rate)) = (needy.drained, candidate.rate.filter(|rate| *rate > 0)) {
-        let left_ms = part.saturating_mul(1000) / rate;
-        if left_ms < rules.steal_min_ms {
-            return Some(WhyNot::FinishingSoon {
-                left_ms,
-                needed_ms: rules.steal_min_ms,
-            });
-        }
+    let left_ms = work_ms(part, candidate.record_us, candidate.rate);
+    if let Some(left_ms) = left_ms.filter(|ms| needy.drained && *ms < rules.steal_min_ms) {
+        return Some(WhyNot::FinishingSoon {
+            left_ms,
+            needed_ms: rules.steal_min_ms,
+        });
     }
     let number = inputs.candidates.iter().position(|other| other == candidate);
     let given = number.and_then(|number| served.get(number)).into_iter().flatten();
@@ -341,8 +355,7 @@ fn is_mostly_handed_out(candidate: &Candidate, served: usize) -> bool {
 /// How long the fence will take to open, in milliseconds: what was handed out has to be processed, and committed as often as
 /// the evidence asks for. What is not known takes no time: then it is tried.
 fn fence_ms(candidate: &Candidate) -> u64 {
-    let rate = candidate.rate.filter(|rate| *rate > 0);
-    let work_ms = rate.map_or(0, |rate| candidate.handed_out.saturating_mul(1000) / rate);
+    let work_ms = work_ms(candidate.handed_out, candidate.record_us, candidate.rate).unwrap_or(0);
     let interval_ms = candidate.commit_interval_ms.unwrap_or(0);
     work_ms.saturating_add(interval_ms.saturating_mul(candidate.rules.evidence.commits()))
 }

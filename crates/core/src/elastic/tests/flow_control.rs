@@ -176,7 +176,8 @@ fn after_a_fence_that_did_not_open_the_share_is_taken_away_and_given_back_once()
         world.work("a", 1_000);
         world.live(1);
     }
-    world.work("b", 20_000);
+    // Too little is left of b's slice to serve the newcomer instead.
+    world.work("b", 49_500);
     let start = world.position("a");
     let (at, _) = world.take_all(start);
     world.join("c");

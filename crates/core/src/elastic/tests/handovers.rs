@@ -10,7 +10,8 @@ impl World {
     fn after_a_fence_that_stayed_shut() -> Self {
         let mut world = Self::with_backlog(&["a", "b"], 100_000);
         world.live(8);
-        world.work("b", 40_000);
+        // Too little is left of b's slice to serve the newcomer instead.
+        world.work("b", 49_500);
         world.hold("a", 5_000);
         world.join("c");
         world.live(32);

@@ -20,7 +20,9 @@ mod placements;
 mod planning;
 mod revoke;
 mod sharers;
+mod slow_jobs;
 mod slow_records;
+mod stalls;
 mod stateful_groups;
 
 use super::Change;

@@ -13,6 +13,11 @@ use crate::elastic::planner::settings::{CommitEvidence, Handover, Mode};
 use crate::elastic::planner::snapshot::SlowRecord;
 use crate::ids::TopicId;
 
+/// Flags of a candidate: it is unsplit; its owner is stalled; its time per record follows.
+const PLAIN: u8 = 1;
+const STALLED: u8 = 2;
+const TIMED: u8 = 4;
+
 pub(super) fn put(w: &mut Writer, inputs: &Inputs) {
     match inputs {
         Inputs::Divide(inputs) => {
@@ -114,7 +119,12 @@ fn get_divide(r: &mut Reader<'_>) -> Read<DivideInputs> {
 fn put_candidate(w: &mut Writer, candidate: &Candidate) {
     put_partition(w, &candidate.of);
     w.name(&candidate.owner);
-    w.e.bool(candidate.plain);
+    let flag = |flag: u8, is_set: bool| if is_set { flag } else { 0 };
+    let is_timed = candidate.record_us.is_some();
+    w.e.u8(flag(PLAIN, candidate.plain) | flag(STALLED, candidate.is_stalled) | flag(TIMED, is_timed));
+    if let Some(record_us) = candidate.record_us {
+        w.e.uvar(record_us);
+    }
     w.e.uvar(candidate.remaining);
     w.e.uvar(candidate.handed_out);
     w.e.uvar(u64::from(candidate.slots));
@@ -143,7 +153,11 @@ fn put_candidate(w: &mut Writer, candidate: &Candidate) {
 fn get_candidate(r: &mut Reader<'_>) -> Read<Candidate> {
     let of = get_partition(r)?;
     let owner = r.name()?;
-    let plain = r.d.bool()?;
+    let flags = r.d.u8()?;
+    if flags & !(PLAIN | STALLED | TIMED) != 0 {
+        return Err(r.unknown("the flags of a candidate", flags));
+    }
+    let record_us = (flags & TIMED != 0).then(|| r.d.uvar()).transpose()?;
     let (remaining, handed_out, slots) = (r.d.uvar()?, r.d.uvar()?, r.u32()?);
     let (hottest, precision) = (r.opt(get_hottest)?, get_precision(r)?);
     let takers = r.list(|r| Ok((r.u16()?, r.d.bool()?)))?;
@@ -154,7 +168,9 @@ fn get_candidate(r: &mut Reader<'_>) -> Read<Candidate> {
     Ok(Candidate {
         of,
         owner,
-        plain,
+        plain: flags & PLAIN != 0,
+        is_stalled: flags & STALLED != 0,
+        record_us,
         remaining,
         handed_out,
         slots,

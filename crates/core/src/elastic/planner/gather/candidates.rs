@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use super::{
     BALANCE_ITEMS_MAX, BALANCE_MEMBERS_MAX, BTreeMap, BTreeSet, BalanceInputs, Candidate, Gather, IdleMember,
-    Item, ItemTopic, Load, Place, Snapshot, TopicId, of, sharers,
+    Item, ItemTopic, Load, Place, Snapshot, TopicId, is_unresponsive, of, sharers,
 };
 use crate::elastic::planner::counts::{Precision, SlotCounts};
 use crate::elastic::planner::cut::{Hottest, weigh};
@@ -13,6 +13,7 @@ use crate::elastic::planner::plan::Uncounted;
 use crate::elastic::planner::settings::{ElasticSettings, Mode};
 use crate::elastic::planner::snapshot::{Eligibility, MemberId, MemberState, Reading, ShareView, TopicView};
 use crate::elastic::planner::split::{choose, obstacle};
+use crate::elastic::planner::thresholds::Thresholds;
 use crate::slots::SlotSet;
 
 /// Something that one member holds: a share, or a plain partition.
@@ -84,10 +85,11 @@ impl<'a> Gather<'a> {
             if more == 0 {
                 return false;
             }
-            let at_most = Candidate {
+            let at_most = Holding {
                 remaining: holding.remaining.saturating_add(more),
-                ..self.candidate(holding, &refused.needy)
+                ..*holding
             };
+            let at_most = self.candidate(&at_most, &refused.needy);
             let inputs = DivideInputs {
                 paused: refused.paused,
                 needy: refused.needy.clone(),
@@ -112,16 +114,25 @@ impl<'a> Gather<'a> {
         let owner = self.snapshot.members.get(holding.owner);
         let mut in_transit = partition.is_some_and(|partition| partition.awaits_yield);
         let (mut has, mut now_sharing) = (BTreeSet::from([holding.owner]), 1);
-        if let Some(Reading::Divided(divided)) = partition.map(|partition| &partition.reading) {
+        let settings = &holding.view.settings;
+        if let Some(view) = partition
+            && let Reading::Divided(divided) = &view.reading
+        {
             has.extend(divided.shares.keys());
-            in_transit |= !divided.transits.is_empty() || divided.has_loose();
+            let place = (holding.topic, holding.partition);
+            in_transit = self.is_in_transit(place, settings.handover, (view, divided), holding.owner);
             now_sharing = sharers(divided);
         }
         let subscribes = |needy: &IdleMember| {
             let member = self.snapshot.members.get(&needy.id);
             needy.id != *holding.owner && member.is_some_and(|member| member.topics.contains(&holding.topic))
         };
-        let takers = needy.iter().enumerate().filter(|(_, needy)| subscribes(needy));
+        let is_stalled = is_unresponsive(self.snapshot, holding.owner);
+        // Waiting for a second stalled member gains nothing.
+        let gains = |needy: &IdleMember| !is_stalled || in_transit || !self.is_kept_waiting(&needy.id);
+        let takers = needy.iter().enumerate();
+        let takers = takers.filter(|(_, needy)| subscribes(needy) && gains(needy));
+        let size = (holding.remaining, holding.share.is_none());
         let (hottest, precision) = self.hottest(holding);
         let commits = owner.map(|owner| owner.commits).unwrap_or_default();
         let uncommitted = owner.and_then(|owner| owner.uncommitted_ms);
@@ -148,10 +159,12 @@ impl<'a> Gather<'a> {
                 .and_then(|share| share.returned_ms)
                 .map(|since| self.age(since)),
             rate: owner.and_then(|owner| owner.rate),
+            record_us: owner.and_then(|owner| owner.progress.record_us),
+            is_stalled,
             commits: commits.seen,
             commit_interval_ms: commits.interval_ms,
             uncommitted_for_ms: uncommitted.map(|since| self.age(commits.last_ms.unwrap_or(0).max(since))),
-            rules: rules(&holding.view.settings),
+            rules: rules(settings, Thresholds::of(self.snapshot, settings, owner, size)),
         }
     }
 
@@ -351,14 +364,14 @@ struct PlainItem<'a> {
     remaining: u64,
 }
 
-fn rules(settings: &ElasticSettings) -> DivideRules {
+fn rules(settings: &ElasticSettings, thresholds: Thresholds) -> DivideRules {
     DivideRules {
         mode: settings.mode,
         evidence: settings.evidence,
         handover: settings.handover,
-        split_min_remaining: settings.split_min_remaining,
-        steal_min_remaining: settings.steal_min_remaining,
-        steal_min_ms: settings.steal_min_ms,
+        split_min_remaining: thresholds.split_records,
+        steal_min_remaining: thresholds.steal_records,
+        steal_min_ms: thresholds.steal_ms,
         cooldown_ms: settings.split_cooldown_ms,
         fence_timeout_ms: settings.fence_timeout_ms,
         watchdog_commit_ms: settings.watchdog_commit_ms,

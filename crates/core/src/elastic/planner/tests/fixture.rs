@@ -116,6 +116,7 @@ impl World {
                 interval_ms: Some(1000),
             },
             uncommitted_ms: None,
+            progress: Progress::default(),
         };
         self.snapshot.members.insert(id.into(), member);
     }

@@ -8,5 +8,7 @@ mod fixture;
 mod log;
 mod merge;
 mod obstacles;
+mod revocations;
+mod slow_jobs;
 mod storm;
 mod world;

@@ -1,0 +1,163 @@
+//! Moves that are in flight, and members that hold them up.
+//!
+//! The planner waits for a move while its source responds. A source that is stalled, or has not revoked in time,
+//! holds up only its own slots: the receiver is served from another member, and keeps its pending grant.
+
+use super::{Gather, Place};
+use crate::elastic::planner::inputs::{DivideInputs, IdleMember, NEEDY_MAX, Receiver};
+use crate::elastic::planner::settings::Handover;
+use crate::elastic::planner::snapshot::{
+    DividedView, Loose, MemberId, MemberState, MemberView, PartitionView, Reading, Snapshot,
+};
+use crate::elastic::planner::thresholds::{handover_ms, is_finishing};
+use crate::ids::TopicId;
+use crate::limits::SLOW_STILL_MS_MIN;
+
+/// Returns whether a member is stalled, or is overdue with a revocation.
+pub(super) fn is_unresponsive(snapshot: &Snapshot, member_id: &str) -> bool {
+    snapshot.members.get(member_id).is_some_and(|member| {
+        let patience_ms = handover_ms(snapshot, member).saturating_add(SLOW_STILL_MS_MIN);
+        let is_overdue = |since_ms| snapshot.now.mono_ms.saturating_sub(since_ms) >= patience_ms;
+        member.progress.is_stalled || member.progress.revoking_since_ms.is_some_and(is_overdue)
+    })
+}
+
+impl<'a> Gather<'a> {
+    /// Returns whether decisions about a split partition wait for a revocation that is still expected.
+    pub(crate) fn awaits_revocation(&self, (topic, partition): Place) -> bool {
+        let topic = self.snapshot.topics.get(&topic);
+        let Some(view) = topic.and_then(|topic| topic.partitions.get(&partition)) else {
+            return false;
+        };
+        let mut revoking = self.revoking(view).peekable();
+        let is_unknown = revoking.peek().is_none();
+        view.awaits_yield && (is_unknown || revoking.any(|id| !is_unresponsive(self.snapshot, id)))
+    }
+
+    /// Returns whether a member is about to revoke a partition, or to get slots that a responsive member revokes.
+    pub(super) fn is_in_a_move(&self, member: &MemberView) -> bool {
+        let mut sources = member.progress.waits_for.iter();
+        member.progress.revoking_since_ms.is_some() || sources.any(|id| !is_unresponsive(self.snapshot, id))
+    }
+
+    /// Returns whether slots for a member are with an unresponsive one.
+    pub(super) fn is_kept_waiting(&self, member_id: &str) -> bool {
+        self.kept_waiting.contains(member_id)
+    }
+
+    /// Returns whether moves in flight keep the slice of `owner` from being split.
+    pub(super) fn is_in_transit(
+        &self,
+        place: Place,
+        handover: Handover,
+        (view, divided): (&PartitionView, &DividedView),
+        owner: &MemberId,
+    ) -> bool {
+        let member = self.snapshot.members.get(owner);
+        let mut involved = member.is_some_and(|member| self.is_in_a_move(member));
+        let mut waits = self.awaits_revocation(place);
+        for transit in &divided.transits {
+            let is_expected = !is_unresponsive(self.snapshot, &transit.source);
+            involved |= transit.source == *owner || (is_expected && transit.target.as_ref() == Some(owner));
+            waits |= is_expected;
+        }
+        for loose in divided.loose.iter().filter(|loose| loose.set_aside.is_none()) {
+            involved |= loose.promised.as_ref().is_none_or(|to| to == owner);
+            waits = true;
+        }
+        if involved || !waits {
+            return involved;
+        }
+        // Revocations are independent of each other, and need not take turns. But a much smaller slice is not split
+        // only because a large one is in a move.
+        let is_explained = !view.awaits_yield || self.revoking(view).next().is_some();
+        let shares = divided.shares.values().map(|share| share.remaining);
+        let largest = shares
+            .chain(divided.loose.iter().map(|loose| loose.remaining))
+            .max();
+        let own = divided.shares.get(owner).map_or(0, |share| share.remaining);
+        handover == Handover::Seamless || !is_explained || own < largest.unwrap_or(0) / 2
+    }
+
+    /// Returns whether loose slots are about to go to a member by an earlier decision.
+    pub(crate) fn is_promised(&self, topic: TopicId, loose: &Loose) -> bool {
+        let members = &self.snapshot.members;
+        let Some(to) = loose.promised.as_ref() else {
+            return false;
+        };
+        let is_better = |(id, member): (&MemberId, &MemberView)| {
+            member.takes() && member.may_share(topic) && !is_unresponsive(self.snapshot, id)
+        };
+        members.get(to).is_some_and(MemberView::takes)
+            && !(is_unresponsive(self.snapshot, to) && members.iter().any(is_better))
+    }
+
+    /// Drops the receivers of unowned slots that are unresponsive or would cost a needless revocation. `receivers`
+    /// has the least loaded first; `has_room` says whether the partition may get one more sharer.
+    pub(super) fn choose_receivers(&self, receivers: &mut Vec<Receiver>, handover: Handover, has_room: bool) {
+        let responds = |receiver: &Receiver| !is_unresponsive(self.snapshot, &receiver.id);
+        if receivers
+            .iter()
+            .any(|one| responds(one) && (has_room || one.slots > 0))
+        {
+            receivers.retain(responds);
+        }
+        if handover == Handover::Revoke {
+            // At most one member is interrupted in its work, and only if no other has less to do.
+            let first = receivers.iter().find(|one| has_room || one.slots > 0);
+            let first = first.map(|one| one.id.clone());
+            receivers.retain(|one| one.slots == 0 || one.load == 0 || Some(&one.id) == first.as_ref());
+        }
+    }
+
+    /// Adds the sharers that will be done before slots could reach them to the receivers of a revocation, so that
+    /// each does not cause another one. Returns whether there are any.
+    pub(crate) fn add_finishing(&self, inputs: &mut DivideInputs, victim: usize) -> bool {
+        let victim = inputs.candidates.get_mut(victim);
+        let Some(victim) = victim.filter(|victim| victim.rules.handover == Handover::Revoke) else {
+            return false;
+        };
+        let topic = self.snapshot.topics.get(&victim.of.topic);
+        let view = topic.and_then(|topic| topic.partitions.get(&victim.of.partition));
+        let finishes = |id: &&MemberId| {
+            let is_free = |member: &MemberView| !self.is_in_a_move(member) && !member.progress.is_stalled;
+            let member = self.snapshot.members.get(*id);
+            let member = member.filter(|member| member.state == MemberState::Busy && is_free(member));
+            **id != victim.owner
+                && !self.served.contains(*id)
+                && member.is_some_and(|member| is_finishing(self.snapshot, member, self.load(id).0))
+        };
+        let before = inputs.needy.len();
+        let finishing = view.into_iter().flat_map(holders).filter(finishes);
+        for id in finishing
+            .take(NEEDY_MAX.saturating_sub(before))
+            .collect::<Vec<_>>()
+        {
+            victim.takers.push((inputs.needy.len() as u16, false));
+            inputs.needy.push(IdleMember {
+                id: id.clone(),
+                drained: true,
+                for_ms: 0,
+            });
+        }
+        inputs.needy.len() > before
+    }
+
+    /// Iterates over the holders of slices of a partition that have been asked to revoke.
+    fn revoking<'v>(&self, view: &'v PartitionView) -> impl Iterator<Item = &'v MemberId> + use<'a, 'v> {
+        let members = &self.snapshot.members;
+        holders(view).filter(move |id| {
+            let member = members.get(*id);
+            member.is_some_and(|member| member.progress.revoking_since_ms.is_some())
+        })
+    }
+}
+
+/// Iterates over the members that hold a slice of a partition.
+fn holders(view: &PartitionView) -> impl Iterator<Item = &MemberId> {
+    let divided = match &view.reading {
+        Reading::Divided(divided) => Some(divided),
+        Reading::Plain(_) => None,
+    };
+    divided.into_iter().flat_map(|divided| divided.shares.keys())
+}

@@ -1,0 +1,119 @@
+//! The thresholds of a split as they apply to one owner: lower for slow records, higher for a costly revocation.
+//!
+//! Only thresholds that the operator has not set are adapted ([`super::Adaptive`]). A decision records the adapted
+//! values, so its replay does not depend on this file.
+
+use super::settings::{ElasticSettings, Handover};
+use super::snapshot::{MemberView, Snapshot};
+use crate::limits::{HANDOVER_ASSUMED_MS, HANDOVER_COUNTED_MS_MAX, SPLIT_FIRST_WORK_MS, SPLIT_WORK_MS};
+
+/// One record is in work, and two can be shared.
+const RECORDS_MIN: u64 = 3;
+
+/// What a slice or an unsplit partition must have to be split.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Thresholds {
+    /// Records for each idle member.
+    pub(super) split_records: u64,
+    /// Records for each member that has drained its own slices.
+    pub(super) steal_records: u64,
+    /// Milliseconds of work for each such member.
+    pub(super) steal_ms: u64,
+}
+
+impl Thresholds {
+    /// Returns the thresholds for `remaining` records of one owner.
+    pub(super) fn of(
+        snapshot: &Snapshot,
+        settings: &ElasticSettings,
+        owner: Option<&MemberView>,
+        (remaining, is_unsplit): (u64, bool),
+    ) -> Self {
+        let mut thresholds = Self {
+            split_records: settings.split_min_remaining,
+            steal_records: settings.steal_min_remaining,
+            steal_ms: settings.steal_min_ms,
+        };
+        let Some(owner) = owner else {
+            return thresholds;
+        };
+        let (adaptive, unseen_ms) = (settings.adaptive, unseen_ms(snapshot, owner));
+        if let Some(record_us) = owner.progress.record_us.filter(|_| owner.progress.is_behind) {
+            let whole_ms = match is_unsplit {
+                // A member whose commits trail its work by an interval has no backlog.
+                true => SPLIT_FIRST_WORK_MS.saturating_add(owner.commits.interval_ms.unwrap_or(0)),
+                false => SPLIT_WORK_MS,
+            };
+            let records = by_time(record_us, remaining, whole_ms.saturating_add(unseen_ms));
+            if adaptive.split_records {
+                thresholds.split_records = thresholds.split_records.min(records);
+            }
+            if adaptive.steal_records && (adaptive.split_records || !is_unsplit) {
+                thresholds.steal_records = thresholds.steal_records.min(records.max(2));
+            }
+        }
+        if adaptive.steal_ms && settings.handover == Handover::Revoke {
+            // The receiver takes half of the work, which must outlast the revocations. Each further receiver adds
+            // only its own.
+            let cost_ms = handover_ms(snapshot, owner);
+            let first_ms = cost_ms.saturating_mul(2).saturating_add(unseen_ms);
+            let pays = owner_work_ms(owner, remaining).is_some_and(|ms| ms >= first_ms);
+            thresholds.steal_ms = thresholds.steal_ms.max(if pays { cost_ms } else { first_ms });
+        }
+        thresholds
+    }
+}
+
+/// Returns the fewest of `remaining` records that are worth one more member, at the group's median pace.
+pub(super) fn part_records(snapshot: &Snapshot, settings: &ElasticSettings, remaining: u64) -> u64 {
+    let measured = snapshot.members.values();
+    let mut measured: Vec<u64> = measured.filter_map(|member| member.progress.record_us).collect();
+    measured.sort_unstable();
+    let median = measured.get(measured.len() / 2);
+    let adapted = median.filter(|_| settings.adaptive.split_records);
+    let adapted = adapted.map_or(u64::MAX, |us| by_time(*us, remaining, SPLIT_WORK_MS));
+    settings.split_min_remaining.min(adapted).max(1)
+}
+
+/// Returns how many milliseconds a move by revocation takes. The member first finishes the record that it works on.
+pub(super) fn handover_ms(snapshot: &Snapshot, member: &MemberView) -> u64 {
+    let measured_ms = snapshot.handover_ms.unwrap_or(HANDOVER_ASSUMED_MS);
+    let record_ms = member.progress.record_us.unwrap_or(0) / 1_000;
+    measured_ms.min(HANDOVER_COUNTED_MS_MAX).max(record_ms)
+}
+
+/// Returns whether a member with `load` records will be done before slots could reach it.
+pub(super) fn is_finishing(snapshot: &Snapshot, member: &MemberView, load: u64) -> bool {
+    let soon_ms = handover_ms(snapshot, member).saturating_add(unseen_ms(snapshot, member));
+    owner_work_ms(member, load).is_some_and(|ms| ms <= soon_ms)
+}
+
+/// Returns the milliseconds that `records` take, by the time per record or else by the rate in records a second.
+pub(super) fn work_ms(records: u64, record_us: Option<u64>, rate: Option<u64>) -> Option<u64> {
+    match record_us {
+        Some(record_us) => Some(records.saturating_mul(record_us) / 1_000),
+        None => records.saturating_mul(1_000).checked_div(rate?),
+    }
+}
+
+fn owner_work_ms(member: &MemberView, records: u64) -> Option<u64> {
+    work_ms(records, member.progress.record_us, member.rate)
+}
+
+/// Returns the milliseconds of work that a member has probably done since its last commit.
+fn unseen_ms(snapshot: &Snapshot, member: &MemberView) -> u64 {
+    let since_ms = member.commits.last_ms.unwrap_or(0).max(member.since_ms);
+    let age_ms = snapshot.now.mono_ms.saturating_sub(since_ms);
+    age_ms.min(member.commits.interval_ms.unwrap_or(0))
+}
+
+/// Returns the threshold in records that asks for `whole_ms` of work in all, and [`SPLIT_WORK_MS`] for each part.
+fn by_time(record_us: u64, remaining: u64, whole_ms: u64) -> u64 {
+    let records = |ms: u64| ms.saturating_mul(1_000).div_ceil(record_us.max(1));
+    let whole = records(whole_ms).max(RECORDS_MIN);
+    if remaining < whole {
+        whole
+    } else {
+        records(SPLIT_WORK_MS)
+    }
+}
