@@ -46,7 +46,7 @@ impl Contender {
 pub(crate) struct Places {
     /// Anabranch's binary.
     pub(crate) binary: PathBuf,
-    /// Folder with Kafka's jars.
+    /// Folder with Kafka's jars; empty if the run starts no Java.
     pub(crate) jars: PathBuf,
     /// Folder for data and logs, on the disk that is measured.
     pub(crate) work: PathBuf,

@@ -21,7 +21,7 @@ mod run;
 mod table;
 
 use anyhow::{Context, Result, bail};
-use broker::Places;
+use broker::{Contender, Places};
 use case::Scale;
 use clap::{Args, Parser, Subcommand};
 use report::Round;
@@ -65,6 +65,9 @@ struct RunArgs {
     /// Only these contenders: durable, relaxed, K0, K1
     #[arg(long, value_delimiter = ',')]
     who: Vec<String>,
+    /// The handovers with which E2 is measured
+    #[arg(long, value_delimiter = ',', default_value = "revoke,seamless")]
+    handover: Vec<elastic::Handover>,
     /// Rounds, instead of the scale's own number
     #[arg(long)]
     rounds: Option<u32>,
@@ -157,9 +160,14 @@ fn run(args: &RunArgs) -> Result<()> {
     scale.warm_up_seconds = args.warm_up_seconds.unwrap_or(scale.warm_up_seconds);
     scale.catch_up_gb = args.catch_up_gb.unwrap_or(scale.catch_up_gb);
     scale.restart_gb = args.restart_gb.unwrap_or(scale.restart_gb);
+    let runs_kafka = |one: &Contender| one.is_kafka() && table::wanted(&args.who, one.name());
+    let needs_java = Contender::ALL.iter().any(runs_kafka) || table::wanted(&args.only, "P6");
     let places = Places {
         binary,
-        jars: broker::kafka_jars(bench)?,
+        jars: match needs_java {
+            true => broker::kafka_jars(bench)?,
+            false => PathBuf::new(),
+        },
         work,
         kafka_threads: args.kafka_threads,
         kafka_heap: args.kafka_heap.clone(),
@@ -180,6 +188,7 @@ fn run(args: &RunArgs) -> Result<()> {
             false => args.only.clone(),
         },
         who: args.who.clone(),
+        handovers: args.handover.clone(),
     }
     .run();
     let kept = keep(args, results, &rounds, &profile);

@@ -25,6 +25,8 @@ pub(crate) struct Plan {
     pub(crate) only: Vec<String>,
     /// Names of the contenders; all if empty.
     pub(crate) who: Vec<String>,
+    /// The handovers with which E2 is measured.
+    pub(crate) handovers: Vec<elastic::Handover>,
 }
 
 impl Plan {
@@ -104,6 +106,7 @@ impl Plan {
                 contender,
                 places: &self.places,
                 quick: self.quick,
+                handovers: &self.handovers,
             };
             elastic::run(stage, &|id| wanted(&self.only, id), numbers)?;
         }

@@ -6,7 +6,7 @@ use super::backlog::{Backlog, Keys};
 use super::crew::{Crew, Job, Protocol};
 use super::join::{COMMIT_INTERVAL, COST};
 use super::verdict::check;
-use super::{Site, Stage, insert_times};
+use super::{Handover, Site, Stage, insert_times};
 use crate::case::Numbers;
 use anyhow::Result;
 use std::thread;
@@ -46,9 +46,16 @@ struct Gap {
 
 pub(super) fn gaps(stage: Stage<'_>, numbers: &mut Numbers, cpu: &mut f64) -> Result<()> {
     let changes = if stage.quick { 6 } else { 12 };
-    for protocol in [Protocol::Consumer, Protocol::Eager] {
-        let churn = churn(stage, protocol, Some(COMMIT_INTERVAL), changes, cpu)?;
-        let name = format!("e5_{}", protocol.word());
+    let mut runs = vec![
+        (Protocol::Consumer, Handover::Revoke),
+        (Protocol::Eager, Handover::Revoke),
+    ];
+    if !stage.contender.is_kafka() {
+        runs.push((Protocol::Consumer, Handover::Seamless));
+    }
+    for (protocol, handover) in runs {
+        let churn = churn(stage, (protocol, handover), Some(COMMIT_INTERVAL), changes, cpu)?;
+        let name = format!("e5{}_{}", handover.infix(), protocol.word());
         if !stage.contender.is_kafka() {
             let unaffected = churn.gaps.iter().filter(|gap| gap.unaffected).map(|gap| gap.ms);
             insert_times(numbers, &format!("{name}.unaffected"), unaffected.collect());
@@ -64,7 +71,13 @@ pub(super) fn gaps(stage: Stage<'_>, numbers: &mut Numbers, cpu: &mut f64) -> Re
 pub(super) fn duplicates(stage: Stage<'_>, numbers: &mut Numbers, cpu: &mut f64) -> Result<()> {
     let changes = if stage.quick { 2 } else { 6 };
     for (name, commits) in [("e11_auto_5s", Some(AUTO_COMMIT)), ("e11_manual", None)] {
-        let churn = churn(stage, Protocol::Consumer, commits, changes, cpu)?;
+        let churn = churn(
+            stage,
+            (Protocol::Consumer, Handover::Revoke),
+            commits,
+            changes,
+            cpu,
+        )?;
         numbers.insert(format!("{name}.again"), churn.again as f64);
         numbers.insert(format!("{name}.order_breaks"), churn.order_breaks as f64);
     }
@@ -73,7 +86,7 @@ pub(super) fn duplicates(stage: Stage<'_>, numbers: &mut Numbers, cpu: &mut f64)
 
 fn churn(
     stage: Stage<'_>,
-    protocol: Protocol,
+    (protocol, handover): (Protocol, Handover),
     commit_interval: Option<Duration>,
     changes: u32,
     cpu: &mut f64,
@@ -92,7 +105,7 @@ fn churn(
         partitions,
         ..Backlog::new(u32::try_from(seconds.as_secs())? * a_second, Keys::Uniform)
     };
-    let written = site.topic("e5", backlog)?;
+    let written = site.topic_under(handover, "e5", backlog)?;
     let mut crew = Crew::new(Job {
         address: site.address().into(),
         group: "e5".into(),

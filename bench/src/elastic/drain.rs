@@ -4,11 +4,12 @@
 //! All members start at once on a group that has never read the topic, so a division has to wait for the first member's
 //! first commits. Time counts from the first record begun to the last one done.
 
+use super::api::decisions;
 use super::backlog::{Backlog, Keys};
 use super::crew::{Crew, Job, Protocol};
 use super::join::{COMMIT_INTERVAL, COST};
 use super::verdict::{Delivery, Verdict, check};
-use super::{Site, Stage, share};
+use super::{Handover, Site, Stage, share};
 use crate::case::Numbers;
 use crate::say;
 use anyhow::{Result, ensure};
@@ -35,25 +36,28 @@ pub(super) fn run(stage: Stage<'_>, numbers: &mut Numbers, cpu: &mut f64) -> Res
     if stage.contender.is_kafka() {
         return kafka(stage, numbers, cpu);
     }
-    let alone = drain(stage, Keys::Uniform, 1, 1, records_a_member(stage) / 2, cpu)?;
-    numbers.insert("e2_1.records_s".into(), alone.records_per_second);
+    let one = (Keys::Uniform, Handover::Revoke);
+    let alone = drain(stage, one, 1, 1, records_a_member(stage) / 2, cpu)?.records_per_second;
+    numbers.insert("e2_1.records_s".into(), alone);
     let sizes: &[u32] = if stage.quick { &[MEMBERS] } else { &[2, 4, MEMBERS] };
     let (mut again, mut breaks) = (0, 0);
-    for members in sizes {
-        for (keys, name) in [(Keys::Uniform, "uniform"), (Keys::Zipf, "zipf")] {
-            let done = drain(stage, keys, 1, *members, records_a_member(stage) * members, cpu)?;
-            again += done.verdict.again;
-            breaks += done.verdict.order_breaks;
-            let speed_up = done.records_per_second / alone.records_per_second;
-            numbers.insert(format!("e2_{name}_{members}.speed_up"), speed_up);
-            numbers.insert(
-                format!("e2_{name}_{members}.share_of_n"),
-                speed_up / f64::from(*members),
-            );
-            if (keys, *members) == (Keys::Zipf, MEMBERS) {
-                // The same number under the name of what it is compared with.
-                for other in ["partitions_1", "partitions_8", "partitions_64", "share_group"] {
-                    numbers.insert(format!("e2_{other}.records_s"), done.records_per_second);
+    for &handover in stage.handovers {
+        for &members in sizes {
+            for (keys, name) in [(Keys::Uniform, "uniform"), (Keys::Zipf, "zipf")] {
+                let name = format!("e2{}_{name}_{members}", handover.infix());
+                say(&format!("  {name}"));
+                let records = records_a_member(stage) * members;
+                let done = drain(stage, (keys, handover), 1, members, records, cpu)?;
+                again += done.verdict.again;
+                breaks += done.verdict.order_breaks;
+                let speed_up = done.records_per_second / alone;
+                numbers.insert(format!("{name}.speed_up"), speed_up);
+                numbers.insert(format!("{name}.share_of_n"), speed_up / f64::from(members));
+                if (keys, members, handover) == (Keys::Zipf, MEMBERS, Handover::Revoke) {
+                    // The same number under the name of what it is compared with.
+                    for other in ["partitions_1", "partitions_8", "partitions_64", "share_group"] {
+                        numbers.insert(format!("e2_{other}.records_s"), done.records_per_second);
+                    }
                 }
             }
         }
@@ -70,7 +74,14 @@ fn kafka(stage: Stage<'_>, numbers: &mut Numbers, cpu: &mut f64) -> Result<()> {
     for partitions in [1, 8, 64] {
         // One partition has one reader, whose rate does not need the whole backlog to be seen.
         let records = if partitions == 1 { all / 16 } else { all };
-        let done = drain(stage, Keys::Zipf, partitions, MEMBERS, records, cpu)?;
+        let done = drain(
+            stage,
+            (Keys::Zipf, Handover::Revoke),
+            partitions,
+            MEMBERS,
+            records,
+            cpu,
+        )?;
         breaks += done.verdict.order_breaks;
         numbers.insert(
             format!("e2_partitions_{partitions}.records_s"),
@@ -99,7 +110,7 @@ fn share_group(stage: Stage<'_>, all: u32, numbers: &mut Numbers, cpu: &mut f64)
 
 fn drain(
     stage: Stage<'_>,
-    keys: Keys,
+    (keys, handover): (Keys, Handover),
     partitions: u16,
     members: u32,
     records: u32,
@@ -110,7 +121,7 @@ fn drain(
         partitions,
         ..Backlog::new(records, keys)
     };
-    let written = site.topic("e2", backlog)?;
+    let written = site.topic_under(handover, "e2", backlog)?;
     let mut crew = Crew::new(Job {
         address: site.address().into(),
         group: "e2".into(),
@@ -142,7 +153,26 @@ fn drain(
             "{members} members did not drain {records} records"
         );
     }
+    if !stage.contender.is_kafka() {
+        say_decisions(&site, &crew)?;
+    }
     judge(&written, crew.finish()?)
+}
+
+/// Prints what the planner decided, in seconds from the first record.
+fn say_decisions(site: &Site<'_>, crew: &Crew) -> Result<()> {
+    let first_us = crew.members.iter().filter_map(|one| one.journal.first_us()).min();
+    let mut words = Vec::new();
+    for decision in decisions(&site.broker.http()?, "e2")? {
+        let at_us = crew.clock.of_wall_ms(decision.time_ms) as f64 - first_us.unwrap_or(0) as f64;
+        if !decision.to.is_empty() {
+            words.push(format!("{} at {:.1} s", decision.kind, at_us / 1e6));
+        }
+    }
+    if !words.is_empty() {
+        say(&format!("    {}", words.join(", ")));
+    }
+    Ok(())
 }
 
 fn judge(written: &[u32], deliveries: Vec<Delivery>) -> Result<Drained> {

@@ -53,12 +53,33 @@ pub(crate) const IDS: [&str; 13] = [
     "E1", "E2", "E3", "E4", "E5", "E6", "E7", "E8", "E9", "E10", "E11", "Q1", "Q2",
 ];
 
+/// A value of `elastic.handover`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Handover {
+    /// The default, which a topic does not set
+    Revoke,
+    /// Slots move without rebalance callbacks
+    Seamless,
+}
+
+impl Handover {
+    /// Returns what the names of numbers have after their id.
+    fn infix(self) -> &'static str {
+        match self {
+            Self::Revoke => "",
+            Self::Seamless => "_seamless",
+        }
+    }
+}
+
 /// Where, against whom, and how long.
 #[derive(Clone, Copy)]
 pub(crate) struct Stage<'a> {
     pub(crate) contender: Contender,
     pub(crate) places: &'a Places,
     pub(crate) quick: bool,
+    /// The handovers with which E2 is measured.
+    pub(crate) handovers: &'a [Handover],
 }
 
 /// Measures what is wanted of one contender: [`Contender::Durable`] or [`Contender::KafkaStock`].
@@ -120,11 +141,16 @@ impl<'a> Site<'a> {
         &self.broker.address
     }
 
-    /// Creates a topic that may be divided, and writes a backlog; how many records each key has.
+    /// Creates a topic with default settings, and writes a backlog. Returns how many records each key has.
     fn topic(&self, name: &str, backlog: Backlog) -> Result<Vec<u32>> {
-        let settings: &[(&str, &str)] = match self.broker.contender.is_kafka() {
-            true => &[],
-            false => &[("elastic.mode", "slices")],
+        self.topic_with(name, backlog, &[])
+    }
+
+    /// Creates a topic with a handover, and writes a backlog. Returns how many records each key has.
+    fn topic_under(&self, handover: Handover, name: &str, backlog: Backlog) -> Result<Vec<u32>> {
+        let settings: &[(&str, &str)] = match handover {
+            Handover::Revoke => &[],
+            Handover::Seamless => &[("elastic.handover", "seamless")],
         };
         self.topic_with(name, backlog, settings)
     }

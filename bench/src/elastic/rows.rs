@@ -16,6 +16,7 @@ const fn to_kafka(id: &'static str, what: &'static str, metric: &'static str, ta
 }
 
 /// Every row, in the order of the printed table. The members' own waits in E1: a heartbeat and a commit, a second each.
+/// A row that does not say "seamless" is measured with the default handover, except for the other rows of E3.
 pub(crate) const ROWS: &[Row] = &[
     most(
         "E1",
@@ -45,19 +46,19 @@ pub(crate) const ROWS: &[Row] = &[
         "E2",
         "2 members, uniform keys, share of 2-fold",
         "e2_uniform_2.share_of_n",
-        0.9,
+        0.85,
     ),
     least(
         "E2",
         "4 members, uniform keys, share of 4-fold",
         "e2_uniform_4.share_of_n",
-        0.9,
+        0.85,
     ),
     least(
         "E2",
         "8 members, uniform keys, share of 8-fold",
         "e2_uniform_8.share_of_n",
-        0.9,
+        0.85,
     ),
     least("E2", "4 members, Zipf 1.0, speed-up", "e2_zipf_4.speed_up", 3.5),
     least("E2", "8 members, Zipf 1.0, speed-up", "e2_zipf_8.speed_up", 6.3),
@@ -85,10 +86,40 @@ pub(crate) const ROWS: &[Row] = &[
         "e2_share_group.records_s",
         0.9,
     ),
+    least(
+        "E2",
+        "seamless, 2 members, uniform keys, share of 2-fold",
+        "e2_seamless_uniform_2.share_of_n",
+        0.9,
+    ),
+    least(
+        "E2",
+        "seamless, 4 members, uniform keys, share of 4-fold",
+        "e2_seamless_uniform_4.share_of_n",
+        0.9,
+    ),
+    least(
+        "E2",
+        "seamless, 8 members, uniform keys, share of 8-fold",
+        "e2_seamless_uniform_8.share_of_n",
+        0.9,
+    ),
+    least(
+        "E2",
+        "seamless, 4 members, Zipf 1.0, speed-up",
+        "e2_seamless_zipf_4.speed_up",
+        3.5,
+    ),
+    least(
+        "E2",
+        "seamless, 8 members, Zipf 1.0, speed-up",
+        "e2_seamless_zipf_8.speed_up",
+        6.3,
+    ),
     most("E2", "records out of order", "e2.order_breaks", 0.0),
     most(
         "E3",
-        "decision to first record, p50, ms, worst backlog",
+        "seamless, decision to first record, p50, ms, worst backlog",
         "e3.decided_p50_ms",
         5.0,
     ),
@@ -130,6 +161,12 @@ pub(crate) const ROWS: &[Row] = &[
         "e5_consumer.gap_p99_ms",
         Durable,
         Against::AtMost(KafkaStock, 1.0),
+    ),
+    most(
+        "E5",
+        "seamless, gap of an unaffected member, KIP-848, p99, ms",
+        "e5_seamless_consumer.unaffected_p99_ms",
+        50.0,
     ),
     most("E6", "bytes read for each delivered, 2 members", "e6_2.read", 1.3),
     most(

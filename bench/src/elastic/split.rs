@@ -2,7 +2,8 @@
 //! written for it.
 //!
 //! Nothing is in work when the newcomer joins, and the group's commits count as done (`elastic.commit.evidence=latest`),
-//! so that no member is waited for. The decision's moment is the one in the decision log, in whole milliseconds.
+//! so that no member is waited for under `elastic.handover=seamless`.
+//! The decision's moment is the one in the decision log, in whole milliseconds.
 
 use super::api::{counters, decisions, last_words};
 use super::backlog::{Backlog, Keys};
@@ -72,7 +73,10 @@ pub(super) fn run(stage: Stage<'_>, numbers: &mut Numbers, cpu: &mut f64) -> Res
 
 fn splits(stage: Stage<'_>, records: u32, cpu: &mut f64) -> Result<Vec<Cost>> {
     let site = Site::start(stage, cpu)?;
-    let settings = [("elastic.mode", "slices"), ("elastic.commit.evidence", "latest")];
+    let settings = [
+        ("elastic.handover", "seamless"),
+        ("elastic.commit.evidence", "latest"),
+    ];
     site.topic_with("e3", Backlog::new(records, Keys::Uniform), &settings)?;
     let http = site.broker.http()?;
     let mut owner = RawMember::join(site.address(), "e3", "owner")?;
