@@ -1,13 +1,29 @@
 // Whether a group is split, why not, and what splitting would gain, in words.
 
-/** Returns the badge of a group's `elastic` document: its words and its tone. */
+/**
+ * @typedef {object} Elastic The field `elastic` of a group in the HTTP API.
+ * @property {string} mode
+ * @property {boolean} eligible
+ * @property {string | null} reason
+ * @property {boolean} paused
+ * @property {string} [never_split]
+ * @property {{ text: string }} [gain]
+ */
+
+/**
+ * Returns a group's badge: its words and its tone.
+ * @param {Elastic} elastic
+ */
 export function statusBadge(elastic) {
   if (elastic.never_split) return ["marked: not split", "warn"];
   if (elastic.paused) return ["planner paused", "warn"];
   return elastic.eligible ? [`elastic: ${elastic.mode}`, "accent"] : ["plain", ""];
 }
 
-/** Returns the sentences under a group's heading; empty if the group may be split. */
+/**
+ * Returns the sentences under a group's heading; empty if the group may be split.
+ * @param {{ group: string, elastic: Elastic }} group
+ */
 export function statusText({ group, elastic }) {
   const { reason, never_split: mark, gain } = elastic;
   const sentences = [];
@@ -17,7 +33,10 @@ export function statusText({ group, elastic }) {
   return sentences.join(" ");
 }
 
-/** Returns whether resuming the group would change anything. */
+/**
+ * Returns whether resuming the group would change anything.
+ * @param {Elastic} elastic
+ */
 export function canResume(elastic) {
   return elastic.paused || Boolean(elastic.never_split);
 }
