@@ -155,12 +155,9 @@ impl Coordinator {
     fn measure_gain(&mut self, step: &mut Step<'_>, group: &str, counts: &dyn Counts) {
         let (view, elastic) = (self.model().view(group), self.elastic());
         let is_idle = control::is_idle_beside_backlog(view, &elastic.ownership, step.topics);
-        if (is_idle || elastic.control.gains.is_measuring(group))
-            && let Some(snapshot) = self.snapshot(step, group, counts)
-        {
-            let gains = &mut self.inner.parts_mut().1.control.gains;
-            gains.observe(group, &snapshot, is_idle);
-        }
+        let snapshot = is_idle.then(|| self.snapshot(step, group, counts)).flatten();
+        let gain = snapshot.and_then(|snapshot| snapshot.gain());
+        self.inner.parts_mut().1.control.gains.set(group, gain);
     }
 
     /// Runs one planning round. Returns the records to count before the next.

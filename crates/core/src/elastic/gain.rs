@@ -2,12 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::planner::number;
+use super::planner::{is_worth_splitting, number};
 use super::{Eligibility, Mode, Reading, Snapshot, TopicView};
 use crate::ids::TopicId;
-
-/// A backlog below `elastic.split.min.remaining` is reported if it takes at least this long, in milliseconds.
-const SLOW_BACKLOG_MS: u64 = 5_000;
 
 /// Idle members beside a backlog that is not split because the mode is `off`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,13 +62,10 @@ impl Snapshot {
                 backlog.add(self, *id, topic);
             }
         }
-        let records = backlog.records();
-        let times = backlog.times(self);
-        let is_slow = times.is_some_and(|times| times.unsplit_ms >= SLOW_BACKLOG_MS);
-        (records > 1 && backlog.room > 0 && (backlog.is_large || is_slow)).then(|| Gain {
+        (backlog.room > 0 && backlog.is_large).then(|| Gain {
             idle_members: u32::try_from(backlog.idle.len()).unwrap_or(u32::MAX),
-            records,
-            times,
+            records: backlog.records(),
+            times: backlog.times(self),
             obstacle: backlog.obstacle(self),
         })
     }
@@ -86,7 +80,7 @@ struct Backlog<'a> {
     idle: BTreeSet<&'a str>,
     /// How many more members `elastic.slices.max` admits.
     room: u64,
-    /// Whether a partition has `elastic.split.min.remaining` records.
+    /// Whether a partition reaches the planner's threshold.
     is_large: bool,
 }
 
@@ -111,7 +105,7 @@ impl<'a> Backlog<'a> {
                     .remaining
                     .min(topic.settings.slices_max.into())
                     .saturating_sub(1);
-                self.is_large |= unsplit.remaining >= topic.settings.split_min_remaining;
+                self.is_large |= is_worth_splitting(snapshot, &topic.settings, owner, unsplit.remaining);
                 has_records = true;
             }
         }
@@ -127,8 +121,8 @@ impl<'a> Backlog<'a> {
 
     fn times(&self, snapshot: &Snapshot) -> Option<DrainTimes> {
         let rate_of = |owner: &str| {
-            let rate = snapshot.members.get(owner)?.rate? as f64;
-            (rate > 0.0).then_some(rate)
+            let record_us = snapshot.members.get(owner)?.progress.record_us?;
+            Some(1e6 / record_us.max(1) as f64)
         };
         let rates: Vec<f64> = self.owners.keys().filter_map(|owner| rate_of(owner)).collect();
         if rates.is_empty() {

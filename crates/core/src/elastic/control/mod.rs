@@ -232,7 +232,7 @@ impl Control {
     pub(super) fn forget_group(&mut self, group: &str) {
         self.groups.remove(group);
         self.splits.remove_group(group);
-        self.gains.forget_group(group);
+        self.gains.set(group, None);
     }
 
     fn group_mut(&mut self, group: &str) -> &mut GroupPlanning {

@@ -85,6 +85,7 @@ pub use snapshot::{
     Progress, Reading, SetAside, ShareCounts, ShareView, SlowRecord, Snapshot, Stuck, TopicView, Transit,
 };
 pub(super) use text::number;
+pub(super) use thresholds::is_worth_splitting;
 pub use totals::{Durations, HANDOVER_BOUNDS_MS, Totals};
 
 /// Answers a question of the planner: pure, so that a recorded question has the recorded answer.

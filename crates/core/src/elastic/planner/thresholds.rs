@@ -64,6 +64,17 @@ impl Thresholds {
     }
 }
 
+/// Returns whether an unsplit partition with `remaining` records is worth splitting for an idle member.
+pub(in crate::elastic) fn is_worth_splitting(
+    snapshot: &Snapshot,
+    settings: &ElasticSettings,
+    owner: &str,
+    remaining: u64,
+) -> bool {
+    let owner = snapshot.members.get(owner);
+    remaining >= Thresholds::of(snapshot, settings, owner, (remaining, true)).split_records
+}
+
 /// Returns the fewest of `remaining` records that are worth one more member, at the group's median pace.
 pub(super) fn part_records(snapshot: &Snapshot, settings: &ElasticSettings, remaining: u64) -> u64 {
     let measured = snapshot.members.values();

@@ -66,22 +66,41 @@ fn the_gain_goes_with_the_backlog_the_idle_member_or_the_mode() {
         end(&mut world);
         world.live(1);
         assert_eq!(gain(&world), None);
-        assert!(!world.bench.coordinator.elastic().control.gains.is_measuring("g"));
     }
 }
 
 #[test]
 fn a_small_backlog_counts_only_if_it_is_slow() {
     let mut world = off(&["a", "b"], 700);
+    world.bench.topics.elastic.adaptive.split_records = true;
     work(&mut world, 50);
     assert_eq!(gain(&world), None, "100 records take 2 s");
 
     let mut world = off(&["a", "b"], 720);
+    world.bench.topics.elastic.adaptive.split_records = true;
     work(&mut world, 2);
     assert_eq!(
         gain(&world).unwrap().sentence(),
         "1 idle member beside 600 records: 3 min instead of 5 min"
     );
+}
+
+#[test]
+fn jobs_of_several_seconds_have_times_unless_the_operator_has_set_a_higher_threshold() {
+    let mut world = off(&["a", "b"], 130);
+    world.bench.topics.elastic.adaptive.split_records = true;
+    for done in 101..=110 {
+        world.live(4);
+        world.commit("a", SliceOffset::new(None, done).unwrap());
+    }
+    world.live(1);
+    assert_eq!(
+        gain(&world).unwrap().sentence(),
+        "1 idle member beside 20 records: 40 s instead of 80 s"
+    );
+    world.bench.topics.elastic.adaptive.split_records = false;
+    world.live(1);
+    assert_eq!(gain(&world), None);
 }
 
 #[test]
