@@ -271,6 +271,8 @@ fn config(job: &Job, number: u32) -> ClientConfig {
     for (key, value) in [
         ("bootstrap.servers", job.address.as_str()),
         ("client.id", &format!("member-{number}")),
+        // Under librdkafka's own name the broker takes it for JavaScript, and gives it small slice ids only.
+        ("client.software.name", "anabranch-bench-librdkafka"),
         ("group.id", &job.group),
         ("auto.offset.reset", "earliest"),
         ("enable.auto.offset.store", "false"),

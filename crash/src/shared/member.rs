@@ -163,6 +163,8 @@ fn open(address: &str, ledger: &Arc<Ledger>, member: u64) -> Result<BaseConsumer
         .set("bootstrap.servers", address)
         .set("group.id", GROUP)
         .set("client.id", format!("sharer-{member}"))
+        // Under librdkafka's own name the broker takes it for JavaScript, and gives it small slice ids only.
+        .set("client.software.name", "anabranch-crash-librdkafka")
         .set("enable.auto.commit", "false")
         .set("auto.offset.reset", "earliest")
         .set("reconnect.backoff.max.ms", "100");

@@ -271,6 +271,8 @@ limits! {
             "How far ahead the mark of what was handed out is made durable: one journal entry per so many offsets, and at most so many are read again after a restart.";
         SLICE_ID_QUARANTINE_MS: u64 = 604_800_000, "slice.id.quarantine.ms", "milliseconds",
             "How long a retired slice id rests before it names another slice: applications store offsets and come back to them.";
+        SMALL_SLICE_IDS_RESERVED: u32 = 64, "small.slice.ids.reserved", "ids",
+            "Free slice ids below 128 that a partition keeps for groups whose clients may be JavaScript, which cannot represent the offsets of larger ones. Other groups get one of these only when no larger id is free.";
     }
 
     "Members and their connections" {

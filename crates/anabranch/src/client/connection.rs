@@ -168,6 +168,8 @@ impl Connection {
         config
             .set("bootstrap.servers", servers)
             .set("client.id", "anabranch")
+            // Under librdkafka's own name the broker takes it for JavaScript, and gives it small slice ids only.
+            .set("client.software.name", "anabranch-librdkafka")
             .set("allow.auto.create.topics", "false")
             .set("log_level", "0");
         for (name, value) in &self.properties {

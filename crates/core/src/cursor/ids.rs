@@ -1,7 +1,8 @@
 //! The slice ids of one partition, shared by all its groups.
 //!
 //! Fetch names no group, so an id means one slice whoever asks. Low ids come first: up to
-//! [`SliceId::LAST_EXACT_IN_DOUBLE`] their offsets survive every language's numbers. Inside the low ids, and inside
+//! [`SliceId::LAST_EXACT_IN_DOUBLE`] their offsets survive every language's numbers. A group that can use the
+//! others leaves the last [`SMALL_SLICE_IDS_RESERVED`] free low ids to groups that cannot. Inside the low ids, and inside
 //! the others, ids go round, and one that was retired rests for [`SLICE_ID_QUARANTINE_MS`] before it comes again:
 //! an application may have stored an offset that carries it. Those that have rested are forgotten when others retire, so
 //! that the pool holds no more than the divisions of that time; and what is asked with each plan or answer does not go
@@ -13,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::offset::SliceId;
 use crate::codec::{CodecError, Decoder, Encoder};
-use crate::limits::SLICE_ID_QUARANTINE_MS;
+use crate::limits::{SLICE_ID_QUARANTINE_MS, SMALL_SLICE_IDS_RESERVED};
 
 /// What an id of the pool means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,13 +92,21 @@ impl SliceIds {
     }
 
     /// A free id above `above` (ids grow along a chain) and not above `up_to` (what the group's clients can
-    /// represent), or `None` if there is none. Takes nothing: apply [`SliceIdsChange::Taken`].
+    /// represent), or `None` if there is none. A reserved low id is returned only if no other id fits. Takes
+    /// nothing: apply [`SliceIdsChange::Taken`].
     pub fn free(&self, above: Option<SliceId>, up_to: SliceId, now_ms: i64) -> Option<SliceId> {
         let first = above.map_or(Some(SliceId::FIRST), SliceId::next)?;
         let low = SliceId::LAST_EXACT_IN_DOUBLE;
-        let pools = [(SliceId::FIRST, low), (low.next()?, SliceId::LAST)];
-        pools.iter().zip(self.last).find_map(|((start, end), last)| {
-            let (start, end) = (first.max(*start), up_to.min(*end));
+        let [last_low, last_high] = self.last;
+        let mut pools = [
+            (SliceId::FIRST, low, last_low),
+            (low.next()?, SliceId::LAST, last_high),
+        ];
+        if self.left(low, now_ms) <= SMALL_SLICE_IDS_RESERVED {
+            pools.reverse();
+        }
+        pools.into_iter().find_map(|(start, end, last)| {
+            let (start, end) = (first.max(start), up_to.min(end));
             let resume = last.and_then(SliceId::next).map_or(start, |next| next.max(start));
             let before = SliceId::new(resume.get() - 1);
             self.first_free(resume, end, now_ms)
@@ -328,167 +337,4 @@ pub(super) fn get_ids(d: &mut Decoder<'_>) -> Result<Vec<SliceId>, CodecError> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use proptest::prelude::*;
-
-    const REST: i64 = SLICE_ID_QUARANTINE_MS as i64;
-
-    fn id(number: u32) -> SliceId {
-        SliceId::new(number).unwrap()
-    }
-
-    fn take(ids: &mut SliceIds, above: Option<u32>, now_ms: i64) -> Option<u32> {
-        let found = ids.free(above.map(id), SliceId::LAST, now_ms)?;
-        ids.apply(&SliceIdsChange::Taken {
-            id: found,
-            group: "g".into(),
-        });
-        Some(found.get())
-    }
-
-    fn retire(ids: &mut SliceIds, number: u32, at_ms: i64) {
-        ids.apply(&SliceIdsChange::Retired {
-            ids: vec![id(number)],
-            at_ms,
-        });
-    }
-
-    #[test]
-    fn low_ids_come_first_and_go_round() {
-        let mut ids = SliceIds::default();
-        assert_eq!(take(&mut ids, None, 0), Some(1));
-        assert_eq!(take(&mut ids, None, 0), Some(2));
-        retire(&mut ids, 1, 0);
-        assert_eq!(
-            take(&mut ids, None, REST),
-            Some(3),
-            "1 is free again, but the ids go round"
-        );
-        assert_eq!(take(&mut ids, Some(100), 0), Some(101));
-        for expected in 102..=127 {
-            assert_eq!(take(&mut ids, None, 0), Some(expected));
-        }
-        assert_eq!(take(&mut ids, None, 0), Some(4), "1 rests; round to the gap");
-        assert_eq!(
-            take(&mut ids, Some(110), 0),
-            Some(128),
-            "a chain goes on among the others"
-        );
-        assert_eq!(take(&mut ids, None, REST), Some(5), "low ones are preferred");
-    }
-
-    #[test]
-    fn a_retired_id_rests_before_it_comes_again() {
-        let mut ids = SliceIds::default();
-        for _ in 1..=127 {
-            take(&mut ids, None, 0);
-        }
-        retire(&mut ids, 9, 1_000);
-        let free = |ids: &SliceIds, now_ms| ids.free(None, SliceId::LAST_EXACT_IN_DOUBLE, now_ms);
-        assert_eq!(free(&ids, 1_000 + REST - 1), None);
-        assert_eq!(free(&ids, 1_000 + REST), Some(id(9)));
-        let left = |ids: &SliceIds, up_to, now_ms| ids.left(up_to, now_ms);
-        let low = SliceId::LAST_EXACT_IN_DOUBLE;
-        assert_eq!((left(&ids, low, 1_000), left(&ids, low, 1_000 + REST)), (0, 1));
-        assert_eq!(left(&ids, SliceId::LAST, 1_000), SliceId::LAST.get() - 127);
-        assert_eq!(free(&ids, 0), None, "a clock that went back frees nothing");
-        retire(&mut ids, 10, 1_000 + REST - 1);
-        assert_eq!(ids.get(id(9)), Some(IdUse::Retired { since_ms: 1_000 }));
-        retire(&mut ids, 11, 1_000 + REST);
-        assert_eq!(ids.get(id(9)), None, "it is forgotten when others retire");
-        assert!(ids.get(id(10)).is_some() && ids.get(id(11)).is_some());
-        assert_eq!(
-            (
-                left(&ids, low, 1_000 + REST),
-                left(&ids, SliceId::LAST, 1_000 + REST)
-            ),
-            (1, SliceId::LAST.get() - 126)
-        );
-    }
-
-    #[test]
-    fn the_pool_of_a_partition_that_is_divided_for_ever_does_not_grow() {
-        let mut ids = SliceIds::default();
-        let step_ms = REST / 100;
-        for round in 0..1_000 {
-            let number = take(&mut ids, None, round * step_ms).unwrap();
-            retire(&mut ids, number, round * step_ms);
-        }
-        assert_eq!((ids.resting.len(), ids.by_time.len()), (100, 100));
-        assert_eq!(ids.largest(), None);
-    }
-
-    #[test]
-    fn the_largest_id_counts_while_a_group_is_divided() {
-        let mut ids = SliceIds::default();
-        assert_eq!((ids.largest(), ids.groups().count()), (None, 0));
-        for _ in 0..3 {
-            take(&mut ids, None, 0);
-        }
-        assert_eq!(ids.groups().collect::<Vec<_>>(), ["g"]);
-        retire(&mut ids, 3, 0);
-        assert_eq!(
-            ids.largest(),
-            Some(id(3)),
-            "somebody may not know yet that it is over"
-        );
-        retire(&mut ids, 1, 0);
-        retire(&mut ids, 2, 0);
-        assert_eq!((ids.largest(), ids.groups().count()), (None, 0));
-    }
-
-    #[test]
-    fn exhaustion_is_an_answer() {
-        let mut ids = SliceIds::default();
-        assert_eq!(ids.free(Some(SliceId::LAST), SliceId::LAST, 0), None);
-        for number in 1..=SliceId::LAST.get() {
-            ids.apply(&SliceIdsChange::Taken {
-                id: id(number),
-                group: String::new(),
-            });
-        }
-        assert_eq!(ids.free(None, SliceId::LAST, i64::MAX), None);
-        retire(&mut ids, 131_071, 0);
-        assert_eq!(
-            ids.free(Some(id(131_070)), SliceId::LAST, REST),
-            Some(SliceId::LAST)
-        );
-        assert_eq!(ids.free(None, SliceId::LAST, REST), Some(SliceId::LAST));
-    }
-
-    #[test]
-    fn strays_are_found() {
-        let mut ids = SliceIds::default();
-        for _ in 0..3 {
-            take(&mut ids, None, 0);
-        }
-        retire(&mut ids, 1, 0);
-        assert_eq!(ids.strays(|id, group| group == "g" && id.get() == 2), [id(3)]);
-    }
-
-    proptest! {
-        #[test]
-        fn no_id_is_given_twice_and_the_pool_comes_back(
-            ops in prop::collection::vec((prop::option::of(1..150u32), any::<bool>()), 0..300)
-        ) {
-            let mut ids = SliceIds::default();
-            let mut taken = BTreeSet::new();
-            for (now_ms, (above, gives_back)) in ops.into_iter().enumerate() {
-                if let Some(got) = take(&mut ids, above, now_ms as i64) {
-                    prop_assert!(above.is_none_or(|above| got > above));
-                    prop_assert!(taken.insert(got), "{} was taken or rests", got);
-                    if gives_back {
-                        retire(&mut ids, got, now_ms as i64);
-                    }
-                }
-            }
-            let mut e = Encoder::new();
-            ids.put(&mut e);
-            let bytes = e.into_bytes();
-            let mut d = Decoder::new(&bytes);
-            prop_assert_eq!(SliceIds::get_from(&mut d).unwrap(), ids);
-            prop_assert!(d.finish().is_ok());
-        }
-    }
-}
+mod tests;

@@ -100,6 +100,7 @@ pub struct Habits {
     /// at the group, franz-go starts its session anew.
     pub not_yet: ErrorCode,
     /// Whether offsets must stay below 2^53, so slice ids below 128: programs in JavaScript calculate with doubles.
+    /// With librdkafka that depends on the binding: see [`Member::needs_small_ids`].
     pub needs_small_ids: bool,
     /// Whether it checks the position that it starts from against ListOffsets, which therefore must answer in the number
     /// space of the slice on connections that never fetched: by client id and address, widened if several match.
@@ -329,6 +330,24 @@ impl Member {
         let protocols = self.classic.as_ref().map(|classic| classic.protocols.as_slice());
         recognise(&self.client, &self.client_id, protocols)
     }
+
+    /// Returns whether the member may hold offsets in JavaScript numbers, which are exact only for slice ids below 128.
+    pub fn needs_small_ids(&self) -> bool {
+        let habits = self.recognised().habits();
+        let mut software = self.client.software.iter();
+        habits.needs_small_ids
+            || (habits.family == Family::Librdkafka
+                && software.any(|software| may_be_javascript(software.name())))
+    }
+}
+
+/// Returns whether a binding of librdkafka with this name may be one for JavaScript. node-rdkafka leaves the
+/// library's own name, as C, C++ and Rust applications do.
+fn may_be_javascript(name: &str) -> bool {
+    let name = name.to_ascii_lowercase();
+    let mut words = name.split(['-', '.']);
+    name == "librdkafka"
+        || words.any(|word| matches!(word, "javascript" | "typescript" | "node") || word.ends_with("js"))
 }
 
 /// Who has joined, and what its client was taken for: the first thing to look at when a group is not divided.
@@ -383,6 +402,8 @@ fn by_name(software: &ClientSoftware, in_consumer_protocol: bool) -> (Family, Op
         "apache-kafka-java" if in_consumer_protocol => Family::JavaConsumer,
         "apache-kafka-java" => Family::JavaClassic,
         "librdkafka" => Family::Librdkafka,
+        // An application that sets `client.software.name` alone leaves the version as the library's.
+        name if name.ends_with("-librdkafka") => Family::Librdkafka,
         "kgo" => Family::FranzGo,
         "sarama" => Family::Sarama,
         "platformatic-kafka" => Family::Platformatic,

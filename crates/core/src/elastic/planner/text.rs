@@ -109,7 +109,9 @@ impl WhyNot {
                 format!("is of a partition that {max} members share, the most that may")
             }
             Self::IdsExhausted => {
-                "is of a partition without slice ids left; those of shares that are over come back after a week"
+                "is of a partition without slice ids left; an id is free again a week after its slice has ended. A \
+                 group with a client that may be JavaScript has only 127: if the application uses librdkafka and is \
+                 not JavaScript, set client.software.name=app-librdkafka in every member"
                     .to_owned()
             }
             // A share of one slot is not counted, and its estimate is far off just when the key is hot.

@@ -262,3 +262,22 @@ fn who_names_itself_depends_on_the_version() {
     assert!(names("apache-kafka-java 4.1.0", "") && !names("apache-kafka-java 4.1.0", "range"));
     assert!(!names("librdkafka 2.16.0", "") && !names("librdkafka 2.16.0", "range"));
 }
+
+#[test]
+fn a_client_that_may_be_javascript_needs_small_ids() {
+    for (software, protocols, expected) in [
+        // node-rdkafka, and whatever else leaves the library's name.
+        ("librdkafka 2.14.1", "range", true),
+        ("librdkafka 2.16.0", "", true),
+        ("node-rdkafka 3.6.1-rdkafka-2.14.1", "range", true),
+        ("NodeJS-librdkafka 2.14.1", "range", true),
+        ("", "RoundRobinAssigner", true),
+        ("confluent-kafka-python 2.16.2-rdkafka-2.16.0", "range", false),
+        ("app-librdkafka 2.16.0", "", false),
+        ("apache-kafka-java 4.3.1", "range", false),
+    ] {
+        let member = member(software, "c", 5, protocols);
+        assert_eq!(member.eligibility(), Ok(()), "{software}");
+        assert_eq!(member.needs_small_ids(), expected, "{software}");
+    }
+}
