@@ -280,6 +280,10 @@ limits! {
             "Connections of which it is known which member speaks on them; the oldest is forgotten first. Twice the connections that can be open.";
         CONNECTION_MEMBERS_MAX: usize = 4, "connection.members.max", "members",
             "Members that are known by their connection, the latest of them. Client libraries have one on a connection.";
+        MEMBER_RECONNECT_MS: u64 = 5_000, "member.reconnect.ms", "milliseconds",
+            "How long a member may be without a connection before the broker stops taking other clients with its client id and address for it. The member stays in its group until its session expires.";
+        MEMBER_RECONNECT_AFTER_RESTART_MS: u64 = 15_000, "member.reconnect.after.restart.ms", "milliseconds",
+            "The same for a member that has not connected since the broker started: by then clients wait up to 10 s between two attempts.";
         SLICES_SEEN_MAX: usize = 512, "slices.seen.max", "partitions",
             "Partitions of which a connection's last fetched slice is remembered; for others the slice is found by the member.";
         INTRODUCTIONS_MAX: usize = 20_000, "introductions.max", "clients",

@@ -22,7 +22,7 @@ use crate::{Engine, Journal, Outcome};
 const COUNTS_MAX: usize = 4;
 
 /// What is to be counted, with the log it is in.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CountTask {
     wanted: CountWanted,
     log: LogId,

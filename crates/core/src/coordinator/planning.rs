@@ -168,6 +168,7 @@ impl Coordinator {
         self.change(step, group, |elastic, group| elastic.ownership.repair(group));
         self.inner.with_hooks(step, group, |elastic, group| {
             elastic::delivery::save_all_searched(group, &mut elastic.ownership);
+            elastic.clients.note_absences(group.view(), group.now().mono_ms);
             elastic.delivery.review(group, &elastic.ownership);
             elastic.ownership.settle_handovers(group);
         });
@@ -187,6 +188,10 @@ impl Coordinator {
         self.inner.with_hooks(step, group, |elastic, group| {
             for refusal in plan.refusals {
                 elastic.control.record_refusal(group, refusal);
+            }
+            // Counting reads the log, and no member would take what is decided.
+            if !elastic.clients.has_connected_member(group.view()) {
+                return BTreeSet::new();
             }
             let uncounted = plan.uncounted.iter().map(|one| (one.topic, one.partition));
             control::counts_wanted(group.view(), &elastic.ownership, group.topics(), uncounted)

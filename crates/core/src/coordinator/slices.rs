@@ -26,6 +26,14 @@ impl Coordinator {
         self.inner.parts_mut().1.clients.connection_closed(connection);
     }
 
+    /// Returns whether any member of a broker-assigned group has an open connection. Members that were killed have
+    /// none, although they stay in the group until their sessions expire.
+    pub fn has_connected_member(&self, group: &str) -> bool {
+        self.elastic()
+            .clients
+            .has_connected_member(self.model().view(group))
+    }
+
     /// Finds who asks for the committed offsets of a group. `named` is the member id in the request.
     pub fn asker(&self, group: &str, caller: &Caller, named: Option<&str>) -> Asker<'_> {
         match self.model().existing(group) {

@@ -2,7 +2,8 @@
 //!
 //! A scrape takes what is in memory, of a bounded number of partitions, and waits for no read of the log. What it lacked is looked up by one thread at a time,
 //! within bounds: the timestamps of batches at committed offsets, and how the unread records of divided partitions are
-//! spread over their slots.
+//! spread over their slots. That count reads megabytes, so it is left out for a group that has no connected member, or
+//! whose unread records are those of the last count.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -12,6 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use anabranch_core::elastic::{DividedView, Reading, Snapshot};
 use anabranch_core::ids::{LogId, Offset};
 use anabranch_core::limits::METRIC_SERIES_MAX;
+use anabranch_engine::counting::CountTask;
 use anabranch_wire::batch::BatchHeader;
 use anabranch_wire::slot::{SLOTS, Slot};
 use bytes::Bytes;
@@ -37,11 +39,17 @@ const RECORDS_MIN: u64 = 100;
 pub(crate) struct Insight {
     trends: Mutex<Trends>,
     is_looking: AtomicBool,
+    /// What was last counted for each of at most [`GROUPS_MAX`] groups.
+    counted: Mutex<BTreeMap<String, Vec<CountTask>>>,
 }
 
 impl Insight {
     fn trends(&self) -> MutexGuard<'_, Trends> {
         self.trends.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn counted(&self) -> MutexGuard<'_, BTreeMap<String, Vec<CountTask>>> {
+        self.counted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Compares a scrape with those before it, and has looked up what it lacked.
@@ -57,6 +65,10 @@ impl Insight {
         let mut wanted = std::mem::take(&mut outlook.wanted);
         wanted.truncate(READS_MAX);
         let divided = divided(scrape);
+        broker
+            .insight
+            .counted()
+            .retain(|group, _| divided.contains(group));
         let has_work = !wanted.is_empty() || !divided.is_empty();
         if has_work && !broker.insight.is_looking.swap(true, Ordering::AcqRel) {
             let broker = Arc::clone(broker);
@@ -123,8 +135,14 @@ fn look_up(broker: &Broker, wanted: &[Wanted]) {
 
 /// Counts the unread records of a group's divided partitions by slot.
 fn count(broker: &Broker, group: &str) {
+    if !broker.with(|core| core.node().groups().has_connected_member(group)) {
+        return;
+    }
     let mut tasks = broker.count_tasks_of(group);
     tasks.truncate(COUNTS_MAX);
+    if broker.insight.counted().get(group) == Some(&tasks) {
+        return;
+    }
     let counted = match broker.count(&tasks) {
         Ok(counted) => counted,
         Err((log, error)) => {
@@ -134,6 +152,10 @@ fn count(broker: &Broker, group: &str) {
     };
     if let Some((snapshot, _)) = broker.look_at(group, &counted) {
         let shares = hottest(&snapshot);
+        // A member that committed meanwhile may have made the count useless.
+        if !shares.is_empty() {
+            broker.insight.counted().insert(group.to_owned(), tasks);
+        }
         broker.insight.trends().learn_hottest(group, shares);
     }
 }

@@ -204,6 +204,29 @@ async fn what_reading_slices_costs_is_counted() {
 }
 
 #[tokio::test]
+async fn scrapes_stop_reading_the_log_for_a_group_whose_members_were_killed() {
+    let server = TestServer::with_http().await;
+    let read_bytes = async || {
+        let answer = http_get(server.http(), "/api/v1/counters").await;
+        let counters: model::Counters = serde_json::from_str(parts(&answer).1).unwrap();
+        counters.slice_read_bytes_total
+    };
+    drop(divided(&server, LIBRDKAFKA).await);
+    let mut producer = server.client().await;
+    // The broker needs a moment to notice the closed connections. Each round leaves a new record to count.
+    for _ in 0..20 {
+        producer.produce("t", 0, numbered(0..1)).await;
+        let before = read_bytes().await;
+        http_get(server.http(), "/metrics").await;
+        tokio::time::sleep(std::time::Duration::from_millis(250)).await;
+        if read_bytes().await == before {
+            return;
+        }
+    }
+    panic!("every scrape has read the log");
+}
+
+#[tokio::test]
 async fn lag_is_not_changed_by_a_division_and_who_shares_is_told() {
     let server = TestServer::with_http().await;
     let members = divided(&server, LIBRDKAFKA).await;

@@ -13,7 +13,7 @@
 //! ```
 //!
 //! After a restart of the broker a member is bound by its first heartbeat. Until then, an OffsetFetch that could be
-//! its own has to be retried.
+//! its own has to be retried. A member that is presumed dead (`absence`) makes no other client retry.
 
 use anabranch_wire::ErrorCode;
 
@@ -79,6 +79,7 @@ impl Clients {
         let members = consumer.members.values().map(|state| &state.member);
         let lookalikes = members
             .filter(|member| is_same_client(member, caller) && !member.recognised().names_itself())
+            .filter(|member| !self.absences.is_presumed_dead(group.id, &member.member_id))
             .map(|member| Lookalike {
                 member,
                 pending: self.pending_fetches.of_member(group.id, &member.member_id),

@@ -7,6 +7,7 @@
 //! - `eligibility`: whether a group may be split, and if not, why; `stateful_groups`: signs in its id and topics.
 //! - Here: which members use each connection. A connection is *bound* to a member by each group request that the
 //!   coordinator accepts from that member on it.
+//! - `absence`: the members that have been without a connection for so long that they are presumed dead.
 //! - `introductions`: the software that clients reported, for those of their connections on which they report none.
 //! - `asker`: which member sent an OffsetFetch; `pending_offset_fetch`: which ones the broker still expects.
 //! - `numbering`: the offsets in a response to ListOffsets; `last_fetch`: the slices that a connection has fetched.
@@ -14,6 +15,7 @@
 //! Only a member's [`ClientFacts`](crate::group::elastic::ClientFacts) are durable. The rest is bounded, and is
 //! rebuilt as clients reconnect.
 
+mod absence;
 mod asker;
 mod client_profile;
 mod eligibility;
@@ -41,10 +43,13 @@ use crate::group::model::{GroupEdit, GroupView, Model, TopicPartition};
 use crate::group::offsets::find;
 use crate::group::state::Member;
 use crate::group::{Caller, Connection, GroupChange, OffsetFetch};
-use crate::limits::{CONNECTION_MEMBERS_MAX, CONNECTIONS_KNOWN_MAX};
+use crate::limits::{
+    CONNECTION_MEMBERS_MAX, CONNECTIONS_KNOWN_MAX, MEMBER_RECONNECT_AFTER_RESTART_MS, MEMBER_RECONNECT_MS,
+};
+use absence::Absences;
 use introductions::{Fingerprint, Introductions};
 use last_fetch::LastFetches;
-use pending_offset_fetch::PendingOffsetFetches;
+use pending_offset_fetch::{Pending, PendingOffsetFetches};
 
 /// Group id and member id.
 type MemberKey = (String, String);
@@ -55,6 +60,7 @@ pub(crate) struct Clients {
     connections: BTreeMap<Connection, ConnectionState>,
     /// To how many of these each member is bound.
     connection_counts: BTreeMap<MemberKey, usize>,
+    absences: Absences,
     introductions: Introductions,
     pending_fetches: PendingOffsetFetches,
 }
@@ -110,6 +116,7 @@ impl Clients {
         let group = model.group_of_slice(tp, slice)?;
         let (_, chain) = group.split_cursor(tp)?.chain_with(slice)?;
         self.pending_fetches.fetched(group.id, chain.member(), [tp]);
+        self.absences.end(group.id, chain.member());
         Some((group.id, chain.member()))
     }
 
@@ -125,6 +132,30 @@ impl Clients {
     /// Notes a change that is about to be made to a group.
     pub(super) fn observe(&mut self, model: &Model, change: &GroupChange) {
         self.pending_fetches.observe(model, change);
+        if let GroupChange::MemberGone { group, member_id } = change {
+            self.absences.end(group, member_id);
+        }
+    }
+
+    /// Notes which members of a group have no connection at `now_ms`. Call it in each planning round.
+    pub(crate) fn note_absences(&mut self, group: GroupView<'_>, now_ms: u64) {
+        for member_id in group.members().map(|state| &state.member.member_id) {
+            if !self.is_connected(group.id, member_id) {
+                let grace_ms = match self.pending_fetches.of_member(group.id, member_id) {
+                    Pending::Unknown => MEMBER_RECONNECT_AFTER_RESTART_MS,
+                    Pending::Partitions(_) => MEMBER_RECONNECT_MS,
+                };
+                self.absences
+                    .note((group.id.to_owned(), member_id.clone()), now_ms, grace_ms);
+            }
+        }
+    }
+
+    /// Returns whether any member of a group is bound to an open connection.
+    pub(crate) fn has_connected_member(&self, group: GroupView<'_>) -> bool {
+        group
+            .members()
+            .any(|state| self.is_connected(group.id, &state.member.member_id))
     }
 
     /// Binds a connection to a member that has joined on it. A KIP-848 member then fetches all its positions
@@ -209,6 +240,7 @@ impl Clients {
     /// member id comes back as a new member, while the old one stays in the group until its session expires.
     fn bind(&mut self, caller: &Caller, group: &str, member_id: &str, joins: bool) {
         self.pending_fetches.member_seen(group, member_id);
+        self.absences.end(group, member_id);
         let bound = &mut self.connection(caller.connection).bound;
         if bound.iter().any(|(g, m)| g == group && m == member_id) {
             return;

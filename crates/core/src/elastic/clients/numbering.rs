@@ -114,8 +114,7 @@ impl Clients {
         }
         let fetched = match self.space(caller, tp.0, tp.1, &holders) {
             Space::Plain => return Ok(Numbering::default()),
-            Space::NotYet => return Err(ErrorCode::NotLeaderOrFollower),
-            Space::Members(_) => None,
+            Space::Members(_) | Space::NotYet => None,
             Space::Slice(id) => chain_with(model, tp, id),
         };
         if let Some(chain) = fetched.filter(|chain| chain.state() == ChainState::Held) {
@@ -123,8 +122,10 @@ impl Clients {
         }
         // A member that reads the whole log can be mistaken for one of the others, too.
         holders.extend(whole_holders(model, tp));
-        let candidates = self.candidates(caller, &holders).into_iter().flatten();
-        let numberings = candidates.map(|(group, member_id)| {
+        let candidates = self
+            .candidates(caller, &holders)
+            .ok_or(ErrorCode::NotLeaderOrFollower)?;
+        let numberings = candidates.into_iter().map(|(group, member_id)| {
             let chain = model.view(group).held_chain(tp, member_id);
             chain.map_or_else(Numbering::default, |(_, chain)| Numbering::of_chain(chain))
         });
@@ -158,7 +159,7 @@ impl Clients {
     ///
     /// The list is empty if it is none of them, or if it is one of several and its client cannot work with the
     /// range of all. Returns `None` if the broker will know soon: none of the candidates is connected yet, and
-    /// one of them may be left over from a client that died.
+    /// one of them may be left over from a client that died. Members that are presumed dead are no candidates.
     fn candidates<'a>(&self, caller: &Caller, holders: &[Holder<'a>]) -> Option<Vec<(&'a str, &'a str)>> {
         let ids = |(group, member): &Holder<'a>| (*group, member.member_id.as_str());
         let is_bound = |(group, member): &&Holder<'_>| {
@@ -173,6 +174,7 @@ impl Clients {
         let alike: Vec<_> = holders
             .iter()
             .filter(|(_, member)| is_same_client(member, caller) && member.client.software == software)
+            .filter(|(group, member)| !self.absences.is_presumed_dead(group, &member.member_id))
             .collect();
         let takes_range = |(_, member): &&Holder<'_>| member.recognised().habits().checks_start;
         if alike.len() > 1 && !alike.iter().all(takes_range) {

@@ -12,6 +12,7 @@ mod gain;
 mod handovers;
 mod id_exhaustion;
 mod identity;
+mod killed_members;
 mod moves;
 mod number_space;
 mod numbering;

@@ -1,0 +1,110 @@
+//! Members that were killed stay in their group until their sessions expire. Other clients must not notice.
+
+use anabranch_wire::ErrorCode;
+
+use super::client_fixture::{Client, Room, range};
+use super::moves::World;
+use super::planning::Uncounted;
+use crate::group::tests::fixture::{Bench, modern};
+use crate::group::{Caller, ConsumerHeartbeat};
+use crate::limits::{MEMBER_RECONNECT_AFTER_RESTART_MS, MEMBER_RECONNECT_MS};
+
+impl World {
+    /// Two members share the partition, and then their connections close.
+    fn killed_while_split() -> Self {
+        let mut world = Self::new(&["a", "b"]);
+        world.split("a", "b");
+        world.close_connections();
+        world
+    }
+
+    fn close_connections(&mut self) {
+        for name in self.members.keys() {
+            self.bench
+                .coordinator
+                .connection_closed(Bench::caller_of(name).connection);
+        }
+    }
+
+    /// Lets planning rounds run for `ms`, without heartbeats.
+    fn pass_silently(&mut self, ms: u64) {
+        for _ in 0..ms / 1_000 {
+            self.bench.pass(1_000);
+            self.plan();
+        }
+    }
+
+    /// Returns whether ListOffsets gives log offsets to a new connection with the members' client id.
+    fn lists_log_offsets(&self) -> Result<bool, ErrorCode> {
+        let numbering = self.bench.coordinator.numbering(&lookalike(), self.key());
+        numbering.map(|numbering| numbering.is_plain())
+    }
+}
+
+fn lookalike() -> Caller {
+    Bench::caller_of("a connection of its own")
+}
+
+#[test]
+fn a_new_group_with_the_client_id_of_killed_members_starts_at_once() {
+    let mut world = World::killed_while_split();
+    let join = ConsumerHeartbeat {
+        group_id: "another".to_owned(),
+        ..modern("new", &["t"])
+    };
+    world.bench.consumer(&join).unwrap();
+    assert_eq!(world.lists_log_offsets(), Ok(true));
+}
+
+#[test]
+fn a_reader_without_a_group_waits_only_while_the_members_may_be_reconnecting() {
+    let mut world = World::killed_while_split();
+    world.pass_silently(MEMBER_RECONNECT_MS);
+    assert_eq!(world.lists_log_offsets(), Err(ErrorCode::NotLeaderOrFollower));
+    world.pass_silently(1_000);
+    assert_eq!(world.lists_log_offsets(), Ok(true));
+    // They were alive after all, and get the whole time again when they next lose their connections.
+    world.beat();
+    world.close_connections();
+    world.pass_silently(1_000);
+    assert_eq!(world.lists_log_offsets(), Err(ErrorCode::NotLeaderOrFollower));
+}
+
+#[test]
+fn a_tool_gets_the_offsets_that_a_killed_member_never_asked_for() {
+    let mut room = Room::new();
+    let client = Client::new("librdkafka 2.16.0", "rdkafka", 10);
+    room.enter(&client.on(0), range());
+    room.bench.coordinator.connection_closed(client.on(0).connection);
+    for (now_ms, expected) in [(0, "UnstableOffsetCommit"), (MEMBER_RECONNECT_MS, "outsider")] {
+        let (model, elastic) = room.bench.coordinator.inner_mut().parts_mut();
+        elastic.clients.note_absences(model.view("g"), now_ms);
+        assert_eq!(room.who(&client.on(1), None), expected);
+    }
+}
+
+#[test]
+fn members_have_longer_to_reconnect_after_a_restart() {
+    let mut world = World::killed_while_split();
+    world.bench.restart();
+    world.pass_silently(MEMBER_RECONNECT_AFTER_RESTART_MS);
+    assert_eq!(world.lists_log_offsets(), Err(ErrorCode::NotLeaderOrFollower));
+    world.pass_silently(1_000);
+    assert_eq!(world.lists_log_offsets(), Ok(true));
+}
+
+#[test]
+fn no_records_are_counted_for_a_group_without_a_connected_member() {
+    let mut world = World::with_backlog(&["a", "b"], 20_000);
+    let wants_counts = |world: &mut World| {
+        world.bench.pass(1_000);
+        let (now, topics) = (world.bench.now, world.bench.topics.clone());
+        let (wanted, effects) = world.bench.coordinator.plan(now, &topics, &Uncounted);
+        world.bench.take(effects);
+        !wanted.is_empty()
+    };
+    world.close_connections();
+    assert!(!wants_counts(&mut world));
+    world.beat();
+    assert!(wants_counts(&mut world));
+}
