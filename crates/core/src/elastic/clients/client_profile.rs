@@ -7,6 +7,7 @@ use std::fmt;
 
 use anabranch_wire::ErrorCode;
 
+use super::framework::Framework;
 use crate::group::model::client::{ClientFacts, ClientSoftware, Version};
 use crate::group::state::Member;
 
@@ -113,7 +114,7 @@ pub struct Habits {
     /// What rules the library out in every version, as the end of a sentence that begins with its name.
     pub unfit: Option<&'static str>,
     /// Whether consumers of one process may share what they remember of committed offsets. Two members with the same
-    /// client id and address must not have shares of one partition then.
+    /// client id and address must not have shares of one partition then, unless their framework rules that out.
     pub shares_offsets: bool,
 }
 
@@ -395,7 +396,8 @@ pub fn recognise(client: &ClientFacts, client_id: &str, protocols: Option<&[Stri
 fn by_name(software: &ClientSoftware, in_consumer_protocol: bool) -> (Family, Option<Version>) {
     let version = Version::parse(software.version());
     // Bindings of librdkafka give themselves a name and add the library's version to their own.
-    if let Some((_, library)) = software.version().split_once("-rdkafka-") {
+    let after = |separator| software.version().split_once(separator);
+    if let Some((_, library)) = after("-rdkafka-").or_else(|| after("-librdkafka-")) {
         return (Family::Librdkafka, Version::parse(library));
     }
     let family = match software.name() {
@@ -431,6 +433,9 @@ fn by_manners(client: &ClientFacts, client_id: &str, protocols: &[String]) -> (F
     }
     if let Some(version) = version_behind("aiokafka-").filter(|_| join <= JOIN_AIOKAFKA) {
         return (Family::Aiokafka, Some(version));
+    }
+    if Framework::of(client_id) == Some(Framework::FastStream) && join <= JOIN_AIOKAFKA {
+        return (Family::Aiokafka, None);
     }
     // From 2.1 on it introduces itself.
     if let Some(version) = version_behind("kafka-python-").filter(|_| join <= JOIN_KAFKA_PYTHON_2) {

@@ -8,6 +8,7 @@ use std::fmt;
 
 use super::Clients;
 use super::client_profile::{Recognised, Since};
+use super::framework::{AIOKAFKA_OF_FASTSTREAM, Framework};
 use crate::elastic::Mode;
 use crate::group::Topics;
 use crate::group::assign::Assignor;
@@ -99,10 +100,16 @@ impl Group {
     }
 }
 
+const USE_A_KNOWN_ASSIGNOR: &str =
+    "list only range, roundrobin, sticky or cooperative-sticky in partition.assignment.strategy";
+
 fn led_by(protocol_type: &str) -> String {
     match protocol_type {
         "consumer" => {
-            "a client leads the group: Kafka Streams, or an assignor that only the clients know".to_owned()
+            format!(
+                "a client leads the group: Kafka Streams, or an assignor that only the clients know. If the \
+                 application does not depend on its assignor, {USE_A_KNOWN_ASSIGNOR}"
+            )
         }
         "connect" => "a client leads the group: Kafka Connect".to_owned(),
         other => format!("a client leads the group: its protocol type is {other:?}, not \"consumer\""),
@@ -135,10 +142,18 @@ impl Member {
             let text = "its client id is that of a Kafka Connect task, which keeps offsets of its own";
             return Err(Ineligible::new(Reason::Connect, text));
         }
+        let framework = Framework::of(&self.client_id);
+        if framework == Some(Framework::Faust) {
+            let text = "Faust keeps state by partition, and works out its commits from consecutive offsets, which a \
+                        slice does not have";
+            return Err(Ineligible::new(Reason::ClientUnfit, text));
+        }
         let protocols = self.classic.iter().flat_map(|classic| &classic.protocols);
         for name in protocols {
             if Assignor::of_protocol(name).is_none() {
-                let text = format!("it brings assignor {name:?}, which the broker does not know");
+                let text = format!(
+                    "it brings assignor {name:?}, which the broker does not know: {USE_A_KNOWN_ASSIGNOR}"
+                );
                 return Err(Ineligible::new(Reason::CustomAssignor, text));
             }
         }
@@ -158,7 +173,10 @@ impl Member {
                 format!("{} {unfit}", habits.title),
             ));
         }
-        if !since.admits(recognised.version) {
+        let is_on_aiokafka =
+            framework == Some(Framework::FastStream) && habits.family == super::Family::Aiokafka;
+        let implied = is_on_aiokafka.then_some(AIOKAFKA_OF_FASTSTREAM);
+        if !since.admits(recognised.version.or(implied)) {
             let text = refused_version(recognised, since, self.is_classic());
             return Err(Ineligible::new(Reason::ClientVersion, text));
         }
@@ -167,10 +185,19 @@ impl Member {
 
     fn unknown(&self) -> String {
         match &self.client.software {
-            Some(software) => format!("its client software, {software}, is not known to read shares"),
-            None => {
-                "its client does not say what it is, and has a client id that does not tell either".to_owned()
+            Some(software) => format!(
+                "its client software, {software}, is not known to read slices. If it is built on librdkafka, set \
+                 client.software.name=app-librdkafka (in JavaScript: client.software.name=librdkafka)"
+            ),
+            None if Framework::of(&self.client_id) == Some(Framework::Watermill) => {
+                "Watermill uses a sarama before 1.46 here, which stalls on a response without records of its slice: \
+                 run `go get github.com/IBM/sarama@latest`"
+                    .to_owned()
             }
+            None => "its client does not say what it is, and has a client id that does not tell either. With aiokafka, \
+                     FastStream, kafka-python 2.0 or segmentio/kafka-go, remove the setting of the client id; with \
+                     sarama, run `go get github.com/IBM/sarama@latest`"
+                .to_owned(),
         }
     }
 }
@@ -182,10 +209,23 @@ fn refused_version(recognised: Recognised, since: Since, is_classic: bool) -> St
         None => "does not tell its version".to_owned(),
     };
     match since {
-        Since::From(oldest) => format!("{title} {}; it takes {oldest} or newer", told(recognised.version)),
+        Since::From(oldest) => {
+            let or_classic = match is_classic {
+                true => "",
+                false => ", or set group.protocol=classic",
+            };
+            format!(
+                "{title} {}; it takes {oldest} or newer: upgrade the library{or_classic}",
+                told(recognised.version)
+            )
+        }
+        Since::Always | Since::Never if is_classic => {
+            format!("{title} is not known to read slices in the classic protocol")
+        }
         Since::Always | Since::Never => {
-            let protocol = if is_classic { "classic" } else { "consumer" };
-            format!("{title} is not known to read shares in the {protocol} protocol")
+            format!(
+                "{title} is not known to read slices in the consumer protocol: set group.protocol=classic"
+            )
         }
     }
 }
@@ -244,7 +284,10 @@ impl Clients {
                 .or_default()
                 .push(member);
         }
-        let shares_cache = |member: &&Member| member.recognised().habits().shares_offsets;
+        let shares_cache = |member: &&Member| {
+            member.recognised().habits().shares_offsets
+                && Framework::of(&member.client_id) != Some(Framework::NestJs)
+        };
         for members in by_client.into_values() {
             if members.len() > 1 && members.iter().any(shares_cache) {
                 found.extend(
@@ -296,11 +339,13 @@ impl Indistinct {
     fn refuses(self, member: String) -> Ineligible {
         let text = match self {
             Self::SameConnection => {
-                "it speaks on one connection with another member, so that the broker cannot always tell them apart"
+                "it speaks on one connection with another member, so that the broker cannot always tell them apart: \
+                 give each consumer a client of its own (sarama: NewConsumerGroup, not NewConsumerGroupFromClient)"
             }
             Self::SameMemory => {
                 "another member has the same client id and address, and consumers of its library share what they \
-                 remember of committed offsets: give each a client id of its own"
+                 remember of committed offsets: give each a client id of its own, as in \
+                 clientId: `app-${crypto.randomUUID()}`"
             }
         };
         Ineligible {

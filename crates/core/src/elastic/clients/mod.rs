@@ -5,6 +5,7 @@
 //!
 //! - `client_profile`: one row per client library, with the versions that may hold slices, and its habits.
 //! - `eligibility`: whether a group may be split, and if not, why; `stateful_groups`: signs in its id and topics.
+//! - `framework`: the frameworks whose default client id tells more than their library does.
 //! - Here: which members use each connection. A connection is *bound* to a member by each group request that the
 //!   coordinator accepts from that member on it.
 //! - `absence`: the members that have been without a connection for so long that they are presumed dead.
@@ -19,6 +20,7 @@ mod absence;
 mod asker;
 mod client_profile;
 mod eligibility;
+mod framework;
 mod introductions;
 mod last_fetch;
 mod numbering;

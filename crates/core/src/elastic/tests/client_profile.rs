@@ -270,6 +270,11 @@ fn a_client_that_may_be_javascript_needs_small_ids() {
         ("librdkafka 2.14.1", "range", true),
         ("librdkafka 2.16.0", "", true),
         ("node-rdkafka 3.6.1-rdkafka-2.14.1", "range", true),
+        (
+            "confluent-kafka-javascript 1.11.1-librdkafka-2.16.0",
+            "range",
+            true,
+        ),
         ("NodeJS-librdkafka 2.14.1", "range", true),
         ("", "RoundRobinAssigner", true),
         ("confluent-kafka-python 2.16.2-rdkafka-2.16.0", "range", false),

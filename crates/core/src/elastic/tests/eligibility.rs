@@ -73,7 +73,7 @@ fn one_unknown_member_keeps_the_group_plain() {
     assert!(
         refused
             .to_string()
-            .ends_with("its client software, my-client 1.0, is not known to read shares")
+            .contains("its client software, my-client 1.0, is not known to read slices")
     );
 }
 

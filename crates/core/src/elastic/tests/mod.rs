@@ -8,6 +8,7 @@ mod deleted_records;
 mod eligibility;
 mod fetch_watchdog;
 mod flow_control;
+mod frameworks;
 mod gain;
 mod handovers;
 mod id_exhaustion;

@@ -100,7 +100,7 @@ fn members_of_kafkajs_on_one_machine_are_not_given_shares_of_one_partition() {
     assert_eq!((indistinct.len(), indistinct[&twin]), (2, Indistinct::SameMemory));
     let refused = room.verdict().unwrap_err();
     assert!(
-        refused.to_string().ends_with("give each a client id of its own"),
+        refused.to_string().contains("give each a client id of its own"),
         "{refused}"
     );
 }
