@@ -116,6 +116,15 @@ impl Coordinator {
         elastic.delivery = Delivery::default();
         elastic.control = Control::default();
         elastic.ownership.recover(model, &mut step);
+        let groups: Vec<String> = model.groups().keys().cloned().collect();
+        for group in &groups {
+            let subscriptions = self.inner.subscriptions(topics, group).unwrap_or_default();
+            let (model, elastic) = self.inner.parts_mut();
+            elastic
+                .ownership
+                .siblings_mut()
+                .recover(model.view(group), topics, &subscriptions);
+        }
         step.effects
     }
 

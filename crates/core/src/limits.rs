@@ -267,6 +267,10 @@ limits! {
             "Slow records that are looked for or known at a time, in one partition of a group. Beyond it the oldest is forgotten.";
         SLOW_WAIT_MS_MAX: u64 = 600_000, "slow.wait.ms.max", "milliseconds",
             "The slot of a slow record waits for a member without a share as long as its last member stood at it: at least `slow.search.ms`, at most this.";
+        SIBLING_TOPICS_MAX: usize = 64, "sibling.topics.max", "topics",
+            "Co-partitioned topics that are split together; every move is journaled for each. A group with more is not split in those topics.";
+        SIBLING_CALM_MS: u64 = 30_000, "sibling.calm.ms", "milliseconds",
+            "Co-partitioned partitions count as caught up once they have had fewer than `elastic.split.min.remaining` records for so long.";
         SERVED_CEILING_STEP: u64 = 65_536, "served.ceiling.step", "offsets",
             "How far ahead the mark of what was handed out is made durable: one journal entry per so many offsets, and at most so many are read again after a restart.";
         SLICE_ID_QUARANTINE_MS: u64 = 604_800_000, "slice.id.quarantine.ms", "milliseconds",

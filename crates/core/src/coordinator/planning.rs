@@ -85,7 +85,7 @@ impl Coordinator {
             return (None, step.effects);
         };
         let result = self.inner.with_hooks(&mut step, group, |elastic, group| {
-            order.plan(group, &elastic.ownership, snapshot)
+            order.plan(group, (&elastic.control, &elastic.ownership), snapshot)
         });
         if !dry_run && result.wanted.is_empty() {
             for decision in &result.decisions {
@@ -180,6 +180,12 @@ impl Coordinator {
             elastic
                 .delivery
                 .check_fetches(group, &mut elastic.ownership, &snapshot)
+        });
+        let snapshot = self.inner.with_hooks(step, group, |elastic, group| {
+            elastic
+                .control
+                .siblings
+                .for_round(group, &elastic.ownership, snapshot)
         });
         let plan = elastic::plan(&snapshot);
         for decision in plan.decisions {

@@ -73,7 +73,7 @@ impl Hooks for Elastic {
     }
 
     fn may_take(&self, group: GroupView<'_>, tp: TopicPartition, member_id: &str) -> bool {
-        self.ownership.may_take(group, tp, member_id)
+        self.ownership.may_take_with_siblings(group, tp, member_id)
     }
 
     fn ownership_reported(

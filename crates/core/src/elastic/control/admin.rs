@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{CountWanted, counts_wanted};
+use super::{Control, CountWanted, counts_wanted};
 use crate::elastic::ownership::Ownership;
 use crate::elastic::{self, Adaptive, Decision, Refusal, Snapshot};
 use crate::group::model::{GroupEdit, TopicPartition};
@@ -34,12 +34,22 @@ impl Order {
     pub(crate) fn plan(
         self,
         group: &GroupEdit<'_, '_>,
-        ownership: &Ownership,
+        (control, ownership): (&Control, &Ownership),
         mut snapshot: Snapshot,
     ) -> Ordered {
-        lift_limits(&mut snapshot, self);
+        let is_ordered = matches!(self, Self::Split(_));
+        control
+            .siblings
+            .combine(group, ownership, &mut snapshot, is_ordered);
+        let first = |tp| ownership.siblings().first(group.id, tp);
+        let order = match self {
+            Self::Plan => Self::Plan,
+            Self::Split(tp) => Self::Split(first(tp)),
+            Self::Merge(tp) => Self::Merge(first(tp)),
+        };
+        lift_limits(&mut snapshot, order);
         let mut plan = elastic::plan(&snapshot);
-        if let Self::Split(tp) | Self::Merge(tp) = self {
+        if let Self::Split(tp) | Self::Merge(tp) = order {
             plan.decisions.retain(|decision| {
                 let mut moves = decision.change.moves.iter();
                 moves.any(|one| (one.of.topic, one.of.partition) == tp)

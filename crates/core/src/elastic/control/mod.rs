@@ -4,6 +4,7 @@
 //! - `snapshot`: the planner's view of a group.
 //! - `gains`: what splitting would gain where it is switched off.
 //! - `revocations`: since when members have been asked to revoke.
+//! - `sibling_view`, `sibling_gate`: co-partitioned topics as one topic, and when they may be split.
 //! - `admin`, `skip`: an operator's requests.
 //!
 //! The steps of one planning round are in [`Coordinator::plan`](crate::group::Coordinator::plan), because the group
@@ -13,6 +14,8 @@ mod admin;
 mod gains;
 mod planted;
 mod revocations;
+mod sibling_gate;
+mod sibling_view;
 mod skip;
 mod snapshot;
 
@@ -54,6 +57,7 @@ pub(crate) struct Control {
     groups: BTreeMap<String, GroupPlanning>,
     splits: PartitionMap<SplitTimes>,
     pub(crate) gains: gains::Gains,
+    pub(crate) siblings: sibling_gate::SiblingGate,
     /// The earliest `next_round_ms` of the groups that the planner watches.
     next_round_ms: Option<u64>,
 }
@@ -233,6 +237,7 @@ impl Control {
         self.groups.remove(group);
         self.splits.remove_group(group);
         self.gains.set(group, None);
+        self.siblings.forget_group(group);
     }
 
     fn group_mut(&mut self, group: &str) -> &mut GroupPlanning {
@@ -260,7 +265,8 @@ pub(crate) fn concerns_planner(group: GroupView<'_>, ownership: &Ownership, topi
         .any(|topic| topics.elastic_mode(group.id, *topic) == Mode::Slices)
 }
 
-/// Returns the counts that make a snapshot of these partitions exact: one for each offset at which slots resume.
+/// Returns the counts that make a snapshot of these partitions and their siblings exact: one for each offset at which
+/// slots resume.
 pub(crate) fn counts_wanted(
     group: GroupView<'_>,
     ownership: &Ownership,
@@ -268,7 +274,8 @@ pub(crate) fn counts_wanted(
     partitions: impl IntoIterator<Item = TopicPartition>,
 ) -> BTreeSet<CountWanted> {
     let mut wanted = BTreeSet::new();
-    for tp @ (topic, partition) in partitions {
+    let partitions = partitions.into_iter();
+    for tp @ (topic, partition) in partitions.flat_map(|tp| ownership.siblings().of(group.id, tp)) {
         let rule = group.cursor(tp).map_or(SlotRule::CURRENT, Cursor::slot_rule);
         let mut want = |from| {
             wanted.insert(CountWanted {

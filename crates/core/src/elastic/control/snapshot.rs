@@ -164,6 +164,7 @@ impl Sources<'_> {
                     .splits
                     .get(group.id, tp)
                     .and_then(|split| split.quiet_since_ms),
+                excluded: None,
                 awaits_yield: is_moving || sharing.any(|sharing| *sharing == Sharing::Yields),
             };
             partitions.insert(partition, view);

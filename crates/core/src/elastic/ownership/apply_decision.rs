@@ -18,15 +18,8 @@ impl Ownership {
         group: &mut GroupEdit<'_, '_>,
         change: &Change,
     ) -> Rebalance {
-        let mut by_partition: BTreeMap<TopicPartition, Vec<&Move>> = BTreeMap::new();
-        for one in &change.moves {
-            by_partition
-                .entry((one.of.topic, one.of.partition))
-                .or_default()
-                .push(one);
-        }
         let mut rebalance = Rebalance::NotNeeded;
-        for (tp, moves) in by_partition {
+        for (tp, moves) in self.moves_in_siblings(group, change) {
             self.release_slots(group, tp, &moves);
             rebalance |= self.return_slots(group, tp, &moves);
             rebalance |= self.add_receivers(group, tp, &moves);
@@ -40,6 +33,7 @@ impl Ownership {
     /// retries grants that found no slice id, and gives a fresh slice to members that went back in theirs.
     pub(crate) fn repair(&mut self, group: &mut GroupEdit<'_, '_>) -> Rebalance {
         let mut rebalance = self.end_forbidden_splits(group);
+        rebalance |= self.align_siblings(group);
         let all = shared(group.view()).map(|(tp, sharers)| (*tp, sharers.clone()));
         for (tp, sharers) in all.collect::<Vec<_>>() {
             let needed = self.needed_sharers(group.view(), tp, &sharers);
@@ -54,7 +48,7 @@ impl Ownership {
                 rebalance |= self.reassign_receivers(group, tp);
             }
             // A fresh slice lets commits open fences again. Revocations need no fence.
-            let has_fences = group.topics().handover(group.id, tp.0) == Handover::Seamless;
+            let has_fences = self.handover(group, tp) == Handover::Seamless;
             for chain in self.positions(group.view()).chains(tp) {
                 let needs_fence = has_fences || !chain.transits.is_empty();
                 if needs_fence && chain.rewound == Rewound::NeedsRefresh && chain.has_room {

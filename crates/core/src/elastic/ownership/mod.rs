@@ -8,6 +8,7 @@
 //! - here: the volatile half of each split cursor, which `positions` reads;
 //! - `pending_grants`: slots that a member is to get once no other member can be working on them;
 //! - `placements`: whole partitions that the planner has placed by load;
+//! - `siblings`: which topics of a group are co-partitioned;
 //! - `handovers`: decisions whose slots have not all arrived.
 //!
 //! Operations:
@@ -15,6 +16,7 @@
 //! - `moves`: a member gets or revokes a partition, leaves, or comes back;
 //! - `apply_decision`: the planner's moves; `id_exhaustion`: a partition without a free slice id;
 //! - `unsplit`: ending a split while members are at work;
+//! - `sibling_moves`: keeping each slot of co-partitioned topics with one member;
 //! - `recovery`: after a restart. Pending grants are lost then, and the planner makes them again.
 
 mod apply_decision;
@@ -26,6 +28,8 @@ mod placements;
 mod positions;
 mod recovery;
 mod sharers;
+mod sibling_moves;
+mod siblings;
 mod unsplit;
 
 use std::collections::BTreeMap;
@@ -43,6 +47,7 @@ use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::slots::SlotSet;
 use handovers::Handovers;
 use placements::Placements;
+use siblings::Siblings;
 
 /// The volatile state of slot ownership in all groups.
 #[derive(Debug, Default)]
@@ -53,6 +58,7 @@ pub(crate) struct Ownership {
     grants: PendingGrants,
     placements: Placements,
     handovers: Handovers,
+    siblings: Siblings,
     /// The fault that a simulator has injected into every cursor.
     planted: Planted,
 }
@@ -81,6 +87,14 @@ impl Ownership {
 
     pub(super) fn grants(&self) -> &PendingGrants {
         &self.grants
+    }
+
+    pub(super) fn siblings(&self) -> &Siblings {
+        &self.siblings
+    }
+
+    pub(crate) fn siblings_mut(&mut self) -> &mut Siblings {
+        &mut self.siblings
     }
 
     /// Cancels the pending grants of these slots, to whichever member.
@@ -176,6 +190,7 @@ impl Ownership {
         self.grants.forget_group(group);
         self.placements.forget_group(group);
         self.handovers.forget_group(group);
+        self.siblings.forget_group(group);
     }
 
     /// Returns the volatile state of a cursor that is split or about to be.

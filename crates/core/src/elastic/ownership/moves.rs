@@ -98,9 +98,7 @@ impl Ownership {
     /// Grants pending slots that are free to members that hold a chain, if the handover is seamless. Others get
     /// theirs with the partition.
     pub(in crate::elastic) fn grant_pending(&mut self, group: &mut GroupEdit<'_, '_>, tp: TopicPartition) {
-        if group.topics().handover(group.id, tp.0) == Handover::Revoke
-            && !self.is_planted(Fault::GrantWithoutCallback)
-        {
+        if self.handover(group, tp) == Handover::Revoke && !self.is_planted(Fault::GrantWithoutCallback) {
             return;
         }
         let receivers = self.grants.of_partition(group.id, tp);

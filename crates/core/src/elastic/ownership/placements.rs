@@ -56,7 +56,7 @@ impl Placements {
 }
 
 /// Removes a partition from an assignment. Returns whether a member had it.
-fn take_out(assignment: &mut Plan, (topic, partition): TopicPartition) -> bool {
+pub(super) fn take_out(assignment: &mut Plan, (topic, partition): TopicPartition) -> bool {
     assignment.values_mut().any(|assigned| {
         let had_it = assigned
             .get_mut(&topic)

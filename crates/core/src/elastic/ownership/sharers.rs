@@ -32,10 +32,15 @@ impl Ownership {
         problem: &mut Problem,
     ) -> Plan {
         drop_unsubscribed(group, problem);
+        let subscriptions = problem.members.iter().map(|(id, member)| (id, &member.topics));
+        self.siblings.update(group.view(), group.topics(), subscriptions);
+        // This is the new epoch that a consolidation asks for.
+        let _ = self.align_siblings(group);
         let group = group.view();
         problem.shared = shared(group).map(|(tp, _)| *tp).collect();
         let mut assignment = assign::assign(group.assignor(), problem);
         self.placements.apply(group, problem, &mut assignment);
+        self.assign_with_siblings(group, &mut assignment);
         for ((topic, partition), sharers) in shared(group) {
             for (member_id, sharing) in sharers {
                 if let (Sharing::Holds, Some(assigned)) = (sharing, assignment.get_mut(member_id)) {
@@ -76,7 +81,8 @@ impl Ownership {
             || !self.grantable(group, tp, member_id).is_empty()
     }
 
-    /// Makes a member revoke a shared partition and get these slots again, so that it fetches its position again.
+    /// Makes a member revoke a shared partition and its siblings and get these slots again, so that it fetches its
+    /// position again.
     pub(in crate::elastic) fn regrant(
         &mut self,
         group: &mut GroupEdit<'_, '_>,
@@ -84,10 +90,12 @@ impl Ownership {
         member_id: &str,
         slots: &SlotSet,
     ) -> Rebalance {
-        self.grants.add(group.id, tp, member_id, slots);
-        let mut sharers = group.view().sharers(tp).cloned().unwrap_or_default();
-        sharers.insert(member_id.to_owned(), Sharing::Yields);
-        group.set_sharers(tp, sharers);
+        for tp in self.siblings.of(group.id, tp) {
+            self.grants.add(group.id, tp, member_id, slots);
+            let mut sharers = group.view().sharers(tp).cloned().unwrap_or_default();
+            sharers.insert(member_id.to_owned(), Sharing::Yields);
+            group.set_sharers(tp, sharers);
+        }
         Rebalance::Needed
     }
 
@@ -103,7 +111,7 @@ impl Ownership {
         let (Some(sharers), Some((split, live))) = (view.sharers(tp), self.split(view, tp)) else {
             return Rebalance::NotNeeded;
         };
-        let is_seamless = group.topics().handover(group.id, tp.0) == Handover::Seamless;
+        let is_seamless = self.handover(group, tp) == Handover::Seamless;
         let log_end = group.topics().log_end(tp.0, tp.1);
         let mut due = Vec::new();
         for (member_id, pending) in self.grants.of_partition(group.id, tp) {

@@ -139,6 +139,8 @@ pub struct PartitionView {
     pub quiet_since_ms: Option<u64>,
     /// An earlier decision about it takes effect when a member has given it up: until then nothing else is decided.
     pub awaits_yield: bool,
+    /// Why no slots may leave a member now, as text for people. Unlike [`TopicView::excluded`], it ends no split.
+    pub excluded: Option<String>,
 }
 
 /// How a group reads a partition.

@@ -22,6 +22,8 @@ mod placements;
 mod planning;
 mod revoke;
 mod sharers;
+mod sibling_fixture;
+mod siblings;
 mod slow_jobs;
 mod slow_records;
 mod stalls;

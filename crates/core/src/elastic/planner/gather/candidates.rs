@@ -180,8 +180,13 @@ impl<'a> Gather<'a> {
     fn facts(&self, holding: &Holding<'a>, in_transit: bool) -> Facts {
         let owner = self.snapshot.members.get(holding.owner).map(|owner| owner.state);
         let share = holding.share;
+        let partition = holding.view.partitions.get(&holding.partition);
         Facts {
-            excluded: holding.view.excluded.clone(),
+            excluded: holding
+                .view
+                .excluded
+                .clone()
+                .or_else(|| partition?.excluded.clone()),
             ineligible: self.ineligible(holding.topic),
             owner_absent: matches!(owner, None | Some(MemberState::Leaving | MemberState::Away)),
             in_transit,

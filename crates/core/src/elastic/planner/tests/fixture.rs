@@ -410,6 +410,7 @@ impl Part {
             }
         };
         PartitionView {
+            excluded: None,
             reading,
             ids_left: 100_000,
             quiet_since_ms: self.quiet_since_ms,

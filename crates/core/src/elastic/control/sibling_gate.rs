@@ -1,0 +1,197 @@
+//! When slots of co-partitioned topics may move from one living member to another.
+//!
+//! A member does not read its partitions in step: it may be thousands of records further in one than in its sibling.
+//! A move then separates records that the application would have joined. Kafka does that only when the membership
+//! changes. So siblings are split
+//!
+//! - from a change of the membership until they are next seen without a backlog;
+//! - while only one of them has had records since they last had no backlog;
+//! - at an operator's request, and under `elastic.handover=seamless`.
+//!
+//! Slots without an owner are granted at any time, and merges wait for a quiet time anyway.
+
+use std::collections::BTreeMap;
+
+use super::sibling_view::combine;
+use crate::elastic::ownership::Ownership;
+use crate::elastic::partition_map::PartitionMap;
+use crate::elastic::{Handover, Snapshot};
+use crate::group::model::{GroupEdit, TopicPartition};
+use crate::ids::{Offset, TopicId};
+use crate::limits::{SIBLING_CALM_MS, SIBLING_TOPICS_MAX};
+
+/// Most topics that a refusal names.
+const NAMES_MAX: usize = 4;
+
+/// The recent past of each set of siblings, under the first of them.
+#[derive(Debug, Default)]
+pub(crate) struct SiblingGate {
+    histories: PartitionMap<History>,
+}
+
+#[derive(Debug, Default)]
+struct History {
+    /// The group's count of membership changes at the last planning round.
+    changes_seen: u64,
+    /// The siblings have had a backlog ever since the last membership change.
+    follows_change: bool,
+    /// Since when they have had fewer records than `elastic.split.min.remaining`, in monotonic milliseconds.
+    small_since_ms: Option<u64>,
+    /// How far each was processed when they last had no backlog. Empty if that has not been seen.
+    caught_up_at: BTreeMap<TopicId, Offset>,
+}
+
+impl SiblingGate {
+    /// Learns from the snapshot of a planning round, and returns the one that the planner is to see.
+    pub(crate) fn for_round(
+        &mut self,
+        group: &GroupEdit<'_, '_>,
+        ownership: &Ownership,
+        mut snapshot: Snapshot,
+    ) -> Snapshot {
+        self.observe(group, ownership, &snapshot);
+        self.combine(group, ownership, &mut snapshot, false);
+        snapshot
+    }
+
+    /// Notes which siblings have no backlog. The snapshot must still have each topic by itself.
+    fn observe(&mut self, group: &GroupEdit<'_, '_>, ownership: &Ownership, snapshot: &Snapshot) {
+        let (siblings, now_ms) = (ownership.siblings(), snapshot.now.mono_ms);
+        let (sets, changes) = (siblings.sets(group.id), siblings.membership_changes(group.id));
+        self.histories.retain(group.id, |(topic, _), _| {
+            sets.iter().any(|set| set.first() == Some(&topic))
+        });
+        for set in sets {
+            let Some((first, view)) = set.first().and_then(|id| snapshot.topics.get_key_value(id)) else {
+                continue;
+            };
+            for &partition in view.partitions.keys() {
+                let progress = set
+                    .iter()
+                    .map(|topic| Progress::of(group, ownership, snapshot, (*topic, partition)));
+                let progress: Vec<Progress> = progress.collect();
+                let history = self.histories.get_or_default(group.id, (*first, partition));
+                if history.changes_seen != changes {
+                    (history.changes_seen, history.follows_change) = (changes, true);
+                    history.small_since_ms = None;
+                }
+                let remaining = progress
+                    .iter()
+                    .fold(0, |sum: u64, one| sum.saturating_add(one.remaining));
+                let is_small = remaining < view.settings.split_min_remaining;
+                history.small_since_ms = is_small.then(|| history.small_since_ms.unwrap_or(now_ms));
+                // A steady stream always has a few records that are not committed yet.
+                let is_calm = history
+                    .small_since_ms
+                    .is_some_and(|since_ms| now_ms.saturating_sub(since_ms) >= SIBLING_CALM_MS);
+                if is_calm || progress.iter().all(|one| one.is_at_end) {
+                    history.follows_change = false;
+                    let offsets = progress.iter().map(|one| one.processed_to);
+                    history.caught_up_at = set.iter().copied().zip(offsets).collect();
+                }
+            }
+        }
+    }
+
+    /// Turns a snapshot into the one that the planner is to see: each set of co-partitioned topics as one topic,
+    /// with a reason on each partition that must not be split now. `is_ordered`: an operator asks for the split.
+    pub(crate) fn combine(
+        &self,
+        group: &GroupEdit<'_, '_>,
+        ownership: &Ownership,
+        snapshot: &mut Snapshot,
+        is_ordered: bool,
+    ) {
+        for set in ownership.siblings().sets(group.id) {
+            let views = || set.iter().filter_map(|id| snapshot.topics.get(id));
+            let is_allowed = is_ordered || views().all(|view| view.settings.handover == Handover::Seamless);
+            let mut names: Vec<&str> = views().take(NAMES_MAX).map(|view| view.name.as_str()).collect();
+            names.extend((set.len() > NAMES_MAX).then_some("..."));
+            let subject = format!("{} are co-partitioned by the range assignor", names.join(", "));
+            let Some(combined) = combine(snapshot, set) else {
+                continue;
+            };
+            for (&partition, view) in &mut combined.partitions {
+                let siblings: Vec<TopicPartition> = set.iter().map(|topic| (*topic, partition)).collect();
+                let obstacle = too_many(&siblings)
+                    .or_else(|| without_offset(group, ownership, &siblings))
+                    .or_else(|| self.in_mid_stream(group, &siblings).filter(|_| !is_allowed));
+                view.excluded = obstacle.map(|obstacle| format!("{subject}, {obstacle}"));
+            }
+        }
+    }
+
+    pub(super) fn forget_group(&mut self, group: &str) {
+        self.histories.remove_group(group);
+    }
+
+    fn in_mid_stream(&self, group: &GroupEdit<'_, '_>, siblings: &[TopicPartition]) -> Option<String> {
+        let history = self.histories.get(group.id, *siblings.first()?);
+        let has_had_records = |(topic, partition): &&TopicPartition| {
+            let caught_up_at = history.and_then(|history| history.caught_up_at.get(topic).copied());
+            let from = caught_up_at.unwrap_or_else(|| group.topics().log_start(*topic, *partition));
+            from < group.topics().log_end(*topic, *partition)
+        };
+        let may_move = history.is_some_and(|history| history.follows_change)
+            || siblings.iter().filter(has_had_records).count() <= 1;
+        (!may_move).then(|| {
+            "and moving keys in the middle of their backlog could separate records that the members join; they are \
+             split when a member joins or leaves, or by `anabranch group split`. If the members join nothing, set \
+             elastic.handover=seamless or use another assignor"
+                .to_owned()
+        })
+    }
+}
+
+/// How far a group is in one partition.
+struct Progress {
+    remaining: u64,
+    is_at_end: bool,
+    /// All records before this offset are processed.
+    processed_to: Offset,
+}
+
+impl Progress {
+    fn of(group: &GroupEdit<'_, '_>, ownership: &Ownership, snapshot: &Snapshot, tp: TopicPartition) -> Self {
+        let view = snapshot
+            .topics
+            .get(&tp.0)
+            .and_then(|topic| topic.partitions.get(&tp.1));
+        let remaining = view.map_or(0, crate::elastic::PartitionView::remaining);
+        let processed_to = match ownership.positions(group.view()).committed(tp) {
+            Some(_) if remaining == 0 => group.topics().log_end(tp.0, tp.1),
+            Some(committed) => committed,
+            None => group.topics().log_start(tp.0, tp.1),
+        };
+        Self {
+            remaining,
+            is_at_end: processed_to >= group.topics().log_end(tp.0, tp.1),
+            processed_to,
+        }
+    }
+}
+
+fn too_many(siblings: &[TopicPartition]) -> Option<String> {
+    (siblings.len() > SIBLING_TOPICS_MAX).then(|| {
+        format!(
+            "and at most {SIBLING_TOPICS_MAX} topics are split together; if the members join nothing, use another \
+             assignor"
+        )
+    })
+}
+
+/// Names a sibling that has records and no committed offset: where its owner began is the owner's own choice.
+fn without_offset(
+    group: &GroupEdit<'_, '_>,
+    ownership: &Ownership,
+    siblings: &[TopicPartition],
+) -> Option<String> {
+    let (topics, positions) = (group.topics(), ownership.positions(group.view()));
+    let (topic, partition) = siblings.iter().find(|tp| {
+        positions.committed(**tp).is_none() && topics.log_start(tp.0, tp.1) < topics.log_end(tp.0, tp.1)
+    })?;
+    let name = topics.by_id(*topic)?.name;
+    Some(format!(
+        "and cannot be split together before the group has committed an offset in {name}-{partition}"
+    ))
+}

@@ -1,0 +1,162 @@
+//! Co-partitioned topics as the planner sees them: one topic whose partitions have the records of all.
+//!
+//! The combined topic has the id, the name and the thresholds of the first by name. What forbids a split in one
+//! topic forbids it in all.
+
+use std::collections::BTreeMap;
+
+use crate::elastic::{
+    DividedView, Handover, Loose, MemberId, Mode, PartitionView, PlainView, Reading, ShareCounts, ShareView,
+    SlotCounts, Snapshot, TopicView,
+};
+use crate::ids::TopicId;
+
+/// Replaces the topics of a set by one. Returns it, or `None` if the snapshot has none of them.
+pub(super) fn combine<'a>(snapshot: &'a mut Snapshot, set: &[TopicId]) -> Option<&'a mut TopicView> {
+    let (first, others) = set.split_first()?;
+    let others: Vec<TopicView> = others
+        .iter()
+        .filter_map(|id| snapshot.topics.remove(id))
+        .collect();
+    let combined = snapshot.topics.get_mut(first)?;
+    combined.settings.handover = Handover::Revoke;
+    for other in others {
+        if other.settings.mode != Mode::Slices {
+            combined.settings.mode = other.settings.mode;
+        }
+        combined.settings.slices_max = combined.settings.slices_max.min(other.settings.slices_max);
+        let of_other = |why| {
+            format!(
+                "it is co-partitioned with {}, which is not split: {why}",
+                other.name
+            )
+        };
+        combined.excluded = combined.excluded.take().or_else(|| other.excluded.map(of_other));
+        combined.divided_ms = combined.divided_ms.max(other.divided_ms);
+        for (number, partition) in other.partitions {
+            if let Some(sum) = combined.partitions.get_mut(&number) {
+                add_partition(sum, partition);
+            }
+        }
+    }
+    Some(combined)
+}
+
+fn add_partition(sum: &mut PartitionView, mut other: PartitionView) {
+    if matches!(
+        (&sum.reading, &other.reading),
+        (Reading::Plain(_), Reading::Divided(_))
+    ) {
+        std::mem::swap(sum, &mut other);
+    }
+    sum.ids_left = sum.ids_left.min(other.ids_left);
+    // Only a split partition has a time since which it is quiet.
+    sum.quiet_since_ms = match &other.reading {
+        Reading::Plain(plain) => sum.quiet_since_ms.filter(|_| plain.remaining == 0),
+        Reading::Divided(_) => sum
+            .quiet_since_ms
+            .zip(other.quiet_since_ms)
+            .map(|(a, b)| a.max(b)),
+    };
+    let agree = match (&mut sum.reading, other.reading) {
+        (Reading::Plain(sum), Reading::Plain(other)) => add_unsplit(sum, other),
+        (Reading::Divided(sum), Reading::Plain(other)) => add_whole(sum, other),
+        (Reading::Divided(sum), Reading::Divided(other)) => add_split(sum, other),
+        (Reading::Plain(_), Reading::Divided(_)) => false,
+    };
+    // Siblings with different owners are being consolidated.
+    sum.awaits_yield |= other.awaits_yield || !agree;
+}
+
+/// Adds an unsplit partition to another. Returns whether they have the same owner.
+fn add_unsplit(sum: &mut PlainView, other: PlainView) -> bool {
+    sum.counts = add_counts(
+        (sum.counts.take(), sum.remaining),
+        (other.counts, other.remaining),
+        SlotCounts::plus,
+    );
+    sum.remaining = sum.remaining.saturating_add(other.remaining);
+    sum.without_position |= other.without_position;
+    sum.holder == other.holder
+}
+
+/// Adds an unsplit partition to a split one. Returns whether its owner has all slots of the split one.
+fn add_whole(sum: &mut DividedView, other: PlainView) -> bool {
+    let slice = other
+        .holder
+        .as_ref()
+        .and_then(|holder| sum.shares.get_mut(holder));
+    let Some(slice) = slice.filter(|slice| slice.slots.is_all()) else {
+        return false;
+    };
+    let whole = ShareView {
+        remaining: other.remaining,
+        counts: other.counts.map(|movable| ShareCounts {
+            movable,
+            handed_out: SlotCounts::none(),
+        }),
+        ..ShareView::default()
+    };
+    add_slice(slice, whole);
+    true
+}
+
+/// Adds a split partition to another. Returns whether each slot has the same owner in both.
+fn add_split(sum: &mut DividedView, other: DividedView) -> bool {
+    let mut agree =
+        sum.shares.len() == other.shares.len() && sum.transits.is_empty() && other.transits.is_empty();
+    for (member_id, slice) in other.shares {
+        match sum.shares.get_mut(&member_id) {
+            Some(sum) if sum.slots == slice.slots => add_slice(sum, slice),
+            _ => agree = false,
+        }
+    }
+    // The slot of a slow record is not set aside: it goes with the other slots that have no owner.
+    let mut by_receiver: BTreeMap<Option<MemberId>, Loose> = BTreeMap::new();
+    for mut part in sum.loose.drain(..).chain(other.loose) {
+        if let Some(before) = by_receiver.remove(&part.promised) {
+            part.slots = part.slots.union(&before.slots);
+            part.counts = add_counts(
+                (part.counts.take(), part.remaining),
+                (before.counts, before.remaining),
+                SlotCounts::plus,
+            );
+            part.remaining = part.remaining.saturating_add(before.remaining);
+        }
+        part.set_aside = None;
+        by_receiver.insert(part.promised.clone(), part);
+    }
+    sum.loose = by_receiver.into_values().collect();
+    sum.one_position &= other.one_position;
+    agree
+}
+
+fn add_slice(sum: &mut ShareView, other: ShareView) {
+    // A slice that was not counted may have more records than it seems.
+    let at_most = |slice: &ShareView| slice.remaining.saturating_add(slice.underestimate_max);
+    let (own_max, other_max) = (at_most(sum), at_most(&other));
+    sum.counts = add_counts((sum.counts.take(), own_max), (other.counts, other_max), |a, b| {
+        ShareCounts {
+            movable: a.movable.plus(&b.movable),
+            handed_out: a.handed_out.plus(&b.handed_out),
+        }
+    });
+    sum.remaining = sum.remaining.saturating_add(other.remaining);
+    sum.handed_out = sum.handed_out.saturating_add(other.handed_out);
+    sum.underestimate_max = sum.underestimate_max.saturating_add(other.underestimate_max);
+    sum.chain_full |= other.chain_full;
+    sum.rewound |= other.rewound;
+    sum.blind |= other.blind;
+    sum.returned_ms = sum.returned_ms.max(other.returned_ms);
+    sum.holds_suspect |= other.holds_suspect;
+    sum.stuck = sum.stuck.take().or(other.stuck);
+}
+
+/// Adds two counts, each given with its number of remaining records. A part without records needs no count.
+fn add_counts<T>(a: (Option<T>, u64), b: (Option<T>, u64), plus: impl Fn(&T, &T) -> T) -> Option<T> {
+    match (a, b) {
+        ((Some(a), _), (Some(b), _)) => Some(plus(&a, &b)),
+        ((counts, _), (None, 0)) | ((None, 0), (counts, _)) => counts,
+        _ => None,
+    }
+}

@@ -1,0 +1,138 @@
+//! Which topics of a group are co-partitioned.
+//!
+//! The range assignor gives partition n of all topics with the same partition count and the same subscribers to one
+//! member, and applications rely on that to join records by key. Those partitions are *siblings*. Topics in queue
+//! mode have none, since a key is not tied to one of their queues.
+//!
+//! All of this follows from the subscriptions. It is computed at each group epoch and after a restart.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::group::Topics;
+use crate::group::assign::Assignor;
+use crate::group::model::{GroupView, TopicPartition};
+use crate::ids::TopicId;
+
+/// The co-partitioned topics of all groups that have some.
+#[derive(Debug, Default)]
+pub(crate) struct Siblings {
+    groups: BTreeMap<String, CoPartitioned>,
+}
+
+#[derive(Debug, Default)]
+struct CoPartitioned {
+    /// Sets of two or more topics, each in the order of names.
+    sets: Vec<Vec<TopicId>>,
+    /// The index of each topic's set.
+    set_of: BTreeMap<TopicId, usize>,
+    /// Instance ids of static members, and member ids of the others.
+    members: BTreeSet<String>,
+    changes: u64,
+}
+
+impl Siblings {
+    /// Computes the sets of a group from the topics that each member subscribes to.
+    pub(super) fn update<'a>(
+        &mut self,
+        group: GroupView<'_>,
+        topics: &dyn Topics,
+        subscriptions: impl Iterator<Item = (&'a String, &'a BTreeSet<TopicId>)>,
+    ) {
+        let sets = match group.assignor() {
+            Assignor::Range => co_partitioned(topics, subscriptions),
+            Assignor::Sticky | Assignor::RoundRobin => Vec::new(),
+        };
+        if sets.is_empty() {
+            return self.forget_group(group.id);
+        }
+        let members = group.members().map(|state| &state.member);
+        let members = members.map(|member| member.instance_id.as_ref().unwrap_or(&member.member_id));
+        let members: BTreeSet<String> = members.cloned().collect();
+        let state = self.groups.entry(group.id.to_owned()).or_default();
+        if state.members != members || state.sets != sets {
+            let indexed = sets.iter().enumerate();
+            *state = CoPartitioned {
+                set_of: indexed
+                    .flat_map(|(index, set)| set.iter().map(move |topic| (*topic, index)))
+                    .collect(),
+                sets,
+                members,
+                changes: state.changes.saturating_add(1),
+            };
+        }
+    }
+
+    /// Computes the sets of a group after a restart, which is no change of its membership.
+    pub(crate) fn recover(
+        &mut self,
+        group: GroupView<'_>,
+        topics: &dyn Topics,
+        subscriptions: &BTreeMap<String, BTreeSet<TopicId>>,
+    ) {
+        self.update(group, topics, subscriptions.iter());
+        if let Some(state) = self.groups.get_mut(group.id) {
+            state.changes = 0;
+        }
+    }
+
+    /// Returns the sets of co-partitioned topics of a group, each in the order of names.
+    pub(in crate::elastic) fn sets(&self, group: &str) -> &[Vec<TopicId>] {
+        self.groups.get(group).map_or(&[], |state| &state.sets)
+    }
+
+    /// Counts the changes of members and of sets since the broker started. Kafka would have rebalanced at each.
+    pub(in crate::elastic) fn membership_changes(&self, group: &str) -> u64 {
+        self.groups.get(group).map_or(0, |state| state.changes)
+    }
+
+    /// Returns whether a topic is co-partitioned with another.
+    pub(super) fn has_any(&self, group: &str, topic: TopicId) -> bool {
+        self.set(group, topic).is_some()
+    }
+
+    /// Returns a partition and its siblings, in the order of topic names. The planner sees the first for all.
+    pub(in crate::elastic) fn of(&self, group: &str, tp: TopicPartition) -> Vec<TopicPartition> {
+        match self.set(group, tp.0) {
+            Some(set) => set.iter().map(|topic| (*topic, tp.1)).collect(),
+            None => vec![tp],
+        }
+    }
+
+    /// Returns the partition that the planner sees for this one and its siblings.
+    pub(in crate::elastic) fn first(&self, group: &str, tp: TopicPartition) -> TopicPartition {
+        let first = self.set(group, tp.0).and_then(|set| set.first());
+        first.map_or(tp, |topic| (*topic, tp.1))
+    }
+
+    pub(super) fn forget_group(&mut self, group: &str) {
+        self.groups.remove(group);
+    }
+
+    fn set(&self, group: &str, topic: TopicId) -> Option<&Vec<TopicId>> {
+        let state = self.groups.get(group)?;
+        state.sets.get(*state.set_of.get(&topic)?)
+    }
+}
+
+/// Sorts the subscribed topics by partition count and subscribers, and returns the sets of two or more.
+fn co_partitioned<'a>(
+    topics: &dyn Topics,
+    subscriptions: impl Iterator<Item = (&'a String, &'a BTreeSet<TopicId>)>,
+) -> Vec<Vec<TopicId>> {
+    let mut subscribers: BTreeMap<TopicId, Vec<&String>> = BTreeMap::new();
+    for (member_id, subscribed) in subscriptions {
+        for topic in subscribed {
+            subscribers.entry(*topic).or_default().push(member_id);
+        }
+    }
+    let mut sets: BTreeMap<_, BTreeMap<&str, TopicId>> = BTreeMap::new();
+    for (id, members) in subscribers {
+        if let Some(topic) = topics.by_id(id).filter(|_| topics.read_queues(id).is_none()) {
+            sets.entry((topic.partitions, members))
+                .or_default()
+                .insert(topic.name, id);
+        }
+    }
+    let several = sets.into_values().filter(|set| set.len() > 1);
+    several.map(|set| set.into_values().collect()).collect()
+}

@@ -1,0 +1,256 @@
+//! Co-partitioned topics are split together. The fixture checks after every heartbeat that no slot is apart.
+
+use super::sibling_fixture::{BOTH, Join};
+use crate::elastic::{Handover, Mode};
+use crate::group::Order;
+use crate::limits::{SIBLING_CALM_MS, SIBLING_TOPICS_MAX};
+
+/// Two members wait on empty topics. Then these records come, and "a" commits the first hundred of each topic.
+fn burst(mut join: Join, records: [i64; 2]) -> Join {
+    join.join("a", &BOTH);
+    join.join("b", &BOTH);
+    join.live(2);
+    for (topic, records) in BOTH.into_iter().zip(records).filter(|(_, records)| *records > 0) {
+        join.write(topic, records);
+        join.commit("a", topic, 100);
+    }
+    join.live(3);
+    join
+}
+
+#[test]
+fn members_that_come_and_go_have_the_same_slots_of_both_topics() {
+    for handover in [Handover::Revoke, Handover::Seamless] {
+        let mut join = Join::with_backlog(&["b"]);
+        join.bench.topics.elastic.handover = handover;
+        join.live(3);
+        assert_eq!(join.holders(), 2);
+        join.join("c", &BOTH);
+        join.live(6);
+        assert_eq!(join.holders(), 3);
+        join.leave("a");
+        join.live(4);
+        assert_eq!(join.holders(), 2);
+        join.leave("b");
+        join.live(4);
+        assert_eq!(join.holders(), 1);
+        assert!(!join.was_consolidated(), "{handover:?}");
+        join.bench.check_fold();
+    }
+}
+
+#[test]
+fn the_records_of_both_topics_count_towards_the_threshold() {
+    let mut join = Join::empty();
+    join.bench.topics.elastic.split_min_remaining = 1_000;
+    join.join("a", &BOTH);
+    for topic in BOTH {
+        join.write(topic, 700);
+        join.commit("a", topic, 100);
+    }
+    join.join("b", &BOTH);
+    join.live(3);
+    assert_eq!(join.holders(), 2);
+}
+
+#[test]
+fn a_burst_in_both_topics_is_split_only_when_a_member_joins() {
+    let mut join = burst(Join::empty(), [20_000, 20_000]);
+    assert_eq!(join.holders(), 1);
+    assert!(join.has_refused("t, u are co-partitioned") && join.has_refused("elastic.handover=seamless"));
+    let mut restarted = join.crashed_after(join.bench.journal.len());
+    restarted.live(3);
+    assert_eq!(
+        restarted.holders(),
+        1,
+        "a restart of the broker is no membership change"
+    );
+    join.join("c", &BOTH);
+    join.live(3);
+    assert_eq!(join.holders(), 3);
+}
+
+#[test]
+fn a_burst_in_both_topics_is_split_on_request_and_under_seamless() {
+    let mut join = burst(Join::empty(), [20_000, 20_000]);
+    assert_eq!(join.order(Order::Split(join.tp("u"))).decisions.len(), 1);
+    join.live(2);
+    assert_eq!(join.holders(), 2);
+
+    let mut seamless = Join::empty();
+    seamless.bench.topics.elastic.handover = Handover::Seamless;
+    assert_eq!(burst(seamless, [20_000, 20_000]).holders(), 2);
+}
+
+#[test]
+fn a_burst_in_one_topic_splits_its_empty_sibling_too() {
+    for (records, empty) in [([20_000, 0], "u"), ([0, 20_000], "t")] {
+        let mut join = burst(Join::empty(), records);
+        assert_eq!(join.holders(), 2);
+        assert_eq!(join.bench.committed(empty, 0), 0);
+    }
+}
+
+#[test]
+fn a_steady_stream_counts_as_caught_up_after_a_while() {
+    let mut join = Join::empty();
+    join.join("a", &BOTH);
+    for topic in BOTH {
+        join.write(topic, 110);
+        join.commit("a", topic, 100);
+    }
+    join.join("b", &BOTH);
+    join.live(SIBLING_CALM_MS / 1_000 + 2);
+    for topic in BOTH {
+        join.write(topic, 20_000);
+        join.commit("a", topic, 200);
+    }
+    join.live(3);
+    assert_eq!(join.holders(), 1);
+    assert!(join.has_refused("in the middle of their backlog"));
+}
+
+#[test]
+fn a_sibling_with_records_and_no_committed_offset_is_waited_for() {
+    let mut join = Join::empty();
+    join.join("a", &BOTH);
+    join.write("t", 20_000);
+    join.write("u", 20_000);
+    join.commit("a", "t", 100);
+    join.join("b", &BOTH);
+    join.live(3);
+    assert_eq!(join.holders(), 1);
+    assert!(join.has_refused("has committed an offset in u-0"));
+    join.commit("a", "u", 50);
+    join.commit("a", "t", 200);
+    join.live(3);
+    assert_eq!(join.holders(), 2);
+}
+
+#[test]
+fn a_member_that_is_done_takes_the_same_slots_of_both_topics() {
+    let mut join = Join::with_backlog(&["b"]);
+    join.live(3);
+    let before = join.slots("b", "t").len();
+    for topic in BOTH {
+        join.drain("b", topic);
+    }
+    join.live(6);
+    assert_eq!(join.holders(), 2);
+    assert!(join.slots("b", "t").len() > before);
+    assert!(!join.was_consolidated());
+}
+
+#[test]
+fn the_mode_of_one_topic_holds_for_its_sibling() {
+    for topic in BOTH {
+        let mut join = Join::with_backlog(&["b"]);
+        join.live(3);
+        assert_eq!(join.holders(), 2);
+        let (id, _) = join.tp(topic);
+        join.bench.topics.off.push(id);
+        join.live(8);
+        assert_eq!(join.holders(), 1);
+        assert_eq!(join.view().split_cursors().count(), 0);
+    }
+}
+
+#[test]
+fn an_unsplit_sibling_stays_with_the_holder_of_the_split_one_and_is_split_with_it_again() {
+    let mut join = Join::with_backlog(&["b"]);
+    join.live(3);
+    // Only in "t" the slots come to resume at different offsets.
+    join.drain("a", "t");
+    join.leave("a");
+    join.leave("b");
+    join.bench.topics.elastic.mode = Mode::Off;
+    join.join("z", &BOTH);
+    assert!(join.view().is_split(join.tp("t")) && !join.view().is_split(join.tp("u")));
+    join.join("c", &BOTH);
+    assert!(
+        join.slots("z", "u").is_all(),
+        "the range assignor alone gives it to c"
+    );
+    join.bench.topics.elastic.mode = Mode::Slices;
+    join.live(4);
+    assert_eq!(join.holders(), 2);
+    assert!(!join.was_consolidated());
+}
+
+#[test]
+fn a_topic_that_is_subscribed_later_is_brought_together_with_the_split_one() {
+    let mut join = Join::empty();
+    join.join("a", &["t"]);
+    join.write("t", 20_000);
+    join.commit("a", "t", 100);
+    join.join("b", &["t"]);
+    join.live(3);
+    assert!(!join.slots("b", "t").is_empty());
+    join.subscribe("a", &BOTH);
+    join.subscribe("b", &BOTH);
+    join.is_checked = false;
+    join.beat();
+    join.is_checked = true;
+    assert_eq!(join.holders(), 1);
+    join.live(4);
+    assert_eq!(join.holders(), 2);
+}
+
+#[test]
+fn topics_that_were_split_separately_are_brought_together_when_their_partition_counts_meet() {
+    let mut join = Join::with_backlog(&[]);
+    join.is_checked = false;
+    join.bench.topics.grow("u", 2);
+    join.bench.topics_changed();
+    join.join("b", &BOTH);
+    join.live(4);
+    assert!(join.slots("a", "t") != join.slots("a", "u"));
+    join.bench.topics.grow("t", 2);
+    // A broker that starts on such a state finds it by itself.
+    let mut restarted = join.crashed_after(join.bench.journal.len());
+    restarted.live(4);
+    assert!(restarted.was_consolidated());
+    assert!(restarted.holders() > 0);
+    join.bench.topics_changed();
+    join.beat();
+    assert_eq!(join.holders(), 1);
+}
+
+#[test]
+fn after_a_crash_at_any_change_each_slot_gets_one_owner() {
+    let mut join = Join::with_backlog(&["b"]);
+    let first = join.bench.journal.len();
+    join.live(3);
+    let second = join.bench.journal.len();
+    join.join("c", &BOTH);
+    let third = join.bench.journal.len();
+    join.live(6);
+    assert_eq!(join.holders(), 3);
+    for changes in (first..second).chain(third..join.bench.journal.len()) {
+        let mut crashed = join.crashed_after(changes);
+        if changes < second {
+            crashed.members.remove("c");
+        }
+        crashed.live(4);
+        assert!(crashed.holders() > 0, "after {changes} changes");
+    }
+}
+
+#[test]
+fn too_many_siblings_are_not_split() {
+    let mut join = Join::empty();
+    let names: Vec<String> = (0..SIBLING_TOPICS_MAX)
+        .map(|number| format!("x{number}"))
+        .collect();
+    for name in &names {
+        join.bench.topics.create(name, 1);
+    }
+    let all: Vec<&str> = names.iter().map(String::as_str).chain(BOTH).collect();
+    join.join("a", &all);
+    join.write("t", 20_000);
+    join.commit("a", "t", 100);
+    join.join("b", &all);
+    join.live(3);
+    assert_eq!(join.holders(), 1);
+    assert!(join.has_refused("topics are split together"));
+}
