@@ -6,12 +6,14 @@
 //! - Here: settings, replay, snapshots and recovery.
 //! - `requests`: Kafka's group APIs, and the coordinator's timers.
 //! - `slices`: connections, positions, and fetches of slices.
+//! - `steering`: what Fetch and ListOffsets show of seeks and pauses.
 //! - `planning`: planning rounds, the decision log, and admin requests.
 
 mod deleted_records;
 mod planning;
 mod requests;
 mod slices;
+mod steering;
 
 use std::collections::BTreeMap;
 

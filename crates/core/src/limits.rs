@@ -288,6 +288,12 @@ limits! {
             "How long a member may be without a connection before the broker stops taking other clients with its client id and address for it. The member stays in its group until its session expires.";
         MEMBER_RECONNECT_AFTER_RESTART_MS: u64 = 15_000, "member.reconnect.after.restart.ms", "milliseconds",
             "The same for a member that has not connected since the broker started: by then clients wait up to 10 s between two attempts.";
+        FETCHES_WATCHED_MAX: usize = 200_000, "fetches.watched.max", "partitions",
+            "Partitions, over all connections, of which the last Fetch is remembered. For others, only commits show seeks and pauses.";
+        CONSUMING_SIGN_MS: u64 = 1_000, "consuming.sign.ms", "milliseconds",
+            "How long a Fetch shows that a member has not paused a partition. A commit with progress counts half a planning interval longer.";
+        STRAY_FETCH_MS: u64 = 3_000, "stray.fetch.ms", "milliseconds",
+            "A member that fetches outside its new slice for so long, and never the slice, keeps its position elsewhere. Its group is not split any more.";
         SLICES_SEEN_MAX: usize = 512, "slices.seen.max", "partitions",
             "Partitions of which a connection's last fetched slice is remembered; for others the slice is found by the member.";
         INTRODUCTIONS_MAX: usize = 20_000, "introductions.max", "clients",

@@ -8,7 +8,9 @@ use std::sync::Arc;
 
 use anabranch_core::cursor::{ReadPlan, Record, SliceOffset};
 use anabranch_core::group::elastic::DeletedRecords;
-use anabranch_core::group::{Connection, SliceFetch, SliceRead};
+use anabranch_core::group::{
+    Caller, Connection, Effects, OffsetLookup, PartitionRequest, SliceFetch, SliceRead,
+};
 use anabranch_core::ids::{LogId, Now, Offset, TopicId};
 use anabranch_core::limits::{SLICE_ANSWER_BYTES_MAX, SLICE_SCAN_BYTES_MAX};
 use anabranch_core::log::{FetchBounds, Log};
@@ -16,7 +18,7 @@ use anabranch_core::node::Node;
 use anabranch_store::Store;
 use anabranch_wire::ErrorCode;
 
-use crate::fetch::{FetchError, Look, Read, Reads, Seen, Source};
+use crate::fetch::{Fetch, FetchError, Look, Read, Reads, Seen, Source};
 use crate::slices::{FromDisk, InMemory, ReadLimits, ScanCache, SliceQuery, SourceError, Stop, read_slice};
 use crate::{Engine, Journal, Outcome};
 
@@ -210,6 +212,61 @@ pub fn bounds_seen(seen: &Seen, asked: Offset, is_empty: bool) -> FetchBounds {
 }
 
 impl<J: Journal> Engine<J> {
+    /// Looks at all partitions of a client's Fetch, after the coordinator has seen it: see
+    /// [`Coordinator::screen_fetch`]. `(arrived_ms, until_ms)` is the time that the request waits, and the same at
+    /// each look. The outcome is `None` unless the request has changed a group.
+    ///
+    /// [`Coordinator::screen_fetch`]: anabranch_core::group::Coordinator::screen_fetch
+    pub fn screen_fetch(
+        &mut self,
+        now: Now,
+        caller: &Caller,
+        fetch: &Fetch,
+        (arrived_ms, until_ms): (u64, u64),
+    ) -> (Look, Option<Outcome>) {
+        let (mut withheld, mut outcome, mut at) = (Vec::new(), None::<Outcome>, 0);
+        for wanted in &fetch.topics {
+            let topic = self.node.find_topic(wanted.place.as_ref());
+            let topic = topic.ok().map(|topic| (topic.id, topic.partitions()));
+            for want in &wanted.partitions {
+                at += 1;
+                let Some((id, _)) = topic.filter(|(_, count)| (0..*count).contains(&want.partition)) else {
+                    continue;
+                };
+                let request = PartitionRequest {
+                    key: (id, want.partition),
+                    offset: want.offset,
+                    arrived_ms,
+                    until_ms,
+                };
+                let now = self.node.dated(now);
+                let (groups, topics) = self.node.groups_mut();
+                let (is_served, effects) = groups.screen_fetch(now, &topics, caller, request);
+                if !is_served {
+                    withheld.push(at - 1);
+                }
+                if effects != Effects::default() {
+                    let settled = self.settle(effects);
+                    outcome
+                        .get_or_insert_with(|| Outcome::nothing(settled.after))
+                        .absorb(settled);
+                }
+            }
+        }
+        let mut look = fetch.look(&self.node);
+        for at in withheld {
+            if let Some(Ok(seen)) = look.get_mut(at) {
+                seen.part = Part::Nothing;
+            }
+        }
+        (look, outcome)
+    }
+
+    /// Notes what a ListOffsets has asked for.
+    pub fn offset_listed(&mut self, caller: &Caller, key: (TopicId, i32), listed: OffsetLookup) {
+        self.node.groups_mut().0.offset_listed(caller, key, listed);
+    }
+
     /// Notes which slices are fetched on a connection, by a request that waits so many milliseconds if it finds nothing; see
     /// [`Coordinator::slice_fetched`].
     ///

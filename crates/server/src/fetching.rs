@@ -15,7 +15,7 @@
 
 use std::sync::Arc;
 
-use anabranch_core::group::Connection;
+use anabranch_core::group::Caller;
 use anabranch_core::ids::LogId;
 use anabranch_core::ids::Lsn;
 use anabranch_core::log::FetchBounds;
@@ -47,19 +47,17 @@ pub(crate) struct Done {
 }
 
 /// Does it. At `deadline` it is answered with what there is.
-pub(crate) async fn run(
-    broker: &Arc<Broker>,
-    connection: Connection,
-    fetch: Fetch,
-    deadline: Instant,
-) -> Done {
+pub(crate) async fn run(broker: &Arc<Broker>, caller: Caller, fetch: Fetch, deadline: Instant) -> Done {
     let fetch = Arc::new(fetch);
+    let mut sender = Sender {
+        caller,
+        wait_ms: ms_until(deadline),
+        arrived_ms: None,
+    };
     loop {
         let final_look = deadline <= Instant::now() || broker.shared.shutdown.phase() >= Phase::Draining;
-        let (look, ticket) = look(broker, &fetch, None, final_look);
-        let wait = deadline.saturating_duration_since(Instant::now());
-        let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
-        broker.slices_fetched(connection, &look, wait_ms);
+        let (look, ticket) = look(broker, &fetch, &mut sender, None, final_look);
+        broker.slices_fetched(sender.caller.connection, &look, ms_until(deadline));
         let ticket = match ticket {
             Some(ticket) => ticket,
             None => {
@@ -77,7 +75,7 @@ pub(crate) async fn run(
                     continue;
                 }
                 // Parks only if nothing has moved since; else there is something to read.
-                match self::look(broker, &fetch, Some(&look), false).1 {
+                match self::look(broker, &fetch, &mut sender, Some(&look), false).1 {
                     Some(ticket) => ticket,
                     None => continue,
                 }
@@ -91,11 +89,36 @@ pub(crate) async fn run(
     }
 }
 
+/// The client of a fetch, and when the fetch waits.
+struct Sender {
+    caller: Caller,
+    wait_ms: u64,
+    /// The time of the first look, on the groups' clock.
+    arrived_ms: Option<u64>,
+}
+
+fn ms_until(deadline: Instant) -> u64 {
+    let wait = deadline.saturating_duration_since(Instant::now());
+    u64::try_from(wait.as_millis()).unwrap_or(u64::MAX)
+}
+
 /// Looks at all partitions, and parks the fetch if there is no use in reading: nothing there, or (if `before` is
 /// given) nothing more than before.
-fn look(broker: &Arc<Broker>, fetch: &Fetch, before: Option<&Look>, is_last: bool) -> (Look, Option<Ticket>) {
+fn look(
+    broker: &Arc<Broker>,
+    fetch: &Fetch,
+    sender: &mut Sender,
+    before: Option<&Look>,
+    is_last: bool,
+) -> (Look, Option<Ticket>) {
     broker.with(|core| {
-        let look = fetch.look(core.node());
+        let now = core.group_clock.now(broker.clock.now());
+        let arrived_ms = *sender.arrived_ms.get_or_insert(now.mono_ms);
+        let waits = (arrived_ms, arrived_ms.saturating_add(sender.wait_ms));
+        let (look, outcome) = core.engine.screen_fetch(now, &sender.caller, fetch, waits);
+        if let Some(outcome) = outcome {
+            broker.pass_on(core, outcome);
+        }
         let is_same = before.is_some_and(|before| *before == look);
         if is_last || fetch.bytes_min == 0 || !(is_same || fetch.finds_nothing(&look)) {
             return (look, None);

@@ -4,7 +4,14 @@ const GROUP: &str = "crates/core/src/group/";
 
 /// The parts of `elastic` that have state, and the struct that holds them. The planner's data types are not among
 /// them: the group model stores its decisions.
-const ELASTIC_STATE: &[&str] = &["Elastic", "clients", "control", "delivery", "ownership"];
+const ELASTIC_STATE: &[&str] = &[
+    "Elastic",
+    "clients",
+    "control",
+    "delivery",
+    "ownership",
+    "steering",
+];
 
 /// Returns one message for each line of a Rust file that crosses the boundary.
 pub(super) fn faults(file: &str, text: &str) -> Vec<String> {

@@ -67,8 +67,8 @@ rows! {
          that never commits: nothing is moved away from it until it does.";
     WATCHDOG_FETCH: "elastic.watchdog.fetch.ms", Long, "10000", Check::AtLeast(100),
         "A member that could have records of its share, has none in its hands, and asks for none for so long, in \
-         milliseconds, gives the partition up once and gets it back. If it does not read after that it counts as paused: \
-         it is given nothing more, and others may take what it does not read, until its next fetch.";
+         milliseconds, counts as paused until its next fetch: it gets no more keys, and the partition is not revoked \
+         from it. With elastic.handover=seamless, other members may take the keys that it does not read.";
 }
 
 /// A key of queue mode, in the scopes that have it: a topic's queues are the same for all its groups.

@@ -175,11 +175,9 @@ impl Coordinator {
         let Some(snapshot) = self.snapshot(step, group, counts) else {
             return BTreeSet::new();
         };
-        self.change(step, group, |elastic, group| {
+        self.inner.with_hooks(step, group, |elastic, group| {
             elastic.control.observe(group.view(), &snapshot);
-            elastic
-                .delivery
-                .check_fetches(group, &mut elastic.ownership, &snapshot)
+            elastic.delivery.check_fetches(group.id, &snapshot);
         });
         let snapshot = self.inner.with_hooks(step, group, |elastic, group| {
             elastic
@@ -208,7 +206,10 @@ impl Coordinator {
         let subscriptions = self.inner.subscriptions(step.topics, group)?;
         Some(self.inner.with_hooks(step, group, |elastic, group| {
             let parts = (&elastic.clients, &elastic.ownership, &mut elastic.delivery);
-            elastic.control.snapshot(group, parts, subscriptions, counts)
+            let mut snapshot = elastic.control.snapshot(group, parts, subscriptions, counts);
+            let parts = (&elastic.clients, &elastic.ownership);
+            elastic.steering.annotate(group.view(), parts, &mut snapshot);
+            snapshot
         }))
     }
 

@@ -97,6 +97,11 @@ impl Chain {
         self.state
     }
 
+    /// Returns whether any of its records were delivered.
+    pub fn was_read(&self) -> bool {
+        self.touched
+    }
+
     /// The slices that are not done, oldest first; never empty.
     pub fn slices(&self) -> &[Slice] {
         &self.slices

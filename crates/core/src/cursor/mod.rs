@@ -29,7 +29,9 @@
 //! | Fetch with a slice id | [`SliceIds::get`] for the group, then [`Cursor::locate`]. `Unknown`: out of range, or silence if the pool has it retired. `Silent`: no data, long poll. `Read`: read from `scan_from` with the sieve |
 //! | records were found | [`Step::reserve`] in one locked step, **before** the answer leaves; cut the answer at [`Reserved::end`]. `Stale`: locate again. The first answer of a slice, and one in every [`crate::limits::SERVED_CEILING_STEP`] offsets, has a change to wait for |
 //! | nothing was found | [`Step::memo`] with the end of the search. If the slice ends there and [`ReadPlan::next`] is given, locate that; else long poll |
-//! | OffsetCommit with a slice id | after the checks of who it is: [`Step::commit`]. Whatever it says, the client gets a success. A commit with a plain number while the cursor is divided has no effect |
+//! | OffsetCommit with a slice id | after the checks of who it is: [`Step::commit`]. A lower offset than the member's last: [`Step::rewind`] |
+//! | a member seeks out of its slice, or commits a log offset | [`Step::restart_at`], and revoke the partition from all members |
+//! | a member seeks forward after an assignment that the broker caused | [`Step::undo_skip`] |
 //! | OffsetFetch of a member | [`Cursor::offset_fetch`]; `None` while divided: a retriable error until the grant is durable. Never changes anything |
 //! | OffsetFetch of anybody else | [`Cursor::outside_view`] |
 //! | a member gave the partition up, with proof | [`Step::give_up`]; complete its parked fetches, empty, before anybody is told of a new assignment |
@@ -59,6 +61,7 @@
 //! follows from it · `change`, `codec` its changes and their bytes · `live` the volatile half · `step` moves · `commit`
 //! commits and settling · `read` lookup, reservation, recall · `skip` giving up on a record · `plain` the ways back ·
 //! `deleted` slices that the log start has passed · `delivered` whether the end is reached ·
+//! `seek` positions set by applications ·
 //! `in_hand` what a member has not committed · `view` for the planner · `fault` planted faults.
 
 mod change;
@@ -75,6 +78,7 @@ mod offset;
 mod pieces;
 mod plain;
 mod read;
+mod seek;
 mod skip;
 mod step;
 mod view;

@@ -243,6 +243,17 @@ impl<'a> Step<'a> {
     ///
     /// Returns the id, which is also the name of the chain.
     pub fn grant(&mut self, member: &str, epoch: i32, slots: &SlotSet) -> Result<SliceId, Refusal> {
+        self.grant_above(member, epoch, slots, None)
+    }
+
+    /// Grants slots as [`Step::grant`] does, under an id above `floor` if one is free.
+    pub fn grant_above(
+        &mut self,
+        member: &str,
+        epoch: i32,
+        slots: &SlotSet,
+        floor: Option<SliceId>,
+    ) -> Result<SliceId, Refusal> {
         let divided = self.divided()?;
         let former = divided.chain_of(member).map(|(_, chain)| chain);
         if former.is_some_and(|chain| chain.state == ChainState::Held) {
@@ -252,7 +263,9 @@ impl<'a> Step<'a> {
         let reused = former.map(|chain| chain.tail().id);
         let id = match reused {
             Some(id) if self.live.is_broken(Fault::SameIdAtRegrant) => id,
-            _ => self.take_id(None, *slots == SlotSet::all())?,
+            _ => self
+                .take_id(floor, slots.is_all())
+                .or_else(|_| self.take_id(None, slots.is_all()))?,
         };
         let slice = Slice {
             id,
@@ -364,7 +377,7 @@ impl<'a> Step<'a> {
         Ok(id)
     }
 
-    fn place(&self, name: SliceId) -> Result<Offset, Refusal> {
+    pub(super) fn place(&self, name: SliceId) -> Result<Offset, Refusal> {
         let divided = self.divided()?;
         if !divided.has_room(name, self.live) {
             return Err(Refusal::Full);
@@ -372,7 +385,7 @@ impl<'a> Step<'a> {
         divided.place(name, self.live).ok_or(Refusal::UnknownChain)
     }
 
-    fn succeed(
+    pub(super) fn succeed(
         &mut self,
         name: SliceId,
         to: Offset,

@@ -6,6 +6,7 @@ use anabranch_wire::ErrorCode;
 
 use super::Elastic;
 use super::clients::Identity;
+use super::steering::Verdict;
 use crate::cursor::{Fault, Plain, SliceOffset};
 use crate::group::assign::{Plan, Problem};
 use crate::group::hooks::{Committer, Event, Hooks, OwnershipReport, Rebalance};
@@ -45,13 +46,18 @@ impl Hooks for Elastic {
                 self.delivery
                     .member_removed(group, &mut self.ownership, member_id, held, session_expired);
                 self.ownership.member_removed(group, member_id, held);
+                self.steering.forget_member(group.id, member_id);
             }
             Event::MemberReplaced { old, new } => {
                 self.delivery.member_replaced(group.id, old);
                 self.ownership.member_replaced(group, old, new);
+                self.steering.forget_member(group.id, old);
             }
             Event::ClientAssigns => self.ownership.end_splits(group, "a client leads the group now"),
-            Event::DeletingOffsets(partitions) => self.ownership.deleting_offsets(group, partitions),
+            Event::DeletingOffsets(partitions) => {
+                self.ownership.deleting_offsets(group, partitions);
+                self.steering.forget_partitions(group.id, partitions);
+            }
             Event::Recording(GroupChange::Gone { .. }) => self.forget_group(group.id),
             Event::Recording(change) => self.clients.observe(group.model(), change),
         }
@@ -115,21 +121,28 @@ impl Hooks for Elastic {
 
     /// Handles a commit to a split partition, or of a slice offset.
     ///
-    /// A member's commit always succeeds, since an error would make its client rejoin or stop. Others may commit
-    /// only while the group has no members, and only a log offset, which ends the split.
+    /// Others than members may commit only while the group has none, and no slice offset. That ends the split.
     fn commit_offset(
         &mut self,
         group: &mut GroupEdit<'_, '_>,
         committer: Committer<'_>,
         tp: TopicPartition,
         commit: &Plain,
+        rebalance: &mut Rebalance,
     ) -> Option<ErrorCode> {
-        let is_split = group.view().is_split(tp);
-        let is_member = !committer.member_id.is_empty() && committer.group_has_members;
         let owner = (tp, committer.member_id);
         if super::delivery::reset_by_commit(group, &mut self.ownership, owner, commit.offset) {
             return Some(ErrorCode::None);
         }
+        let verdict = self
+            .steering
+            .commit(group, &mut self.ownership, committer, tp, commit);
+        if let Verdict::Handled(code, needed) = verdict {
+            *rebalance |= needed;
+            return Some(code);
+        }
+        let is_split = group.view().is_split(tp);
+        let is_member = !committer.member_id.is_empty() && committer.group_has_members;
         // `None`: the offset is negative.
         let at = SliceOffset::from_wire(commit.offset);
         match at.map(|at| (at.slice(), at.offset())) {
@@ -144,9 +157,7 @@ impl Hooks for Elastic {
                 );
             }
             Some((Some(_), _)) => return Some(ErrorCode::InvalidRequest),
-            Some((None, _)) if is_split && is_member => {}
-            Some((None, _)) if is_split => self.ownership.reset_offset(group, tp, commit.clone()),
-            None if is_split && !committer.member_id.is_empty() => {}
+            Some((None, _)) | None if is_split => self.ownership.reset_offset(group, tp, commit.clone()),
             Some((None, _)) | None => {
                 self.delivery
                     .unsplit_commit(group, committer.member_id, tp, commit.offset);
@@ -173,6 +184,16 @@ impl Hooks for Elastic {
             let Some(topic) = find(group.topics(), topic) else {
                 continue;
             };
+            if let Some(member_id) = asker.member().map(|state| &state.member.member_id) {
+                for fetched in partitions.iter() {
+                    let tp = (topic.id, fetched.partition);
+                    if !view.is_split(tp) && self.clients.has_not_asked(view.id, member_id, tp) {
+                        let log = group.topics().log_start(tp.0, tp.1)..=group.topics().log_end(tp.0, tp.1);
+                        let start = log.contains(&fetched.offset).then_some(fetched.offset);
+                        self.steering.told_start(view.id, tp, member_id, start);
+                    }
+                }
+            }
             for fetched in partitions
                 .iter_mut()
                 .filter(|one| view.is_split((topic.id, one.partition)))

@@ -8,6 +8,7 @@
 //! | `clients` | connections and what their clients said | who sent a request, and whether its group may be split |
 //! | `ownership` | pending grants, placements, open handovers | who holds which slots; all edits of split cursors |
 //! | `delivery` | flow control, slow records, the fetch watchdog | how much of a slice a Fetch may return |
+//! | `steering` | what connections fetch and members commit | what a seek, a pause or a commit that goes back means for the group |
 //! | `control` | the planning schedule and cooldowns | when to plan, what the planner sees, admin requests |
 //!
 //! All that state is volatile. Durable state is in the group model, which the parts read and change through
@@ -27,6 +28,7 @@ mod hooks;
 pub(crate) mod ownership;
 mod partition_map;
 mod planner;
+pub(crate) mod steering;
 #[cfg(test)]
 mod tests;
 
@@ -38,6 +40,7 @@ use clients::Clients;
 use control::Control;
 use delivery::Delivery;
 use ownership::Ownership;
+use steering::Steering;
 
 /// The volatile state of all elastic groups.
 #[derive(Debug, Default)]
@@ -45,6 +48,7 @@ pub(crate) struct Elastic {
     pub(crate) clients: Clients,
     pub(crate) ownership: Ownership,
     pub(crate) delivery: Delivery,
+    pub(crate) steering: Steering,
     pub(crate) control: Control,
 }
 
@@ -53,6 +57,7 @@ impl Elastic {
     pub(crate) fn forget_group(&mut self, group: &str) {
         self.ownership.forget_group(group);
         self.delivery.forget_group(group);
+        self.steering.forget_group(group);
         self.control.forget_group(group);
     }
 

@@ -66,13 +66,14 @@ pub(crate) trait Hooks {
     }
 
     /// Sees an offset commit that passed Kafka's checks. Returns the partition's error code if the hook has
-    /// handled the commit, or `None` if the coordinator is to store it.
+    /// handled the commit, or `None` if the coordinator is to store it. Sets `rebalance` if the group epoch must rise.
     fn commit_offset(
         &mut self,
         _group: &mut GroupEdit<'_, '_>,
         _committer: Committer<'_>,
         _tp: TopicPartition,
         _commit: &Plain,
+        _rebalance: &mut Rebalance,
     ) -> Option<ErrorCode> {
         None
     }

@@ -52,7 +52,8 @@ mod topics;
 pub(crate) mod tests;
 
 pub use self::elastic::{
-    CountWanted, Counts, NotSkipped, Numbering, Order, Ordered, SliceFetch, SliceRead, SliceRecall,
+    CountWanted, Counts, NotSkipped, Numbering, OffsetLookup, Order, Ordered, PartitionRequest, SliceFetch,
+    SliceRead, SliceRecall,
 };
 pub use api::{
     Answer, Caller, CommitAnswer, CommitPartition, Connection, ConsumerHeartbeat, ConsumerHeartbeatAnswer,
@@ -81,4 +82,5 @@ pub mod elastic {
     };
     pub use crate::elastic::control::{CountWanted, Counts, NotSkipped, Order, Ordered};
     pub use crate::elastic::delivery::{DeletedRecords, SliceFetch, SliceRead, SliceRecall};
+    pub use crate::elastic::steering::{OffsetLookup, PartitionRequest};
 }

@@ -59,9 +59,9 @@ pub(crate) fn handle(call: Call<'_>, request: FetchRequest) -> Result<Pending, C
             .collect(),
     };
     let broker = Arc::clone(call.broker);
-    let connection = call.peer.connection;
+    let caller = super::groups::caller(&call);
     call.later(async move {
-        let done = crate::fetching::run(&broker, connection, fetch, deadline).await;
+        let done = crate::fetching::run(&broker, caller, fetch, deadline).await;
         (
             response(&broker, shape, &mut done.found.into_iter()),
             done.after,

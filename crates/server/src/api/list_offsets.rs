@@ -1,12 +1,13 @@
 //! ListOffsets and OffsetForLeaderEpoch: offsets by time, by name, by leader epoch.
 //!
-//! Neither request says at which offset its client is. One that reads a slice of a partition is answered in the numbers of
-//! that slice ([`Numbering`]), and never by leader epoch: its position has none.
+//! Neither request says at which offset its client is. One that reads a slice of a partition gets the earliest and the latest
+//! offset in the numbers of that slice ([`Numbering`]), and no leader epoch: its position has none. The offset of a time is
+//! always one in the log, so that a seek to it moves the whole group.
 
 use std::sync::Arc;
 
 use anabranch_core::cursor::SliceOffset;
-use anabranch_core::group::{Caller, Numbering};
+use anabranch_core::group::{Caller, Numbering, OffsetLookup};
 use anabranch_core::ids::{LogId, Offset, TopicId};
 use anabranch_core::limits::{DECOMPRESSED_BATCH_BYTES_MAX, DECOMPRESSION_RATIO_MAX};
 use anabranch_core::log::Log;
@@ -55,6 +56,7 @@ enum Place {
 
 /// What exists of a log and is visible, and how its offsets are told.
 struct Range {
+    key: (TopicId, i32),
     log: LogId,
     start: Offset,
     end: Offset,
@@ -83,7 +85,7 @@ pub(crate) fn handle(call: Call<'_>, request: ListOffsetsRequest) -> Result<Pend
     let is_replica = request.replica_id >= 0;
     let caller = caller(&call);
     let places: Vec<Vec<(i32, Place)>> = call.broker.with(|core| {
-        let place = |topic: &ListOffsetsTopic, one: &ListOffsetsPartition| match is_replica {
+        let mut place = |topic: &ListOffsetsTopic, one: &ListOffsetsPartition| match is_replica {
             true => Place::Known(Err(ErrorCode::ClusterAuthorizationFailed)),
             false => place(core, &caller, &topic.name, one, version),
         };
@@ -119,9 +121,17 @@ fn log_of<'a>(core: &'a Core, topic: &str, partition: i32) -> Result<(&'a Log, (
     found.ok_or(ErrorCode::UnknownTopicOrPartition)
 }
 
-fn place(core: &Core, caller: &Caller, topic: &str, one: &ListOffsetsPartition, version: i16) -> Place {
+fn place(core: &mut Core, caller: &Caller, topic: &str, one: &ListOffsetsPartition, version: i16) -> Place {
     match range(core, caller, topic, one) {
-        Ok(range) => range.place(one.timestamp, version),
+        Ok(range) => {
+            let lookup = match one.timestamp {
+                LATEST => OffsetLookup::End(range.end),
+                EARLIEST | EARLIEST_LOCAL => OffsetLookup::Start(range.numbering.first(range.start)),
+                _ => OffsetLookup::Time(range.end),
+            };
+            core.engine.offset_listed(caller, range.key, lookup);
+            range.place(one.timestamp, version)
+        }
         Err(error) => Place::Known(Err(error)),
     }
 }
@@ -137,6 +147,7 @@ fn range(core: &Core, caller: &Caller, topic: &str, one: &ListOffsetsPartition) 
         false => -1,
     };
     Ok(Range {
+        key,
         log: log.id(),
         start: log.start(),
         end: log.high_watermark(),
@@ -168,7 +179,6 @@ impl Range {
     /// What was found, as it is told.
     fn told(&self, spot: Option<Spot>) -> Spot {
         spot.map_or(NOWHERE, |spot| Spot {
-            offset: self.numbering.at(spot.offset),
             leader_epoch: self.leader_epoch,
             ..spot
         })

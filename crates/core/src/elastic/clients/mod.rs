@@ -131,6 +131,12 @@ impl Clients {
         self.introductions.guess(caller).cloned()
     }
 
+    /// Returns whether a member has not sent OffsetFetch for a partition since it was last assigned.
+    pub(super) fn has_not_asked(&self, group: &str, member_id: &str, tp: TopicPartition) -> bool {
+        let pending = self.pending_fetches.of_member(group, member_id);
+        matches!(pending, Pending::Partitions(_)) && pending.may_include(&tp)
+    }
+
     /// Notes a change that is about to be made to a group.
     pub(super) fn observe(&mut self, model: &Model, change: &GroupChange) {
         self.pending_fetches.observe(model, change);

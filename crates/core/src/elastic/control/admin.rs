@@ -64,13 +64,14 @@ impl Order {
     }
 }
 
-/// Lets an admin request override thresholds, cooldowns and a pause, and nothing else.
+/// Lets an admin request override thresholds, cooldowns, a pause and doubts about a revocation, and nothing else.
 fn lift_limits(snapshot: &mut Snapshot, order: Order) {
     let tp = match order {
         Order::Plan => return,
         Order::Split(tp) | Order::Merge(tp) => tp,
     };
     snapshot.paused = false;
+    snapshot.unrevocable.clear();
     let Some(topic) = snapshot.topics.get_mut(&tp.0) else {
         return;
     };

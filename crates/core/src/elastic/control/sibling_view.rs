@@ -14,6 +14,16 @@ use crate::ids::TopicId;
 /// Replaces the topics of a set by one. Returns it, or `None` if the snapshot has none of them.
 pub(super) fn combine<'a>(snapshot: &'a mut Snapshot, set: &[TopicId]) -> Option<&'a mut TopicView> {
     let (first, others) = set.split_first()?;
+    // Siblings are revoked together.
+    let of_others = snapshot
+        .unrevocable
+        .extract_if(.., |(_, topic, _), _| others.contains(topic));
+    for ((member_id, _, partition), reason) in of_others.collect::<Vec<_>>() {
+        snapshot
+            .unrevocable
+            .entry((member_id, *first, partition))
+            .or_insert(reason);
+    }
     let others: Vec<TopicView> = others
         .iter()
         .filter_map(|id| snapshot.topics.remove(id))

@@ -9,7 +9,7 @@ use super::{Control, Revocations};
 use crate::cursor::{ChainState, ChainView, Cursor, Divided, Pieces, Rewound};
 use crate::elastic::clients::{Clients, check_stateless, member_eligibility};
 use crate::elastic::delivery::Delivery;
-use crate::elastic::ownership::{Ownership, largest_usable_id, places_by_load, whole_owner};
+use crate::elastic::ownership::{Ownership, places_by_load, whole_owner};
 use crate::elastic::{
     DividedView, Eligibility, Loose, MemberState, MemberView, PartitionView, PlainView, Reading, SetAside,
     ShareCounts, ShareView, SlotCounts, Snapshot, TopicView, Transit,
@@ -137,7 +137,6 @@ impl Sources<'_> {
     fn topic(&self, topic: TopicId) -> Option<TopicView> {
         let (group, found) = (self.group, self.topics.by_id(topic)?);
         let closed = self.ownership.positions(group).closed_queues(self.topics, topic);
-        let largest_id = largest_usable_id(group);
         let mut partitions = BTreeMap::new();
         for partition in 0..found.partitions {
             let tp = (topic, partition);
@@ -155,10 +154,7 @@ impl Sources<'_> {
             let mut sharing = group.sharers(tp).into_iter().flat_map(BTreeMap::values);
             let view = PartitionView {
                 reading,
-                ids_left: match group.model.slice_ids(tp) {
-                    Some(pool) => pool.left(largest_id, self.now.wall_ms),
-                    None => largest_id.get(),
-                },
+                ids_left: self.ownership.ids_left(group, tp, self.now.wall_ms),
                 quiet_since_ms: self
                     .control
                     .splits
@@ -205,7 +201,8 @@ impl Sources<'_> {
         let searches = self.delivery.searches(group, self.ownership, tp);
         let count = |pieces: &Pieces| self.count_pieces(tp, pieces);
         let mut view = DividedView {
-            one_position: positions.with_live(tp, |live| split.resume(live).len() <= 1),
+            one_position: self.ownership.may_unsplit(group, self.topics, tp)
+                && positions.with_live(tp, |live| split.resume(live).len() <= 1),
             ..DividedView::default()
         };
         for chain in positions

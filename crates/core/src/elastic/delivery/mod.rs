@@ -36,7 +36,7 @@ pub(crate) use partition_end::shows_end;
 use super::ownership::Ownership;
 use super::{MemberState, Snapshot};
 use crate::cursor::{Committed, Cursor, Note, Plain, SliceId};
-use crate::group::hooks::{Committer, Rebalance};
+use crate::group::hooks::Committer;
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::group::state::Current;
 use crate::ids::Offset;
@@ -168,22 +168,9 @@ impl Delivery {
         group.effects().moved.extend(woken);
     }
 
-    /// Makes each member that has not fetched its slices for too long revoke the partition and get it back.
-    pub(crate) fn check_fetches(
-        &mut self,
-        group: &mut GroupEdit<'_, '_>,
-        ownership: &mut Ownership,
-        snapshot: &Snapshot,
-    ) -> Rebalance {
-        let mut rebalance = Rebalance::NotNeeded;
-        for (tp, member_id, slots) in self.watchdog.overdue(group.id, snapshot) {
-            group.notice(format!(
-                "member {member_id} does not read its share of partition {}: it gives the partition up and gets it back",
-                tp.1
-            ));
-            rebalance |= ownership.regrant(group, tp, member_id, slots);
-        }
-        rebalance
+    /// Finds the members that have not fetched their slices for too long.
+    pub(crate) fn check_fetches(&mut self, group: &str, snapshot: &Snapshot) {
+        self.watchdog.check(group, snapshot);
     }
 
     /// Notes that a member fetches its slice, and waits for records until `until_ms` (monotonic).
@@ -191,7 +178,7 @@ impl Delivery {
         self.watchdog.fetched(group, tp, member_id, until_ms);
     }
 
-    /// Returns whether a member still does not fetch a partition after it was assigned again.
+    /// Returns whether a member has stopped fetching a partition in which it has records to read.
     pub(super) fn is_paused(&self, group: &str, tp: TopicPartition, member_id: &str) -> bool {
         self.watchdog.is_paused(group, tp, member_id)
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::Ownership;
-use super::sharers::shared;
+use super::sharers::{are_targets_stale, shared};
 use crate::cursor::{Fault, Refusal, Rewound, SliceId};
 use crate::elastic::{Change, Handover, How, Move};
 use crate::group::hooks::Rebalance;
@@ -32,7 +32,8 @@ impl Ownership {
     /// Cleans up after a restart or an overtaken decision: drops sharers that have no slots and no pending grant,
     /// retries grants that found no slice id, and gives a fresh slice to members that went back in theirs.
     pub(crate) fn repair(&mut self, group: &mut GroupEdit<'_, '_>) -> Rebalance {
-        let mut rebalance = self.end_forbidden_splits(group);
+        let mut rebalance = Rebalance::needed_if(are_targets_stale(group.view()));
+        rebalance |= self.end_forbidden_splits(group);
         rebalance |= self.align_siblings(group);
         let all = shared(group.view()).map(|(tp, sharers)| (*tp, sharers.clone()));
         for (tp, sharers) in all.collect::<Vec<_>>() {
@@ -134,6 +135,9 @@ impl Ownership {
                 }
                 How::Release | How::Grant | How::Return => {}
             }
+        }
+        if sharers.values().any(|sharing| *sharing == Sharing::Yields) {
+            self.note_revocation(group.id, tp);
         }
         if sharers != before {
             group.set_sharers(tp, sharers);

@@ -15,6 +15,7 @@
 //! - `sharers`: which members hold a partition together, and their target assignments;
 //! - `moves`: a member gets or revokes a partition, leaves, or comes back;
 //! - `apply_decision`: the planner's moves; `id_exhaustion`: a partition without a free slice id;
+//! - `id_floors`: offsets never fall for a living member;
 //! - `unsplit`: ending a split while members are at work;
 //! - `sibling_moves`: keeping each slot of co-partitioned topics with one member;
 //! - `recovery`: after a restart. Pending grants are lost then, and the planner makes them again.
@@ -22,6 +23,7 @@
 mod apply_decision;
 mod handovers;
 mod id_exhaustion;
+mod id_floors;
 mod moves;
 mod pending_grants;
 mod placements;
@@ -46,6 +48,7 @@ use crate::cursor::{self, Divided, Evidence, Fault, Live, Planted, SliceId};
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::slots::SlotSet;
 use handovers::Handovers;
+use id_floors::IdFloors;
 use placements::Placements;
 use siblings::Siblings;
 
@@ -70,6 +73,9 @@ struct Split {
     live: Live,
     /// When slots last returned to each member because their fence did not open, in monotonic milliseconds.
     returned_ms: BTreeMap<String, u64>,
+    floors: IdFloors,
+    /// Whether the broker has revoked the partition for a move since its last reader left.
+    was_revoked: bool,
 }
 
 impl Ownership {
@@ -135,6 +141,12 @@ impl Ownership {
         self.splits.get(group, tp)?.returned_ms.get(member_id).copied()
     }
 
+    /// Returns whether assignments of a split partition follow from the broker's own moves, which Kafka would
+    /// not have made. That is so from its first move until all members that have read it are gone.
+    pub(super) fn was_revoked(&self, group: &str, tp: TopicPartition) -> bool {
+        self.splits.get(group, tp).is_some_and(|split| split.was_revoked)
+    }
+
     /// Runs cursor operations on a partition and records their changes. Returns `None` if the group has no cursor
     /// there.
     pub(super) fn edit_cursor<T>(
@@ -164,6 +176,10 @@ impl Ownership {
             }
         }
         if has_changed {
+            let view = group.view();
+            if let (Some(cursor), Some(split)) = (view.split_cursor(tp), self.splits.get_mut(view.id, tp)) {
+                split.floors.observe(view, cursor);
+            }
             self.settle_handovers(group);
         }
         Some(result)

@@ -47,6 +47,7 @@ impl Ownership {
         held: &Current,
     ) {
         self.grants.cancel_member(group.id, member_id);
+        self.forget_reader(group.id, member_id);
         for tp in held.partitions() {
             if group.view().is_split(tp) {
                 self.edit_cursor(group, tp, |edit| edit.dead(member_id));
@@ -63,8 +64,18 @@ impl Ownership {
         new: &str,
     ) {
         if let Some(held) = group.view().member(new).map(|state| state.current.clone()) {
+            self.forget_reader(group.id, old);
             self.renew_chains(group, old, new, &held);
         }
+    }
+
+    /// Forgets which slices a process has read.
+    fn forget_reader(&mut self, group: &str, member_id: &str) {
+        self.splits.retain(group, |_, split| {
+            split.floors.forget_member(member_id);
+            split.was_revoked &= !split.floors.is_empty();
+            true
+        });
     }
 
     /// Grants the chains that `old` holds in the partitions of `held` to `new`, under fresh slice ids.
@@ -193,6 +204,7 @@ impl Ownership {
             return;
         }
         if is_split || self.edit_cursor(group, tp, |edit| edit.divide().is_ok()) == Some(true) {
+            self.split_mut(group.id, tp).was_revoked |= !is_split;
             let slots = self.grantable(group.view(), tp, member_id);
             self.grant(group, tp, member_id, epoch, &slots);
         }
@@ -211,9 +223,10 @@ impl Ownership {
         let unfit = member.and_then(|state| Some(state.member.eligibility().err()?.to_string()));
         match unfit.or_else(|| group.view().never_split().map(str::to_owned)) {
             Some(why) => self.end_split(group, tp, &why),
-            None => {
+            None if self.may_unsplit(group.view(), group.topics(), tp) => {
                 self.unsplit_if_exact(group, tp);
             }
+            None => {}
         }
         if !group.view().is_split(tp) {
             group.set_sharers(tp, Sharers::new());
@@ -235,10 +248,16 @@ impl Ownership {
         epoch: i32,
         slots: &SlotSet,
     ) -> Option<Refusal> {
-        match self.edit_cursor(group, tp, |edit| edit.grant(member_id, epoch, slots))? {
-            Ok(_) => {
+        let floor = self
+            .splits
+            .get(group.id, tp)
+            .and_then(|split| split.floors.of(member_id));
+        match self.edit_cursor(group, tp, |edit| edit.grant_above(member_id, epoch, slots, floor))? {
+            Ok(id) => {
                 self.grants.cancel(group.id, tp, slots);
-                self.split_mut(group.id, tp).returned_ms.remove(member_id);
+                let split = self.split_mut(group.id, tp);
+                split.returned_ms.remove(member_id);
+                split.floors.reset(member_id, id);
                 None
             }
             Err(refusal) => {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Ownership;
+use super::{IdFloors, Ownership};
 use crate::cursor::{ChainState, Divided, IdUse, Recall, SliceId, SliceIdsChange};
 use crate::elastic::{Ended, Entry, Settled};
 use crate::group::GroupChange;
@@ -20,8 +20,12 @@ impl Ownership {
         let mut splits = Vec::new();
         for group in model.views() {
             for (tp, split) in group.split_cursors() {
-                let live = &mut self.split_mut(group.id, tp).live;
-                live.recover(split, step.topics.log_end(tp.0, tp.1), step.now.mono_ms);
+                let state = self.split_mut(group.id, tp);
+                state.floors = IdFloors::after_restart(group, tp);
+                state.was_revoked = !state.floors.is_empty();
+                state
+                    .live
+                    .recover(split, step.topics.log_end(tp.0, tp.1), step.now.mono_ms);
                 splits.push((group.id.to_owned(), tp));
             }
         }

@@ -83,7 +83,7 @@ impl Ownership {
 
     /// Makes a member revoke a shared partition and its siblings and get these slots again, so that it fetches its
     /// position again.
-    pub(in crate::elastic) fn regrant(
+    pub(super) fn regrant(
         &mut self,
         group: &mut GroupEdit<'_, '_>,
         tp: TopicPartition,
@@ -92,6 +92,7 @@ impl Ownership {
     ) -> Rebalance {
         for tp in self.siblings.of(group.id, tp) {
             self.grants.add(group.id, tp, member_id, slots);
+            self.note_revocation(group.id, tp);
             let mut sharers = group.view().sharers(tp).cloned().unwrap_or_default();
             sharers.insert(member_id.to_owned(), Sharing::Yields);
             group.set_sharers(tp, sharers);
@@ -135,6 +136,13 @@ impl Ownership {
         rebalance
     }
 
+    /// Notes that the broker revokes a partition of its own accord.
+    pub(super) fn note_revocation(&mut self, group: &str, tp: TopicPartition) {
+        if let Some(split) = self.splits.get_mut(group, tp) {
+            split.was_revoked = true;
+        }
+    }
+
     /// Returns the slots of a member's pending grant that it can get now.
     pub(super) fn grantable(&self, group: GroupView<'_>, tp: TopicPartition, member_id: &str) -> SlotSet {
         let pending = self.grants.of_member(group.id, tp, member_id);
@@ -163,6 +171,16 @@ pub(in crate::elastic) fn finish_yields(group: &mut GroupEdit<'_, '_>, member_id
         group.set_sharers(tp, sharers);
     }
     rebalance
+}
+
+/// Returns whether the target assignments lag behind the lists of sharers, as after a crash between the two.
+pub(super) fn are_targets_stale(group: GroupView<'_>) -> bool {
+    shared(group).any(|((topic, partition), sharers)| {
+        group.members().any(|state| {
+            let is_target = state.target.get(topic).is_some_and(|set| set.contains(partition));
+            is_target != (sharers.get(&state.member.member_id) == Some(&Sharing::Holds))
+        })
+    })
 }
 
 /// Iterates over the shared partitions of a group.

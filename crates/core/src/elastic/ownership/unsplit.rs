@@ -5,6 +5,7 @@
 
 use super::Ownership;
 use super::sharers::shared;
+use crate::cursor::Plain;
 use crate::group::GroupChange;
 use crate::group::hooks::Rebalance;
 use crate::group::model::{GroupEdit, TopicPartition};
@@ -31,6 +32,29 @@ impl Ownership {
         self.end_forbidden_splits(group)
     }
 
+    /// Moves the whole group to an offset of a split partition, as a seek or a commit of its only owner does on
+    /// Kafka. No slice is served from now on, and one member gets the partition from that offset.
+    ///
+    /// Only an offset beyond all that was delivered skips records. Any other one is a step back for some member,
+    /// and must not skip what slower members have still to read.
+    pub(in crate::elastic) fn restart_at(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        tp: TopicPartition,
+        mut to: Plain,
+    ) -> Rebalance {
+        let positions = self.positions(group.view());
+        if positions.chains(tp).iter().any(|chain| to.offset <= chain.served) {
+            to.offset = positions
+                .lowest(tp)
+                .map_or(to.offset, |lowest| lowest.min(to.offset));
+        }
+        // The sharers first: members whose chains have ended must revoke, also after a crash between the two.
+        let rebalance = self.revoke_from_all(group, tp);
+        self.edit_cursor(group, tp, |edit| edit.restart_at(to).is_ok());
+        rebalance
+    }
+
     /// Starts to end each split of a marked group that is not ending yet.
     pub(super) fn end_forbidden_splits(&mut self, group: &mut GroupEdit<'_, '_>) -> Rebalance {
         let view = group.view();
@@ -54,6 +78,7 @@ impl Ownership {
     /// Revokes a partition from all its sharers, and arranges for one of them to get it whole.
     pub(super) fn revoke_from_all(&mut self, group: &mut GroupEdit<'_, '_>, tp: TopicPartition) -> Rebalance {
         self.grants.cancel_partition(group.id, tp);
+        self.note_revocation(group.id, tp);
         let view = group.view();
         let receiver = view.owners(tp).and_then(|owners| owners.first()).cloned();
         let mut sharers = Sharers::new();

@@ -28,6 +28,8 @@ pub struct Snapshot {
     pub dealt_by_number: bool,
     /// How long a move by revocation usually takes in this group, in milliseconds; none: not measured yet.
     pub handover_ms: Option<u64>,
+    /// Partitions that must not be revoked from a member now, each with the reason, for people.
+    pub unrevocable: BTreeMap<(MemberId, TopicId, i32), String>,
     /// The members.
     pub members: BTreeMap<MemberId, MemberView>,
     /// The topics that any of them subscribes to, or that the group has unread records of.
@@ -174,7 +176,7 @@ pub struct DividedView {
     pub transits: Vec<Transit>,
     /// Slots that nobody has: their fence has opened, or their holder is gone.
     pub loose: Vec<Loose>,
-    /// Whether all slots would go on at one offset, so that the partition could be plain again.
+    /// Whether the partition could be unsplit: all slots resume at one offset, and no member's offsets would fall.
     pub one_position: bool,
 }
 

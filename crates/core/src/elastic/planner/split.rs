@@ -319,7 +319,7 @@ fn fits(
 }
 
 /// Returns how the slots leave their owner: by a revocation, or by a release if that is allowed and leads anywhere.
-fn how(candidate: &Candidate, served: usize) -> How {
+pub(super) fn how(candidate: &Candidate, served: usize) -> How {
     if candidate.plain {
         return How::Divide;
     }

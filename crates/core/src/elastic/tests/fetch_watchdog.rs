@@ -41,33 +41,15 @@ fn shared() -> World {
 }
 
 #[test]
-fn whoever_does_not_read_its_share_takes_it_anew_once() {
+fn a_member_that_does_not_fetch_is_paused_and_keeps_its_assignment() {
     let mut world = shared();
-    let (a, b, slots) = (world.id("a"), world.id("b"), world.slots("b"));
+    let (b, assigned_at) = (world.id("b"), world.assigned_at("b"));
+    world.paused.push("b");
     world.seconds(5, &["a"]);
-    assert_eq!(world.id("b"), b, "it is given time");
-    world.seconds(10, &["a"]);
-    let fresh = world.id("b");
-    assert!(
-        fresh > b && world.slots("b") == slots,
-        "the same slots, under another id"
-    );
-    assert_eq!(world.id("a"), a, "who reads is left alone");
-    assert_eq!(world.kinds(), ["split"], "nothing has moved");
-    world.seconds(60, &["a", "b"]);
-    assert_eq!((world.id("b"), world.state("b")), (fresh, MemberState::Busy));
-}
-
-#[test]
-fn whoever_does_not_read_after_that_counts_as_paused_until_it_fetches() {
-    let mut world = shared();
-    world.seconds(40, &["a"]);
-    let fresh = world.id("b");
-    assert_eq!(
-        (world.state("a"), world.state("b")),
-        (MemberState::Busy, MemberState::Paused)
-    );
-    // The other has done its part, and takes what is not read.
+    assert_eq!(world.state("b"), MemberState::Busy, "it is given time");
+    world.seconds(35, &["a"]);
+    assert_eq!((world.id("b"), world.state("b")), (b, MemberState::Paused));
+    // The other has done its part, and takes what is not read: the handover is seamless.
     while !world.work("a", 2_000).is_empty() {}
     world.seconds(20, &[]);
     let kinds = world.kinds();
@@ -76,7 +58,7 @@ fn whoever_does_not_read_after_that_counts_as_paused_until_it_fetches() {
         "{kinds:?}"
     );
     assert!(!world.work("a", 1_000).is_empty());
-    assert!(world.id("b") >= fresh, "it was not interrupted again");
+    assert_eq!(world.assigned_at("b"), assigned_at);
     world.seconds(1, &["a", "b"]);
     assert_eq!(world.state("b"), MemberState::Busy);
 }
@@ -88,16 +70,4 @@ fn whoever_has_records_in_its_hands_is_left_alone() {
     assert!(!world.hold("b", 100).is_empty());
     world.seconds(60, &["a"]);
     assert_eq!((world.id("b"), world.state("b")), (b, MemberState::Busy));
-}
-
-#[test]
-fn a_member_that_is_alone_takes_its_share_anew_as_well() {
-    let mut world = shared();
-    world.work("b", 100);
-    world.leave("b");
-    world.seconds(3, &["a"]);
-    assert!(world.slots("a").is_all());
-    let before = world.id("a");
-    world.seconds(15, &[]);
-    assert!(world.id("a") > before && world.slots("a").is_all());
 }

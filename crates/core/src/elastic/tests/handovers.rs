@@ -103,7 +103,8 @@ fn the_way_back_to_plain_is_done_when_the_cursor_is_plain() {
     world.leave("b");
     world.live(3);
     while !world.work("a", 1_000).is_empty() {}
-    world.live(400);
+    world.bench.topics.elastic.mode = crate::elastic::Mode::Off;
+    world.live(4);
     let ends = world.ends();
     assert_eq!(ends.last().map(|(kind, _)| *kind), Some("plain"));
     let is_done = |settled: &Option<Settled>| settled.is_some_and(|settled| settled.ended == Ended::Done);

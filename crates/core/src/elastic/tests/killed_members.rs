@@ -98,6 +98,7 @@ fn no_records_are_counted_for_a_group_without_a_connected_member() {
     let mut world = World::with_backlog(&["a", "b"], 20_000);
     let wants_counts = |world: &mut World| {
         world.bench.pass(1_000);
+        world.poll();
         let (now, topics) = (world.bench.now, world.bench.topics.clone());
         let (wanted, effects) = world.bench.coordinator.plan(now, &topics, &Uncounted);
         world.bench.take(effects);

@@ -28,6 +28,7 @@ mod slow_jobs;
 mod slow_records;
 mod stalls;
 mod stateful_groups;
+mod steering;
 
 use super::Change;
 use crate::group::Coordinator;

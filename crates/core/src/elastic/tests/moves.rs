@@ -25,6 +25,7 @@ pub(super) struct World {
     pub(super) members: BTreeMap<&'static str, ConsumerHeartbeatAnswer>,
     /// Where the newest read began.
     pub(super) read_last: Option<SliceOffset>,
+    pub(super) paused: Vec<&'static str>,
 }
 
 impl World {
@@ -45,6 +46,7 @@ impl World {
             bench,
             members: BTreeMap::new(),
             read_last: None,
+            paused: Vec::new(),
         };
         for name in names {
             world.join(name);
@@ -407,27 +409,6 @@ fn a_reset_of_an_empty_group_ends_the_division_and_a_slice_offset_is_no_reset() 
     assert!(
         matches!(world.bench.coordinator.locate_slice(key, a), SliceFetch::Silent),
         "the slice's reader gets nothing, and no error"
-    );
-}
-
-#[test]
-fn plain_commits_of_members_have_no_effect_while_the_cursor_is_divided() {
-    let mut world = World::new(&["a", "b"]);
-    world.split("a", "b");
-    let epoch = world.members["a"].member_epoch;
-    assert!(world.bench.commit("a", epoch, "t", 0, 900).is_ok());
-    assert_eq!(world.bench.committed("t", 0), 100);
-    let b = world.position("b");
-    assert!(
-        world
-            .bench
-            .commit("a", epoch, "t", 0, moved(b, 900).to_wire())
-            .is_ok()
-    );
-    assert_eq!(
-        world.position("b").offset(),
-        100,
-        "nor those in somebody else's slice"
     );
 }
 

@@ -18,6 +18,7 @@ impl World {
             bench,
             members: BTreeMap::new(),
             read_last: None,
+            paused: Vec::new(),
         };
         let topic = world.bench.topics.id("t");
         for (partition, end) in ends.iter().enumerate() {

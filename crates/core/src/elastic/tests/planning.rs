@@ -52,7 +52,9 @@ impl World {
         self.bench.topics.ends[&self.key()]
     }
 
+    /// Runs the planner, after a Fetch of each owner that has not paused.
     pub(super) fn plan(&mut self) {
+        self.poll();
         let (now, topics, log) = (self.bench.now, self.bench.topics.clone(), Log { end: self.end() });
         let (wanted, effects) = self.bench.coordinator.plan(now, &topics, &log);
         assert_eq!(wanted, BTreeSet::new(), "everything is counted");
@@ -195,7 +197,11 @@ fn a_leavers_share_flows_to_those_who_stay_and_back_to_one_position() {
         seen.len()
     );
     world.live(400);
-    assert!(world.is_plain(), "after a long quiet: {:?}", world.kinds());
+    assert!(!world.is_plain(), "its offsets would fall");
+    world.leave("a");
+    world.join("c");
+    world.calm();
+    assert!(world.is_plain(), "for a new process: {:?}", world.kinds());
     assert_eq!(world.bench.committed("t", 0), 4_000);
 }
 
@@ -403,6 +409,9 @@ fn a_member_that_has_no_slot_left_does_not_keep_the_partition_divided() {
     assert!(world.slots("a").is_all());
     while !world.work("a", 500).is_empty() {}
     world.live(400);
+    assert_eq!(world.kinds(), ["fold"]);
+    world.bench.topics.elastic.mode = Mode::Off;
+    world.live(4);
     assert_eq!(world.kinds(), ["fold", "plain"]);
     assert!(world.is_plain());
 }

@@ -164,6 +164,7 @@ impl Join {
     }
 
     pub(super) fn plan(&mut self) {
+        super::steering::poll(&mut self.bench, &[]);
         let (bench, logs) = (&self.bench, Logs(self.bench.topics.ends.clone()));
         let (now, topics) = (bench.now, bench.topics.clone());
         let (wanted, effects) = self.bench.coordinator.plan(now, &topics, &logs);

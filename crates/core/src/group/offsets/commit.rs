@@ -16,7 +16,7 @@ use crate::cursor::{Cursor, Fault, Plain};
 use crate::group::api::{Caller, CommitAnswer, CommitPartition, OffsetCommit, TopicRef};
 use crate::group::client_assigned::Phase;
 use crate::group::coordinator::GroupCoordinator;
-use crate::group::hooks::{Committer, Hooks};
+use crate::group::hooks::{Committer, Hooks, Rebalance};
 use crate::group::model::change::GroupChange;
 use crate::group::state::{ConsumerGroup, Kind};
 use crate::group::step::{Effects, Step};
@@ -61,7 +61,7 @@ impl<H: Hooks> GroupCoordinator<H> {
             epoch: request.generation_or_epoch,
             group_has_members: self.has_members(&request.group_id),
         };
-        let mut cursors = Vec::new();
+        let (mut cursors, mut rebalance) = (Vec::new(), Rebalance::NotNeeded);
         let mut answer = Vec::with_capacity(request.topics.len().min(64));
         for (topic, partitions) in &request.topics {
             let found = find(topics, topic);
@@ -72,7 +72,10 @@ impl<H: Hooks> GroupCoordinator<H> {
                     let key = (found.id, partition.partition);
                     let plain = to_plain(now, request, partition);
                     let mut group = self.model.edit(&mut step, &request.group_id);
-                    match self.hooks.commit_offset(&mut group, committer, key, &plain) {
+                    match self
+                        .hooks
+                        .commit_offset(&mut group, committer, key, &plain, &mut rebalance)
+                    {
                         Some(handled) => error = handled,
                         None => {
                             let offset = plain.offset.max(-1);
@@ -91,6 +94,9 @@ impl<H: Hooks> GroupCoordinator<H> {
         if !cursors.is_empty() {
             let group = request.group_id.clone();
             self.record(&mut step, GroupChange::Cursors { group, cursors });
+        }
+        if rebalance == Rebalance::Needed {
+            self.rebalance(&mut step, &request.group_id);
         }
         (answer, step.effects)
     }

@@ -8,11 +8,12 @@ use super::{
 };
 use crate::elastic::planner::counts::{Precision, SlotCounts};
 use crate::elastic::planner::cut::{Hottest, weigh};
+use crate::elastic::planner::decision::How;
 use crate::elastic::planner::inputs::{DivideInputs, DivideRules, Facts};
 use crate::elastic::planner::plan::Uncounted;
 use crate::elastic::planner::settings::{ElasticSettings, Mode};
 use crate::elastic::planner::snapshot::{Eligibility, MemberId, MemberState, Reading, ShareView, TopicView};
-use crate::elastic::planner::split::{choose, obstacle};
+use crate::elastic::planner::split::{choose, how, obstacle};
 use crate::elastic::planner::thresholds::Thresholds;
 use crate::slots::SlotSet;
 
@@ -136,7 +137,7 @@ impl<'a> Gather<'a> {
         let (hottest, precision) = self.hottest(holding);
         let commits = owner.map(|owner| owner.commits).unwrap_or_default();
         let uncommitted = owner.and_then(|owner| owner.uncommitted_ms);
-        Candidate {
+        let mut candidate = Candidate {
             of: of(holding.topic, holding.view, holding.partition),
             owner: holding.owner.clone(),
             plain: holding.share.is_none(),
@@ -165,7 +166,14 @@ impl<'a> Gather<'a> {
             commit_interval_ms: commits.interval_ms,
             uncommitted_for_ms: uncommitted.map(|since| self.age(commits.last_ms.unwrap_or(0).max(since))),
             rules: rules(settings, Thresholds::of(self.snapshot, settings, owner, size)),
+        };
+        let key = (holding.owner.clone(), holding.topic, holding.partition);
+        if let Some(text) = self.snapshot.unrevocable.get(&key)
+            && how(&candidate, needy.len().max(1)) != How::Release
+        {
+            candidate.facts.ineligible.get_or_insert((key.0, text.clone()));
         }
+        candidate
     }
 
     /// A member that keeps a topic from being divided, and why.

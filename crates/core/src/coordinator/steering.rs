@@ -1,0 +1,47 @@
+//! Fetch and ListOffsets, as far as they show what an application does to its position.
+
+use super::Coordinator;
+use crate::elastic::steering::{OffsetLookup, PartitionRequest, Screened, Steering};
+use crate::group::model::TopicPartition;
+use crate::group::step::Step;
+use crate::group::{Caller, Effects, Topics};
+use crate::ids::Now;
+
+impl Coordinator {
+    /// Notes one partition of a Fetch, each time before it is read, and carries out a seek that it shows. Returns
+    /// whether it may be served; if not, respond as for a log without new records. If the effects have changes,
+    /// locate the offset again.
+    pub fn screen_fetch(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        caller: &Caller,
+        request: PartitionRequest,
+    ) -> (bool, Effects) {
+        let (topic, partition) = request.key;
+        let log = (
+            topics.log_start(topic, partition),
+            topics.log_end(topic, partition),
+        );
+        let mut step = Step::new(now, topics);
+        // After a seek is carried out the request is either in its slice, or has none.
+        for _ in 0..2 {
+            let (model, elastic) = self.inner.parts_mut();
+            let parts = (&elastic.clients, &elastic.ownership);
+            match elastic.steering.screen(model, parts, caller, request, log) {
+                Screened::Serve => return (true, step.effects),
+                Screened::Withhold => break,
+                Screened::Steer(steer) => self.change(&mut step, &steer.group(), |elastic, group| {
+                    Steering::follow(group, &mut elastic.ownership, &steer)
+                }),
+            }
+        }
+        (false, step.effects)
+    }
+
+    /// Notes what a ListOffsets has asked for.
+    pub fn offset_listed(&mut self, caller: &Caller, key: TopicPartition, listed: OffsetLookup) {
+        let elastic = self.inner.parts_mut().1;
+        elastic.steering.listed(&elastic.clients, caller, key, listed);
+    }
+}

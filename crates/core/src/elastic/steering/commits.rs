@@ -1,0 +1,165 @@
+//! A member's commit that is not a step forward in its own slice.
+//!
+//! | a member commits | the broker |
+//! |---|---|
+//! | a lower offset in its slice | moves its position back |
+//! | an offset below its slice | moves the group there |
+//! | a log offset | moves the group there, and splits it no more |
+//! | the slice of another member, or "no offset" | rejects the commit, and splits the group no more |
+//! | the same again, or records from before its last assignment | changes nothing: they are delivered again |
+
+use anabranch_wire::ErrorCode;
+
+use super::fetches::{skips, undo_skip};
+use super::{Steering, name_of};
+use crate::cursor::{ChainState, Note, Plain, Position, SliceId, SliceOffset};
+use crate::elastic::ownership::Ownership;
+use crate::group::hooks::{Committer, Rebalance};
+use crate::group::model::{GroupEdit, TopicPartition};
+use crate::ids::Offset;
+
+/// What is left to do about a commit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::elastic) enum Verdict {
+    /// It is an ordinary one.
+    Ordinary,
+    /// Nothing: respond with this code.
+    Handled(ErrorCode, Rebalance),
+}
+
+impl Steering {
+    /// Notes a member's commit, and carries it out unless it is an ordinary one.
+    pub(in crate::elastic) fn commit(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        ownership: &mut Ownership,
+        committer: Committer<'_>,
+        tp: TopicPartition,
+        commit: &Plain,
+    ) -> Verdict {
+        let (member_id, at) = (committer.member_id, SliceOffset::from_wire(commit.offset));
+        if group.view().member(member_id).is_none() {
+            return Verdict::Ordinary;
+        }
+        let progress = self.progress.get_or_default(group.id, tp, member_id);
+        let before = progress.committed.replace(commit.offset);
+        if before < Some(commit.offset) {
+            progress.advanced_ms = Some(group.now().mono_ms);
+        }
+        if !group.view().is_split(tp) {
+            return Verdict::Ordinary;
+        }
+        match at.and_then(|at| Some((at.slice()?, at))) {
+            Some((slice, at)) => {
+                progress.owned_whole = false;
+                let goes_back = before > Some(commit.offset);
+                self.commit_in_slice(group, ownership, member_id, tp, (slice, at, goes_back), commit)
+            }
+            None if commit.offset < 0 => {
+                let name = name_of(group.topics(), tp);
+                let reason = format!("member {member_id} removes the committed offset of {name}");
+                Verdict::Handled(
+                    ErrorCode::InvalidRequest,
+                    ownership.stop_splitting(group, &reason),
+                )
+            }
+            None if before == Some(commit.offset)
+                || self.is_late(group, member_id, tp, before, commit.offset) =>
+            {
+                Verdict::Handled(ErrorCode::None, Rebalance::NotNeeded)
+            }
+            None => {
+                let name = name_of(group.topics(), tp);
+                let reason = format!("member {member_id} sets its own position in {name} by a commit");
+                let mut rebalance = ownership.stop_splitting(group, &reason);
+                rebalance |= ownership.restart_at(group, tp, commit.clone());
+                Verdict::Handled(ErrorCode::None, rebalance)
+            }
+        }
+    }
+
+    /// Returns whether a log offset is one from before the split: that of the split itself, or of a batch that
+    /// the former owner finished after its revocation. One that keeps committing such offsets without fetching its
+    /// slice reads the whole log.
+    fn is_late(
+        &mut self,
+        group: &GroupEdit<'_, '_>,
+        member_id: &str,
+        tp: TopicPartition,
+        before: Option<Offset>,
+        offset: Offset,
+    ) -> bool {
+        let view = group.view();
+        let origin = view.split_cursor(tp).map(crate::cursor::Divided::origin);
+        let chain = view.held_chain(tp, member_id);
+        let ignores_slice = chain.is_some_and(|(name, chain)| self.is_fresh(view.id, tp, name, chain));
+        let progress = self.progress.get_or_default(view.id, tp, member_id);
+        let has_moved_on = before.is_some_and(|before| before >= SliceOffset::OFFSET_END);
+        if Some(offset) == origin && !has_moved_on {
+            return true;
+        }
+        let was_late = std::mem::replace(&mut progress.committed_late, true);
+        progress.owned_whole && Some(offset) > origin && !(was_late && ignores_slice)
+    }
+
+    fn commit_in_slice(
+        &self,
+        group: &mut GroupEdit<'_, '_>,
+        ownership: &mut Ownership,
+        member_id: &str,
+        tp: TopicPartition,
+        (slice, at, goes_back): (SliceId, SliceOffset, bool),
+        commit: &Plain,
+    ) -> Verdict {
+        let view = group.view();
+        let Some((name, chain)) = view.split_cursor(tp).and_then(|split| split.chain_with(slice)) else {
+            return Verdict::Ordinary;
+        };
+        let is_held = chain.state() == ChainState::Held;
+        if chain.member() != member_id {
+            if !is_held {
+                return Verdict::Ordinary;
+            }
+            let name = name_of(group.topics(), tp);
+            let reason = format!("member {member_id} commits offsets of {name} that another member has read");
+            return Verdict::Handled(
+                ErrorCode::InvalidRequest,
+                ownership.stop_splitting(group, &reason),
+            );
+        }
+        let (offset, log_start) = (at.offset(), group.topics().log_start(tp.0, tp.1));
+        if is_held
+            && self.is_fresh(view.id, tp, name, chain)
+            && skips(ownership, view.id, tp, chain, at, log_start)
+        {
+            undo_skip(group, ownership, tp, name, member_id);
+            return Verdict::Ordinary;
+        }
+        let is_below = chain
+            .slices()
+            .iter()
+            .any(|one| one.id == slice && offset < one.start);
+        if is_held && is_below {
+            let name = name_of(group.topics(), tp);
+            group.notice(format!(
+                "member {member_id} commits offset {offset} of {name}: the split ends, and one member reads on from there"
+            ));
+            let to = Plain {
+                offset,
+                ..commit.clone()
+            };
+            return Verdict::Handled(ErrorCode::None, ownership.restart_at(group, tp, to));
+        }
+        let note = || Note {
+            metadata: commit.metadata.clone(),
+            commit_ms: commit.commit_ms,
+            expires_ms: commit.expires_ms,
+        };
+        let to = Position { slice, offset };
+        if goes_back && ownership.edit_cursor(group, tp, |edit| edit.rewind(name, to, note())) == Some(Ok(()))
+        {
+            return Verdict::Handled(ErrorCode::None, Rebalance::NotNeeded);
+        }
+        Verdict::Ordinary
+    }
+}

@@ -1,0 +1,317 @@
+//! A Fetch that is not where its member's slice is.
+//!
+//! | a member fetches | it means | the broker |
+//! |---|---|---|
+//! | its slice, below the slice's start or at the earliest offset | a seek back for all keys | moves the group there |
+//! | a log offset, on the connection of its slice | a seek to a time or to a stored offset | moves the group there |
+//! | a log offset or an ended slice, and never its new slice | it keeps its position elsewhere | ends the split |
+//! | its new slice, beyond the position | a seek forward on assignment | delivers the records all the same |
+//!
+//! Fetch names no member. A request is a member's for certain if its connection has fetched that member's slice.
+//! Else client id, address and software may match a member that has not fetched its new slice yet. Such a request
+//! is withheld until the member does fetch its slice, which clears the sender, or for [`STRAY_FETCH_MS`].
+
+use super::readers::{Holder, PartitionRequest};
+use super::{Steering, name_of};
+use crate::cursor::{Chain, ChainState, Plain, SliceId, SliceIds, SliceOffset};
+use crate::elastic::clients::Clients;
+use crate::elastic::ownership::Ownership;
+use crate::group::hooks::Rebalance;
+use crate::group::model::{GroupEdit, GroupView, Model, TopicPartition};
+use crate::group::{Caller, Connection};
+use crate::ids::Offset;
+use crate::limits::STRAY_FETCH_MS;
+
+/// What is to be done about one partition of a Fetch.
+#[derive(Debug)]
+pub(crate) enum Screened {
+    Serve,
+    /// Respond as if there were no records.
+    Withhold,
+    /// Call [`Steering::follow`] in the member's group, and screen the request again.
+    Steer(Steer),
+}
+
+/// A member that has left its position.
+#[derive(Debug)]
+pub(crate) struct Steer {
+    holder: Holder,
+    tp: TopicPartition,
+    /// The offset in the log that it fetches.
+    offset: Offset,
+    kind: SteerKind,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum SteerKind {
+    /// Forward, directly after an assignment.
+    Skip,
+    /// In the middle of reading, to an offset that the broker gave it.
+    Seek,
+    /// In the middle of reading, to a log offset of its own.
+    SeekToOwnOffset,
+    /// Out of its slice, directly after an assignment.
+    OnAssignment,
+}
+
+impl Steer {
+    pub(crate) fn group(&self) -> String {
+        self.holder.group.clone()
+    }
+}
+
+impl Steering {
+    /// Notes one partition of a Fetch, and decides whether it is served. `log` has the log start and end.
+    pub(crate) fn screen(
+        &mut self,
+        model: &Model,
+        (clients, ownership): (&Clients, &Ownership),
+        caller: &Caller,
+        request: PartitionRequest,
+        log: (Offset, Offset),
+    ) -> Screened {
+        let (tp, connection) = (request.key, caller.connection);
+        self.progress.fetched_at(tp, request.offset);
+        let (Some(at), Some(watched)) = (
+            SliceOffset::from_wire(request.offset),
+            self.readers.watch(clients, caller, tp),
+        ) else {
+            return Screened::Serve;
+        };
+        let before = watched.fetch.replace((request, log.1)).map(|(before, _)| before);
+        let is_new = before != Some(request);
+        let went_to_start = watched.start == Some(request.offset)
+            && before.is_some_and(|before| before.offset > request.offset);
+        self.readers.fetched(connection, request.arrived_ms);
+        if model.slice_ids(tp).is_none() {
+            return Screened::Serve;
+        }
+        let Some((group, name, chain)) = at.slice().and_then(|id| held_chain_with(model, tp, id)) else {
+            // A log offset that does not exist gets its error, and the client resets.
+            return match at.slice().is_none() && !(log.0..=log.1).contains(&at.offset()) {
+                true => Screened::Serve,
+                false => self.screen_stray(model, connection, request, at, is_new),
+            };
+        };
+        let is_fresh = self.is_fresh(group.id, tp, name, chain);
+        let holder = Holder {
+            group: group.id.to_owned(),
+            member_id: chain.member().to_owned(),
+            chain: name,
+        };
+        self.progress.get_or_default(group.id, tp, chain.member()).fetched = Some((name, request.arrived_ms));
+        if let Some(watched) = self.readers.get_mut(connection, tp) {
+            (watched.holder, watched.stray_since_ms) = (Some(holder.clone()), None);
+        }
+        let slice = chain.slices().iter().find(|slice| Some(slice.id) == at.slice());
+        let is_below = slice.is_some_and(|slice| at.offset() < slice.start);
+        let kind = match (is_fresh, is_below || (went_to_start && !is_fresh)) {
+            (true, true) => SteerKind::OnAssignment,
+            (false, true) => SteerKind::Seek,
+            (true, false) if skips(ownership, group.id, tp, chain, at, log.0) => SteerKind::Skip,
+            (_, false) => return Screened::Serve,
+        };
+        Screened::Steer(Steer {
+            holder,
+            tp,
+            offset: at.offset(),
+            kind,
+        })
+    }
+
+    /// Decides about a request for a log offset or for a slice that no member holds.
+    fn screen_stray(
+        &mut self,
+        model: &Model,
+        connection: Connection,
+        request: PartitionRequest,
+        at: SliceOffset,
+        is_new: bool,
+    ) -> Screened {
+        let tp = request.key;
+        let Some(watched) = self.readers.get(connection, tp) else {
+            return Screened::Serve;
+        };
+        let (since_ms, has_listed_time) = (watched.stray_since_ms, watched.has_listed_time);
+        let steer = |holder, kind| {
+            let offset = at.offset();
+            Screened::Steer(Steer {
+                holder,
+                tp,
+                offset,
+                kind,
+            })
+        };
+        let known = watched.holder.as_ref().filter(|holder| {
+            let group = model.view(&holder.group);
+            group.is_split(tp) && group.is_owner(tp, &holder.member_id)
+        });
+        let suspect = match known {
+            Some(known) => {
+                let group = model.view(&known.group);
+                // Its chain has ended, and it has not revoked the partition yet.
+                let Some((chain, _)) = group.held_chain(tp, &known.member_id) else {
+                    return Screened::Withhold;
+                };
+                // Consumers of one sarama client share their connections.
+                let member = group.member(&known.member_id);
+                let is_shared = member.is_some_and(|state| state.member.recognised().habits().checks_start);
+                if chain == known.chain && at.slice().is_none() && !is_shared {
+                    return match has_listed_time {
+                        true => steer(known.clone(), SteerKind::Seek),
+                        false => steer(known.clone(), SteerKind::SeekToOwnOffset),
+                    };
+                }
+                let progress = self.progress.get(group.id, tp, &known.member_id);
+                let fetched_ms = progress
+                    .and_then(|progress| progress.fetched)
+                    .map(|(_, at_ms)| at_ms);
+                // The same request, or a later one, asks for the slice too.
+                let reads_on = fetched_ms >= Some(since_ms.unwrap_or(request.arrived_ms));
+                (!reads_on).then(|| Holder {
+                    chain,
+                    ..known.clone()
+                })
+            }
+            // A member that was removed fetches its old slice until it finds out.
+            None if at.slice().is_some() && watched.holder.is_some() => None,
+            None => self.fresh_lookalike(model, connection, tp),
+        };
+        let since_ms = suspect
+            .as_ref()
+            .and(since_ms.or(is_new.then_some(request.arrived_ms)));
+        if let Some(watched) = self.readers.get_mut(connection, tp) {
+            watched.stray_since_ms = since_ms;
+        }
+        let (Some(suspect), Some(since_ms)) = (suspect, since_ms) else {
+            return Screened::Serve;
+        };
+        let is_ending = model.view(&suspect.group).never_split().is_some();
+        match !is_ending && request.arrived_ms >= since_ms.saturating_add(STRAY_FETCH_MS) {
+            true => steer(suspect, SteerKind::OnAssignment),
+            false => Screened::Withhold,
+        }
+    }
+
+    /// Finds a member that may be the client of a connection and has not fetched its new slice. Finds none if a
+    /// member of a group in which the partition is unsplit may be that client too.
+    fn fresh_lookalike(&self, model: &Model, connection: Connection, tp: TopicPartition) -> Option<Holder> {
+        let is_like = |group: GroupView<'_>, member_id: &str| {
+            let state = group.member(member_id);
+            state.is_some_and(|state| self.readers.is_like(connection, &state.member))
+        };
+        let mut groups = model.slice_ids(tp).into_iter().flat_map(SliceIds::groups);
+        let found = groups.find_map(|id| {
+            let group = model.view(id);
+            let (name, chain) = group.split_cursor(tp)?.chains().find(|(name, chain)| {
+                chain.state() == ChainState::Held
+                    && self.is_fresh(id, tp, *name, chain)
+                    && is_like(group, chain.member())
+            })?;
+            Some(Holder {
+                group: id.to_owned(),
+                member_id: chain.member().to_owned(),
+                chain: name,
+            })
+        })?;
+        let mut unsplit = model.views().filter(|group| !group.is_split(tp));
+        let is_ambiguous = unsplit.any(|group| {
+            group
+                .owners(tp)
+                .into_iter()
+                .flatten()
+                .any(|id| is_like(group, id))
+        });
+        (!is_ambiguous).then_some(found)
+    }
+
+    /// Returns whether the member of a chain has not fetched it yet.
+    pub(super) fn is_fresh(&self, group: &str, tp: TopicPartition, name: SliceId, chain: &Chain) -> bool {
+        let fetched = self
+            .progress
+            .get(group, tp, chain.member())
+            .and_then(|progress| progress.fetched);
+        !chain.was_read() && fetched.is_none_or(|(fetched, _)| fetched != name)
+    }
+
+    /// Does for the group what one of its members has asked for by a Fetch.
+    pub(crate) fn follow(
+        group: &mut GroupEdit<'_, '_>,
+        ownership: &mut Ownership,
+        steer: &Steer,
+    ) -> Rebalance {
+        let (tp, member_id, offset) = (steer.tp, &steer.holder.member_id, steer.offset);
+        let name = name_of(group.topics(), tp);
+        let lowest = ownership.positions(group.view()).lowest(tp);
+        let mut rebalance = Rebalance::NotNeeded;
+        match steer.kind {
+            SteerKind::Skip => {
+                undo_skip(group, ownership, tp, steer.holder.chain, member_id);
+                return rebalance;
+            }
+            SteerKind::Seek => {}
+            SteerKind::SeekToOwnOffset | SteerKind::OnAssignment => {
+                let reason = format!("member {member_id} sets its own position in {name} by a seek");
+                rebalance |= ownership.stop_splitting(group, &reason);
+                // Kafka would not have made this assignment, so its seek must not skip anything.
+                if steer.kind == SteerKind::OnAssignment && Some(offset) >= lowest {
+                    return rebalance;
+                }
+            }
+        }
+        let Some(kept) = group.view().cursor(tp).map(|cursor| cursor.outside_view(None)) else {
+            return rebalance;
+        };
+        group.notice(format!(
+            "member {member_id} seeks to offset {offset} of {name}: the split ends, and one member reads on from there"
+        ));
+        rebalance |= ownership.restart_at(group, tp, Plain { offset, ..kept });
+        rebalance
+    }
+}
+
+/// Returns whether an offset lies beyond the position of a chain that its member got by a move of the broker.
+/// After records were deleted unread, that is the client's offset reset.
+pub(super) fn skips(
+    ownership: &Ownership,
+    group: &str,
+    tp: TopicPartition,
+    chain: &Chain,
+    at: SliceOffset,
+    log_start: Offset,
+) -> bool {
+    let position = chain.position();
+    at.slice() == Some(position.slice)
+        && (log_start..at.offset()).contains(&position.offset)
+        && ownership.was_revoked(group, tp)
+}
+
+/// Makes a member read the records that it has moved past after an assignment.
+pub(super) fn undo_skip(
+    group: &mut GroupEdit<'_, '_>,
+    ownership: &mut Ownership,
+    tp: TopicPartition,
+    chain: SliceId,
+    member_id: &str,
+) {
+    let outcome = match ownership.edit_cursor(group, tp, |edit| edit.undo_skip(chain)) {
+        Some(Err(refusal)) => format!("it skips them, because {refusal}"),
+        Some(Ok(_)) | None => {
+            "it gets them all the same, because the broker caused the assignment".to_owned()
+        }
+    };
+    let name = name_of(group.topics(), tp);
+    group.notice(format!(
+        "member {member_id} seeks past unread records of {name} on assignment; {outcome}"
+    ));
+}
+
+fn held_chain_with(
+    model: &Model,
+    tp: TopicPartition,
+    id: SliceId,
+) -> Option<(GroupView<'_>, SliceId, &Chain)> {
+    let group = model.group_of_slice(tp, id)?;
+    let (name, chain) = group.split_cursor(tp)?.chain_with(id)?;
+    (chain.state() == ChainState::Held).then_some((group, name, chain))
+}

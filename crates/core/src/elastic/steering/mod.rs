@@ -1,0 +1,82 @@
+//! What applications do to their own position: seeks, pauses, commits that go back, offsets kept elsewhere.
+//!
+//! On Kafka a partition has one owner in a group, and the group goes wherever that owner steers. This part keeps
+//! that true: it finds signs of steering before a split, and carries it out for the whole group afterwards.
+//!
+//! - `readers`: what each connection has fetched and looked up. Fetch and ListOffsets name no member.
+//! - `progress`: what each member was told and has committed.
+//! - `revocation`: whether a partition may be revoked from a member now.
+//! - `fetches`: a Fetch outside the member's slice. `commits`: a commit outside it, or back in it.
+//!
+//! All state is volatile and bounded.
+
+mod commits;
+mod fetches;
+mod progress;
+mod readers;
+mod revocation;
+
+pub(super) use commits::Verdict;
+pub(crate) use fetches::Screened;
+pub use readers::{OffsetLookup, PartitionRequest};
+
+use super::clients::Clients;
+use crate::group::model::TopicPartition;
+use crate::group::{Caller, Connection, Topics};
+use crate::ids::Offset;
+use progress::Progresses;
+use readers::Readers;
+
+/// The volatile state of steering in all groups.
+#[derive(Debug, Default)]
+pub(crate) struct Steering {
+    readers: Readers,
+    progress: Progresses,
+}
+
+impl Steering {
+    /// Notes the response to a ListOffsets.
+    pub(crate) fn listed(
+        &mut self,
+        clients: &Clients,
+        caller: &Caller,
+        tp: TopicPartition,
+        listed: OffsetLookup,
+    ) {
+        if let Some(watched) = self.readers.watch(clients, caller, tp) {
+            watched.listed(listed);
+        }
+    }
+
+    /// Notes the offset that a member was told to start from after the assignment of an unsplit partition.
+    pub(super) fn told_start(
+        &mut self,
+        group: &str,
+        tp: TopicPartition,
+        member_id: &str,
+        at: Option<Offset>,
+    ) {
+        self.progress.told_start(group, tp, member_id, at);
+    }
+
+    pub(crate) fn connection_closed(&mut self, connection: Connection) {
+        self.readers.forget(connection);
+    }
+
+    pub(super) fn forget_member(&mut self, group: &str, member_id: &str) {
+        self.progress.forget(group, |_, id| id == member_id);
+    }
+
+    pub(super) fn forget_partitions(&mut self, group: &str, partitions: &[TopicPartition]) {
+        self.progress.forget(group, |tp, _| partitions.contains(&tp));
+    }
+
+    pub(super) fn forget_group(&mut self, group: &str) {
+        self.progress.forget(group, |_, _| true);
+    }
+}
+
+/// Returns a partition as people know it: `orders-0`.
+fn name_of(topics: &dyn Topics, tp: TopicPartition) -> String {
+    format!("{}-{}", topics.by_id(tp.0).map_or("", |topic| topic.name), tp.1)
+}

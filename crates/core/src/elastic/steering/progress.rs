@@ -1,0 +1,97 @@
+//! What each member was told about a partition, and what it has committed and fetched of it.
+
+use std::collections::BTreeMap;
+
+use crate::cursor::SliceId;
+use crate::elastic::partition_map::PartitionMap;
+use crate::group::model::TopicPartition;
+use crate::ids::Offset;
+
+/// The progress of members, by group, partition and member id.
+#[derive(Debug, Default)]
+pub(super) struct Progresses {
+    members: PartitionMap<BTreeMap<String, Progress>>,
+    /// The members, by group and member id, that are expected to fetch a partition at an offset.
+    expected: BTreeMap<(TopicPartition, Offset), Vec<(String, String)>>,
+}
+
+/// One member in one partition. Times are monotonic milliseconds.
+#[derive(Debug, Default)]
+pub(super) struct Progress {
+    /// Its latest commit, as it was sent.
+    pub(super) committed: Option<Offset>,
+    /// When it last committed a higher offset than before.
+    pub(super) advanced_ms: Option<u64>,
+    /// The committed offset that it was told to start from, until some client fetches there.
+    pub(super) unused_start: Option<Offset>,
+    /// It has owned the partition unsplit, and has committed no slice offset since.
+    pub(super) owned_whole: bool,
+    /// It has committed a log offset after the split.
+    pub(super) committed_late: bool,
+    /// The chain that it fetched last, and when that Fetch arrived.
+    pub(super) fetched: Option<(SliceId, u64)>,
+}
+
+impl Progresses {
+    pub(super) fn get(&self, group: &str, tp: TopicPartition, member_id: &str) -> Option<&Progress> {
+        self.members.get(group, tp)?.get(member_id)
+    }
+
+    pub(super) fn get_or_default(
+        &mut self,
+        group: &str,
+        tp: TopicPartition,
+        member_id: &str,
+    ) -> &mut Progress {
+        let members = self.members.get_or_default(group, tp);
+        members.entry(member_id.to_owned()).or_default()
+    }
+
+    /// Notes that a member owns a partition unsplit, and where it is to start; `None` if that is up to its client.
+    pub(super) fn told_start(
+        &mut self,
+        group: &str,
+        tp: TopicPartition,
+        member_id: &str,
+        at: Option<Offset>,
+    ) {
+        let progress = self.get_or_default(group, tp, member_id);
+        (progress.owned_whole, progress.committed_late) = (true, false);
+        if let Some(before) = std::mem::replace(&mut progress.unused_start, at) {
+            self.unexpect(group, tp, member_id, before);
+        }
+        if let Some(at) = at {
+            let members = self.expected.entry((tp, at)).or_default();
+            members.push((group.to_owned(), member_id.to_owned()));
+        }
+    }
+
+    /// Notes a Fetch of a log offset by any client.
+    pub(super) fn fetched_at(&mut self, tp: TopicPartition, offset: Offset) {
+        for (group, member_id) in self.expected.remove(&(tp, offset)).into_iter().flatten() {
+            self.get_or_default(&group, tp, &member_id).unused_start = None;
+        }
+    }
+
+    /// Forgets the entries of a group for whose partition and member id `is_gone` returns true.
+    pub(super) fn forget(&mut self, group: &str, is_gone: impl Fn(TopicPartition, &str) -> bool) {
+        let mut starts = Vec::new();
+        self.members.retain(group, |tp, members| {
+            let gone = members.extract_if(.., |member_id, _| is_gone(tp, member_id));
+            starts.extend(gone.filter_map(|(id, progress)| Some((tp, id, progress.unused_start?))));
+            !members.is_empty()
+        });
+        for (tp, member_id, at) in starts {
+            self.unexpect(group, tp, &member_id, at);
+        }
+    }
+
+    fn unexpect(&mut self, group: &str, tp: TopicPartition, member_id: &str, at: Offset) {
+        if let Some(members) = self.expected.get_mut(&(tp, at)) {
+            members.retain(|(of, id)| of != group || id != member_id);
+            if members.is_empty() {
+                self.expected.remove(&(tp, at));
+            }
+        }
+    }
+}

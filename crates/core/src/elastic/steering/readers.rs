@@ -1,0 +1,186 @@
+//! What each connection has fetched and looked up.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::cursor::SliceId;
+use crate::elastic::clients::Clients;
+use crate::group::model::TopicPartition;
+use crate::group::model::client::ClientSoftware;
+use crate::group::state::Member;
+use crate::group::{Caller, Connection};
+use crate::ids::Offset;
+use crate::limits::{CLIENT_ID_BYTES_REMEMBERED_MAX, FETCHES_WATCHED_MAX};
+
+/// One partition of a Fetch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PartitionRequest {
+    /// The topic and partition.
+    pub key: TopicPartition,
+    /// The offset as the client sent it.
+    pub offset: Offset,
+    /// When the request arrived, in monotonic milliseconds.
+    pub arrived_ms: u64,
+    /// Until when it waits for records.
+    pub until_ms: u64,
+}
+
+/// What a ListOffsets asked for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OffsetLookup {
+    /// The earliest offset, as it was returned.
+    Start(Offset),
+    /// The latest offset, as an offset in the log.
+    End(Offset),
+    /// The offset of a time. The value is the log end.
+    Time(Offset),
+}
+
+/// The connections that read, by id and by client id and address.
+#[derive(Debug, Default)]
+pub(super) struct Readers {
+    connections: BTreeMap<Connection, Reader>,
+    by_client: BTreeMap<(String, String), BTreeSet<Connection>>,
+    /// Partitions of all connections together.
+    watched: usize,
+}
+
+#[derive(Debug)]
+pub(super) struct Reader {
+    client: (String, String),
+    software: Option<ClientSoftware>,
+    /// When its latest Fetch arrived, of any partition.
+    pub(super) fetched_ms: u64,
+    partitions: BTreeMap<TopicPartition, Watched>,
+}
+
+/// One partition on one connection.
+#[derive(Debug, Default)]
+pub(super) struct Watched {
+    /// The latest Fetch, with the log end that it saw.
+    pub(super) fetch: Option<(PartitionRequest, Offset)>,
+    /// The owner of the slice that was fetched last.
+    pub(super) holder: Option<Holder>,
+    /// Since when requests have been outside the slice of a member that may have sent them.
+    pub(super) stray_since_ms: Option<u64>,
+    /// The earliest offset, if it was looked up.
+    pub(super) start: Option<Offset>,
+    /// The log end when it, or a time, was looked up for the only time so far.
+    pub(super) noted_end: Option<Offset>,
+    has_listed_end: bool,
+    pub(super) has_listed_time: bool,
+}
+
+/// A member with one of its chains.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Holder {
+    pub(super) group: String,
+    pub(super) member_id: String,
+    pub(super) chain: SliceId,
+}
+
+impl Watched {
+    pub(super) fn listed(&mut self, listed: OffsetLookup) {
+        match listed {
+            OffsetLookup::Start(offset) => self.start = Some(offset),
+            // An application that asks again and again reports its lag, and does not stop at one offset.
+            OffsetLookup::End(end) => {
+                self.noted_end = (!self.has_listed_end).then_some(end);
+                self.has_listed_end = true;
+            }
+            OffsetLookup::Time(end) => {
+                self.noted_end = (!self.has_listed_time).then_some(end);
+                self.has_listed_time = true;
+            }
+        }
+    }
+}
+
+impl Readers {
+    /// Returns the state of a partition on the caller's connection, or `None` if there is no room for it.
+    pub(super) fn watch(
+        &mut self,
+        clients: &Clients,
+        caller: &Caller,
+        tp: TopicPartition,
+    ) -> Option<&mut Watched> {
+        if self.get(caller.connection, tp).is_none() {
+            if self.watched >= FETCHES_WATCHED_MAX || caller.client_id.len() > CLIENT_ID_BYTES_REMEMBERED_MAX
+            {
+                return None;
+            }
+            self.watched += 1;
+        }
+        let reader = self.connections.entry(caller.connection).or_insert_with(|| {
+            let client = (caller.client_id.clone(), caller.host.clone());
+            self.by_client
+                .entry(client.clone())
+                .or_default()
+                .insert(caller.connection);
+            Reader {
+                client,
+                software: clients.software(caller),
+                fetched_ms: 0,
+                partitions: BTreeMap::new(),
+            }
+        });
+        Some(reader.partitions.entry(tp).or_default())
+    }
+
+    pub(super) fn get(&self, connection: Connection, tp: TopicPartition) -> Option<&Watched> {
+        self.connections.get(&connection)?.partitions.get(&tp)
+    }
+
+    pub(super) fn get_mut(&mut self, connection: Connection, tp: TopicPartition) -> Option<&mut Watched> {
+        self.connections.get_mut(&connection)?.partitions.get_mut(&tp)
+    }
+
+    /// Notes that a Fetch has arrived on a connection.
+    pub(super) fn fetched(&mut self, connection: Connection, arrived_ms: u64) {
+        if let Some(reader) = self.connections.get_mut(&connection) {
+            reader.fetched_ms = arrived_ms;
+        }
+    }
+
+    /// Returns whether a connection has a member's client id, address and software.
+    pub(super) fn is_like(&self, connection: Connection, member: &Member) -> bool {
+        self.connections
+            .get(&connection)
+            .is_some_and(|reader| reader.is_like(member))
+    }
+
+    /// Iterates over the connections that may be a member's and have asked for a partition.
+    pub(super) fn like<'a>(
+        &'a self,
+        member: &'a Member,
+        tp: TopicPartition,
+    ) -> impl Iterator<Item = (&'a Reader, &'a Watched)> {
+        let client = (member.client_id.clone(), member.client_host.clone());
+        let connections = self.by_client.get(&client).into_iter().flatten();
+        connections
+            .filter_map(|connection| self.connections.get(connection))
+            .filter(|reader| reader.is_like(member))
+            .filter_map(move |reader| Some((reader, reader.partitions.get(&tp)?)))
+    }
+
+    pub(super) fn forget(&mut self, connection: Connection) {
+        let Some(reader) = self.connections.remove(&connection) else {
+            return;
+        };
+        self.watched -= reader.partitions.len();
+        if let Some(connections) = self.by_client.get_mut(&reader.client) {
+            connections.remove(&connection);
+            if connections.is_empty() {
+                self.by_client.remove(&reader.client);
+            }
+        }
+    }
+}
+
+impl Reader {
+    /// Some clients name their software on their first connection only.
+    fn is_like(&self, member: &Member) -> bool {
+        self.client.0 == member.client_id
+            && self.client.1 == member.client_host
+            && (self.software.is_none() || self.software == member.client.software)
+    }
+}

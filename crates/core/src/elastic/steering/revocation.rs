@@ -1,0 +1,182 @@
+//! Whether a partition may be revoked from a member now.
+//!
+//! A revocation that Kafka would not have made must not change what the application does. It would cancel a
+//! `pause()`, repeat a seek, and change the offsets that a job compares with an end offset.
+
+use super::Steering;
+use crate::elastic::clients::Clients;
+use crate::elastic::ownership::Ownership;
+use crate::elastic::{MemberState, Snapshot};
+use crate::group::model::{GroupView, TopicPartition};
+use crate::group::state::{self, Member};
+use crate::limits::CONSUMING_SIGN_MS;
+
+/// How long a client may take to repeat a Fetch that has waited in vain, in milliseconds.
+const REFETCH_MS: u64 = 250;
+
+/// Client ids that the admin clients of an application share with its consumers unless it sets others.
+const DEFAULT_CLIENT_IDS: [&str; 2] = ["rdkafka", "kafkajs"];
+
+const MAY_HAVE_PAUSED: &str = "it is not fetching or committing, so it may have paused the partition, \
+    and a revocation would cancel the pause";
+const PAUSED_OTHER: &str = "it has paused another partition, and its assignor revokes all partitions at once, \
+    which would cancel the pause; the cooperative-sticky assignor does not";
+const STEERS: &str = "it did not start at the committed offset after its last assignment, so it keeps its \
+    position elsewhere and would seek again";
+const NOTED_END: &str = "a member has looked up the end offset once and may stop there, which the offsets of a \
+    slice would make it do early; `anabranch group split` splits all the same";
+
+/// What the requests of one member show about one partition.
+struct Signs {
+    /// A Fetch is waiting or has just arrived.
+    is_fetching: bool,
+    /// It has fetched before, and has committed all that was delivered.
+    is_drained: bool,
+    /// Its connection fetches other partitions, and not this one.
+    is_left_out: bool,
+}
+
+/// Everything that signs are read from.
+#[derive(Clone, Copy)]
+struct Sources<'a> {
+    steering: &'a Steering,
+    group: GroupView<'a>,
+    clients: &'a Clients,
+    ownership: &'a Ownership,
+    now_ms: u64,
+    /// How long a request counts as a sign that its member consumes. It spans two planning rounds.
+    fresh_ms: u64,
+}
+
+impl Steering {
+    /// Adds to a snapshot which partitions must not be revoked, and which members without work have paused.
+    pub(crate) fn annotate(
+        &self,
+        group: GroupView<'_>,
+        (clients, ownership): (&Clients, &Ownership),
+        snapshot: &mut Snapshot,
+    ) {
+        // Without a member that needs work the planner moves nothing between living members.
+        if !snapshot
+            .members
+            .values()
+            .any(crate::elastic::MemberView::is_needy)
+        {
+            return;
+        }
+        let sources = Sources {
+            steering: self,
+            group,
+            clients,
+            ownership,
+            now_ms: snapshot.now.mono_ms,
+            fresh_ms: CONSUMING_SIGN_MS.saturating_add(snapshot.settings.interval_ms / 2),
+        };
+        for state in group.members() {
+            let member = &state.member;
+            let held: Vec<(TopicPartition, Signs)> = state::partitions_of(&state.current.assigned)
+                .map(|tp| (tp, sources.signs(member, tp)))
+                .collect();
+            let has_paused = |signs: &Signs| signs.is_drained && !signs.is_fetching;
+            if let Some(view) = snapshot.members.get_mut(&member.member_id)
+                && view.state == MemberState::Drained
+                && held.iter().any(|(_, signs)| has_paused(signs))
+            {
+                view.state = MemberState::Paused;
+            }
+            let revokes_all = !member.is_cooperative();
+            let paused_one = held
+                .iter()
+                .any(|(_, signs)| has_paused(signs) && signs.is_left_out);
+            let steers_one = revokes_all && held.iter().any(|(tp, _)| sources.steers(member, *tp));
+            for (tp, signs) in &held {
+                let partition = snapshot
+                    .topics
+                    .get(&tp.0)
+                    .and_then(|topic| topic.partitions.get(&tp.1));
+                let reason = match () {
+                    () if partition.is_none_or(|partition| partition.remaining() == 0) => continue,
+                    () if steers_one || sources.steers(member, *tp) => STEERS,
+                    () if !sources.is_consuming(member, *tp, signs) => MAY_HAVE_PAUSED,
+                    () if revokes_all && paused_one => PAUSED_OTHER,
+                    () if sources.is_end_noted(*tp) => NOTED_END,
+                    () => continue,
+                };
+                let key = (member.member_id.clone(), tp.0, tp.1);
+                snapshot.unrevocable.insert(key, reason.to_owned());
+            }
+        }
+    }
+}
+
+impl Sources<'_> {
+    fn signs(self, member: &Member, tp: TopicPartition) -> Signs {
+        let chain = self.group.held_chain(tp, &member.member_id).map(|(name, _)| name);
+        let positions = self.ownership.positions(self.group);
+        let mut signs = Signs {
+            is_fetching: false,
+            is_drained: false,
+            is_left_out: false,
+        };
+        let mut latest_ms = None;
+        for (reader, watched) in self.steering.readers.like(member, tp) {
+            let Some((request, log_end)) = watched.fetch else {
+                continue;
+            };
+            let holder = watched.holder.as_ref().map(|holder| holder.chain);
+            let is_own = match chain {
+                Some(_) => holder == chain,
+                None => request.offset <= log_end,
+            };
+            if !is_own {
+                continue;
+            }
+            // A request for a log offset waits only at the end of the log. One for a slice may wait anywhere.
+            let waits = chain.is_some() || request.offset >= log_end;
+            signs.is_fetching |= self.now_ms <= request.arrived_ms.saturating_add(CONSUMING_SIGN_MS)
+                || (waits && self.now_ms <= request.until_ms.saturating_add(REFETCH_MS));
+            if latest_ms < Some(request.arrived_ms) {
+                latest_ms = Some(request.arrived_ms);
+                signs.is_left_out = reader.fetched_ms > request.arrived_ms;
+                signs.is_drained = match chain {
+                    Some(chain) => positions.uncommitted(tp, chain) == 0,
+                    None => request.offset >= log_end || positions.lowest(tp) >= Some(log_end),
+                };
+            }
+        }
+        signs
+    }
+
+    /// Returns whether a member fetches a partition, or still works through what it has fetched.
+    fn is_consuming(self, member: &Member, tp: TopicPartition, signs: &Signs) -> bool {
+        let progress = self.steering.progress.get(self.group.id, tp, &member.member_id);
+        let advanced_ms = progress.and_then(|progress| progress.advanced_ms);
+        let has_advanced =
+            advanced_ms.is_some_and(|at_ms| self.now_ms <= at_ms.saturating_add(self.fresh_ms));
+        signs.is_fetching || (has_advanced && !signs.is_drained)
+    }
+
+    /// Returns whether the owner of an unsplit partition went elsewhere than to its committed offset.
+    fn steers(self, member: &Member, tp: TopicPartition) -> bool {
+        let (group, member_id) = (self.group.id, &member.member_id);
+        let progress = self.steering.progress.get(group, tp, member_id);
+        let has_read = progress.is_some_and(|progress| progress.advanced_ms.is_some());
+        let went_elsewhere = progress.is_some_and(|progress| progress.unused_start.is_some());
+        !self.group.is_split(tp)
+            && has_read
+            && (went_elsewhere || self.clients.has_not_asked(group, member_id, tp))
+    }
+
+    /// Returns whether a member has looked up an end offset once, and the group has not got there yet.
+    fn is_end_noted(self, tp: TopicPartition) -> bool {
+        let lowest = self.ownership.positions(self.group).lowest(tp);
+        let members = self.group.members().map(|state| &state.member);
+        // Some libraries look up both ends at every assignment, whatever the application does.
+        let mut members = members.filter(|member| !member.recognised().habits().checks_start);
+        members.any(|member| {
+            let is_distinct = !DEFAULT_CLIENT_IDS.contains(&member.client_id.as_str());
+            let mut readers = self.steering.readers.like(member, tp);
+            readers.any(|(_, watched)| watched.noted_end > lowest && (is_distinct || watched.fetch.is_some()))
+        })
+    }
+}
