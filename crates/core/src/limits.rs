@@ -255,6 +255,16 @@ limits! {
             "Time that a move by revocation is taken to need until one has been measured in the group. Unless `elastic.steal.min.ms` is set, a steal by revocation needs twice that time in remaining work.";
         HANDOVER_COUNTED_MS_MAX: u64 = 5_000, "handover.counted.ms.max", "milliseconds",
             "A longer measured time counts as this, so that one stall does not prevent later steals.";
+        GAP_STALL_MS_MIN: u64 = 10_000, "gap.stall.ms.min", "milliseconds",
+            "A member is stalled at a gap in the offsets of its slice when its commits have stood there for so long, and for three times its usual time between two commits.";
+        GAPS_CROSSED_MIN: usize = 64, "gaps.crossed.min", "gaps",
+            "Gaps in the offsets of one slice that a member has to commit across before its group is known to cope with them.";
+        GAP_TRIAL_INTERVAL_MS_MAX: u64 = 2_000, "gap.trial.interval.ms.max", "milliseconds",
+            "Members that commit more often than this get one record after the first gap of a slice, until a member of the group has committed across a gap.";
+        GAP_TRIAL_WAIT_MS_MIN: u64 = 500, "gap.trial.wait.ms.min", "milliseconds",
+            "A member that is held back so gets more when it has not committed for this long, and for twice its usual time. Members that commit more often than this are held to `gaps.crossed.min` uncommitted gaps until their group is known to cope.";
+        GAP_TRIAL_STEP: usize = 3, "gap.trial.step", "gaps",
+            "Further gaps that are delivered to a member that is held back and has committed up to a gap. It may commit only when another record arrives.";
         SLOW_STILL_MS_MIN: u64 = 2_000, "slow.still.ms.min", "milliseconds",
             "A member stands still when it has committed none of its records for so long, and for three times its usual time between two commits.";
         SLOW_SUSPECTS_MIN: usize = 500, "slow.suspects.min", "records",

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use anabranch_core::cursor::{ReadPlan, Record, SliceOffset};
-use anabranch_core::group::elastic::DeletedRecords;
+use anabranch_core::group::elastic::{DeletedRecords, GapLimit};
 use anabranch_core::group::{
     Caller, Connection, Effects, OffsetLookup, PartitionRequest, SliceFetch, SliceRead,
 };
@@ -45,6 +45,7 @@ pub struct SliceSeen {
     records_max: usize,
     /// Where this answer ends at the latest, if not where the slice does.
     until: Option<Offset>,
+    gap_limit: Option<GapLimit>,
     deleted: DeletedRecords,
 }
 
@@ -96,6 +97,7 @@ pub(crate) fn see_slice(
             plan: read.plan,
             records_max: read.records_max,
             until: read.until,
+            gap_limit: read.gap_limit,
         })
     };
     let found = node.groups().locate_slice(key, at);
@@ -155,15 +157,25 @@ impl SliceSeen {
             from: self.plan.scan_from.max(bounds.start),
             upto: bounds.high_watermark,
         };
-        let limits = ReadLimits {
-            bytes_max: bytes_max.min(SLICE_ANSWER_BYTES_MAX),
-            records_max: self.records_max,
-            scan_bytes_max: SLICE_SCAN_BYTES_MAX,
+        let read_up_to = |records_max| {
+            let limits = ReadLimits {
+                bytes_max: bytes_max.min(SLICE_ANSWER_BYTES_MAX),
+                records_max,
+                scan_bytes_max: SLICE_SCAN_BYTES_MAX,
+            };
+            match source {
+                Source::Memory => read_slice(&InMemory(store), scans, &query, &limits),
+                Source::Disk => read_slice(&FromDisk(store), scans, &query, &limits),
+            }
         };
-        let read = match source {
-            Source::Memory => read_slice(&InMemory(store), scans, &query, &limits),
-            Source::Disk => read_slice(&FromDisk(store), scans, &query, &limits),
-        };
+        let read = read_up_to(self.records_max).and_then(|read| {
+            // Where the gaps are is known only after reading.
+            let offsets = read.records.iter().map(|(offset, _)| *offset);
+            match self.gap_limit.map(|limit| limit.allows(offsets)) {
+                Some(allowed) if allowed < read.records.len() => read_up_to(allowed),
+                Some(_) | None => Ok(read),
+            }
+        });
         let read = match read {
             Ok(read) => read,
             Err(SourceError::NeedsDisk) if source == Source::Memory => return None,

@@ -172,6 +172,9 @@ impl Coordinator {
             elastic.delivery.review(group, &elastic.ownership);
             elastic.ownership.settle_handovers(group);
         });
+        self.change(step, group, |elastic, group| {
+            elastic.delivery.check_gaps(group, &mut elastic.ownership)
+        });
         let Some(snapshot) = self.snapshot(step, group, counts) else {
             return BTreeSet::new();
         };

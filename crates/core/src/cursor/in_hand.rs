@@ -2,7 +2,7 @@
 
 use super::divided::Divided;
 use super::live::{HandedOut, Live, Mark, Record};
-use super::offset::SliceId;
+use super::offset::{Position, SliceId};
 use crate::ids::Offset;
 use crate::slots::SlotSet;
 
@@ -12,6 +12,27 @@ impl Divided {
     pub fn in_hand<'a>(&'a self, live: &'a Live, name: SliceId) -> impl Iterator<Item = Record> + 'a {
         self.handed_out(live, name)
             .flat_map(|(found, from)| found.undone(from).into_iter().flatten().copied())
+    }
+
+    /// Iterates over the same records, each as its position in its slice.
+    pub fn positions_in_hand<'a>(
+        &'a self,
+        live: &'a Live,
+        name: SliceId,
+    ) -> impl Iterator<Item = Position> + 'a {
+        let ids = self
+            .chain(name)
+            .into_iter()
+            .flat_map(|chain| &chain.slices)
+            .map(|slice| slice.id);
+        ids.zip(self.handed_out(live, name))
+            .flat_map(|(slice, (found, from))| {
+                let records = found.undone(from).into_iter().flatten();
+                records.map(move |record| Position {
+                    slice,
+                    offset: record.offset,
+                })
+            })
     }
 
     /// Whether the record at `offset` is one of those.

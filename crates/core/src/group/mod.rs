@@ -81,6 +81,6 @@ pub mod elastic {
         Asker, Family, Habits, Identity, Ineligible, Numbering, Reason, Recognised, Rejoin, Since, recognise,
     };
     pub use crate::elastic::control::{CountWanted, Counts, NotSkipped, Order, Ordered};
-    pub use crate::elastic::delivery::{DeletedRecords, SliceFetch, SliceRead, SliceRecall};
+    pub use crate::elastic::delivery::{DeletedRecords, GapLimit, SliceFetch, SliceRead, SliceRecall};
     pub use crate::elastic::steering::{OffsetLookup, PartitionRequest};
 }

@@ -1,7 +1,7 @@
 //! A Fetch of a slice offset: where it reads, how much it may return, and the reservation of what it returns.
 
-use super::Delivery;
 use super::slow_record_search::Portion;
+use super::{Delivery, GapLimit};
 use crate::cursor::{
     Divided, Found, IdUse, Live, ReadPlan, Recall, Record, Refusal, Reserved, SliceId, SliceOffset,
 };
@@ -33,6 +33,8 @@ pub struct SliceRead {
     pub records_max: usize,
     /// The response ends below this offset although the slice goes on, during a search for a slow record.
     pub until: Option<Offset>,
+    /// The response ends after a few gaps in its offsets, while the group is not known to cope with them.
+    pub gap_limit: Option<GapLimit>,
 }
 
 /// A range that must be read again after a restart.
@@ -70,12 +72,13 @@ impl Delivery {
             let Found::Read(plan) = split.locate(live, id, at.offset()) else {
                 return SliceFetch::Silent;
             };
-            let (records_max, until) = self.bounds(group.id, tp, (split, live), &plan);
+            let (records_max, until, gap_limit) = self.bounds(group.id, tp, (split, live), &plan);
             let read = Box::new(SliceRead {
                 group: group.id.to_owned(),
                 plan,
                 records_max: usize::try_from(records_max).unwrap_or(usize::MAX),
                 until,
+                gap_limit,
             });
             match records_max {
                 0 => SliceFetch::Full(read),
@@ -111,12 +114,15 @@ impl Delivery {
                 .flows
                 .get_or_start(now_ms, group.id, tp, chain.member(), &self.activities);
             flow.delivered(now_ms, before);
+            if before == 0 {
+                self.gaps.started(now_ms, group.id, (tp, plan.chain));
+            }
         }
         self.slow_records.delivered(now_ms, group.id, tp, records);
         Ok(reserved)
     }
 
-    /// Returns the most records that a read may return, and the offset below which it must end.
+    /// Returns the most records that a read may return, the offset below which it must end, and its limit of gaps.
     ///
     /// Records that the member was sent before do not count against it: the response was lost, or the client went
     /// back.
@@ -126,7 +132,7 @@ impl Delivery {
         tp: TopicPartition,
         (split, live): (&Divided, &Live),
         plan: &ReadPlan,
-    ) -> (u64, Option<Offset>) {
+    ) -> (u64, Option<Offset>, Option<GapLimit>) {
         let member_id = split.chain(plan.chain).map_or("", |chain| chain.member());
         let flow = self.flows.get_or_initial(group, tp, member_id, &self.activities);
         let is_repeated = split.is_repeated(live, plan);
@@ -139,10 +145,13 @@ impl Delivery {
             let is_uncommitted = |offset| !is_repeated && split.is_in_hand(live, plan.chain, offset);
             suspects.portion(plan, flow.pace().commit_interval_ms(), is_uncommitted)
         });
+        let interval_ms = flow.pace().interval_ms.filter(|_| !is_repeated);
+        let gap_limit = self.gaps.limit((group, tp), (split, live), plan, interval_ms);
         match portion {
-            Portion::Nothing => (0, None),
-            Portion::Until(until) => (room, Some(until)),
-            Portion::All => (room, None),
+            _ if gap_limit.is_some_and(|limit| limit.gaps == 0) => (0, None, gap_limit),
+            Portion::Nothing => (0, None, gap_limit),
+            Portion::Until(until) => (room, Some(until), gap_limit),
+            Portion::All => (room, None, gap_limit),
         }
     }
 }

@@ -6,6 +6,7 @@
 //! - `deleted_records`: when a Fetch of a slice is out of range, and how its client goes on.
 //! - `activity`: how fast each member works and how often it commits; `backlog_pace`: its time per record.
 //! - `flow_control`: how many records a member may have delivered and uncommitted; `flow_window` has the rules.
+//! - `gap_stalls`: applications whose commits do not cross the gaps in the offsets of a slice.
 //! - `slow_records`: records that take a member longer than its group waits; `slow_record_search` has the rules.
 //! - `fetch_watchdog`: members that do not fetch the slices that they hold.
 //!
@@ -19,6 +20,7 @@ mod fetch;
 mod fetch_watchdog;
 mod flow_control;
 mod flow_window;
+mod gap_stalls;
 mod partition_end;
 mod slow_record_search;
 mod slow_records;
@@ -31,11 +33,12 @@ pub use fetch::{SliceFetch, SliceRead, SliceRecall};
 pub(crate) use fetch::{note_searched, recall_slice, refresh_fenced};
 #[cfg(test)]
 pub(super) use flow_window::{Flow, Pace};
+pub use gap_stalls::GapLimit;
 pub(crate) use partition_end::shows_end;
 
 use super::ownership::Ownership;
 use super::{MemberState, Snapshot};
-use crate::cursor::{Committed, Cursor, Note, Plain, SliceId};
+use crate::cursor::{Committed, Cursor, Note, Plain, Position, SliceId};
 use crate::group::hooks::Committer;
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::group::state::Current;
@@ -43,6 +46,7 @@ use crate::ids::Offset;
 use activity::Activities;
 use fetch_watchdog::FetchWatchdog;
 use flow_control::FlowControl;
+use gap_stalls::GapStalls;
 use slow_records::SlowRecords;
 
 /// The volatile state of delivery in all groups.
@@ -50,6 +54,7 @@ use slow_records::SlowRecords;
 pub(crate) struct Delivery {
     activities: Activities,
     flows: FlowControl,
+    gaps: GapStalls,
     slow_records: SlowRecords,
     watchdog: FetchWatchdog,
 }
@@ -75,6 +80,8 @@ impl Delivery {
             chain.map_or(0, |(name, _)| ownership.positions(group).uncommitted(tp, name))
         };
         let before = uncommitted(group.view(), ownership);
+        let (to, cursor) = (Position { slice, offset }, ownership.split(group.view(), tp));
+        let reached = cursor.and_then(|cursor| self.gaps.reached_by((group.id, tp), cursor, to));
         let result = ownership.edit_cursor(group, tp, |edit| {
             edit.commit(member_id, epoch, slice, offset, note)
         });
@@ -91,6 +98,10 @@ impl Delivery {
             .flows
             .get_or_start(now_ms, group.id, tp, member_id, &self.activities);
         flow.committed(now_ms, before, after);
+        if let Some(reached) = reached {
+            self.gaps
+                .committed(now_ms, (group.id, tp), (member_id, to), reached);
+        }
         ownership.grant_pending(group, tp);
     }
 
@@ -149,6 +160,7 @@ impl Delivery {
             }
         }
         self.activities.forget_member(view.id, member_id);
+        self.gaps.forget_member(view.id, member_id);
     }
 
     /// Widens the windows of members that do not commit, advances the searches for slow records, and wakes the
@@ -201,6 +213,7 @@ impl Delivery {
 
     pub(super) fn forget_split(&mut self, group: &str, tp: TopicPartition) {
         self.flows.forget_split(group, tp);
+        self.gaps.forget_split(group, tp);
         self.slow_records.forget_split(group, tp);
         self.watchdog.forget_split(group, tp);
     }
@@ -208,6 +221,7 @@ impl Delivery {
     pub(super) fn forget_group(&mut self, group: &str) {
         self.activities.forget_group(group);
         self.flows.forget_group(group);
+        self.gaps.forget_group(group);
         self.slow_records.forget_group(group);
         self.watchdog.forget_group(group);
     }

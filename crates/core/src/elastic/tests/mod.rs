@@ -10,6 +10,7 @@ mod fetch_watchdog;
 mod flow_control;
 mod frameworks;
 mod gain;
+mod gap_stalls;
 mod handovers;
 mod id_exhaustion;
 mod identity;

@@ -1,0 +1,348 @@
+//! Applications that stall at the gaps in the offsets of a slice.
+//!
+//! Some frameworks commit the end of the unbroken run of finished offsets. In a slice they wait for ever for an offset
+//! that belongs to another member. Some stop at the first gap. Others cross a gap while records finish in order, and
+//! stop at the first one where they do not. Such a group is not split any more.
+//!
+//! A member that is slow or paused also has its commits at a gap, so the signs count only until members have shown
+//! that they cope:
+//!
+//! | most gaps crossed by a member | the group is stalled when these stand at a gap | for at least |
+//! |---|---|---|
+//! | 0 | any member | [`GAP_STALL_MS_MIN`] |
+//! | below [`GAPS_CROSSED_MIN`] | all members with uncommitted records, two or more | the same if they commit often |
+//! | 1 or more | a member that has crossed none | `elastic.watchdog.commit.ms` |
+//!
+//! Ending the split redelivers all that was delivered after the gap. So members that commit often get little until
+//! their group has shown that it copes ([`GapLimit`]).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Delivery;
+use crate::cursor::{Chain, ChainState, Divided, Live, Position, ReadPlan, SliceId};
+use crate::elastic::ownership::Ownership;
+use crate::group::hooks::Rebalance;
+use crate::group::model::{GroupEdit, TopicPartition};
+use crate::ids::Offset;
+use crate::limits::{
+    GAP_STALL_MS_MIN, GAP_TRIAL_INTERVAL_MS_MAX, GAP_TRIAL_STEP, GAP_TRIAL_WAIT_MS_MIN, GAPS_CROSSED_MIN,
+};
+
+/// How many gaps in its offsets a Fetch response may span.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct GapLimit {
+    /// The offset of the last record that was delivered of the slice, if there is one.
+    pub last: Option<Offset>,
+    /// The response ends with the first record after so many gaps. 0: the member gets nothing for now.
+    pub gaps: usize,
+}
+
+impl GapLimit {
+    /// Returns how many of the records at these offsets may be delivered.
+    pub fn allows(self, offsets: impl IntoIterator<Item = Offset>) -> usize {
+        let (mut last, mut gaps) = (self.last, 0);
+        let is_allowed = |offset: &Offset| {
+            let has_room = gaps < self.gaps;
+            gaps += usize::from(last.replace(*offset).is_some_and(|last| last + 1 != *offset));
+            has_room
+        };
+        offsets.into_iter().take_while(is_allowed).count()
+    }
+}
+
+/// What is known of how each group commits at gaps.
+#[derive(Debug, Default)]
+pub(super) struct GapStalls {
+    groups: BTreeMap<String, GroupGaps>,
+}
+
+#[derive(Debug, Default)]
+struct GroupGaps {
+    /// The most gaps that each member has crossed in one chain.
+    members: BTreeMap<String, usize>,
+    chains: BTreeMap<(TopicPartition, SliceId), ChainGaps>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct ChainGaps {
+    /// The latest commit with progress.
+    committed: Option<Position>,
+    /// The last record that commits have reached, and the gaps up to it.
+    reached: Run,
+    /// Since when the member has had uncommitted records and made no progress, in monotonic milliseconds.
+    waiting_since_ms: u64,
+    /// Gaps that it may have beyond the usual limit, and whether it got some since its latest commit.
+    extra: usize,
+    got_extra: bool,
+    /// It does not commit until it has more records than the limit allows.
+    is_exempt: bool,
+}
+
+/// The last of a series of records, and how many gaps the series has.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Run {
+    last: Option<Position>,
+    gaps: usize,
+}
+
+impl Run {
+    /// Adds those of the records that come after its last one. Stops when it has `gaps_max` gaps.
+    fn extended(mut self, records: impl Iterator<Item = Position>, gaps_max: usize) -> Self {
+        for record in records {
+            if self.gaps >= gaps_max {
+                break;
+            }
+            if Some(record) > self.last {
+                let is_gap = |last: Position| (last.slice, last.offset + 1) != (record.slice, record.offset);
+                self.gaps += usize::from(self.last.replace(record).is_some_and(is_gap));
+            }
+        }
+        self
+    }
+}
+
+/// A member that has uncommitted records in a chain.
+struct Waiting {
+    tp: TopicPartition,
+    member_id: String,
+    /// The offset at which its commits stand, if a gap follows.
+    gap: Option<Offset>,
+    for_ms: u64,
+    interval_ms: u64,
+    watchdog_ms: u64,
+}
+
+impl Waiting {
+    fn is_stalled(&self, limit_ms: u64) -> bool {
+        self.gap.is_some() && self.for_ms >= limit_ms.max(self.interval_ms.saturating_mul(3))
+    }
+}
+
+impl GroupGaps {
+    fn most_crossed(&self) -> usize {
+        self.members.values().copied().max().unwrap_or(0)
+    }
+
+    fn limit(
+        &self,
+        (tp, name): (TopicPartition, SliceId),
+        (split, live): (&Divided, &Live),
+        interval_ms: Option<u64>,
+    ) -> Option<(Option<Position>, usize)> {
+        let state = self.chains.get(&(tp, name)).copied().unwrap_or_default();
+        let usual = match (self.most_crossed(), interval_ms?) {
+            (0, ..GAP_TRIAL_INTERVAL_MS_MAX) => 1,
+            (..GAPS_CROSSED_MIN, ..GAP_TRIAL_WAIT_MS_MIN) => GAPS_CROSSED_MIN,
+            _ => return None,
+        };
+        if state.is_exempt || !has_gaps(split.chain(name)?) {
+            return None;
+        }
+        let allowed = usual + state.extra;
+        let from = Run {
+            gaps: 0,
+            ..state.reached
+        };
+        let uncommitted = from.extended(split.positions_in_hand(live, name), allowed);
+        Some((uncommitted.last, allowed - uncommitted.gaps))
+    }
+
+    /// Finds the member by which the group counts as stalled.
+    fn stalled<'a>(&self, waiting: &'a [Waiting]) -> Option<&'a Waiting> {
+        let most_crossed = self.most_crossed();
+        let at_first_gap = waiting.iter().find(|one| {
+            let limit_ms = if most_crossed == 0 {
+                GAP_STALL_MS_MIN
+            } else {
+                one.watchdog_ms
+            };
+            self.members
+                .get(&one.member_id)
+                .is_none_or(|crossed| *crossed == 0)
+                && one.is_stalled(limit_ms)
+        });
+        let is_stalled = |one: &Waiting| match one.interval_ms {
+            ..GAP_TRIAL_WAIT_MS_MIN => one.is_stalled(GAP_STALL_MS_MIN),
+            _ => one.is_stalled(one.watchdog_ms),
+        };
+        let members: BTreeSet<&String> = waiting.iter().map(|one| &one.member_id).collect();
+        let all_stalled =
+            most_crossed < GAPS_CROSSED_MIN && members.len() > 1 && waiting.iter().all(is_stalled);
+        at_first_gap.or(waiting.first().filter(|_| all_stalled))
+    }
+}
+
+impl ChainGaps {
+    /// Relaxes the limit of a member that is held back and has not committed in time. Returns whether it did.
+    fn relax(&mut self, waiting: &Waiting) -> bool {
+        if waiting.for_ms < GAP_TRIAL_WAIT_MS_MIN.max(waiting.interval_ms.saturating_mul(2)) {
+            return false;
+        }
+        // By twice the time of a stall, the rules have found that the group is not stalled.
+        if waiting.gap.is_none() || waiting.is_stalled(2 * GAP_STALL_MS_MIN) {
+            self.is_exempt = true;
+        } else if self.got_extra {
+            return false;
+        } else {
+            (self.extra, self.got_extra) = (self.extra + GAP_TRIAL_STEP, true);
+        }
+        true
+    }
+}
+
+/// Returns whether the offsets of a chain can have gaps that the log has not.
+fn has_gaps(chain: &Chain) -> bool {
+    let pieces = &chain.tail().pieces;
+    chain.slices().len() > 1 || pieces.highest() > Some(chain.position().offset) || !pieces.slots().is_all()
+}
+
+impl GapStalls {
+    /// Returns the limit of a read, if it has one. `interval_ms` is the member's usual time between two commits.
+    pub(super) fn limit(
+        &self,
+        (group, tp): (&str, TopicPartition),
+        cursor: (&Divided, &Live),
+        plan: &ReadPlan,
+        interval_ms: Option<u64>,
+    ) -> Option<GapLimit> {
+        let unknown = GroupGaps::default();
+        let group = self.groups.get(group).unwrap_or(&unknown);
+        let (last, gaps) = group.limit((tp, plan.chain), cursor, interval_ms)?;
+        let last = last
+            .filter(|last| last.slice == plan.slice)
+            .map(|last| last.offset);
+        Some(GapLimit { last, gaps })
+    }
+
+    /// Notes that a chain without uncommitted records has got some.
+    pub(super) fn started(&mut self, now_ms: u64, group: &str, chain: (TopicPartition, SliceId)) {
+        let group = self.groups.entry(group.to_owned()).or_default();
+        group.chains.entry(chain).or_default().waiting_since_ms = now_ms;
+    }
+
+    /// Returns the records that commits have reached if one at `to` counts. Call it before the cursor changes.
+    pub(super) fn reached_by(
+        &self,
+        (group, tp): (&str, TopicPartition),
+        (split, live): (&Divided, &Live),
+        to: Position,
+    ) -> Option<(SliceId, Run)> {
+        let (name, _) = split.chain_with(to.slice).filter(|(_, chain)| has_gaps(chain))?;
+        let state = self
+            .groups
+            .get(group)
+            .and_then(|group| group.chains.get(&(tp, name)));
+        let records = split
+            .positions_in_hand(live, name)
+            .take_while(|record| *record <= to);
+        let before = state.map(|state| state.reached).unwrap_or_default();
+        Some((name, before.extended(records, GAPS_CROSSED_MIN)))
+    }
+
+    /// Notes a commit with progress; see [`Self::reached_by`].
+    pub(super) fn committed(
+        &mut self,
+        now_ms: u64,
+        (group, tp): (&str, TopicPartition),
+        (member_id, to): (&str, Position),
+        (name, reached): (SliceId, Run),
+    ) {
+        let group = self.groups.entry(group.to_owned()).or_default();
+        let state = group.chains.entry((tp, name)).or_default();
+        (state.committed, state.reached) = (Some(to), reached);
+        (state.waiting_since_ms, state.got_extra) = (now_ms, false);
+        let most = group.members.entry(member_id.to_owned()).or_default();
+        *most = reached.gaps.max(*most);
+    }
+
+    pub(super) fn forget_split(&mut self, group: &str, tp: TopicPartition) {
+        if let Some(group) = self.groups.get_mut(group) {
+            group.chains.retain(|(of, _), _| *of != tp);
+        }
+    }
+
+    pub(super) fn forget_member(&mut self, group: &str, member_id: &str) {
+        if let Some(group) = self.groups.get_mut(group) {
+            group.members.remove(member_id);
+        }
+    }
+
+    pub(super) fn forget_group(&mut self, group: &str) {
+        self.groups.remove(group);
+    }
+}
+
+impl Delivery {
+    /// Stops splitting a group that is stalled at gaps, and relaxes the limits of members that wait for more records.
+    pub(crate) fn check_gaps(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        ownership: &mut Ownership,
+    ) -> Rebalance {
+        let (view, now_ms) = (group.view(), group.now().mono_ms);
+        let Some(gaps) = self
+            .gaps
+            .groups
+            .get_mut(view.id)
+            .filter(|_| view.never_split().is_none())
+        else {
+            return Rebalance::NotNeeded;
+        };
+        gaps.members
+            .retain(|member_id, _| view.member(member_id).is_some());
+        gaps.chains.retain(|(tp, name), _| {
+            let chain = view.split_cursor(*tp).and_then(|split| split.chain(*name));
+            chain.is_some_and(|chain| chain.state() == ChainState::Held)
+        });
+        let (mut waiting, mut woken) = (Vec::new(), Vec::new());
+        for (tp, split, live) in ownership.splits(view) {
+            for (name, chain) in split
+                .chains()
+                .filter(|(_, chain)| chain.state() == ChainState::Held)
+            {
+                let Some(first) = split.positions_in_hand(live, name).next() else {
+                    continue;
+                };
+                let pace = self
+                    .flows
+                    .get_or_initial(view.id, tp, chain.member(), &self.activities)
+                    .pace();
+                let limit = gaps.limit((tp, name), (split, live), pace.interval_ms);
+                let state = gaps.chains.entry((tp, name)).or_insert(ChainGaps {
+                    waiting_since_ms: now_ms,
+                    ..ChainGaps::default()
+                });
+                let gap = state
+                    .committed
+                    .filter(|committed| *committed < first && has_gaps(chain));
+                let one = Waiting {
+                    tp,
+                    member_id: chain.member().to_owned(),
+                    gap: gap.map(|committed| committed.offset),
+                    for_ms: now_ms.saturating_sub(state.waiting_since_ms),
+                    interval_ms: pace.commit_interval_ms(),
+                    watchdog_ms: group.topics().elastic(view.id, tp.0).watchdog_commit_ms,
+                };
+                if matches!(limit, Some((_, 0))) && state.relax(&one) {
+                    woken.push(tp);
+                }
+                waiting.push(one);
+            }
+        }
+        let reason = gaps.stalled(&waiting).map(|one| {
+            let topic = group.topics().by_id(one.tp.0).map_or("", |topic| topic.name);
+            format!(
+                "member {} commits only unbroken runs of offsets, and has been stalled for {} s at the gap in its slice at \
+                 offset {} of {topic}-{}",
+                one.member_id,
+                one.for_ms / 1_000,
+                one.gap.unwrap_or_default(),
+                one.tp.1
+            )
+        });
+        group.effects().moved.extend(woken);
+        reason.map_or(Rebalance::NotNeeded, |reason| {
+            ownership.stop_splitting(group, &reason)
+        })
+    }
+}

@@ -1,0 +1,167 @@
+//! Groups whose commits stop at the gaps in a slice, and groups that only look like that.
+
+use super::moves::{World, moved};
+use crate::cursor::SliceOffset;
+use crate::group::elastic::SliceFetch;
+use crate::ids::Offset;
+use crate::limits::{GAP_TRIAL_STEP, GAPS_CROSSED_MIN};
+
+/// A member that reads its slice. "a" has the even offsets and "b" the odd ones, so a gap follows each record.
+struct Reader {
+    name: &'static str,
+    next: SliceOffset,
+    delivered: Vec<Offset>,
+}
+
+impl Reader {
+    /// Fetches at most `records_max` records. Returns how many came.
+    fn fetch(&mut self, world: &mut World, records_max: usize) -> usize {
+        let SliceFetch::Read(read) = world.bench.coordinator.locate_slice(world.key(), self.next) else {
+            return 0;
+        };
+        let (parity, slot) = if self.name == "a" { (0, 5) } else { (1, 4_000) };
+        let offsets = (read.plan.from..world.end()).filter(|offset| offset % 2 == parity);
+        let allowed = read
+            .gap_limit
+            .map_or(usize::MAX, |limit| limit.allows(offsets.clone()));
+        let count = allowed.min(read.records_max).min(records_max);
+        let records: Vec<(Offset, u16)> = offsets.take(count).map(|offset| (offset, slot)).collect();
+        let end = records.last().unwrap().0 + 1;
+        self.next = moved(world.read(self.next, &records, end), end);
+        self.delivered.extend(records.iter().map(|(offset, _)| offset));
+        records.len()
+    }
+
+    /// Commits its first `count` records, after `ms` of work.
+    fn commit(&self, world: &mut World, count: usize, ms: u64) {
+        world.bench.pass(ms);
+        world.commit(self.name, moved(self.next, self.delivered[count - 1] + 1));
+    }
+}
+
+/// Returns a split at offset 100 among two members that commit every `interval_ms`.
+fn split(interval_ms: u64) -> (World, [Reader; 2]) {
+    let mut world = World::uncommitted(&["a", "b"]);
+    world.plan();
+    for offset in [50, 75, 100] {
+        world.bench.pass(interval_ms);
+        world.commit("a", SliceOffset::new(None, offset).unwrap());
+        world.beat();
+    }
+    world.split("a", "b");
+    let readers = ["a", "b"].map(|name| Reader {
+        name,
+        next: world.position(name),
+        delivered: Vec::new(),
+    });
+    (world, readers)
+}
+
+fn mark(world: &World) -> Option<String> {
+    world
+        .bench
+        .coordinator
+        .model()
+        .view("g")
+        .never_split()
+        .map(str::to_owned)
+}
+
+#[test]
+fn a_group_that_stops_at_the_first_gap_is_named_and_goes_on_unsplit() {
+    let (mut world, mut readers) = split(100);
+    for reader in &mut readers {
+        assert_eq!(
+            reader.fetch(&mut world, 500),
+            2,
+            "up to the first record after the gap"
+        );
+        reader.commit(&mut world, 1, 10);
+        assert_eq!(reader.fetch(&mut world, 500), 0);
+    }
+    for _ in 0..9 {
+        world.live(1);
+        for reader in &mut readers {
+            reader.fetch(&mut world, 500);
+        }
+    }
+    assert_eq!(
+        (mark(&world), readers[0].delivered.len()),
+        (None, 2 + GAP_TRIAL_STEP)
+    );
+    world.live(3);
+    let reason = mark(&world).unwrap();
+    assert!(
+        reason.starts_with("member a commits only unbroken runs"),
+        "{reason}"
+    );
+    assert!(world.is_plain());
+    assert_eq!(world.bench.committed("t", 0), 102, "the first uncommitted record");
+}
+
+#[test]
+fn a_group_that_crosses_a_few_gaps_and_then_stops_as_a_whole_is_named_too() {
+    let (mut world, mut readers) = split(100);
+    for reader in &mut readers {
+        reader.fetch(&mut world, 500);
+        reader.commit(&mut world, 2, 10);
+        reader.fetch(&mut world, 500);
+        assert_eq!(reader.delivered.len(), 2 + GAPS_CROSSED_MIN);
+        reader.commit(&mut world, 5, 10);
+    }
+    world.live(12);
+    assert!(mark(&world).is_some() && world.is_plain());
+}
+
+#[test]
+fn a_group_that_has_crossed_many_gaps_has_no_limit_and_may_pause() {
+    let (mut world, mut readers) = split(100);
+    for _ in 0..2 {
+        for reader in &mut readers {
+            reader.fetch(&mut world, 80);
+            reader.commit(&mut world, reader.delivered.len(), 10);
+        }
+    }
+    for reader in &mut readers {
+        assert_eq!(reader.fetch(&mut world, 90), 90);
+    }
+    world.live(70);
+    assert_eq!(mark(&world), None);
+}
+
+#[test]
+fn a_member_that_commits_only_after_many_records_gets_them() {
+    let (mut world, [mut a, _]) = split(100);
+    assert_eq!(a.fetch(&mut world, 80), 2);
+    world.live(1);
+    assert_eq!(a.fetch(&mut world, 80), 80);
+    world.live(70);
+    assert_eq!(mark(&world), None, "it has committed up to no gap");
+}
+
+#[test]
+fn a_slow_job_after_the_first_gap_has_time_if_another_member_has_crossed_one() {
+    let (mut world, [mut a, mut b]) = split(1_000);
+    a.fetch(&mut world, 500);
+    a.commit(&mut world, 1, 1_000);
+    b.fetch(&mut world, 500);
+    b.commit(&mut world, 2, 1_000);
+    assert_eq!(
+        a.fetch(&mut world, 80),
+        80,
+        "members that commit each second are held back only once"
+    );
+    world.live(55);
+    assert_eq!(mark(&world), None);
+    world.live(6);
+    assert!(mark(&world).is_some(), "`elastic.watchdog.commit.ms` has passed");
+}
+
+#[test]
+fn members_that_commit_rarely_are_not_held_back_and_have_three_intervals() {
+    let (mut world, [mut a, _]) = split(20_000);
+    assert_eq!(a.fetch(&mut world, 80), 80);
+    a.commit(&mut world, 1, 20_000);
+    world.live(50);
+    assert_eq!(mark(&world), None);
+}
