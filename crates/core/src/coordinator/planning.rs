@@ -167,9 +167,8 @@ impl Coordinator {
         }
         self.change(step, group, |elastic, group| elastic.ownership.repair(group));
         self.inner.with_hooks(step, group, |elastic, group| {
-            elastic::delivery::save_all_searched(group, &mut elastic.ownership);
             elastic.clients.note_absences(group.view(), group.now().mono_ms);
-            elastic.delivery.review(group, &elastic.ownership);
+            elastic.delivery.review(group, &mut elastic.ownership);
             elastic.ownership.settle_handovers(group);
         });
         self.change(step, group, |elastic, group| {

@@ -87,8 +87,9 @@ impl Step<'_> {
     /// slice. That knowledge is volatile, and after a restart the slice would count as overtaken.
     pub fn save_searched(&mut self, name: SliceId, log_start: Offset) {
         let Ok(chain) = self.held(name) else { return };
-        let (front, from) = (chain.front(), chain.pos);
-        if from >= log_start || self.live.is_blind(name) {
+        // A record that is both processed and deleted need not be delivered again, and cannot be.
+        let (front, from) = (chain.front(), self.live.unprocessed_from(name, chain));
+        if chain.pos >= log_start || self.live.is_blind(name) {
             return;
         }
         let Some(found) = self.live.slice(name, front.id) else {

@@ -279,9 +279,14 @@ impl Divided {
 
     /// The lowest offset that a chain's member may still have to do in its slices, as far as `live` knows.
     pub(super) fn undone_from(&self, live: &Live, name: SliceId) -> Option<Offset> {
+        self.undone_after(live, name, self.chains.get(&name)?.pos)
+    }
+
+    /// Returns [`Self::undone_from`] as if the chain's position in its oldest slice were `pos`.
+    pub(super) fn undone_after(&self, live: &Live, name: SliceId, pos: Offset) -> Option<Offset> {
         let chain = self.chains.get(&name)?;
         let undone = chain.slices.iter().enumerate().filter_map(|(at, slice)| {
-            let from = if at == 0 { chain.pos } else { slice.start };
+            let from = if at == 0 { pos } else { slice.start };
             let counts = !slice.pieces.is_empty();
             counts.then(|| live.first_undone(name, slice, from)).flatten()
         });

@@ -31,6 +31,8 @@ pub(super) struct LiveChain {
     /// The latest such position.
     pub(super) last: Position,
     pub(super) mark: Mark,
+    /// A record that the member has processed although its commit names it; see [`super::Step::note_processed`].
+    pub(super) processed: Option<Position>,
     /// When each transit began, monotonic milliseconds.
     pub(super) since_ms: BTreeMap<SliceId, u64>,
 }
@@ -208,6 +210,7 @@ impl LiveChain {
             sure: start,
             last: start,
             mark: Mark::Clear,
+            processed: None,
             since_ms: BTreeMap::new(),
         }
     }
@@ -241,6 +244,7 @@ impl LiveChain {
                 offset: 0,
             },
             last: chain.position(),
+            processed: None,
             mark: if is_marked { Mark::Rewound } else { Mark::Clear },
             since_ms: chain
                 .transits

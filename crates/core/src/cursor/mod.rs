@@ -62,6 +62,7 @@
 //! commits and settling · `read` lookup, reservation, recall · `skip` giving up on a record · `plain` the ways back ·
 //! `deleted` slices that the log start has passed · `delivered` whether the end is reached ·
 //! `seek` positions set by applications ·
+//! `last_offset` commits without the + 1 ·
 //! `in_hand` what a member has not committed · `view` for the planner · `fault` planted faults.
 
 mod change;
@@ -73,6 +74,7 @@ mod divided;
 mod fault;
 mod ids;
 mod in_hand;
+mod last_offset;
 mod live;
 mod offset;
 mod pieces;
@@ -93,6 +95,7 @@ pub use divided::{Chain, ChainState, Divided, Slice, Transit};
 pub use fault::Fault;
 pub(crate) use fault::Planted;
 pub use ids::{IdUse, SliceIds, SliceIdsChange};
+pub use last_offset::CommitTarget;
 pub use live::{Live, Record};
 pub use offset::{Position, SliceId, SliceOffset};
 pub use pieces::Pieces;

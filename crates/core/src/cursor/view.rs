@@ -109,7 +109,7 @@ impl Divided {
             served: live.served(name, chain.tail()),
             movable: chain.tail().pieces.raised(place),
             undone: undone(live, name, chain),
-            undone_from: self.undone_from(live, name),
+            undone_from: self.undone_after(live, name, live.unprocessed_from(name, chain)),
             transits: transits.collect(),
             rewound: match live.mark(name) {
                 Mark::Clear => Rewound::No,
@@ -126,7 +126,11 @@ fn undone(live: &Live, name: SliceId, chain: &Chain) -> Undone {
     // A busy member has tens of thousands of records in work, and this is asked at every look of the planner.
     let (mut by_slot, mut met) = (Vec::new(), SlotSet::empty());
     for (at, slice) in chain.slices.iter().enumerate() {
-        let from = if at == 0 { chain.pos } else { slice.start };
+        let from = if at == 0 {
+            live.unprocessed_from(name, chain)
+        } else {
+            slice.start
+        };
         let Some(found) = live.slice(name, slice.id) else {
             undone.and_more = true;
             continue;

@@ -212,7 +212,7 @@ impl Hooks for Elastic {
                         };
                     }
                     Identity::Member(_) | Identity::Outsider => {
-                        fetched.offset = positions.lowest(tp).unwrap_or(fetched.offset);
+                        fetched.offset = positions.committed(tp).unwrap_or(fetched.offset);
                     }
                 }
             }

@@ -107,7 +107,7 @@ pub(crate) fn save_searched(
 }
 
 /// Calls [`save_searched`] for all split partitions of a group: a commit may have come since the log start moved.
-pub(crate) fn save_all_searched(group: &mut GroupEdit<'_, '_>, ownership: &mut Ownership) {
+pub(super) fn save_all_searched(group: &mut GroupEdit<'_, '_>, ownership: &mut Ownership) {
     let split: Vec<TopicPartition> = group.view().split_cursors().map(|(tp, _)| tp).collect();
     for tp in split {
         save_searched(group, ownership, tp, group.topics().log_start(tp.0, tp.1));

@@ -7,6 +7,7 @@
 //! - `activity`: how fast each member works and how often it commits; `backlog_pace`: its time per record.
 //! - `flow_control`: how many records a member may have delivered and uncommitted; `flow_window` has the rules.
 //! - `gap_stalls`: applications whose commits do not cross the gaps in the offsets of a slice.
+//! - `last_offset_commits`: applications that commit the offset of their last record, not the next one.
 //! - `slow_records`: records that take a member longer than its group waits; `slow_record_search` has the rules.
 //! - `fetch_watchdog`: members that do not fetch the slices that they hold.
 //!
@@ -21,6 +22,7 @@ mod fetch_watchdog;
 mod flow_control;
 mod flow_window;
 mod gap_stalls;
+mod last_offset_commits;
 mod partition_end;
 mod slow_record_search;
 mod slow_records;
@@ -28,7 +30,7 @@ mod slow_records;
 pub(super) use activity::Activity;
 pub use deleted_records::DeletedRecords;
 pub(super) use deleted_records::reset_by_commit;
-pub(crate) use deleted_records::{deleted_records, pass_deleted, save_all_searched, save_searched};
+pub(crate) use deleted_records::{deleted_records, pass_deleted, save_searched};
 pub use fetch::{SliceFetch, SliceRead, SliceRecall};
 pub(crate) use fetch::{note_searched, recall_slice, refresh_fenced};
 #[cfg(test)]
@@ -47,6 +49,7 @@ use activity::Activities;
 use fetch_watchdog::FetchWatchdog;
 use flow_control::FlowControl;
 use gap_stalls::GapStalls;
+use last_offset_commits::LastOffsetCommits;
 use slow_records::SlowRecords;
 
 /// The volatile state of delivery in all groups.
@@ -55,6 +58,7 @@ pub(crate) struct Delivery {
     activities: Activities,
     flows: FlowControl,
     gaps: GapStalls,
+    last_offsets: LastOffsetCommits,
     slow_records: SlowRecords,
     watchdog: FetchWatchdog,
 }
@@ -82,6 +86,10 @@ impl Delivery {
         let before = uncommitted(group.view(), ownership);
         let (to, cursor) = (Position { slice, offset }, ownership.split(group.view(), tp));
         let reached = cursor.and_then(|cursor| self.gaps.reached_by((group.id, tp), cursor, to));
+        if let Some(cursor) = cursor {
+            self.last_offsets
+                .committing((group.id, tp), cursor, (member_id, to));
+        }
         let result = ownership.edit_cursor(group, tp, |edit| {
             edit.commit(member_id, epoch, slice, offset, note)
         });
@@ -161,11 +169,14 @@ impl Delivery {
         }
         self.activities.forget_member(view.id, member_id);
         self.gaps.forget_member(view.id, member_id);
+        self.last_offsets.forget_member(view.id, member_id);
     }
 
-    /// Widens the windows of members that do not commit, advances the searches for slow records, and wakes the
-    /// fetches that may read more now. Runs before each planning round.
-    pub(crate) fn review(&mut self, group: &mut GroupEdit<'_, '_>, ownership: &Ownership) {
+    /// Updates what the cursors know of processed and deleted records, widens the windows of members that do not
+    /// commit, advances the searches for slow records, and wakes the fetches that may read more now. Runs before each planning round.
+    pub(crate) fn review(&mut self, group: &mut GroupEdit<'_, '_>, ownership: &mut Ownership) {
+        self.last_offsets.review(group, ownership);
+        deleted_records::save_all_searched(group, ownership);
         let (id, now_ms) = (group.id, group.now().mono_ms);
         let mut woken = Vec::new();
         for (tp, split, live) in ownership.splits(group.view()) {
@@ -214,6 +225,7 @@ impl Delivery {
     pub(super) fn forget_split(&mut self, group: &str, tp: TopicPartition) {
         self.flows.forget_split(group, tp);
         self.gaps.forget_split(group, tp);
+        self.last_offsets.forget_split(group, tp);
         self.slow_records.forget_split(group, tp);
         self.watchdog.forget_split(group, tp);
     }
@@ -222,6 +234,7 @@ impl Delivery {
         self.activities.forget_group(group);
         self.flows.forget_group(group);
         self.gaps.forget_group(group);
+        self.last_offsets.forget_group(group);
         self.slow_records.forget_group(group);
         self.watchdog.forget_group(group);
     }

@@ -70,9 +70,9 @@ impl<'a> Positions<'a> {
         Some(self.lowest_of(tp, self.group.cursor(tp)?))
     }
 
-    /// Returns the committed offset as clients outside the group see it.
+    /// Returns the committed offset as clients outside the group see it. It may be above [`Self::lowest`].
     pub(crate) fn committed(self, tp: TopicPartition) -> Option<Offset> {
-        self.lowest(tp).filter(|offset| *offset >= 0)
+        Some(self.reported(tp, self.group.cursor(tp)?)).filter(|offset| *offset >= 0)
     }
 
     /// Iterates over the cursors in a range of partitions that have a [committed](Self::committed) offset.
@@ -82,7 +82,7 @@ impl<'a> Positions<'a> {
     ) -> impl Iterator<Item = (TopicPartition, &'a Cursor, Offset)> {
         let cursors = self.group.state.map(|group| group.cursors.range(range));
         let all = cursors.into_iter().flatten();
-        all.map(move |(tp, cursor)| (*tp, cursor, self.lowest_of(*tp, cursor)))
+        all.map(move |(tp, cursor)| (*tp, cursor, self.reported(*tp, cursor)))
             .filter(|(_, _, offset)| *offset >= 0)
     }
 
@@ -115,7 +115,7 @@ impl<'a> Positions<'a> {
     /// Counts the records from the committed offset on, durable or not; all records if there is no such offset.
     pub(crate) fn unread(self, topics: &dyn Topics, tp: TopicPartition) -> u64 {
         let start = topics.log_start(tp.0, tp.1);
-        let from = self.committed(tp).unwrap_or(start).max(start);
+        let from = self.lowest(tp).unwrap_or(start).max(start);
         u64::try_from(topics.next_offset(tp.0, tp.1).saturating_sub(from)).unwrap_or(0)
     }
 
@@ -127,6 +127,13 @@ impl<'a> Positions<'a> {
         };
         let is_read = |partition: &i32| self.unread(topics, (topic, *partition)) == 0;
         (read..found.partitions).filter(is_read).collect()
+    }
+
+    fn reported(self, tp: TopicPartition, cursor: &Cursor) -> Offset {
+        match cursor {
+            Cursor::Plain(plain) => plain.offset,
+            Cursor::Divided(split) => self.with_live(tp, |live| split.reported_offset(live)),
+        }
     }
 
     fn lowest_of(self, tp: TopicPartition, cursor: &Cursor) -> Offset {

@@ -15,6 +15,7 @@ mod handovers;
 mod id_exhaustion;
 mod identity;
 mod killed_members;
+mod last_offset_commits;
 mod moves;
 mod number_space;
 mod numbering;

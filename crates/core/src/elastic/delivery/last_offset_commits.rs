@@ -1,0 +1,121 @@
+//! Applications that commit the offset of their last processed record, not the next one.
+//!
+//! On Kafka that shows as a lag of 1. In a split partition the last record of each slice would stay for ever: it would
+//! hold the group's committed offset down and prevent the merge.
+//!
+//! The gaps in a slice give the habit away. A correct commit follows a record, so sooner or later it names an offset
+//! without one, and it does not name the first record after a gap.
+
+use std::collections::BTreeMap;
+
+use crate::cursor::{ChainState, CommitTarget, Divided, Live, Position, SliceId};
+use crate::elastic::ownership::Ownership;
+use crate::group::model::{GroupEdit, TopicPartition};
+
+/// The commits of the last record of a run that count as much as one of the first. A correct application makes them
+/// too, but as often names the offset after the run.
+const SIGNS_NEEDED: u8 = 4;
+
+/// What is known of how each group commits.
+#[derive(Debug, Default)]
+pub(in crate::elastic) struct LastOffsetCommits {
+    groups: BTreeMap<String, GroupSigns>,
+}
+
+#[derive(Debug, Default)]
+struct GroupSigns {
+    /// The signs of all members together, former ones included. They stand in for a member that has given too few.
+    all: Signs,
+    members: BTreeMap<String, Signs>,
+    /// The latest commit in each chain.
+    latest: BTreeMap<(TopicPartition, SliceId), Position>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Signs {
+    count: u8,
+    commits_next: bool,
+}
+
+impl Signs {
+    fn add(&mut self, target: CommitTarget) {
+        match target {
+            CommitTarget::NoRecord => self.commits_next = true,
+            CommitTarget::FirstOfRun => self.count = SIGNS_NEEDED,
+            CommitTarget::LastOfRun => self.count = self.count.saturating_add(1),
+            CommitTarget::InRun => {}
+        }
+    }
+
+    /// Returns whether the last offset is committed, or `None` if that is not known.
+    fn commits_last(self) -> Option<bool> {
+        (self.commits_next || self.count >= SIGNS_NEEDED).then_some(!self.commits_next)
+    }
+}
+
+impl LastOffsetCommits {
+    /// Notes a member's commit. Call it before the cursor changes.
+    pub(super) fn committing(
+        &mut self,
+        (group, tp): (&str, TopicPartition),
+        (split, live): (&Divided, &Live),
+        (member_id, to): (&str, Position),
+    ) {
+        let own = split
+            .chain_with(to.slice)
+            .filter(|(_, chain)| chain.member() == member_id);
+        let Some((name, _)) = own else { return };
+        let signs = self.groups.entry(group.to_owned()).or_default();
+        signs.latest.insert((tp, name), to);
+        if let Some(target) = split.commit_target(live, to) {
+            signs.all.add(target);
+            signs.members.entry(member_id.to_owned()).or_default().add(target);
+        }
+    }
+
+    /// Tells the cursors which of the records at their members' positions are processed, and drops what is kept about
+    /// members and chains that are gone.
+    pub(super) fn review(&mut self, group: &mut GroupEdit<'_, '_>, ownership: &mut Ownership) {
+        let view = group.view();
+        let Some(signs) = self.groups.get_mut(view.id) else {
+            return;
+        };
+        signs
+            .members
+            .retain(|member_id, _| view.member(member_id).is_some());
+        let mut processed = Vec::new();
+        signs.latest.retain(|&(tp, name), latest| {
+            let chain = view.split_cursor(tp).and_then(|split| split.chain(name));
+            let Some(chain) = chain.filter(|chain| chain.state() == ChainState::Held) else {
+                return false;
+            };
+            let own = signs
+                .members
+                .get(chain.member())
+                .and_then(|own| own.commits_last());
+            if own.or(signs.all.commits_last()) == Some(true) && *latest == chain.position() {
+                processed.push((tp, name));
+            }
+            true
+        });
+        for (tp, name) in processed {
+            ownership.edit_cursor(group, tp, |edit| edit.note_processed(name));
+        }
+    }
+
+    pub(super) fn forget_split(&mut self, group: &str, tp: TopicPartition) {
+        if let Some(signs) = self.groups.get_mut(group) {
+            signs.latest.retain(|(of, _), _| *of != tp);
+        }
+    }
+
+    pub(super) fn forget_member(&mut self, group: &str, member_id: &str) {
+        if let Some(signs) = self.groups.get_mut(group) {
+            signs.members.remove(member_id);
+        }
+    }
+
+    pub(super) fn forget_group(&mut self, group: &str) {
+        self.groups.remove(group);
+    }
+}

@@ -1,0 +1,61 @@
+//! Groups that commit the offset of their last record instead of the next one.
+
+use super::moves::{World, moved};
+use crate::cursor::SliceOffset;
+use crate::group::elastic::DeletedRecords;
+use crate::ids::Offset;
+
+/// Returns a split in which "a" has fetched 150, 151, 160 and 161, and "b" has fetched 998 and 999, with the position
+/// of "a". "a" commits the offsets given, and "b" commits 999.
+fn all_fetched(commits: &[Offset]) -> (World, SliceOffset) {
+    let mut world = World::new(&["a", "b"]);
+    world.bench.topics.elastic.merge_delay_ms = 3_000;
+    world.split("a", "b");
+    let (a, b) = (world.position("a"), world.position("b"));
+    world.read(a, &[(150, 5), (151, 5), (160, 5), (161, 5)], 162);
+    world.search(moved(a, 162), 1_000);
+    world.read(b, &[(998, 4_000), (999, 4_000)], 1_000);
+    for offset in commits {
+        world.commit("a", moved(a, *offset));
+    }
+    world.commit("b", moved(b, 999));
+    world.live(1);
+    (world, a)
+}
+
+#[test]
+fn the_lag_is_one_and_the_slices_merge() {
+    let (mut world, a) = all_fetched(&[160, 161]);
+    assert_eq!(world.bench.committed("t", 0), 999);
+    assert_eq!(world.position("a"), moved(a, 161));
+    world.live(5);
+    assert_eq!(world.kinds().first(), Some(&"fold"));
+}
+
+#[test]
+fn the_last_record_is_delivered_again_when_the_split_ends() {
+    let (mut world, _) = all_fetched(&[160, 161]);
+    world.stop_splitting("of a test");
+    world.live(2);
+    assert!(world.is_plain());
+    assert_eq!(world.bench.committed("t", 0), 161);
+}
+
+#[test]
+fn a_member_that_commits_the_next_offset_has_yet_to_process_the_record_there() {
+    for commits in [&[152, 160, 161][..], &[151, 161]] {
+        let (mut world, _) = all_fetched(commits);
+        world.live(5);
+        assert_eq!(world.bench.committed("t", 0), 161, "{commits:?}");
+        assert!(world.kinds().is_empty(), "{commits:?}");
+    }
+}
+
+#[test]
+fn the_deletion_of_the_last_record_is_no_loss() {
+    let (mut world, a) = all_fetched(&[160, 161]);
+    world.delete_below(500);
+    world.restart();
+    world.recall(&[]);
+    assert_eq!(world.deleted(moved(a, 162)), DeletedRecords::None);
+}
