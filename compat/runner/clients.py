@@ -1,11 +1,13 @@
 """The table of clients: how each is started, what must be installed for it, and what it cannot do, with the reason.
 
 Kinds: `library` clients run the scenarios of scenarios/ that speak the driver protocol; `command` clients (kcat, Kafka's
-tools, Anabranch's own commands), the `raw` one, and `guide` ones (programs of docs/first-split.md) have scenarios of their own.
+tools, Anabranch's own commands), the `raw` one, `guide` ones (programs of docs/first-split.md) and `framework` ones
+(frameworks.py) have scenarios of their own.
 """
 
 import os
 
+from .frameworks import FRAMEWORKS
 from .setup import CLIENTS, JAVA_CLIENT_VERSIONS, KAFKA_VERSION
 
 
@@ -256,6 +258,7 @@ CLIENTS_TABLE = [
     Client("kcat", "command", "kcat", title="kcat"),
     Client("wire", "raw", None, title="raw requests"),
     *(Guide(language) for language in ("java", "python", "go", "node", "rust")),
+    *(Client(one.name, "framework", one.part, title=one.title) for one in FRAMEWORKS),
 ]
 
 

@@ -1,8 +1,13 @@
-"""Selects the pairs of `--sample`: every client with the core scenarios, every scenario with a client."""
+"""Selects the pairs of `--sample`: every client with the core scenarios, every scenario with a client.
+
+Frameworks are slow to install, so the sample has only those of their rows that `--short` has.
+"""
 
 import zlib
 from collections.abc import Iterable
 from typing import Protocol, TypeVar
+
+from .frameworks import SCENARIO_PREFIX
 
 # What every client library must pass in every run: records with and without compression, consumer groups of
 # both protocols, commits across a restart, the broker's recognition of the library, and a split.
@@ -63,6 +68,8 @@ def _clients(scenario: Scenario, able: list[C]) -> list[C]:
     if scenario.name in CORE + CORE_OF_GUIDES or not able:
         return able
     preferred = [client for client in able if scenario.is_short(client)]
+    if scenario.name.startswith(SCENARIO_PREFIX):
+        return preferred
     preferred = preferred or [client for client in able if client.name in LIGHT_CLIENTS] or able
     # A hash of the name spreads the scenarios over the clients, and a new scenario moves no other.
     return [preferred[zlib.crc32(scenario.name.encode()) % len(preferred)]]

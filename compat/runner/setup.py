@@ -17,6 +17,9 @@ from . import guide
 
 HERE = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 CLIENTS = os.path.join(HERE, "clients")
+FRAMEWORKS_DIRECTORY = os.path.join(HERE, "frameworks")
+# Spring Kafka, by major version. The asynchronous acknowledgements of 3.3.4 wait for consecutive offsets.
+SPRING_VERSIONS = {3: "3.3.4", 4: "4.2.0"}
 # The release that Kafka's own tools, and the real Kafka of `--target kafka`, come from.
 KAFKA_VERSION = "4.3.1"
 JAVA_CLIENT_VERSIONS = ("4.3.1", "3.9.1", "2.8.2")
@@ -95,16 +98,17 @@ def _sources(folder, *endings):
     return found
 
 
-def _python(requirements):
+def _python(requirements, folder=os.path.join(CLIENTS, "python")):
+    listed = os.path.join(folder, requirements)
+
     def install(environment, part):
         home = environment.path(part)
         shutil.rmtree(home, ignore_errors=True)
         _run(environment, part, [sys.executable, "-m", "venv", home])
-        listed = os.path.join(CLIENTS, "python", requirements)
         quiet = ["--quiet", "--disable-pip-version-check", "--no-deps"]
         _run(environment, part, [os.path.join(home, "bin", "pip"), "install", *quiet, "-r", listed])
 
-    return install, lambda: [os.path.join(CLIENTS, "python", requirements)]
+    return install, lambda: [listed]
 
 
 def _node(environment, part):
@@ -201,6 +205,49 @@ def _guide(language):
     return install, lambda: [guide.PAGE, *chapter().files()]
 
 
+def _framework_files(name):
+    folder = os.path.join(FRAMEWORKS_DIRECTORY, name)
+    return [entry.path for entry in os.scandir(folder) if entry.is_file()]
+
+
+def _fresh_copy(environment, part, name):
+    """Copies a framework's application into the cache, in the place of an earlier installation."""
+    home = environment.path(part)
+    shutil.rmtree(home, ignore_errors=True)
+    os.makedirs(home)
+    for path in _framework_files(name):
+        shutil.copy(path, home)
+    return home
+
+
+def _spring(version):
+    def install(environment, part):
+        _need("javac", "a Java development kit is needed for the Spring application")
+        _need("mvn", "Maven is needed for the Spring application")
+        home = _fresh_copy(environment, part, "spring")
+        arguments = [f"-Dspring-kafka.version={version}", "-DoutputDirectory=jars"]
+        _run(environment, part, ["mvn", "-q", "-B", "dependency:copy-dependencies", *arguments], cwd=home)
+        sources = [name for name in os.listdir(home) if name.endswith(".java")]
+        _run(environment, part, ["javac", "-nowarn", "-proc:none", "-d", "classes", "-cp", "jars/*", *sources], cwd=home)
+
+    # This file has the version.
+    return install, lambda: [*_framework_files("spring"), os.path.abspath(__file__)]
+
+
+def _nestjs(environment, part):
+    _need("npm", "Node 20 or newer is needed for the NestJS application")
+    _run(environment, part, ["npm", "ci"], cwd=_fresh_copy(environment, part, "nestjs"))
+
+
+def _watermill(module_file):
+    def install(environment, part):
+        _need("go", "Go 1.26 or newer is needed for the Watermill application")
+        command = ["go", "build", "-mod=readonly", "-buildvcs=false", f"-modfile={module_file}", "-o", "app", "."]
+        _run(environment, part, command, cwd=_fresh_copy(environment, part, "watermill"))
+
+    return install, lambda: _framework_files("watermill")
+
+
 # part -> (install, the files that it depends on)
 PARTS = {
     "python": _python("requirements.txt"),
@@ -215,6 +262,11 @@ PARTS = {
     "guide-python": _guide("python"),
     "guide-go": _guide("go"),
     "guide-node": _guide("node"),
+    **{f"spring-{major}": _spring(version) for major, version in SPRING_VERSIONS.items()},
+    **{name: _python("requirements.txt", os.path.join(FRAMEWORKS_DIRECTORY, name)) for name in ("quix", "faststream", "faust")},
+    "nestjs": (_nestjs, lambda: _framework_files("nestjs")),
+    "watermill": _watermill("go.mod"),
+    "watermill-new": _watermill("upgraded.mod"),
 }
 
 

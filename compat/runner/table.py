@@ -8,6 +8,8 @@ import sys
 import threading
 import time
 
+from . import frameworks
+
 PASSED, FAILED, NOT_APPLICABLE = "passed", "FAILED", "n/a"
 _SECOND_TRY = " at the second try; the first: "
 _AGAIN = "Run again since then, alone: "
@@ -153,7 +155,9 @@ class Table:
             seconds = sum(r.seconds for r in rows)
             numbers = " | ".join(str(count) for count in counts)
             lines.append(f"| {client} | {versions.get(client, '')} | {numbers} | {seconds:.0f} |")
-        lines += self._divided(clients)
+        passed_rows = {(r.client, r.scenario): r.outcome == PASSED for r in self.results}
+        sections = [*frameworks.page(passed_rows, can_split=target.startswith("anabranch")), *self._divided(clients)]
+        lines += [*sections, "", "## All results"] if sections else []
         lines += ["", "| client | version | scenario | result | seconds |", "|---|---|---|---|---|"]
         order = {name: number for number, name in enumerate(self._scenarios)}
         for client in clients:
@@ -177,7 +181,7 @@ class Table:
             row = [cells.get((scenario, client)) for client in columns]
             if any(row):
                 lines.append(f"| {scenario} | {' | '.join(cell.sign() if cell else '' for cell in row)} |")
-        return [*lines, "", "## All results"]
+        return lines
 
 
 def verdict(table):

@@ -28,10 +28,21 @@ class Sample(unittest.TestCase):
         cls.scenarios = set(needs)
 
     def test_every_scenario_runs_with_a_client(self):
-        self.assertEqual({scenario for _, scenario in self.sample}, self.scenarios)
+        left_out = self.scenarios - {scenario for _, scenario in self.sample}
+        self.assertEqual([name for name in left_out if not name.startswith("framework-")], [])
 
     def test_every_client_runs(self):
-        self.assertEqual({client for client, _ in self.sample}, {client.name for client in self.clients})
+        left_out = {client.name for client in self.clients} - {client for client, _ in self.sample}
+        self.assertLessEqual(left_out, {client.name for client in self.clients if client.kind == "framework"})
+
+    def test_two_frameworks_run_and_the_whole_matrix_has_every_row(self):
+        from runner import frameworks
+
+        rows = {(row.framework, row.scenario) for row in frameworks.ROWS}
+        self.assertLessEqual(rows, set(self.matrix))
+        self.assertEqual(
+            rows & set(self.sample), {(name, "framework-listener") for name in ("faststream", "nestjs")}
+        )
 
     def test_every_client_runs_each_core_scenario_that_it_is_able_to(self):
         self.assertLessEqual(set(self.core), self.scenarios)

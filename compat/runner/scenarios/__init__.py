@@ -3,9 +3,10 @@
 import subprocess
 
 from ..clients import tool_version
+from ..frameworks import named as framework_named
 from ..setup import JAVA_OLD_VERSIONS
 from .registry import ALL
-from . import records, offsets, groups, recognised, members, queues, restarts, topics, admin, mixed, elastic, elastic_cases, elastic_users, elastic_records, elastic_scaling, protocol, ui, console, kcat, old_java, tools, mainjob, guide
+from . import records, offsets, groups, recognised, members, queues, restarts, topics, admin, mixed, elastic, elastic_cases, elastic_users, elastic_records, elastic_scaling, protocol, ui, console, kcat, old_java, tools, mainjob, guide, frameworks
 
 __all__ = ["ALL", "version_of"]
 
@@ -17,6 +18,8 @@ def version_of(context):
     client = context.client
     if client.kind == "library":
         return context.driver.version
+    if client.kind == "framework":
+        return framework_named(client.name).version
     if client.name == "anabranch-cli":
         command = [context.environment.binary, "version"]
         return subprocess.run(command, capture_output=True, text=True, timeout=20, check=False).stdout.strip()

@@ -106,8 +106,10 @@ pub(super) const STEPS: &[Step] = &[
     step("fmt", Compute, |_| cargo("fmt --all --check")),
     step("tidy", Compute, |_| tidy::run()).tools(&[GIT]),
     step("build", Compute, |depth| programs::build(depth.build())).tools(&[MAKE, CXX]),
-    step("clients", Compute, |_| {
-        run("python3", &["compat/run.py", "--install-only"])
+    step("clients", Compute, |depth| {
+        let mut args = vec!["compat/run.py", "--install-only"];
+        args.extend(depth.pick(Some("--sample"), None));
+        run("python3", &args)
     })
     .tools(&[PYTHON, JDK, MAVEN, GO, NODE, KCAT]),
     // After `clients`, because two Mavens must not fill one local repository at the same time.

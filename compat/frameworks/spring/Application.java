@@ -1,0 +1,110 @@
+import java.util.Collection;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.stream.Stream;
+import org.apache.kafka.clients.consumer.ConsumerRecord;
+import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.serialization.StringDeserializer;
+import org.springframework.context.annotation.AnnotationConfigApplicationContext;
+import org.springframework.context.annotation.Bean;
+import org.springframework.kafka.annotation.EnableKafka;
+import org.springframework.kafka.annotation.KafkaListener;
+import org.springframework.kafka.config.ConcurrentKafkaListenerContainerFactory;
+import org.springframework.kafka.core.DefaultKafkaConsumerFactory;
+import org.springframework.kafka.listener.ConsumerSeekAware;
+import org.springframework.kafka.listener.ContainerProperties.AckMode;
+import org.springframework.kafka.support.Acknowledgment;
+
+/** Spring Kafka with one of four listeners, and all members in one process. compat/README.md describes its environment. */
+@EnableKafka
+public class Application {
+    private static final String NAME = System.getenv("APPLICATION");
+
+    /** A stateless listener, with the container's defaults. */
+    static class Listener {
+        @KafkaListener(topics = "${TOPIC}")
+        void work(ConsumerRecord<String, String> record) {
+            Work.on(Work.member(), record);
+        }
+    }
+
+    /** Works on two threads for each member, chosen by key, so that acknowledgements come out of order. */
+    static class AsyncAcks implements ConsumerSeekAware {
+        private final ThreadLocal<List<ExecutorService>> workers =
+                ThreadLocal.withInitial(() -> Stream.generate(Executors::newSingleThreadExecutor).limit(2).toList());
+
+        @KafkaListener(topics = "${TOPIC}")
+        void work(ConsumerRecord<String, String> record, Acknowledgment acknowledgment) {
+            String member = Work.member();
+            workers.get().get(Math.floorMod(record.key().hashCode(), 2)).execute(() -> {
+                Work.on(member, record);
+                acknowledgment.acknowledge();
+            });
+        }
+
+        /** Finishes the queued records, as it must on Kafka to keep a key with one member at a time. */
+        @Override
+        public void onPartitionsRevoked(Collection<TopicPartition> partitions) {
+            workers.get().forEach(worker -> CompletableFuture.runAsync(() -> {}, worker).join());
+        }
+    }
+
+    /** Stores the next offset with each result, and seeks to it on assignment. The map stands in for a database. */
+    static class StoredOffsets implements ConsumerSeekAware {
+        private final Map<Integer, Long> stored = new ConcurrentHashMap<>();
+
+        @KafkaListener(topics = "${TOPIC}")
+        void work(ConsumerRecord<String, String> record) {
+            Work.on(Work.member(), record);
+            stored.put(record.partition(), record.offset() + 1);
+        }
+
+        @Override
+        public void onPartitionsAssigned(Map<TopicPartition, Long> assigned, ConsumerSeekCallback callback) {
+            for (TopicPartition partition : assigned.keySet()) {
+                callback.seek(partition.topic(), partition.partition(), stored.getOrDefault(partition.partition(), 0L));
+            }
+        }
+    }
+
+    /** Wants only the records that are written after its assignment. */
+    static class SeekToEnd extends Listener implements ConsumerSeekAware {
+        @Override
+        public void onPartitionsAssigned(Map<TopicPartition, Long> assigned, ConsumerSeekCallback callback) {
+            callback.seekToEnd(assigned.keySet());
+        }
+    }
+
+    @Bean
+    ConcurrentKafkaListenerContainerFactory<String, String> kafkaListenerContainerFactory() {
+        Map<String, Object> settings = Map.of(
+                "bootstrap.servers", System.getenv("BOOTSTRAP"),
+                "group.id", System.getenv("GROUP"),
+                "auto.offset.reset", "earliest",
+                "key.deserializer", StringDeserializer.class,
+                "value.deserializer", StringDeserializer.class);
+        var factory = new ConcurrentKafkaListenerContainerFactory<String, String>();
+        factory.setConsumerFactory(new DefaultKafkaConsumerFactory<>(settings));
+        factory.setConcurrency(Integer.valueOf(System.getenv("MEMBERS")));
+        if (NAME.equals("async-acks")) {
+            factory.getContainerProperties().setAckMode(AckMode.MANUAL);
+            factory.getContainerProperties().setAsyncAcks(true);
+        }
+        return factory;
+    }
+
+    public static void main(String[] arguments) {
+        Class<?> listener = switch (NAME) {
+            case "listener" -> Listener.class;
+            case "async-acks" -> AsyncAcks.class;
+            case "stored-offsets" -> StoredOffsets.class;
+            case "seek-to-end" -> SeekToEnd.class;
+            default -> throw new IllegalArgumentException("no application is named " + NAME);
+        };
+        new AnnotationConfigApplicationContext(Application.class, listener).registerShutdownHook();
+    }
+}

@@ -1,0 +1,150 @@
+"""The table of frameworks: how each application is started, and what the broker must do with its group."""
+
+import os
+import re
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+
+from .setup import FRAMEWORKS_DIRECTORY, SPRING_VERSIONS, Environment
+
+# The members of each group, on one partition.
+MEMBERS = 3
+SCENARIO_PREFIX = "framework-"
+
+
+@dataclass(frozen=True)
+class Framework:
+    """A framework with its application in compat/frameworks. `name` is its name as a client."""
+
+    name: str
+    title: str
+    version: str
+    # The part of `setup.py` that installs it.
+    part: str
+    command: Callable[[Environment], list[str]]
+    # Spring runs all members in one process.
+    processes: int = MEMBERS
+    # What the framework appends to the group id.
+    group_suffix: str = ""
+
+
+@dataclass(frozen=True)
+class Row:
+    """An application of a framework, and the outcome without which its scenario fails."""
+
+    framework: str
+    application: str
+    # Whether members must work on slices. If `None`, either is right: the broker can only stop a split once
+    # the application has shown its habit.
+    splits: bool | None
+    # Words of the reason that the broker must give for not splitting the group, or for ending the split.
+    reason: str = ""
+    # The cell of the column "split?", after "yes" or "no".
+    remark: str = ""
+
+    @property
+    def scenario(self) -> str:
+        """Returns the name of the row's scenario."""
+        return SCENARIO_PREFIX + self.application
+
+
+def _pinned(path: str, before: str) -> str:
+    """Returns the version that follows the text `before` in a file of compat/frameworks."""
+    with open(os.path.join(FRAMEWORKS_DIRECTORY, path), encoding="utf-8") as text:
+        found = re.search(re.escape(before) + r"(\d[\d.]*)", text.read())
+    if found is None:
+        raise ValueError(f"compat/frameworks/{path} has no version after {before!r}")
+    return found.group(1)
+
+
+def _spring(major: int) -> Framework:
+    part = f"spring-{major}"
+
+    def command(environment: Environment) -> list[str]:
+        quick = ["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
+        classpath = f"{environment.path(part, 'classes')}:{environment.path(part, 'jars', '*')}"
+        return ["java", *quick, "-cp", classpath, "Application"]
+
+    return Framework(part, "Spring Kafka", SPRING_VERSIONS[major], part, command, processes=1)
+
+
+def _python(name: str, title: str, package: str, *arguments: str) -> Framework:
+    def command(environment: Environment) -> list[str]:
+        script = os.path.join(FRAMEWORKS_DIRECTORY, name, f"{name}_app.py")
+        return [environment.path(name, "bin", "python"), script, *arguments]
+
+    return Framework(name, title, _pinned(f"{name}/requirements.txt", f"{package}=="), name, command)
+
+
+def _watermill(name: str, module_file: str) -> Framework:
+    path = f"watermill/{module_file}"
+    version = f"{_pinned(path, 'watermill-kafka/v3 v')} with sarama {_pinned(path, 'IBM/sarama v')}"
+    return Framework(name, "Watermill", version, name, lambda environment: [environment.path(name, "app")])
+
+
+FRAMEWORKS = (
+    _spring(3),
+    _spring(4),
+    _python("quix", "Quix Streams", "quixstreams"),
+    _python("faststream", "FastStream on aiokafka", "faststream"),
+    _python("faust", "Faust", "faust-streaming", "worker", "--without-web"),
+    Framework(
+        "nestjs",
+        "NestJS",
+        _pinned("nestjs/package.json", '"@nestjs/microservices": "'),
+        "nestjs",
+        lambda environment: ["node", environment.path("nestjs", "app.mjs")],
+        group_suffix="-server",
+    ),
+    _watermill("watermill", "go.mod"),
+    _watermill("watermill-new", "upgraded.mod"),
+)
+
+ROWS = (
+    Row("spring-3", "listener", splits=True),
+    Row(
+        "spring-3", "async-acks", splits=True, reason="gap", remark="then merged: it stalls on a slice's gaps"
+    ),
+    Row("spring-4", "listener", splits=True),
+    Row(
+        "spring-4",
+        "stored-offsets",
+        splits=None,
+        reason="its own position",
+        remark="it sets its own position",
+    ),
+    Row("spring-4", "seek-to-end", splits=True),
+    Row("quix", "listener", splits=True),
+    Row("quix", "state", splits=False, reason="changelog", remark="it keeps state by partition"),
+    Row("faststream", "listener", splits=True),
+    Row("faust", "listener", splits=False, reason="Faust", remark="it commits by consecutive offsets"),
+    Row("nestjs", "listener", splits=True),
+    Row("watermill", "listener", splits=False, reason="go get", remark="it takes sarama 1.46 or newer"),
+    Row("watermill-new", "listener", splits=True),
+)
+
+
+def named(name: str) -> Framework:
+    """Returns the framework that has this name as a client."""
+    return next(framework for framework in FRAMEWORKS if framework.name == name)
+
+
+def page(passed: Mapping[tuple[str, str], bool], can_split: bool) -> list[str]:
+    """Returns the section of a page of results. `passed` has the rows that ran, by client and scenario."""
+    lines = []
+    for row in ROWS:
+        outcome = passed.get((row.framework, row.scenario))
+        if outcome is None:
+            continue
+        split = ", ".join(filter(None, ["yes" if row.splits else "no", row.remark])) if can_split else "no"
+        cells = ["yes", split] if outcome else ["FAILED", ""]
+        framework = named(row.framework)
+        lines.append(f"| {' | '.join([framework.title, framework.version, row.application, *cells])} |")
+    head = [
+        "",
+        "## Frameworks",
+        "",
+        "| framework | version | application | right? | split? |",
+        "|---" * 5 + "|",
+    ]
+    return [*head, *lines] if lines else []

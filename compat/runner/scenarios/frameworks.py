@@ -1,0 +1,128 @@
+"""Applications of frameworks: each is right record by record, and is split or not as its row says."""
+
+import time
+from collections.abc import Callable
+
+from .. import frameworks
+from ..application import Application
+from ..context import Context
+from ..errors import Failure
+from ..frameworks import MEMBERS, Row
+from ..shown import Shown
+from .registry import check, scenario
+
+# At the slow pace this backlog takes one member 80 s, which outlasts the commits and heartbeats of a split.
+RECORDS, SLOW_US = 20_000, 4_000
+START_SECONDS, OUTCOME_SECONDS, DRAIN_SECONDS, COMMIT_SECONDS = 120, 90, 180, 30
+# A revocation may repeat the records that were delivered and not committed, as on Kafka.
+REPEATS_MAX = RECORDS // 20
+# The frameworks that are quickest to install and run. `--sample` and `--short` have their listeners.
+SAMPLED = ("faststream", "nestjs")
+
+
+def _reason(shown: Shown, row: Row) -> bool:
+    """Returns whether the broker refuses to split the group, with the row's reason."""
+    return any(one["outcome"] != "decided" and row.reason in one["text"] for one in shown.decisions())
+
+
+def _await_outcome(context: Context, application: Application, shown: Shown, row: Row) -> None:
+    """Waits, while the members are slow, until the broker has done what the row expects."""
+    if row.splits:
+        context.until(
+            OUTCOME_SECONDS,
+            "every member works on a slice",
+            lambda: application.members_with_slices() == MEMBERS,
+        )
+    if row.reason:
+        context.until(OUTCOME_SECONDS, f"a refusal with {row.reason!r}", lambda: _reason(shown, row))
+
+
+def _check(context: Context, application: Application, row: Row) -> None:
+    """Lets the members finish the backlog, and checks each record and the group's final offset."""
+    application.set_pace(0)
+    context.until(
+        DRAIN_SECONDS,
+        "all records are worked on",
+        lambda: len(application.done()) >= len(application.written),
+    )
+    context.until(
+        COMMIT_SECONDS, "all records are committed", lambda: application.committed() == application.end
+    )
+    judge = application.judge()
+    judge.check()
+    check(judge.repeats() <= REPEATS_MAX, f"{judge.repeats()} records were delivered again")
+    if row.splits is False:
+        check(application.members_with_slices() == 0, "the partition was split")
+
+
+def _run(context: Context, name: str, prepare: Callable[[Application], None] | None = None) -> None:
+    """Starts the client's application `name`, and writes a backlog once its group has formed."""
+    row = next(
+        row for row in frameworks.ROWS if (row.framework, row.application) == (context.client.name, name)
+    )
+    application = Application(context, frameworks.named(row.framework), name)
+    shown = Shown(context, application.topic, application.group)
+    has_passed = False
+    try:
+        application.start(SLOW_US)
+        context.until(START_SECONDS, f"the group has {MEMBERS} members", application.is_formed)
+        if prepare:
+            prepare(application)
+        application.write(RECORDS)
+        if context.ours:
+            _await_outcome(context, application, shown, row)
+        _check(context, application, row)
+        has_passed = True
+    except Failure:
+        if context.ours and context.broker.alive():
+            for decision in shown.decisions()[-8:]:
+                context.log(f"{decision['kind']}: {decision['text']} ({decision['result']})")
+        raise
+    finally:
+        application.close(keep_files=not has_passed)
+
+
+def _clients(name: str) -> tuple[str, ...]:
+    return tuple(row.framework for row in frameworks.ROWS if row.application == name)
+
+
+@scenario("framework-listener", who=_clients("listener"), short=SAMPLED)
+def listener(context: Context) -> None:
+    """A stateless listener with the framework's defaults is right, and is split unless a reason is shown."""
+    _run(context, "listener")
+
+
+@scenario("framework-async-acks", who=_clients("async-acks"), short=False)
+def async_acks(context: Context) -> None:
+    """A listener whose commits wait for an unbroken run of acknowledged offsets gets to the end."""
+    _run(context, "async-acks")
+
+
+@scenario("framework-stored-offsets", who=_clients("stored-offsets"), short=False)
+def stored_offsets(context: Context) -> None:
+    """A listener that seeks to offsets of its own on assignment does not read the others' records again."""
+    _run(context, "stored-offsets")
+
+
+@scenario("framework-seek-to-end", who=_clients("seek-to-end"), short=False)
+def seek_to_end(context: Context) -> None:
+    """A listener that seeks to the end on assignment gets every record that is written after its start."""
+
+    def await_first_record(application: Application) -> None:
+        def is_reading() -> bool:
+            application.write(1)
+            time.sleep(0.2)
+            return bool(application.done())
+
+        # The seek is lazy, so only a delivered record shows that it is over. Earlier records are not owed.
+        context.until(START_SECONDS, "the owner works on a record", is_reading)
+        first = min(application.done())
+        application.written = {place: one for place, one in application.written.items() if place >= first}
+
+    _run(context, "seek-to-end", await_first_record)
+
+
+@scenario("framework-state", who=_clients("state"), short=False)
+def state(context: Context) -> None:
+    """An application that counts each key's records in state with a changelog gets every count right."""
+    _run(context, "state")
