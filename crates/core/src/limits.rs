@@ -56,6 +56,9 @@ macro_rules! limits {
 
 use anabranch_wire::prim::DECODE_MEMORY_MAX;
 
+/// No longer a bound: the broker limits only the size of a decompressed batch ([`DECOMPRESSED_BATCH_BYTES_MAX`]).
+pub const DECOMPRESSION_RATIO_MAX: usize = usize::MAX;
+
 const KIB: usize = 1024;
 const MIB: usize = 1024 * KIB;
 
@@ -139,9 +142,15 @@ limits! {
 
     "Decompression" {
         DECOMPRESSED_BATCH_BYTES_MAX: usize = 128 * MIB, "decompressed.batch.bytes.max", "bytes",
-            "Largest batch after decompression, where the broker has to look inside: more is a bomb.";
-        DECOMPRESSION_RATIO_MAX: usize = 1_000, "decompression.ratio.max", "times",
-            "Largest factor by which a batch may grow when decompressed; text of one repeated line stays below it at realistic batch sizes.";
+            "Largest batch after decompression, whatever the ratio. A larger one is rejected with INVALID_RECORD.";
+        VALIDATION_INLINE_BYTES_MAX: usize = 256 * KIB, "validation.inline.bytes.max", "bytes",
+            "Decompressed records of a Produce request that are validated on the thread that serves its connection, or eight times as many uncompressed ones. The rest goes to other threads.";
+        VALIDATION_STEP_BYTES_MAX: usize = 8 * MIB, "validation.step.bytes.max", "bytes",
+            "Decompressed records that such a thread holds. Larger batches are validated one at a time in the whole broker.";
+        VALIDATION_THREADS_MAX: usize = 8, "validation.threads.max", "threads",
+            "Such threads at a time. Further requests wait for their turn.";
+        RECORD_ERRORS_MAX: usize = 20_000, "record.errors.max", "records",
+            "Invalid records that one Produce response lists in `record_errors`. The error message counts all of them.";
     }
 
     "Fetching" {

@@ -19,6 +19,7 @@
 //! |---|---|
 //! | `engine` | [`Engine`]: changes of the state, groups, commits |
 //! | `produce` | from a batch to its place in the queue |
+//! | `validation` | whether a produced batch and its records are valid; without the lock |
 //! | `fetch` | what a reader may see, and reading it; the reading without the lock |
 //! | `slice_fetch` | the part of a Fetch that reads slices |
 //! | `slices` | what members that share a partition read of it, and what is left for them |
@@ -38,6 +39,7 @@ pub mod recalling;
 mod recovery;
 pub mod slice_fetch;
 pub mod slices;
+pub mod validation;
 
 pub use chores::{Deleted, log_stats, tell_store};
 pub use engine::{Engine, Journal, Outcome, Update};

@@ -1,13 +1,14 @@
 //! Produce: where a batch goes, whether it is well-formed, and its place in the queue.
 //!
-//! [`target`] and [`Engine::append`] need the engine, and so the owner's lock; [`check`] between them, which looks at every
-//! byte, does not.
+//! [`target`] and [`Engine::append`] need the engine, and so the owner's lock; [`crate::validation`] between them, which
+//! looks at every byte, does not.
 //!
 //! In queue mode a batch may be stored in another partition than the one it was addressed to ([`Append::New`]). Which one is
 //! decided when it is appended, since it may change at any time before.
 
+use anabranch_core::config::TopicSettings;
 use anabranch_core::ids::{LogId, Lsn, Now, Offset};
-use anabranch_core::limits::{DECOMPRESSED_BATCH_BYTES_MAX, DECOMPRESSION_RATIO_MAX};
+use anabranch_core::limits::DECOMPRESSED_BATCH_BYTES_MAX;
 use anabranch_core::log::{Append, AppendError, BatchFacts, Log};
 use anabranch_core::meta::Command;
 use anabranch_core::node::{Node, TopicRef};
@@ -26,8 +27,10 @@ use crate::{Engine, Journal};
 pub struct Target {
     /// The log.
     pub log: LogId,
-    /// For a compacted topic, whose records must have keys: the largest batch that is opened to see that, bytes.
-    compact: Option<usize>,
+    /// The settings of its topic when it was resolved.
+    pub(crate) settings: TopicSettings,
+    /// The broker's `record.validation.enable`.
+    pub(crate) validates: bool,
 }
 
 /// A batch that is in the log, by this call or an earlier one.
@@ -52,28 +55,31 @@ pub fn target(node: &Node, topic: TopicRef<'_>, partition: i32) -> Result<Target
         .find_topic(topic)?
         .log(partition)
         .ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    let settings = node.log(log).map(Log::settings);
-    let compact = settings
-        .filter(|settings| settings.compact)
-        .map(|settings| settings.message_bytes_max);
-    Ok(Target { log, compact })
+    let found = node.log(log).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    Ok(Target {
+        log,
+        settings: *found.settings(),
+        validates: node.settings().validate_records,
+    })
 }
 
-/// Checks a batch as it came. `zstd` says whether the version of the request may send that (KIP-110).
+/// Checks the header of a batch, and its records only if the topic is compacted. `zstd` says whether the version of the
+/// request may send that (KIP-110). A broker uses [`crate::validation`], which validates all records.
 pub fn check(target: &Target, batch: &Bytes, zstd: bool) -> Result<BatchHeader, BatchError> {
+    let compact = target
+        .settings
+        .compact
+        .then_some(target.settings.message_bytes_max);
     // Size and timestamps are the topic's to judge, and transactions are refused with a reason of their own.
     let limits = ProduceLimits {
-        bytes_max: target.compact.unwrap_or(usize::MAX),
+        bytes_max: compact.unwrap_or(usize::MAX),
         transactional: true,
         zstd,
         timestamps_ms: None,
     };
     let header = check_produced(batch, &limits)?;
-    if target.compact.is_some() {
-        let decompress = DecompressLimits {
-            bytes_max: DECOMPRESSED_BATCH_BYTES_MAX,
-            ratio_max: DECOMPRESSION_RATIO_MAX,
-        };
+    if compact.is_some() {
+        let decompress = DecompressLimits::of_size(DECOMPRESSED_BATCH_BYTES_MAX);
         check_records(batch, &limits, &decompress, true)?;
     }
     Ok(header)
@@ -132,8 +138,8 @@ impl<J: Journal> Engine<J> {
         }
     }
 
-    /// Refuses a batch for a reason of the owner's own that may pass, and with it what its producer sends behind it. A batch
-    /// that is here already cannot be refused: it is returned, to be acknowledged.
+    /// Refuses a batch that failed validation, or for a reason of the owner's own, and with it what its producer sends behind it.
+    /// A batch that is here already cannot be refused: it is returned, to be acknowledged.
     #[must_use = "a duplicate is to be acknowledged"]
     pub fn refuse(&mut self, now: Now, log: LogId, header: &BatchHeader) -> Option<Appended> {
         match self.node.note_refused(now, log, &BatchFacts::from(header))? {

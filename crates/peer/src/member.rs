@@ -25,10 +25,7 @@ const AGAIN: [ErrorCode; 5] = [
 const BEAT_AGAIN: Duration = Duration::from_millis(100);
 
 /// What batches may become when they are decompressed.
-const DECOMPRESS: DecompressLimits = DecompressLimits {
-    bytes_max: 64 << 20,
-    ratio_max: 1000,
-};
+const DECOMPRESS: DecompressLimits = DecompressLimits::of_size(128 << 20);
 
 /// What a member was told in answer to a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

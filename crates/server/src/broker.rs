@@ -31,6 +31,7 @@ use anabranch_store::Store;
 use anabranch_wire::ErrorCode;
 use tokio::sync::{Notify, Semaphore, mpsc, watch};
 
+use crate::api::produce::ValidationTurns;
 use crate::budget::Budget;
 use crate::clock::Clock;
 use crate::connection::Shared;
@@ -54,6 +55,8 @@ pub(crate) struct Broker {
     pub(crate) responses: Budget,
     /// Turns of requests that are worked on by threads of their own.
     pub(crate) turns: Arc<Semaphore>,
+    /// Turns of Produce requests whose validation takes long.
+    pub(crate) validation: ValidationTurns,
     pub(crate) clock: Clock,
     pub(crate) cluster_id: String,
     pub(crate) node_id: i32,
@@ -135,6 +138,7 @@ impl Broker {
             shared,
             responses,
             turns: Arc::new(Semaphore::new(TURNS)),
+            validation: ValidationTurns::default(),
             clock,
             cluster_id,
             node_id,

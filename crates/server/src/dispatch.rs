@@ -6,7 +6,6 @@
 //!                                            |  Call::now     the answer depends on nothing
 //!                                            |  Call::after   it leaves once a log entry is durable
 //!                                            |  Call::later   a future: a parked fetch, a join
-//!                                            |  Call::silent  acks = 0
 //! ```
 //!
 //! A request that cannot be decoded ends the connection, as in Kafka: what follows it cannot be trusted.
@@ -93,14 +92,6 @@ impl Call<'_> {
     /// Answers once the entry `after` is durable.
     pub(crate) fn after<R: Message>(&self, response: &R, after: Lsn) -> Result<Pending, Close> {
         self.reply_to().encode(response, after).map(Pending::Ready)
-    }
-
-    /// Sends nothing, but holds the request's memory until the entry is durable.
-    pub(crate) fn silent(&self, after: Lsn) -> Result<Pending, Close> {
-        Ok(Pending::Ready(Reply {
-            after,
-            ..Reply::default()
-        }))
     }
 
     /// Answers when the future has come to an end, with the memory that the answer holds.

@@ -245,6 +245,10 @@ pub const KEYS: &[ConfigKey] = &[
     ConfigKey::new("queued.max.requests", Int, Some("500"), Check::AtLeast(1),
         "Accepted without effect: request memory is bounded in bytes, by queued.max.request.bytes.")
         .accepted_only().read_only(),
+    ConfigKey::new("record.validation.enable", Boolean, Some("true"), Check::Any,
+        "Whether every produced record is validated, compressed ones too. With false only the header and the \
+         checksum of a batch are, and one unreadable batch can stop all consumers of its partition. Batches of \
+         compacted topics and batches without a max timestamp are always validated."),
     ConfigKey::new("socket.receive.buffer.bytes", Int, Some("102400"), Check::AtLeast(-1),
         "Accepted without effect: the operating system sizes the buffers of connections.")
         .accepted_only().read_only(),

@@ -49,6 +49,8 @@ pub struct BrokerSettings {
     pub auto_create_topics: bool,
     /// Whether topics can be deleted.
     pub delete_topics: bool,
+    /// Whether every produced record is validated.
+    pub validate_records: bool,
     /// After how many idle milliseconds a producer is forgotten.
     pub producer_expiration_ms: u64,
     /// How often retention runs, in milliseconds.
@@ -157,6 +159,7 @@ impl BrokerSettings {
             num_partitions: i32::try_from(read.number("num.partitions")).unwrap_or(1),
             auto_create_topics: read.flag("auto.create.topics.enable"),
             delete_topics: read.flag("delete.topic.enable"),
+            validate_records: read.flag("record.validation.enable"),
             producer_expiration_ms: read.count("producer.id.expiration.ms"),
             retention_check_ms: read.count("log.retention.check.interval.ms"),
             elastic: ElasticKeys::new(&Values::new(), &Values::new(), layers).all(),

@@ -88,8 +88,8 @@ pub const KEYS: &[ConfigKey] = &[
          refused with INVALID_TIMESTAMP. Only for CreateTime.")
         .from(&[("log.message.timestamp.after.max.ms", 1)]),
     ConfigKey::new("message.timestamp.before.max.ms", Long, Some(MAX), Check::AtLeast(0),
-        "How far in the past a producer's timestamp may lie, by the broker's clock, in milliseconds. Of each batch the \
-         first timestamp is looked at. Only for CreateTime.")
+        "How far in the past a producer's timestamp may lie, by the broker's clock, in milliseconds. Older ones are \
+         refused with INVALID_TIMESTAMP. Only for CreateTime.")
         .from(&[("log.message.timestamp.before.max.ms", 1)]),
     ConfigKey::new("message.timestamp.type", String, Some("CreateTime"), Check::OneOf(&["CreateTime", "LogAppendTime"]),
         "Whose time records carry: the producer's, or the broker's at the append.")

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use anabranch_core::ids::{LogId, Offset};
-use anabranch_core::limits::{DECOMPRESSED_BATCH_BYTES_MAX, DECOMPRESSION_RATIO_MAX};
+use anabranch_core::limits::DECOMPRESSED_BATCH_BYTES_MAX;
 use anabranch_wire::batch::{
     BatchError, BatchHeader, BatchIter, DecompressLimits, IndexedBatch, index_records,
 };
@@ -75,10 +75,7 @@ pub(super) struct Opened {
 impl Opened {
     /// Opens one stored batch. What is wrong with its records is a content like any other.
     pub(super) fn new(header: BatchHeader, stored: Bytes) -> Self {
-        let limits = DecompressLimits {
-            bytes_max: DECOMPRESSED_BATCH_BYTES_MAX,
-            ratio_max: DECOMPRESSION_RATIO_MAX,
-        };
+        let limits = DecompressLimits::of_size(DECOMPRESSED_BATCH_BYTES_MAX);
         let content = if header.is_control() {
             Content::Control
         } else {

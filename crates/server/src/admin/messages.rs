@@ -6,7 +6,6 @@ use anabranch_core::cursor::Cursor;
 use anabranch_core::ids::{LogId, Offset};
 use anabranch_core::limits::{
     ADMIN_ANSWER_BYTES_MAX, ADMIN_SEARCH_BYTES_MAX, ADMIN_SEARCH_RECORDS_MAX, DECOMPRESSED_BATCH_BYTES_MAX,
-    DECOMPRESSION_RATIO_MAX,
 };
 use anabranch_store::ReadError;
 use anabranch_wire::batch::{BatchHeader, BatchIter, DecompressLimits, Record, RecordSet, records};
@@ -208,10 +207,7 @@ impl Search {
         let Ok(header) = BatchHeader::parse(batch) else {
             return from;
         };
-        let limits = DecompressLimits {
-            bytes_max: DECOMPRESSED_BATCH_BYTES_MAX,
-            ratio_max: DECOMPRESSION_RATIO_MAX,
-        };
+        let limits = DecompressLimits::of_size(DECOMPRESSED_BATCH_BYTES_MAX);
         // What cannot be opened, and what clients do not see, is passed over.
         let set = match header.is_control() {
             true => None,

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use anabranch_core::cursor::SliceOffset;
 use anabranch_core::group::{Caller, Numbering, OffsetLookup};
 use anabranch_core::ids::{LogId, Offset, TopicId};
-use anabranch_core::limits::{DECOMPRESSED_BATCH_BYTES_MAX, DECOMPRESSION_RATIO_MAX};
+use anabranch_core::limits::DECOMPRESSED_BATCH_BYTES_MAX;
 use anabranch_core::log::Log;
 use anabranch_engine::fetch::check_leader_epoch;
 use anabranch_store::Store;
@@ -260,10 +260,7 @@ pub(crate) fn first_at_or_after(
 
 /// Offset and timestamp of the first record of a batch from `from` on that is at or after `timestamp`.
 fn find_record(batch: &[u8], header: &BatchHeader, timestamp: i64, from: Offset) -> Option<(Offset, i64)> {
-    let limits = DecompressLimits {
-        bytes_max: DECOMPRESSED_BATCH_BYTES_MAX,
-        ratio_max: DECOMPRESSION_RATIO_MAX,
-    };
+    let limits = DecompressLimits::of_size(DECOMPRESSED_BATCH_BYTES_MAX);
     let at_start = (header.base_offset.max(from), header.max_timestamp);
     let Ok(set) = records(batch, &limits) else {
         return Some(at_start);

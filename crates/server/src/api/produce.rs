@@ -1,29 +1,37 @@
 //! Produce: each batch is checked on its own, outside any lock; then all that passed are appended under one.
 //!
 //! ```text
-//! resolve (short lock): topic -> log, is it compacted
-//! check   (no lock):    lengths, CRC, attributes, counts; the records too if the topic needs their keys
-//! append  (short lock): sequence and size rules, offsets; into the commit queue in the order of offsets
-//! answer:               when the last of the batches is durable; acks = 0 gets none
+//! resolve  (short lock): topic -> log and settings
+//! check    (no lock):    lengths, CRC, attributes, counts
+//! validate (no lock):    size and every record; on other threads if that takes long
+//! append   (short lock): sequence rules, offsets; into the commit queue in the order of offsets
+//! answer:                when the last of the batches is durable; acks = 0 gets none
 //! ```
 //!
 //! `acks = 1` and `acks = all` mean the same on a single node: on disk. Batches stay slices of the receive buffer.
 
-use anabranch_core::ids::{LogId, Lsn, Now, TopicId};
+mod validation;
+
+use std::sync::Arc;
+
+use anabranch_core::ids::{Lsn, Now, TopicId};
 use anabranch_core::node::TopicRef;
-use anabranch_engine::produce::{self, Appended, Target, target};
+use anabranch_engine::produce::{Appended, Target, target};
+use anabranch_engine::validation::{Produced, check_header};
 use anabranch_wire::ErrorCode;
-use anabranch_wire::batch::{BatchError, BatchHeader};
+use anabranch_wire::batch::{BatchError, InvalidBatch, RecordViolation};
 use anabranch_wire::msg::produce::{
     BatchIndexAndErrorMessage, PartitionProduceData, PartitionProduceResponse, TopicProduceResponse,
 };
 use anabranch_wire::msg::{ProduceRequest, ProduceResponse};
-use bytes::Bytes;
 
 use super::check_partitions;
 use crate::broker::{Broker, Core};
-use crate::connection::{Close, Pending};
-use crate::dispatch::Call;
+use crate::connection::{Close, Pending, Reply};
+use crate::dispatch::{Call, ReplyTo};
+use crate::shutdown::Phase;
+pub(crate) use validation::ValidationTurns;
+use validation::{Validation, Verdict};
 
 /// First version with topic ids in the place of names.
 const BY_ID: i16 = 13;
@@ -36,7 +44,8 @@ const ZSTD: i16 = 7;
 struct Failure {
     code: ErrorCode,
     message: Option<String>,
-    record: Option<i32>,
+    /// The invalid records, by position in the batch.
+    records: Vec<(i32, RecordViolation)>,
 }
 
 impl Failure {
@@ -44,7 +53,7 @@ impl Failure {
         Self {
             code,
             message: Some(message.into()),
-            record: None,
+            records: Vec::new(),
         }
     }
 }
@@ -54,70 +63,115 @@ impl From<ErrorCode> for Failure {
         Self {
             code,
             message: None,
-            record: None,
+            records: Vec::new(),
         }
     }
 }
 
 impl From<BatchError> for Failure {
     fn from(error: BatchError) -> Self {
-        let record = match &error {
-            BatchError::Record { index, .. } => Some(*index),
-            _ => None,
-        };
-        Self {
-            code: error.code(),
-            message: Some(error.to_string()),
-            record,
-        }
+        Self::new(error.code(), error.to_string())
     }
 }
 
-/// A batch on its way.
-struct Item {
-    index: i32,
-    state: Result<Checked, Failure>,
+impl From<InvalidBatch> for Failure {
+    fn from(error: InvalidBatch) -> Self {
+        let mut failure = Self::new(error.code(), error.to_string());
+        if let InvalidBatch::Records(violations) = error {
+            failure.records = violations.listed;
+        }
+        failure
+    }
 }
 
-struct Checked {
-    log: LogId,
-    header: BatchHeader,
-    bytes: Bytes,
+/// A request without its batches.
+struct Envelope {
+    to: ReplyTo,
+    acks: i16,
+    /// The response so far: topics and partition indexes.
+    topics: Vec<TopicProduceResponse>,
 }
 
 pub(crate) fn handle(call: Call<'_>, request: ProduceRequest) -> Result<Pending, Close> {
     check_partitions(request.topic_data.iter().map(|topic| topic.partition_data.len()))?;
     let version = call.version();
-    let acks = request.acks;
-    let refusal = refusal(&call, acks);
-    let mut latest = Lsn(0);
-    let mut failed = None;
-    let mut responses = Vec::with_capacity(request.topic_data.len());
+    let mut batches = Vec::new();
+    let mut topics = Vec::with_capacity(request.topic_data.len());
     for topic in request.topic_data {
         let by_id = (version >= BY_ID).then_some(TopicId(topic.topic_id));
-        let items = check_topic(call.broker, &topic.name, by_id, version, topic.partition_data);
-        let answers = append_all(call.broker, items, refusal);
-        let mut partition_responses = Vec::with_capacity(answers.len());
-        for (index, answer) in answers {
-            match &answer {
-                Ok(appended) => latest = latest.max(appended.after),
-                Err(failure) => failed = Some(failure.code),
-            }
-            partition_responses.push(response(&call, index, answer));
-        }
-        responses.push(TopicProduceResponse {
+        let partition = |one: &PartitionProduceData| PartitionProduceResponse {
+            index: one.index,
+            ..Default::default()
+        };
+        let partition_responses = topic.partition_data.iter().map(partition).collect();
+        batches.extend(check_topic(
+            call.broker,
+            &topic.name,
+            by_id,
+            version,
+            topic.partition_data,
+        ));
+        topics.push(TopicProduceResponse {
             name: topic.name,
             topic_id: topic.topic_id,
             partition_responses,
         });
     }
+    let envelope = Envelope {
+        to: call.reply_to(),
+        acks: request.acks,
+        topics,
+    };
+    let validation = Validation::start(batches, call.broker.clock.now().wall_ms);
+    if validation.is_done() {
+        return append_all(call.broker, envelope, validation.into_verdicts()).map(Pending::Ready);
+    }
+    let broker = Arc::clone(call.broker);
+    Ok(Pending::Undecided(Box::pin(async move {
+        match validation.finish(&broker.validation).await {
+            Ok(validation) => append_all(&broker, envelope, validation.into_verdicts()),
+            Err(error) => {
+                tracing::error!(%error, "the validation of a Produce request was interrupted");
+                Err(Close::Unanswerable)
+            }
+        }
+    })))
+}
+
+/// Appends the valid batches, topic by topic, and makes the response.
+fn append_all(broker: &Broker, envelope: Envelope, verdicts: Vec<Verdict>) -> Result<Reply, Close> {
+    let Envelope { to, acks, mut topics } = envelope;
+    let refusal = refusal(broker, acks);
+    let mut verdicts = verdicts.into_iter();
+    let mut latest = Lsn(0);
+    let mut failed = None;
+    for topic in &mut topics {
+        let now = broker.clock.now();
+        let of_topic = verdicts.by_ref().take(topic.partition_responses.len());
+        let answers: Vec<_> = broker.with(|core| {
+            of_topic
+                .map(|verdict| append(broker, core, now, verdict, refusal))
+                .collect()
+        });
+        for (partition, answer) in topic.partition_responses.iter_mut().zip(answers) {
+            match &answer {
+                Ok(appended) => latest = latest.max(appended.after),
+                Err(failure) => failed = Some(failure.code),
+            }
+            *partition = response(broker, partition.index, answer);
+        }
+    }
     match (acks, failed) {
         // Nobody hears of a failure but by the end of the connection, after which clients look for the leader anew.
         (0, Some(code)) => Err(Close::Refused(code)),
-        (0, None) => call.silent(latest),
-        _ => call.after(
+        // Nothing is sent, but the request's memory is held until its batches are durable.
+        (0, None) => Ok(Reply {
+            after: latest,
+            ..Reply::default()
+        }),
+        _ => to.encode(
             &ProduceResponse {
-                responses,
+                responses: topics,
                 ..Default::default()
             },
             latest,
@@ -126,14 +180,14 @@ pub(crate) fn handle(call: Call<'_>, request: ProduceRequest) -> Result<Pending,
 }
 
 /// Why nothing is appended at all, if so.
-fn refusal(call: &Call<'_>, acks: i16) -> Option<(ErrorCode, &'static str)> {
+fn refusal(broker: &Broker, acks: i16) -> Option<(ErrorCode, &'static str)> {
     if !matches!(acks, -1..=1) {
         return Some((ErrorCode::InvalidRequiredAcks, "acks must be 0, 1 or -1 (all)"));
     }
-    if call.is_draining() {
+    if broker.shared.shutdown.phase() >= Phase::Draining {
         return Some((ErrorCode::NotLeaderOrFollower, "the broker is shutting down"));
     }
-    if call.broker.is_short_of_space() {
+    if broker.is_short_of_space() {
         return Some((ErrorCode::KafkaStorageError, "the broker's disk is almost full"));
     }
     None
@@ -145,48 +199,21 @@ fn check_topic(
     id: Option<TopicId>,
     version: i16,
     partitions: Vec<PartitionProduceData>,
-) -> Vec<Item> {
+) -> Vec<Result<Produced, Failure>> {
     let topic = id.map_or(TopicRef::Name(name), TopicRef::Id);
     let targets = broker.with(|core| {
         let target = |one: &PartitionProduceData| target(core.node(), topic, one.index);
         partitions.iter().map(target).collect::<Vec<_>>()
     });
-    let check = |(target, one): (Result<Target, ErrorCode>, PartitionProduceData)| {
+    let check = |(target, one): (Result<Target, ErrorCode>, PartitionProduceData)| -> Result<_, Failure> {
         let records = one.records.map(anabranch_wire::prim::Records::into_bytes);
-        let state = target
-            .map_err(Failure::from)
-            .and_then(|target| check(target, records, version));
-        Item {
-            index: one.index,
-            state,
-        }
+        Ok(check_header(
+            target?,
+            records.ok_or(BatchError::Missing)?,
+            version >= ZSTD,
+        )?)
     };
     targets.into_iter().zip(partitions).map(check).collect()
-}
-
-fn check(target: Target, records: Option<Bytes>, version: i16) -> Result<Checked, Failure> {
-    let bytes = records.ok_or(BatchError::Missing)?;
-    let header = produce::check(&target, &bytes, version >= ZSTD)?;
-    Ok(Checked {
-        log: target.log,
-        header,
-        bytes,
-    })
-}
-
-type Answers = Vec<(i32, Result<Appended, Failure>)>;
-
-fn append_all(broker: &Broker, items: Vec<Item>, refusal: Option<(ErrorCode, &'static str)>) -> Answers {
-    let now = broker.clock.now();
-    broker.with(|core| {
-        let append = |item: Item| {
-            let answer = item
-                .state
-                .and_then(|checked| append(broker, core, now, checked, refusal));
-            (item.index, answer)
-        };
-        items.into_iter().map(append).collect()
-    })
 }
 
 /// Appends a batch; or refuses it, unless it is here already.
@@ -194,17 +221,23 @@ fn append(
     broker: &Broker,
     core: &mut Core,
     now: Now,
-    checked: Checked,
+    verdict: Verdict,
     refusal: Option<(ErrorCode, &'static str)>,
 ) -> Result<Appended, Failure> {
-    let Checked { log, header, bytes } = checked;
+    let (batch, invalid) = match verdict {
+        Verdict::Passed(batch) => (batch, None),
+        Verdict::Invalid(batch, error) => (batch, Some(Failure::from(error))),
+        Verdict::Failed(failure) => return Err(failure),
+    };
+    let Produced {
+        target,
+        header,
+        bytes,
+    } = batch;
     let size = bytes.len() as u64;
-    let appended = match refusal {
-        None => core.engine.append(now, log, &header, bytes),
-        Some((code, why)) => {
-            let known = core.engine.refuse(now, log, &header);
-            Ok(known.ok_or_else(|| Failure::new(code, why))?)
-        }
+    let appended = match refusal.map(|(code, why)| Failure::new(code, why)).or(invalid) {
+        None => core.engine.append(now, target.log, &header, bytes),
+        Some(failure) => Ok(core.engine.refuse(now, target.log, &header).ok_or(failure)?),
     };
     let appended = appended.map_err(|error| Failure::new(error.code(), error.to_string()))?;
     core.group_clock.queued(appended.after, now.mono_ms);
@@ -220,7 +253,7 @@ fn append(
     Ok(appended)
 }
 
-fn response(call: &Call<'_>, index: i32, answer: Result<Appended, Failure>) -> PartitionProduceResponse {
+fn response(broker: &Broker, index: i32, answer: Result<Appended, Failure>) -> PartitionProduceResponse {
     match answer {
         Ok(appended) => PartitionProduceResponse {
             index,
@@ -230,15 +263,15 @@ fn response(call: &Call<'_>, index: i32, answer: Result<Appended, Failure>) -> P
             ..Default::default()
         },
         Err(failure) => {
-            let record = |batch_index| BatchIndexAndErrorMessage {
+            let record = |(batch_index, violation): (i32, RecordViolation)| BatchIndexAndErrorMessage {
                 batch_index,
-                batch_index_error_message: failure.message.clone(),
+                batch_index_error_message: Some(violation.to_string()),
             };
             PartitionProduceResponse {
                 index,
-                error_code: call.code(failure.code),
+                error_code: broker.code(failure.code),
                 base_offset: -1,
-                record_errors: failure.record.map(record).into_iter().collect(),
+                record_errors: failure.records.into_iter().map(record).collect(),
                 error_message: failure.message,
                 ..Default::default()
             }

@@ -7,9 +7,9 @@
 //! ```
 //!
 //! All four are polled by one hand-written future, so that nothing on the way of a request crosses a thread except the
-//! commit itself. The request's decision is taken the moment it arrives; only its answer waits. Back pressure is always
-//! the same: while the pipeline is full, memory is short, or the client does not read its answers, the socket is not
-//! read.
+//! commit itself. The request's decision is taken the moment it arrives; only its answer waits. The exception is a
+//! Produce whose validation takes long ([`Pending::Undecided`]). Back pressure is always the same: while the pipeline
+//! is full, memory is short, or the client does not read its answers, the socket is not read.
 //!
 //! | what | bound by |
 //! |---|---|
@@ -149,6 +149,7 @@ impl<S: Service> Connection<S> {
     /// Does all that can be done now; leaves the task registered with whatever it must wait for.
     fn poll_work(&mut self, cx: &mut Context<'_>) -> Result<(), Close> {
         loop {
+            self.pipeline.poll_decision(cx)?;
             // Answers first: a client should not wait for the checks of what it sent behind.
             let mut progress = self.poll_answers(cx)?;
             let flushed = self

@@ -39,6 +39,9 @@ pub(crate) enum Pending {
     Ready(Reply),
     /// It will come.
     Later(Later),
+    /// The request is still being decided. It is driven at once, and the connection takes no further request until it is
+    /// done, so that requests take effect in the order in which they came.
+    Undecided(Later),
 }
 
 /// A request, as far as the queue cares.
@@ -86,9 +89,30 @@ impl Pipeline {
     /// Whether another request may come in.
     pub(crate) fn has_room(&self, limits: &Limits) -> bool {
         self.queue.is_empty()
-            || (self.queue.len() < limits.in_flight_requests_max
+            || (!self.is_undecided()
+                && self.queue.len() < limits.in_flight_requests_max
                 && self.bytes < limits.in_flight_bytes_max
                 && self.answer_bytes < QUEUED_BYTES_MAX)
+    }
+
+    fn is_undecided(&self) -> bool {
+        self.queue
+            .back()
+            .is_some_and(|back| matches!(back.pending, Pending::Undecided(_)))
+    }
+
+    /// Drives the last request, if it is still being decided.
+    pub(crate) fn poll_decision(&mut self, cx: &mut Context<'_>) -> Result<(), Close> {
+        if let Some(back) = self.queue.back_mut()
+            && let Pending::Undecided(decision) = &mut back.pending
+            && let Poll::Ready(reply) = decision.as_mut().poll(cx)
+        {
+            let reply = reply?;
+            back.answer_bytes = reply.chunks.len();
+            self.answer_bytes += back.answer_bytes;
+            back.pending = Pending::Ready(reply);
+        }
+        Ok(())
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -112,6 +136,8 @@ impl Pipeline {
             Pending::Ready(reply) => reply.chunks.len(),
             // It is made when it is in front.
             Pending::Later(_) => 0,
+            // It is counted when it is decided.
+            Pending::Undecided(_) => 0,
         };
         self.bytes += asked.bytes;
         self.answer_bytes += answer_bytes;
@@ -132,6 +158,9 @@ impl Pipeline {
         let Some(front) = self.queue.front_mut() else {
             return Ok(Poll::Ready(None));
         };
+        if matches!(front.pending, Pending::Undecided(_)) {
+            return Ok(Poll::Pending);
+        }
         if let Pending::Later(later) = &mut front.pending {
             match later.as_mut().poll(cx) {
                 Poll::Ready(reply) => front.pending = Pending::Ready(reply?),

@@ -248,7 +248,7 @@ fn crc32c(bytes: &[u8]) -> u32 {
 }
 
 #[tokio::test]
-async fn compressed_data_is_opened_only_where_keys_matter_and_then_within_bounds() {
+async fn compressed_data_is_opened_within_bounds() {
     let server = TestServer::start().await;
     let mut client = server.client().await;
     client.create_topic("plain", 1, &[]).await;
@@ -259,7 +259,7 @@ async fn compressed_data_is_opened_only_where_keys_matter_and_then_within_bounds
     let bomb: Vec<&str> = std::iter::repeat_n(bomb.as_str(), 300).collect();
     let bomb = batch_with(&bomb, Compression::Zstd);
     assert!(bomb.len() < 1 << 20);
-    assert_eq!(client.produce("plain", 0, bomb.clone()).await.error_code, 0);
+    assert_eq!(client.produce("plain", 0, bomb.clone()).await.error_code, 87);
     assert_eq!(client.produce("compact", 0, bomb).await.error_code, 87);
     let mut keyless = BatchBuilder::new();
     keyless.append(1, None, Some(b"x"), &[]);

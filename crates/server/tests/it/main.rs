@@ -23,3 +23,4 @@ mod produce_fetch;
 mod promql;
 mod slice_bounds;
 mod upkeep;
+mod validation;

@@ -6,6 +6,7 @@ use anabranch_core::meta::{Command, Resource};
 use anabranch_core::node::{AlterConfig, AlterOp, TopicRef};
 use anabranch_engine::produce::{self, Appended};
 use anabranch_engine::tell_store;
+use anabranch_engine::validation::{self, Allowance};
 use anabranch_wire::ErrorCode;
 use bytes::Bytes;
 
@@ -112,21 +113,23 @@ impl Process {
     }
 
     fn produce(&mut self, ctx: &mut Ctx<'_>, place: &Place, partition: i32, batch: Bytes) -> Slot {
-        let checked = produce::target(self.node(), place.as_ref(), partition).and_then(|target| {
-            let header = produce::check(&target, &batch, true).map_err(|error| error.code())?;
-            Ok((target.log, header))
-        });
-        let (log, header) = match checked {
+        let checked = produce::target(self.node(), place.as_ref(), partition)
+            .and_then(|target| validation::check_header(target, batch, true).map_err(|error| error.code()));
+        let mut batch = match checked {
             Ok(checked) => checked,
             Err(error) => return ready(Answer::Refused(error), Lsn(0)),
         };
         let now = ctx.world.now();
+        let validated = validation::validate(&mut batch, now.wall_ms, Allowance::FULL);
+        let (log, header, batch) = (batch.target.log, batch.header, batch.bytes);
         // The server looks at the space now and then: it may find some between any two requests.
         let is_refused = self.short_of_space && !ctx.world.rng.percent(LOOKS_PERCENT);
         let appended = if is_refused {
             ctx.saw(Sight::ProduceRefusedForSpace);
             let known = self.engine.refuse(now, log, &header);
             known.ok_or(ErrorCode::KafkaStorageError)
+        } else if let Err(invalid) = validated {
+            self.engine.refuse(now, log, &header).ok_or(invalid.code())
         } else {
             let appended = self.engine.append(now, log, &header, batch);
             appended.map_err(|error| error.code())

@@ -1,8 +1,8 @@
 //! What a broker verifies on receipt of a produced batch.
 //!
 //! [`check_produced`] is on the path of every produce: one read of the header and one CRC pass, nothing else. It
-//! believes the producer about the records themselves. [`check_records`] opens the batch and verifies them, too: for
-//! topics that need their keys.
+//! does not open the records: [`validate_records`](super::validate_records) does, and lists all that are invalid.
+//! [`check_records`] stops at the first, and returns the opened records.
 //!
 //! The rules are those of Kafka 4 (`ProduceRequest.validateRecords`, `UnifiedLog.analyzeAndValidateRecords`,
 //! `LogValidator.validateBatch`), with the order of checks kept where it decides the code: size before checksum,
@@ -12,7 +12,7 @@ use std::ops::RangeInclusive;
 
 use super::compress::{Compression, DecompressLimits};
 use super::error::BatchError;
-use super::header::{BatchHeader, HEADER_LEN, crc_of};
+use super::header::{BatchHeader, HEADER_LEN, NO_TIMESTAMP, crc_of};
 use super::records::{RECORD_LEN_MIN, RecordSet, records};
 
 /// Most records per byte of compressed data that are believed without opening it.
@@ -20,9 +20,6 @@ use super::records::{RECORD_LEN_MIN, RecordSet, records};
 /// Offsets are assigned by the record count of the header, so a lie burns offsets: 2^31 of them for a hundred bytes.
 /// Each record differs from its neighbour at least in its offset delta, so no compression comes near this bound.
 const RECORDS_PER_COMPRESSED_BYTE_MAX: usize = 128;
-
-/// A timestamp that says "none".
-const NO_TIMESTAMP: i64 = -1;
 
 /// What the topic and the request allow.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -91,6 +91,14 @@ pub struct DecompressLimits {
 }
 
 impl DecompressLimits {
+    /// Bounds the output at `bytes_max`, whatever the ratio: a run of zeros is ordinary data.
+    pub const fn of_size(bytes_max: usize) -> Self {
+        Self {
+            bytes_max,
+            ratio_max: usize::MAX,
+        }
+    }
+
     /// The output allowed for so much input.
     fn cap(&self, compressed: usize) -> usize {
         self.bytes_max

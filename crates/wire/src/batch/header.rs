@@ -6,6 +6,9 @@ use super::error::BatchError;
 /// Bytes of a batch header, and so the least size of a batch.
 pub const HEADER_LEN: usize = 61;
 
+/// A timestamp that says "none".
+pub(super) const NO_TIMESTAMP: i64 = -1;
+
 /// Bytes in front of what the batch length counts: base offset and the length itself.
 pub(super) const LENGTH_END: usize = 12;
 /// Where the CRC lies; it covers everything from [`ATTRIBUTES_AT`] on.
@@ -218,6 +221,14 @@ pub fn set_log_append_time(batch: &mut [u8], now_ms: i64) {
     put(raw, ATTRIBUTES_AT, attributes.to_be_bytes());
     put(raw, MAX_TIMESTAMP_AT, now_ms.to_be_bytes());
     seal(batch);
+}
+
+/// Overwrites the max timestamp of a whole batch and computes its CRC again. A slice shorter than a header is left as it is.
+pub fn set_max_timestamp(batch: &mut [u8], timestamp_ms: i64) {
+    if let Some(raw) = batch.first_chunk_mut::<HEADER_LEN>() {
+        put(raw, MAX_TIMESTAMP_AT, timestamp_ms.to_be_bytes());
+        seal(batch);
+    }
 }
 
 /// The CRC-32C of a whole batch, computed from its bytes; 0 for a slice shorter than a header.

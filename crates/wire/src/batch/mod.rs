@@ -19,8 +19,8 @@
 //! ```
 //!
 //! How the parts play together on the way of a produced batch:
-//! - [`check_produced`] judges it once, on receipt, from the header and one pass of CRC; the records stay closed. It
-//!   hands back the [`BatchHeader`], the only thing the rest of the broker needs.
+//! - [`check_produced`] judges it on receipt, from the header and one pass of CRC. It returns the [`BatchHeader`].
+//! - [`validate_records`] then reads every record once, and finds the max timestamp, which [`set_max_timestamp`] corrects.
 //! - [`patch`] writes offset and leader epoch in place; both lie outside the CRC. A topic with append time uses
 //!   [`set_log_append_time`], which pays a second CRC pass.
 //! - [`BatchIter`] walks stored batches, one header after the other.
@@ -41,6 +41,7 @@ pub mod header;
 pub mod index;
 pub mod records;
 pub mod sift;
+pub mod validate;
 
 mod snappy;
 mod varint;
@@ -52,7 +53,11 @@ pub use build::{BatchBuilder, HeaderField, commit_marker};
 pub use check::{ProduceLimits, check_produced, check_records};
 pub use compress::{Compression, DecompressLimits};
 pub use error::BatchError;
-pub use header::{BatchHeader, BatchIter, HEADER_LEN, patch, set_log_append_time};
+pub use header::{BatchHeader, BatchIter, HEADER_LEN, patch, set_log_append_time, set_max_timestamp};
 pub use index::{IndexedBatch, index_records};
 pub use records::{Record, RecordHeader, RecordHeaders, RecordIter, RecordSet, records};
 pub use sift::{Gather, Room, Selection, share_batch, sift};
+pub use validate::{
+    InvalidBatch, RecordRules, RecordViolation, RecordViolations, ValidRecords, max_timestamp_of,
+    validate_records,
+};

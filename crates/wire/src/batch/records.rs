@@ -236,6 +236,12 @@ impl RecordHeaders<'_> {
     pub fn count(&self) -> i32 {
         self.count
     }
+
+    /// Returns whether there is nothing to walk: no header, and no stray byte.
+    #[inline]
+    pub(super) fn is_empty(&self) -> bool {
+        self.count == 0 && self.cursor.rest.is_empty()
+    }
 }
 
 impl<'a> Iterator for RecordHeaders<'a> {
