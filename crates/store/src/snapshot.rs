@@ -11,7 +11,7 @@ use anabranch_core::ids::Lsn;
 use crate::disk::{Access, Disk};
 use crate::error::{OpenError, SnapshotError};
 use crate::format::snapshot::{SNAPSHOT_HEADER_BYTES, SnapshotHeader};
-use crate::format::{ClusterId, FORMAT_VERSION};
+use crate::format::{ClusterId, FILE_VERSION};
 use crate::layout::{Layout, parse_snapshot_name};
 use crate::shared::Shared;
 
@@ -106,7 +106,7 @@ pub(crate) fn load(disk: &dyn Disk, layout: &Layout, cluster: &ClusterId) -> Res
                 return Err(OpenError::NewerFormat {
                     file: path,
                     found,
-                    supported: FORMAT_VERSION,
+                    supported: FILE_VERSION,
                 });
             }
             Err(Err(what)) => loaded.damaged.push((path, what)),

@@ -9,7 +9,7 @@
 
 use anabranch_core::ids::{LogId, Offset};
 
-use super::{BLOCK_BYTES, FORMAT_VERSION, Get, Put};
+use super::{BLOCK_BYTES, FILE_VERSION, Get, Put};
 use crate::index::Run;
 
 /// Bytes of one run entry.
@@ -133,7 +133,7 @@ impl Trailer {
         let mut bytes = [0; TRAILER_BYTES];
         let mut put = Put::new(&mut bytes);
         put.bytes(&MAGIC)
-            .u32(FORMAT_VERSION)
+            .u32(FILE_VERSION)
             .u32(0)
             .u64(self.epoch)
             .u64(self.first_lsn)
@@ -155,7 +155,7 @@ impl Trailer {
     pub(crate) fn decode(block: &[u8], epoch: u64, seed: u32) -> Option<Trailer> {
         let mut bytes = *block.first_chunk::<TRAILER_BYTES>()?;
         let mut get = Get::new(&bytes);
-        if get.array::<8>() != MAGIC || get.u32() != FORMAT_VERSION {
+        if get.array::<8>() != MAGIC || get.u32() != FILE_VERSION {
             return None;
         }
         let crc = get.u32();

@@ -1,6 +1,6 @@
 //! A segment's first block: whose file this is, which use of it, and what it replaces.
 
-use super::{ClusterId, FORMAT_VERSION, Get, Put};
+use super::{ClusterId, FILE_VERSION, Get, Put};
 
 /// Bytes of the header; the rest of its block is zero.
 pub(crate) const SEGMENT_HEADER_BYTES: usize = 88;
@@ -58,7 +58,7 @@ impl SegmentHeader {
         };
         let mut put = Put::new(&mut bytes);
         put.bytes(&MAGIC)
-            .u32(FORMAT_VERSION)
+            .u32(FILE_VERSION)
             .u32(0)
             .bytes(&self.cluster)
             .u64(self.seq)
@@ -85,7 +85,7 @@ impl SegmentHeader {
         if crc32c::crc32c(&unsummed) != crc {
             return Err(HeaderError::Checksum);
         }
-        if version > FORMAT_VERSION {
+        if version > FILE_VERSION {
             return Err(HeaderError::NewerFormat(version));
         }
         let header = SegmentHeader {

@@ -138,8 +138,8 @@ mod tests {
 
     #[test]
     fn a_newer_version_is_told_apart_from_damage() {
-        let text = Meta { version: 2, ..meta() }.encode();
-        assert_eq!(Meta::decode(text.as_bytes()), Err(MetaError::NewerFormat(2)));
+        let text = Meta { version: 3, ..meta() }.encode();
+        assert_eq!(Meta::decode(text.as_bytes()), Err(MetaError::NewerFormat(3)));
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Snapshot files: a header of 64 bytes and the owner's state behind it.
 
-use super::{ClusterId, FORMAT_VERSION, Get, Put};
+use super::{ClusterId, FILE_VERSION, Get, Put};
 
 /// Bytes of a snapshot's header.
 pub(crate) const SNAPSHOT_HEADER_BYTES: usize = 64;
@@ -21,7 +21,7 @@ impl SnapshotHeader {
         let mut bytes = [0; SNAPSHOT_HEADER_BYTES];
         let mut put = Put::new(&mut bytes);
         put.bytes(&MAGIC)
-            .u32(FORMAT_VERSION)
+            .u32(FILE_VERSION)
             .u32(0)
             .bytes(&self.cluster)
             .u64(self.lsn);
@@ -47,7 +47,7 @@ impl SnapshotHeader {
         if crc32c::crc32c(&unsummed) != crc {
             return Err(Err("its header fails the checksum"));
         }
-        if version > FORMAT_VERSION {
+        if version > FILE_VERSION {
             return Err(Ok(version));
         }
         Ok(SnapshotHeader {

@@ -64,6 +64,27 @@ pub(super) fn open(
     Ok((meta, guard))
 }
 
+/// Raises an older directory's format version in META, atomically and durably.
+///
+/// Call it once recovery has succeeded, so that a start that fails leaves the directory to the older version, and
+/// before the first entry is written.
+pub(super) fn upgrade(disk: &dyn Disk, layout: &Layout, meta: &Meta) -> Result<(), OpenError> {
+    if meta.version == FORMAT_VERSION {
+        return Ok(());
+    }
+    let upgraded = Meta {
+        version: FORMAT_VERSION,
+        ..meta.clone()
+    };
+    let file = layout.meta();
+    write_file(disk, &file, &[upgraded.encode().as_bytes()]).map_err(io(&file, "write"))?;
+    tracing::info!(
+        "upgraded the data directory from format {} to {FORMAT_VERSION}; older versions cannot open it any more",
+        meta.version
+    );
+    Ok(())
+}
+
 fn read_meta(disk: &dyn Disk, layout: &Layout) -> Result<Meta, OpenError> {
     let file = layout.meta();
     let bytes = read_file(disk, &file).map_err(io(&file, "read"))?;

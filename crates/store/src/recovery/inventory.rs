@@ -8,7 +8,7 @@ use crate::disk::{Access, Disk, DiskFile};
 use crate::error::{Damage, OpenError};
 use crate::format::footer::{SUMMARY_BYTES, Summary, Trailer};
 use crate::format::header::{HeaderError, SegmentHeader, SegmentKind};
-use crate::format::{BLOCK_BYTES, ClusterId, FORMAT_VERSION, seed};
+use crate::format::{BLOCK_BYTES, ClusterId, FILE_VERSION, seed};
 use crate::layout::{Layout, WalFile, parse_wal_name};
 use crate::segment::Segment;
 
@@ -141,7 +141,7 @@ fn read_segment(disk: &dyn Disk, layout: &Layout, cluster: &ClusterId, seq: u64)
         HeaderError::NewerFormat(found) => OpenError::NewerFormat {
             file: path.clone(),
             found,
-            supported: FORMAT_VERSION,
+            supported: FILE_VERSION,
         },
         other => damaged(other.what()),
     })?;

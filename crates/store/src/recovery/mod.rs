@@ -107,6 +107,7 @@ pub(crate) fn open(
     let mut rebuild = Rebuild::new(&**disk, &layout, meta.cluster, snapshot_lsn, access);
     rebuild.snapshot_damage = loaded.damaged.first().cloned();
     let end = rebuild.segments(&inventory.segments, replay)?;
+    folder::upgrade(&**disk, &layout, &meta)?;
     snapshot::quarantine(&**disk, &layout, &loaded.damaged)?;
     let mut recovered = Recovered {
         last: Lsn(end.chain.last_lsn),

@@ -8,10 +8,11 @@ use std::sync::Arc;
 
 use crate::common::{Item, batch, open_manual, read_all, small, stored};
 use anabranch_core::ids::{LogId, Lsn};
-use anabranch_store::sim_disk::SimDisk;
+use anabranch_store::sim_disk::{Fault, SimDisk};
 use anabranch_store::{Access, Disk, Options, Step};
 
 const FOLDER: &str = "/d";
+const META: &str = "/d/META";
 const FIXTURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/folder-v1.txt");
 
 fn options() -> Options {
@@ -113,20 +114,30 @@ fn disk_of(files: &BTreeMap<PathBuf, Vec<u8>>) -> Arc<SimDisk> {
         disk.create_dir_all(Path::new(folder)).unwrap();
     }
     for (path, content) in files {
-        disk.create(path, Access::Write)
-            .unwrap()
-            .write_at(content, 0)
-            .unwrap();
+        let file = disk.create(path, Access::Write).unwrap();
+        file.write_at(content, 0).unwrap();
+        file.sync_data().unwrap();
+    }
+    for folder in ["/", "/d", "/d/wal", "/d/snapshots"] {
+        disk.sync_dir(Path::new(folder)).unwrap();
     }
     Arc::new(disk)
 }
 
+/// Returns the fixture's META as format 2 has it.
+fn meta_of_format_2() -> Vec<u8> {
+    let old = String::from_utf8(fixture().remove(Path::new(META)).unwrap()).unwrap();
+    let (body, _) = old.split_once("crc32c=").unwrap();
+    let body = body.replace("format.version=1", "format.version=2");
+    format!("{body}crc32c={:08x}\n", crc32c::crc32c(body.as_bytes())).into_bytes()
+}
+
 #[test]
-fn todays_code_writes_the_bytes_of_the_fixture() {
-    let text = dump(&written());
-    if std::env::var_os("UPDATE_FIXTURE").is_some() {
-        std::fs::write(FIXTURE, &text).unwrap();
-    }
+fn todays_code_writes_the_bytes_of_the_fixture_except_for_the_version_in_meta() {
+    let disk = written();
+    assert_eq!(disk.content(Path::new(META)), Some(meta_of_format_2()));
+    assert!(disk.replace(Path::new(META), &fixture()[Path::new(META)]));
+    let text = dump(&disk);
     let fixture = std::fs::read_to_string(FIXTURE).unwrap();
     let difference = text
         .lines()
@@ -136,6 +147,38 @@ fn todays_code_writes_the_bytes_of_the_fixture() {
         text == fixture,
         "format changed: {difference:?}; a new format needs a new version and a new fixture"
     );
+}
+
+#[test]
+fn a_start_upgrades_format_1_whichever_operation_fails() {
+    let (meta, folder) = (Path::new(META), Path::new(FOLDER));
+    let whole = disk_of(&fixture());
+    let before = whole.operations();
+    let (_store, expected) = open_manual(folder, Arc::clone(&whole) as Arc<_>, options()).unwrap();
+    let operations = whole.operations() - before;
+    assert_eq!(whole.power_cycle(1).content(meta), Some(meta_of_format_2()));
+
+    for operation in 0..operations {
+        for fault in [Fault::PowerCut, Fault::NoSpace, Fault::IoError] {
+            let disk = disk_of(&fixture());
+            disk.fault_at(disk.operations() + operation, fault);
+            let has_started = open_manual(folder, Arc::clone(&disk) as Arc<_>, options()).is_ok();
+            let disk = Arc::new(disk.power_cycle(operation));
+            let is_upgraded = disk.content(meta) == Some(meta_of_format_2());
+            assert!(is_upgraded || !has_started, "{fault:?} at {operation}");
+            let (_store, recorder) = open_manual(folder, Arc::clone(&disk) as Arc<_>, options()).unwrap();
+            assert!(recorder.items == expected.items, "{fault:?} at {operation}");
+            assert_eq!(disk.content(meta), Some(meta_of_format_2()));
+        }
+    }
+}
+
+#[test]
+fn a_start_that_finds_corruption_leaves_format_1() {
+    let disk = disk_of(&fixture());
+    assert!(disk.flip_bit(Path::new("/d/wal/0000000000000001.seg"), 20, 0));
+    assert!(open_manual(Path::new(FOLDER), Arc::clone(&disk) as Arc<_>, options()).is_err());
+    assert_eq!(disk.content(Path::new(META)).unwrap(), fixture()[Path::new(META)]);
 }
 
 #[test]

@@ -112,15 +112,15 @@ fn a_folder_of_a_later_release_is_refused() {
     let meta = folder.path().join("META");
     let text = std::fs::read_to_string(&meta)
         .unwrap()
-        .replace("format.version=1", "format.version=2");
+        .replace("format.version=2", "format.version=3");
     std::fs::write(&meta, text).unwrap();
     let error = open(folder.path(), disk(), small()).unwrap_err();
     assert!(
         matches!(
             error,
             OpenError::NewerFormat {
-                found: 2,
-                supported: 1,
+                found: 3,
+                supported: 2,
                 ..
             }
         ),

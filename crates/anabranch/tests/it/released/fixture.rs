@@ -39,10 +39,14 @@ pub(super) struct Fixture {
 }
 
 impl Fixture {
+    /// Unpacks the release's directory.
     pub(super) fn unpack() -> Fixture {
+        Fixture::of(include_bytes!("../../released/format-1.tar.gz"))
+    }
+
+    pub(super) fn of(archive: &[u8]) -> Fixture {
         let directory = TempDir::new().unwrap();
-        let archive = include_bytes!("../../released/format-1.tar.gz");
-        tar::Archive::new(GzDecoder::new(&archive[..]))
+        tar::Archive::new(GzDecoder::new(archive))
             .unpack(directory.path())
             .unwrap();
         let expected = fs::read(directory.path().join("expected.json")).unwrap();

@@ -2,5 +2,6 @@
 //! its interface is still there. What the release wrote and listed is in `tests/released`.
 
 mod fixture;
+mod format_2;
 mod interface;
 mod stored_data;

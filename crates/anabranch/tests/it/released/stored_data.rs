@@ -92,9 +92,13 @@ fn everything_is_there_also_after_restarts() {
 
 #[test]
 fn split_groups_go_on_with_exactly_their_uncommitted_records() {
-    let fixture = Fixture::unpack();
+    assert_splits_go_on(&Fixture::unpack(), SPLIT_GROUPS);
+}
+
+/// Checks that each group gets exactly the records of its topic that it had not committed, in order per key.
+pub(super) fn assert_splits_go_on(fixture: &Fixture, groups: [(&str, &str); 2]) {
     let server = fixture.serve();
-    for (group, topic) in SPLIT_GROUPS {
+    for (group, topic) in groups {
         let uncommitted = uncommitted(&fixture.expected, group, topic);
         let offset = |record: &Value| record["offset"].as_u64().unwrap();
         assert!(
@@ -127,7 +131,7 @@ fn split_groups_go_on_with_exactly_their_uncommitted_records() {
     }
     drop(server);
     let server = fixture.serve();
-    for (group, topic) in SPLIT_GROUPS {
+    for (group, topic) in groups {
         let log_end = elements(&fixture.expected["records"][topic][0]).len();
         wait_for_committed_offset(&server, group, log_end as u64);
     }
@@ -275,7 +279,7 @@ fn assert_whole(server: &Server, expected: &Value) {
 }
 
 /// Asserts that two documents are equal, except that objects in `current` may have more fields.
-fn assert_contains(current: &Value, released: &Value, path: &str) {
+pub(super) fn assert_contains(current: &Value, released: &Value, path: &str) {
     match (current, released) {
         (Value::Object(current), Value::Object(released)) => {
             for (name, value) in released {
