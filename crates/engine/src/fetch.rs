@@ -150,6 +150,15 @@ impl Fetch {
         look.iter().flatten().any(|seen| seen.part != Part::Whole)
     }
 
+    /// Returns whether a slice was revoked between two looks. Its client cannot fetch the next one before this
+    /// request has its response.
+    pub fn has_lost_slice(before: &Look, now: &Look) -> bool {
+        before.iter().zip(now).any(|pair| {
+            matches!(pair, (Ok(before), Ok(now))
+                if matches!((&before.part, &now.part), (Part::Slice(_) | Part::Later(_), Part::Nothing)))
+        })
+    }
+
     /// Whether there is nothing to read, and no error to tell.
     pub fn finds_nothing(&self, look: &Look) -> bool {
         !look.is_empty() && self.pairs(look).all(is_at_end)
@@ -211,7 +220,9 @@ impl Fetch {
 
     /// Whether this is to be answered before its time is up. An error is answered at once, so that the client can act on it.
     pub fn is_enough(&self, reads: &Reads) -> bool {
+        let mut slices = reads.iter().flatten().filter_map(|read| read.of_slice.as_ref());
         reads.is_empty()
+            || slices.any(|slice| slice.is_enough(self.bytes_min))
             || reads.iter().any(Result::is_err)
             || size(reads) >= self.bytes_min.min(self.bytes_max.max(1))
     }

@@ -58,6 +58,15 @@ pub struct OfSlice {
     /// No record lies between `end` and here.
     scanned_to: Offset,
     stop: Stop,
+    log_bytes: usize,
+}
+
+impl OfSlice {
+    /// Returns whether the records need not wait for `fetch.min.bytes`: the broker has cut the response short, or
+    /// the partition has that many bytes, so that Kafka would respond too.
+    pub(crate) fn is_enough(&self, bytes_min: usize) -> bool {
+        !self.records.is_empty() && (self.stop != Stop::Exhausted || self.log_bytes >= bytes_min)
+    }
 }
 
 impl PartialEq for Part {
@@ -190,6 +199,7 @@ impl SliceSeen {
             end: read.end,
             scanned_to: read.scanned_to,
             stop: read.stop,
+            log_bytes: read.log_bytes,
         };
         Some(Ok(Read {
             batches: read.batches,

@@ -46,17 +46,25 @@ pub(crate) struct Done {
     pub(crate) permit: Option<Permit>,
 }
 
-/// Does it. At `deadline` it is answered with what there is.
-pub(crate) async fn run(broker: &Arc<Broker>, caller: Caller, fetch: Fetch, deadline: Instant) -> Done {
+/// Does it. At `deadline`, or when one of its slices is revoked, it is answered with what there is.
+pub(crate) async fn run(broker: &Arc<Broker>, caller: Caller, fetch: Fetch, mut deadline: Instant) -> Done {
     let fetch = Arc::new(fetch);
     let mut sender = Sender {
         caller,
         wait_ms: ms_until(deadline),
         arrived_ms: None,
     };
+    let mut before = Look::new();
     loop {
         let final_look = deadline <= Instant::now() || broker.shared.shutdown.phase() >= Phase::Draining;
         let (look, ticket) = look(broker, &fetch, &mut sender, None, final_look);
+        if !final_look && Fetch::has_lost_slice(&before, &look) {
+            deadline = Instant::now();
+            continue;
+        }
+        if Fetch::has_slices(&look) {
+            before.clone_from(&look);
+        }
         broker.slices_fetched(sender.caller.connection, &look, ms_until(deadline));
         let ticket = match ticket {
             Some(ticket) => ticket,

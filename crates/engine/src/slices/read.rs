@@ -68,6 +68,8 @@ pub struct SliceRead {
     pub scanned_to: Offset,
     /// Why it ends here.
     pub stop: Stop,
+    /// Bytes of the stored batches that were looked at, whichever slices their records are in.
+    pub log_bytes: usize,
     /// What it cost.
     pub cost: Cost,
 }
@@ -94,7 +96,11 @@ pub fn read_slice(
     };
     let mut cost = Cost::default();
     let mut answer = Answer::new(query, limits, end);
-    let (mut scanned_to, halt) = walk(source, cache, way, &mut cost, |batch| answer.visit(batch))?;
+    let mut log_bytes = 0;
+    let (mut scanned_to, halt) = walk(source, cache, way, &mut cost, |batch| {
+        log_bytes += batch.stored.len();
+        answer.visit(batch)
+    })?;
     if let Some(next) = answer.next {
         scanned_to = next;
     }
@@ -114,6 +120,7 @@ pub fn read_slice(
             Halt::Budget => Stop::Budget,
             Halt::NeedsDisk => Stop::NeedsDisk,
         },
+        log_bytes,
         cost,
     })
 }

@@ -22,5 +22,6 @@ mod peer;
 mod produce_fetch;
 mod promql;
 mod slice_bounds;
+mod slice_long_polls;
 mod upkeep;
 mod validation;

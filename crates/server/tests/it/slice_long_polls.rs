@@ -1,0 +1,53 @@
+//! How long a Fetch of a slice waits.
+
+use std::time::Duration;
+
+use crate::common::group::*;
+use crate::common::*;
+use crate::divided::{RECORDS, divided, wire};
+
+/// Longer than any test waits.
+const WAIT_MS: i32 = 600_000;
+
+#[tokio::test]
+async fn a_response_that_the_window_cuts_short_does_not_wait_for_min_bytes() {
+    let server = TestServer::start().await;
+    let members = divided(&server, LIBRDKAFKA).await;
+    let mut request = fetch("t", 0, members[0].1.to_wire(), WAIT_MS);
+    request.min_bytes = 500_000;
+    let mut reader = LIBRDKAFKA.connect(&server).await;
+    let response = soon(reader.call(12, &request)).await;
+    assert!(!values(&response.responses[0].partitions[0]).is_empty());
+}
+
+#[tokio::test]
+async fn min_bytes_counts_the_bytes_of_the_partition() {
+    let server = TestServer::start().await;
+    let members = divided(&server, LIBRDKAFKA).await;
+    let from = RECORDS - 500;
+    let whole = server.client().await.fetch("t", 0, from, 0).await;
+    let mut request = fetch("t", 0, wire(members[0].1.slice(), from), WAIT_MS);
+    request.min_bytes = i32::try_from(whole.records.unwrap().len()).unwrap();
+    let mut reader = LIBRDKAFKA.connect(&server).await;
+    let response = soon(reader.call(12, &request)).await;
+    assert!(!values(&response.responses[0].partitions[0]).is_empty());
+}
+
+#[tokio::test]
+async fn a_parked_fetch_ends_when_its_slice_is_revoked() {
+    let server = TestServer::start().await;
+    let [(mut member, at), _other] = divided(&server, LIBRDKAFKA).await;
+    let mut reader = LIBRDKAFKA.connect(&server).await;
+    let mut next = at.to_wire();
+    while let Some(last) = values(&reader.fetch("t", 0, next, 0).await).last() {
+        next = wire(at.slice(), last.parse::<i64>().unwrap() + 1);
+    }
+    let parked = reader.fetch("t", 0, next, WAIT_MS);
+    let revoke = async {
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        // An eager member revokes everything by joining again.
+        member.join().await;
+    };
+    let (found, ()) = soon(async { tokio::join!(parked, revoke) }).await;
+    assert_eq!((found.error_code, values(&found).len()), (0, 0));
+}
