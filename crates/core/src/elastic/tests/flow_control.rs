@@ -126,6 +126,17 @@ fn the_pace_of_a_new_group_is_measured_from_its_first_commit_on() {
 }
 
 #[test]
+fn a_fast_member_that_is_split_at_its_first_timed_commit_starts_at_its_own_speed() {
+    let mut world = World::uncommitted(&["a", "b"]);
+    let key = world.key();
+    world.bench.topics.ends.insert(key, 120_000);
+    world.live(6);
+    world.commit("a", SliceOffset::new(None, 50_000).unwrap());
+    world.live(2);
+    assert!(world.room("a") >= 50_000, "five seconds at 10,000 a second");
+}
+
+#[test]
 fn a_member_that_never_commits_is_woken_for_more() {
     let mut world = World::with_backlog(&["a", "b"], 100_000);
     world.live(8);
