@@ -164,7 +164,7 @@ impl Delivery {
             let set_aside = departure.and_then(|one| self.slow_records.member_left(now_ms, view.id, tp, one));
             if let Some(record) = set_aside {
                 // The member that was to get its slot has other work.
-                ownership.cancel_grants(view.id, tp, &[record.slot].into_iter().collect());
+                ownership.set_aside(view.id, tp, &[record.slot].into_iter().collect());
             }
         }
         self.activities.forget_member(view.id, member_id);

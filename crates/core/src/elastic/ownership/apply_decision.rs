@@ -121,6 +121,9 @@ impl Ownership {
         for one in moves {
             if matches!(one.how, How::Release | How::Grant | How::Divide | How::Regrant) {
                 self.grants.add(group.id, tp, &one.to, &one.slots);
+                if let Some(split) = self.splits.get_mut(group.id, tp) {
+                    split.set_aside = split.set_aside.difference(&one.slots);
+                }
                 sharers.entry(one.to.clone()).or_insert(Sharing::Holds);
             }
             let yields = |member_id: &String| (member_id.clone(), Sharing::Yields);

@@ -76,6 +76,8 @@ struct Split {
     floors: IdFloors,
     /// Whether the broker has revoked the partition for a move since its last reader left.
     was_revoked: bool,
+    /// The slots of slow records that no decision has given to a member yet.
+    set_aside: SlotSet,
 }
 
 impl Ownership {
@@ -103,8 +105,9 @@ impl Ownership {
         &mut self.siblings
     }
 
-    /// Cancels the pending grants of these slots, to whichever member.
-    pub(super) fn cancel_grants(&mut self, group: &str, tp: TopicPartition, slots: &SlotSet) {
+    /// Cancels the pending grants of a slow record's slot, which waits for a decision of its own.
+    pub(super) fn set_aside(&mut self, group: &str, tp: TopicPartition, slots: &SlotSet) {
+        self.split_mut(group, tp).set_aside.insert_all(slots);
         self.grants.cancel(group, tp, slots);
     }
 

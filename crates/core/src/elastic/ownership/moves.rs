@@ -218,6 +218,11 @@ impl Ownership {
         member_id: &str,
         epoch: i32,
     ) {
+        // The last member that works gets the slot of a slow record only if that was decided.
+        let pending = self.grants.of_member(group.id, tp, member_id);
+        let split = self.splits.get(group.id, tp).filter(|_| !pending.is_empty());
+        let withheld = split.map(|split| split.set_aside.difference(&pending));
+        let slots = SlotSet::all().difference(&withheld.unwrap_or_default());
         self.grants.cancel_partition(group.id, tp);
         let member = group.view().member(member_id);
         let unfit = member.and_then(|state| Some(state.member.eligibility().err()?.to_string()));
@@ -233,7 +238,7 @@ impl Ownership {
             return;
         }
         group.set_sharers(tp, [(member_id.to_owned(), Sharing::Holds)].into());
-        if let Some(why @ Refusal::NoId) = self.grant(group, tp, member_id, epoch, &SlotSet::all()) {
+        if let Some(why @ Refusal::NoId) = self.grant(group, tp, member_id, epoch, &slots) {
             self.end_split(group, tp, &why.to_string());
             group.set_sharers(tp, Sharers::new());
         }

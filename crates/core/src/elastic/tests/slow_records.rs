@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::moves::{World, moved, slot};
 use super::planning::{Uncounted, slot_of};
 use crate::cursor::SliceOffset;
-use crate::elastic::{Decision, Entry, MemberState, Outcome, Refusal};
+use crate::elastic::{Decision, Entry, Handover, MemberState, Outcome, Refusal};
 use crate::group::elastic::SliceFetch;
 use crate::ids::Offset;
 use crate::limits::{SLOW_SEARCH_MS, SLOW_SUSPECTS_MIN};
@@ -245,6 +245,19 @@ fn the_slot_of_a_slow_record_waits_for_a_member_that_has_no_other() {
     crew.slow = None;
     crew.run(1_000);
     assert_eq!(crew.world.bench.committed("t", 0), END);
+}
+
+#[test]
+fn the_revocation_of_the_last_member_does_not_bring_it_the_slot_of_a_slow_record() {
+    let mut crew = Crew::new();
+    crew.world.bench.topics.elastic.handover = Handover::Revoke;
+    crew.overrun();
+    crew.run(POLL_INTERVAL_MS);
+    crew.overrun();
+    crew.run(3_000);
+    let last = *crew.world.members.keys().next().unwrap();
+    let slots = crew.world.slots(last);
+    assert_eq!((slots.len(), slots.contains(slot(slot_of(SLOW)))), (4_095, false));
 }
 
 #[test]
