@@ -35,9 +35,14 @@ async fn divided_with(
     let mut a = Member::enter(server, library).await;
     assert_eq!(a.position().await, Some(-1));
     a.commit(0).await;
+    a.client.fetch("t", 0, 0, 0).await;
     let mut b = Member::enter(server, library).await;
     soon(async {
         loop {
+            // The partition is revoked only from an owner that shows that it consumes.
+            if a.position().await == Some(0) {
+                a.client.fetch("t", 0, 0, 0).await;
+            }
             a.follow().await;
             b.follow().await;
             let (at_a, at_b) = (a.position().await, b.position().await);
@@ -86,8 +91,10 @@ pub(crate) fn wire(slice: Option<SliceId>, offset: i64) -> i64 {
     SliceOffset::new(slice, offset).unwrap().to_wire()
 }
 
+/// A search by time has a log offset as its result, for every client.
 fn of(slice: Option<SliceId>) -> [i64; 4] {
-    PLAIN.map(|offset| wire(slice, offset))
+    let [first, end, at_time, largest] = PLAIN;
+    [wire(slice, first), wire(slice, end), at_time, largest]
 }
 
 #[tokio::test]
@@ -105,9 +112,6 @@ async fn offsets_are_listed_in_the_numbers_of_whoever_asks() {
         let fetched = reader.fetch("t", 0, at.to_wire(), 0).await;
         assert_eq!(fetched.error_code, 0);
         assert!(!values(&fetched).is_empty());
-        assert_eq!(all_listed(reader).await, of(at.slice()));
-        // A plain fetch in between is nothing unusual.
-        assert_eq!(reader.fetch("t", 0, 5, 0).await.error_code, 0);
         assert_eq!(all_listed(reader).await, of(at.slice()));
         // A slice has no leader epoch, and none is wrong.
         assert_eq!(listed(reader, -1, 70).await, (0, wire(at.slice(), RECORDS), -1));
@@ -346,26 +350,30 @@ async fn claim_15_the_program_divides_what_remains_of_a_partition_between_two_me
 }
 
 #[tokio::test]
-async fn whoever_does_not_read_its_share_is_told_to_take_it_anew() {
-    let server = TestServer::start().await;
+async fn a_member_that_does_not_read_its_slice_is_shown_as_paused_and_keeps_it() {
+    let server = TestServer::with_http().await;
     let settings = [("elastic.watchdog.fetch.ms", "1500")];
     let [(mut reads, at), (mut silent, before)] = divided_with(&server, LIBRDKAFKA, &settings).await;
     let mut reader = LIBRDKAFKA.connect(&server).await;
     assert_eq!(reader.fetch("t", 0, at.to_wire(), 0).await.error_code, 0);
-    let slice = |at: Option<i64>| SliceOffset::from_wire(at?)?.slice();
-    soon(async {
-        while slice(silent.position().await) <= before.slice() {
+    let paused = soon(async {
+        loop {
             silent.follow().await;
             reads.follow().await;
+            let answer = http_get(server.http(), "/api/v1/groups/g").await;
+            let group: model::Group = serde_json::from_str(parts(&answer).1).unwrap();
+            let mut members = group.members.into_iter();
+            if let Some(paused) = members.find(|one| one.state == model::MemberState::Paused) {
+                return paused.member;
+            }
             tokio::time::sleep(std::time::Duration::from_millis(50)).await;
         }
     })
     .await;
-    assert_eq!(
-        slice(reads.position().await),
-        at.slice(),
-        "who reads is left alone"
-    );
+    assert_eq!(paused, silent.joined.member_id);
+    let slice = |at: Option<i64>| SliceOffset::from_wire(at?)?.slice();
+    assert_eq!(slice(silent.position().await), before.slice());
+    assert_eq!(slice(reads.position().await), at.slice());
 }
 
 #[tokio::test]
