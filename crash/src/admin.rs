@@ -4,7 +4,9 @@ use crate::journal::Journal;
 use crate::{TOPICS, shared};
 use anyhow::{Context, Result};
 use rdkafka::ClientConfig;
-use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication, TopicResult};
+use rdkafka::admin::{
+    AdminClient, AdminOptions, AlterConfig, NewTopic, ResourceSpecifier, TopicReplication, TopicResult,
+};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::error::RDKafkaErrorCode;
 use std::future::Future;
@@ -30,6 +32,21 @@ pub(crate) fn create_topics(address: &str) -> Result<()> {
         topic = topic.set(key, value);
     }
     create(&admin, topic)?.map_err(refused)?;
+    Ok(())
+}
+
+/// Sets `elastic.handover` of the shared topic.
+pub(crate) fn set_handover(address: &str, handover: &str) -> Result<()> {
+    // The request replaces all settings of the topic.
+    let mut config =
+        AlterConfig::new(ResourceSpecifier::Topic(shared::TOPIC)).set("elastic.handover", handover);
+    for (key, value) in shared::SETTINGS {
+        config = config.set(key, value);
+    }
+    let options = AdminOptions::new().request_timeout(Some(Duration::from_secs(20)));
+    for result in wait(client(address)?.alter_configs(&[config], &options))? {
+        result.map_err(|(_, code)| anyhow::anyhow!("cannot set elastic.handover={handover}: {code}"))?;
+    }
     Ok(())
 }
 

@@ -92,7 +92,12 @@ fn run(args: &Args) -> Result<()> {
     while done < args.cycles {
         let load = Load::start(broker.address(), (&journal, &ledger), u64::from(done) + args.seed)?;
         let cycles = args.verify_every.min(args.cycles - done);
-        for _ in 0..cycles {
+        admin::set_handover(broker.address(), "revoke")?;
+        for cycle in 0..cycles {
+            // Half of the kills meet revocations, the others releases and fences.
+            if cycle == cycles.div_ceil(2) {
+                admin::set_handover(broker.address(), "seamless")?;
+            }
             let moment = killer::kill(&mut broker, &mut rng, &ledger)?;
             journal.killed(moment);
             restart_ms_max = restart_ms_max.max(broker.start()?);
