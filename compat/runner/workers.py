@@ -30,10 +30,13 @@ class Workers(Shown):
 
     Each works `record_us` on a record, `BATCH` records at a time, and commits behind each batch, all in the thread that polls:
     as the simplest application does it. Without `record_us` they are slow until `hurry` or `drain`, and quick from then on.
+    With `seamless` the topic has `elastic.handover=seamless`.
     """
 
-    def __init__(self, context, partitions=1, record_us=None, work=None, settings=None, client=None, **options):
-        topic = context.topic("shared", partitions, **(settings or {}))
+    def __init__(self, context, partitions=1, record_us=None, work=None, settings=None, client=None, seamless=False, **options):
+        handover = {"elastic_handover": "seamless"} if seamless else {}
+        topic = context.topic("shared", partitions, **handover, **(settings or {}))
+        self.seamless = seamless
         super().__init__(context, topic, context.name("group"))
         self.options = options
         self._pace, self._draining_us = context.file("pace"), record_us or DRAINING_US

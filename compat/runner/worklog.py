@@ -50,6 +50,8 @@ class WorkLog:
         self.deliveries, self.failures = [], []
         # When partitions were taken away, and when the last commit was answered.
         self.given_up, self.last_commit = [], None
+        # When the consumer was closed.
+        self.closed = None
         self._open = []
         self._at, self._rest = 0, b""
 
@@ -82,7 +84,9 @@ class WorkLog:
             self._open = []
         elif kind == "V":
             self.given_up.append(int(words[0]))
-        elif kind != "E":
+        elif kind == "E":
+            self.closed = int(words[0])
+        else:
             raise Failure(f"{self.path} has a line that is none of a work log: {line!r}")
 
     def _commit(self, moment, partition, position):

@@ -8,6 +8,7 @@ import unittest
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 
 from runner.errors import Failure
+from runner.handovers import check_callbacks
 from runner.worklog import LOG_BITS, Judge, WorkLog
 
 WRITTEN = {(0, 0): ("a", 0), (0, 1): ("b", 0), (0, 2): ("a", 1), (0, 3): (None, 0)}
@@ -36,6 +37,19 @@ class Worklogs(unittest.TestCase):
                 logs[-1].read()
         self.logs = logs
         return Judge(written, logs, expelled)
+
+    def test_a_key_changes_owner_only_between_callbacks(self):
+        first, second = "R 10 20 0 0 a:0\n", "R 30 40 0 2 a:1\n"
+        other = "R 5 8 0 1 b:0\n"
+        self.judge({"one": first + "V 25\n", "two": other + "V 27\n" + second})
+        self.assertEqual(check_callbacks(WRITTEN, self.logs), 1)
+        for word, texts in (
+            ("without a revocation", {"one": first, "two": second}),
+            ("without an assignment", {"one": first + "V 25\n", "two": other + second}),
+        ):
+            self.judge(texts)
+            with self.assertRaisesRegex(Failure, word):
+                check_callbacks(WRITTEN, self.logs)
 
     def fails(self, word, texts, **more):
         """The judge complains with this word."""

@@ -7,6 +7,7 @@ keeps the records in a queue, and between two polls carries out what requests as
 import base64
 import collections
 import json
+import queue
 import sys
 import threading
 import time
@@ -49,6 +50,9 @@ class Work:
         """Writes a line with the time."""
         self._log.write(" ".join([words[0], str(time.time_ns() // 1000), *map(str, words[1:])]) + "\n")
 
+    def finish(self):
+        """Waits until the records that it has taken are worked on."""
+
     def _record_us(self):
         with open(self._pace, encoding="ascii") as text:
             return int(text.read())
@@ -78,6 +82,27 @@ class Work:
             self.note("C", partition, offset)
 
 
+class QueuedWork(Work):
+    """An application that commits records when it has queued them for a worker thread, and drains the queue on revocation."""
+
+    def __init__(self, queued, **options):
+        super().__init__(**options)
+        self._queue = queue.Queue(queued)
+        threading.Thread(target=self._work_off, daemon=True).start()
+
+    def on(self, records, commit):
+        self._queue.put(records)
+        commit([(records[-1]["topic"], records[-1]["partition"], records[-1]["offset"] + 1, "")])
+
+    def finish(self):
+        self._queue.join()
+
+    def _work_off(self):
+        while True:
+            super().on(self._queue.get(), lambda offsets: None)
+            self._queue.task_done()
+
+
 class Member(threading.Thread):
     """A consumer. Libraries fill in `open`, `poll`, `assigned`, `shut` and the operations."""
 
@@ -95,7 +120,8 @@ class Member(threading.Thread):
         self._closing = False
         self.do_not_poll = threading.Event()
         # Set for a member that works by itself instead of keeping records for `take`.
-        self.work = Work(**options["work"]) if options.get("work") else None
+        work = options.get("work")
+        self.work = (QueuedWork if "queued" in work else Work)(**work) if work else None
         self.batch = self.work.batch if self.work else self.BATCH
 
     def open(self):
@@ -127,6 +153,7 @@ class Member(threading.Thread):
     def note_given_up(self):
         """Writes down that something was taken away."""
         if self.work:
+            self.work.finish()
             self.work.note("V")
 
     def drop(self, partitions=None):

@@ -24,27 +24,29 @@ def _family(context, variant):
     return PROTOCOLS[variant]
 
 
-def elastic(name, variants=("", "-cooperative", "-kip848"), short=("", "-cooperative", "-kip848"), few=True, **details):
+def elastic(name, variants=("", "-cooperative", "-kip848"), short=("", "-cooperative", "-kip848"), few=True, seamless=False, **details):
     """Declares a scenario for each way in which a library can be a member; `short` are those that every run has, with the clients
-    `few` if they are named."""
+    `few` if they are named. With `seamless` its members get that option, and its name says so."""
 
     def register(run):
         for variant in variants:
 
             def one(context, variant=variant):
-                run(context, **_family(context, variant))
+                run(context, **_family(context, variant), **({"seamless": True} if seamless else {}))
 
             how = {"": "classic, eager", "-cooperative": "classic, cooperative", "-kip848": "KIP-848"}[variant]
-            one.__doc__ = f"{run.__doc__.split(chr(10))[0]} ({how})"
-            scenario(f"elastic-{name}{variant}", needs=NEEDS[variant], short=variant in short and few, beyond_kafka=PLAIN, **details)(one)
+            handover = "-seamless" if seamless else ""
+            one.__doc__ = f"{run.__doc__.split(chr(10))[0]} ({how}{', seamless' if seamless else ''})"
+            scenario(f"elastic-{name}{handover}{variant}", needs=NEEDS[variant], short=variant in short and few, beyond_kafka=PLAIN, **details)(one)
         return run
 
     return register
 
 
+@elastic("split", variants=("-cooperative", "-kip848"), seamless=True)
 @elastic("split")
 def split(context, **options):
-    """A member joins while another works off a backlog in one partition; where that disturbs nobody, a third one, too: all work."""
+    """A member joins while another works off a backlog in one partition; where members are not eager, a third one, too: all work."""
     quiet = options.get("assignor") == "cooperative-sticky" or "protocol" in options
     crew = Workers(context, **options)
     crew.write(RECORDS)
@@ -58,7 +60,7 @@ def split(context, **options):
     crew.check()
     check(crew.decisions("split", done=True), "no split in the log of decisions")
     if quiet:
-        _undisturbed(crew)
+        (_undisturbed if crew.seamless else _only_those_involved)(crew)
     check(crew.done_by("second") > RECORDS // 10, f"the second member had only {crew.done_by('second')} records")
 
 
@@ -66,11 +68,20 @@ def _undisturbed(crew):
     """Nobody had to give anything up for the third member, nor later, unless a decision says so: who is done may take from a share of
     which most was handed out."""
     begun = crew.log_of("third").deliveries[0].begun
-    announced = [row for row in crew.decisions(done=True) if "gives it up once" in row["text"]]
+    announced = [row for row in crew.decisions(done=True) if "is revoked from its owner" in row["text"]]
     given_up = [(moment, log.member) for log in crew.logs for moment in log.given_up if log.first_in_slice and moment > log.first_in_slice]
     for_third = [member for moment, member in given_up if moment < begun]
     check(not for_third, lambda: f"{for_third} had to give up their shares for the third member: {crew.story()}")
     check(len(given_up) <= len(announced), lambda: f"given up {len(given_up)} times, decided {len(announced)}: {crew.story()}")
+
+
+def _only_those_involved(crew):
+    """One member at most had the partition revoked for the third, and later only the sources and receivers of steals."""
+    begun = crew.log_of("third").deliveries[0].begun
+    given_up = [moment for log in crew.logs for moment in log.given_up if log.first_in_slice and moment > log.first_in_slice]
+    check(sum(moment < begun for moment in given_up) <= 1, lambda: f"both were revoked for the third member: {crew.story()}")
+    involved = 1 + sum(1 + len(row["to"]) for row in crew.decisions("steal", done=True))
+    check(len(given_up) <= involved, lambda: f"revoked {len(given_up)} times, decided {involved}: {crew.story()}")
 
 
 def _two(context, **options):
@@ -85,6 +96,7 @@ def _two(context, **options):
     return crew, victim
 
 
+@elastic("grow", short=(), seamless=True)
 @elastic("grow", short=("",))
 def grow(context, **options):
     """One member, then three more at once: a cut in four; they leave one by one, and what they had flows to the others."""
@@ -131,6 +143,7 @@ def stream(context, **options):
     check(not lost, f"members could not read on: {lost[:3]}")
 
 
+@elastic("steal", variants=("",), few=("librdkafka", "kafkajs"), seamless=True)
 @elastic("steal", variants=("",), few=("librdkafka", "kafkajs"))
 def steal(context, **options):
     """One member is slow, the other quick: who is done with its share takes from the other's, and each key stays in order."""
@@ -201,6 +214,7 @@ def pause(context, **options):
     crew.check()
 
 
+@elastic("broker-kill", short=("",), own_broker=True, seamless=True)
 @elastic("broker-kill", short=("", "-kip848"), own_broker=True)
 def broker_kill(context, **options):
     """The broker is killed in the phases of a division, and comes back: what was committed stays so, each key in order."""
@@ -215,7 +229,7 @@ def broker_kill(context, **options):
     _kill(crew)
     crew.until_begun("second", seconds=FENCED_SECONDS)
     crew.spread(2)
-    # Two commits would open the fence, sooner than anybody can look and kill: so the owners stand still meanwhile.
+    # A heartbeat or two commits would end the move sooner than anybody can look and kill: so the owners stand still meanwhile.
     crew.until(SOON_SECONDS, "the owners stand still with records in hand", lambda: _stop_at_work(crew, owners))
     crew.join("third")
     moved = crew.until(FENCED_SECONDS, "slots are on their way", crew.under_way)[-1]

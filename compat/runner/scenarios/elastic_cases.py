@@ -169,7 +169,8 @@ def _described(crew):
 @scenario("elastic-writers", who=RAW, others=("librdkafka", "java-4.3"), beyond_kafka=PLAIN)
 def writers(context):
     """Two libraries write the same keys, each with its own hash: the broker's own divides, so that order holds for both."""
-    crew, names = several(context, 3, partitions=4, record_us=1000)
+    # One member more than partitions: a steal at the end of so short a backlog would not pay for its revocations.
+    crew, names = several(context, 5, partitions=4, record_us=1000)
     for name in ("librdkafka", "java-4.3"):
         driver = context.driver_of(named(name))
         records = [Record(b"-|%d" % number, b"k%d" % (number % 100)) for number in range(6000)]

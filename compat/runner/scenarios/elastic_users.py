@@ -62,8 +62,18 @@ STILL_MS_MAX = 500
 
 @scenario("elastic-flapping", needs=("shares", "cooperative"), short=False, beyond_kafka=PLAIN)
 def flapping(context):
+    """Four members work, a fifth comes and goes every three seconds: it costs the others little, and one revocation each way."""
+    _flapping(context, seamless=False)
+
+
+@scenario("elastic-flapping-seamless", needs=("shares", "cooperative"), short=False, beyond_kafka=PLAIN)
+def flapping_seamless(context):
     """Four members work, a fifth comes and goes every three seconds: it costs the others little, and they never stand still for it."""
-    crew = Workers(context, record_us=2000, assignor="cooperative-sticky")
+    _flapping(context, seamless=True)
+
+
+def _flapping(context, seamless):
+    crew = Workers(context, record_us=2000, assignor="cooperative-sticky", seamless=seamless)
     # So many that no share runs out during the visits: a member that is done waits for a reason of its own.
     crew.write(200_000)
     steady = [f"m{number}" for number in range(1, 5)]
@@ -91,10 +101,12 @@ def flapping(context):
     close = [late - early for early, late in zip(divisions, divisions[1:]) if late - early < COOLDOWN_MS]
     check(not close, f"divisions {close} ms after another")
     check(kept >= 0.7, f"{kept:.2f} of the speed was left")
+    revoked = sum(flapping[0] <= moment < flapping[1] for name in steady for moment in crew.log_of(name).given_up)
+    check(revoked <= 2 * visits, lambda: f"{revoked} revocations for {visits} visits: {crew.story()}")
     crew.drain(120)
     crew.check()
     # Last, and as something that is late: a machine that stood still is no fault.
-    if max(still.values()) > STILL_MS_MAX:
+    if seamless and max(still.values()) > STILL_MS_MAX:
         raise Late(f"steady members stood still for {still} ms")
 
 
@@ -110,9 +122,10 @@ SLOW = ("aiokafka", "librdkafka", "kafka-python-3")
 
 
 # In the consumer protocol librdkafka stays a member until the record is done, and its commit counts.
+@elastic("slow-record", variants=("", "-cooperative"), who=SLOW, short=(), settings=SESSION, seamless=True)
 @elastic("slow-record", variants=("", "-cooperative"), who=SLOW, short=(), settings=SESSION)
 def slow_record(context, **options):
-    """A record takes 8 s, the poll interval is 5: other keys are done within 15, it is named, and late commits have no effect."""
+    """A record takes 8 s, the poll interval is 5: other keys are done in time, it is named, and late commits have no effect."""
     work = {"slow_key": "slow", "slow_ms": 8000}
     crew = Workers(context, record_us=500, work=work, max_poll_ms=5000, session_ms=SESSION_MS, **options)
     crew.write(12_000, keys=200)
@@ -122,7 +135,8 @@ def slow_record(context, **options):
     at = len(crew.written) + 500
     crew.write(4_500, key_of=lambda number: "slow" if number == 500 else f"k{number % 200}")
     begun = now_us()
-    crew.until(15, "the other keys are done", lambda: set(crew.judge().missing()) <= {(0, at)})
+    # Under `revoke` a second member keeps the record's neighbours until its own poll interval is over.
+    crew.until(15 if crew.seamless else 20, "the other keys are done", lambda: set(crew.judge().missing()) <= {(0, at)})
     context.log(f"the other keys took {(now_us() - begun) / 1e6:.1f} s")
     crew.until(SOON_SECONDS, "all but that record is committed", lambda: crew.remaining() == 1)
     check(any(f"slow record at offset {at} " in row["text"] for row in crew.decisions()), lambda: f"it is not named: {crew.story()}")
@@ -138,10 +152,11 @@ def slow_record(context, **options):
     check(not crew.judge().missing(), "a record came to nobody")
 
 
-@scenario("elastic-slow-skipped", who=("librdkafka",), short=False, settings=SESSION, beyond_kafka=PLAIN)
-def slow_skipped(context):
+@elastic("slow-skipped", variants=("",), who=("librdkafka",), short=(), settings=SESSION, seamless=True)
+@elastic("slow-skipped", variants=("",), who=("librdkafka",), short=(), settings=SESSION)
+def slow_skipped(context, **options):
     """Two members do not come back from a record: the third is kept from it and does the rest, and an operator skips it."""
-    crew = Workers(context, record_us=500, work={"slow_key": "slow", "slow_ms": 600_000}, max_poll_ms=5000, session_ms=SESSION_MS)
+    crew = Workers(context, record_us=500, work={"slow_key": "slow", "slow_ms": 600_000}, max_poll_ms=5000, session_ms=SESSION_MS, **options)
     crew.write(12_000, keys=200)
     drivers = {name: context.spawn() for name in ("m1", "m2", "m3")}
     for name, driver in drivers.items():
