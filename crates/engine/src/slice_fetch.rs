@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use anabranch_core::cursor::{ReadPlan, Record, SliceOffset};
-use anabranch_core::group::elastic::{DeletedRecords, GapLimit};
+use anabranch_core::group::elastic::{DeletedRecords, GapLimit, Screening};
 use anabranch_core::group::{
     Caller, Connection, Effects, OffsetLookup, PartitionRequest, SliceFetch, SliceRead,
 };
@@ -246,7 +246,7 @@ impl<J: Journal> Engine<J> {
         fetch: &Fetch,
         (arrived_ms, until_ms): (u64, u64),
     ) -> (Look, Option<Outcome>) {
-        let (mut withheld, mut outcome, mut at) = (Vec::new(), None::<Outcome>, 0);
+        let (mut screened, mut outcome, mut at) = (Vec::new(), None::<Outcome>, 0);
         for wanted in &fetch.topics {
             let topic = self.node.find_topic(wanted.place.as_ref());
             let topic = topic.ok().map(|topic| (topic.id, topic.partitions()));
@@ -263,9 +263,9 @@ impl<J: Journal> Engine<J> {
                 };
                 let now = self.node.dated(now);
                 let (groups, topics) = self.node.groups_mut();
-                let (is_served, effects) = groups.screen_fetch(now, &topics, caller, request);
-                if !is_served {
-                    withheld.push(at - 1);
+                let (screening, effects) = groups.screen_fetch(now, &topics, caller, request);
+                if screening != Screening::Serve {
+                    screened.push((at - 1, request.key, screening));
                 }
                 if effects != Effects::default() {
                     let settled = self.settle(effects);
@@ -276,9 +276,17 @@ impl<J: Journal> Engine<J> {
             }
         }
         let mut look = fetch.look(&self.node);
-        for at in withheld {
-            if let Some(Ok(seen)) = look.get_mut(at) {
-                seen.part = Part::Nothing;
+        for (at, key, screening) in screened {
+            match (screening, &mut look[at]) {
+                (Screening::Withhold { shows_end }, Ok(seen)) => {
+                    (seen.part, seen.shows_end) = (Part::Nothing, shows_end);
+                }
+                (Screening::Redirect(to), Ok(seen)) => {
+                    if let Some(log) = self.node.log(seen.log) {
+                        look[at] = see_slice(&self.node, log, key, to);
+                    }
+                }
+                (Screening::Serve, _) | (_, Err(_)) => {}
             }
         }
         (look, outcome)

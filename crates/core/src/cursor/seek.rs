@@ -26,6 +26,7 @@ impl Step<'_> {
         self.divided()?;
         SliceOffset::new(None, kept.offset).ok_or(Refusal::NoPosition)?;
         self.make(Edit::Divide { kept });
+        self.make(Edit::SlotsByOffset);
         Ok(())
     }
 

@@ -82,5 +82,5 @@ pub mod elastic {
     };
     pub use crate::elastic::control::{CountWanted, Counts, NotSkipped, Order, Ordered};
     pub use crate::elastic::delivery::{DeletedRecords, GapLimit, SliceFetch, SliceRead, SliceRecall};
-    pub use crate::elastic::steering::{OffsetLookup, PartitionRequest};
+    pub use crate::elastic::steering::{OffsetLookup, PartitionRequest, Screening};
 }

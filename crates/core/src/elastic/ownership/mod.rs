@@ -150,6 +150,12 @@ impl Ownership {
         self.splits.get(group, tp).is_some_and(|split| split.was_revoked)
     }
 
+    /// Iterates over the groups in which that is so for some partition. A group may come several times.
+    pub(super) fn revoking_groups(&self) -> impl Iterator<Item = &str> {
+        let revoked = self.splits.iter().filter(|(_, _, split)| split.was_revoked);
+        revoked.map(|(group, _, _)| group)
+    }
+
     /// Runs cursor operations on a partition and records their changes. Returns `None` if the group has no cursor
     /// there.
     pub(super) fn edit_cursor<T>(

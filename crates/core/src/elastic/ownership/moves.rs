@@ -128,6 +128,30 @@ impl Ownership {
         }
     }
 
+    /// Turns an unsplit partition into one slice of its owner, without a revocation. Returns whether it did.
+    pub(in crate::elastic) fn make_whole_slice(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        tp: TopicPartition,
+        member_id: &str,
+    ) -> bool {
+        let view = group.view();
+        let epoch = view.member(member_id).map(|state| state.current.epoch);
+        let Some(epoch) = epoch.filter(|_| self.ids_left(view, tp, group.now().wall_ms) > 0) else {
+            return false;
+        };
+        if view.sharers(tp).is_none() {
+            group.set_sharers(tp, [(member_id.to_owned(), Sharing::Holds)].into());
+        }
+        if self.edit_cursor(group, tp, |edit| edit.divide().is_ok()) != Some(true) {
+            return false;
+        }
+        self.note_revocation(group.id, tp);
+        // Slots that are about to move keep their pending grants.
+        let granted = self.edit_cursor(group, tp, |edit| edit.grant(member_id, epoch, &SlotSet::all()));
+        granted.is_some_and(|granted| granted.is_ok())
+    }
+
     /// Ends all splits of a group, each at the lowest offset that a member may still need. Records may be
     /// delivered again. `why` goes into the broker's log.
     pub(in crate::elastic) fn end_splits(&mut self, group: &mut GroupEdit<'_, '_>, why: &str) {

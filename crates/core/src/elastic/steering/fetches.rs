@@ -11,6 +11,7 @@
 //! Else client id, address and software may match a member that has not fetched its new slice yet. Such a request
 //! is withheld until the member does fetch its slice, which clears the sender, or for [`STRAY_FETCH_MS`].
 
+use super::bystanders::Bystander;
 use super::readers::{Holder, PartitionRequest};
 use super::{Steering, name_of};
 use crate::cursor::{Chain, ChainState, Plain, SliceId, SliceIds, SliceOffset};
@@ -22,6 +23,20 @@ use crate::group::{Caller, Connection};
 use crate::ids::Offset;
 use crate::limits::STRAY_FETCH_MS;
 
+/// How to respond to one partition of a Fetch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Screening {
+    /// Read at the requested offset.
+    Serve,
+    /// Read at this offset instead.
+    Redirect(SliceOffset),
+    /// Respond without records.
+    Withhold {
+        /// Whether the high watermark must be the requested offset, because the client can take no other.
+        shows_end: bool,
+    },
+}
+
 /// What is to be done about one partition of a Fetch.
 #[derive(Debug)]
 pub(crate) enum Screened {
@@ -30,6 +45,10 @@ pub(crate) enum Screened {
     Withhold,
     /// Call [`Steering::follow`] in the member's group, and screen the request again.
     Steer(Steer),
+    /// Call [`Steering::keep_unread`] in the member's group, and screen the request again.
+    Bystander(Bystander),
+    /// Read at this offset instead.
+    Redirect(SliceOffset),
 }
 
 /// A member that has left its position.
@@ -82,7 +101,17 @@ impl Steering {
         let is_new = before != Some(request);
         let went_to_start = watched.start == Some(request.offset)
             && before.is_some_and(|before| before.offset > request.offset);
+        if watched.end != Some(request.offset) {
+            (watched.end, watched.bystander) = (None, None);
+        }
+        let is_at_listed_end = watched.end.is_some();
         self.readers.fetched(connection, request.arrived_ms);
+        if is_at_listed_end
+            && let Some(screened) =
+                self.screen_bystander(model, (clients, ownership), connection, request, log.0)
+        {
+            return screened;
+        }
         if model.slice_ids(tp).is_none() {
             return Screened::Serve;
         }

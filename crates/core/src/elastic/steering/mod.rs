@@ -7,9 +7,11 @@
 //! - `progress`: what each member was told and has committed.
 //! - `revocation`: whether a partition may be revoked from a member now.
 //! - `fetches`: a Fetch outside the member's slice. `commits`: a commit outside it, or back in it.
+//! - `bystanders`: a seek to the end in the other partitions of an eager member.
 //!
 //! All state is volatile and bounded.
 
+mod bystanders;
 mod commits;
 mod fetches;
 mod progress;
@@ -18,6 +20,7 @@ mod revocation;
 
 pub(super) use commits::Verdict;
 pub(crate) use fetches::Screened;
+pub use fetches::Screening;
 pub use readers::{OffsetLookup, PartitionRequest};
 
 use super::clients::Clients;

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::bystanders::Bystander;
 use crate::cursor::SliceId;
 use crate::elastic::clients::Clients;
 use crate::group::model::TopicPartition;
@@ -66,6 +67,10 @@ pub(super) struct Watched {
     pub(super) start: Option<Offset>,
     /// The log end when it, or a time, was looked up for the only time so far.
     pub(super) noted_end: Option<Offset>,
+    /// The latest offset that was looked up, until a Fetch asks for another one.
+    pub(super) end: Option<Offset>,
+    /// The member whose slice is served to a Fetch at `end`.
+    pub(super) bystander: Option<Bystander>,
     has_listed_end: bool,
     pub(super) has_listed_time: bool,
 }
@@ -86,6 +91,7 @@ impl Watched {
             OffsetLookup::End(end) => {
                 self.noted_end = (!self.has_listed_end).then_some(end);
                 self.has_listed_end = true;
+                (self.end, self.bystander) = (Some(end), None);
             }
             OffsetLookup::Time(end) => {
                 self.noted_end = (!self.has_listed_time).then_some(end);
@@ -146,6 +152,17 @@ impl Readers {
         self.connections
             .get(&connection)
             .is_some_and(|reader| reader.is_like(member))
+    }
+
+    /// Returns whether a connection has fetched a slice of a member, in any partition.
+    pub(super) fn is_of(&self, connection: Connection, group: &str, member_id: &str) -> bool {
+        let partitions = self
+            .connections
+            .get(&connection)
+            .into_iter()
+            .flat_map(|reader| reader.partitions.values());
+        let mut holders = partitions.filter_map(|watched| watched.holder.as_ref());
+        holders.any(|holder| holder.group == group && holder.member_id == member_id)
     }
 
     /// Iterates over the connections that may be a member's and have asked for a partition.

@@ -1,5 +1,6 @@
 //! Tests of elastic groups, through the coordinator.
 
+mod bystanders;
 mod claims;
 mod client_fixture;
 mod client_profile;

@@ -5,13 +5,14 @@ use anabranch_wire::ErrorCode;
 use super::moves::{World, moved};
 use crate::cursor::SliceOffset;
 use crate::elastic::{Entry, Mode};
+use crate::group::elastic::Screening;
 use crate::group::model::TopicPartition;
 use crate::group::tests::fixture::Bench;
 use crate::group::{Caller, Connection, OffsetLookup, PartitionRequest, SliceFetch};
 use crate::ids::Offset;
 
 /// The connection on which a member fetches. All members have one client id and address.
-fn fetcher(member: &str) -> Caller {
+pub(super) fn fetcher(member: &str) -> Caller {
     let caller = Bench::caller_of(member);
     Caller {
         connection: Connection(caller.connection.0.wrapping_add(1 << 40)),
@@ -19,8 +20,8 @@ fn fetcher(member: &str) -> Caller {
     }
 }
 
-/// Sends a Fetch. Returns whether it is served.
-fn fetch_at(bench: &mut Bench, member: &str, key: TopicPartition, offset: Offset) -> bool {
+/// Sends a Fetch.
+pub(super) fn fetch_at(bench: &mut Bench, member: &str, key: TopicPartition, offset: Offset) -> Screening {
     let request = PartitionRequest {
         key,
         offset,
@@ -28,9 +29,9 @@ fn fetch_at(bench: &mut Bench, member: &str, key: TopicPartition, offset: Offset
         until_ms: bench.now.mono_ms + 500,
     };
     let coordinator = &mut bench.coordinator;
-    let (is_served, effects) = coordinator.screen_fetch(bench.now, &bench.topics, &fetcher(member), request);
+    let (screening, effects) = coordinator.screen_fetch(bench.now, &bench.topics, &fetcher(member), request);
     bench.take(effects);
-    is_served
+    screening
 }
 
 /// Each member that has not paused fetches its partitions at their committed positions.
@@ -65,7 +66,7 @@ impl World {
 
     fn fetch_at(&mut self, member: &str, offset: Offset) -> bool {
         let key = self.key();
-        fetch_at(&mut self.bench, member, key, offset)
+        fetch_at(&mut self.bench, member, key, offset) == Screening::Serve
     }
 
     fn look_up(&mut self, member: &str, lookup: OffsetLookup) {
