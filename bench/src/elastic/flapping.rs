@@ -200,6 +200,7 @@ impl World {
                     ids_left: 100_000,
                     quiet_since_ms: None,
                     awaits_yield: false,
+                    excluded: None,
                 },
             )]),
         };

@@ -37,7 +37,7 @@ impl Story {
                 format!("{group}: refused, {:?}, about {owner:?}", refusal.why_not)
             }),
             GroupChange::Shared { .. } | GroupChange::NeverSplit { .. } => {
-                self.add(step, None, || format!("{change:?}"))
+                self.add(step, None, || format!("{change:?}"));
             }
             _ => {}
         }

@@ -3,6 +3,8 @@
 //! A revocation that Kafka would not have made must not change what the application does. It would cancel a
 //! `pause()`, repeat a seek, and change the offsets that a job compares with an end offset.
 
+use std::collections::BTreeMap;
+
 use super::Steering;
 use crate::elastic::clients::Clients;
 use crate::elastic::ownership::Ownership;
@@ -72,6 +74,7 @@ impl Steering {
             now_ms: snapshot.now.mono_ms,
             fresh_ms: CONSUMING_SIGN_MS.saturating_add(snapshot.settings.interval_ms / 2),
         };
+        let mut is_end_noted = BTreeMap::new();
         for state in group.members() {
             let member = &state.member;
             let held: Vec<(TopicPartition, Signs)> = state::partitions_of(&state.current.assigned)
@@ -99,7 +102,12 @@ impl Steering {
                     () if steers_one || sources.steers(member, *tp) => STEERS,
                     () if !sources.is_consuming(member, *tp, signs) => MAY_HAVE_PAUSED,
                     () if revokes_all && paused_one => PAUSED_OTHER,
-                    () if sources.is_end_noted(*tp) => NOTED_END,
+                    () if *is_end_noted
+                        .entry(*tp)
+                        .or_insert_with(|| sources.is_end_noted(*tp)) =>
+                    {
+                        NOTED_END
+                    }
                     () => continue,
                 };
                 let key = (member.member_id.clone(), tp.0, tp.1);
