@@ -201,21 +201,28 @@ func (m *segmentioMember) live(generation *kafka.Generation) {
 	m.generation = generation
 	m.mutex.Unlock()
 	m.store.give(claims)
+	var readers sync.WaitGroup
+	for _, partitions := range claims {
+		readers.Add(len(partitions))
+	}
 	generation.Start(func(ctx context.Context) {
 		<-ctx.Done()
-		if len(claims) > 0 {
-			m.options.Work.note("V")
-		}
 		m.mutex.Lock()
 		if m.generation == generation {
 			m.generation = nil
 		}
 		m.mutex.Unlock()
 		m.store.revoke(claims)
+		// The partitions are revoked once the batches in work have ended.
+		readers.Wait()
+		if len(claims) > 0 {
+			m.options.Work.note("V")
+		}
 	})
 	for topic, list := range generation.Assignments {
 		for _, p := range list {
 			generation.Start(func(ctx context.Context) {
+				defer readers.Done()
 				if m.options.Work != nil {
 					m.workOn(ctx, generation, topic, p.ID, p.Offset)
 				} else {

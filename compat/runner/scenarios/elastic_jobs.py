@@ -10,6 +10,8 @@ from .elastic_cases import RAW, several
 from .registry import check, scenario
 
 ONE_AT_A_TIME = {"batch": 1}
+# A stalled member stays in its group.
+PATIENT = {"group.consumer.session.timeout.ms": "30000"}
 
 
 @scenario("elastic-slow-jobs", who=RAW, others=("librdkafka",), beyond_kafka=PLAIN)
@@ -41,7 +43,9 @@ def trickle(context: Context) -> None:
 
 
 @elastic("stalled", variants=("-cooperative",), who=("librdkafka",), short=(), seamless=True)
-@elastic("stalled", variants=("-cooperative", "-kip848"), who=("librdkafka",), short=("-kip848",))
+@elastic(
+    "stalled", variants=("-cooperative", "-kip848"), who=("librdkafka",), short=("-kip848",), settings=PATIENT
+)
 def stalled(context: Context, **options: Any) -> None:
     """The member with the most records stalls as a newcomer joins: another member serves the newcomer."""
     crew = Workers(context, session_ms=30_000, **options)
