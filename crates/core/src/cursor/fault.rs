@@ -137,5 +137,17 @@ faults! {
         IdleMembersIgnored,
         /// The planner takes members that have read all they hold for busy.
         DrainedMembersIgnored,
+        /// Co-partitioned topics are split each by itself.
+        SiblingsIgnored,
+        /// A grant takes the smallest free id, also one below those that the member has had.
+        IdBelowFloor,
+        /// A merged partition goes back to log offsets while members that have read its slices are alive.
+        UnsplitUnderReaders,
+        /// The planner revokes a partition from a member that may have paused it.
+        PauseIgnored,
+        /// A seek to the end after an assignment that the broker caused skips records.
+        SkipNotUndone,
+        /// A Fetch of a log offset is served to the holder of a slice.
+        StrayFetchServed,
     }
 }

@@ -184,7 +184,7 @@ impl Hooks for Elastic {
             let Some(topic) = find(group.topics(), topic) else {
                 continue;
             };
-            if let Some(member_id) = asker.member().map(|state| &state.member.member_id) {
+            if let Some(member_id) = asker.likely_member_id() {
                 for fetched in partitions.iter() {
                     let tp = (topic.id, fetched.partition);
                     if !view.is_split(tp) && self.clients.has_not_asked(view.id, member_id, tp) {
@@ -217,7 +217,7 @@ impl Hooks for Elastic {
                 }
             }
         }
-        if let Some(member_id) = asker.member().map(|state| state.member.member_id.clone()) {
+        if let Some(member_id) = asker.likely_member_id().map(str::to_owned) {
             self.clients.offsets_fetched(group, &member_id, request);
         }
     }

@@ -42,6 +42,7 @@ pub enum Asker<'a> {
 pub struct Lookalike<'a> {
     member: &'a Member,
     pending: Pending<'a>,
+    is_connected: bool,
 }
 
 /// Who asks for one partition.
@@ -83,6 +84,7 @@ impl Clients {
             .map(|member| Lookalike {
                 member,
                 pending: self.pending_fetches.of_member(group.id, &member.member_id),
+                is_connected: self.is_connected(group.id, &member.member_id),
             });
         Asker::Unbound(lookalikes.collect())
     }
@@ -103,6 +105,19 @@ impl<'a> Asker<'a> {
                     Identity::NotYet(one.member.recognised().habits().not_yet)
                 }),
         }
+    }
+
+    /// Returns the id of the member, or of the only lookalike if that has lost its connection. Such a member asks on
+    /// one that it is not bound to yet, and does not ask again.
+    pub(in crate::elastic) fn likely_member_id(&self) -> Option<&'a str> {
+        let member = match self {
+            Self::Unbound(lookalikes) => match &lookalikes[..] {
+                [one] if !one.is_connected => one.member,
+                _ => return None,
+            },
+            _ => &self.member()?.member,
+        };
+        Some(&member.member_id)
     }
 
     /// The member, if there is no doubt.

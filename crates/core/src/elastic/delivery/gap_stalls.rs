@@ -107,6 +107,8 @@ struct Waiting {
     member_id: String,
     /// The offset at which its commits stand, if a gap follows.
     gap: Option<Offset>,
+    /// That offset is from before a restart of the broker, which has forgotten the gaps that members had crossed.
+    is_recovered: bool,
     for_ms: u64,
     interval_ms: u64,
     watchdog_ms: u64,
@@ -114,6 +116,7 @@ struct Waiting {
 
 impl Waiting {
     fn is_stalled(&self, limit_ms: u64) -> bool {
+        let limit_ms = limit_ms.max(if self.is_recovered { self.watchdog_ms } else { 0 });
         self.gap.is_some() && self.for_ms >= limit_ms.max(self.interval_ms.saturating_mul(3))
     }
 }
@@ -280,14 +283,10 @@ impl Delivery {
         ownership: &mut Ownership,
     ) -> Rebalance {
         let (view, now_ms) = (group.view(), group.now().mono_ms);
-        let Some(gaps) = self
-            .gaps
-            .groups
-            .get_mut(view.id)
-            .filter(|_| view.never_split().is_none())
-        else {
+        if view.never_split().is_some() || !ownership.has_splits(view.id) {
             return Rebalance::NotNeeded;
-        };
+        }
+        let gaps = self.gaps.groups.entry(view.id.to_owned()).or_default();
         gaps.members
             .retain(|member_id, _| view.member(member_id).is_some());
         gaps.chains.retain(|(tp, name), _| {
@@ -312,13 +311,16 @@ impl Delivery {
                     waiting_since_ms: now_ms,
                     ..ChainGaps::default()
                 });
+                let recovered = Some(chain.position()).filter(|at| at.offset > chain.front().start);
                 let gap = state
                     .committed
+                    .or(recovered)
                     .filter(|committed| *committed < first && has_gaps(chain));
                 let one = Waiting {
                     tp,
                     member_id: chain.member().to_owned(),
                     gap: gap.map(|committed| committed.offset),
+                    is_recovered: state.committed.is_none(),
                     for_ms: now_ms.saturating_sub(state.waiting_since_ms),
                     interval_ms: pace.commit_interval_ms(),
                     watchdog_ms: group.topics().elastic(view.id, tp.0).watchdog_commit_ms,

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use super::Ownership;
-use crate::cursor::{Divided, SliceId, SliceIds};
+use crate::cursor::{Divided, Fault, SliceId, SliceIds};
 use crate::elastic::Mode;
 use crate::elastic::clients::check_stateless;
 use crate::group::Topics;
@@ -82,6 +82,7 @@ impl Ownership {
     ) -> bool {
         let split = self.splits.get(group.id, tp);
         split.is_none_or(|split| split.floors.is_empty())
+            || self.is_planted(Fault::UnsplitUnderReaders)
             || self.siblings.of(group.id, tp).into_iter().any(|(topic, _)| {
                 topics.elastic_mode(group.id, topic) != Mode::Slices
                     || topics.excluded_from_division(topic).is_some()

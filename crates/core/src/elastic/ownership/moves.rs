@@ -280,7 +280,8 @@ impl Ownership {
         let floor = self
             .splits
             .get(group.id, tp)
-            .and_then(|split| split.floors.of(member_id));
+            .and_then(|split| split.floors.of(member_id))
+            .filter(|_| !self.is_planted(Fault::IdBelowFloor));
         match self.edit_cursor(group, tp, |edit| edit.grant_above(member_id, epoch, slots, floor))? {
             Ok(id) => {
                 self.grants.cancel(group.id, tp, slots);

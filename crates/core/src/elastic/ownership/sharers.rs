@@ -15,7 +15,7 @@
 //! returns the partition to the assignor.
 
 use super::Ownership;
-use crate::cursor::Cursor;
+use crate::cursor::{Cursor, Fault};
 use crate::elastic::Handover;
 use crate::group::assign::{self, Plan, Problem};
 use crate::group::hooks::Rebalance;
@@ -34,6 +34,9 @@ impl Ownership {
         drop_unsubscribed(group, problem);
         let subscriptions = problem.members.iter().map(|(id, member)| (id, &member.topics));
         self.siblings.update(group.view(), group.topics(), subscriptions);
+        if self.is_planted(Fault::SiblingsIgnored) {
+            self.siblings.forget_group(group.id);
+        }
         // This is the new epoch that a consolidation asks for.
         let _ = self.align_siblings(group);
         let group = group.view();

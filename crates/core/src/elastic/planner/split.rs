@@ -236,7 +236,8 @@ pub(super) fn obstacle(candidate: &Candidate) -> Option<WhyNot> {
     if facts.in_transit {
         return Some(WhyNot::InTransit);
     }
-    if candidate.rules.handover == Handover::Revoke {
+    let is_slow_to_prove = candidate.handed_out > 0 && fence_ms(candidate) > candidate.rules.fence_timeout_ms;
+    if candidate.rules.handover == Handover::Revoke || (is_slow_to_prove && !facts.blind) {
         // A revocation ends the whole chain, so it does not matter what the chain's commits can prove.
         return hot_key(candidate)
             .or_else(|| commits(candidate))

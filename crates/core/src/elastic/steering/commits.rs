@@ -43,7 +43,16 @@ impl Steering {
         }
         let progress = self.progress.get_or_default(group.id, tp, member_id);
         let before = progress.committed.replace(commit.offset);
-        if before < Some(commit.offset) {
+        // Of commits before a restart of the broker, only the position is known.
+        let position = || {
+            let positions = ownership.positions(group.view());
+            let in_slice = positions.slice_position(tp, member_id).map(SliceOffset::to_wire);
+            in_slice.or_else(|| positions.lowest(tp))
+        };
+        let last = before.or_else(position);
+        let highest = progress.highest.max(last);
+        progress.highest = highest;
+        if last < Some(commit.offset) {
             progress.advanced_ms = Some(group.now().mono_ms);
         }
         if !group.view().is_split(tp) {
@@ -52,7 +61,7 @@ impl Steering {
         match at.and_then(|at| Some((at.slice()?, at))) {
             Some((slice, at)) => {
                 progress.owned_whole = false;
-                let goes_back = before > Some(commit.offset);
+                let goes_back = highest > Some(commit.offset) && before != Some(commit.offset);
                 self.commit_in_slice(group, ownership, member_id, tp, (slice, at, goes_back), commit)
             }
             None if commit.offset < 0 => {
@@ -155,6 +164,8 @@ impl Steering {
             commit_ms: commit.commit_ms,
             expires_ms: commit.expires_ms,
         };
+        // The broker moves a position over deleted records, and a late commit must not undo that.
+        let offset = offset.max(log_start);
         let to = Position { slice, offset };
         if goes_back && ownership.edit_cursor(group, tp, |edit| edit.rewind(name, to, note())) == Some(Ok(()))
         {

@@ -14,7 +14,7 @@
 use super::bystanders::Bystander;
 use super::readers::{Holder, PartitionRequest};
 use super::{Steering, name_of};
-use crate::cursor::{Chain, ChainState, Plain, SliceId, SliceIds, SliceOffset};
+use crate::cursor::{Chain, ChainState, Fault, Plain, SliceId, SliceIds, SliceOffset};
 use crate::elastic::clients::Clients;
 use crate::elastic::ownership::Ownership;
 use crate::group::hooks::Rebalance;
@@ -105,6 +105,12 @@ impl Steering {
             (watched.end, watched.bystander) = (None, None);
         }
         let is_at_listed_end = watched.end.is_some();
+        // After a reset forward to the log start, some clients fetch there twice. That is no seek.
+        if watched.start == Some(request.offset)
+            && before.is_some_and(|before| before.offset < request.offset)
+        {
+            watched.start = None;
+        }
         self.readers.fetched(connection, request.arrived_ms);
         if is_at_listed_end
             && let Some(screened) =
@@ -313,6 +319,7 @@ pub(super) fn skips(
     at.slice() == Some(position.slice)
         && (log_start..at.offset()).contains(&position.offset)
         && ownership.was_revoked(group, tp)
+        && !ownership.is_planted(Fault::SkipNotUndone)
 }
 
 /// Makes a member read the records that it has moved past after an assignment.

@@ -20,6 +20,8 @@ pub(super) struct Progresses {
 pub(super) struct Progress {
     /// Its latest commit, as it was sent.
     pub(super) committed: Option<Offset>,
+    /// Its highest commit before that one.
+    pub(super) highest: Option<Offset>,
     /// When it last committed a higher offset than before.
     pub(super) advanced_ms: Option<u64>,
     /// The committed offset that it was told to start from, until some client fetches there.

@@ -3,12 +3,13 @@
 //! A revocation that Kafka would not have made must not change what the application does. It would cancel a
 //! `pause()`, repeat a seek, and change the offsets that a job compares with an end offset.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Steering;
+use crate::cursor::Fault;
 use crate::elastic::clients::Clients;
 use crate::elastic::ownership::Ownership;
-use crate::elastic::{MemberState, Snapshot};
+use crate::elastic::{Handover, MemberState, MemberView, Reading, Snapshot};
 use crate::group::model::{GroupView, TopicPartition};
 use crate::group::state::{self, Member};
 use crate::limits::CONSUMING_SIGN_MS;
@@ -51,19 +52,16 @@ struct Sources<'a> {
 }
 
 impl Steering {
-    /// Adds to a snapshot which partitions must not be revoked, and which members without work have paused.
+    /// Adds to a snapshot which partitions must not be revoked, and which members must get no slots because they may have paused.
     pub(crate) fn annotate(
         &self,
         group: GroupView<'_>,
         (clients, ownership): (&Clients, &Ownership),
         snapshot: &mut Snapshot,
     ) {
-        // Without a member that needs work the planner moves nothing between living members.
-        if !snapshot
-            .members
-            .values()
-            .any(crate::elastic::MemberView::is_needy)
-        {
+        // Without a member that needs work, or slots that need an owner, the planner revokes nothing.
+        let unowned = with_unowned_slots(snapshot);
+        if unowned.is_empty() && !snapshot.members.values().any(MemberView::is_needy) {
             return;
         }
         let sources = Sources {
@@ -84,6 +82,15 @@ impl Steering {
             if let Some(view) = snapshot.members.get_mut(&member.member_id)
                 && view.state == MemberState::Drained
                 && held.iter().any(|(_, signs)| has_paused(signs))
+            {
+                view.state = MemberState::Paused;
+            }
+            let is_silent = |(tp, signs): &(TopicPartition, Signs)| {
+                unowned.contains(tp) && !sources.is_consuming(member, *tp, signs)
+            };
+            if let Some(view) = snapshot.members.get_mut(&member.member_id)
+                && view.takes()
+                && held.iter().any(is_silent)
             {
                 view.state = MemberState::Paused;
             }
@@ -115,6 +122,22 @@ impl Steering {
             }
         }
     }
+}
+
+/// Returns the partitions with slots that a holder could get only by a revocation, and that no member is to get yet.
+fn with_unowned_slots(snapshot: &Snapshot) -> BTreeSet<TopicPartition> {
+    let mut found = BTreeSet::new();
+    let topics = snapshot.topics.iter();
+    for (topic, view) in topics.filter(|(_, view)| view.settings.handover == Handover::Revoke) {
+        for (partition, state) in &view.partitions {
+            if let Reading::Divided(split) = &state.reading
+                && split.loose.iter().any(|loose| loose.promised.is_none())
+            {
+                found.insert((*topic, *partition));
+            }
+        }
+    }
+    found
 }
 
 impl Sources<'_> {
@@ -157,6 +180,9 @@ impl Sources<'_> {
 
     /// Returns whether a member fetches a partition, or still works through what it has fetched.
     fn is_consuming(self, member: &Member, tp: TopicPartition, signs: &Signs) -> bool {
+        if self.ownership.is_planted(Fault::PauseIgnored) {
+            return true;
+        }
         let progress = self.steering.progress.get(self.group.id, tp, &member.member_id);
         let advanced_ms = progress.and_then(|progress| progress.advanced_ms);
         let has_advanced =

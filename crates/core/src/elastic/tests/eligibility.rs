@@ -187,6 +187,16 @@ fn a_member_that_never_asks_where_to_begin_is_not_divided() {
     assert_eq!(room.state(&id).eligibility(), Ok(()));
 }
 
+#[test]
+fn a_member_that_asks_on_a_new_connection_has_asked() {
+    let mut room = Room::new();
+    let client = Client::new("librdkafka 2.16.0", "app", 10);
+    let id = room.enter(&client.on(0), range());
+    room.bench.coordinator.connection_closed(client.on(0).connection);
+    room.fetch(&client.on(1), None, &[0]);
+    assert_eq!(room.state(&id).eligibility(), Ok(()));
+}
+
 /// It cannot have asked yet, and is the one that a share is cut for.
 #[test]
 fn a_member_without_partitions_may_get_a_share() {

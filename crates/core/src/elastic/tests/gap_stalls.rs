@@ -68,6 +68,21 @@ fn mark(world: &World) -> Option<String> {
 }
 
 #[test]
+fn a_stall_that_began_before_a_restart_is_noticed() {
+    let (mut world, mut readers) = split(100);
+    for reader in &mut readers {
+        reader.fetch(&mut world, 500);
+        reader.commit(&mut world, 1, 10);
+    }
+    world.restart();
+    world.recall(&[(100, 5), (101, 4_000), (102, 5), (103, 4_000)]);
+    world.live(55);
+    assert_eq!(mark(&world), None, "the members may have crossed many gaps");
+    world.live(10);
+    assert!(mark(&world).is_some() && world.is_plain());
+}
+
+#[test]
 fn a_group_that_stops_at_the_first_gap_is_named_and_goes_on_unsplit() {
     let (mut world, mut readers) = split(100);
     for reader in &mut readers {

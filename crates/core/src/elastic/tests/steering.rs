@@ -310,6 +310,69 @@ fn a_lower_commit_in_the_slice_counts() {
 }
 
 #[test]
+fn a_lower_commit_counts_when_it_is_the_first_after_a_restart() {
+    let mut world = at_work();
+    let lower = moved(world.position("a"), 120);
+    world.restart();
+    world.commit("a", lower);
+    assert_eq!(world.position("a"), lower);
+}
+
+#[test]
+fn a_repeated_commit_after_a_restart_is_no_sign_that_a_pause_has_ended() {
+    let mut world = World::revoking(&["a", "b"], 100);
+    world.live(1);
+    world.paused.push("a");
+    world.restart();
+    let key = world.key();
+    world.bench.topics.ends.insert(key, 20_000);
+    for _ in 0..3 {
+        world.commit("a", log_offset(100));
+        world.live(1);
+    }
+    assert!(world.is_plain() && world.last_refusal().contains("may have paused"));
+}
+
+#[test]
+fn a_paused_holder_gets_the_slots_of_a_member_that_left_only_when_it_fetches_again() {
+    let mut world = at_work();
+    world.paused.push("a");
+    world.live(3);
+    let before = world.position("a");
+    world.leave("b");
+    world.live(3);
+    assert_eq!(world.position("a"), before);
+    world.paused.clear();
+    world.live(2);
+    assert!(world.slots("a").is_all());
+}
+
+#[test]
+fn a_second_fetch_after_a_reset_to_the_log_start_is_no_seek() {
+    let mut world = at_work();
+    let position = world.position("b");
+    let at = |offset: Offset| moved(position, position.offset() + offset).to_wire();
+    world.look_up("b", OffsetLookup::Start(at(10)));
+    for offset in [10, 20, 10] {
+        assert!(world.fetch_at("b", at(offset)));
+    }
+    assert_eq!(world.position("b"), position);
+}
+
+#[test]
+fn a_seek_keeps_the_slot_rule_of_the_split() {
+    let mut world = at_work();
+    let rule = |world: &World| {
+        let group = world.bench.coordinator.model().view("g");
+        group.split_cursor(world.key()).unwrap().slot_rule()
+    };
+    let (before, below) = (rule(&world), moved(world.position("a"), 50));
+    world.commit("a", below);
+    assert_eq!(world.bench.committed("t", 0), 50);
+    assert_eq!(rule(&world), before);
+}
+
+#[test]
 fn a_commit_in_the_slice_of_another_member_is_rejected() {
     let mut world = at_work();
     let (at, epoch) = (world.position("a"), world.members["b"].member_epoch);

@@ -37,6 +37,19 @@ fn a_member_that_went_back_or_may_have_at_a_restart_gives_up_what_was_handed_out
 }
 
 #[test]
+fn a_member_that_went_back_is_not_waited_for_beyond_the_fence_timeout() {
+    let plan = joined(shared_by(1, 10_000), |snapshot| {
+        for share in shares(snapshot) {
+            (share.rewound, share.handed_out) = (true, 100);
+        }
+        snapshot.members.get_mut("m0").unwrap().commits.interval_ms = Some(20_000);
+    });
+    assert_eq!(kinds(&plan), [Kind::Split]);
+    let moves = &plan.decisions[0].change.moves;
+    assert!(moves.iter().all(|moved| moved.how == How::Regrant));
+}
+
+#[test]
 fn where_commits_are_rare_the_owner_gives_up_once() {
     let hand_out = |snapshot: &mut Snapshot| {
         for share in shares(snapshot) {
