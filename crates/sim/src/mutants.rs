@@ -149,6 +149,7 @@ fn can_show(fault: Fault, plan: &Plan) -> bool {
         Fault::IdleMembersIgnored | Fault::DrainedMembersIgnored => {
             plan.groups.iter().any(|group| group.backlog_until_ms.is_some())
         }
+        Fault::SiblingsIgnored => plan.groups.iter().any(|group| group.joins),
         // Only `seamless` has releases, fences and transits.
         _ if Fault::ALL.contains(&fault) => plan.broker.is_seamless(),
         _ => true,

@@ -22,6 +22,8 @@ pub struct Group {
     pub topics: Vec<String>,
     /// It has a backlog until then, in milliseconds since the start of the run, and may be split.
     pub backlog_until_ms: Option<u64>,
+    /// Its topics have equally many partitions, and its members join their records by key.
+    pub joins: bool,
 }
 
 /// All of it.
@@ -48,11 +50,15 @@ impl Plan {
         let is_elastic = broker.is_elastic();
         let mut chaos_ms = draw_chaos(rng);
         let mut groups = draw_groups(rng, is_elastic, has_backlog.then_some(chaos_ms + BACKLOG_MS));
+        let joins = is_elastic && !has_backlog && rng.percent(JOIN_PERCENT);
+        if joins {
+            groups = vec![joining_group()];
+        }
         let mut of_operator = Rng::new(of_queues.clone().bits());
         if is_elastic && !has_backlog && of_operator.percent(OPERATOR_PERCENT) {
             broker.operator_ms_max = Some(of_operator.between(20, 2_000));
         }
-        if !has_backlog && of_queues.percent(40) {
+        if !has_backlog && !joins && of_queues.percent(40) {
             broker.queues = draw_queues(&mut of_queues, &mut groups);
         }
         let has_queues = !broker.queues.is_empty();
@@ -62,19 +68,10 @@ impl Plan {
             has_queues,
             switches_handover: is_elastic && rng.percent(SWITCH_PERCENT),
             keeps_records: has_backlog,
+            partitions: joins.then(|| rng.between(1, 2) as i32),
         };
         let mut clients: Vec<Box<dyn Client>> = vec![Box::new(Admin::new(0, names.clone(), scope))];
-        if has_backlog {
-            clients.push(Box::new(Producer::new(Seat::new(clients.len()), STEADY, 20)));
-        }
-        for _ in 0..rng.between(1, 2) {
-            let (seat, topic) = (draw_seat(rng, clients.len()), draw_topic(rng));
-            clients.push(Box::new(Producer::new(seat, topic, rng.between(20, 400))));
-        }
-        for _ in 0..rng.between(1, 3) {
-            let (seat, topic) = (draw_seat(rng, clients.len()), draw_topic(rng));
-            clients.push(Box::new(Idempotent::new(seat, topic, rng.between(5, 150))));
-        }
+        draw_producers(rng, scope, &mut clients);
         if has_queues {
             let seat = draw_seat(&mut of_queues, clients.len());
             clients.push(Box::new(Idempotent::new(seat, QUEUED, of_queues.between(5, 150))));
@@ -83,7 +80,7 @@ impl Plan {
         }
         let mut has_slow_records = false;
         for group in &groups {
-            has_slow_records |= draw_members(rng, group, &broker, &mut clients);
+            has_slow_records |= draw_members(rng, group, &broker, scope, &mut clients);
         }
         let looked_at = names.into_iter().chain([LONELY_GROUP.to_owned()]).collect();
         clients.push(Box::new(Outsider::new(clients.len(), looked_at)));
@@ -107,8 +104,42 @@ impl Plan {
 const BACKLOG_PERCENT: u64 = 6;
 const BACKLOG_MS: u64 = 45_000;
 
+/// How many of a hundred runs whose groups divide partitions have one group that joins two topics by key, and which.
+const JOIN_PERCENT: u64 = 12;
+const JOINED: [&str; 2] = [STEADY, SHRINKING];
+
 /// How many of a hundred runs whose groups divide partitions change `elastic.handover` on the way.
 const SWITCH_PERCENT: u64 = 15;
+
+fn draw_producers(rng: &mut Rng, scope: Scope, clients: &mut Vec<Box<dyn Client>>) {
+    if scope.keeps_records {
+        clients.push(Box::new(Producer::new(Seat::new(clients.len()), STEADY, 20)));
+    }
+    for topic in JOINED.into_iter().filter(|_| scope.partitions.is_some()) {
+        clients.push(Box::new(Producer::new(
+            Seat::new(clients.len()),
+            topic,
+            rng.between(30, 300),
+        )));
+    }
+    for _ in 0..rng.between(1, 2) {
+        let (seat, topic) = (draw_seat(rng, clients.len()), draw_topic(rng));
+        clients.push(Box::new(Producer::new(seat, topic, rng.between(20, 400))));
+    }
+    for _ in 0..rng.between(1, 3) {
+        let (seat, topic) = (draw_seat(rng, clients.len()), draw_topic(rng));
+        clients.push(Box::new(Idempotent::new(seat, topic, rng.between(5, 150))));
+    }
+}
+
+fn joining_group() -> Group {
+    Group {
+        name: "alpha".to_owned(),
+        topics: JOINED.map(str::to_owned).to_vec(),
+        backlog_until_ms: None,
+        joins: true,
+    }
+}
 
 fn draw_broker(rng: &mut Rng, has_backlog: bool) -> Settings {
     Settings {
@@ -196,6 +227,7 @@ fn draw_queues(rng: &mut Rng, groups: &mut Vec<Group>) -> Vec<(&'static str, Str
         name: "gamma".to_owned(),
         topics: vec![QUEUED.to_owned()],
         backlog_until_ms: None,
+        joins: false,
     });
     draw_numbers(
         rng,
@@ -223,6 +255,7 @@ fn draw_groups(rng: &mut Rng, is_elastic: bool, backlog_until_ms: Option<u64>) -
         name: name.to_owned(),
         topics: topics.iter().map(|topic| (*topic).to_owned()).collect(),
         backlog_until_ms,
+        joins: false,
     };
     if backlog_until_ms.is_some() {
         return vec![group("alpha", &[STEADY])];
@@ -244,6 +277,7 @@ fn draw_members(
     rng: &mut Rng,
     group: &Group,
     settings: &Settings,
+    scope: Scope,
     clients: &mut Vec<Box<dyn Client>>,
 ) -> bool {
     let (members_max, work_ms_max) = if settings.is_elastic() { (5, 40) } else { (4, 2) };
@@ -254,8 +288,10 @@ fn draw_members(
         members_max,
         work_us_max: work_ms_max * 1_000,
         is_elastic: settings.is_elastic(),
+        always_revokes: !settings.is_seamless() && !scope.switches_handover,
         commit_means_done: settings.elastic.iter().any(takes_latest),
         backlog_until_ms: group.backlog_until_ms,
+        joins: group.joins,
     };
     let members = cast::draw(rng, scene, clients.len());
     let has_slow_records = members.iter().any(|habits| habits.slow.is_some());

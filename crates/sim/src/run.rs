@@ -171,6 +171,7 @@ impl Run {
         let node = Node::new(options).expect("the configuration of the simulation is valid");
         let mut oracle = Oracles::new(node);
         oracle.callbacks.is_seamless_by_default = plan.broker.is_seamless();
+        oracle.callbacks.topics_are_joined = plan.groups.iter().any(|group| group.joins);
         if keep == Keep::Whole {
             oracle.story.keep();
         }
@@ -423,7 +424,7 @@ impl Run {
                 return Some((Some(key), what));
             }
             let position = node.groups().committed(&key.0, key.1);
-            if position != Some(end) {
+            if position != Some(end) && !self.oracle.has_committed_last_offsets(&key, start, end) {
                 let what = format!("group {key:?} has committed {position:?}, the log is {start} to {end}");
                 return Some((Some(key), what));
             }

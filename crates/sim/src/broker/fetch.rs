@@ -1,7 +1,9 @@
 //! Fetch and ListOffsets: what is visible, from memory or disk.
 
+use std::rc::Rc;
+
 use anabranch_core::cursor::Fault;
-use anabranch_core::group::{Caller, Connection};
+use anabranch_core::group::{Caller, OffsetLookup};
 use anabranch_core::ids::{LogId, Lsn};
 use anabranch_core::node::TopicRef;
 use anabranch_engine::fetch::{Fetch, FetchError, Look, Place, Read, Reads, Seen, Source, Want, WantTopic};
@@ -18,13 +20,18 @@ use crate::world::{Chore, Event};
 #[derive(Debug)]
 pub(super) struct Fetching {
     fetch: Fetch,
-    connection: Connection,
+    caller: Rc<Caller>,
+    wait_ms: u64,
+    /// When it first looked, in monotonic milliseconds.
+    arrived_ms: Option<u64>,
     /// When it is answered with what there is, monotonic milliseconds.
     pub(super) until_ms: u64,
     pub(super) is_parked: bool,
     /// What was read and has not been reserved: the server reads without its lock, so that anything may happen in between.
     held: Option<(Look, Reads)>,
     held_until_ms: u64,
+    /// The last look that had slices.
+    before: Look,
     /// The logs in which it has found too little; none: it has not looked, or was woken since.
     waits_on: Option<Vec<LogId>>,
 }
@@ -37,14 +44,17 @@ const HELD_PERCENT: u64 = 8;
 const HELD_MS_MAX: u64 = 40;
 
 impl Fetching {
-    pub(super) fn new(fetch: Fetch, connection: Connection, until_ms: u64) -> Self {
+    pub(super) fn new(fetch: Fetch, caller: Rc<Caller>, now_ms: u64, wait_ms: u64) -> Self {
         Self {
             fetch,
-            connection,
-            until_ms,
+            caller,
+            wait_ms,
+            arrived_ms: None,
+            until_ms: now_ms + wait_ms,
             is_parked: false,
             held: None,
             held_until_ms: 0,
+            before: Look::new(),
             waits_on: None,
         }
     }
@@ -122,7 +132,6 @@ impl Process {
     ) -> Option<(Vec<Got>, Lsn)> {
         let now = ctx.world.now();
         fetching.waits_on = None;
-        let is_due = now.mono_ms >= fetching.until_ms;
         if now.mono_ms < fetching.held_until_ms {
             return None;
         }
@@ -131,6 +140,13 @@ impl Process {
                 Some(held) => held,
                 None => self.look_and_read(ctx, fetching),
             };
+            if Fetch::has_lost_slice(&fetching.before, &look) {
+                fetching.until_ms = now.mono_ms;
+            }
+            if Fetch::has_slices(&look) {
+                fetching.before.clone_from(&look);
+            }
+            let is_due = now.mono_ms >= fetching.until_ms;
             let is_searched = self.engine.note_searches(now, &look, &reads);
             if is_due || fetching.fetch.is_enough(&reads) {
                 if Fetch::has_slices(&look) && fetching.holds(ctx, life) {
@@ -169,9 +185,17 @@ impl Process {
         None
     }
 
-    fn look_and_read(&mut self, ctx: &mut Ctx<'_>, fetching: &Fetching) -> (Look, Reads) {
-        let fetch = &fetching.fetch;
-        let look = fetch.look(self.node());
+    fn look_and_read(&mut self, ctx: &mut Ctx<'_>, fetching: &mut Fetching) -> (Look, Reads) {
+        let (now, fetch) = (ctx.world.now(), &fetching.fetch);
+        let arrived_ms = *fetching.arrived_ms.get_or_insert(now.mono_ms);
+        let waits = (arrived_ms, arrived_ms + fetching.wait_ms);
+        let (mut look, outcome) = self.engine.screen_fetch(now, &fetching.caller, fetch, waits);
+        if self.fault == Some(Fault::StrayFetchServed) {
+            look = fetch.look(self.node());
+        }
+        if let Some(outcome) = outcome {
+            self.pass_on(outcome);
+        }
         for (seen, topic) in look.iter().zip(&fetch.topics) {
             if let (Ok(seen), Place::Id(id), Some(want)) = (seen, &topic.place, topic.partitions.first()) {
                 let bounds = seen.bounds;
@@ -179,10 +203,9 @@ impl Process {
                     .bounds((*id, want.partition), bounds.start, bounds.high_watermark);
             }
         }
-        let now = ctx.world.now();
         let wait_ms = fetching.until_ms.saturating_sub(now.mono_ms);
         self.engine
-            .slices_fetched(now, fetching.connection, &look, wait_ms);
+            .slices_fetched(now, fetching.caller.connection, &look, wait_ms);
         let reads = match fetch.read(self.store(), &self.scans, &look, Source::Memory) {
             Some(reads) => reads,
             None => {
@@ -236,7 +259,7 @@ impl Process {
         }
     }
 
-    pub(super) fn list_offsets(&self, ctx: &mut Ctx<'_>, caller: &Caller, tp: Tp, edge: Edge) -> Answer {
+    pub(super) fn list_offsets(&mut self, ctx: &mut Ctx<'_>, caller: &Caller, tp: Tp, edge: Edge) -> Answer {
         let log = match self.log_of(tp) {
             Ok(log) => log,
             Err(error) => return Answer::Refused(error),
@@ -249,10 +272,12 @@ impl Process {
             Ok(numbering) => numbering,
             Err(error) => return Answer::Refused(error),
         };
-        let offset = match edge {
-            Edge::Earliest => numbering.first(log.start()),
-            Edge::Latest => numbering.last(log.high_watermark()),
+        let (first, end) = (numbering.first(log.start()), log.high_watermark());
+        let (offset, lookup) = match edge {
+            Edge::Earliest => (first, OffsetLookup::Start(first)),
+            Edge::Latest => (numbering.last(end), OffsetLookup::End(end)),
         };
+        self.engine.offset_listed(caller, tp, lookup);
         Answer::Offset { offset }
     }
 

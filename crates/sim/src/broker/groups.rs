@@ -14,6 +14,7 @@ use crate::message::{Answer, Request, Tp};
 use crate::net::{CallId, Lane};
 use crate::oracle::commits::Key;
 use crate::oracle::ownership::Ownership;
+use crate::oracle::slice_of;
 use crate::run::Ctx;
 use crate::sights::Sight;
 
@@ -101,6 +102,14 @@ impl Process {
                 (answer.map_or_else(refused, Answer::ConsumerHeartbeat), outcome)
             }
             Request::OffsetCommit(request) => {
+                for ((_, tp), offset) in self.keys(&request) {
+                    ctx.oracle.steering.committed(
+                        (lane.0, &request.member_id),
+                        tp,
+                        offset,
+                        ctx.world.elapsed_ms(),
+                    );
+                }
                 let slot = self.commit(ctx, &caller, &request);
                 self.lanes.entry(lane).or_default().push_back((call, slot));
                 return None;
@@ -232,8 +241,10 @@ impl Process {
         if is_member && refused(&answer) && member.is_none() {
             ctx.saw(Sight::LateCommitRefused);
         }
-        for ((key, _), before) in keys.iter().zip(before) {
-            if let (true, Some(before), Some(now)) = (is_member, before, self.position(key)) {
+        for ((key, offset), before) in keys.iter().zip(before) {
+            // The oracle of progress looks at a split cursor slot by slot.
+            let is_whole = slice_of(*offset).is_none();
+            if let (true, Some(before), Some(now)) = (is_member && is_whole, before, self.position(key)) {
                 let verdict = ctx.oracle.commits.forward(key, before, now);
                 ctx.oracle.judge(verdict);
             }
@@ -251,6 +262,7 @@ impl Process {
     /// A connection is gone: nobody waits for what is parked on it.
     pub(super) fn disconnected(&mut self, ctx: &mut Ctx<'_>, lane: Lane) {
         self.lanes.remove(&lane);
+        ctx.oracle.steering.disconnected(Some(lane.0));
         if let Some(caller) = self.connections.remove(&lane) {
             self.engine.connection_closed(caller.connection);
         }

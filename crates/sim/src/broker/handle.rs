@@ -63,10 +63,14 @@ impl Process {
                 wait_ms,
                 bytes_max,
             } => {
-                let connection = self.caller(ctx, lane, call).connection;
-                let until_ms = ctx.world.now().mono_ms + wait_ms;
+                for want in &wants {
+                    ctx.oracle
+                        .steering
+                        .fetched(lane.0, want.tp, ctx.world.elapsed_ms());
+                }
+                let (caller, now_ms) = (self.caller(ctx, lane, call), ctx.world.now().mono_ms);
                 let fetch = fetch::understood(&wants, bytes_max);
-                Slot::Fetch(Box::new(fetch::Fetching::new(fetch, connection, until_ms)))
+                Slot::Fetch(Box::new(fetch::Fetching::new(fetch, caller, now_ms, wait_ms)))
             }
             Request::ListOffsets { tp, edge } => {
                 let caller = self.caller(ctx, lane, call);

@@ -109,6 +109,7 @@ impl Broker {
         ctx.world
             .trace(format_args!("** started: {:?}", store.recovered()));
         ctx.net.broker_started();
+        ctx.oracle.steering.disconnected(None);
         if store.recovered().snapshot.is_some() {
             ctx.saw(Sight::SnapshotUsed);
         }

@@ -5,11 +5,14 @@
 use std::collections::VecDeque;
 
 use anabranch_core::cursor::Record;
+use anabranch_core::group::state::Sharing;
 use anabranch_engine::counting::{CountTask, Counting, Thought};
 use anabranch_engine::recalling::RecallTask;
 
 use super::Process;
 use crate::oracle::Violation;
+use crate::oracle::commits::Key;
+use crate::oracle::steering::PAUSE;
 use crate::run::Ctx;
 use crate::sights::Sight;
 use crate::world::{Chore, Event};
@@ -110,13 +113,34 @@ impl Process {
     }
 
     fn ask(&mut self, ctx: &mut Ctx<'_>, life: u64, thought: Thought) {
+        let mut pauses = ctx.oracle.steering.evident_pauses(ctx.world.elapsed_ms());
+        pauses.retain(|(key, member)| !self.is_revoking(key, member));
         let (wanted, outcome) = self.engine.plan(ctx.world.now(), thought.counted());
         self.pass_on(outcome);
+        for (key, member) in pauses {
+            ctx.saw(Sight::PauseEvident);
+            if self.is_revoking(&key, &member) {
+                let news: Vec<&str> = self
+                    .notices
+                    .iter()
+                    .map(|(_, notice)| notice.text.as_str())
+                    .collect();
+                let detail = format!("{key:?} is revoked from {member}: {news:?}");
+                ctx.oracle.judge(Err(Violation::new(PAUSE, detail).about(&key)));
+            }
+        }
         let Some(tasks) = thought.to_count(wanted) else {
             return self.wait(ctx, life);
         };
         self.planning.stage = Stage::Counting { tasks, thought };
         self.soon(ctx, life, READING_MS_MAX);
+    }
+
+    /// Returns whether a member is to revoke a partition that it shares or is going to share.
+    fn is_revoking(&self, (group, tp): &Key, member: &str) -> bool {
+        let group = self.node().groups().groups().get(group);
+        let sharers = group.and_then(|group| group.consumer()?.shared.get(tp));
+        sharers.and_then(|sharers| sharers.get(member)) == Some(&Sharing::Yields)
     }
 
     fn wait(&mut self, ctx: &mut Ctx<'_>, life: u64) {

@@ -67,6 +67,8 @@ pub struct Scope {
     pub switches_handover: bool,
     /// No records are deleted, so that a backlog lasts.
     pub keeps_records: bool,
+    /// All topics have so many partitions throughout, so that they are co-partitioned.
+    pub partitions: Option<i32>,
 }
 
 impl Admin {
@@ -121,7 +123,7 @@ impl Admin {
         }
         match ctx.world.rng.below(11) {
             0 => self.topic(ctx, FLEETING, Change::Delete),
-            1 | 2 => self.grow(ctx),
+            1 | 2 if self.scope.partitions.is_none() => self.grow(ctx),
             3 => self.alter(ctx),
             4..7 if !self.scope.keeps_records => self.delete_records(ctx),
             7 => self.delete_offset(ctx),
@@ -182,7 +184,11 @@ impl Admin {
             3
         };
         let partitions = ctx.world.rng.between(1, most) as i32;
-        self.topic(ctx, name, Change::Create(partitions));
+        self.topic(
+            ctx,
+            name,
+            Change::Create(self.scope.partitions.unwrap_or(partitions)),
+        );
     }
 
     fn grow(&mut self, ctx: &mut Ctx<'_>) {

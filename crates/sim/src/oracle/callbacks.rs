@@ -5,6 +5,8 @@
 //! begins a record of a slot that another member processed last, the other one must have finished its revocation
 //! callback, and this one must have had its assignment callback after that. A member that died or was removed from the
 //! group is not waited for.
+//!
+//! Where topics are co-partitioned, a slot also has one owner across all of them, with either handover.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +14,8 @@ use anabranch_core::ids::TopicId;
 use anabranch_wire::slot::Slot;
 use foldhash::HashMap;
 
-use super::Violation;
 use super::commits::Key;
+use super::{Verdict, Violation};
 use crate::sights::Sight;
 
 /// The name of the setting.
@@ -23,6 +25,9 @@ pub const HANDOVER: &str = "elastic.handover";
 pub const REVOKED: &str = "no slot leaves a member before its revocation callback has finished";
 /// The sentence about the new owner.
 pub const ASSIGNED: &str = "no slot comes to a member without an assignment callback";
+
+/// The sentence about co-partitioned topics.
+pub const JOINED: &str = "a key of co-partitioned topics is with one member in all of them";
 
 /// The time between a member's two callbacks for one partition, in steps.
 #[derive(Debug)]
@@ -46,6 +51,8 @@ enum End {
 pub struct Callbacks {
     /// The broker's value of the setting is `seamless`.
     pub is_seamless_by_default: bool,
+    /// The topics of the run's group are co-partitioned, and its members use the range assignor.
+    pub topics_are_joined: bool,
     /// The step since which a topic has had `revoke`. A topic with `seamless` is not listed.
     revoke_since: BTreeMap<TopicId, u64>,
     tenures: Vec<Tenure>,
@@ -89,6 +96,34 @@ impl Callbacks {
         for tenure in self.open.values_mut().filter_map(|open| open.remove(&client)) {
             self.tenures[tenure].end = End::Lost;
         }
+    }
+
+    /// Checks that no other member has processed a slot of a co-partitioned topic and still owns that partition.
+    ///
+    /// # Errors
+    /// One has.
+    pub fn check_join(
+        &self,
+        key: &Key,
+        client: usize,
+        slot: Slot,
+        is_member: impl Fn(&str) -> bool,
+    ) -> Verdict {
+        let is_sibling = |(group, tp): &Key| *group == key.0 && tp.1 == key.1.1 && tp.0 != key.1.0;
+        let siblings = self.last.iter().filter(|(other, _)| is_sibling(other));
+        let others = siblings
+            .filter_map(|(_, slots)| slots.get(&slot))
+            .map(|(tenure, _)| &self.tenures[*tenure]);
+        let owners = others
+            .filter(|other| other.client != client && other.end == End::Open && is_member(&other.member));
+        let Some(other) = owners.min_by_key(|other| other.client) else {
+            return Ok(());
+        };
+        let detail = format!(
+            "{key:?}: client {client} begins slot {}, which {other:?} has in another topic",
+            slot.get()
+        );
+        Err(Violation::new(JOINED, detail))
     }
 
     /// Checks a record that a member begins. Returns how its slot has moved, if it has.
@@ -183,6 +218,18 @@ mod tests {
             begins(&mut oracle, &key, 2, 9),
             Ok(Some(Sight::MovedWithCallbacks))
         );
+    }
+
+    #[test]
+    fn a_slot_has_one_owner_in_all_joined_topics() {
+        let (key, mut oracle) = shared("seamless");
+        let sibling = (key.0.clone(), (TopicId([1; 16]), key.1.1));
+        let check =
+            |oracle: &Callbacks, client| oracle.check_join(&sibling, client, Slot::new(7).unwrap(), |_| true);
+        check(&oracle, 1).unwrap();
+        assert!(check(&oracle, 2).is_err());
+        oracle.revoked(&key, 1, Some(4));
+        check(&oracle, 2).unwrap();
     }
 
     #[test]

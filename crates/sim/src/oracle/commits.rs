@@ -5,9 +5,9 @@
 //! a write is overwritten if another one began after it had ended and ended before the read began. A write whose answer
 //! was lost never ends, so it may take effect at any time, or never.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Verdict, Violation};
+use super::{Verdict, Violation, log_offset, slice_of};
 use crate::message::Tp;
 
 /// The sentence about what is read.
@@ -32,6 +32,8 @@ struct Write {
 /// All registers.
 #[derive(Debug, Default)]
 pub struct Commits {
+    /// Groups that commit the offset of their last record, and so keep a lag of 1.
+    pub last_offset_groups: BTreeSet<String>,
     registers: BTreeMap<Key, Vec<Write>>,
     /// Where members went back of their own will: from here on, up to there.
     returns: BTreeMap<Key, Vec<(i64, i64)>>,
@@ -45,6 +47,19 @@ impl Commits {
             began: step,
             ended: u64::MAX,
         });
+    }
+
+    /// Notes that the broker has set an offset to the log start, as it does for an empty co-partitioned topic without one.
+    /// Does nothing if a client has sent that offset.
+    pub fn set_by_broker(&mut self, key: &Key, value: i64, step: u64) {
+        let writes = self.registers.entry(key.clone()).or_default();
+        if writes.iter().all(|write| write.value != value) {
+            writes.push(Write {
+                value,
+                began: 0,
+                ended: step,
+            });
+        }
     }
 
     /// The write of this value that was sent at `began` is acknowledged.
@@ -100,14 +115,26 @@ impl Commits {
     /// A member goes back itself: it has sent an older commit again, or has sought. Its commits may be from here on for a
     /// while, up to there.
     pub fn may_return(&mut self, key: Key, from: i64, upto: i64) {
-        self.returns.entry(key).or_default().push((from, upto));
+        // Log offsets of different slices say nothing about each other.
+        let upto = match slice_of(from) == slice_of(upto) {
+            true => log_offset(upto),
+            false => i64::MAX,
+        };
+        self.returns
+            .entry(key)
+            .or_default()
+            .push((log_offset(from), upto));
+    }
+
+    /// Returns whether a member has gone back so that a position may fall to this log offset.
+    pub fn is_wanted(&self, key: &Key, offset: i64) -> bool {
+        let mut returns = self.returns.get(key).into_iter().flatten();
+        returns.any(|(from, upto)| (*from..=*upto).contains(&offset))
     }
 
     /// The broker replaces a member's committed position.
     pub fn forward(&self, key: &Key, before: i64, after: i64) -> Verdict {
-        let returns = self.returns.get(key).map_or(&[][..], Vec::as_slice);
-        let is_own = |(from, upto): &(i64, i64)| (*from..=*upto).contains(&after);
-        if after >= before || returns.iter().any(is_own) {
+        if after >= before || self.is_wanted(key, after) {
             return Ok(());
         }
         Err(Violation::new(

@@ -89,6 +89,15 @@ impl Oracles {
             .groups()
             .get(group)
             .and_then(|group| group.consumer());
+        // The oracle of steering judges that mark.
+        if node
+            .groups()
+            .groups()
+            .get(group)
+            .is_some_and(|group| group.never_split.is_some())
+        {
+            return Ok(());
+        }
         let members = consumer.into_iter().flat_map(|consumer| consumer.members.keys());
         let members: Vec<&str> = members.map(String::as_str).collect();
         for log in node.logs() {

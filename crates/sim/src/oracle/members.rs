@@ -8,6 +8,7 @@ use super::{
     Oracles, Verdict, Violation, log_offset, outside, progress, slice_of, slices, truth, watch, work,
 };
 use crate::message::{Got, Tp};
+use crate::sights::Sight;
 
 impl Oracles {
     /// What is known of a partition.
@@ -46,6 +47,7 @@ impl Oracles {
             format!("client {client} ({}) has revoked the partition", worker.member)
         });
         self.ownership.give_up(worker.group, tp, client);
+        self.steering.revoked(client, tp);
         let is_member = self.replay.is_member(worker.group, worker.member);
         self.callbacks
             .revoked(&key, client, is_member.then_some(self.step));
@@ -56,6 +58,7 @@ impl Oracles {
         self.ownership.died(client);
         self.callbacks.died(client);
         self.rising.forget(client);
+        self.steering.resumed(client, None);
     }
 
     /// A member takes a record in hand: that is its delivery.
@@ -96,21 +99,30 @@ impl Oracles {
         if counts {
             self.delivery.processed(&key, at, at + 1);
             self.idle.worked(worker.member);
+            let verdict = self.rising.begins(worker.client, &key, slice_of(offset));
+            if !self.slices.may_be_out_of_ids(tp) {
+                self.judge(verdict.map_err(|violation| violation.about(&key)));
+            }
             if let Some((_, slot)) = slot {
-                let verdict = self.check_owner(worker, &key, slot, at);
+                let verdict = self.check_owner(worker, &key, slot, offset);
                 self.judge(verdict.map_err(|violation| violation.about(&key)));
             }
         }
     }
 
     /// Checks how the slot of a record came to the member that begins it.
-    fn check_owner(&mut self, worker: &work::Worker<'_>, key: &Key, slot: Slot, at: i64) -> Verdict {
+    fn check_owner(&mut self, worker: &work::Worker<'_>, key: &Key, slot: Slot, offset: i64) -> Verdict {
         let replay = &self.replay;
         // The others go on without a record that was deleted after its delivery.
-        if at < watch::start_of(replay.node(), &self.log_start, key.1) {
+        if log_offset(offset) < watch::start_of(replay.node(), &self.log_start, key.1) {
             return Ok(());
         }
         let is_member = |member: &str| replay.is_member(worker.group, member);
+        // Whole partitions move one by one in the consumer protocol, as on Kafka.
+        if self.callbacks.topics_are_joined && slice_of(offset).is_some() {
+            self.callbacks.check_join(key, worker.client, slot, is_member)?;
+            self.sights.push(Sight::JoinedInSplit);
+        }
         let seen = self
             .callbacks
             .begins(key, worker.client, slot, self.step, is_member)?;
@@ -190,11 +202,15 @@ impl Oracles {
     }
 
     /// A commit of a member is acknowledged.
-    pub fn committed_by(&mut self, key: &Key, member: &str, offset: i64) {
+    pub fn committed_by(&mut self, key: &Key, member: &str, offset: i64, began: u64) {
+        self.steering.acknowledged(member, key.1, offset);
+        let start = watch::start_of(self.replay.node(), &self.log_start, key.1);
         if let Some(at) = SliceOffset::from_wire(offset) {
             self.story
                 .add(self.step, Some(key), || format!("{member} has committed {at:?}"));
-            let verdict = self.slices.committed(key, member, at, self.replay.groups());
+            let verdict = self
+                .slices
+                .committed(key, member, (at, began), start, self.replay.groups());
             self.judge(verdict.map_err(|violation| violation.about(key)));
         }
     }

@@ -34,6 +34,7 @@
 //! | `callbacks` | with `elastic.handover=revoke`, no slot changes owner without the rebalance callbacks |
 //! | `idle` | no member is idle beside a backlog that could be split |
 //! | `rising` | offsets never fall for a living member |
+//! | `steering` | pauses and seeks on assignment are respected; groups that only poll and commit are not marked |
 //! | `strangers` | who cannot live with shares stays out of it |
 //! | `outside` | 5: outsiders see a plain offset, the lowest |
 //! | `agreement`, `durability`, and the bytes below | 6 and 7: the log stays as it is, also for those who read slices |
@@ -63,6 +64,7 @@ pub mod rested;
 pub mod rising;
 pub mod slices;
 pub mod slots;
+pub mod steering;
 pub mod story;
 pub mod strangers;
 pub mod topics;
@@ -160,6 +162,7 @@ pub struct Oracles {
     pub callbacks: callbacks::Callbacks,
     pub idle: idle::Idle,
     pub rising: rising::Rising,
+    pub steering: steering::Steering,
     /// The step of the run.
     pub step: u64,
     sights: Vec<Sight>,
@@ -213,6 +216,7 @@ impl Oracles {
             callbacks: callbacks::Callbacks::default(),
             idle: idle::Idle::default(),
             rising: rising::Rising::default(),
+            steering: steering::Steering::default(),
             step: 0,
             sights: Vec::new(),
             violation: None,
@@ -401,6 +405,7 @@ impl Oracles {
 
     /// Everything up to this entry is durable; after a restart, and nothing else.
     pub fn committed(&mut self, upto: u64, is_restart: bool) {
+        self.excuse_resets();
         let step = self.step;
         let Self {
             replay,
@@ -417,6 +422,9 @@ impl Oracles {
             sights,
             batches,
             callbacks,
+            rising,
+            steering,
+            commits,
             ..
         } = self;
         let mut watch = watch::Watch {
@@ -433,6 +441,9 @@ impl Oracles {
             sights,
             batches,
             callbacks,
+            rising,
+            steering,
+            commits,
             step,
         };
         let verdict = match is_restart {

@@ -77,7 +77,9 @@ impl Outside {
             return Ok(());
         };
         for (offset, slot) in facts.records.range(facts.start, found) {
-            if progress.resume(key, slot).is_some_and(|resume| offset >= resume) {
+            // A delivered record at the very position is left out for members that commit their last offset.
+            let is_open = |resume| offset > resume || (offset == resume && !facts.delivery.has(key, offset));
+            if progress.resume(key, slot).is_some_and(is_open) {
                 let detail = format!(
                     "{key:?}: {found} was told, and slot {} is resumed at {:?}, with a record at {offset}",
                     slot.get(),
@@ -148,7 +150,9 @@ mod tests {
         };
         let mut cursor = Cursor::Plain(kept(0));
         divide.apply(&mut cursor);
-        progress.edited(&key, &[divide], &cursor, false, &facts).unwrap();
+        progress
+            .edited(&key, &[divide], &cursor, (false, &|_| false), &facts)
+            .unwrap();
         outside.durable(&key, Some(&Cursor::Plain(kept(1))), 10, false);
         outside.durable(&key, Some(&Cursor::Plain(kept(0))), 20, false);
         outside.durable(&key, Some(&cursor), 30, false);

@@ -4,9 +4,11 @@
 use anabranch_core::cursor::{ChainState, Cursor};
 use anabranch_wire::slot::Slot;
 
+use super::commits::Key;
 use super::work::Worker;
 use super::{Oracles, log_offset, slice_of, watch};
 use crate::message::Tp;
+use crate::sights::Sight;
 
 impl Oracles {
     /// A program takes a record, among others: what becomes of it is the program's affair from now on.
@@ -32,6 +34,55 @@ impl Oracles {
             .map(|(at, _)| at)
             .collect();
         passed.into_iter().for_each(|at| self.handed(worker, tp, at));
+    }
+
+    /// Notes a seek to the `end` in the assignment callback. The application wants nothing before it, unless only the broker
+    /// has caused the assignment: on Kafka there would have been no such seek.
+    pub fn sought_end(&mut self, worker: &Worker<'_>, tp: Tp, told: i64, end: i64) {
+        let key = (worker.group.to_owned(), tp);
+        let is_member = |member: &str| self.replay.is_member(worker.group, member);
+        self.story.add(self.step, Some(&key), || {
+            format!("{} seeks to the end, {}", worker.member, log_offset(end))
+        });
+        if slice_of(told).is_some() && self.steering.is_caused_by_broker(&key, worker.member, is_member) {
+            self.sights.push(Sight::SoughtEndInSplit);
+            self.steering
+                .undone_seeks
+                .push((key, log_offset(told)..log_offset(end)));
+            self.excuse_resets();
+        } else {
+            self.delivery.processed(&key, 0, log_offset(end));
+        }
+    }
+
+    /// Lets a seek to the end skip records if the member's position was deleted: the broker cannot tell it from
+    /// `auto.offset.reset=latest` then.
+    pub(super) fn excuse_resets(&mut self) {
+        self.steering.undone_seeks.retain(|(key, range)| {
+            let is_reset = range.start < watch::start_of(self.replay.node(), &self.log_start, key.1);
+            if is_reset {
+                self.delivery.processed(key, 0, range.end);
+            }
+            !is_reset
+        });
+    }
+
+    /// Returns whether a group commits its last offsets, and has only one uncommitted record per owner in a partition.
+    pub fn has_committed_last_offsets(&self, key: &Key, start: i64, end: i64) -> bool {
+        let group = self.replay.groups().groups().get(&key.0);
+        let group = group.filter(|_| self.commits.last_offset_groups.contains(&key.0));
+        match (
+            group.and_then(|group| group.cursors.get(&key.1)),
+            self.replay.truth().of(key.1),
+        ) {
+            (Some(Cursor::Plain(plain)), _) => plain.offset == end - 1,
+            (Some(Cursor::Divided(split)), Some(records)) => {
+                let is_open =
+                    |(offset, slot): &(i64, Slot)| self.progress.resume(key, *slot) <= Some(*offset);
+                records.range(start, end).filter(is_open).count() <= split.chains().count()
+            }
+            _ => false,
+        }
     }
 
     /// Whether a member that was told this position may find that it is none any more: its records were deleted, or the

@@ -1,5 +1,6 @@
 //! While a cursor is divided, no slot's position goes back, and what lies below it was delivered. A cursor becomes divided
-//! where it was, and plain where that is exact; anything else is a named reset.
+//! where it was, and plain where that is exact; anything else is a named reset, or what a member has asked for by a seek or by
+//! a lower commit.
 //!
 //! Looked at in the durable state, after each change, slot by slot: where each would be resumed if everything ended now.
 
@@ -13,10 +14,10 @@ use super::commits::{Key, NONE};
 use super::delivery::Delivery;
 use super::truth::Records;
 use super::{Verdict, Violation};
+use crate::sights::Sight;
 
 /// The sentence about positions.
-pub const FORWARD: &str =
-    "while a cursor is divided, committed positions never go back, except by a named reset";
+pub const FORWARD: &str = "while a cursor is divided, committed positions never go back, except by a named reset or as a member asks";
 /// The sentence about records.
 pub const DELIVERED: &str =
     "what lies below a slot's committed position was delivered to a member of the group";
@@ -60,15 +61,20 @@ impl Progress {
     }
 
     /// Edits of a divided cursor are durable and have led to `cursor`. `is_reset`: they were told to the operator as a reset.
+    /// `is_wanted` says whether a member has asked to go back to an offset. Returns how a member has steered the cursor, if
+    /// one has.
+    ///
+    /// # Errors
+    /// A position has fallen, or has passed a record that was not delivered.
     pub fn edited(
         &mut self,
         key: &Key,
         edits: &[CursorChange],
         cursor: &Cursor,
-        is_reset: bool,
+        (is_reset, is_wanted): (bool, &dyn Fn(i64) -> bool),
         facts: &Facts<'_>,
-    ) -> Verdict {
-        let mut place = self.places.remove(key);
+    ) -> Result<Option<Sight>, Violation> {
+        let (mut place, mut steered) = (self.places.remove(key), None);
         for change in edits {
             match &change.edit {
                 Edit::Divide { kept } => {
@@ -79,7 +85,14 @@ impl Progress {
                             format!("{key:?}: at {at} before the division, at {} in it", kept.offset);
                         return Err(Violation::new(FORWARD, detail));
                     }
-                    place = Some(Place::Divided(Pieces::of(kept.offset, &SlotSet::all())));
+                    let after = Pieces::of(kept.offset, &SlotSet::all());
+                    if let Some(Place::Divided(before)) = &place {
+                        // One member's seek must not skip what a slower one has to read.
+                        let is_wanted = |to| is_wanted(to) || Some(to) >= before.lowest();
+                        forward(key, before, &after, &is_wanted, facts)?;
+                        steered = Some(Sight::SplitRestarted);
+                    }
+                    place = Some(Place::Divided(after));
                 }
                 Edit::Plain { plain } => {
                     // Without an offset: the group or the topic goes, and the offset with it.
@@ -100,14 +113,15 @@ impl Progress {
                 let resume = divided.resume(&Live::default());
                 if let Some(Place::Divided(before)) = &place
                     && *before != resume
+                    && forward(key, before, &resume, is_wanted, facts)?
                 {
-                    forward(key, before, &resume, facts)?;
+                    steered = Some(Sight::SliceRewound);
                 }
                 Place::Divided(resume)
             }
         };
         self.places.insert(key.clone(), after);
-        Ok(())
+        Ok(steered)
     }
 
     /// A plain cursor was set.
@@ -123,22 +137,37 @@ fn position(pieces: &Pieces, slot: Slot) -> i64 {
     pieces.from_of(slot).unwrap_or(i64::MIN)
 }
 
-/// No slot goes back or is lost, and what it leaves behind was delivered.
-fn forward(key: &Key, before: &Pieces, after: &Pieces, facts: &Facts<'_>) -> Verdict {
+/// Checks that no slot is lost or goes back unasked, and that what it leaves behind was delivered. Returns whether a slot
+/// goes back.
+fn forward(
+    key: &Key,
+    before: &Pieces,
+    after: &Pieces,
+    is_wanted: &dyn Fn(i64) -> bool,
+    facts: &Facts<'_>,
+) -> Result<bool, Violation> {
     let lost = before.slots().difference(&after.slots());
+    let mut goes_back = false;
     for (from, were) in before.iter() {
         for (to, are) in after.iter().chain([(i64::MIN, &lost)]) {
-            if from != to && !were.is_disjoint(are) {
+            if from == to || were.is_disjoint(are) {
+                continue;
+            }
+            if to < from && is_wanted(to) {
+                goes_back = true;
+            } else {
                 moved(key, &were.intersection(are), (from, to), facts)?;
             }
         }
     }
-    Ok(())
+    Ok(goes_back)
 }
 
 /// The same for slots that all go from one position to another.
 fn moved(key: &Key, slots: &SlotSet, (from, to): (i64, i64), facts: &Facts<'_>) -> Verdict {
-    if to < from {
+    // The broker moves a position over records that are deleted or not of these slots, and a commit may move it back.
+    let between = || facts.records.range(to.max(facts.start).min(from), from);
+    if to < from && (to < 0 || between().any(|(_, slot)| slots.contains(slot))) {
         let detail = format!("{key:?}: slots {slots:?} go from {from} back to {to}");
         return Err(Violation::new(FORWARD, detail));
     }
@@ -197,6 +226,9 @@ mod tests {
             pieces.add(offset, &slot);
             pieces
         };
+        assert_eq!(forward(&key, &at(1), &at(0), &|to| to == 0, &facts), Ok(true));
+        let forward =
+            |key, before: &Pieces, after: &Pieces, facts| forward(key, before, after, &|_| false, facts);
         assert!(
             forward(&key, &at(0), &Pieces::of(0, &slot), &facts).is_err(),
             "lost"

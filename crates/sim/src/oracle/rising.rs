@@ -2,13 +2,16 @@
 //!
 //! Judged by the records that a member begins. Within one slice, or in an unsplit partition, a record may come again as on
 //! Kafka. So the rule is that the slice id in a member's offsets never falls, and that it gets no log offsets after a slice.
+//!
+//! The exceptions are those of the documentation: ids have run out, or the partition must be unsplit because of
+//! `elastic.mode`, a member that may not hold slices, or an application that steers.
 
 use std::collections::BTreeMap;
 
 use anabranch_core::cursor::SliceId;
 
+use super::commits::Key;
 use super::{Verdict, Violation};
-use crate::message::Tp;
 
 /// The sentence.
 pub const SENTENCE: &str = "offsets never fall for a living member";
@@ -16,19 +19,24 @@ pub const SENTENCE: &str = "offsets never fall for a living member";
 /// The slice in which each client began its last record of a partition.
 #[derive(Debug, Default)]
 pub struct Rising {
-    last: BTreeMap<(usize, Tp), Option<SliceId>>,
+    last: BTreeMap<(usize, Key), Option<SliceId>>,
 }
 
 impl Rising {
     /// Checks a record that a member begins: in a slice, or at a log offset.
-    pub fn begins(&mut self, client: usize, tp: Tp, slice: Option<SliceId>) -> Verdict {
-        let before = self.last.insert((client, tp), slice).flatten();
+    pub fn begins(&mut self, client: usize, key: &Key, slice: Option<SliceId>) -> Verdict {
+        let before = self.last.insert((client, key.clone()), slice).flatten();
         if slice >= before {
             return Ok(());
         }
         let detail =
-            format!("client {client} gets a record of {tp:?} in slice {slice:?}, after one in {before:?}");
+            format!("client {client} gets a record of {key:?} in slice {slice:?}, after one in {before:?}");
         Err(Violation::new(SENTENCE, detail))
+    }
+
+    /// Allows log offsets in a partition that had to be unsplit.
+    pub fn unsplit(&mut self, key: &Key) {
+        self.last.retain(|(_, of), _| of != key);
     }
 
     /// Forgets what a client has seen: it has died, has lost its membership, or seeks by itself.
@@ -40,11 +48,16 @@ impl Rising {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::message::Tp;
 
     #[test]
     fn a_smaller_id_and_a_log_offset_after_a_slice_are_noticed() {
         let mut oracle = Rising::default();
-        let mut begins = |client, id| oracle.begins(client, Tp::default(), SliceId::new(id)).is_ok();
+        let mut begins = |client, id| {
+            oracle
+                .begins(client, &("g".to_owned(), Tp::default()), SliceId::new(id))
+                .is_ok()
+        };
         assert!(begins(1, 0) && begins(1, 5) && begins(1, 5) && begins(2, 3));
         assert!(!begins(1, 4));
         assert!(!begins(2, 0));

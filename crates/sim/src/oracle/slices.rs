@@ -70,6 +70,8 @@ pub struct Slices {
     newest: BTreeMap<(Tp, SliceId), SliceId>,
     /// Where each chain was from which step on.
     positions: BTreeMap<(Tp, SliceId), Vec<(u64, Position)>>,
+    /// The highest acknowledged commit in each slice.
+    highest_commits: BTreeMap<(Tp, SliceId), i64>,
 }
 
 fn wrong(sentence: &'static str, detail: String) -> Verdict {
@@ -130,6 +132,7 @@ impl Slices {
             None => Ok(()),
             Some(_) if self.rested.takes(key.1, id) => {
                 self.positions.remove(&(key.1, id));
+                self.highest_commits.remove(&(key.1, id));
                 Ok(())
             }
             Some(before) => wrong(
@@ -280,20 +283,33 @@ impl Slices {
         groups: &Coordinator,
         group: &str,
     ) -> Option<String> {
-        let history = self.positions.get(&(tp, name)).map_or(&[][..], Vec::as_slice);
-        let then = history.iter().rev().find(|(step, _)| *step < began);
-        if let Some((step, then)) = then.filter(|(_, then)| told < *then) {
-            return Some(format!("was at {then:?} since step {step}"));
+        let since = || self.positions_since((tp, name), began);
+        if let Some(lowest) = since().min().filter(|lowest| told < *lowest) {
+            return Some(format!("was at {lowest:?} or beyond since step {began}"));
         }
-        let (_, chain) = chain_with(groups, group, tp, told.slice)?;
-        let now = chain.position();
-        (told > now).then(|| format!("is at {now:?}"))
+        chain_with(groups, group, tp, told.slice)?;
+        let highest = since().max().filter(|highest| told > *highest);
+        highest.map(|highest| format!("has not been beyond {highest:?}"))
     }
 
-    /// A commit of a member is acknowledged. `groups` is what is durable.
-    pub fn committed(&self, key: &Key, member: &str, at: SliceOffset, groups: &Coordinator) -> Verdict {
+    /// Iterates over the positions that a chain has had from a step on.
+    fn positions_since(&self, chain: (Tp, SliceId), step: u64) -> impl Iterator<Item = Position> {
+        let history = self.positions.get(&chain).map_or(&[][..], Vec::as_slice);
+        let first = history.partition_point(|(at, _)| *at < step).saturating_sub(1);
+        history[first..].iter().map(|(_, position)| *position)
+    }
+
+    /// Checks that a commit, sent at step `began` and acknowledged now, has moved the position forward or back.
+    pub fn committed(
+        &mut self,
+        key: &Key,
+        member: &str,
+        (at, began): (SliceOffset, u64),
+        log_start: i64,
+        groups: &Coordinator,
+    ) -> Verdict {
         let Some(id) = at.slice() else { return Ok(()) };
-        let Some((_, chain)) = chain_with(groups, &key.0, key.1, id) else {
+        let Some((name, chain)) = chain_with(groups, &key.0, key.1, id) else {
             return Ok(());
         };
         if chain.member() != member || chain.state() != ChainState::Held {
@@ -302,11 +318,25 @@ impl Slices {
         let slice = chain.slices().iter().find(|slice| slice.id == id);
         let position = chain.position();
         let to = slice.and_then(|slice| slice.to).unwrap_or(i64::MAX);
-        if (position.slice, position.offset) >= (id, at.offset().min(to)) {
+        // A position may be beyond the member's commits where no record of the slice is in between.
+        let highest = self.highest_commits.entry((key.1, id)).or_default();
+        let goes_back = at.offset() < *highest;
+        *highest = at.offset().max(*highest);
+        let since = || self.positions_since((key.1, name), began);
+        let is_reached = since().any(|had| (had.slice, had.offset) >= (id, at.offset().min(to)));
+        let is_ignored =
+            goes_back && since().all(|had| had.slice == id && had.offset > at.offset().max(log_start));
+        if is_reached && !is_ignored {
             return Ok(());
         }
         let detail = format!("{key:?}: {member} committed {at:?}, and is at {position:?}");
         wrong(POSITION, detail)
+    }
+
+    /// Returns whether a partition has used up the ids that JavaScript clients can represent.
+    pub fn may_be_out_of_ids(&self, tp: Tp) -> bool {
+        let last_spare = SliceId::new(SliceId::LAST_EXACT_IN_DOUBLE.get() - 1);
+        last_spare.is_some_and(|id| self.meanings.contains_key(&(tp, id)))
     }
 
     /// The step from which on a slice was there.
@@ -343,139 +373,5 @@ fn chain_with<'a>(groups: &'a Coordinator, group: &str, tp: Tp, id: SliceId) -> 
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::oracle::truth::Truth;
-    use anabranch_core::cursor::Slice;
-    use anabranch_core::slots::SlotSet;
-    use anabranch_wire::ErrorCode;
-    use anabranch_wire::batch::patch;
-
-    fn slice(id: u32, slots: &SlotSet) -> Slice {
-        Slice {
-            id: SliceId::new(id).unwrap(),
-            start: 0,
-            pieces: Pieces::of(0, slots),
-            to: None,
-            ceiling: None,
-        }
-    }
-
-    fn granted(id: u32, slots: &SlotSet) -> CursorChange {
-        CursorChange {
-            version: 1,
-            edit: Edit::Grant {
-                member: "m".to_owned(),
-                epoch: 1,
-                slice: slice(id, slots),
-            },
-        }
-    }
-
-    fn answer(id: u32, batch: &Bytes) -> Got {
-        let at = |offset| SliceOffset::new(SliceId::new(id), offset).unwrap().to_wire();
-        let mut bytes = batch.to_vec();
-        patch(&mut bytes, at(0), -1);
-        Got {
-            tp: Tp::default(),
-            asked: at(0),
-            error: ErrorCode::None,
-            start: at(0),
-            high_watermark: at(1),
-            batches: vec![bytes.into()],
-        }
-    }
-
-    #[test]
-    fn an_id_means_one_thing_for_ever_and_grows_along_a_chain() {
-        let (key, mut oracle) = (("g".to_owned(), Tp::default()), Slices::default());
-        let all = SlotSet::all();
-        oracle.edited(&key, &[granted(5, &all)], 1).unwrap();
-        assert!(oracle.edited(&key, &[granted(5, &all)], 2).is_err(), "twice");
-        let next = |id| CursorChange {
-            version: 2,
-            edit: Edit::Succeed {
-                chain: SliceId::new(5).unwrap(),
-                to: 1,
-                slice: slice(id, &all),
-                transit: Pieces::new(),
-            },
-        };
-        oracle.edited(&key, &[next(7)], 3).unwrap();
-        assert!(oracle.edited(&key, &[next(6)], 4).is_err(), "smaller");
-    }
-
-    #[test]
-    fn a_position_that_was_passed_before_it_was_asked_for_is_not_told() {
-        let (key, mut oracle) = (("g".to_owned(), Tp::default()), Slices::default());
-        oracle.edited(&key, &[granted(5, &SlotSet::all())], 10).unwrap();
-        let id = SliceId::new(5).unwrap();
-        let advanced = |pos| CursorChange {
-            version: 2,
-            edit: Edit::Advance {
-                chain: id,
-                front: id,
-                pos,
-                closed: Vec::new(),
-                opened: SlotSet::empty(),
-                note: None,
-            },
-        };
-        oracle.edited(&key, &[advanced(4)], 20).unwrap();
-        oracle.edited(&key, &[advanced(9)], 30).unwrap();
-        let groups = Coordinator::default();
-        let reader = Reader {
-            who: "a member",
-            group: "g",
-            member: "m",
-            is_member: true,
-        };
-        let told = |at, began| {
-            let at = SliceOffset::new(Some(id), at).unwrap();
-            oracle.told(&reader, key.1, at, began, &groups)
-        };
-        told(0, 20).unwrap();
-        assert!(told(3, 25).is_err());
-        told(4, 30).unwrap();
-        assert!(told(4, 31).is_err());
-        told(9, 31).unwrap();
-    }
-
-    #[test]
-    fn what_is_read_must_be_the_slices_own_and_its_id_durable() {
-        let (key, mut oracle, mut truth) = (
-            ("g".to_owned(), Tp::default()),
-            Slices::default(),
-            Truth::default(),
-        );
-        truth.add(key.1, 0, &[1]);
-        let records = truth.of(key.1).unwrap();
-        let own: SlotSet = std::iter::once(records.at(0).unwrap().1).collect();
-        oracle.edited(&key, &[granted(5, &own)], 1).unwrap();
-        let others = SlotSet::all().difference(&own);
-        oracle.edited(&key, &[granted(6, &others)], 1).unwrap();
-        let reader = |member| Reader {
-            who: "a member",
-            group: "g",
-            member,
-            is_member: true,
-        };
-        let batch = record::batch(&[1], 0, None);
-        let found = oracle.read(&reader("m"), &answer(5, &batch), records).unwrap();
-        assert_eq!(found.records.len(), 1);
-        let read = |member, id, batch| oracle.read(&reader(member), &answer(id, batch), records);
-        assert!(read("m", 6, &batch).is_err(), "a record of another slice");
-        assert!(read("m", 7, &batch).is_err(), "not durable");
-        assert!(read("n", 5, &batch).is_err(), "somebody else's");
-        let expelled = Reader {
-            is_member: false,
-            ..reader("n")
-        };
-        oracle.read(&expelled, &answer(5, &batch), records).unwrap();
-        assert!(oracle.read(&expelled, &answer(7, &batch), records).is_err());
-        assert!(
-            read("m", 5, &record::batch(&[4], 0, None)).is_err(),
-            "another record"
-        );
-    }
-}
+#[path = "slices_test.rs"]
+mod tests;

@@ -34,6 +34,17 @@ impl Strangers {
         if !matches!(decision.change.kind, Kind::Split | Kind::Steal | Kind::Isolate) {
             return Ok(());
         }
+        match self.unfit(group) {
+            None => Ok(()),
+            Some(host) => Err(Violation::new(
+                SENTENCE,
+                format!("{decision:?}, with a member at {host}"),
+            )),
+        }
+    }
+
+    /// Returns the address of a member that stands in the way of a split, if the group has one.
+    pub fn unfit<'a>(&self, group: &'a ConsumerGroup) -> Option<&'a str> {
         let hosts = || {
             group
                 .members
@@ -42,13 +53,6 @@ impl Strangers {
         };
         let is_twin =
             |host: &str| self.twins.contains(host) && hosts().filter(|other| *other == host).count() > 1;
-        let unfit = hosts().find(|host| self.strange.contains(*host) || is_twin(host));
-        match unfit {
-            None => Ok(()),
-            Some(host) => Err(Violation::new(
-                SENTENCE,
-                format!("{decision:?}, with a member at {host}"),
-            )),
-        }
+        hosts().find(|host| self.strange.contains(*host) || is_twin(host))
     }
 }

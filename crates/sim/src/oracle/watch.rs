@@ -8,7 +8,7 @@ use anabranch_core::node::Node;
 
 use super::batches::Batches;
 use super::callbacks::Callbacks;
-use super::commits::Key;
+use super::commits::{Commits, Key};
 use super::delivery::Delivery;
 use super::epochs::Epochs;
 use super::ledger::Ledger;
@@ -16,7 +16,9 @@ use super::log_start::LogStart;
 use super::outside::Outside;
 use super::progress::{Facts, Progress};
 use super::queues::Queues;
+use super::rising::Rising;
 use super::slices::Slices;
+use super::steering::Steering;
 use super::story::{self, Story};
 use super::strangers::Strangers;
 use super::truth::{Records, Truth};
@@ -43,6 +45,9 @@ pub struct Watch<'a> {
     pub story: &'a mut Story,
     pub batches: &'a Batches,
     pub callbacks: &'a mut Callbacks,
+    pub rising: &'a mut Rising,
+    pub steering: &'a mut Steering,
+    pub commits: &'a mut Commits,
     /// What is seen.
     pub sights: &'a mut Vec<Sight>,
     /// The step of the run.
@@ -65,18 +70,20 @@ impl Watch<'_> {
                 topic,
                 partition,
                 changes,
-            } => self.edited(
-                node,
-                truth,
-                &(group.clone(), (*topic, *partition)),
-                changes,
-                is_reset,
-            ),
+            } => {
+                let key = (group.clone(), (*topic, *partition));
+                let verdict = self.edited(node, truth, &key, changes, is_reset);
+                verdict.map_err(|violation| violation.about(&key))
+            }
             GroupChange::Cursors { group, cursors } => {
                 for (topic, partition, cursor) in cursors {
                     let key = (group.clone(), (*topic, *partition));
+                    let offset = cursor.outside_view(None).offset;
+                    if offset <= start_of(node, self.log_start, key.1) {
+                        self.commits.set_by_broker(&key, offset, self.step);
+                    }
                     if self.progress.was_divided(&key) {
-                        self.progress.set(&key, cursor.outside_view(None).offset);
+                        self.progress.set(&key, offset);
                         self.outside.durable(&key, Some(cursor), self.step, false);
                     }
                 }
@@ -104,6 +111,28 @@ impl Watch<'_> {
                     }
                 }
                 Ok(())
+            }
+            GroupChange::Shared {
+                group,
+                topic,
+                partition,
+                sharers,
+            } => {
+                self.steering
+                    .shared((group.clone(), (*topic, *partition)), sharers);
+                Ok(())
+            }
+            GroupChange::NeverSplit {
+                group,
+                reason: Some(reason),
+            } => {
+                // No broker can tell a member that is held up at a gap from one that waits for the missing offset.
+                if reason.contains("gap") {
+                    self.sights.push(Sight::StalledAtGaps);
+                    return Ok(());
+                }
+                self.sights.push(Sight::MarkedNeverSplit);
+                self.steering.marked(group, reason)
             }
             GroupChange::Decided { group, decision } => {
                 let found = node.groups().groups().get(group);
@@ -157,12 +186,32 @@ impl Watch<'_> {
             delivery: self.delivery,
             start: start_of(node, self.log_start, key.1),
         };
-        self.progress.edited(key, edits, cursor, is_reset, &facts)?;
-        self.outside.durable(key, Some(cursor), self.step, is_reset);
+        let is_wanted = |to| self.commits.is_wanted(key, to);
+        let steered = self
+            .progress
+            .edited(key, edits, cursor, (is_reset, &is_wanted), &facts)?;
+        self.sights.extend(steered);
+        self.outside
+            .durable(key, Some(cursor), self.step, is_reset || steered.is_some());
+        if matches!(cursor, Cursor::Plain(_)) && self.must_be_unsplit(node, key) {
+            self.rising.unsplit(key);
+        }
         for edit in edits.iter().map(|change| &change.edit) {
             self.sights.extend(seen(edit, is_reset));
         }
         Ok(())
+    }
+
+    /// Returns whether a partition must have log offsets, even if a member's offsets fall by that.
+    fn must_be_unsplit(&self, node: &Node, (group, tp): &Key) -> bool {
+        let group = node.groups().groups().get(group);
+        let mode = node
+            .topic_by_id(tp.0)
+            .and_then(|topic| topic.configs.get("elastic.mode"));
+        let consumer = group.and_then(|group| group.consumer());
+        mode.is_some_and(|mode| mode != "slices")
+            || group.is_some_and(|group| group.never_split.is_some())
+            || consumer.is_some_and(|consumer| self.strangers.unfit(consumer).is_some())
     }
 
     fn decided(&mut self, decision: &Decision) -> Verdict {

@@ -1,7 +1,7 @@
 //! Who is in a group: which libraries, how many members, and whether some of them stand in the way of a division.
 
 use super::library::{Ahead, KNOWN, Library, STRANGE, kafkajs};
-use super::{Habits, SlowRecords, Style, Whim, plots};
+use super::{Habits, SlowRecords, Style, Whim, application, plots};
 use crate::rng::Rng;
 
 /// What a group's members are drawn for.
@@ -19,6 +19,10 @@ pub struct Scene<'a> {
     pub commit_means_done: bool,
     /// Its members share partitions.
     pub is_elastic: bool,
+    /// `elastic.handover` is `revoke` throughout the run.
+    pub always_revokes: bool,
+    /// Its members join their topics by key.
+    pub joins: bool,
     /// The group has a backlog until then, in milliseconds since the start of the run, and nothing in its members stands in
     /// the way of a split.
     pub backlog_until_ms: Option<u64>,
@@ -29,6 +33,9 @@ const PLOT_PERCENT: u64 = 30;
 /// How many groups of a hundred follow one whim all the time, and how often: at least and at most, milliseconds.
 const OBSESSED_PERCENT: u64 = 25;
 const OBSESSED_MS: (u64, u64) = (200, 3_000);
+
+/// How many of a hundred groups whose members share partitions run another application than the ordinary one.
+const APPLICATION_PERCENT: u64 = 25;
 
 /// How many of a hundred groups whose members share partitions meet slow records.
 const SLOW_PERCENT: u64 = 6;
@@ -86,6 +93,14 @@ pub fn draw(rng: &mut Rng, scene: Scene<'_>, first: usize) -> Vec<Habits> {
         fall_behind(rng, scene, &mut members, until_ms);
         return members;
     }
+    if scene.joins {
+        application::join(rng, scene, &mut members, first);
+        return members;
+    }
+    if scene.is_elastic && rng.percent(APPLICATION_PERCENT) {
+        application::draw(rng, scene, &mut members);
+        return members;
+    }
     let mut has_plot = false;
     if rng.percent(10) {
         estrange(rng, scene, &mut members, first);
@@ -122,7 +137,7 @@ fn fall_behind(rng: &mut Rng, scene: Scene<'_>, members: &mut [Habits], until_ms
         habits.slow_until_ms = until_ms;
         // A commit ahead of a large batch would hide the backlog from any broker.
         habits.batch_max = habits.batch_max.min(4);
-        habits.whims.retain(|whim| !whim.is_seek());
+        habits.whims.retain(|whim| !whim.steers());
         if scene.commit_means_done {
             habits.ahead = Ahead::Never;
         }
@@ -176,6 +191,8 @@ mod tests {
             work_us_max: 1_000,
             commit_means_done: false,
             is_elastic: true,
+            always_revokes: true,
+            joins: false,
             backlog_until_ms: None,
         };
         let mut rng = Rng::new(1);

@@ -115,7 +115,7 @@ impl Member {
             for ((tp, offset), error) in offsets.iter().zip(errors) {
                 let key = (self.habits.group.clone(), *tp);
                 if error.is_ok() {
-                    ctx.oracle.committed_by(&key, &self.member_id, *offset);
+                    ctx.oracle.committed_by(&key, &self.member_id, *offset, step);
                     ctx.oracle.commits.ended(&key, *offset, step, ctx.world.step());
                 } else {
                     ctx.oracle.commits.refused(&key, *offset, step);

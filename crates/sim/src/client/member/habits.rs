@@ -1,7 +1,7 @@
 //! How a member behaves: its library has some manners, the program that uses it has others, and its machine has a clock.
 
-use super::Style;
 use super::library::{Ahead, Library, STRANGE, Stands};
+use super::{Application, Style};
 use crate::net::Introduction;
 use crate::rng::Rng;
 
@@ -20,6 +20,8 @@ pub struct Habits {
     pub library: &'static Library,
     /// What it says of itself.
     pub introduction: Introduction,
+    /// What the application does with its offsets.
+    pub application: Application,
     /// What its commits mean.
     pub ahead: Ahead,
     /// Commits after each batch, and waits for it, instead of now and then.
@@ -79,6 +81,10 @@ pub enum Whim {
     Insist,
     /// Gives its subscription up and takes it again at once, with the same member id (consumer protocol).
     Resubscribe,
+    /// Pauses one partition for a while: processes what it has fetched, and fetches no more.
+    Pause,
+    /// Commits the offset of a record that it has processed, so that the group gets it again.
+    RewindByCommit,
 }
 
 impl Whim {
@@ -91,6 +97,11 @@ impl Whim {
     pub fn is_seek(self) -> bool {
         matches!(self, Self::SeekBack | Self::SeekToBeginning | Self::SeekAhead)
     }
+
+    /// Returns whether the member moves its position or the group's out of turn.
+    pub fn steers(self) -> bool {
+        self.is_seek() || matches!(self, Self::Resend | Self::RewindByCommit)
+    }
 }
 
 /// How many members of a hundred wait before they take a batch, and how long at most, milliseconds.
@@ -100,7 +111,7 @@ const LINGER_MS_MAX: u64 = 150;
 const WHIM_MS: u64 = 1_500;
 /// How many of these times of a hundred it gives way to it.
 const WHIM_PERCENT: u64 = 25;
-const WHIMS: [(Whim, u64); 9] = [
+const WHIMS: [(Whim, u64); 11] = [
     (Whim::Resend, 20),
     (Whim::Double, 20),
     (Whim::SeekBack, 12),
@@ -110,6 +121,8 @@ const WHIMS: [(Whim, u64); 9] = [
     (Whim::Rest, 15),
     (Whim::Insist, 40),
     (Whim::Resubscribe, 15),
+    (Whim::Pause, 20),
+    (Whim::RewindByCommit, 10),
 ];
 
 impl Habits {
@@ -130,6 +143,7 @@ impl Habits {
             instance: None,
             library,
             introduction: library.introduction(index),
+            application: Application::default(),
             ahead: library.ahead,
             manual: rng.percent(40),
             commit_ms: rng.between(300, 3_000),

@@ -5,6 +5,7 @@
 //! plots.rs     members whose habits fit each other
 //! library.rs   what clients say of themselves, and the manners of each library
 //! habits.rs    one member's habits: those of its library, of its program, and of its clock
+//! application.rs  applications that queue work, store offsets, seek on assignment or commit in their own way
 //! events.rs    timers, responses and faults, routed to the files below
 //! classic.rs   JoinGroup, SyncGroup, Heartbeat: eager (gives up all before it joins) and cooperative
 //! modern.rs    ConsumerGroupHeartbeat (KIP-848)
@@ -19,6 +20,7 @@
 //! processed, or what was handed to the program. Before it gives a partition up, a member tries once to commit; records
 //! that it has in hand are thrown away then.
 
+mod application;
 pub mod cast;
 mod classic;
 mod commits;
@@ -34,6 +36,7 @@ mod work;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+pub use application::Application;
 pub use habits::{Habits, SlowRecords, Whim};
 pub use library::{Ahead, Library, Stands};
 
@@ -128,6 +131,8 @@ enum Why {
     /// To see whether it can begin at the position that it was told: not below the first end, not above the second.
     NotBelow(i64),
     NotAbove(i64),
+    /// To begin at the end instead of the position that it was told.
+    End(i64),
 }
 
 /// What follows a commit.
@@ -165,6 +170,8 @@ struct Part {
     past: VecDeque<i64>,
     /// Where the records ended that could be read, when it read last.
     end: i64,
+    /// Until when the application has paused it, in milliseconds since the start of the run.
+    paused_until_ms: Option<u64>,
 }
 
 /// A record that is to be processed, or is in hand.
@@ -200,6 +207,8 @@ pub struct Member {
     full: bool,
     /// Partitions are being given up: a commit is under way.
     giving_up: bool,
+    /// What follows when the application's worker has emptied its queue.
+    draining: Option<Then>,
     fetching: bool,
     /// What it had done, in slices, when it was expelled.
     remembered: Vec<(Tp, i64)>,
@@ -250,6 +259,7 @@ impl Member {
             told: None,
             full: true,
             giving_up: false,
+            draining: None,
             fetching: false,
             remembered: Vec::new(),
             given_up: None,
@@ -287,6 +297,7 @@ impl Member {
     }
 
     fn begin(&mut self, ctx: &mut Ctx<'_>, pause_ms: u64) {
+        self.announce(ctx);
         if self.habits.clock_percent != 100 {
             ctx.saw(Sight::ClientClockWrong);
         }
@@ -326,6 +337,9 @@ impl Member {
     fn after_commit(&mut self, ctx: &mut Ctx<'_>, then: Then) {
         if !self.giving_up && !matches!(then, Then::Nothing | Then::Poll) {
             // It was expelled meanwhile, and has lost everything.
+            return;
+        }
+        if self.drains(ctx, &then) {
             return;
         }
         match then {
@@ -379,6 +393,7 @@ impl Member {
         self.give_up(ctx, &all);
         ctx.oracle.rising.forget(self.seat.index);
         self.giving_up = false;
+        self.draining = None;
         self.target = None;
         self.told = None;
         self.full = true;

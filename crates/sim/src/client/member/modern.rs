@@ -7,7 +7,7 @@ use anabranch_core::group::ConsumerHeartbeat;
 use anabranch_core::ids::TopicId;
 use anabranch_wire::ErrorCode;
 
-use super::{Call, JOIN, Member, Phase, REBALANCE_MS, Then};
+use super::{Application, Call, JOIN, Member, Phase, REBALANCE_MS, Then};
 use crate::message::{Answer, Request, Tp};
 use crate::net::Line;
 use crate::run::Ctx;
@@ -49,7 +49,8 @@ impl Member {
             rebalance_timeout_ms: if self.full { REBALANCE_MS } else { -1 },
             topic_names: self.full.then(|| self.habits.topics.clone()),
             topic_regex: None,
-            assignor: None,
+            assignor: (self.full && matches!(self.habits.application, Application::Joins))
+                .then(|| "range".to_owned()),
             owned: says.then(|| by_topic(&owned)),
         };
         self.call(

@@ -37,6 +37,7 @@ impl Member {
                 committed: i64::MAX,
                 past: VecDeque::new(),
                 end: -1,
+                paused_until_ms: None,
             };
             let part = match kept.remove(tp) {
                 Some(part) => self.kept_comes_back(ctx, *tp, part),
@@ -56,6 +57,7 @@ impl Member {
     /// it has missed.
     fn kept_comes_back(&self, ctx: &mut Ctx<'_>, tp: Tp, mut part: Part) -> Part {
         ctx.saw(Sight::PositionKept);
+        part.paused_until_ms = None;
         let group = &self.habits.group;
         if std::mem::take(&mut part.is_stale)
             && let Some(committed) = ctx.oracle.replay.groups().committed(group, tp)
@@ -159,7 +161,7 @@ impl Member {
                 let is_known = is_wanted || slice_of(found.offset).is_some();
                 let member = is_known.then_some(self.member_id.as_str());
                 ctx.oracle.found(&key, member, found.offset, step);
-                if !is_wanted {
+                if !is_wanted || self.seeks_on_assignment(ctx, (*tp, *serial), found.offset) {
                     continue;
                 }
                 if found.offset < 0 {
@@ -203,7 +205,7 @@ impl Member {
     pub(super) fn find_edge(&mut self, ctx: &mut Ctx<'_>, (tp, serial): (Tp, u64), why: Why) {
         let edge = match why {
             Why::Reset | Why::NotBelow(_) => Edge::Earliest,
-            Why::NotAbove(_) => Edge::Latest,
+            Why::NotAbove(_) | Why::End(_) => Edge::Latest,
         };
         if let Some(part) = self.owned.get_mut(&tp) {
             part.resets |= why == Why::Reset;
@@ -224,6 +226,7 @@ impl Member {
             && let Some(part) = self.owned.get_mut(&tp).filter(is_open)
         {
             match why {
+                Why::End(told) => self.start_at_end(ctx, tp, told, *offset),
                 Why::NotBelow(told) if told >= *offset => {
                     return self.find_edge(ctx, (tp, serial), Why::NotAbove(told));
                 }

@@ -7,6 +7,7 @@ use anabranch_wire::ErrorCode;
 use super::{Call, Member, POLL, Phase, Why, Work};
 use crate::message::{Answer, Got, Request, Tp, Want};
 use crate::net::Line;
+use crate::oracle::slice_of;
 use crate::oracle::slices::{Found, Reader};
 use crate::run::Ctx;
 use crate::sights::Sight;
@@ -39,7 +40,9 @@ impl Member {
         let mut wants = Vec::new();
         let mut serials = BTreeMap::new();
         for (tp, part) in &self.owned {
-            let Some(position) = part.position else { continue };
+            let Some(position) = part.position.filter(|_| part.paused_until_ms.is_none()) else {
+                continue;
+            };
             let below = part.before.filter(|before| *before < position);
             let again = self.habits.library.fetches_again && ctx.world.rng.percent(AGAIN_PERCENT);
             let offset = below.filter(|_| again).unwrap_or(position);
@@ -90,6 +93,9 @@ impl Member {
     /// for another position.
     fn take_in(&mut self, ctx: &mut Ctx<'_>, got: &Got, serial: Option<u64>) {
         let tp = got.tp;
+        if self.is_in_callback() {
+            return;
+        }
         let part = self
             .owned
             .get_mut(&tp)
@@ -97,6 +103,9 @@ impl Member {
         let Some(part) = part else { return };
         if got.error == ErrorCode::OffsetOutOfRange {
             ctx.saw(Sight::OffsetOutOfRange);
+            if slice_of(got.asked).is_some() {
+                ctx.saw(Sight::SliceOutOfRange);
+            }
             part.position = None;
             let serial = part.serial;
             return self.find_edge(ctx, (tp, serial), Why::Reset);
@@ -120,12 +129,16 @@ impl Member {
             ctx.saw(Sight::HeaderEndBehindRecord);
         }
         let serial = part.serial;
-        let work = records.iter().map(|(offset, _)| Work {
-            tp,
-            serial,
-            offset: *offset,
-            next: if offset == last { committed } else { offset + 1 },
-        });
-        self.work.extend(work);
+        for (offset, _) in &records {
+            let by_library = if offset == last { committed } else { offset + 1 };
+            let next = self.offset_to_commit(*offset, by_library);
+            self.work.push_back(Work {
+                tp,
+                serial,
+                offset: *offset,
+                next,
+            });
+        }
+        self.enqueue(ctx, records.len());
     }
 }

@@ -14,6 +14,8 @@ const DOUBLE_PERCENT: u64 = 4;
 const DEAF_MS: (u64, u64) = (5_500, 12_000);
 /// How long a rest lasts, milliseconds.
 const REST_MS: (u64, u64) = (1_000, 9_000);
+/// How long a pause lasts, in milliseconds.
+const PAUSE_MS: (u64, u64) = (3_000, 15_000);
 /// How many of a hundred steps back go as far as possible.
 const FAR_PERCENT: u64 = 50;
 /// So far ahead members seek, at most.
@@ -43,7 +45,8 @@ impl Member {
 
     /// The moment for a whim.
     pub(super) fn indulge(&mut self, ctx: &mut Ctx<'_>) {
-        // After a rest it reads on.
+        // After a rest or a pause it reads on.
+        self.resume_due(ctx);
         self.poll(ctx);
         if self.settled
             || self.phase != Phase::In
@@ -56,8 +59,13 @@ impl Member {
             return;
         };
         let now_ms = ctx.world.elapsed_ms();
+        if whim.steers() {
+            ctx.oracle.steering.steers(&self.habits.group);
+        }
         match whim {
             Whim::Resend => self.resend(ctx),
+            Whim::Pause => self.pause(ctx),
+            Whim::RewindByCommit => self.rewind_by_commit(ctx),
             Whim::Double | Whim::Insist => {}
             Whim::Resubscribe => self.resubscribe(ctx),
             Whim::SeekBack | Whim::SeekToBeginning | Whim::SeekAhead => self.seek(ctx, whim),
@@ -67,6 +75,64 @@ impl Member {
                 self.rests_until_ms = now_ms + ctx.world.rng.between(REST_MS.0, REST_MS.1);
             }
         }
+    }
+
+    fn some_partition(&self, ctx: &mut Ctx<'_>) -> Option<Tp> {
+        let owned: Vec<Tp> = self.owned.keys().copied().collect();
+        ctx.world.rng.pick(&owned).copied()
+    }
+
+    fn pause(&mut self, ctx: &mut Ctx<'_>) {
+        let Some(tp) = self.some_partition(ctx) else {
+            return;
+        };
+        let now_ms = ctx.world.elapsed_ms();
+        if let Some(part) = self
+            .owned
+            .get_mut(&tp)
+            .filter(|part| part.paused_until_ms.is_none())
+        {
+            part.paused_until_ms = Some(now_ms + ctx.world.rng.between(PAUSE_MS.0, PAUSE_MS.1));
+            let key = (self.habits.group.clone(), tp);
+            ctx.oracle
+                .steering
+                .paused(self.seat.index, key, &self.member_id, now_ms);
+        }
+    }
+
+    /// Resumes the partitions whose pause is over.
+    fn resume_due(&mut self, ctx: &mut Ctx<'_>) {
+        let now_ms = ctx.world.elapsed_ms();
+        for (tp, part) in &mut self.owned {
+            if part
+                .paused_until_ms
+                .take_if(|until_ms| self.settled || *until_ms <= now_ms)
+                .is_some()
+            {
+                ctx.oracle.steering.resumed(self.seat.index, Some(*tp));
+            }
+        }
+    }
+
+    /// Commits a lower offset and reads on where it is. Whoever gets the partition next begins there, unless a later commit
+    /// has replaced it.
+    fn rewind_by_commit(&mut self, ctx: &mut Ctx<'_>) {
+        let Some(tp) = self.some_partition(ctx) else {
+            return;
+        };
+        let part = &self.owned[&tp];
+        let lower = part
+            .past
+            .iter()
+            .copied()
+            .filter(|offset| *offset < part.committed);
+        let Some(offset) = ctx.world.rng.pick(&lower.collect::<Vec<_>>()).copied() else {
+            return;
+        };
+        let key = (self.habits.group.clone(), tp);
+        ctx.oracle.commits.may_return(key, offset, part.done);
+        self.forget_commit(tp);
+        self.send_commit(ctx, self.epoch, vec![(tp, offset)], Then::Nothing);
     }
 
     /// An old commit, once more: its answer was lost, and the client does not look whether it has sent a newer one.
@@ -152,8 +218,7 @@ impl Member {
     }
 
     fn seek(&mut self, ctx: &mut Ctx<'_>, whim: Whim) {
-        let owned: Vec<Tp> = self.owned.keys().copied().collect();
-        let Some(tp) = ctx.world.rng.pick(&owned).copied() else {
+        let Some(tp) = self.some_partition(ctx) else {
             return;
         };
         let Some(to) = self.target(ctx, tp, whim) else {

@@ -166,12 +166,7 @@ impl Member {
         ctx.oracle.work.dropped(self.seat.index);
         let Some(work) = self.work.pop_front() else { return };
         self.taken = self.taken.saturating_sub(1);
-        if self.habits.ahead == Ahead::Never
-            && let Some(part) = self.part_of(&work)
-        {
-            // Behind an end of the partition at which it has begun anew meanwhile, it does not go back.
-            part.done = part.done.max(work.next);
-        }
+        self.processed(ctx, &work);
         if self.taken == 0 {
             self.worked_off(ctx);
         }

@@ -23,9 +23,11 @@ pub(super) enum Act {
     LoseCommit(usize, usize),
     Seek(usize, usize, Offset),
     Skip(usize),
+    /// To the end, in the callback of an assignment that the broker caused.
+    SeekEnd(usize),
     Restart(usize),
     GiveUp(usize),
-    /// A member revokes the partition in order to get slots that have no owner.
+    /// A member revokes the partition, and gets its own slots back with all that have no owner.
     Yield(usize),
     Leave(usize),
     Die(usize),
@@ -123,6 +125,10 @@ fn of_application(scene: &Scene, setting: &Setting, at: usize, client: &Client, 
     let Some((_, chain)) = scene.held(at) else { return };
     if budget.skips > 0 {
         acts.push(Act::Skip(at));
+    }
+    let is_fresh = !chain.was_read() && chain.slices().len() == 1 && client.fetches.is_empty();
+    if budget.end_seeks > 0 && is_fresh {
+        acts.push(Act::SeekEnd(at));
     }
     if budget.seeks > 0 {
         // Not beyond what it has not taken up: that would be skipping.

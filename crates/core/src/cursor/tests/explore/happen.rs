@@ -2,7 +2,7 @@
 
 use super::acts::Act;
 use super::client::{Answer, Role};
-use super::model::{NAMES, Scene, Setting};
+use super::model::{NAMES, Scene, Setting, slot};
 use crate::cursor::*;
 use crate::ids::Offset;
 
@@ -29,6 +29,7 @@ impl Scene {
             }
             Act::Refresh(at) => return Ok(self.chain_step(setting, at, |step, name| step.refresh(name))),
             Act::Grant(at, set) => return Ok(self.grant(setting, at, set)),
+            Act::Yield(at) => self.regrant(setting, at),
             Act::Replain => return Ok(self.replain(setting)),
             Act::Append => self.end += 1,
             Act::Crash => self.crash(setting),
@@ -115,6 +116,7 @@ impl Scene {
                 self.clients[at].jump(slice.map(|slice| Position { slice, offset }));
             }
             Act::Skip(at) => self.skip(setting, at),
+            Act::SeekEnd(at) => self.seek_end(setting, at),
             Act::Restart(at) => {
                 self.budget.restarts -= 1;
                 // No callback comes with it.
@@ -123,8 +125,8 @@ impl Scene {
                 client.forget(setting);
                 (client.own_slots, client.foreign_slots) = slots;
             }
-            Act::GiveUp(at) | Act::Yield(at) => {
-                self.budget.give_ups -= u8::from(act == Act::GiveUp(at));
+            Act::GiveUp(at) => {
+                self.budget.give_ups -= 1;
                 if !setting.false_give_up {
                     self.clients[at].forget(setting);
                 }
@@ -180,6 +182,25 @@ impl Scene {
             .is_ok()
     }
 
+    fn regrant(&mut self, setting: &Setting, at: usize) {
+        let mut slots = self.divided().grantable(&self.live).slots();
+        slots.insert_all(&self.held(at).map(|(_, chain)| chain.slots()).unwrap_or_default());
+        self.clients[at].forget(setting);
+        self.step(setting, |step| step.give_up(NAMES[at]));
+        let numbers = (0..setting.slots).filter(|number| slots.contains(slot(*number)));
+        self.grant(setting, at, numbers.map(|number| 1 << number).sum());
+    }
+
+    /// The broker sees the seek in the member's first Fetch or commit, before it carries that out.
+    fn seek_end(&mut self, setting: &Setting, at: usize) {
+        self.budget.end_seeks -= 1;
+        let (client, offset) = (&mut self.clients[at], self.end);
+        client.jump(client.position.map(|position| Position { offset, ..position }));
+        if setting.undoes_skips {
+            self.chain_step(setting, at, |step, name| step.undo_skip(name));
+        }
+    }
+
     /// What the server does for a fetch.
     fn serve(&mut self, setting: &Setting, to: Position) -> Result<Option<Answer>, String> {
         let mut at = to;
@@ -230,6 +251,14 @@ impl Scene {
     }
 
     fn commit(&mut self, setting: &Setting, at: usize, epoch: i32, to: Position) {
+        let chain = self.divided().chain_with(to.slice).map(|(name, _)| name);
+        if let Some(name) = chain.filter(|_| setting.rewinds)
+            && self
+                .step(setting, |step| step.rewind(name, to, Note::default()))
+                .is_ok()
+        {
+            return;
+        }
         self.step(setting, |step| {
             step.commit(NAMES[at], epoch, to.slice, to.offset, Note::default())
         });

@@ -10,7 +10,8 @@
 //! restarts, foreign fetches, duplicates, losses). Every order of events is gone through.
 //!
 //! Both values of `elastic.handover` are settings. With `revoke` the planner has no release and no jump grant: a member
-//! revokes the partition, to lose slots or to gain some, and gets a fresh chain.
+//! revokes the partition, to lose slots or to gain some, and gets a fresh chain. In some settings a lower commit moves a
+//! position back, and a member that seeks to the end on assignment gets a successor slice with the records that it passed.
 //!
 //! One to three of the 4096 slots have records; the others lie with a member that is gone, and stay there. The cursor begins
 //! divided: one member has all slots that have records in one slice, the other none. The way back to plain is taken where it

@@ -45,6 +45,10 @@ pub(super) struct Setting {
     pub(super) jump_grants: bool,
     /// Whether applications keep state by key between their rebalance callbacks, so that I8 must hold.
     pub(super) needs_callbacks: bool,
+    /// Whether a commit below the position moves it back, as the broker has it for one below the member's last.
+    pub(super) rewinds: bool,
+    /// Whether the broker undoes a skip on assignment.
+    pub(super) undoes_skips: bool,
     pub(super) budget: Budget,
     /// The rule of the cursor that is broken.
     pub(super) fault: Option<Fault>,
@@ -71,6 +75,8 @@ pub(super) struct Budget {
     pub(super) restarts: u8,
     /// To the end of its slice: the application wants nothing of what lies before.
     pub(super) skips: u8,
+    /// To the end on assignment. The application still needs every record, and the broker undoes the skip.
+    pub(super) end_seeks: u8,
     /// Fetches by somebody who knows the number.
     pub(super) foreign: u8,
     /// Commits that arrive and are sent once more.
@@ -112,6 +118,8 @@ impl Setting {
             releases: true,
             jump_grants: true,
             needs_callbacks: false,
+            rewinds: false,
+            undoes_skips: true,
             budget: Budget::default(),
             fault: None,
             false_give_up: false,

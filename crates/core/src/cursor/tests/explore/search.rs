@@ -43,7 +43,9 @@ impl Scene {
         scene.search_ahead(setting);
         let after = scene.next_records(setting);
         scene.check(setting, &after)?;
-        Self::check_move(before, &after)?;
+        if !(setting.rewinds && matches!(act, Act::Commit(..) | Act::CommitAndResend(..))) {
+            Self::check_move(before, &after)?;
+        }
         Ok(Some((scene, after)))
     }
 }

@@ -64,6 +64,14 @@ pub(super) fn small() -> Vec<Named> {
             }),
         ),
         ("revoke, 2 records", revoking(|s| s.log = &[0, 1])),
+        (
+            "revoke, seek to the end on assignment, 1 record",
+            revoking(|s| (s.log, s.slots, s.budget.end_seeks) = (&[0], 1, 1)),
+        ),
+        (
+            "revoke, seek and lower commit, 1 record",
+            revoking(|s| (s.log, s.slots, s.rewinds, s.budget.seeks) = (&[0], 1, true, 1)),
+        ),
     ]
 }
 
@@ -74,7 +82,26 @@ pub(super) fn large() -> Vec<Named> {
     all.extend(larger_worlds());
     all.extend(commits_ahead());
     all.extend(handover_by_revocation());
+    all.extend(applications_that_steer());
     all
+}
+
+fn applications_that_steer() -> Vec<Named> {
+    let seek = |s: &mut Setting| (s.log, s.rewinds, s.budget.seeks) = (&[0, 1], true, 1);
+    let resend =
+        |s: &mut Setting| (s.log, s.rewinds, s.commits_max, s.budget.resends) = (&[0, 1], true, 2, 1);
+    let seek_end = |s: &mut Setting| (s.log, s.budget.end_seeks) = (&[0, 1], 1);
+    vec![
+        ("steering: lower commit after a seek", with(seek)),
+        ("steering: lower commit after a seek, revoke", revoking(seek)),
+        ("steering: lower commit sent again", with(resend)),
+        ("steering: lower commit sent again, revoke", revoking(resend)),
+        ("steering: seek to the end on assignment", with(seek_end)),
+        (
+            "steering: seek to the end on assignment, revoke",
+            revoking(seek_end),
+        ),
+    ]
 }
 
 fn handover_by_revocation() -> Vec<Named> {
@@ -398,6 +425,11 @@ pub(super) fn unfit_clients() -> Vec<(&'static str, Check, Setting)> {
             "takes answers from before its assignment",
             Check::Named("I3"),
             give_up(|s| s.takes_late_answers = true),
+        ),
+        (
+            "seeks to the end on assignment, and is taken at its word",
+            Check::Named("I2"),
+            one_slot(|s| (s.undoes_skips, s.budget.end_seeks) = (false, 1)),
         ),
         (
             "commits ahead of its work, and is taken at its word",

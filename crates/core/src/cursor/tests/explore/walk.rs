@@ -34,6 +34,7 @@ fn setting(evidence: Evidence, ahead: usize, last_plus_one: bool) -> Setting {
             seeks: 2,
             restarts: 2,
             skips: 0,
+            end_seeks: 0,
             foreign: 3,
             resends: 4,
             lost: 6,

@@ -1,0 +1,155 @@
+//! The broker respects what applications do to their position, and suspects no others.
+//!
+//! - A revocation cancels `pause()` in most clients, so the planner revokes nothing from a member whose pause is evident.
+//! - A seek to the end on assignment skips nothing if the broker caused that assignment.
+//! - A group whose members only poll and commit is never marked as one that is not split.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use anabranch_core::group::state::{Sharers, Sharing};
+
+use super::commits::Key;
+use super::{Verdict, Violation};
+use crate::message::Tp;
+
+/// The sentence about pauses.
+pub const PAUSE: &str = "the planner revokes nothing from a member whose pause is evident";
+/// The sentence about marks.
+pub const UNSUSPECTED: &str = "a group whose members only poll and commit may still be split";
+
+/// A pause is evident when the broker has seen a client fetch a partition, and then has had no such Fetch and no commit with
+/// progress for so many milliseconds.
+const EVIDENT_MS: u64 = 3_000;
+
+/// What applications have done, and what the broker could see of it.
+#[derive(Debug, Default)]
+pub struct Steering {
+    /// What seeks to the end would have skipped, had the broker not caused their assignments.
+    pub(super) undone_seeks: Vec<(Key, Range<i64>)>,
+    /// Groups in which a member has set its own position.
+    steered: BTreeSet<String>,
+    /// The member id of each client that has paused a partition.
+    paused: BTreeMap<(usize, Key), String>,
+    /// When a request of a client last showed that it consumes a partition, in milliseconds since the start of the run.
+    consumed_ms: BTreeMap<(usize, Tp), u64>,
+    /// The partitions that each client has fetched since their assignment, on a connection that is still open.
+    readers: BTreeSet<(usize, Tp)>,
+    /// The last acknowledged commit of each member.
+    acknowledged: BTreeMap<(String, Tp), i64>,
+    /// The members that the broker's last revocation of a partition was for.
+    moved_for: BTreeMap<Key, Vec<String>>,
+}
+
+impl Steering {
+    /// Notes that a member of a group seeks, or commits out of turn.
+    pub fn steers(&mut self, group: &str) {
+        if !self.steered.contains(group) {
+            self.steered.insert(group.to_owned());
+        }
+    }
+
+    /// Checks the mark of a group that is not split any more.
+    pub fn marked(&self, group: &str, reason: &str) -> Verdict {
+        match self.steered.contains(group) {
+            true => Ok(()),
+            false => Err(Violation::new(UNSUSPECTED, format!("group {group}: {reason}"))),
+        }
+    }
+
+    /// Notes a call of `pause()`.
+    pub fn paused(&mut self, client: usize, key: Key, member: &str, now_ms: u64) {
+        self.consumed_ms.insert((client, key.1), now_ms);
+        self.paused.insert((client, key), member.to_owned());
+    }
+
+    /// Ends a client's pause of one partition, or of all.
+    pub fn resumed(&mut self, client: usize, tp: Option<Tp>) {
+        self.paused
+            .retain(|(of, key), _| *of != client || tp.is_some_and(|tp| tp != key.1));
+    }
+
+    /// Notes that a Fetch has reached the broker.
+    pub fn fetched(&mut self, client: usize, tp: Tp, now_ms: u64) {
+        self.consumed_ms.insert((client, tp), now_ms);
+        self.readers.insert((client, tp));
+    }
+
+    /// Notes a revocation, which ends a pause.
+    pub fn revoked(&mut self, client: usize, tp: Tp) {
+        self.resumed(client, Some(tp));
+        self.readers.remove(&(client, tp));
+    }
+
+    /// Notes that a connection of one client has closed, or those of all.
+    pub fn disconnected(&mut self, client: Option<usize>) {
+        self.readers
+            .retain(|(of, _)| client.is_some_and(|client| client != *of));
+    }
+
+    /// Notes that a commit has reached the broker.
+    pub fn committed(&mut self, (client, member): (usize, &str), tp: Tp, offset: i64, now_ms: u64) {
+        if self.acknowledged.get(&(member.to_owned(), tp)) != Some(&offset) {
+            self.consumed_ms.insert((client, tp), now_ms);
+        }
+    }
+
+    /// Notes that a commit is acknowledged: the same offset again is no progress.
+    pub fn acknowledged(&mut self, member: &str, tp: Tp, offset: i64) {
+        self.acknowledged.insert((member.to_owned(), tp), offset);
+    }
+
+    /// Returns the evident pauses, each with its member.
+    pub fn evident_pauses(&self, now_ms: u64) -> Vec<(Key, String)> {
+        let is_evident = |client: usize, tp: Tp| {
+            self.readers.contains(&(client, tp)) && self.consumed_ms[&(client, tp)] + EVIDENT_MS < now_ms
+        };
+        let evident = self
+            .paused
+            .iter()
+            .filter(|((client, key), _)| is_evident(*client, key.1));
+        evident
+            .map(|((_, key), member)| (key.clone(), member.clone()))
+            .collect()
+    }
+
+    /// Notes a durable list of sharers.
+    pub fn shared(&mut self, key: Key, sharers: &Sharers) {
+        if sharers.values().any(|sharing| *sharing == Sharing::Yields) {
+            self.moved_for.insert(key, sharers.keys().cloned().collect());
+        }
+    }
+
+    /// Returns whether a member's assignment follows from a move of the broker, and from no change of the membership.
+    pub fn is_caused_by_broker(&self, key: &Key, member: &str, is_member: impl Fn(&str) -> bool) -> bool {
+        let members = self.moved_for.get(key).map_or(&[][..], Vec::as_slice);
+        members.iter().any(|id| id == member) && members.iter().all(|id| is_member(id))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pause_is_evident_once_fetches_and_progress_have_stopped() {
+        let (key, mut oracle) = (("g".to_owned(), Tp::default()), Steering::default());
+        oracle.fetched(1, key.1, 0);
+        oracle.paused(1, key.clone(), "a", 0);
+        oracle.committed((1, "a"), key.1, 5, 1_000);
+        oracle.acknowledged("a", key.1, 5);
+        oracle.committed((1, "a"), key.1, 5, 3_000);
+        assert!(oracle.evident_pauses(4_000).is_empty());
+        assert_eq!(oracle.evident_pauses(4_001), [(key.clone(), "a".to_owned())]);
+        oracle.resumed(1, Some(key.1));
+        assert!(oracle.evident_pauses(4_001).is_empty());
+    }
+
+    #[test]
+    fn a_mark_needs_a_member_that_steers() {
+        let mut oracle = Steering::default();
+        oracle.steers("g");
+        oracle.marked("g", "a seek").unwrap();
+        assert!(oracle.marked("h", "a seek").is_err());
+    }
+}
