@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use super::decision::{Decision, Refusal};
+use super::decision::{Decision, Refusal, WhyNot};
 use super::inputs::{DivideInputs, Inputs};
 use crate::codec::{CodecError, Decoder, Encoder};
 
@@ -340,7 +340,10 @@ fn get_entry<'a>(
 
 /// Whether it says the same, but for numbers and times.
 fn is_same(old: &Refusal, new: &Refusal) -> bool {
+    // One reason to exclude a topic can follow another, and each has its own cure.
+    let is_other_exclusion = matches!(old.why_not, WhyNot::Excluded { .. }) && old.why_not != new.why_not;
     old.why_not.code() == new.why_not.code()
+        && !is_other_exclusion
         && old.about == new.about
         && same_askers(&old.inputs, &new.inputs)
 }

@@ -128,6 +128,20 @@ fn a_sibling_with_records_and_no_committed_offset_is_waited_for() {
 }
 
 #[test]
+fn the_decision_log_shows_each_reason_in_turn() {
+    let mut join = burst(Join::empty(), [0, 0]);
+    join.write("t", 20_000);
+    join.write("u", 20_000);
+    join.live(2);
+    assert!(join.has_refused("has committed an offset in t-0"));
+    for topic in BOTH {
+        join.commit("a", topic, 100);
+    }
+    join.live(2);
+    assert!(join.has_refused("in the middle of their backlog"));
+}
+
+#[test]
 fn a_member_that_is_done_takes_the_same_slots_of_both_topics() {
     let mut join = Join::with_backlog(&["b"]);
     join.live(3);
