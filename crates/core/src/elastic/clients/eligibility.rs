@@ -257,6 +257,7 @@ impl Clients {
                 return Err(Ineligible::new(Reason::Mode, text));
             }
         }
+        super::check_stateless(group, topics)?;
         if let Some(text) = topics.excluded_from_division(topic) {
             let text = format!("the topic is not divided: {text}");
             return Err(Ineligible::new(Reason::Topic, text));
@@ -265,7 +266,6 @@ impl Clients {
             return Err(Ineligible::new(Reason::NoMembers, "there is no such group"));
         };
         check_mark(group)?;
-        super::check_stateless(group, topics)?;
         // First: one that is taken for another may seem not to have asked, too.
         match self.indistinct(group).pop_first() {
             Some((id, why)) => Err(why.refuses(id)),

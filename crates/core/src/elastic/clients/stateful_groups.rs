@@ -57,6 +57,13 @@ fn state_topic(group: GroupView<'_>, topics: &dyn Topics) -> Option<String> {
     let shared = group.consumer()?.shared.keys().map(|(topic, _)| topic);
     let assigned = group.members().flat_map(|state| state.target.keys());
     let subscribed: BTreeSet<_> = assigned.chain(shared).collect();
+    if subscribed
+        .iter()
+        .all(|id| topics.excluded_from_division(**id).is_some())
+    {
+        // Each of them has a reason of its own, which another group would not cure.
+        return None;
+    }
     subscribed.into_iter().find_map(|id| {
         let name = topics.by_id(*id)?.name;
         let is_changelog = name.starts_with(CHANGELOG_PREFIX) || name.ends_with(CHANGELOG_SUFFIX);

@@ -54,7 +54,7 @@ impl Control {
         let mut snapshot = sources.without_members(&subscriptions);
         if let Err(why) = check_stateless(view, group.topics()) {
             for topic in snapshot.topics.values_mut() {
-                topic.excluded.get_or_insert_with(|| why.text.clone());
+                topic.excluded = Some(why.text.clone());
             }
         }
         let indistinct = clients.indistinct(view);

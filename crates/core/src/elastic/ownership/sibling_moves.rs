@@ -184,6 +184,7 @@ impl Ownership {
         for &tp in siblings {
             let view = group.view();
             let mut sharers = Sharers::new();
+            self.note_revocation(group.id, tp);
             self.grants.cancel_partition(group.id, tp);
             if view.is_split(tp) {
                 let has_all = holds_all_slots(view, tp, &receiver);

@@ -61,6 +61,16 @@ fn a_subscription_to_a_compacted_or_changelog_topic_keeps_the_other_topics_whole
 }
 
 #[test]
+fn a_compacted_topic_gives_its_own_reason_only_if_the_group_has_no_other_topic() {
+    let mut world = World::with_backlog(&["a", "b"], 20_000);
+    let (id, _) = world.key();
+    world.bench.topics.compacted.push(id);
+    assert!(world.reason_against_t().unwrap().ends_with("it is compacted"));
+    world.subscribe_also("orders");
+    assert!(world.reason_against_t().unwrap().contains("another group"));
+}
+
+#[test]
 fn a_changelog_topic_named_after_the_group_counts_without_a_subscription() {
     for (topic, counts) in [
         ("changelog__g--t--default", true),

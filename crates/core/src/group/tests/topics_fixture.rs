@@ -99,8 +99,9 @@ impl Topics for TestTopics {
     fn elastic_group(&self, _: &str) -> crate::elastic::GroupElasticSettings {
         crate::elastic::GroupElasticSettings::default()
     }
-    fn excluded_from_division(&self, _: TopicId) -> Option<String> {
-        self.excluded.clone()
+    fn excluded_from_division(&self, topic: TopicId) -> Option<String> {
+        let compacted = self.is_compacted(topic).then(|| "it is compacted".to_owned());
+        self.excluded.clone().or(compacted)
     }
 }
 
