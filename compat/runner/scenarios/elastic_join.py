@@ -6,8 +6,8 @@ from pathlib import Path
 
 from ..context import Context
 from ..shown import Shown
-from ..worklog import Delivery, WorkLog
 from ..workers import ARRANGING_US, BATCH, DRAINING_US, FENCED_SECONDS
+from ..worklog import Delivery, WorkLog
 from . import console
 from .elastic import PLAIN
 from .registry import check, scenario
@@ -15,6 +15,9 @@ from .registry import check, scenario
 SIDES = ("orders", "payments")
 RECORDS = 15_000
 KEYS = 200
+# Four seconds of work. Members that start within three seconds of each other do not split co-partitioned
+# topics.
+RUNNING_RECORDS = 4_000_000 // ARRANGING_US
 
 
 class Joiners:
@@ -73,7 +76,7 @@ class Joiners:
 
 
 def _check_one_owner(crew: Joiners) -> None:
-    """Checks that each key, in whichever topic, changed its member only after a revocation from the last one."""
+    """Checks that each key, in whichever topic, left a member only after a revocation."""
     revoked = {log.member: log.given_up for log in crew.logs}
     last: dict[str, Delivery] = {}
     for one in crew.deliveries():
@@ -88,7 +91,9 @@ def _check_one_owner(crew: Joiners) -> None:
 def _split_together(context: Context, **options: str) -> None:
     crew = Joiners(context, {"assignor": "range", **options})
     crew.write_backlog()
-    for name in ("first", "second", "third"):
+    crew.join("first")
+    context.until(FENCED_SECONDS, "the group is running", lambda: len(crew.deliveries()) >= RUNNING_RECORDS)
+    for name in ("second", "third"):
         crew.join(name)
     crew.until_split()
     crew.set_pace(DRAINING_US)

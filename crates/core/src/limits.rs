@@ -288,6 +288,8 @@ limits! {
             "The slot of a slow record waits for a member without a share as long as its last member stood at it: at least `slow.search.ms`, at most this.";
         SIBLING_TOPICS_MAX: usize = 64, "sibling.topics.max", "topics",
             "Co-partitioned topics that are split together; every move is journaled for each. A group with more is not split in those topics.";
+        SIBLING_START_MS: u64 = 3_000, "sibling.start.ms", "milliseconds",
+            "The first members of a group start together while each joins within this time of the one before, as with Kafka's `group.initial.rebalance.delay.ms`. That allows no split of co-partitioned topics.";
         SIBLING_CALM_MS: u64 = 30_000, "sibling.calm.ms", "milliseconds",
             "Co-partitioned partitions count as caught up once they have had fewer than `elastic.split.min.remaining` records for so long.";
         SERVED_CEILING_STEP: u64 = 65_536, "served.ceiling.step", "offsets",

@@ -4,7 +4,8 @@
 //! A move then separates records that the application would have joined. Kafka does that only when the membership
 //! changes. So siblings are split
 //!
-//! - from a change of the membership until they are next seen without a backlog;
+//! - from a change of the membership until they are next seen without a backlog. Members that start together are
+//!   no change;
 //! - while only one of them has had records since they last had no backlog;
 //! - at an operator's request, and under `elastic.handover=seamless`.
 //!
@@ -72,7 +73,7 @@ impl SiblingGate {
                 let progress: Vec<Progress> = progress.collect();
                 let history = self.histories.get_or_default(group.id, (*first, partition));
                 if history.changes_seen != changes {
-                    (history.changes_seen, history.follows_change) = (changes, true);
+                    (history.changes_seen, history.follows_change) = (changes, changes > 0);
                     history.small_since_ms = None;
                 }
                 let remaining = progress
@@ -136,8 +137,8 @@ impl SiblingGate {
             || siblings.iter().filter(has_had_records).count() <= 1;
         (!may_move).then(|| {
             "and moving keys in the middle of their backlog could separate records that the members join; they are \
-             split when a member joins or leaves, or by `anabranch group split`. If the members join nothing, set \
-             elastic.handover=seamless or use another assignor"
+             split when a member joins or leaves the running group, or by `anabranch group split`. If the members \
+             join nothing, set elastic.handover=seamless or use another assignor"
                 .to_owned()
         })
     }

@@ -33,7 +33,8 @@ impl Ownership {
     ) -> Plan {
         drop_unsubscribed(group, problem);
         let subscriptions = problem.members.iter().map(|(id, member)| (id, &member.topics));
-        self.siblings.update(group.view(), group.topics(), subscriptions);
+        self.siblings
+            .update(group.view(), (group.topics(), group.now().mono_ms), subscriptions);
         if self.is_planted(Fault::SiblingsIgnored) {
             self.siblings.forget_group(group.id);
         }

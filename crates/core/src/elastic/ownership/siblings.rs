@@ -12,6 +12,7 @@ use crate::group::Topics;
 use crate::group::assign::Assignor;
 use crate::group::model::{GroupView, TopicPartition};
 use crate::ids::TopicId;
+use crate::limits::SIBLING_START_MS;
 
 /// The co-partitioned topics of all groups that have some.
 #[derive(Debug, Default)]
@@ -28,6 +29,8 @@ struct CoPartitioned {
     /// Instance ids of static members, and member ids of the others.
     members: BTreeSet<String>,
     changes: u64,
+    /// Until when a change belongs to the start of the group, in monotonic milliseconds.
+    starting_until_ms: u64,
 }
 
 impl Siblings {
@@ -35,7 +38,7 @@ impl Siblings {
     pub(super) fn update<'a>(
         &mut self,
         group: GroupView<'_>,
-        topics: &dyn Topics,
+        (topics, now_ms): (&dyn Topics, u64),
         subscriptions: impl Iterator<Item = (&'a String, &'a BTreeSet<TopicId>)>,
     ) {
         let sets = match group.assignor() {
@@ -50,6 +53,8 @@ impl Siblings {
         let members: BTreeSet<String> = members.cloned().collect();
         let state = self.groups.entry(group.id.to_owned()).or_default();
         if state.members != members || state.sets != sets {
+            // Kafka gathers the members that start together before it assigns anything.
+            let is_starting = state.members.is_empty() || now_ms < state.starting_until_ms;
             let indexed = sets.iter().enumerate();
             *state = CoPartitioned {
                 set_of: indexed
@@ -57,21 +62,25 @@ impl Siblings {
                     .collect(),
                 sets,
                 members,
-                changes: state.changes.saturating_add(1),
+                changes: state.changes.saturating_add(u64::from(!is_starting)),
+                starting_until_ms: match is_starting {
+                    true => now_ms.saturating_add(SIBLING_START_MS),
+                    false => 0,
+                },
             };
         }
     }
 
-    /// Computes the sets of a group after a restart, which is no change of its membership.
+    /// Computes the sets of a group after a restart, which is neither its start nor a change of its membership.
     pub(crate) fn recover(
         &mut self,
         group: GroupView<'_>,
         topics: &dyn Topics,
         subscriptions: &BTreeMap<String, BTreeSet<TopicId>>,
     ) {
-        self.update(group, topics, subscriptions.iter());
+        self.update(group, (topics, 0), subscriptions.iter());
         if let Some(state) = self.groups.get_mut(group.id) {
-            state.changes = 0;
+            state.starting_until_ms = 0;
         }
     }
 
@@ -80,7 +89,7 @@ impl Siblings {
         self.groups.get(group).map_or(&[], |state| &state.sets)
     }
 
-    /// Counts the changes of members and of sets since the broker started. Kafka would have rebalanced at each.
+    /// Counts the changes of members and of sets at which Kafka would have rebalanced a running group.
     pub(in crate::elastic) fn membership_changes(&self, group: &str) -> u64 {
         self.groups.get(group).map_or(0, |state| state.changes)
     }

@@ -71,6 +71,26 @@ fn a_burst_in_both_topics_is_split_only_when_a_member_joins() {
 }
 
 #[test]
+fn members_that_start_together_before_a_backlog_are_no_membership_change() {
+    let mut join = Join::with_backlog(&["b"]);
+    join.live(1);
+    for names in [["c", "d", "e"], ["f", "g", "h"]] {
+        for name in join.members.clone().into_keys() {
+            join.leave(name);
+        }
+        for name in names {
+            join.bench.pass(2_000);
+            join.join_at_once(name, &BOTH);
+        }
+        join.live(5);
+        assert_eq!(join.holders(), 1);
+    }
+    join.join("i", &BOTH);
+    join.live(3);
+    assert_eq!(join.holders(), 4);
+}
+
+#[test]
 fn a_burst_in_both_topics_is_split_on_request_and_under_seamless() {
     let mut join = burst(Join::empty(), [20_000, 20_000]);
     assert_eq!(join.order(Order::Split(join.tp("u"))).decisions.len(), 1);
