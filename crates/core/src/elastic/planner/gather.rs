@@ -14,7 +14,7 @@ use super::inputs::{
 use super::settings::{Handover, Mode};
 use super::snapshot::{DividedView, Loose, MemberId, MemberState, Reading, Snapshot, TopicView, Transit};
 use super::split::obstacle;
-use super::thresholds::part_records;
+use super::thresholds::{median_record_us, part_records};
 use crate::ids::TopicId;
 use crate::slots::SlotSet;
 use in_flight::is_unresponsive;
@@ -230,7 +230,11 @@ impl<'a> Gather<'a> {
             receivers,
             sharers: sharers(divided),
             slices_max: view.settings.slices_max,
-            split_min_remaining: part_records(self.snapshot, &view.settings, loose.remaining),
+            split_min_remaining: part_records(
+                median_record_us(self.snapshot),
+                &view.settings,
+                loose.remaining,
+            ),
         };
         let sides = grant::takers(&inputs).len();
         if sides > 1 {

@@ -7,7 +7,7 @@ use super::inputs::{DivideInputs, Inputs};
 use super::settings::Mode;
 use super::snapshot::{DividedView, Eligibility, MemberId, Reading, Snapshot, TopicView};
 use super::split;
-use super::thresholds::part_records;
+use super::thresholds::{median_record_us, part_records};
 use crate::ids::TopicId;
 
 /// Most questions about whole partitions in one plan.
@@ -259,7 +259,7 @@ fn divided(snapshot: &Snapshot) -> impl Iterator<Item = (TopicId, &TopicView, i3
 
 /// One member for each partition with something to read, and more where more parts would be worth dividing.
 fn useful_members(snapshot: &Snapshot) -> u32 {
-    let mut useful = 0u32;
+    let (mut useful, record_us) = (0u32, median_record_us(snapshot));
     for (topic, view) in &snapshot.topics {
         let blocked = snapshot
             .members
@@ -267,7 +267,8 @@ fn useful_members(snapshot: &Snapshot) -> u32 {
             .any(|member| member.topics.contains(topic) && member.eligibility != Eligibility::Yes);
         let whole = blocked || view.excluded.is_some() || view.settings.mode != Mode::Slices;
         for partition in view.partitions.values() {
-            let parts = partition.remaining() / part_records(snapshot, &view.settings, partition.remaining());
+            let parts =
+                partition.remaining() / part_records(record_us, &view.settings, partition.remaining());
             let parts = u32::try_from(parts)
                 .unwrap_or(u32::MAX)
                 .min(view.settings.slices_max);

@@ -75,14 +75,18 @@ pub(in crate::elastic) fn is_worth_splitting(
     remaining >= Thresholds::of(snapshot, settings, owner, (remaining, true)).split_records
 }
 
-/// Returns the fewest of `remaining` records that are worth one more member, at the group's median pace.
-pub(super) fn part_records(snapshot: &Snapshot, settings: &ElasticSettings, remaining: u64) -> u64 {
+/// Returns the median of the members' microseconds per record, or `None` if none has been measured.
+pub(super) fn median_record_us(snapshot: &Snapshot) -> Option<u64> {
     let measured = snapshot.members.values();
     let mut measured: Vec<u64> = measured.filter_map(|member| member.progress.record_us).collect();
     measured.sort_unstable();
-    let median = measured.get(measured.len() / 2);
-    let adapted = median.filter(|_| settings.adaptive.split_records);
-    let adapted = adapted.map_or(u64::MAX, |us| by_time(*us, remaining, SPLIT_WORK_MS));
+    measured.get(measured.len() / 2).copied()
+}
+
+/// Returns the fewest of `remaining` records that are worth one more member at `record_us` microseconds each.
+pub(super) fn part_records(record_us: Option<u64>, settings: &ElasticSettings, remaining: u64) -> u64 {
+    let adapted = record_us.filter(|_| settings.adaptive.split_records);
+    let adapted = adapted.map_or(u64::MAX, |us| by_time(us, remaining, SPLIT_WORK_MS));
     settings.split_min_remaining.min(adapted).max(1)
 }
 
