@@ -111,7 +111,7 @@ ROWS = (
         "stored-offsets",
         splits=None,
         reason="its own position",
-        remark="it sets its own position",
+        remark="its seek ends the first split",
     ),
     Row("spring-4", "seek-to-end", splits=True),
     Row("quix", "listener", splits=True),
