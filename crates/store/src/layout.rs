@@ -6,6 +6,7 @@
 //! wal/<seq>.seg               segments, numbered in hexadecimal
 //! wal/spare-<seq>.seg         freed segments that will be used again
 //! wal/*.tmp                   unfinished; removed at the next start
+//! wal/reserve.tmp             holds space for a full disk; made again at each start
 //! snapshots/<lsn>.snap        state as of that entry, in hexadecimal; the newest two are kept
 //! ```
 

@@ -12,8 +12,8 @@
 //!
 //! - **Entries.** What is appended, a record batch or a state change, gets the next number of one sequence ([`Lsn`]). All
 //!   that is queued becomes one *commit group*: one write, one sync. It is visible after that, never before.
-//! - **Segments.** Groups fill segment files of fixed size that are written ahead of time and used again, so that a commit
-//!   neither waits for space nor runs out of it. A full segment is sealed with an index of what it holds.
+//! - **Segments.** Groups fill segment files, sized by the load, that are written ahead of time and used again, so that a
+//!   commit neither waits for space nor runs out of it. A full segment is sealed with an index of what it holds.
 //! - **Reads.** The newest groups stay in memory for readers at the tail. Others are found through the index and read from
 //!   the segment, and verified; who reads on finds the next ones in memory.
 //! - **Recovery** ([`Replay`]): the newest snapshot, then every entry behind it, in order. What was acknowledged is there, or

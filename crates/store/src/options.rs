@@ -22,6 +22,13 @@ pub struct Options {
     /// Size of a segment file, in bytes: a multiple of 4 KiB from 64 KiB to 2 GiB. Default 64 MiB. May change between
     /// two starts; existing segments keep their size.
     pub segment_bytes: u64,
+    /// Size of the smallest segment file, in the same range. With it, segments grow with the load up to
+    /// [`Self::segment_bytes`] and shrink again; the owner must call [`Store::tick`](crate::Store::tick). Default `None`:
+    /// all segments have one size.
+    pub segment_bytes_min: Option<u64>,
+    /// Whether a file holds space for state entries, snapshots and packing on a disk that is otherwise full: four of the
+    /// smallest segments, and the larger of two snapshots and half a segment's live bytes. Default false.
+    pub reserve: bool,
     /// Most bytes of recently written groups that stay in memory for readers at the tail. Default 128 MiB. Memory is
     /// used only as data comes.
     pub cache_bytes: usize,
@@ -59,6 +66,8 @@ impl Default for Options {
     fn default() -> Self {
         Options {
             segment_bytes: 64 << 20,
+            segment_bytes_min: None,
+            reserve: false,
             cache_bytes: 128 << 20,
             read_cache_bytes: 32 << 20,
             index_cache_bytes: 16 << 20,
@@ -89,6 +98,12 @@ impl Options {
         usize::try_from(GROUP_BYTES_MAX.min(self.segment_bytes / 4)).unwrap_or(usize::MAX)
     }
 
+    /// Returns the size of the smallest segment.
+    pub(crate) fn smallest_segment_bytes(&self) -> u64 {
+        self.segment_bytes_min
+            .map_or(self.segment_bytes, |min| min.min(self.segment_bytes))
+    }
+
     /// Free space below which the store calls itself low on space.
     pub(crate) fn free_bytes_min(&self) -> u64 {
         self.free_bytes_min.unwrap_or(self.segment_bytes)
@@ -112,6 +127,14 @@ impl Options {
             return refuse(
                 "segment_bytes",
                 format!("{} is not a multiple of {BLOCK_BYTES}", self.segment_bytes),
+            );
+        }
+        if let Some(min) = self.segment_bytes_min
+            && !(SEGMENT_BYTES.contains(&min) && min.is_multiple_of(BLOCK_BYTES as u64))
+        {
+            return refuse(
+                "segment_bytes_min",
+                format!("{min} is not a multiple of {BLOCK_BYTES} within {SEGMENT_BYTES:?}"),
             );
         }
         if self.pack_live_percent > PACK_LIVE_PERCENT_MAX {

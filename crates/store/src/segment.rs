@@ -26,6 +26,8 @@ pub(crate) struct Segment {
     pub(crate) retired: AtomicBool,
     /// Set when packing met damage in it: its bytes stay where they are.
     pub(crate) unpackable: AtomicBool,
+    /// Its live bytes when this process packed it; `u64::MAX` for other segments.
+    pub(crate) packed_bytes: AtomicU64,
 }
 
 impl Segment {
@@ -48,6 +50,7 @@ impl Segment {
             live_bytes: AtomicU64::new(0),
             retired: AtomicBool::new(false),
             unpackable: AtomicBool::new(false),
+            packed_bytes: AtomicU64::new(u64::MAX),
         }
     }
 
@@ -64,15 +67,11 @@ impl Segment {
             live_bytes: AtomicU64::new(0),
             retired: AtomicBool::new(false),
             unpackable: AtomicBool::new(false),
+            packed_bytes: AtomicU64::new(u64::MAX),
         }
     }
 
     pub(crate) fn is_retired(&self) -> bool {
         self.retired.load(Ordering::Acquire)
-    }
-
-    /// Live bytes in percent of the file.
-    pub(crate) fn live_percent(&self) -> u64 {
-        self.live_bytes.load(Ordering::Relaxed).saturating_mul(100) / self.file_bytes.max(1)
     }
 }

@@ -18,6 +18,7 @@ use crate::layout::Layout;
 use crate::options::Options;
 use crate::read::{Files, ReadAhead, ReadCache};
 use crate::segment::Segment;
+use crate::space::budget::Budget;
 use crate::wal::prepare::Preparer;
 use crate::wal::queue::Queue;
 
@@ -72,6 +73,7 @@ pub(crate) struct Shared {
     pub(crate) queue: Queue,
     pub(crate) pool: Arc<Pool>,
     pub(crate) preparer: Preparer,
+    pub(crate) budget: Arc<Budget>,
     pub(crate) files: Files,
     pub(crate) read_cache: ReadCache,
     pub(crate) read_ahead: ReadAhead,
@@ -94,6 +96,7 @@ pub(crate) struct SharedStart {
     pub(crate) options: Options,
     pub(crate) cluster: ClusterId,
     pub(crate) preparer: Preparer,
+    pub(crate) budget: Arc<Budget>,
     pub(crate) state: State,
     pub(crate) committed: u64,
     pub(crate) snapshots: Vec<u64>,
@@ -124,6 +127,7 @@ impl Shared {
             queue: Queue::new(start.committed + 1),
             pool,
             preparer: start.preparer,
+            budget: start.budget,
             state: RwLock::new(start.state),
             committed: AtomicU64::new(start.committed),
             poisoned: OnceLock::new(),

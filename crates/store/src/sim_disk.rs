@@ -101,6 +101,11 @@ impl SimDisk {
         lock(&self.world).capacity = bytes;
     }
 
+    /// Lets another program take all free space just before an operation, by its number.
+    pub fn fill_at(&self, operation: u64) {
+        lock(&self.world).fill_at = Some(operation);
+    }
+
     /// Lets every change fail, as on a file system that is mounted read-only.
     pub fn set_read_only(&self, read_only: bool) {
         lock(&self.world).read_only = read_only;

@@ -9,11 +9,12 @@ use std::path::PathBuf;
 use anabranch_core::ids::Lsn;
 
 use crate::disk::{Access, Disk};
-use crate::error::{OpenError, SnapshotError};
+use crate::error::{OpenError, SnapshotError, is_out_of_space};
 use crate::format::snapshot::{SNAPSHOT_HEADER_BYTES, SnapshotHeader};
 use crate::format::{ClusterId, FILE_VERSION};
 use crate::layout::{Layout, parse_snapshot_name};
 use crate::shared::Shared;
+use crate::space::budget::Purpose;
 
 /// How many snapshots are kept.
 const KEPT: usize = 2;
@@ -159,7 +160,12 @@ impl Shared {
             payload_crc: crc32c::crc32c(bytes),
         };
         let mut kept = self.lock_snapshots();
-        write_file(&*self.disk, &path, &[&header.encode(), bytes]).map_err(io)?;
+        let write = || write_file(&*self.disk, &path, &[&header.encode(), bytes]);
+        let file_bytes = (SNAPSHOT_HEADER_BYTES + bytes.len()) as u64;
+        self.budget
+            .with_space(Purpose::Reclaim, file_bytes, is_out_of_space, write)
+            .map_err(io)?;
+        self.budget.set_snapshot_bytes(file_bytes);
         if !kept.contains(&lsn.0) {
             kept.push(lsn.0);
             kept.sort_unstable();
@@ -171,6 +177,7 @@ impl Shared {
                 .map_err(|source| SnapshotError::Io { file: oldest, source })?;
             kept.remove(0);
         }
+        self.budget.refill();
         Ok(())
     }
 }

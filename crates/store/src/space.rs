@@ -3,8 +3,21 @@
 //! A segment can go when every batch in it is below its log's start and every entry in it is covered by the oldest kept
 //! snapshot. Freed files are kept for the log to use again, a few of them; more are removed. The newest sealed segment always
 //! stays: it tells a start where the log stood when the active one is still empty.
+//!
+//! A round of maintenance does what needs no space first:
+//!
+//! ```text
+//! free dead segments -> remove spares -> shrink the prepared segment -> refill the reserve -> pack
+//! ```
+//!
+//! The goal is a disk use of at most twice the live bytes plus a floor of [`FLOOR_SEGMENTS`] of the smallest segments. Above
+//! that, and when space is low, packing takes fuller segments too, and large segments at the end of the log are sealed early
+//! so that small ones take their place.
 
+pub(crate) mod budget;
 mod pack;
+mod reserve;
+pub(crate) mod survey;
 
 use std::io;
 use std::path::PathBuf;
@@ -19,6 +32,16 @@ use crate::index::{LogIndex, Run};
 use crate::segment::Segment;
 use crate::shared::{Shared, State};
 use crate::store::{LogStats, StoredRange};
+use survey::Survey;
+
+/// The active, the prepared and the newest sealed segment, and the four of the reserve.
+const FLOOR_SEGMENTS: u64 = 7;
+
+/// While disk use is above the goal, segments with less than this percentage of live bytes are packed.
+const ABOVE_GOAL_PERCENT: u64 = 75;
+
+/// While space is low, segments with less than this percentage of live bytes are packed.
+const LOW_SPACE_PERCENT: u64 = 90;
 
 /// The active segment is reported in about this many parts of a log, so that retention need not wait until it is sealed.
 const ACTIVE_PARTS: u64 = 64;
@@ -38,6 +61,25 @@ fn failed(file: PathBuf, action: &'static str) -> impl FnOnce(io::Error) -> Main
     move |source| MaintainError { file, action, source }
 }
 
+/// How hard maintenance tries to give space back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Pressure {
+    Normal,
+    AboveGoal,
+    LowSpace,
+}
+
+impl Pressure {
+    /// Returns the percentage of live bytes below which a segment is worth packing; `None` if the options decide.
+    fn live_percent(self) -> Option<u64> {
+        match self {
+            Pressure::Normal => None,
+            Pressure::AboveGoal => Some(ABOVE_GOAL_PERCENT),
+            Pressure::LowSpace => Some(LOW_SPACE_PERCENT),
+        }
+    }
+}
+
 impl State {
     /// Sealed segments that may be freed or packed: those the snapshots cover, without the newest one.
     fn old_segments(&self, horizon: u64) -> impl Iterator<Item = &Arc<Segment>> {
@@ -54,16 +96,113 @@ impl State {
 }
 
 impl Shared {
-    /// One round: free all that is dead, then pack one set of segments.
-    pub(crate) fn maintain(&self) -> Result<Maintained, MaintainError> {
-        self.preparer.look_at_space();
+    /// One round: frees all that is dead, then packs one set of segments. `roll` seals the active segment with that number.
+    pub(crate) fn maintain(
+        &self,
+        survey: &mut Survey,
+        roll: impl FnOnce(u64) -> bool,
+    ) -> Result<Maintained, MaintainError> {
+        self.budget.measure();
         let freed = self.free_dead()?;
-        let packed = self.pack_once()?;
+        self.budget.remove_spares(self.spares_wanted());
+        survey.update(self);
+        self.note_live_bytes(survey);
+        self.budget.refill();
+        let pressure = self.pressure(survey);
+        let rolled = self.shrink_end(survey, pressure, roll);
+        let packed = self.pack_once(survey, pressure);
+        self.budget.refill();
+        let packed = packed?;
         Ok(Maintained {
             freed,
             packed,
-            more: packed > 0,
+            more: packed > 0 || rolled,
         })
+    }
+
+    /// Returns how many freed files are worth keeping: none when space is short, and no more than the load will soon need.
+    fn spares_wanted(&self) -> usize {
+        if self.budget.is_short() {
+            return 0;
+        }
+        let needed = match self.options.segment_bytes_min {
+            Some(_) => self.preparer.recent_bytes() / self.options.segment_bytes,
+            None => u64::MAX,
+        };
+        usize::try_from(needed)
+            .unwrap_or(usize::MAX)
+            .min(self.options.spare_segments)
+    }
+
+    /// Sizes segments and the reserve for what is stored.
+    fn note_live_bytes(&self, survey: &Survey) {
+        let (mut sum, mut largest) = (survey.active_bytes, survey.active_bytes);
+        for segment in self.read_state().sealed.values() {
+            let live = survey.live_bytes(segment);
+            (sum, largest) = (sum + live, largest.max(live));
+        }
+        self.preparer.sizing().set_live_bytes(sum);
+        // Enough to pack any segment after a deletion of half of its records.
+        self.budget.set_pack_bytes(largest / 2);
+    }
+
+    fn pressure(&self, survey: &Survey) -> Pressure {
+        if self.budget.available_bytes().is_none() {
+            return Pressure::LowSpace;
+        }
+        if !self.preparer.sizing().is_settled() {
+            return Pressure::Normal;
+        }
+        let mut used = self.preparer.ready_bytes().unwrap_or(0) + self.budget.reserve_bytes();
+        let mut live = survey.active_bytes;
+        let state = self.read_state();
+        used += state.active.file_bytes;
+        for segment in state.sealed.values() {
+            used += segment.file_bytes;
+            live += survey.live_bytes(segment);
+        }
+        if used > 2 * live + FLOOR_SEGMENTS * self.options.smallest_segment_bytes() {
+            Pressure::AboveGoal
+        } else {
+            Pressure::Normal
+        }
+    }
+
+    /// Replaces segments at the end of the log that are larger than the load needs. Returns whether one was sealed.
+    fn shrink_end(&self, survey: &Survey, pressure: Pressure, roll: impl FnOnce(u64) -> bool) -> bool {
+        let percent = pressure.live_percent();
+        let Some(percent) = percent.filter(|_| self.options.segment_bytes_min.is_some()) else {
+            return false;
+        };
+        // Sized for twice the load, so that a load that wavers does not shrink segments which it soon needs.
+        let bytes = self
+            .preparer
+            .wanted_bytes(self.preparer.recent_bytes() + self.queue.bytes());
+        self.preparer.shrink(bytes);
+        let (seq, is_wasteful) = {
+            let state = self.read_state();
+            let active = state.active.file_bytes;
+            let is_wasteful = (active > bytes && survey.active_bytes * 100 < active * percent)
+                || state
+                    .sealed
+                    .values()
+                    .next_back()
+                    .is_some_and(|newest| newest.file_bytes > bytes && survey.is_sparse(newest, percent));
+            (state.active.seq, is_wasteful)
+        };
+        is_wasteful && roll(seq)
+    }
+
+    /// Returns whether a segment could be freed or packed if both snapshots were newer.
+    pub(crate) fn is_held_by_snapshots(&self, survey: &Survey) -> bool {
+        let horizon = self.horizon();
+        let percent = self.pressure(survey).live_percent();
+        let percent = percent
+            .unwrap_or(u64::from(self.options.pack_live_percent))
+            .max(1);
+        let state = self.read_state();
+        let mut old = state.old_segments(u64::MAX);
+        old.any(|segment| segment.lsns.1 > horizon && survey.is_sparse(segment, percent))
     }
 
     fn free_dead(&self) -> Result<usize, MaintainError> {
@@ -84,19 +223,22 @@ impl Shared {
     /// Keeps the files of retired segments to be used again, or removes them.
     fn give_away(&self, segments: &[Arc<Segment>]) -> Result<(), MaintainError> {
         let mut kept = Vec::new();
+        let spares_wanted = self.spares_wanted();
         for segment in segments {
-            self.files.forget(segment.epoch);
             let path = self.layout.segment(segment.seq);
-            let wanted = self.preparer.spares() + kept.len() < self.options.spare_segments;
+            let wanted = self.budget.spares() + kept.len() < spares_wanted;
             let usable =
                 segment.kind == SegmentKind::Plain && segment.file_bytes == self.options.segment_bytes;
-            if wanted && usable {
-                let spare = self.layout.spare(segment.seq);
-                self.disk.rename(&path, &spare).map_err(failed(path, "rename"))?;
+            let gone = if wanted && usable {
                 kept.push(segment.seq);
+                let spare = self.layout.spare(segment.seq);
+                self.disk.rename(&path, &spare).map_err(failed(path, "rename"))
             } else {
-                self.disk.remove(&path).map_err(failed(path, "remove"))?;
-            }
+                self.disk.remove(&path).map_err(failed(path, "remove"))
+            };
+            // Once the name is gone no reader can open the file again, and an open file keeps its space.
+            self.files.forget(segment.epoch);
+            gone?;
         }
         if !segments.is_empty() {
             // Before a file is written again, its old name must be gone for good.
@@ -104,7 +246,7 @@ impl Shared {
                 .sync_dir(&self.layout.wal)
                 .map_err(failed(self.layout.wal.clone(), "sync"))?;
             for seq in kept {
-                self.preparer.add_spare(seq);
+                self.budget.add_spare(seq);
             }
         }
         Ok(())

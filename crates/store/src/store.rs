@@ -15,6 +15,7 @@ use crate::read::{MaxTimestamp, Range};
 use crate::recovery::{self, Recovered, Replay};
 use crate::shared::{Commit, Event, Shared};
 use crate::space::Maintained;
+use crate::space::survey::Survey;
 use crate::wal::committer::{Committer, Step};
 use crate::wal::queue::Wake;
 use crate::wal::{Batch, Entry};
@@ -27,6 +28,10 @@ pub struct Space {
     /// Too little: refuse to take in records now, so that state changes can go on from what is prepared. Ends by itself when
     /// there is room again.
     pub low: bool,
+    /// Bytes that the reserve holds; see [`Options::reserve`].
+    pub reserve_bytes: u64,
+    /// No entry can be committed: the log is at the end of its files and gets no more space.
+    pub stalled: bool,
 }
 
 /// Bytes in memory and on disk.
@@ -75,7 +80,7 @@ pub struct Store {
     shared: Arc<Shared>,
     committer: Arc<Mutex<Committer>>,
     threads: Vec<JoinHandle<()>>,
-    maintenance: Mutex<()>,
+    maintenance: Mutex<Survey>,
     recovered: Recovered,
     /// Given back last.
     guard: Option<Box<dyn LockGuard>>,
@@ -89,8 +94,8 @@ impl std::fmt::Debug for Store {
     }
 }
 
-/// How long the committer waits before it looks for space again. Only an entry larger than a segment can get there: for
-/// all others the waiting is for a prepared segment.
+/// How long the committer waits before it looks for space again. It waits without its lock, which maintenance needs to make
+/// that space.
 const FULL_RETRY: Duration = Duration::from_millis(200);
 
 /// Poisons the store if its thread panics: what it did not finish must not be taken for done.
@@ -120,7 +125,7 @@ fn commit_loop(shared: &Shared, committer: &Mutex<Committer>) {
                     return;
                 }
             }
-            // One entry larger than a segment, and no space to make a segment longer.
+            Step::Full if shared.preparer.is_closing() => return shared.stop(),
             Step::Full => std::thread::sleep(FULL_RETRY),
             Step::Poisoned => return,
         }
@@ -175,7 +180,7 @@ impl Store {
             shared: opened.shared,
             committer: Arc::new(Mutex::new(committer)),
             threads: Vec::new(),
-            maintenance: Mutex::new(()),
+            maintenance: Mutex::default(),
             recovered: opened.recovered,
             guard: Some(opened.guard),
         })
@@ -328,8 +333,11 @@ impl Store {
     /// durable: never call it under a lock that a listener takes. Older segments can then be freed, and the next start replays only what comes behind it. Of the earlier
     /// snapshots one is kept.
     pub fn write_snapshot(&self, lsn: Lsn, bytes: &[u8]) -> Result<(), SnapshotError> {
+        let preparer = &self.shared.preparer;
+        preparer.set_snapshot_waits(self.shared.committed() < lsn.0);
         if !self.threads.is_empty() {
             self.shared.wait_committed(lsn.0);
+            preparer.set_snapshot_waits(false);
         }
         if self.shared.committed() < lsn.0 {
             return Err(match self.poisoned() {
@@ -359,21 +367,60 @@ impl Store {
             || (lag > 0 && (since_last >= options.snapshot_interval || self.space().low))
     }
 
+    /// Returns whether both kept snapshots should be replaced at once, `since_last` after the last one was written. Only the
+    /// older one lets segments go, and an idle log gives no occasion for two. The owner then appends a state entry that
+    /// changes nothing, and writes its state for that entry and then for the one before it.
+    pub fn is_snapshot_pair_due(&self, since_last: Duration) -> bool {
+        let space = self.space();
+        let is_time = space.low || since_last >= self.shared.options.snapshot_interval;
+        space.stalled || (is_time && self.shared.is_held_by_snapshots(&lock(&self.maintenance)))
+    }
+
     /// Frees segments that hold nothing live, and packs what little is live in old ones. Does a bounded amount of work;
     /// call it again while [`Maintained::more`] is set, and from time to time, but not under a lock that a listener takes.
     pub fn maintain(&self) -> Result<Maintained, MaintainError> {
-        let _one_at_a_time = lock(&self.maintenance);
+        let mut survey = lock(&self.maintenance);
         // What declared batches dead must not be lost after they are gone.
         if self.shared.options.durability == Durability::Relaxed && !lock(&self.committer).sync() {
             return Ok(Maintained::default());
         }
-        self.shared.maintain()
+        self.shared
+            .maintain(&mut survey, |seq| lock(&self.committer).roll_early(seq))
     }
 
     /// How much room is left.
     pub fn space(&self) -> Space {
-        let (free_bytes, low) = self.shared.preparer.space();
-        Space { free_bytes, low }
+        let budget = &self.shared.budget;
+        Space {
+            free_bytes: budget.free_bytes(),
+            low: budget.available_bytes().is_none(),
+            reserve_bytes: budget.reserve_bytes(),
+            stalled: budget.is_exhausted() && self.shared.preparer.is_awaited(),
+        }
+    }
+
+    /// Returns whether a batch of `bytes` may be appended: space is not low, and will not be once the queue is written. Takes
+    /// no lock and does no IO.
+    pub fn has_room_for(&self, bytes: usize) -> bool {
+        // An ordinary batch may cross the line, into the prepared segment. So either it is accepted or space is low.
+        let grace = self.shared.options.smallest_segment_bytes() / 4;
+        // Twice the queue: padding, indexes and the unused ends of segments come on top of it.
+        let wanted = (2 * self.shared.queue.bytes() + bytes as u64).saturating_sub(grace);
+        self.shared
+            .budget
+            .available_bytes()
+            .is_some_and(|available| wanted <= available)
+    }
+
+    /// Measures the free space, and lets a second pass for the load that segments are sized by. Call it once a second.
+    pub fn tick(&self) {
+        self.shared.preparer.tick();
+        self.shared.budget.measure();
+    }
+
+    /// Makes the store give up when it next lacks space, so that nothing blocks any longer. Call it when the process ends.
+    pub fn stop_waiting_for_space(&self) {
+        self.shared.preparer.close();
     }
 
     /// What the store occupies.
@@ -386,7 +433,7 @@ impl Store {
             segments: state.sealed.len() + 1,
             sealed_bytes: state.sealed.values().map(|segment| segment.file_bytes).sum(),
             live_bytes: state.sealed.values().map(live).sum(),
-            spare_segments: self.shared.preparer.spares(),
+            spare_segments: self.shared.budget.spares(),
             cache_bytes: state.cache.bytes(),
             read_cache_bytes: self.shared.read_cache.bytes(),
         }

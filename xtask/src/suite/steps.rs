@@ -7,7 +7,7 @@ use crate::setup::tools::{
     CHROMIUM, CXX, DPKG, GIT, GO, JDK, KCAT, KILL, MAKE, MAVEN, NODE, PROMETHEUS, PYTHON, SHELLCHECK,
     SYSTEMD, Tool,
 };
-use crate::step::{cargo, run};
+use crate::step::{cargo, command, finish, run};
 use crate::{deploy, docs, fuzz, lint, readme, tasks, tidy};
 
 /// Whether `--full` was given.
@@ -184,6 +184,14 @@ pub(super) const STEPS: &[Step] = &[
     step("explore", Background, |_| tasks::explore(&[]).map(drop))
         .after(&["build", "mutants"])
         .full_only(),
+    step("full-disk", Background, |_| {
+        // With `--workspace`, as in `unit`, so that nothing is built again.
+        let args = "test --workspace --locked --quiet --test it full_disk::".split(' ');
+        finish(command("cargo").args(args).env("STORE_EVERY_POINT", "1"))
+    })
+    .needs(&["unit-build"])
+    .after(&["unit"])
+    .full_only(),
     step("release", Background, |_| {
         cargo("run --locked --release -- version")
     })

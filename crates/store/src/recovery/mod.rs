@@ -32,6 +32,7 @@ use crate::layout::Layout;
 use crate::options::Options;
 use crate::shared::{Shared, SharedStart, State};
 use crate::snapshot;
+use crate::space::budget::Budget;
 use crate::wal::committer::Tail;
 use crate::wal::prepare::{Prepared, Preparer, PreparerStart, Wanted};
 
@@ -92,17 +93,17 @@ pub(crate) fn open(
     } else {
         Access::Write
     };
-    let preparer = Preparer::new(PreparerStart {
+    let budget = Arc::new(Budget::new(disk, &layout, &options, inventory.spares));
+    budget.set_snapshot_bytes(loaded.newest.as_ref().map_or(0, |(_, bytes)| bytes.len() as u64));
+    let start = PreparerStart {
         disk: Arc::clone(disk),
         layout: layout.clone(),
         cluster: meta.cluster,
-        segment_bytes: options.segment_bytes,
         access,
-        preformat: options.preformat,
-        free_bytes_min: options.free_bytes_min(),
         next_epoch: inventory.next_epoch,
-        spares: inventory.spares,
-    });
+        budget: Arc::clone(&budget),
+    };
+    let preparer = Preparer::new(start, &options);
 
     let mut rebuild = Rebuild::new(&**disk, &layout, meta.cluster, snapshot_lsn, access);
     rebuild.snapshot_damage = loaded.damaged.first().cloned();
@@ -127,12 +128,14 @@ pub(crate) fn open(
 
     let (index, sealed, lists) = rebuild.finish();
     let active = active_segment(end.active, &preparer, &layout, end.next_seq)?;
+    budget.refill();
     let tail = tail_of(&active, end.position, end.first_lsn, end.chain);
     match end.prepared {
         Some(prepared) => preparer.found(prepared),
         None => preparer.want(Wanted {
             seq: active.segment.seq + 1,
             small_groups: true,
+            queued_bytes: 0,
         }),
     }
     let state = State {
@@ -147,6 +150,7 @@ pub(crate) fn open(
         options,
         cluster: meta.cluster,
         preparer,
+        budget,
         state,
         committed: end.chain.last_lsn,
         snapshots: loaded.kept,

@@ -115,6 +115,7 @@ pub(super) struct World {
     pub(super) off: bool,
     pub(super) read_only: bool,
     pub(super) capacity: u64,
+    pub(super) fill_at: Option<u64>,
     pub(super) rng: Rng,
 }
 
@@ -164,6 +165,7 @@ impl World {
             off: false,
             read_only: false,
             capacity: u64::MAX,
+            fill_at: None,
             rng: Rng::new(seed),
         }
     }
@@ -181,6 +183,9 @@ impl World {
         self.powered()?;
         if self.read_only {
             return Err(io::ErrorKind::ReadOnlyFilesystem.into());
+        }
+        if self.fill_at == Some(self.operations) {
+            self.capacity = self.used();
         }
         let fault = self.faults.remove(&self.operations);
         self.operations += 1;

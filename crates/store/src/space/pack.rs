@@ -18,9 +18,11 @@ use std::sync::atomic::Ordering;
 use anabranch_core::ids::{LogId, Offset};
 use bytes::Bytes;
 
-use super::failed;
+use super::budget::Purpose;
+use super::survey::Survey;
+use super::{Pressure, failed};
 use crate::disk::{Access, DiskFile};
-use crate::error::{MaintainError, ReadError};
+use crate::error::{MaintainError, ReadError, is_out_of_space};
 use crate::format::footer::{FooterBuilder, Summary, Trailer};
 use crate::format::frame::{FRAME_PAYLOAD_MAX, FrameHeader, FrameKind, frame_bytes};
 use crate::format::group::{GROUP_HEADER_BYTES, GroupHeader};
@@ -40,8 +42,20 @@ const SEGMENTS_MAX: usize = 1024;
 const PACK_READ_BYTES: usize = 1 << 20;
 /// Most run entries that one packing holds in memory.
 const ENTRIES_MAX: usize = 1 << 18;
-/// What is written must be at most this fraction of what is freed.
-const GAIN_DIVISOR: u64 = 2;
+/// What is written must be at most this percentage of what is freed, unless space is under pressure.
+const WRITTEN_PERCENT_MAX: u64 = 50;
+
+/// Bounds of one packing.
+struct Bounds {
+    /// Segments with less than this percentage of live bytes are packed.
+    live_percent: u64,
+    /// What is written must be at most this percentage of what is freed.
+    written_percent: u64,
+    /// Most live bytes of several segments together.
+    job_bytes: u64,
+    /// Most live bytes that the disk has room for.
+    room_bytes: u64,
+}
 
 /// Neighbouring segments to be packed, and what is live in them.
 struct Job {
@@ -59,27 +73,33 @@ enum Stop {
 
 impl State {
     /// The oldest neighbours that are worth packing.
-    fn packable(&self, horizon: u64, live_percent: u32, segment_bytes: u64) -> Vec<Arc<Segment>> {
+    fn packable(&self, horizon: u64, survey: &Survey, bounds: &Bounds) -> Vec<Arc<Segment>> {
         let mut job: Vec<Arc<Segment>> = Vec::new();
-        let (mut live, mut total) = (0, 0);
+        let mut live = 0;
         for segment in self.old_segments(horizon) {
-            let segment_live = segment.live_bytes.load(Ordering::Relaxed);
-            let fits = segment.live_percent() < u64::from(live_percent)
+            let segment_live = survey.live_bytes(segment);
+            let is_candidate = survey.is_sparse(segment, bounds.live_percent)
                 && !segment.unpackable.load(Ordering::Relaxed)
-                && job.len() < SEGMENTS_MAX
-                && live + segment_live <= segment_bytes / GAIN_DIVISOR;
-            if fits {
-                live += segment_live;
-                total += segment.file_bytes;
-                job.push(Arc::clone(segment));
-            } else if is_worth_it(live, total) {
-                break;
-            } else {
+                && segment_live <= bounds.room_bytes;
+            let fits =
+                job.len() < SEGMENTS_MAX && live + segment_live <= bounds.job_bytes.min(bounds.room_bytes);
+            if !(is_candidate && fits) {
+                if is_worth_it(&job, live, bounds) {
+                    return job;
+                }
                 job.clear();
-                (live, total) = (0, 0);
+                live = 0;
+            }
+            if is_candidate {
+                live += segment_live;
+                job.push(Arc::clone(segment));
             }
         }
-        if is_worth_it(live, total) { job } else { Vec::new() }
+        if is_worth_it(&job, live, bounds) {
+            job
+        } else {
+            Vec::new()
+        }
     }
 
     /// What is live in the segments from the first on, as many as can be packed at once.
@@ -111,35 +131,66 @@ impl State {
     }
 }
 
-/// Whether replacing `total` bytes of files by `live` bytes of batches frees enough to be worth the copying.
-fn is_worth_it(live: u64, total: u64) -> bool {
+/// Whether replacing these files by `live` bytes of batches frees enough to be worth the copying.
+fn is_worth_it(segments: &[Arc<Segment>], live: u64, bounds: &Bounds) -> bool {
+    // Many small logs make a packed segment sparse by their index alone. Packing it again would give the same file.
+    if let [only] = segments
+        && live >= only.packed_bytes.load(Ordering::Relaxed)
+    {
+        return false;
+    }
+    let total: u64 = segments.iter().map(|segment| segment.file_bytes).sum();
     // Header, footer and the padding of a group come on top of what is live.
-    total > 0 && live + 4 * BLOCK_BYTES as u64 <= total / GAIN_DIVISOR
+    live + 4 * BLOCK_BYTES as u64 <= total * bounds.written_percent / 100
 }
 
 impl Shared {
     /// Packs one set of neighbours, if there is one worth it. Gives the number of segments that are replaced.
-    pub(super) fn pack_once(&self) -> Result<usize, MaintainError> {
+    pub(super) fn pack_once(&self, survey: &Survey, pressure: Pressure) -> Result<usize, MaintainError> {
         if self.options.pack_live_percent == 0 {
             return Ok(0);
         }
+        let spare_bytes = self.budget.spares() as u64 * self.options.segment_bytes;
+        let room = self
+            .budget
+            .free_bytes()
+            .saturating_add(spare_bytes + self.budget.reserve_bytes());
+        let raised = pressure.live_percent();
+        let bounds = Bounds {
+            live_percent: u64::from(self.options.pack_live_percent).max(raised.unwrap_or(0)),
+            written_percent: raised.unwrap_or(WRITTEN_PERCENT_MAX),
+            job_bytes: self.options.segment_bytes / 2,
+            // Leaves some for the headers of frames and for the footer.
+            room_bytes: (room - room / 16).saturating_sub(4 * BLOCK_BYTES as u64),
+        };
         let horizon = self.horizon();
         let job = {
             let state = self.read_state();
-            let segments = state.packable(
-                horizon,
-                self.options.pack_live_percent,
-                self.options.segment_bytes,
-            );
-            state.job(segments)
+            state.job(state.packable(horizon, survey, &bounds))
         };
         let Some(job) = job else { return Ok(0) };
         let path = self.layout.unfinished("pack");
-        let result = self.pack(&job, &path);
-        if result.is_err() {
-            // Gives the space back; the error that counts is the one above.
+        let discard = |_: &Stop| {
+            // Gives the space back; the error that counts is the one that led here.
             let _ = self.disk.remove(&path);
-        }
+        };
+        let live: u64 = job
+            .segments
+            .iter()
+            .map(|segment| survey.live_bytes(segment))
+            .sum();
+        let result = self
+            .budget
+            .with_space(
+                Purpose::Reclaim,
+                live + live / 16 + 4 * BLOCK_BYTES as u64,
+                |stop| matches!(stop, Stop::Io(error) if is_out_of_space(&error.source)),
+                || self.pack(&job, &path).inspect_err(discard),
+            )
+            .and_then(|(segment, summaries)| {
+                self.take_effect(&job, &path, &Arc::new(segment), &summaries)
+                    .inspect_err(discard)
+            });
         match result {
             Ok(()) => Ok(job.segments.len()),
             Err(Stop::Io(error)) => Err(error),
@@ -154,7 +205,8 @@ impl Shared {
         }
     }
 
-    fn pack(&self, job: &Job, path: &Path) -> Result<(), Stop> {
+    /// Writes and syncs the packed file.
+    fn pack(&self, job: &Job, path: &Path) -> Result<(Segment, Vec<Summary>), Stop> {
         let io = |action: &'static str| -> Box<dyn FnOnce(io::Error) -> Stop> {
             let path = path.to_owned();
             Box::new(move |source| Stop::Io(failed(path, action)(source)))
@@ -172,8 +224,9 @@ impl Shared {
         packer.flush().map_err(io("write"))?;
         let (segment, summaries) = packer.finish(&job.segments).map_err(io("write"))?;
         file.sync_data().map_err(io("sync"))?;
-        drop(file);
-        self.take_effect(job, path, &Arc::new(segment), &summaries)
+        let live = summaries.iter().map(|summary| summary.bytes).sum();
+        segment.packed_bytes.store(live, Ordering::Relaxed);
+        Ok((segment, summaries))
     }
 
     fn copy_span(

@@ -119,30 +119,57 @@ impl Committer {
         if self.pending.is_empty() {
             return Step::Idle;
         }
-        match self.commit(wait) {
-            Ok(step) => step,
-            Err(failure) => {
-                let file = self.shared.layout.segment(self.tail.segment.seq);
-                self.shared.poison(format!(
-                    "cannot {} {}: {}",
-                    failure.action,
-                    file.display(),
-                    failure.source
-                ));
-                Step::Poisoned
-            }
+        self.commit(wait).unwrap_or_else(|failure| {
+            self.poison(&failure);
+            Step::Poisoned
+        })
+    }
+
+    fn poison(&self, failure: &Failure) {
+        let file = self.shared.layout.segment(self.tail.segment.seq);
+        self.shared.poison(format!(
+            "cannot {} {}: {}",
+            failure.action,
+            file.display(),
+            failure.source
+        ));
+    }
+
+    /// Seals segment `seq` before it is full, so that it can be freed or packed. Returns false if it is no longer the active
+    /// one, or if the next one is not ready.
+    pub(crate) fn roll_early(&mut self, seq: u64) -> bool {
+        let is_possible = self.shared.poisoned().is_none()
+            && self.tail.segment.seq == seq
+            && self.shared.preparer.ready_bytes().is_some();
+        if !is_possible {
+            return false;
         }
+        // A start finds the log's way through a segment by its first group, so it must have one.
+        if self.tail.position == BLOCK_BYTES as u64 && !self.write_empty_group(0) {
+            return false;
+        }
+        self.roll(false).unwrap_or_else(|failure| {
+            self.poison(&failure);
+            false
+        })
     }
 
     fn commit(&mut self, wait: bool) -> Result<Step, Failure> {
-        let plan = GroupPlan::new(&self.pending, self.shared.options.group_bytes_max());
+        let quarter = usize::try_from(self.tail.segment.file_bytes / 4).unwrap_or(usize::MAX);
+        let plan = GroupPlan::new(&self.pending, self.shared.options.group_bytes_max().min(quarter));
         if !self.make_room(&plan, wait)? {
             return Ok(Step::Full);
         }
+        self.shared.preparer.set_awaited(false);
+        self.shared.budget.set_enlarge_failed(false);
         let header = self.next_header();
         let (group, content) = plan.build(&self.pending, header, &self.shared.pool, self.tail.segment.seed);
         self.write(&group)?;
-        self.pending.drain(..plan.entries);
+        let entries = self.pending.drain(..plan.entries);
+        self.shared
+            .queue
+            .written(entries.map(|entry| entry.bytes()).sum());
+        self.shared.preparer.written(plan.bytes as u64);
         self.publish(group, header.first_lsn + plan.entries as u64 - 1, content);
         Ok(Step::Committed)
     }
@@ -209,6 +236,7 @@ impl Committer {
         if self.tail.position + needed(runs, logs) <= self.tail.segment.file_bytes {
             return Ok(true);
         }
+        self.shared.preparer.set_awaited(true);
         let holds_nothing = self.tail.position == BLOCK_BYTES as u64;
         if !holds_nothing && !self.roll(wait)? {
             return Ok(false);
@@ -216,7 +244,14 @@ impl Committer {
         // A single entry larger than a segment: its segment grows to hold it.
         let end = self.tail.position + needed(0, 0);
         if end > self.tail.segment.file_bytes {
-            match self.tail.file.allocate(end) {
+            let (purpose, more) = (self.shared.preparer.purpose(), end - self.tail.segment.file_bytes);
+            let enlarge = || self.tail.file.allocate(end);
+            let enlarged = self
+                .shared
+                .budget
+                .with_space(purpose, more, is_out_of_space, enlarge);
+            self.shared.budget.set_enlarge_failed(enlarged.is_err());
+            match enlarged {
                 // Nothing was written yet: this can be tried again.
                 Err(error) if is_out_of_space(&error) => return Ok(false),
                 other => other.map_err(failed("enlarge"))?,
@@ -241,6 +276,7 @@ impl Committer {
         let wanted = Wanted {
             seq: next.segment.seq + 1,
             small_groups: self.tail.has_small_groups(),
+            queued_bytes: self.shared.queue.bytes(),
         };
         self.tail.segment = next.segment;
         self.tail.file = next.file;
@@ -322,6 +358,11 @@ impl Committer {
 
     /// Leaves an empty group that says: closed in good order, and everything before is durable.
     pub(crate) fn mark_clean(&mut self) -> bool {
+        self.write_empty_group(FLAG_CLEAN_CLOSE)
+    }
+
+    /// Writes and syncs a group without entries, if the segment has room for it. Returns false if the store is poisoned.
+    fn write_empty_group(&mut self, flags: u32) -> bool {
         let (runs, logs) = self.shared.read_state().index.active_size();
         let footer = footer_bytes(runs, logs) as u64;
         let len = whole_blocks(crate::format::group::GROUP_HEADER_BYTES);
@@ -332,7 +373,7 @@ impl Committer {
             return true;
         }
         let header = GroupHeader {
-            flags: FLAG_CLEAN_CLOSE,
+            flags,
             ..self.next_header()
         };
         let group = GroupWriter::new(self.shared.pool.take(len), self.tail.segment.seed).finish(header);
@@ -351,7 +392,7 @@ impl Committer {
             Err(error) => {
                 let file = self.shared.layout.segment(self.tail.segment.seq);
                 self.shared
-                    .poison(format!("cannot close {}: {error}", file.display()));
+                    .poison(format!("cannot write {}: {error}", file.display()));
                 false
             }
         }

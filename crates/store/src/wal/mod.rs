@@ -10,6 +10,7 @@ pub(crate) mod committer;
 pub(crate) mod plan;
 pub(crate) mod prepare;
 pub(crate) mod queue;
+pub(crate) mod sizing;
 pub(crate) mod writer;
 
 use anabranch_core::ids::{LogId, Offset};

@@ -4,6 +4,8 @@
 //! while commit groups are small: overwriting written blocks syncs about twice as fast as writing reserved ones. With large
 //! groups that does not count, and the filling would only take time from the disk. If commits need the file while it is still
 //! being filled, they get it as it is.
+//!
+//! Its size follows the load ([`Sizing`]), and is at most half of the space that records may still take ([`Budget`]).
 
 use std::io;
 use std::path::PathBuf;
@@ -11,12 +13,16 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use super::sizing::Sizing;
 use crate::buffer::{Buffer, HUGE_PAGE_BYTES};
 use crate::disk::{Access, Disk, DiskFile};
+use crate::error::is_out_of_space;
 use crate::format::header::{SegmentHeader, SegmentKind};
 use crate::format::{BLOCK_BYTES, ClusterId};
 use crate::layout::Layout;
+use crate::options::Options;
 use crate::segment::Segment;
+use crate::space::budget::{Budget, Purpose};
 
 /// How long to wait before space is looked for again after there was none.
 const RETRY_MS: u64 = 500;
@@ -35,6 +41,8 @@ pub(crate) struct Prepared {
 pub(crate) struct Wanted {
     pub(crate) seq: u64,
     pub(crate) small_groups: bool,
+    /// Bytes that wait in the queue.
+    pub(crate) queued_bytes: u64,
 }
 
 enum Slot {
@@ -59,8 +67,12 @@ pub(crate) struct Preparer {
     cluster: ClusterId,
     segment_bytes: u64,
     access: Access,
+    smallest_segment_bytes: u64,
     preformat: bool,
-    free_bytes_min: u64,
+    budget: Arc<Budget>,
+    sizing: Mutex<Sizing>,
+    /// Bytes of commit groups since the store was opened.
+    written_bytes: AtomicU64,
     slot: Mutex<Slot>,
     changed: Condvar,
     /// A commit waits: stop filling.
@@ -68,10 +80,10 @@ pub(crate) struct Preparer {
     /// The store is closing: no more waiting for space that is not there.
     closing: AtomicBool,
     next_epoch: AtomicU64,
-    /// Numbers in the names of freed files that can be used again.
-    spares: Mutex<Vec<u64>>,
-    failed: AtomicBool,
-    free_bytes: AtomicU64,
+    /// A commit needs the next segment and does not have it.
+    awaited: AtomicBool,
+    /// A snapshot waits for entries to be committed.
+    snapshot_waits: AtomicBool,
 }
 
 /// What a new preparer starts from.
@@ -79,35 +91,85 @@ pub(crate) struct PreparerStart {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) layout: Layout,
     pub(crate) cluster: ClusterId,
-    pub(crate) segment_bytes: u64,
     pub(crate) access: Access,
-    pub(crate) preformat: bool,
-    pub(crate) free_bytes_min: u64,
     pub(crate) next_epoch: u64,
-    pub(crate) spares: Vec<u64>,
+    pub(crate) budget: Arc<Budget>,
 }
 
 impl Preparer {
-    pub(crate) fn new(start: PreparerStart) -> Self {
-        let preparer = Preparer {
+    pub(crate) fn new(start: PreparerStart, options: &Options) -> Self {
+        Preparer {
             disk: start.disk,
             layout: start.layout,
             cluster: start.cluster,
-            segment_bytes: start.segment_bytes,
+            segment_bytes: options.segment_bytes,
             access: start.access,
-            preformat: start.preformat,
-            free_bytes_min: start.free_bytes_min,
+            smallest_segment_bytes: options.smallest_segment_bytes(),
+            preformat: options.preformat,
+            budget: start.budget,
+            sizing: Mutex::new(Sizing::new(options)),
+            written_bytes: AtomicU64::new(0),
             slot: Mutex::new(Slot::Idle),
             changed: Condvar::new(),
             hurry: AtomicBool::new(false),
             closing: AtomicBool::new(false),
             next_epoch: AtomicU64::new(start.next_epoch),
-            spares: Mutex::new(start.spares),
-            failed: AtomicBool::new(false),
-            free_bytes: AtomicU64::new(u64::MAX),
-        };
-        preparer.look_at_space();
-        preparer
+            awaited: AtomicBool::new(false),
+            snapshot_waits: AtomicBool::new(false),
+        }
+    }
+
+    pub(crate) fn sizing(&self) -> MutexGuard<'_, Sizing> {
+        self.sizing.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Counts a commit group towards the load.
+    pub(crate) fn written(&self, bytes: u64) {
+        self.written_bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// Moves the window of the load on.
+    pub(crate) fn tick(&self) {
+        self.sizing().tick(self.written_bytes.load(Ordering::Relaxed));
+    }
+
+    /// Returns the bytes that were written recently.
+    pub(crate) fn recent_bytes(&self) -> u64 {
+        self.sizing()
+            .recent_bytes(self.written_bytes.load(Ordering::Relaxed))
+    }
+
+    /// Returns the size that a segment should have now.
+    pub(crate) fn wanted_bytes(&self, queued_bytes: u64) -> u64 {
+        let load_bytes = self.recent_bytes() + queued_bytes;
+        let wanted = self.sizing().segment_bytes(load_bytes);
+        let affordable = self.budget.available_bytes().unwrap_or(0) / 2;
+        let affordable = affordable - affordable % BLOCK_BYTES as u64;
+        wanted.min(affordable).max(self.smallest_segment_bytes)
+    }
+
+    /// Notes whether a snapshot waits for entries to be committed.
+    pub(crate) fn set_snapshot_waits(&self, waits: bool) {
+        self.snapshot_waits.store(waits, Ordering::Relaxed);
+    }
+
+    /// Notes whether a commit lacks the room for its group.
+    pub(crate) fn set_awaited(&self, awaited: bool) {
+        self.awaited.store(awaited, Ordering::Relaxed);
+    }
+
+    /// Returns whether a commit lacks the room for its group.
+    pub(crate) fn is_awaited(&self) -> bool {
+        self.awaited.load(Ordering::Relaxed)
+    }
+
+    /// Returns how much of the reserve the log may take now.
+    pub(crate) fn purpose(&self) -> Purpose {
+        if self.is_awaited() && self.snapshot_waits.load(Ordering::Relaxed) {
+            Purpose::SegmentForSnapshot
+        } else {
+            Purpose::Segment
+        }
     }
 
     fn slot(&self) -> MutexGuard<'_, Slot> {
@@ -138,7 +200,7 @@ impl Preparer {
         self.set(Slot::Ready(prepared));
     }
 
-    /// The segment that was asked for, once it is there; `None` when the store stops, or closes and has no space.
+    /// The segment that was asked for, once it is there; `None` when the store stops, or the last attempt failed.
     pub(crate) fn wait(&self) -> Option<Prepared> {
         let mut slot = self.slot();
         loop {
@@ -150,7 +212,7 @@ impl Preparer {
                 }
                 other => *slot = other,
             }
-            if matches!(*slot, Slot::Failed(_)) && self.closing.load(Ordering::Relaxed) {
+            if matches!(*slot, Slot::Failed(_)) {
                 return None;
             }
             self.hurry.store(true, Ordering::Relaxed);
@@ -181,16 +243,64 @@ impl Preparer {
             *slot = Slot::Working;
             wanted
         };
-        let made = self.make(wanted.seq, self.preformat && wanted.small_groups);
-        self.failed.store(made.is_err(), Ordering::Relaxed);
-        self.look_at_space();
+        // Space that has come back goes to the reserve first.
+        self.budget.refill();
+        let bytes = self.wanted_bytes(wanted.queued_bytes);
+        let made = self.make_with_space(wanted.seq, bytes, self.preformat && wanted.small_groups);
+        let failed_before = self.budget.set_segment_failed(made.is_err());
+        self.budget.measure();
         match made {
             Ok(prepared) => self.set(Slot::Ready(prepared)),
             Err(error) => {
-                tracing::warn!(segment = wanted.seq, %error, "cannot prepare the next segment; trying again");
+                if !failed_before {
+                    tracing::warn!(segment = wanted.seq, %error, "cannot prepare the next segment; trying again");
+                }
                 self.set(Slot::Failed(wanted));
             }
         }
+    }
+
+    /// Returns the length of the segment that is ready; `None` if none is.
+    pub(crate) fn ready_bytes(&self) -> Option<u64> {
+        match &*self.slot() {
+            Slot::Ready(prepared) => Some(prepared.segment.file_bytes),
+            _ => None,
+        }
+    }
+
+    /// Cuts the segment that is ready to `bytes`, if it is longer. Needs no free space.
+    pub(crate) fn shrink(&self, bytes: u64) {
+        let prepared = {
+            let mut slot = self.slot();
+            let prepared = match &*slot {
+                Slot::Ready(prepared) if prepared.segment.file_bytes > bytes => prepared.clone(),
+                _ => return,
+            };
+            *slot = Slot::Working;
+            prepared
+        };
+        let seq = prepared.segment.seq;
+        let path = self.layout.unfinished("next");
+        let cut = || {
+            // A file that is shorter than its header says is corrupt, so it must not have a segment's name meanwhile.
+            self.disk.rename(&self.layout.segment(seq), &path)?;
+            self.disk.sync_dir(&self.layout.wal)?;
+            prepared.file.set_len(bytes)?;
+            self.finish(seq, &path, prepared.file)
+        };
+        match cut() {
+            Ok(prepared) => self.set(Slot::Ready(prepared)),
+            Err(error) => {
+                tracing::warn!(segment = seq, %error, "cannot shrink the next segment; making a new one");
+                let _ = self.disk.remove(&path);
+                self.want(Wanted {
+                    seq,
+                    small_groups: true,
+                    queued_bytes: 0,
+                });
+            }
+        }
+        self.budget.measure();
     }
 
     /// The body of the preparing thread: until [`Self::stop`].
@@ -216,11 +326,14 @@ impl Preparer {
         }
     }
 
-    /// From now on, a failure to make a segment ends the waiting for it.
+    /// From now on, a lack of space ends the committing.
     pub(crate) fn close(&self) {
-        let _slot = self.slot();
         self.closing.store(true, Ordering::Relaxed);
-        self.changed.notify_all();
+    }
+
+    /// Returns whether [`Self::close`] was called.
+    pub(crate) fn is_closing(&self) -> bool {
+        self.closing.load(Ordering::Relaxed)
     }
 
     /// Ends all waiting.
@@ -232,15 +345,31 @@ impl Preparer {
 
     /// Makes a segment file at once, so that a start does not wait for zeros to be written.
     pub(crate) fn make_unfilled(&self, seq: u64) -> io::Result<Prepared> {
-        self.make(seq, false)
+        self.make_with_space(seq, self.smallest_segment_bytes, false)
+    }
+
+    /// Makes a segment file of `bytes`. If there is no space for that, makes one of the smallest size, from the reserve if
+    /// need be.
+    fn make_with_space(&self, seq: u64, bytes: u64, fill: bool) -> io::Result<Prepared> {
+        let smallest = self.smallest_segment_bytes;
+        if bytes > smallest {
+            match self.make(seq, bytes, fill) {
+                Err(error) if is_out_of_space(&error) => {}
+                other => return other,
+            }
+        }
+        let make = || self.make(seq, smallest, fill);
+        self.budget
+            .with_space(self.purpose(), smallest, is_out_of_space, make)
     }
 
     /// Makes a segment file: from a freed one or from nothing; its header and name are durable.
-    fn make(&self, seq: u64, fill: bool) -> io::Result<Prepared> {
+    fn make(&self, seq: u64, bytes: u64, fill: bool) -> io::Result<Prepared> {
         self.hurry.store(false, Ordering::Relaxed);
-        let (path, file) = match self.take_spare() {
+        let spare = (bytes == self.segment_bytes).then(|| self.take_spare());
+        let (path, file) = match spare.flatten() {
             Some(spare) => spare,
-            None => self.fresh_file(fill)?,
+            None => self.fresh_file(bytes, fill)?,
         };
         let made = self.finish(seq, &path, file);
         if made.is_err() {
@@ -276,7 +405,7 @@ impl Preparer {
     /// A freed file that opens and has the right length. Others are removed.
     fn take_spare(&self) -> Option<(PathBuf, Arc<dyn DiskFile>)> {
         loop {
-            let spare = self.spares.lock().unwrap_or_else(PoisonError::into_inner).pop()?;
+            let spare = self.budget.take_spare(0)?;
             let path = self.layout.spare(spare);
             match self.disk.open(&path, self.access) {
                 Ok(file) if file.len().is_ok_and(|len| len == self.segment_bytes) => {
@@ -287,11 +416,14 @@ impl Preparer {
         }
     }
 
-    fn fresh_file(&self, fill: bool) -> io::Result<(PathBuf, Arc<dyn DiskFile>)> {
+    fn fresh_file(&self, bytes: u64, fill: bool) -> io::Result<(PathBuf, Arc<dyn DiskFile>)> {
         let path = self.layout.unfinished("next");
         let file = self.disk.create(&path, self.access)?;
-        let reserved = file.allocate(self.segment_bytes);
-        let filled = reserved.and_then(|()| if fill { self.fill(&*file) } else { Ok(()) });
+        let reserved = file.allocate(bytes);
+        if reserved.is_ok() {
+            self.budget.measure();
+        }
+        let filled = reserved.and_then(|()| if fill { self.fill(&*file, bytes) } else { Ok(()) });
         if let Err(error) = filled {
             // Gives back what was reserved; the error that counts is the one above.
             let _ = self.disk.remove(&path);
@@ -301,12 +433,11 @@ impl Preparer {
     }
 
     /// Writes zeros, until a commit needs the file.
-    fn fill(&self, file: &dyn DiskFile) -> io::Result<()> {
-        let zeros =
-            Buffer::zeroed(usize::try_from(self.segment_bytes).map_or(FILL_BYTES, |all| all.min(FILL_BYTES)));
+    fn fill(&self, file: &dyn DiskFile, file_bytes: u64) -> io::Result<()> {
+        let zeros = Buffer::zeroed(usize::try_from(file_bytes).map_or(FILL_BYTES, |all| all.min(FILL_BYTES)));
         let mut at = 0;
-        while at < self.segment_bytes && !self.hurry.load(Ordering::Relaxed) {
-            let len = (self.segment_bytes - at).min(FILL_BYTES as u64);
+        while at < file_bytes && !self.hurry.load(Ordering::Relaxed) {
+            let len = (file_bytes - at).min(FILL_BYTES as u64);
             let bytes = zeros
                 .as_slice()
                 .get(..usize::try_from(len).unwrap_or(FILL_BYTES))
@@ -315,36 +446,6 @@ impl Preparer {
             at += len;
         }
         Ok(())
-    }
-
-    /// Takes a freed file for later. Its new name is already durable.
-    pub(crate) fn add_spare(&self, seq: u64) {
-        self.spares
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .push(seq);
-    }
-
-    /// How many freed files are kept.
-    pub(crate) fn spares(&self) -> usize {
-        self.spares.lock().unwrap_or_else(PoisonError::into_inner).len()
-    }
-
-    /// Looks how much space is free.
-    pub(crate) fn look_at_space(&self) {
-        match self.disk.free_bytes(&self.layout.wal) {
-            Ok(bytes) => self.free_bytes.store(bytes, Ordering::Relaxed),
-            Err(error) => tracing::warn!(%error, "cannot tell the free space"),
-        }
-    }
-
-    /// Free bytes at the last look, and whether that is too little.
-    pub(crate) fn space(&self) -> (u64, bool) {
-        let free_bytes = self.free_bytes.load(Ordering::Relaxed);
-        let spares = self.spares() as u64 * self.segment_bytes;
-        let low =
-            self.failed.load(Ordering::Relaxed) || free_bytes.saturating_add(spares) < self.free_bytes_min;
-        (free_bytes, low)
     }
 }
 

@@ -2,6 +2,7 @@
 //! wake-up per group and none while it is busy.
 
 use std::collections::VecDeque;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 
 use anabranch_core::ids::Lsn;
@@ -22,6 +23,8 @@ struct Inner {
 pub(crate) struct Queue {
     inner: Mutex<Inner>,
     filled: Condvar,
+    /// Bytes of the entries that were pushed and are not yet written.
+    bytes: AtomicU64,
 }
 
 /// What woke the committer.
@@ -39,6 +42,7 @@ impl Queue {
                 ..Inner::default()
             }),
             filled: Condvar::new(),
+            bytes: AtomicU64::new(0),
         }
     }
 
@@ -48,6 +52,7 @@ impl Queue {
 
     /// Adds an entry and gives it the next sequence number.
     pub(crate) fn push(&self, entry: Entry) -> Lsn {
+        self.bytes.fetch_add(entry.bytes() as u64, Ordering::Relaxed);
         let mut inner = self.lock();
         let lsn = inner.next_lsn;
         inner.next_lsn += 1;
@@ -58,6 +63,16 @@ impl Queue {
             self.filled.notify_one();
         }
         Lsn(lsn)
+    }
+
+    /// Returns the bytes of the entries that are not yet written, including those that the committer has taken.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes.load(Ordering::Relaxed)
+    }
+
+    /// Notes that entries of so many bytes are written.
+    pub(crate) fn written(&self, bytes: usize) {
+        self.bytes.fetch_sub(bytes as u64, Ordering::Relaxed);
     }
 
     /// The last sequence number given.

@@ -6,6 +6,7 @@ mod crash;
 mod damage;
 mod failed_seal;
 mod format;
+mod full_disk;
 mod model;
 mod read_ahead;
 mod real_disk;

@@ -51,7 +51,7 @@ impl Model {
         }
     }
 
-    fn encode(&self) -> Vec<u8> {
+    pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         bytes.extend(self.lsn.to_le_bytes());
         bytes.extend(self.fold.to_le_bytes());
@@ -161,7 +161,7 @@ impl Ledger {
         *self.seen.entry(what).or_default() += times;
     }
 
-    fn note(&mut self, item: Item) {
+    pub fn note(&mut self, item: Item) {
         let mut model = self.now().clone();
         let lsn = model.lsn + 1;
         model.add(lsn, &item);
@@ -354,7 +354,7 @@ pub fn step(store: &Store, disk: &SimDisk, ledger: &mut Ledger, rng: &mut Rng) -
     !disk.is_off() && store.poisoned().is_none()
 }
 
-fn state(store: &Store, ledger: &mut Ledger, command: Vec<u8>) {
+pub fn state(store: &Store, ledger: &mut Ledger, command: Vec<u8>) {
     ledger.note(Item::State(command.clone()));
     assert_eq!(store.append_state(command), Lsn(ledger.now().lsn));
 }
