@@ -45,6 +45,9 @@ pub(crate) struct Args {
 /// decisions are made one at a time.
 const WORKERS: (usize, usize) = (2, 16);
 
+/// How long threads may take to end after the server has.
+const THREADS_END_TIME: std::time::Duration = std::time::Duration::from_millis(500);
+
 pub(crate) fn run(args: &Args, format: Format) -> Outcome {
     let resolved = args.sourcing.resolve(&args.flags)?;
     start_logging(resolved.settings.log_level, resolved.settings.log_format);
@@ -58,7 +61,10 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
         .enable_all()
         .build()
         .map_err(|error| Failure::failed(format!("cannot start threads: {error}")))?;
-    runtime.block_on(serve(&resolved, format))
+    let outcome = runtime.block_on(serve(&resolved, format));
+    // Dropping it would wait for every thread, also for one that a stalled disk never lets go.
+    runtime.shutdown_timeout(THREADS_END_TIME);
+    outcome
 }
 
 async fn serve(resolved: &Resolved, format: Format) -> Outcome {

@@ -213,6 +213,13 @@ limits! {
             "Series that one metric by group and partition may have: more of them cost Prometheus dearly. Sums by topic are always there, and a metric says how many are left out.";
     }
 
+    "Disk space" {
+        SEGMENT_BYTES_MIN: u64 = 4 << 20, "wal.segment.bytes.min", "bytes",
+            "The size of the segments of an idle broker, unless `wal.segment.bytes` is less. They grow with the load.";
+        DISK_FULL_WAIT_MS_MAX: u64 = 10_000, "disk.full.wait.ms.max", "milliseconds",
+            "How long a response waits for a write that has no space, even in the reserve. Then its connection is closed; over HTTP the status is 503.";
+    }
+
     "Administration over HTTP" {
         ADMIN_STREAMS_MAX: usize = 64, "admin.streams.max", "streams",
             "Streams of events at a time, one for each page of the console: each looks at topics and groups every second, though they share what was seen.";

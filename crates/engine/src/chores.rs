@@ -134,6 +134,14 @@ impl<J: Journal> Engine<J> {
     pub fn snapshot(&self) -> (Lsn, Vec<u8>) {
         (self.store().last(), self.node.snapshot())
     }
+
+    /// Queues an entry that changes nothing, and returns the state with that entry's LSN. It is also the state at the LSN
+    /// before, so it can replace both kept snapshots: see [`Store::is_snapshot_pair_due`].
+    pub fn snapshot_pair(&mut self) -> (Lsn, Vec<u8>) {
+        let entry = Command::AllocateProducerIds { upto: 0 }.encode();
+        self.state_bytes += entry.len() as u64;
+        (self.journal.append_state(entry), self.node.snapshot())
+    }
 }
 
 /// Tells the store what is dead, durably so. May take a while, so not under a lock.

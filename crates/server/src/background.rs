@@ -6,9 +6,8 @@
 //! | planning | once what was handed out before is known again; then when something happened to an elastic group, and every `elastic.interval.ms` | counts records, asks the planner |
 //! | queues | when members of a group come or go, when the state changes, when a delay is over, every second | changes the queue counts of topics in queue mode |
 //! | logs | after a deletion is durable | tells the store what is dead |
-//! | upkeep | when a segment is sealed or something was deleted, and every [`UPKEEP_INTERVAL`] | a snapshot if one is due; frees and packs segments |
 //! | retention | every `log.retention.check.interval.ms` | deletes old records, forgets old cursors and producers |
-//! | space | every [`SPACE_INTERVAL`] | refuses produces while the disk is almost full, and frees segments then |
+//! | disk space | see [`crate::disk_space`] | snapshots; frees and packs segments; watches the free space |
 //!
 //! All of them end when the server drains. What may wait for the disk runs on threads that may wait.
 
@@ -25,13 +24,8 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use crate::broker::Broker;
+use crate::disk_space;
 use crate::shutdown::Phase;
-
-/// How often free space is looked at.
-const SPACE_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Without an occasion the store is kept this often.
-const UPKEEP_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Sleep of the deadline task when there is no deadline.
 const LONG: Duration = Duration::from_secs(3_600);
@@ -41,9 +35,6 @@ const PLAN_PAUSE: Duration = Duration::from_millis(50);
 
 /// Queue counts are not looked at again sooner than this, unless something happens.
 const QUEUES_PAUSE: Duration = Duration::from_millis(10);
-
-/// Rounds of maintenance in a row; more wait for the next occasion.
-const ROUNDS_MAX: usize = 64;
 
 /// What the store has to do about logs.
 pub(crate) type LogEffects = mpsc::UnboundedReceiver<Vec<LogEffect>>;
@@ -55,9 +46,13 @@ pub(crate) fn spawn(broker: &Arc<Broker>, effects: LogEffects, upkeep: Arc<Notif
         until_drained(broker, planning(Arc::clone(broker))),
         until_drained(broker, queues(Arc::clone(broker))),
         until_drained(broker, logs(Arc::clone(broker), effects, Arc::clone(&upkeep))),
-        until_drained(broker, keep_up(Arc::clone(broker), upkeep)),
+        until_drained(
+            broker,
+            disk_space::keep_up(Arc::clone(broker), Arc::clone(&upkeep)),
+        ),
         until_drained(broker, retention(Arc::clone(broker))),
-        until_drained(broker, space(Arc::clone(broker))),
+        until_drained(broker, disk_space::watch(Arc::clone(broker))),
+        until_drained(broker, disk_space::reclaim(Arc::clone(broker), upkeep)),
     ]
 }
 
@@ -147,44 +142,11 @@ async fn logs(broker: Arc<Broker>, mut effects: LogEffects, upkeep: Arc<Notify>)
     }
 }
 
-async fn keep_up(broker: Arc<Broker>, upkeep: Arc<Notify>) {
-    let mut written = Instant::now();
-    loop {
-        // At times without an occasion too: what came too early for a snapshot is to be covered by one in the end.
-        let _ = tokio::time::timeout(UPKEEP_INTERVAL, upkeep.notified()).await;
-        let store = Arc::clone(&broker);
-        let is_due = broker.store.is_snapshot_due(written.elapsed());
-        on_thread(move || {
-            if is_due {
-                write_snapshot(&store);
-            }
-            maintain(&store);
-        })
-        .await;
-        if is_due {
-            written = Instant::now();
-        }
-    }
-}
-
 /// Writes the whole state, so that a restart need not replay what came before.
 pub(crate) fn write_snapshot(broker: &Broker) {
     let (lsn, snapshot) = broker.with(|core| core.engine.snapshot());
     if let Err(error) = broker.store.write_snapshot(lsn, &snapshot) {
         tracing::warn!(%error, "no snapshot was written; the next start replays more of the log");
-    }
-}
-
-fn maintain(broker: &Broker) {
-    for _ in 0..ROUNDS_MAX {
-        match broker.store.maintain() {
-            Ok(done) if done.more => {}
-            Ok(_) => return,
-            Err(error) => {
-                tracing::warn!(%error, "segments could not be freed; trying again later");
-                return;
-            }
-        }
     }
 }
 
@@ -205,26 +167,13 @@ fn retain(broker: &Broker) {
     broker.chore(Engine::expire_groups);
 }
 
-async fn space(broker: Arc<Broker>) {
-    let mut interval = tokio::time::interval(SPACE_INTERVAL);
-    interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    loop {
-        interval.tick().await;
-        let low = broker.store.space().low;
-        broker.set_short_of_space(low);
-        // The store looks at the disk when it is kept; while space is short that must not wait for an occasion.
-        if low {
-            let store = Arc::clone(&broker);
-            on_thread(move || maintain(&store)).await;
-        }
-    }
-}
-
 /// Runs what may block where it harms nobody. A panic is logged; one under the broker's lock ends the broker as well.
-async fn on_thread(work: impl FnOnce() + Send + 'static) {
-    if let Err(error) = tokio::task::spawn_blocking(work).await
+pub(crate) async fn on_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+    let result = tokio::task::spawn_blocking(work).await;
+    if let Err(error) = &result
         && error.is_panic()
     {
         tracing::error!(%error, "a background task of the broker has failed");
     }
+    result.ok()
 }

@@ -408,10 +408,10 @@ impl Broker {
 
     /// Whether produces are refused for want of disk space.
     pub(crate) fn is_short_of_space(&self) -> bool {
-        self.short_of_space.load(Ordering::Relaxed)
+        self.store.space().low
     }
 
-    /// Notes whether the disk is almost full.
+    /// Logs when the disk becomes almost full, and when that ends.
     pub(crate) fn set_short_of_space(&self, short: bool) {
         let before = self.short_of_space.swap(short, Ordering::Relaxed);
         match (before, short) {

@@ -16,16 +16,26 @@ use std::task::{Context, Poll, Waker};
 
 use anabranch_core::ids::Lsn;
 
-/// The store failed for good: nothing that is not durable yet will ever be.
+/// Why a wait for durability ended without it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the store has failed; nothing is acknowledged any more")]
-pub(crate) struct Failed;
+pub(crate) enum Failed {
+    /// The store failed for good: nothing that is not durable yet will ever be.
+    #[error("the store has failed; nothing is acknowledged any more")]
+    Store,
+    /// The wait was too long. The entry is still queued, and is written when there is space.
+    #[error(
+        "the disk is full and the reserve is used up; the change may still take effect. Free space, then retry"
+    )]
+    DiskFull,
+}
 
 /// How far the log is durable, and who waits for more.
 #[derive(Debug, Default)]
 pub(crate) struct Durable {
     committed: AtomicU64,
     failed: AtomicBool,
+    /// How often the waiters have been expired.
+    expiries: AtomicU64,
     waiters: Mutex<BinaryHeap<Reverse<Waiter>>>,
 }
 
@@ -96,9 +106,21 @@ impl Durable {
 
     /// Notes that the store has failed and wakes everybody, to be told so.
     pub(crate) fn fail(&self) {
+        self.wake_all(|| self.failed.store(true, Ordering::Release));
+    }
+
+    /// Ends all present waits with [`Failed::DiskFull`]. Later ones wait as usual.
+    pub(crate) fn expire_waiters(&self) {
+        self.wake_all(|| {
+            self.expiries.fetch_add(1, Ordering::AcqRel);
+        });
+    }
+
+    /// Wakes all waiters, after `note` has run under their lock.
+    fn wake_all(&self, note: impl FnOnce()) {
         let waiters = {
             let mut waiters = self.waiters.lock().unwrap_or_else(PoisonError::into_inner);
-            self.failed.store(true, Ordering::Release);
+            note();
             std::mem::take(&mut *waiters)
         };
         waiters
@@ -111,6 +133,8 @@ impl Durable {
 #[derive(Debug, Default)]
 pub(crate) struct Gate {
     registered: Option<Lsn>,
+    /// [`Durable::expiries`] when it registered.
+    expiries: u64,
 }
 
 impl Gate {
@@ -120,6 +144,9 @@ impl Gate {
             return Poll::Ready(Ok(()));
         }
         if self.registered == Some(lsn) && !durable.has_failed() {
+            if durable.expiries.load(Ordering::Acquire) != self.expiries {
+                return Poll::Ready(Err(Failed::DiskFull));
+            }
             return Poll::Pending;
         }
         let mut waiters = durable.waiters.lock().unwrap_or_else(PoisonError::into_inner);
@@ -127,13 +154,14 @@ impl Gate {
             return Poll::Ready(Ok(()));
         }
         if durable.has_failed() {
-            return Poll::Ready(Err(Failed));
+            return Poll::Ready(Err(Failed::Store));
         }
         waiters.push(Reverse(Waiter {
             lsn: lsn.0,
             waker: cx.waker().clone(),
         }));
         self.registered = Some(lsn);
+        self.expiries = durable.expiries.load(Ordering::Acquire);
         Poll::Pending
     }
 }
@@ -183,8 +211,8 @@ mod tests {
             tokio::task::yield_now().await;
         }
         durable.fail();
-        assert_eq!(waiting.await.unwrap(), Err(Failed));
+        assert_eq!(waiting.await.unwrap(), Err(Failed::Store));
         assert_eq!(durable.reached(Lsn(1)).await, Ok(()));
-        assert_eq!(durable.reached(Lsn(3)).await, Err(Failed));
+        assert_eq!(durable.reached(Lsn(3)).await, Err(Failed::Store));
     }
 }

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::http::StatusCode;
+use axum::http::{StatusCode, Uri};
 use axum::middleware;
 use axum::routing::get;
 use tokio::net::TcpListener;
@@ -17,7 +17,7 @@ use crate::admin::routes::Door;
 use crate::admin::state::Admin;
 use crate::connection::Shared;
 use crate::shutdown::Phase;
-use crate::{admin, console, exposition};
+use crate::{admin, console, disk_space, exposition};
 
 /// Binds `HOST:PORT` and serves until the server has shut down.
 pub(crate) async fn spawn(
@@ -40,8 +40,9 @@ pub(crate) async fn spawn(
 }
 
 fn routes(shared: Arc<Shared>, door: Door, guard: Guard) -> Router {
-    let ready = move || {
-        let ready = readiness(&shared);
+    let broker = Arc::clone(&door);
+    let ready = move |uri: Uri| {
+        let ready = readiness(&shared, &broker, uri.query() == Some("verbose"));
         async move { ready }
     };
     let metrics = get(exposition::handle).with_state(Arc::clone(&door));
@@ -58,12 +59,26 @@ fn routes(shared: Arc<Shared>, door: Door, guard: Guard) -> Router {
         .merge(pages)
 }
 
-fn readiness(shared: &Shared) -> (StatusCode, &'static str) {
-    if shared.durable.has_failed() {
+/// Answers `/readyz`. A broker that only rejects records is ready: it serves consumers, and the requests that free space.
+/// `/readyz?verbose` adds a line with the state of the disk as JSON.
+fn readiness(shared: &Shared, door: &Door, is_verbose: bool) -> (StatusCode, String) {
+    let disk = admin::routes::broker(door)
+        .ok()
+        .map(|broker| disk_space::status(&broker));
+    let (status, text) = if shared.durable.has_failed() {
         (StatusCode::SERVICE_UNAVAILABLE, "the store has failed\n")
     } else if shared.shutdown.phase() > Phase::Running {
         (StatusCode::SERVICE_UNAVAILABLE, "shutting down\n")
+    } else if disk.is_some_and(|disk| disk.stalled) {
+        (
+            StatusCode::SERVICE_UNAVAILABLE,
+            "the disk is full and the reserve is used up\n",
+        )
     } else {
         (StatusCode::OK, "ready\n")
+    };
+    match disk.filter(|_| is_verbose && status.is_success()) {
+        Some(disk) => (status, format!("{text}{}\n", serde_json::json!(disk))),
+        None => (status, text.to_owned()),
     }
 }

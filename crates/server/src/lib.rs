@@ -36,6 +36,7 @@ mod clock;
 mod config;
 mod connection;
 mod console;
+mod disk_space;
 mod dispatch;
 mod durable;
 mod exposition;

@@ -14,7 +14,7 @@ use std::time::Duration;
 use anabranch_core::elastic::Mode;
 use anabranch_core::group::Topics;
 use anabranch_core::ids::{Lsn, TopicId};
-use anabranch_core::limits::RECEIVE_BUFFERS_LARGE_MAX;
+use anabranch_core::limits::{RECEIVE_BUFFERS_LARGE_MAX, SEGMENT_BYTES_MIN};
 use anabranch_core::node::Options as NodeOptions;
 use anabranch_engine::{Engine, Recovery};
 use anabranch_store::{Disk, Event, OpenError, RealDisk, Store};
@@ -38,6 +38,9 @@ use crate::timed_disk::TimedDisk;
 
 /// How long connections may take to end once they are cut.
 const CUT_TIME: Duration = Duration::from_secs(1);
+
+/// How long the store may take to close, even if connections have used up the shutdown timeout.
+const CLOSE_TIME: Duration = Duration::from_secs(3);
 
 /// Why a server did not start. The message says what to do.
 #[derive(Debug, thiserror::Error)]
@@ -261,6 +264,8 @@ fn store_options(config: &Config) -> anabranch_store::Options {
     let storage = &config.storage;
     anabranch_store::Options {
         segment_bytes: storage.segment_bytes,
+        segment_bytes_min: Some(SEGMENT_BYTES_MIN),
+        reserve: true,
         cache_bytes: storage.cache_bytes,
         durability: match config.durability {
             Durability::Durable => anabranch_store::Durability::Durable,
@@ -363,6 +368,7 @@ impl Running {
             broker, door, tasks, ..
         } = self;
         let shared = Arc::clone(&broker.shared);
+        let began = std::time::Instant::now();
         shared.shutdown.enter(Phase::Draining);
         broker.release_parked();
         if tokio::time::timeout(shared.limits.shutdown_timeout, door.empty())
@@ -372,6 +378,7 @@ impl Running {
             tracing::warn!("clients are still connected after the shutdown timeout; they are cut off");
         }
         shared.shutdown.enter(Phase::Cut);
+        broker.store.stop_waiting_for_space();
         let cut = async {
             door.empty().await;
             for task in tasks {
@@ -382,7 +389,13 @@ impl Running {
             tracing::warn!("connections or tasks did not end in time");
         }
         drop(door);
-        close(broker).await
+        let left = shared.limits.shutdown_timeout.saturating_sub(began.elapsed());
+        let closed = tokio::time::timeout(left.max(CLOSE_TIME), close(broker)).await;
+        closed.unwrap_or_else(|_| {
+            Err(Failure {
+                why: "the disk did not finish its writes within shutdown.timeout.ms".to_owned(),
+            })
+        })
     }
 }
 
@@ -392,7 +405,10 @@ async fn close(broker: Arc<Broker>) -> Result<(), Failure> {
         if let Some(why) = broker.failure() {
             return Err(Failure { why });
         }
-        broker.store.wait_committed(broker.store.last());
+        if !broker.store.wait_committed(broker.store.last()) {
+            let why = "the last changes could not be written: the disk is full or has failed".to_owned();
+            return Err(Failure { why });
+        }
         background::write_snapshot(&broker);
         match into_store(broker) {
             Some(store) => match store.close() {

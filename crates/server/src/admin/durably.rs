@@ -11,11 +11,18 @@ use axum::response::Response;
 
 use super::routes::{Door, broker, refused};
 use crate::broker::Broker;
+use crate::durable::Failed;
 
 /// What was done may be acknowledged: it is durable, as everything is that is acknowledged. Else the answer that says so.
 pub(super) async fn durable(broker: &Broker, after: Lsn) -> Result<(), Box<Response>> {
     let reached = broker.shared.durable.reached(after).await;
-    reached.map_err(|failed| unavailable("failed", &failed.to_string()))
+    reached.map_err(|failed| {
+        let code = match failed {
+            Failed::Store => "failed",
+            Failed::DiskFull => "disk-stalled",
+        };
+        unavailable(code, &failed.to_string())
+    })
 }
 
 /// What was seen of the broker's state before this call may be told. The wait has a bound, unlike that of an order: whoever

@@ -66,6 +66,7 @@ pub(super) fn take(broker: &Arc<Broker>, rates: &mut Rates, part: &str, rows_max
         topics_left_out: seen.left_out.0,
         groups: seen.groups,
         groups_left_out: seen.left_out.1,
+        disk: crate::disk_space::status(broker),
     }
 }
 

@@ -39,6 +39,9 @@ const BY_ID: i16 = 13;
 /// First version whose producers may send zstd (KIP-110).
 const ZSTD: i16 = 7;
 
+/// The error of a batch that would take the disk below `disk.free.min.bytes`.
+const NO_SPACE: (ErrorCode, &str) = (ErrorCode::KafkaStorageError, "the broker's disk is almost full");
+
 /// Why a batch was refused.
 #[derive(Debug)]
 struct Failure {
@@ -187,9 +190,6 @@ fn refusal(broker: &Broker, acks: i16) -> Option<(ErrorCode, &'static str)> {
     if broker.shared.shutdown.phase() >= Phase::Draining {
         return Some((ErrorCode::NotLeaderOrFollower, "the broker is shutting down"));
     }
-    if broker.is_short_of_space() {
-        return Some((ErrorCode::KafkaStorageError, "the broker's disk is almost full"));
-    }
     None
 }
 
@@ -235,6 +235,8 @@ fn append(
         bytes,
     } = batch;
     let size = bytes.len() as u64;
+    // Under the lock, so that every batch counts those queued before it.
+    let refusal = refusal.or_else(|| (!broker.store.has_room_for(bytes.len())).then_some(NO_SPACE));
     let appended = match refusal.map(|(code, why)| Failure::new(code, why)).or(invalid) {
         None => core.engine.append(now, target.log, &header, bytes),
         Some(failure) => Ok(core.engine.refuse(now, target.log, &header).ok_or(failure)?),

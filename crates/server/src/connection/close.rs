@@ -47,7 +47,7 @@ pub(crate) enum Close {
     /// An answer could not be encoded; a fault of ours, and logged as such where it happened.
     #[error("the answer cannot be sent")]
     Unanswerable,
-    /// The store failed.
+    /// The store failed, or has no space for what the response depends on.
     #[error(transparent)]
     Failed(#[from] Failed),
 }

@@ -69,8 +69,8 @@ pub(crate) async fn handle(State(door): State<Door>, headers: HeaderMap) -> Resp
         .and_then(|accept| accept.to_str().ok());
     let format = Format::of(accept.unwrap_or_default());
     let scrape = Scrape::take(&broker);
-    if broker.shared.durable.reached(scrape.after).await.is_err() {
-        return (StatusCode::SERVICE_UNAVAILABLE, "the store has failed\n").into_response();
+    if let Err(failed) = broker.shared.durable.reached(scrape.after).await {
+        return (StatusCode::SERVICE_UNAVAILABLE, format!("{failed}\n")).into_response();
     }
     let outlook = Insight::look(&broker, &scrape);
     match text::render(families(&broker, &scrape, &outlook), format) {

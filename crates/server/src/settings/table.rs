@@ -269,8 +269,8 @@ pub static ITEMS: &[Item] = &[
         kafka_names: &[],
         kind: Kind::SizeBytes(MIB, 16 * GIB),
         default: "128MiB",
-        summary: "size of one write-ahead segment file",
-        details: "Space is set aside and given back in units of it. Larger segments mean less housekeeping, smaller ones give space back sooner. Topics have no segments of their own, so log.segment.bytes does not change this.",
+        summary: "largest size of a write-ahead segment file",
+        details: "Segments start at 4 MiB, grow with the load and the stored bytes, and shrink again. Larger segments mean less housekeeping under load, smaller ones hold less space. Topics have no segments of their own, so log.segment.bytes does not change this.",
         set: |settings, item, texts| {
             settings.server.storage.segment_bytes = item.size(texts)?;
             Ok(())
@@ -312,7 +312,7 @@ pub static ITEMS: &[Item] = &[
         kind: Kind::SizeBytes(0, 1024 * 1024 * GIB),
         default: "256MiB",
         summary: "free disk space below which messages are refused",
-        details: "Producers then get a storage error until there is space again; reading, deleting and committing go on.",
+        details: "Producers then get a storage error until there is space again; reading, deleting and committing go on, from a reserve that the broker holds in addition. Batches that are not yet written count as used space.",
         set: |settings, item, texts| {
             settings.server.storage.free_bytes_min = item.size(texts)?;
             Ok(())

@@ -14,6 +14,7 @@ mod deploy;
 mod divided;
 mod doors;
 mod faults;
+mod full_disk;
 mod groups;
 mod hostile;
 mod metrics;

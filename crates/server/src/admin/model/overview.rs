@@ -24,6 +24,23 @@ pub struct Overview {
     pub groups: Vec<GroupRow>,
     /// How many groups match and are not in `groups`.
     pub groups_left_out: u64,
+    /// The file system of the data directory.
+    #[serde(default)]
+    pub disk: DiskSpace,
+}
+
+/// The space for the data directory, measured once a second.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct DiskSpace {
+    /// Bytes that are free on the file system; `None` if it does not report that.
+    pub free_bytes: Option<u64>,
+    /// Bytes that the broker holds for deletions, offset commits and snapshots on a full disk.
+    pub reserve_bytes: u64,
+    /// Whether producers get `KafkaStorageError`, because less than `disk.free.min.bytes` is free.
+    pub rejecting_records: bool,
+    /// Whether nothing at all can be written, because the reserve is used up too.
+    pub stalled: bool,
 }
 
 /// Sums over the broker.
