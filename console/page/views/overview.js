@@ -1,19 +1,22 @@
 // Everything at one look: what comes in, what is done, what waits; groups and topics.
 
 import { cli } from "../lib/cli.js";
-import { h } from "../lib/dom.js";
+import { children, h } from "../lib/dom.js";
 import * as text from "../lib/format.js";
-import { link, panel, spark, tiles } from "../lib/parts.js";
+import { badge, link, panel, spark, tiles } from "../lib/parts.js";
 import { table } from "../lib/table.js";
 import { decisionList } from "./decisions.js";
 
 const DECISIONS = 12;
 
 export function overview(app) {
-  const sums = tiles(["In", "Out", "Unread", "Members", "Groups", "Topics", "Partitions", "Stored"]);
+  const sums = tiles(["In", "Out", "Unread", "Members", "Groups", "Topics", "Partitions", "Stored", "Disk free"]);
   const [cameIn, wentOut] = [spark(), spark()];
   sums.add("In", cameIn.element);
   sums.add("Out", wentOut.element);
+  const warning = badge("rejecting records", "bad");
+  const rejecting = h("dd", { role: "status" });
+  sums.add("Disk free", rejecting);
 
   const groups = panel("Groups", { command: cli.groups, scroll: true, tall: true });
   const groupTable = groupsTable();
@@ -51,6 +54,9 @@ export function overview(app) {
       sums.set("Topics", text.count(totals.topics));
       sums.set("Partitions", text.count(totals.partitions));
       sums.set("Stored", text.bytes(totals.bytes));
+      const { disk } = all;
+      sums.set("Disk free", disk.free_bytes == null ? "–" : text.bytes(disk.free_bytes));
+      children(rejecting, disk.rejecting_records ? [warning] : []);
       // What the broker found beyond the first thousand, or what is here.
       const from = state.found ?? all;
       show(groupTable, groups, from.groups, (row) => row.group, from.groups_left_out, state.filter);

@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use anabranch_server::admin::model::DiskSpace;
+
 use crate::client::AdminUrl;
 use crate::failure::Outcome;
 use crate::output::{self, Format};
@@ -15,7 +17,8 @@ Examples:
   anabranch health                                 the broker on this machine
   anabranch health --admin http://10.0.0.5:9099    another one
 
-Exit codes: 0 it serves clients, 1 it does not (shutting down, or its store has failed), 4 no answer";
+Exit codes: 0 it serves clients (even if it rejects records for lack of space), 1 it does not (shutting down, its store
+has failed, or nothing can be written), 4 no answer";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
@@ -26,9 +29,38 @@ pub(crate) struct Args {
 
 pub(crate) fn run(args: &Args, format: Format) -> Outcome {
     let api = args.admin.open()?.with_patience(ANSWER_TIMEOUT);
-    api.ready()?;
+    let disk = api.ready()?;
     match format {
-        Format::Text => output::print("ready\n"),
-        Format::Json => output::print_json(&serde_json::json!({ "ready": true })),
+        Format::Text => output::print(&text(disk)),
+        Format::Json => output::print_json(&serde_json::json!({ "ready": true, "disk": disk })),
+    }
+}
+
+fn text(disk: Option<DiskSpace>) -> String {
+    let disk = disk.unwrap_or_default();
+    let state = if disk.rejecting_records {
+        "ready, but rejecting records: the disk is almost full. Delete a topic, shorten retention or add space"
+    } else {
+        "ready"
+    };
+    match disk.free_bytes {
+        Some(bytes) => format!("{state}\ndisk: {} free\n", output::human_bytes(bytes)),
+        None => format!("{state}\n"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_disk_is_not_reported_as_plainly_ready() {
+        let disk = DiskSpace {
+            free_bytes: Some(0),
+            rejecting_records: true,
+            ..DiskSpace::default()
+        };
+        assert!(text(Some(disk)).starts_with("ready, but rejecting records"));
+        assert_eq!(text(None), "ready\n");
     }
 }

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use anabranch_server::DEFAULT_HTTP;
-use anabranch_server::admin::model::{Decisions, Group, Order, QueueWish, Queues, Refusal, Skip};
+use anabranch_server::admin::model::{Decisions, DiskSpace, Group, Order, QueueWish, Queues, Refusal, Skip};
 use anabranch_server::settings::ADMIN_VARIABLE;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -147,10 +147,12 @@ impl AdminApi {
     ///
     /// # Errors
     /// It does not, with what it says about that; or there was no answer.
-    pub(crate) fn ready(&self) -> Outcome {
-        let (status, body) = self.page("readyz")?;
+    pub(crate) fn ready(&self) -> Outcome<Option<DiskSpace>> {
+        let (status, body) = self.page("readyz?verbose")?;
         if status.is_success() {
-            return Ok(());
+            // A broker of release 0.1.0 sends the first line only.
+            let second = body.split(|byte| *byte == b'\n').nth(1);
+            return Ok(second.and_then(|line| serde_json::from_slice(line).ok()));
         }
         Err(Failure::failed(format!(
             "the broker at {} does not serve clients: {} (HTTP status {})",

@@ -24,6 +24,10 @@ pub(crate) struct Picture {
     pub(super) version: String,
     pub(super) topics: u64,
     pub(super) connections: u64,
+    /// Bytes free on the broker's disk; `None` if it does not report that.
+    pub(super) disk_free_bytes: Option<u64>,
+    /// Whether producers are rejected for lack of disk space.
+    pub(super) rejecting_records: bool,
     /// Records written per second; `None` before a second look.
     pub(super) in_per_s: Option<f64>,
     /// Records committed per second by all groups.
@@ -180,6 +184,8 @@ fn read(text: &str) -> (Picture, f64) {
         match sample.name {
             "anabranch_build_info" => picture.version = sample.label("version").to_owned(),
             "anabranch_connections" => picture.connections = count,
+            "anabranch_disk_free_bytes" => picture.disk_free_bytes = Some(count),
+            "anabranch_disk_almost_full" => picture.rejecting_records = count > 0,
             "anabranch_produced_records_total" => produced = sample.value,
             "kafka_topic_partitions" => picture.topics += 1,
             "anabranch_topic_write_queues" => queue_line(&mut queues, &sample).written = count,

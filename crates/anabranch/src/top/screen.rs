@@ -14,7 +14,7 @@ use super::picture::{GroupLine, Picture};
 use super::words::{clamp, clock, cut, drain, seconds, speed};
 use crate::decisions::sentence;
 use crate::names::{name_of, with_names};
-use crate::output::{grouped, plural};
+use crate::output::{grouped, human_bytes, plural};
 
 /// Width and height in characters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -153,7 +153,15 @@ fn need(picture: &Picture) -> Room {
 fn head(picture: &Picture, view: &View, width: usize) -> Vec<Line<'static>> {
     let bold = Style::new().add_modifier(Modifier::BOLD);
     let clock = clock(picture.time_ms);
-    let title = format!("anabranch top  {}  {}", picture.broker, picture.version);
+    let free = picture
+        .disk_free_bytes
+        .map(|bytes| format!("  disk {} free", human_bytes(bytes)));
+    let title = format!(
+        "anabranch top  {}  {}{}",
+        picture.broker,
+        picture.version,
+        free.unwrap_or_default()
+    );
     let state = match (&view.trouble, view.is_frozen) {
         (Some(_), _) => "NO ANSWER  ",
         (None, true) => "FROZEN  ",
@@ -178,7 +186,12 @@ fn head(picture: &Picture, view: &View, width: usize) -> Vec<Line<'static>> {
             picture.connections
         )),
     };
-    vec![first, second]
+    let mut lines = vec![first, second];
+    if picture.rejecting_records {
+        let warning = cut("REJECTING RECORDS: the disk is almost full", width);
+        lines.push(Line::styled(warning, bold.fg(Color::Red)));
+    }
+    lines
 }
 
 fn body(picture: &Picture, room: Room, is_zoomed: bool, width: usize) -> Vec<Line<'static>> {

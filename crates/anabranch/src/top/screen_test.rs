@@ -393,3 +393,18 @@ fn the_number_of_a_partition_is_seen_however_long_its_topic() {
     let lines = shown(&picture, &View::default(), SMALL);
     assert!(has(&lines, &["a-topic-with-a-very-l…/0 AAAA"]), "{lines:#?}");
 }
+
+#[test]
+fn the_head_shows_free_space_and_rejected_records() {
+    let full = Picture {
+        disk_free_bytes: Some(6 << 20),
+        rejecting_records: true,
+        ..picture(1)
+    };
+    let shown = text(&full, 80);
+    assert!(
+        shown.contains("disk 6.0 MiB free") && shown.contains("REJECTING RECORDS"),
+        "{shown}"
+    );
+    assert!(!text(&picture(1), 80).contains("REJECTING"));
+}

@@ -59,7 +59,11 @@ fn health_is_an_exit_code() {
     let (broker, started) = serve(data.path(), &[]);
     let http = started["http"].as_str().unwrap().to_owned();
     let healthy = run(&["health", "--admin", &http]).expect(0);
-    assert_eq!(healthy.text(), "ready\n");
+    let text = healthy.text();
+    assert!(
+        text.starts_with("ready\ndisk: ") && text.ends_with(" free\n"),
+        "{text}"
+    );
     let healthy = run(&["health", "--admin", &http, "--format", "json"]).expect(0);
     assert_eq!(healthy.json()["ready"], true);
     broker.signal("-TERM");
