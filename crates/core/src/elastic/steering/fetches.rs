@@ -14,7 +14,7 @@
 use super::bystanders::Bystander;
 use super::readers::{Holder, PartitionRequest};
 use super::{Steering, name_of};
-use crate::cursor::{Chain, ChainState, Fault, Plain, SliceId, SliceIds, SliceOffset};
+use crate::cursor::{Chain, ChainState, Fault, Found, Plain, SliceId, SliceIds, SliceOffset};
 use crate::elastic::clients::Clients;
 use crate::elastic::ownership::Ownership;
 use crate::group::hooks::Rebalance;
@@ -111,6 +111,10 @@ impl Steering {
         {
             watched.start = None;
         }
+        let is_reset =
+            is_new && before.is_some_and(|before| is_out_of_range(model, ownership, before, log.0));
+        // franz-go resets its offset by a time, which it looks up on another connection.
+        watched.has_listed_time |= is_reset && at.slice().is_none();
         self.readers.fetched(connection, request.arrived_ms);
         if is_at_listed_end
             && let Some(screened) =
@@ -137,6 +141,9 @@ impl Steering {
         self.progress.get_or_default(group.id, tp, chain.member()).fetched = Some((name, request.arrived_ms));
         if let Some(watched) = self.readers.get_mut(connection, tp) {
             (watched.holder, watched.stray_since_ms) = (Some(holder.clone()), None);
+        }
+        if at.slice() == Some(name) && at.offset() == log.0 && (is_reset || !is_new) {
+            return Screened::Serve;
         }
         let slice = chain.slices().iter().find(|slice| Some(slice.id) == at.slice());
         let is_below = slice.is_some_and(|slice| at.offset() < slice.start);
@@ -340,6 +347,26 @@ pub(super) fn undo_skip(
     group.notice(format!(
         "member {member_id} seeks past unread records of {name} on assignment; {outcome}"
     ));
+}
+
+/// Returns whether a request would pass over records of its slice that were deleted unread. The request that follows
+/// it is the client's offset reset, not a seek by the application.
+fn is_out_of_range(
+    model: &Model,
+    ownership: &Ownership,
+    request: PartitionRequest,
+    log_start: Offset,
+) -> bool {
+    let is_overtaken = || {
+        let at = SliceOffset::from_wire(request.offset)?;
+        let id = at.slice()?;
+        let (split, live) = ownership.split(model.group_of_slice(request.key, id)?, request.key)?;
+        match split.locate(live, id, at.offset()) {
+            Found::Read(plan) => Some(split.is_overtaken(live, &plan, log_start)),
+            Found::Unknown | Found::Silent => None,
+        }
+    };
+    log_start > 0 && is_overtaken() == Some(true)
 }
 
 fn held_chain_with(

@@ -3,6 +3,7 @@
 use super::moves::{World, moved};
 use super::sharers::half;
 use crate::cursor::SliceOffset;
+use crate::group::OffsetLookup;
 use crate::group::elastic::{DeletedRecords, SliceFetch};
 use crate::ids::Offset;
 
@@ -127,4 +128,30 @@ fn a_commit_of_minus_two_or_minus_one_resets_an_overtaken_slice() {
         world.plan();
         assert_eq!(world.position("a"), moved(a, reset_to));
     }
+}
+
+#[test]
+fn a_reset_to_the_log_start_from_a_later_slice_is_no_seek_of_the_group() {
+    let (mut world, oldest) = split();
+    world.leave("b");
+    world.live(1);
+    let later = world.position("a");
+    assert!(later.slice() > oldest.slice());
+    world.delete_below(500);
+    world.fetch_at("a", later.to_wire());
+    let earliest = moved(oldest, 500).to_wire();
+    world.look_up("a", OffsetLookup::Start(earliest));
+    assert!(world.fetch_at("a", earliest));
+    assert!(world.slots("a").is_all() && world.position("a") == later);
+}
+
+#[test]
+fn a_reset_to_a_log_offset_does_not_mark_the_group() {
+    let (mut world, a) = split();
+    world.delete_below(500);
+    world.fetch_at("a", a.to_wire());
+    world.fetch_at("a", 500);
+    world.calm();
+    assert!(!world.is_marked());
+    assert_eq!(world.bench.committed("t", 0), 500);
 }

@@ -64,19 +64,19 @@ impl World {
         poll(&mut self.bench, &self.paused);
     }
 
-    fn fetch_at(&mut self, member: &str, offset: Offset) -> bool {
+    pub(super) fn fetch_at(&mut self, member: &str, offset: Offset) -> bool {
         let key = self.key();
         fetch_at(&mut self.bench, member, key, offset) == Screening::Serve
     }
 
-    fn look_up(&mut self, member: &str, lookup: OffsetLookup) {
+    pub(super) fn look_up(&mut self, member: &str, lookup: OffsetLookup) {
         let key = self.key();
         self.bench
             .coordinator
             .offset_listed(&fetcher(member), key, lookup);
     }
 
-    fn is_marked(&self) -> bool {
+    pub(super) fn is_marked(&self) -> bool {
         self.bench.coordinator.groups()["g"].never_split.is_some()
     }
 
