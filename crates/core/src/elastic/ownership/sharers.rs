@@ -122,7 +122,11 @@ impl Ownership {
         for (member_id, pending) in self.grants.of_partition(group.id, tp) {
             let own = view.held_chain(tp, member_id).map(|(_, chain)| chain.slots());
             let holds = sharers.get(member_id) == Some(&Sharing::Holds) && view.is_owner(tp, member_id);
-            if !holds || (is_seamless && own.is_some()) {
+            // A full chain can take no successor until its member has worked off its oldest slice.
+            let has_room = view
+                .held_chain(tp, member_id)
+                .is_some_and(|(name, _)| split.has_room(name, live));
+            if !holds || (is_seamless && has_room) {
                 continue;
             }
             let own = own.unwrap_or_default();

@@ -129,6 +129,12 @@ impl Steering {
             // A log offset that does not exist gets its error, and the client resets.
             return match at.slice().is_none() && !(log.0..=log.1).contains(&at.offset()) {
                 true => Screened::Serve,
+                false
+                    if at.slice().is_none()
+                        && self.has_revoking_lookalike(model, ownership, connection, tp) =>
+                {
+                    Screened::Withhold
+                }
                 false => self.screen_stray(model, connection, request, at, is_new),
             };
         };
@@ -238,17 +244,13 @@ impl Steering {
     /// Finds a member that may be the client of a connection and has not fetched its new slice. Finds none if a
     /// member of a group in which the partition is unsplit may be that client too.
     fn fresh_lookalike(&self, model: &Model, connection: Connection, tp: TopicPartition) -> Option<Holder> {
-        let is_like = |group: GroupView<'_>, member_id: &str| {
-            let state = group.member(member_id);
-            state.is_some_and(|state| self.readers.is_like(connection, &state.member))
-        };
         let mut groups = model.slice_ids(tp).into_iter().flat_map(SliceIds::groups);
         let found = groups.find_map(|id| {
             let group = model.view(id);
             let (name, chain) = group.split_cursor(tp)?.chains().find(|(name, chain)| {
                 chain.state() == ChainState::Held
                     && self.is_fresh(id, tp, *name, chain)
-                    && is_like(group, chain.member())
+                    && self.is_like(connection, group, chain.member())
             })?;
             Some(Holder {
                 group: id.to_owned(),
@@ -256,15 +258,38 @@ impl Steering {
                 chain: name,
             })
         })?;
-        let mut unsplit = model.views().filter(|group| !group.is_split(tp));
-        let is_ambiguous = unsplit.any(|group| {
-            group
-                .owners(tp)
-                .into_iter()
-                .flatten()
-                .any(|id| is_like(group, id))
+        (!self.is_like_whole_owner(model, connection, tp)).then_some(found)
+    }
+
+    /// Returns whether the client of a connection may be a member whose chain has ended and that has yet to revoke
+    /// the partition. Several such members must not read the whole log side by side.
+    fn has_revoking_lookalike(
+        &self,
+        model: &Model,
+        ownership: &Ownership,
+        connection: Connection,
+        tp: TopicPartition,
+    ) -> bool {
+        let mut groups = ownership.revoking_groups().map(|id| model.view(id));
+        let is_revoking = groups.any(|group| {
+            let mut owners = group.owners(tp).into_iter().flatten();
+            group.is_split(tp)
+                && owners.any(|id| group.held_chain(tp, id).is_none() && self.is_like(connection, group, id))
         });
-        (!is_ambiguous).then_some(found)
+        is_revoking && !self.is_like_whole_owner(model, connection, tp)
+    }
+
+    /// Returns whether the client of a connection may be the owner of the partition in a group that has not split it.
+    fn is_like_whole_owner(&self, model: &Model, connection: Connection, tp: TopicPartition) -> bool {
+        model.views().filter(|group| !group.is_split(tp)).any(|group| {
+            let mut owners = group.owners(tp).into_iter().flatten();
+            owners.any(|id| self.is_like(connection, group, id))
+        })
+    }
+
+    fn is_like(&self, connection: Connection, group: GroupView<'_>, member_id: &str) -> bool {
+        let state = group.member(member_id);
+        state.is_some_and(|state| self.readers.is_like(connection, &state.member))
     }
 
     /// Returns whether the member of a chain has not fetched it yet.

@@ -10,6 +10,7 @@ mod eligibility;
 mod fetch_watchdog;
 mod flow_control;
 mod frameworks;
+mod full_chain;
 mod gain;
 mod gap_stalls;
 mod handovers;

@@ -360,6 +360,17 @@ fn a_second_fetch_after_a_reset_to_the_log_start_is_no_seek() {
 }
 
 #[test]
+fn members_whose_chains_have_ended_get_no_log_offsets_before_they_revoke() {
+    let mut world = just_split();
+    world.commit("b", log_offset(50));
+    assert!(world.is_marked());
+    assert!(!world.fetch_at("a", 50) && !world.fetch_at("b", 50));
+    world.live(2);
+    let owner = world.sole_owner();
+    assert!(world.is_plain() && world.fetch_at(&owner, 50));
+}
+
+#[test]
 fn a_seek_keeps_the_slot_rule_of_the_split() {
     let mut world = at_work();
     let rule = |world: &World| {
