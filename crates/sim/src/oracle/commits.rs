@@ -5,7 +5,7 @@
 //! a write is overwritten if another one began after it had ended and ended before the read began. A write whose answer
 //! was lost never ends, so it may take effect at any time, or never.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::{Verdict, Violation, log_offset, slice_of};
 use crate::message::Tp;
@@ -32,8 +32,6 @@ struct Write {
 /// All registers.
 #[derive(Debug, Default)]
 pub struct Commits {
-    /// Groups that commit the offset of their last record, and so keep a lag of 1.
-    pub last_offset_groups: BTreeSet<String>,
     registers: BTreeMap<Key, Vec<Write>>,
     /// Where members went back of their own will: from here on, up to there.
     returns: BTreeMap<Key, Vec<(i64, i64)>>,

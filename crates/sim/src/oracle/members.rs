@@ -1,6 +1,7 @@
 //! What members and outsiders tell the oracles of groups whose members may share partitions.
 
 use anabranch_core::cursor::SliceOffset;
+use anabranch_wire::batch::BatchHeader;
 use anabranch_wire::slot::Slot;
 
 use super::commits::Key;
@@ -133,7 +134,13 @@ impl Oracles {
     /// A member has got an answer to its fetch. Returns the records at or behind the position that it asked for.
     pub fn read_as_member(&mut self, reader: &slices::Reader<'_>, got: &Got) -> slices::Found {
         let key = (reader.group.to_owned(), got.tp);
-        if slice_of(got.asked).is_none() {
+        // A member that would skip records of an unsplit partition is taken forward into a slice.
+        let first = got
+            .batches
+            .first()
+            .and_then(|bytes| BatchHeader::peek(bytes).ok());
+        let is_redirected = first.is_some_and(|header| slice_of(header.base_offset).is_some());
+        if slice_of(got.asked).is_none() && !is_redirected {
             let records = self.read(reader.who, got.tp, got.asked, got.high_watermark, &got.batches);
             let end = records.last().map_or(got.asked, |(offset, _)| offset + 1);
             return slices::Found { records, end };

@@ -1,7 +1,7 @@
 //! Whoever is no member of a group sees one plain committed offset, whatever becomes of the cursor inside: the lowest at
 //! which any slot is resumed, or a little above, if nothing lies in between.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anabranch_core::cursor::Cursor;
 
@@ -25,6 +25,8 @@ struct Shown {
 /// What was durable when, of each cursor that was ever divided.
 #[derive(Debug, Default)]
 pub struct Outside {
+    /// Groups that commit the offset of their last record, and so keep a lag of 1.
+    pub last_offset_groups: BTreeSet<String>,
     shown: BTreeMap<Key, Vec<Shown>>,
     /// Steps of named resets.
     resets: BTreeMap<Key, u64>,
@@ -77,8 +79,9 @@ impl Outside {
             return Ok(());
         };
         for (offset, slot) in facts.records.range(facts.start, found) {
-            // A delivered record at the very position is left out for members that commit their last offset.
-            let is_open = |resume| offset > resume || (offset == resume && !facts.delivery.has(key, offset));
+            // The record at the very position is left out for members that commit their last offset, or seem to.
+            let is_left_out = self.last_offset_groups.contains(&key.0) || facts.delivery.has(key, offset);
+            let is_open = |resume| offset > resume || (offset == resume && !is_left_out);
             if progress.resume(key, slot).is_some_and(is_open) {
                 let detail = format!(
                     "{key:?}: {found} was told, and slot {} is resumed at {:?}, with a record at {offset}",

@@ -70,7 +70,7 @@ impl Oracles {
     /// Returns whether a group commits its last offsets, and has only one uncommitted record per owner in a partition.
     pub fn has_committed_last_offsets(&self, key: &Key, start: i64, end: i64) -> bool {
         let group = self.replay.groups().groups().get(&key.0);
-        let group = group.filter(|_| self.commits.last_offset_groups.contains(&key.0));
+        let group = group.filter(|_| self.outside.last_offset_groups.contains(&key.0));
         match (
             group.and_then(|group| group.cursors.get(&key.1)),
             self.replay.truth().of(key.1),

@@ -6,7 +6,7 @@
 //! The exceptions are those of the documentation: ids have run out, or the partition must be unsplit because of
 //! `elastic.mode`, a member that may not hold slices, or an application that steers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anabranch_core::cursor::SliceId;
 
@@ -20,6 +20,8 @@ pub const SENTENCE: &str = "offsets never fall for a living member";
 #[derive(Debug, Default)]
 pub struct Rising {
     last: BTreeMap<(usize, Key), Option<SliceId>>,
+    /// Splits that a member has ended by a seek or a commit.
+    restarted: BTreeSet<Key>,
 }
 
 impl Rising {
@@ -34,9 +36,16 @@ impl Rising {
         Err(Violation::new(SENTENCE, detail))
     }
 
-    /// Allows log offsets in a partition that had to be unsplit.
-    pub fn unsplit(&mut self, key: &Key) {
-        self.last.retain(|(_, of), _| of != key);
+    /// Notes that a member has ended a split by a seek or a commit.
+    pub fn restarted(&mut self, key: &Key) {
+        self.restarted.insert(key.clone());
+    }
+
+    /// Notes that a partition has log offsets again. That is allowed if it `must` have them, or after such a seek.
+    pub fn unsplit(&mut self, key: &Key, must: bool) {
+        if self.restarted.remove(key) || must {
+            self.last.retain(|(_, of), _| of != key);
+        }
     }
 
     /// Forgets what a client has seen: it has died, has lost its membership, or seeks by itself.

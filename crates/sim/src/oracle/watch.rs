@@ -193,8 +193,12 @@ impl Watch<'_> {
         self.sights.extend(steered);
         self.outside
             .durable(key, Some(cursor), self.step, is_reset || steered.is_some());
-        if matches!(cursor, Cursor::Plain(_)) && self.must_be_unsplit(node, key) {
-            self.rising.unsplit(key);
+        if steered == Some(Sight::SplitRestarted) {
+            self.rising.restarted(key);
+        }
+        if matches!(cursor, Cursor::Plain(_)) {
+            let must = self.must_be_unsplit(node, key);
+            self.rising.unsplit(key, must);
         }
         for edit in edits.iter().map(|change| &change.edit) {
             self.sights.extend(seen(edit, is_reset));

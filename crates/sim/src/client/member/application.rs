@@ -82,7 +82,7 @@ impl Member {
         if matches!(self.habits.application, Application::CommitsLastOffset) {
             ctx.saw(Sight::LastOffsetCommitted);
             ctx.oracle
-                .commits
+                .outside
                 .last_offset_groups
                 .insert(self.habits.group.clone());
         }

@@ -119,7 +119,10 @@ impl Member {
             member: &self.member_id,
             is_member: ctx.oracle.replay.is_member(&self.habits.group, &self.member_id),
         };
-        part.end = got.high_watermark;
+        // That of an empty response may lie beyond the log, so that the client does not signal the end.
+        if !got.batches.is_empty() {
+            part.end = got.high_watermark;
+        }
         let Found { records, end } = ctx.oracle.read_as_member(&reader, got);
         let Some((last, _)) = records.last() else { return };
         let (next, committed) = self.habits.behind(end, *last);
