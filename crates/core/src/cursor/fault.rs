@@ -139,7 +139,7 @@ faults! {
         DrainedMembersIgnored,
         /// Co-partitioned topics are split each by itself.
         SiblingsIgnored,
-        /// A grant takes the smallest free id, also one below those that the member has had.
+        /// A member's first grant takes a large id, and later ones take small ids.
         IdBelowFloor,
         /// A merged partition goes back to log offsets while members that have read its slices are alive.
         UnsplitUnderReaders,

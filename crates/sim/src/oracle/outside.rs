@@ -79,10 +79,9 @@ impl Outside {
             return Ok(());
         };
         for (offset, slot) in facts.records.range(facts.start, found) {
-            // The record at the very position is left out for members that commit their last offset, or seem to.
-            let is_left_out = self.last_offset_groups.contains(&key.0) || facts.delivery.has(key, offset);
-            let is_open = |resume| offset > resume || (offset == resume && !is_left_out);
-            if progress.resume(key, slot).is_some_and(is_open) {
+            // The record at the very position is left out for members that commit their last offset. One that commits
+            // the offset of its next record looks the same.
+            if progress.resume(key, slot).is_some_and(|resume| offset > resume) {
                 let detail = format!(
                     "{key:?}: {found} was told, and slot {} is resumed at {:?}, with a record at {offset}",
                     slot.get(),

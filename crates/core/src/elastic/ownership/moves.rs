@@ -5,7 +5,7 @@
 //! partition.
 
 use super::Ownership;
-use crate::cursor::{Fault, Plain, Refusal};
+use crate::cursor::{Fault, Plain, Refusal, SliceId};
 use crate::elastic::Handover;
 use crate::group::model::{GroupEdit, TopicPartition};
 use crate::group::state::{Current, Sharers, Sharing};
@@ -280,8 +280,11 @@ impl Ownership {
         let floor = self
             .splits
             .get(group.id, tp)
-            .and_then(|split| split.floors.of(member_id))
-            .filter(|_| !self.is_planted(Fault::IdBelowFloor));
+            .and_then(|split| split.floors.of(member_id));
+        let floor = match self.is_planted(Fault::IdBelowFloor) {
+            true => floor.is_none().then_some(SliceId::LAST_EXACT_IN_DOUBLE),
+            false => floor,
+        };
         match self.edit_cursor(group, tp, |edit| edit.grant_above(member_id, epoch, slots, floor))? {
             Ok(id) => {
                 self.grants.cancel(group.id, tp, slots);

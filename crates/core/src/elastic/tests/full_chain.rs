@@ -16,7 +16,7 @@ fn a_receiver_whose_chain_is_full_gets_slots_by_a_revocation() {
         let group = world.bench.coordinator.model().view("g");
         group.held_chain(key, "a").unwrap().1.clone()
     };
-    for round in 0..CHAIN_SLICES_MAX as u16 {
+    for round in 0..u16::try_from(CHAIN_SLICES_MAX).unwrap() {
         let (tail, offset) = (chain(&world).tail().clone(), start + i64::from(round));
         let from = SliceOffset::new(Some(tail.id), offset).unwrap();
         world.read(from, &[(offset, 0)], offset + 1);
