@@ -26,6 +26,7 @@
 //! | `counting` | records by slot, for the planner of elastic groups |
 //! | `recalling` | which records were handed out before a restart |
 //! | `chores` | what happens without being asked: retention, expiry, deadlines, snapshots |
+//! | `undated` | the timestamps of stored batches whose header has none |
 //! | `recovery` | how the state comes back |
 //!
 //! What is left to the owner: sockets, the lock, when chores are due, and who waits for what.
@@ -39,6 +40,7 @@ pub mod recalling;
 mod recovery;
 pub mod slice_fetch;
 pub mod slices;
+pub mod undated;
 pub mod validation;
 
 pub use chores::{Deleted, log_stats, tell_store};
@@ -49,3 +51,5 @@ pub use recovery::Recovery;
 mod queues_test;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod undated_test;

@@ -5,6 +5,7 @@
 //! | deadlines | at the coordinator's next deadline | expels silent members, ends join phases |
 //! | planning | once what was handed out before is known again; then when something happened to an elastic group, and every `elastic.interval.ms` | counts records, asks the planner |
 //! | queues | when members of a group come or go, when the state changes, when a delay is over, every second | changes the queue counts of topics in queue mode |
+//! | undated | once | finds the timestamps of old batches whose header has none |
 //! | logs | after a deletion is durable | tells the store what is dead |
 //! | retention | every `log.retention.check.interval.ms` | deletes old records, forgets old cursors and producers |
 //! | disk space | see [`crate::disk_space`] | snapshots; frees and packs segments; watches the free space |
@@ -53,6 +54,7 @@ pub(crate) fn spawn(broker: &Arc<Broker>, effects: LogEffects, upkeep: Arc<Notif
         until_drained(broker, retention(Arc::clone(broker))),
         until_drained(broker, disk_space::watch(Arc::clone(broker))),
         until_drained(broker, disk_space::reclaim(Arc::clone(broker), upkeep)),
+        until_drained(broker, crate::undated::scan_all(Arc::clone(broker))),
     ]
 }
 
@@ -162,7 +164,8 @@ async fn retention(broker: Arc<Broker>) {
 /// Deletes what is older or more than the topics keep.
 fn retain(broker: &Broker) {
     let logs: Vec<LogId> = broker.with(|core| core.node().logs().map(anabranch_core::log::Log::id).collect());
-    let stats = log_stats(&broker.store, logs);
+    let mut stats = log_stats(&broker.store, logs);
+    crate::undated::correct(broker, &mut stats);
     broker.chore(|engine, now| engine.retain(now, &stats).1);
     broker.chore(Engine::expire_groups);
 }

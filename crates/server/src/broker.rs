@@ -26,6 +26,7 @@ use anabranch_core::node::{LogEffect, Node};
 use anabranch_engine::counting::Counting;
 use anabranch_engine::fetch::{Fetch, Look, Reads};
 use anabranch_engine::slices::ScanCache;
+use anabranch_engine::undated::UndatedBatches;
 use anabranch_engine::{Engine, Outcome};
 use anabranch_store::Store;
 use anabranch_wire::ErrorCode;
@@ -50,6 +51,8 @@ pub(crate) struct Broker {
     pub(crate) store: Arc<Store>,
     /// Batches with their records found, for readers of slices.
     pub(crate) scans: ScanCache,
+    /// Timestamps of old batches whose header has none.
+    pub(crate) undated: UndatedBatches,
     pub(crate) shared: Arc<Shared>,
     /// Memory for fetch answers.
     pub(crate) responses: Budget,
@@ -135,6 +138,7 @@ impl Broker {
             }),
             store,
             scans: ScanCache::new(SCAN_CACHE_BYTES_MAX),
+            undated: UndatedBatches::default(),
             shared,
             responses,
             turns: Arc::new(Semaphore::new(TURNS)),

@@ -54,6 +54,7 @@ mod server;
 pub mod settings;
 mod shutdown;
 mod timed_disk;
+mod undated;
 
 pub use config::{Advertised, Config, DEFAULT_HTTP, DEFAULT_LISTEN, Durability, Limits, Listener, Storage};
 pub use exposition::metrics_page;

@@ -122,6 +122,8 @@ pub struct Log {
     decided_start: Offset,
     high_watermark: Offset,
     next_offset: Offset,
+    /// Batches below this offset may have dated records and no max timestamp: release 0.1.0 stored them so.
+    undated_below: Offset,
     leader_epoch: i32,
     last_append: Lsn,
     producers: Producers,
@@ -143,6 +145,7 @@ impl Log {
             decided_start: 0,
             high_watermark: 0,
             next_offset: 0,
+            undated_below: 0,
             leader_epoch: 0,
             last_append: Lsn(0),
             producers: Producers::default(),
@@ -185,6 +188,18 @@ impl Log {
     /// The offset that the next record gets ("log end offset").
     pub fn next_offset(&self) -> Offset {
         self.next_offset
+    }
+
+    /// Returns the offsets at which a batch may lack the max timestamp of its records; usually none.
+    pub fn maybe_undated(&self) -> std::ops::Range<Offset> {
+        self.start..self.undated_below.min(self.high_watermark)
+    }
+
+    /// Takes the result of a scan up to `scanned`: its last batch without a max timestamp ends before `below`.
+    pub(crate) fn narrow_undated(&mut self, scanned: Offset, below: Offset) {
+        if scanned >= self.undated_below {
+            self.undated_below = self.undated_below.min(below);
+        }
     }
 
     /// The epoch of the leader. A single node never changes it.
@@ -324,6 +339,9 @@ impl Log {
         let base_offset = self.next_offset;
         let last_offset = base_offset + i64::from(batch.last_offset_delta.max(0));
         self.next_offset = last_offset + 1;
+        if timestamp < 0 && batch.base_timestamp >= 0 {
+            self.undated_below = self.next_offset;
+        }
         Place {
             base_offset,
             last_offset,
@@ -435,6 +453,7 @@ impl Log {
         e.ivar(self.next_offset);
         e.ivar(i64::from(self.leader_epoch));
         self.producers.put(e);
+        e.ivar(self.undated_below);
     }
 
     /// Reads a log of a snapshot of this format version.
@@ -453,6 +472,7 @@ impl Log {
         log.high_watermark = log.next_offset;
         log.leader_epoch = d.ivar32()?;
         log.producers = Producers::get(d, version)?;
+        log.undated_below = if version > 2 { d.ivar()? } else { log.next_offset };
         Ok(log)
     }
 }

@@ -54,6 +54,14 @@ impl Node {
         Ok((vec![Command::AdvanceLogStart { log, offset }], offset))
     }
 
+    /// Narrows [`crate::log::Log::maybe_undated`] after a scan up to `scanned`, whose last batch without a max timestamp ends
+    /// before `below`. Not journaled: if no snapshot follows, the scan is repeated.
+    pub fn narrow_undated(&mut self, log: LogId, scanned: Offset, below: Offset) {
+        if let Some(log) = self.logs.get_mut(&log) {
+            log.narrow_undated(scanned, below);
+        }
+    }
+
     /// Decides what retention deletes, from what the store knows of each log; to be called every
     /// `settings().retention_check_ms`. Forgets idle producers on the way.
     pub fn retention(&mut self, now: Now, stats: &[LogStats]) -> Vec<Command> {

@@ -14,8 +14,9 @@ use crate::meta::{Command, State};
 use std::collections::BTreeMap;
 use thiserror::Error;
 
-/// The format version that snapshots are written in. Version 1, before queue mode, can be read.
-const VERSION: u64 = 2;
+/// The format version that snapshots are written in. Versions 1, before queue mode, and 2, before record
+/// validation, can be read.
+const VERSION: u64 = 3;
 
 /// Why a node could not be restored.
 #[derive(Debug, Error)]

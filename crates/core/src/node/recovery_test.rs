@@ -391,6 +391,18 @@ const VERSION_1: &[u8] = &[
 #[test]
 fn a_snapshot_of_the_first_version_is_read() {
     let mut node = Node::restore(options(&[]), VERSION_1).unwrap();
+    let maybe_undated = |node: &Node| node.log(LogId(302)).unwrap().maybe_undated();
+    node.narrow_undated(LogId(302), 2, 0);
+    assert_eq!(
+        maybe_undated(&node),
+        0..4,
+        "until all of its batches were scanned"
+    );
+    let mut restored = Node::restore(options(&[]), &node.snapshot()).unwrap();
+    assert_eq!(maybe_undated(&restored), 0..4);
+    restored.narrow_undated(LogId(302), 4, 2);
+    assert_eq!(maybe_undated(&restored), 0..2);
+    node.narrow_undated(LogId(302), 4, 0);
     assert_eq!(node.snapshot(), sample(&[5, 4]).snapshot());
     assert_ne!(
         node.snapshot(),
@@ -409,7 +421,7 @@ fn a_snapshot_of_the_first_version_is_read() {
 
 #[test]
 fn a_newer_snapshot_says_so() {
-    let error = Node::restore(options(&[]), &[3]).unwrap_err();
+    let error = Node::restore(options(&[]), &[4]).unwrap_err();
     assert!(error.to_string().contains("start a newer version"), "{error}");
 }
 

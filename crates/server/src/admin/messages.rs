@@ -161,7 +161,7 @@ impl Search {
 
     fn begin(&self, broker: &Broker, wanted: &Wanted, range: &Range) -> Result<Offset, ReadError> {
         if let Some(time_ms) = wanted.time_ms {
-            let found = first_at_or_after(&broker.store, range.log, time_ms, range.start..range.end)?;
+            let found = first_at_or_after(broker, range.log, time_ms, range.start..range.end)?;
             return Ok(found.map_or(range.end, |(offset, _)| offset));
         }
         let latest = range.end.saturating_sub(self.limit as i64);

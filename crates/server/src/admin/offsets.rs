@@ -172,7 +172,7 @@ fn steps(
             ResetTo::Latest => target.end,
             ResetTo::Offset(offset) => offset,
             ResetTo::TimeMs(time_ms) => {
-                let found = first_at_or_after(&broker.store, target.log, time_ms, target.start..target.end);
+                let found = first_at_or_after(broker, target.log, time_ms, target.start..target.end);
                 let found = found.map_err(|error| {
                     tracing::error!(%error, "cannot look up an offset by time");
                     let text = "the log cannot be read; the broker's log says why";

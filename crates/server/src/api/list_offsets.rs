@@ -12,7 +12,6 @@ use anabranch_core::ids::{LogId, Offset, TopicId};
 use anabranch_core::limits::DECOMPRESSED_BATCH_BYTES_MAX;
 use anabranch_core::log::Log;
 use anabranch_engine::fetch::check_leader_epoch;
-use anabranch_store::Store;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::batch::{BatchHeader, DecompressLimits, records};
 use anabranch_wire::msg::list_offsets::{
@@ -30,6 +29,7 @@ use super::groups::caller;
 use crate::broker::{Broker, Core};
 use crate::connection::{Close, Pending};
 use crate::dispatch::Call;
+use crate::undated;
 
 /// First version with leader epochs.
 const EPOCHS: i16 = 4;
@@ -220,12 +220,19 @@ fn find(broker: &Broker, place: Place) -> Result<Spot, ErrorCode> {
     let (timestamp, range) = match place {
         Place::Known(known) => return known,
         Place::Time(timestamp, range) => (timestamp, range),
-        Place::Newest(range) => match broker.store.max_timestamp(range.log) {
-            Some(newest) if newest.timestamp >= 0 => (newest.timestamp, range),
-            _ => return Ok(NOWHERE),
-        },
+        Place::Newest(range) => {
+            undated::finish_scan(broker, range.log);
+            let indexed = broker
+                .store
+                .max_timestamp(range.log)
+                .map(|newest| newest.timestamp);
+            match indexed.max(broker.undated.max_timestamp(range.log, range.start)) {
+                Some(newest) if newest >= 0 => (newest, range),
+                _ => return Ok(NOWHERE),
+            }
+        }
     };
-    let found = first_at_or_after(&broker.store, range.log, timestamp, range.start..range.end);
+    let found = first_at_or_after(broker, range.log, timestamp, range.start..range.end);
     let found = found.map_err(|error| {
         tracing::error!(%error, "cannot look up an offset by time");
         ErrorCode::KafkaStorageError
@@ -240,13 +247,15 @@ fn find(broker: &Broker, place: Place) -> Result<Spot, ErrorCode> {
 /// The first record in a range of a log at or after `timestamp`, with its own. A batch that cannot be opened counts with its
 /// first offset, so that a reader starts too early rather than too late. May block on the disk.
 pub(crate) fn first_at_or_after(
-    store: &Store,
+    broker: &Broker,
     log: LogId,
     timestamp: i64,
     range: std::ops::Range<Offset>,
 ) -> Result<Option<(Offset, i64)>, anabranch_store::ReadError> {
+    undated::finish_scan(broker, log);
+    let (store, undated) = (&broker.store, &broker.undated);
     let mut from = range.start;
-    while let Some(batch) = store.first_batch_at_or_after_time(log, timestamp, from, range.end)? {
+    while let Some(batch) = undated.first_batch_at_or_after_time(store, log, timestamp, from..range.end)? {
         let Ok(header) = BatchHeader::parse(&batch) else {
             break;
         };
