@@ -26,6 +26,7 @@
 //! | `counting` | records by slot, for the planner of elastic groups |
 //! | `recalling` | which records were handed out before a restart |
 //! | `chores` | what happens without being asked: retention, expiry, deadlines, snapshots |
+//! | `expiry` | which records of a slowly written log have expired |
 //! | `undated` | the timestamps of stored batches whose header has none |
 //! | `recovery` | how the state comes back |
 //!
@@ -34,6 +35,7 @@
 mod chores;
 pub mod counting;
 mod engine;
+pub mod expiry;
 pub mod fetch;
 pub mod produce;
 pub mod recalling;

@@ -15,17 +15,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use anabranch_core::ids::LogId;
 use anabranch_core::node::LogEffect;
 use anabranch_engine::counting::Thought;
 use anabranch_engine::slices::SourceError;
-use anabranch_engine::{Engine, log_stats, tell_store};
+use anabranch_engine::tell_store;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use crate::broker::Broker;
 use crate::disk_space;
+use crate::retention;
 use crate::shutdown::Phase;
 
 /// Sleep of the deadline task when there is no deadline.
@@ -51,7 +51,7 @@ pub(crate) fn spawn(broker: &Arc<Broker>, effects: LogEffects, upkeep: Arc<Notif
             broker,
             disk_space::keep_up(Arc::clone(broker), Arc::clone(&upkeep)),
         ),
-        until_drained(broker, retention(Arc::clone(broker))),
+        until_drained(broker, retention::delete_records(Arc::clone(broker))),
         until_drained(broker, disk_space::watch(Arc::clone(broker))),
         until_drained(broker, disk_space::reclaim(Arc::clone(broker), upkeep)),
         until_drained(broker, crate::undated::scan_all(Arc::clone(broker))),
@@ -150,24 +150,6 @@ pub(crate) fn write_snapshot(broker: &Broker) {
     if let Err(error) = broker.store.write_snapshot(lsn, &snapshot) {
         tracing::warn!(%error, "no snapshot was written; the next start replays more of the log");
     }
-}
-
-async fn retention(broker: Arc<Broker>) {
-    loop {
-        let interval = broker.with(|core| core.node().settings().retention_check_ms);
-        tokio::time::sleep(Duration::from_millis(interval.max(1))).await;
-        let store = Arc::clone(&broker);
-        on_thread(move || retain(&store)).await;
-    }
-}
-
-/// Deletes what is older or more than the topics keep.
-fn retain(broker: &Broker) {
-    let logs: Vec<LogId> = broker.with(|core| core.node().logs().map(anabranch_core::log::Log::id).collect());
-    let mut stats = log_stats(&broker.store, logs);
-    crate::undated::correct(broker, &mut stats);
-    broker.chore(|engine, now| engine.retain(now, &stats).1);
-    broker.chore(Engine::expire_groups);
 }
 
 /// Runs what may block where it harms nobody. A panic is logged; one under the broker's lock ends the broker as well.

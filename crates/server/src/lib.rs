@@ -50,6 +50,7 @@ mod log_limit;
 pub mod metrics;
 mod progress;
 mod queues;
+mod retention;
 mod server;
 pub mod settings;
 mod shutdown;

@@ -180,11 +180,11 @@ pub const KEYS: &[ConfigKey] = &[
          decides; topics override it by retention.ms.")
         .from(&[("log.retention.minutes", MINUTE_MS), ("log.retention.hours", HOUR_MS)]),
     ConfigKey::new("log.roll.hours", Int, Some("168"), Check::AtLeast(1),
-        "Accepted without effect: all partitions share the segments of one log.")
-        .accepted_only(),
+        "How long a record may outlive its retention, in hours. log.roll.ms is stronger."),
     ConfigKey::new("log.roll.ms", Long, None, Check::AtLeast(1),
-        "Accepted without effect: all partitions share the segments of one log.")
-        .accepted_only().from(&[("log.roll.hours", HOUR_MS)]),
+        "How long a record may outlive its retention, in milliseconds. When it is not set, log.roll.hours \
+         decides; topics override it by segment.ms.")
+        .from(&[("log.roll.hours", HOUR_MS)]),
     ConfigKey::new("log.segment.bytes", Int, Some("1073741824"), Check::AtLeast(14),
         "Accepted without effect: all partitions share the segments of one log, whose size is set for the \
          whole broker.")

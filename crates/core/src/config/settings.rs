@@ -36,6 +36,8 @@ pub struct TopicSettings {
     pub compact: bool,
     /// How long records are kept in milliseconds; `None`: for ever.
     pub retention_ms: Option<i64>,
+    /// How long an expired record may wait for the rest of its run, in milliseconds.
+    pub segment_ms: i64,
     /// How many bytes are kept; `None`: all.
     pub retention_bytes: Option<u64>,
 }
@@ -142,6 +144,7 @@ impl TopicSettings {
             delete: words_of(&policy).contains(&"delete"),
             compact: words_of(&policy).contains(&"compact"),
             retention_ms: read.bound("retention.ms"),
+            segment_ms: read.number("segment.ms"),
             retention_bytes: read.bound("retention.bytes").map(i64::unsigned_abs),
         }
     }

@@ -115,9 +115,8 @@ pub const KEYS: &[ConfigKey] = &[
          log, so that somewhat more than this is kept, never less.")
         .from(&[("log.retention.bytes", 1)]),
     ConfigKey::new("retention.ms", Long, Some("604800000"), Check::AtLeast(-1),
-        "How long records are kept after their timestamp, in milliseconds; -1: for ever. Records go in whole pieces of \
-         the shared log, when the newest of a piece is old enough. After a jump of the wall clock deletion is slowed \
-         down.")
+        "How long records are kept after their timestamp, in milliseconds; -1: for ever. A record is deleted at most \
+         segment.ms and one retention check later. After a jump of the wall clock deletion is slowed down.")
         .from(&[("log.retention.ms", 1), ("log.retention.minutes", MINUTE_MS), ("log.retention.hours", HOUR_MS)]),
     ConfigKey::new("segment.bytes", Int, Some("1073741824"), Check::AtLeast(14),
         "Accepted without effect: all partitions share the segments of one log, whose size is set for the whole broker.")
@@ -129,8 +128,9 @@ pub const KEYS: &[ConfigKey] = &[
         "Accepted without effect: all partitions share the segments of one log.")
         .accepted_only(),
     ConfigKey::new("segment.ms", Long, Some("604800000"), Check::AtLeast(1),
-        "Accepted without effect: all partitions share the segments of one log.")
-        .accepted_only().from(&[("log.roll.ms", 1), ("log.roll.hours", HOUR_MS)]),
+        "How long a record may outlive retention.ms because newer records are in the same segment, in milliseconds. No \
+         segment is rolled for it: all partitions share the segments of one log.")
+        .from(&[("log.roll.ms", 1), ("log.roll.hours", HOUR_MS)]),
     ConfigKey::new("unclean.leader.election.enable", Boolean, Some("false"), Check::Any,
         "Accepted without effect: a single node elects nobody.")
         .accepted_only().from(&[("unclean.leader.election.enable", 1)]),

@@ -15,13 +15,17 @@
 //! go at once. So the age of a run whose newest timestamp is missing or ahead of the clock is taken from what else is
 //! known: it has been here unchanged for at least as long as this process has seen it so, counted on the monotonic clock
 //! ([`Sightings`]; volatile, so that after a restart such a run is kept longer, never shorter). Timestamps of newer runs
-//! say nothing about it: they are the producers' choice, and somebody may copy old records.
+//! say nothing about it: they are the producers' choice, and somebody may copy old records. Of a run without any
+//! timestamp that keeps growing, the part goes that was seen long enough ago.
 
 use super::FetchBounds;
 use crate::config::TopicSettings;
 use crate::ids::{LogId, Offset};
 use crate::limits;
 use std::collections::BTreeMap;
+
+/// A growing run without timestamps is remembered at about this many of its earlier ends, at most.
+const EARLIER_ENDS_MAX: i64 = 256;
 
 /// What the store knows about one log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -52,16 +56,45 @@ pub struct Run {
 pub(crate) struct Sightings(BTreeMap<Offset, u64>);
 
 impl Sightings {
-    /// Takes in what the store says now. A run that has grown counts from now on.
-    fn update(&mut self, mono_ms: u64, clock_ms: i64, stats: &LogStats) {
-        let unknown = stats
-            .runs
-            .iter()
-            .filter(|run| !run.is_dated(clock_ms))
-            .map(|run| run.last_offset);
-        self.0 = unknown
-            .map(|last| (last, self.0.get(&last).copied().unwrap_or(mono_ms)))
-            .collect();
+    /// Takes in what the store says now. A run that has grown counts from now on. If it has no timestamp, its earlier ends
+    /// from the offset `start` on are kept too, one for each `segment.ms`.
+    fn update(
+        &mut self,
+        settings: &TopicSettings,
+        start: Offset,
+        mono_ms: u64,
+        clock_ms: i64,
+        stats: &LogStats,
+    ) {
+        let spacing_ms = settings
+            .retention_ms
+            .map(|ms| settings.segment_ms.max(ms / EARLIER_ENDS_MAX).unsigned_abs());
+        let mut seen = BTreeMap::new();
+        for run in stats.runs.iter().filter(|run| !run.is_dated(clock_ms)) {
+            if let Some(spacing_ms) = spacing_ms {
+                let mut due_ms = 0;
+                for (end, since_ms) in self.earlier_ends(run, start) {
+                    if since_ms >= due_ms {
+                        seen.insert(end, since_ms);
+                        due_ms = since_ms.saturating_add(spacing_ms);
+                    }
+                }
+            }
+            let last = run.last_offset;
+            seen.insert(last, self.0.get(&last).copied().unwrap_or(mono_ms));
+        }
+        self.0 = seen;
+    }
+
+    /// Returns the offsets from `start` on at which a run without timestamps once ended, and since when each is known.
+    fn earlier_ends(&self, run: &Run, start: Offset) -> impl Iterator<Item = (Offset, u64)> {
+        let from = match run.max_timestamp {
+            0.. => run.last_offset,
+            _ => run.first_offset.max(start).min(run.last_offset),
+        };
+        self.0
+            .range(from..run.last_offset)
+            .map(|(end, since_ms)| (*end, *since_ms))
     }
 
     fn unchanged_ms(&self, run: &Run, mono_ms: u64) -> i64 {
@@ -96,7 +129,7 @@ pub(super) fn plan(
     if !settings.delete {
         return None;
     }
-    sightings.update(mono_ms, clock_ms, stats);
+    sightings.update(settings, bounds.start, mono_ms, clock_ms, stats);
     let mut left = stats.bytes;
     let mut start = bounds.start;
     for run in &stats.runs {
@@ -111,6 +144,12 @@ pub(super) fn plan(
         let too_many = settings.retention_bytes.is_some_and(|bytes| left >= bytes);
         let too_old = settings.retention_ms.is_some_and(|ms| age_ms > ms);
         if !too_many && !too_old {
+            let is_old = |(_, since_ms): &(Offset, u64)| {
+                let age_ms = mono_ms.saturating_sub(*since_ms);
+                settings.retention_ms.is_some_and(|ms| age_ms > ms.unsigned_abs())
+            };
+            let old = sightings.earlier_ends(run, start).take_while(is_old).last();
+            start = old.map_or(start, |(end, _)| end + 1);
             break;
         }
         start = run.last_offset + 1;

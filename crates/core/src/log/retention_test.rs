@@ -177,10 +177,40 @@ fn runs_of_unknown_age_go_once_they_were_seen_unchanged_for_long_enough() {
     }
     assert_eq!(
         at(8, &growing),
-        Some(10),
-        "the second one has grown: young records may be in it"
+        Some(20),
+        "the second one has grown: its last record is young"
     );
     assert_eq!(at(16, &growing), Some(21));
+}
+
+#[test]
+fn a_trickle_without_timestamps_expires_in_parts() {
+    let settings = TopicSettings {
+        segment_ms: 10,
+        ..settings(Some(100), None)
+    };
+    let (mut seen, mut start) = (Sightings::default(), 0);
+    let mut growing = stats(&[-1]);
+    // One record and one check a millisecond.
+    for ms in 0..1_000 {
+        growing.runs[0].last_offset = ms;
+        let bounds = FetchBounds {
+            start,
+            ..all(&growing)
+        };
+        start = plan(
+            &settings,
+            bounds,
+            ms.unsigned_abs(),
+            NOW + ms,
+            &mut seen,
+            &growing,
+        )
+        .unwrap_or(start);
+        assert!(ms - start <= 110, "{start} is still kept at {ms}");
+        assert!(start == 0 || ms - (start - 1) > 100, "{start} at {ms}");
+        assert!(seen.0.len() <= 13);
+    }
 }
 
 #[test]

@@ -61,6 +61,32 @@ async fn retention_by_size_moves_the_start_and_readers_are_told() {
 }
 
 #[tokio::test]
+async fn records_of_a_quiet_topic_expire_while_newer_ones_keep_coming() {
+    let server = TestServer::with(often).await;
+    let mut client = server.client().await;
+    let configs = [
+        ("retention.ms", "3600000"),
+        ("segment.ms", "1000"),
+        ("message.timestamp.after.max.ms", "9223372036854775807"),
+    ];
+    client.create_topic("t", 1, &configs).await;
+    let mut young = anabranch_wire::batch::BatchBuilder::new();
+    young.append(i64::MAX / 2, None, Some(b"young"), &[]);
+    // In one request, so that no retention check sees the batch from 1970 alone.
+    let mut request = produce("t", 0, -1, batch(&["old"]));
+    let second = produce("t", 0, -1, young.finish().unwrap()).topic_data.remove(0);
+    request.topic_data[0].partition_data.extend(second.partition_data);
+    client.call(9, &request).await;
+    soon(async {
+        while client.fetch("t", 0, 0, 0).await.error_code == 0 {
+            tokio::task::yield_now().await;
+        }
+    })
+    .await;
+    assert_eq!(values(&client.fetch("t", 0, 1, 0).await), ["young"]);
+}
+
+#[tokio::test]
 async fn retention_by_time_spares_what_is_young() {
     let server = TestServer::with(often).await;
     let mut client = server.client().await;
