@@ -335,6 +335,8 @@ limits! {
             "How fast the clock that retention goes by may catch up with the wall clock. After a jump of a year nothing is deleted at once: the clock needs two weeks to get there; a weekend that the machine was off takes two hours.";
         RETENTION_CLOCK_NOTE_MS: u64 = 3_600_000, "retention.clock.note.ms", "milliseconds",
             "How often that clock is written to the journal: what a restart may cost in deferred deletion.";
+        RETENTION_CLOCK_SETBACK_MS_MAX: u64 = 30 * 86_400_000, "retention.clock.setback.ms.max", "milliseconds",
+            "How long the broker runs with a wall clock before the latest time that it has seen, until it takes that time for the wrong one. Until then retention returns to it at once when the wall clock does.";
     }
 }
 

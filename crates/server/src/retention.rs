@@ -12,10 +12,18 @@ use anabranch_engine::{Engine, log_stats};
 use crate::broker::Broker;
 use crate::undated;
 
+/// The wall clock may be set back so far without a warning, in milliseconds.
+const SETBACK_QUIET_MS: i64 = 60_000;
+
+/// The retention clock may lag so far without a warning, in milliseconds. It makes that up in an hour.
+const LAG_QUIET_MS: i64 = 86_400_000;
+
 /// Deletes old records every `log.retention.check.interval.ms`.
 pub(crate) async fn delete_records(broker: Arc<Broker>) {
     let mut splitter = RunSplitter::default();
+    let mut is_held_back = false;
     loop {
+        is_held_back = watch_clock(&broker, is_held_back);
         let interval = broker.with(|core| core.node().settings().retention_check_ms);
         tokio::time::sleep(Duration::from_millis(interval.max(1))).await;
         let broker = Arc::clone(&broker);
@@ -50,4 +58,28 @@ fn apply_retention(broker: &Broker, splitter: &mut RunSplitter) {
     }
     broker.chore(|engine, now| engine.retain(now, &stats).1);
     broker.chore(Engine::expire_groups);
+}
+
+/// Returns whether the wall clock holds retention back, and logs when that begins or ends.
+fn watch_clock(broker: &Broker, was_held_back: bool) -> bool {
+    let now = broker.clock.now();
+    let ((setback_ms, lag_ms), _) = broker.update(|update| {
+        let node = update.node_mut();
+        node.by_retention_clock(now);
+        (node.clock_setback_ms(now), node.retention_lag_ms(now))
+    });
+    let is_held_back = setback_ms > SETBACK_QUIET_MS || lag_ms > LAG_QUIET_MS;
+    match (was_held_back, is_held_back) {
+        (false, true) if setback_ms > SETBACK_QUIET_MS => tracing::warn!(
+            behind_seconds = setback_ms / 1_000,
+            "the system clock is before a time that this broker has already seen, so records do not expire; check the clock"
+        ),
+        (false, true) => tracing::warn!(
+            ahead_seconds = lag_ms / 1_000,
+            "the system clock jumped ahead, or the broker was stopped for long; retention catches up gradually. Check the clock"
+        ),
+        (true, false) => tracing::info!("retention follows the system clock again"),
+        _ => {}
+    }
+    is_held_back
 }

@@ -30,6 +30,7 @@ mod partitions;
 mod queues;
 mod records;
 mod recovery;
+mod retention_clock;
 mod topics;
 
 pub use configs::{AlterConfig, AlterOp, ConfigEntry};
@@ -106,7 +107,7 @@ pub struct Node {
     /// What follows for logs from entries that are not durable so far, in the order of the journal.
     uncommitted: VecDeque<(Lsn, LogEffect)>,
     auto_create: topics::Allowance,
-    retention_clock: Option<records::RetentionClock>,
+    retention_clock: Option<retention_clock::RetentionClock>,
     /// Topics in queue mode, and how long they have been as they are; volatile.
     queue_watches: BTreeMap<TopicId, Watch>,
     /// Topics may have entered or left queue mode.

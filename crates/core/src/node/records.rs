@@ -1,10 +1,11 @@
 //! DeleteRecords, retention, producer ids.
 
 use super::Node;
+use super::retention_clock::RetentionClock;
 use crate::Refused;
 use crate::ids::{LogId, Now, Offset};
 use crate::limits;
-use crate::log::{LogStats, retention};
+use crate::log::LogStats;
 use crate::meta::Command;
 use anabranch_wire::ErrorCode;
 
@@ -15,13 +16,6 @@ pub struct ProducerId {
     pub id: i64,
     /// Its epoch. Idempotent producers count it up by themselves.
     pub epoch: i16,
-}
-
-/// The retention clock, and when it was read; volatile, and noted in the state from time to time.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct RetentionClock {
-    clock_ms: i64,
-    mono_ms: u64,
 }
 
 impl Node {
@@ -67,9 +61,10 @@ impl Node {
     pub fn retention(&mut self, now: Now, stats: &[LogStats]) -> Vec<Command> {
         let mut commands = Vec::new();
         let clock_ms = self.advance_retention_clock(now);
+        let reached_ms = self.retention_clock.map_or(clock_ms, RetentionClock::to_note_ms);
         let noted = self.state.retention_clock_ms();
-        if noted.is_none_or(|noted| noted.abs_diff(clock_ms) >= limits::RETENTION_CLOCK_NOTE_MS) {
-            commands.push(Command::SetRetentionClock { clock_ms });
+        if noted.is_none_or(|noted| noted.abs_diff(reached_ms) >= limits::RETENTION_CLOCK_NOTE_MS) {
+            commands.push(Command::SetRetentionClock { clock_ms: reached_ms });
         }
         for stats in stats {
             let Some(log) = self.logs.get_mut(&stats.log) else {
@@ -89,8 +84,14 @@ impl Node {
     /// How far retention's clock is behind the wall clock, in milliseconds: after a jump, or a long time out of service,
     /// deletion is held back for a while, which the server says in its log.
     pub fn retention_lag_ms(&self, now: Now) -> i64 {
+        self.retention_clock.map_or(0, |clock| clock.lag_ms(now.wall_ms))
+    }
+
+    /// Returns how far the wall clock is before the latest time that retention has reached, in milliseconds. Nothing expires
+    /// by its timestamp meanwhile.
+    pub fn clock_setback_ms(&self, now: Now) -> i64 {
         self.retention_clock
-            .map_or(0, |clock| now.wall_ms.saturating_sub(clock.clock_ms).max(0))
+            .map_or(0, |clock| clock.setback_ms(now.wall_ms))
     }
 
     /// The moment by the clock that retention goes by: with it, what is forgotten for its age (committed offsets, too)
@@ -106,7 +107,9 @@ impl Node {
     /// the clock of retention as it was last read. So what is dated while the wall clock is set back does not look old when
     /// it is right again.
     pub fn dated(&self, now: Now) -> Now {
-        let clock_ms = self.retention_clock.map_or(now.wall_ms, |clock| clock.clock_ms);
+        let clock_ms = self
+            .retention_clock
+            .map_or(now.wall_ms, |clock| clock.earliest_date_ms(now));
         Now {
             wall_ms: now.wall_ms.max(clock_ms),
             ..now
@@ -114,22 +117,10 @@ impl Node {
     }
 
     fn advance_retention_clock(&mut self, now: Now) -> i64 {
-        let (before_ms, since_ms) = match self.retention_clock {
-            Some(clock) => (clock.clock_ms, clock.mono_ms),
-            // After a restart the clock goes on where it was. A new data folder has none: there the wall clock of the
-            // start is believed, and not that of the first look, before which it may have jumped.
-            None => {
-                let started = self.options.started;
-                let clock_ms = self.state.retention_clock_ms().unwrap_or(started.wall_ms);
-                (clock_ms, started.mono_ms)
-            }
-        };
-        let clock_ms = retention::clock(before_ms, now.mono_ms.saturating_sub(since_ms), now.wall_ms);
-        self.retention_clock = Some(RetentionClock {
-            clock_ms,
-            mono_ms: now.mono_ms,
-        });
-        clock_ms
+        let (noted_ms, started) = (self.state.retention_clock_ms(), self.options.started);
+        self.retention_clock
+            .get_or_insert_with(|| RetentionClock::resume(noted_ms, started))
+            .advance(now)
     }
 
     fn expire_producers(&mut self, now: Now) {

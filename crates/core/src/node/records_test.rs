@@ -194,6 +194,30 @@ fn a_wall_clock_that_jumps_deletes_nothing_at_once_not_even_over_a_restart() {
 }
 
 #[test]
+fn one_start_with_the_clock_in_the_past_does_not_hold_retention_back() {
+    let mut node = node(&[]);
+    let log = filled(&mut node);
+    let stats = [stats(log, &[at(0).wall_ms, at(0).wall_ms])];
+    retain(&mut node, at(7 * DAY), &stats);
+    let restart = |node: &Node, started| {
+        let options = crate::node::Options {
+            started,
+            ..options(&[])
+        };
+        Node::restore(options, &node.snapshot()).unwrap()
+    };
+    let past = Now {
+        wall_ms: 1_000,
+        ..at(0)
+    };
+    let mut node = restart(&node, past);
+    assert!(retain(&mut node, past, &stats).is_empty());
+    assert_eq!(node.clock_setback_ms(past), at(7 * DAY).wall_ms - 1_000);
+    let mut node = restart(&node, at(7 * DAY));
+    assert_eq!(retain(&mut node, at(7 * DAY + 1), &stats).len(), 1);
+}
+
+#[test]
 fn groups_date_by_the_wall_clock_or_by_the_clock_of_retention_if_that_is_ahead() {
     let mut node = node(&[]);
     let wall = |wall_ms| Now { wall_ms, ..at(5) };
