@@ -7,8 +7,9 @@
 //! | queues | when members of a group come or go, when the state changes, when a delay is over, every second | changes the queue counts of topics in queue mode |
 //! | undated | once | finds the timestamps of old batches whose header has none |
 //! | logs | after a deletion is durable | tells the store what is dead |
-//! | retention | every `log.retention.check.interval.ms` | deletes old records, forgets old cursors and producers |
 //! | disk space | see [`crate::disk_space`] | snapshots; frees and packs segments; watches the free space |
+//! | retention | every `log.retention.check.interval.ms` | deletes old records, forgets idle producers |
+//! | offsets | every `offsets.retention.check.interval.ms` | forgets old cursors and groups |
 //!
 //! All of them end when the server drains. What may wait for the disk runs on threads that may wait.
 
@@ -54,6 +55,7 @@ pub(crate) fn spawn(broker: &Arc<Broker>, effects: LogEffects, upkeep: Arc<Notif
         until_drained(broker, retention::delete_records(Arc::clone(broker))),
         until_drained(broker, disk_space::watch(Arc::clone(broker))),
         until_drained(broker, disk_space::reclaim(Arc::clone(broker), upkeep)),
+        until_drained(broker, retention::expire_offsets(Arc::clone(broker))),
         until_drained(broker, crate::undated::scan_all(Arc::clone(broker))),
     ]
 }

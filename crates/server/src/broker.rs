@@ -19,6 +19,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use anabranch_core::config::BrokerSettings;
 use anabranch_core::group::{Caller, Connection, Coordinator, Effects, Token, Topics};
 use anabranch_core::ids::{LogId, Lsn, Now, Offset};
 use anabranch_core::limits::SCAN_CACHE_BYTES_MAX;
@@ -63,6 +64,8 @@ pub(crate) struct Broker {
     pub(crate) clock: Clock,
     pub(crate) cluster_id: String,
     pub(crate) node_id: i32,
+    /// The settings at the start, for those that cannot change: they are read without the lock.
+    pub(crate) at_start: BrokerSettings,
     pub(crate) data_dir: PathBuf,
     /// A deadline of the coordinator has moved nearer.
     pub(crate) deadline_moved: Notify,
@@ -126,6 +129,7 @@ impl Broker {
         let store = Arc::clone(engine.journal());
         let group_clock = GroupClock::starting_at(store.last());
         let responses = Budget::new(shared.limits.response_budget_bytes);
+        let at_start = engine.node().settings().clone();
         let node_id = engine.node().node_id();
         let (waits, replies) = (FetchWaits::default(), GroupReplies::default());
         Self {
@@ -146,6 +150,7 @@ impl Broker {
             clock,
             cluster_id,
             node_id,
+            at_start,
             data_dir,
             deadline_moved: Notify::new(),
             plan_wanted: Notify::new(),

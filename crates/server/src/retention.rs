@@ -38,6 +38,17 @@ pub(crate) async fn delete_records(broker: Arc<Broker>) {
     }
 }
 
+/// Forgets old committed offsets and empty groups every `offsets.retention.check.interval.ms`.
+pub(crate) async fn expire_offsets(broker: Arc<Broker>) {
+    loop {
+        tokio::time::sleep(Duration::from_millis(broker.at_start.offsets_check_ms.max(1))).await;
+        let broker = Arc::clone(&broker);
+        if let Err(error) = tokio::task::spawn_blocking(move || broker.chore(Engine::expire_groups)).await {
+            tracing::error!(%error, "a check of committed offsets was interrupted");
+        }
+    }
+}
+
 /// Deletes what is older or more than the topics keep. May block on the disk.
 fn apply_retention(broker: &Broker, splitter: &mut RunSplitter) {
     let now = broker.clock.now();
@@ -57,7 +68,6 @@ fn apply_retention(broker: &Broker, splitter: &mut RunSplitter) {
         }
     }
     broker.chore(|engine, now| engine.retain(now, &stats).1);
-    broker.chore(Engine::expire_groups);
 }
 
 /// Returns whether the wall clock holds retention back, and logs when that begins or ends.

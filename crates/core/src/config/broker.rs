@@ -90,7 +90,7 @@ pub const KEYS: &[ConfigKey] = &[
         "A KIP-848 member that is silent for so long is expelled, in milliseconds.")
         .read_only(),
     ConfigKey::new("group.coordinator.rebalance.protocols", List, Some("classic,consumer"), Check::SomeOf(&["classic", "consumer"]),
-        "The group protocols that the broker offers.")
+        "The group protocols that the broker offers. classic is always offered.")
         .read_only(),
     ConfigKey::new("group.initial.rebalance.delay.ms", Int, Some("0"), Check::AtLeast(0),
         "How long a new group of a protocol that elects a leader among its members waits for further ones, in \
@@ -225,7 +225,7 @@ pub const KEYS: &[ConfigKey] = &[
         "The longest metadata string of a committed offset, in bytes.")
         .read_only(),
     ConfigKey::new("offsets.retention.check.interval.ms", Long, Some("600000"), Check::AtLeast(1),
-        "How often such offsets are looked for, in milliseconds.")
+        "How often committed offsets are checked against offsets.retention.minutes, in milliseconds.")
         .read_only(),
     ConfigKey::new("offsets.retention.minutes", Int, Some("10080"), Check::AtLeast(1),
         "Committed offsets of a group without members are forgotten after so many minutes.")

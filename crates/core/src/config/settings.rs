@@ -57,6 +57,14 @@ pub struct BrokerSettings {
     pub producer_expiration_ms: u64,
     /// How often retention runs, in milliseconds.
     pub retention_check_ms: u64,
+    /// How often committed offsets are checked for expiry, in milliseconds.
+    pub offsets_check_ms: u64,
+    /// Most bytes of records in one Fetch response.
+    pub fetch_bytes_max: usize,
+    /// Whether the consumer protocol (KIP-848) is offered.
+    pub consumer_protocol: bool,
+    /// The assignors that its members may name; the first is the default.
+    pub consumer_assignors: Vec<String>,
     /// What a topic goes by in a group if neither has an `elastic.*` value of its own.
     pub elastic: ElasticSettings,
     /// What a group without such a value goes by as a whole.
@@ -165,6 +173,14 @@ impl BrokerSettings {
             validate_records: read.flag("record.validation.enable"),
             producer_expiration_ms: read.count("producer.id.expiration.ms"),
             retention_check_ms: read.count("log.retention.check.interval.ms"),
+            offsets_check_ms: read.count("offsets.retention.check.interval.ms"),
+            fetch_bytes_max: read.count("fetch.max.bytes") as usize,
+            consumer_protocol: words_of(&read.text("group.coordinator.rebalance.protocols"))
+                .contains(&"consumer"),
+            consumer_assignors: words_of(&read.text("group.consumer.assignors"))
+                .into_iter()
+                .map(str::to_owned)
+                .collect(),
             elastic: ElasticKeys::new(&Values::new(), &Values::new(), layers).all(),
             elastic_group: GroupElasticSettings::new(&Values::new(), layers),
         }

@@ -1,6 +1,7 @@
 //! The group protocol of KIP-848: ConsumerGroupHeartbeat, ConsumerGroupDescribe.
 
 use anabranch_core::Refused;
+use anabranch_core::config::BrokerSettings;
 use anabranch_core::group::{ConsumerDescribed, ConsumerHeartbeat, ConsumerHeartbeatAnswer, ConsumerMember};
 use anabranch_core::ids::{Lsn, TopicId};
 use anabranch_wire::ErrorCode;
@@ -28,7 +29,9 @@ pub(crate) fn heartbeat(call: Call<'_>, request: ConsumerGroupHeartbeatRequest) 
         rebalance_timeout_ms: request.rebalance_timeout_ms,
         topic_names: request.subscribed_topic_names,
         topic_regex: request.subscribed_topic_regex,
-        assignor: request.server_assignor,
+        assignor: request
+            .server_assignor
+            .or_else(|| default_assignor(&call.broker.at_start).filter(|_| request.member_epoch == 0)),
         owned: request.topic_partitions.map(|owned| {
             owned
                 .into_iter()
@@ -44,6 +47,8 @@ pub(crate) fn heartbeat(call: Call<'_>, request: ConsumerGroupHeartbeatRequest) 
             )),
             Lsn(0),
         )
+    } else if let Err(refused) = check_offered(&call.broker.at_start, request.assignor.as_deref()) {
+        (Err(refused), Lsn(0))
     } else {
         call.broker.group(|coordinator, topics, now| {
             coordinator.consumer_heartbeat(now, topics, fresh_id(), &caller, &request)
@@ -58,6 +63,31 @@ pub(crate) fn heartbeat(call: Call<'_>, request: ConsumerGroupHeartbeatRequest) 
         },
     };
     call.after(&response, after)
+}
+
+/// Returns the assignor for a member that joins without one, if it is not the coordinator's own default.
+fn default_assignor(settings: &BrokerSettings) -> Option<String> {
+    settings
+        .consumer_assignors
+        .first()
+        .filter(|name| *name != "uniform")
+        .cloned()
+}
+
+/// Checks that the broker's settings offer the consumer protocol, and the assignor that a member names.
+fn check_offered(settings: &BrokerSettings, assignor: Option<&str>) -> Result<(), Refused> {
+    if !settings.consumer_protocol {
+        let text = "the consumer protocol is not in group.coordinator.rebalance.protocols: set group.protocol=classic";
+        return Err(Refused::new(ErrorCode::UnsupportedVersion, text));
+    }
+    let offered = &settings.consumer_assignors;
+    match assignor {
+        Some(name) if !offered.iter().any(|one| one == name) => {
+            let text = format!("assignor {name:?} is not offered: use one of {offered:?}");
+            Err(Refused::new(ErrorCode::UnsupportedAssignor, text))
+        }
+        _ => Ok(()),
+    }
 }
 
 fn response(answer: ConsumerHeartbeatAnswer) -> ConsumerGroupHeartbeatResponse {

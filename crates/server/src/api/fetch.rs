@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use anabranch_core::ids::TopicId;
-use anabranch_core::limits::{FETCH_BYTES_MAX, FETCH_PARTITIONS_MAX};
+use anabranch_core::limits::FETCH_PARTITIONS_MAX;
 use anabranch_engine::fetch::{Fetch, Place, Want, WantTopic};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::fetch::{FetchPartition, FetchTopic, FetchableTopicResponse, PartitionData};
@@ -43,7 +43,7 @@ pub(crate) fn handle(call: Call<'_>, request: FetchRequest) -> Result<Pending, C
         bytes_min: usize::try_from(request.min_bytes).unwrap_or(0),
         bytes_max: usize::try_from(request.max_bytes)
             .unwrap_or(0)
-            .min(FETCH_BYTES_MAX),
+            .min(call.broker.at_start.fetch_bytes_max),
         topics: request
             .topics
             .iter()

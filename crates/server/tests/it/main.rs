@@ -22,6 +22,7 @@ mod other_codec;
 mod peer;
 mod produce_fetch;
 mod promql;
+mod settings;
 mod slice_bounds;
 mod slice_long_polls;
 mod upkeep;

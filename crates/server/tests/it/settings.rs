@@ -1,0 +1,152 @@
+//! Every listed setting is read, or says that it has no effect.
+
+use anabranch_core::config::{
+    BrokerSettings, Check, ConfigKey, ConsumerGroupSettings, Effect, Layers, Scope, TopicSettings, Values,
+};
+use anabranch_core::elastic::{ElasticKeys, GroupElasticSettings};
+use anabranch_core::group::GroupSettings;
+use anabranch_core::queues::QueueSettings;
+use anabranch_server::settings;
+use anabranch_wire::msg::*;
+
+use crate::common::*;
+
+/// Settings that change no typed value, and what reads each of them.
+const READ_ELSEWHERE: [(&str, &str); 5] = [
+    (
+        "group.consumer.max.heartbeat.interval.ms",
+        "AlterConfigs of a group",
+    ),
+    ("group.consumer.max.session.timeout.ms", "AlterConfigs of a group"),
+    (
+        "group.consumer.min.heartbeat.interval.ms",
+        "AlterConfigs of a group",
+    ),
+    ("group.consumer.min.session.timeout.ms", "AlterConfigs of a group"),
+    ("inter.broker.protocol.version", "tools, through DescribeConfigs"),
+];
+
+/// Prints all typed settings that follow from these values in one scope.
+fn typed(scope: Scope, values: &Values) -> String {
+    let none = Values::new();
+    let of = |wanted| if scope == wanted { values } else { &none };
+    let (topic, group) = (of(Scope::Topic), of(Scope::Group));
+    let layers = Layers {
+        broker: &none,
+        cluster: &none,
+        fixed: of(Scope::Broker),
+    };
+    let all = (
+        BrokerSettings::new(layers),
+        GroupSettings::of_broker(layers),
+        TopicSettings::new(topic, layers),
+        QueueSettings::new(topic, layers),
+        ConsumerGroupSettings::new(group, layers),
+        ElasticKeys::new(topic, group, layers).all(),
+        GroupElasticSettings::new(group, layers),
+    );
+    format!("{all:?}")
+}
+
+fn changes_something(scope: Scope, key: &ConfigKey) -> bool {
+    let candidates: &[&str] = match key.check {
+        Check::OneOf(words) | Check::SomeOf(words) => words,
+        _ => &["true", "false", "3", "1234", "123456"],
+    };
+    candidates
+        .iter()
+        .filter(|value| key.check(value).is_ok())
+        .any(|value| {
+            let values = Values::from([(key.name.to_owned(), (*value).to_owned())]);
+            typed(scope, &values) != typed(scope, &Values::new())
+        })
+}
+
+#[test]
+fn every_kafka_setting_is_read_or_declared_to_have_no_effect() {
+    let mut unread = Vec::new();
+    for scope in [Scope::Broker, Scope::Topic, Scope::Group] {
+        for key in scope.keys() {
+            let is_read = changes_something(scope, key);
+            if key.effect == Effect::AcceptedOnly {
+                assert!(!is_read, "{} has an effect", key.name);
+            } else if !is_read
+                && !matches!(key.check, Check::Only(..))
+                && (scope != Scope::Broker || settings::find(key.name).is_none())
+                && READ_ELSEWHERE.iter().all(|(name, _)| *name != key.name)
+            {
+                unread.push((scope, key.name));
+            }
+        }
+    }
+    assert!(unread.is_empty(), "nothing reads {unread:?}");
+}
+
+async fn with_setting(name: &str, value: &str) -> TestServer {
+    TestServer::with(|config| config.broker.extend([(name.to_owned(), value.to_owned())])).await
+}
+
+#[tokio::test]
+async fn offsets_expire_at_their_own_interval() {
+    let server = with_setting("offsets.retention.check.interval.ms", "20").await;
+    let mut client = server.client().await;
+    client.create_topic("t", 1, &[]).await;
+    let request = OffsetCommitRequest {
+        group_id: "g".to_owned(),
+        generation_id_or_member_epoch: -1,
+        retention_time_ms: 1,
+        topics: vec![offset_commit::OffsetCommitRequestTopic {
+            name: "t".to_owned(),
+            partitions: vec![offset_commit::OffsetCommitRequestPartition::default()],
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    assert_eq!(
+        client.call(4, &request).await.topics[0].partitions[0].error_code,
+        0
+    );
+    soon(async {
+        while !client
+            .call(0, &ListGroupsRequest::default())
+            .await
+            .groups
+            .is_empty()
+        {
+            tokio::task::yield_now().await;
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn fetch_max_bytes_bounds_a_response() {
+    let server = with_setting("fetch.max.bytes", "1024").await;
+    let mut client = server.client().await;
+    client.create_topic("t", 1, &[]).await;
+    for _ in 0..3 {
+        client.produce("t", 0, batch(&[&"x".repeat(600)])).await;
+    }
+    assert_eq!(values(&client.fetch("t", 0, 0, 0).await).len(), 1);
+}
+
+#[tokio::test]
+async fn protocols_and_assignors_that_are_not_offered_are_rejected() {
+    for (name, value, assignor, code) in [
+        ("group.coordinator.rebalance.protocols", "classic", "range", 35),
+        ("group.consumer.assignors", "range", "uniform", 112),
+        ("group.consumer.assignors", "range", "range", 0),
+    ] {
+        let server = with_setting(name, value).await;
+        let request = ConsumerGroupHeartbeatRequest {
+            group_id: "g".to_owned(),
+            rebalance_timeout_ms: 10_000,
+            subscribed_topic_names: Some(vec!["t".to_owned()]),
+            server_assignor: Some(assignor.to_owned()),
+            topic_partitions: Some(Vec::new()),
+            ..Default::default()
+        };
+        let response = server.client().await.call(0, &request).await;
+        assert_eq!(response.error_code, code, "{name}={value}");
+    }
+}
