@@ -221,6 +221,10 @@ limits! {
     }
 
     "Administration over HTTP" {
+        HTTP_CONNECTIONS_MAX: usize = 96, "http.connections.max", "connections",
+            "Connections to the HTTP port, so that they leave file descriptors to Kafka clients. One more replaces the one that has been idle the longest; if all are busy, it is closed.";
+        HTTP_IDLE_MS_MAX: u64 = 90_000, "http.idle.ms.max", "milliseconds",
+            "An HTTP connection is closed after so long without a new request or a byte of a response. Event streams and the longest wait for a decision stay below it.";
         ADMIN_STREAMS_MAX: usize = 64, "admin.streams.max", "streams",
             "Streams of events at a time, one for each page of the console: each looks at topics and groups every second, though they share what was seen.";
         ADMIN_DISK_WAIT_MS_MAX: u64 = 5_000, "admin.disk.wait.ms.max", "milliseconds",

@@ -113,6 +113,10 @@ pub struct Limits {
     pub connections_per_ip_max: usize,
     /// A connection without a request for this long is closed (`connections.max.idle.ms`).
     pub idle_timeout: Duration,
+    /// Connections to the HTTP port.
+    pub http_connections_max: usize,
+    /// An HTTP connection without a new request or a byte of a response for this long is closed.
+    pub http_idle_timeout: Duration,
     /// A request whose bytes stop coming for this long costs the connection.
     pub stall_timeout: Duration,
     /// Slowest accepted delivery of a request body, bytes per second, after a first [`Limits::stall_timeout`].
@@ -181,6 +185,8 @@ impl Default for Limits {
             connections_max: limits::CONNECTIONS_MAX,
             connections_per_ip_max: limits::CONNECTIONS_PER_ADDRESS_MAX,
             idle_timeout: Duration::from_millis(limits::CONNECTION_IDLE_MS_MAX),
+            http_connections_max: limits::HTTP_CONNECTIONS_MAX,
+            http_idle_timeout: Duration::from_millis(limits::HTTP_IDLE_MS_MAX),
             stall_timeout: Duration::from_millis(limits::REQUEST_STALL_MS_MAX),
             body_rate_min: limits::REQUEST_BYTES_PER_SECOND_MIN,
             write_timeout: Duration::from_millis(limits::RESPONSE_WRITE_MS_MAX),

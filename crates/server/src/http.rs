@@ -1,6 +1,8 @@
 //! HTTP: `/healthz` says that the process lives, `/readyz` that it serves clients; the rest is [`crate::admin`],
 //! [`crate::console`] and [`crate::exposition`].
 
+mod connections;
+
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -18,6 +20,7 @@ use crate::admin::state::Admin;
 use crate::connection::Shared;
 use crate::shutdown::Phase;
 use crate::{admin, console, disk_space, exposition};
+use connections::{BoundedListener, HttpPeer};
 
 /// Binds `HOST:PORT` and serves until the server has shut down.
 pub(crate) async fn spawn(
@@ -28,10 +31,13 @@ pub(crate) async fn spawn(
 ) -> io::Result<(SocketAddr, JoinHandle<()>)> {
     let socket = TcpListener::bind(bind).await?;
     let address = socket.local_addr()?;
+    let socket = BoundedListener::new(socket, &shared.limits);
     let task = tokio::spawn(async move {
         let ended = Arc::clone(&shared.shutdown);
         let end = async move { ended.reached(Phase::Cut).await };
-        let service = routes(shared, door, guard).into_make_service_with_connect_info::<SocketAddr>();
+        let service = routes(shared, door, guard)
+            .layer(middleware::from_fn(connections::track))
+            .into_make_service_with_connect_info::<HttpPeer>();
         if let Err(error) = axum::serve(socket, service).with_graceful_shutdown(end).await {
             tracing::error!(%error, "the HTTP server has failed");
         }

@@ -17,6 +17,7 @@ mod faults;
 mod full_disk;
 mod groups;
 mod hostile;
+mod http_connections;
 mod metrics;
 mod other_codec;
 mod peer;
