@@ -84,8 +84,16 @@ fn accepted(bytes: &[u8], header: BatchHeader) {
         (1_000, 5, header.crc)
     );
 
+    let rules = batch::RecordRules {
+        key_required: false,
+        timestamps_ms: 0..=1 << 50,
+        decompressed_bytes_max: DECOMPRESS.bytes_max,
+        listed_max: 8,
+    };
+    let validated = batch::validate_records(bytes, &rules);
     match batch::check_records(bytes, &limits(), &DECOMPRESS, false) {
         Ok(set) => {
+            assert_eq!(validated.map(|valid| valid.bytes), Ok(set.body().len()));
             assert_eq!(set.iter().count() as i32, header.record_count);
             rebuild(&set);
         }
