@@ -7,8 +7,8 @@ use crate::client::{Connection, Early};
 use crate::failure::{Failure, Outcome};
 use crate::output::Format;
 use crate::{
-    bundle, cluster, config, consume, decisions, demo, doctor, group, health, help, produce, serve, top,
-    topic,
+    bundle, cluster, config, consume, decisions, demo, directory, doctor, group, health, help, produce,
+    serve, top, topic,
 };
 
 const EXAMPLES: &str = "\
@@ -80,12 +80,21 @@ pub(crate) enum Command {
     /// Find out what is wrong with this machine, the settings, or the way to the broker.
     Doctor(doctor::Args),
     /// Write an archive for a bug report: settings, groups, decisions, metrics; no records, no secrets.
+    #[command(alias = "b")]
     Bundle(bundle::Args),
     /// Show the cluster's id and nodes; show and change the running broker's settings.
     Cluster(cluster::Args),
     /// Tell by the exit code whether a broker serves clients.
     Health(health::Args),
+    /// Check a stopped broker's data directory, or a backup: every checksum, no gaps.
+    Verify(directory::VerifyArgs),
+    /// Copy the data directory of a running broker consistently, and verify the copy.
+    Backup(directory::BackupArgs),
+    /// Let a broker start although files of its data directory are missing.
+    AcceptLoss(directory::AcceptArgs),
     /// Show the version of this program and of the Kafka client inside it.
+    // The abbreviations that `verify` would make ambiguous.
+    #[command(aliases = ["v", "ve", "ver"])]
     Version,
     /// Show the help of a command, or a page about a task: start, lag, elastic, trouble, ...
     Help(help::Args),
@@ -152,6 +161,7 @@ impl Command {
             // The demo's broker is its own unless one is named; decisions come over HTTP.
             Command::Demo(_) | Command::Decisions(_) | Command::Top(_) | Command::Health(_) => None,
             Command::Serve(_) | Command::Config(_) | Command::Version | Command::Reference => None,
+            Command::Verify(_) | Command::Backup(_) | Command::AcceptLoss(_) => None,
             Command::Help(_) | Command::Completions(_) | Command::Man(_) => None,
         }
     }

@@ -6,6 +6,7 @@
 //!      ->  demo       a broker, a backlog, members that come and go, and a check of every record
 //!      ->  topic, group, produce, consume, cluster  ->  client  ->  librdkafka  ->  any Kafka broker
 //!      ->  doctor, bundle         what is wrong here, and what to send to somebody who is to help
+//!      ->  verify, backup, accept-loss  ->  the files of a data directory
 //!      ->  help                   pages, completions of shells, manual
 //!      ->  group, decisions, top  ->  client::AdminApi  ->  the HTTP listener of an Anabranch broker
 //!
@@ -23,6 +24,7 @@ mod consume;
 mod decisions;
 mod demo;
 mod descriptors;
+mod directory;
 mod doctor;
 mod failure;
 mod group;
@@ -81,6 +83,9 @@ fn run(cli: &Cli) -> Outcome {
         Command::Cluster(args) => cluster::run(args, cli.format),
         Command::Doctor(args) => doctor::run(args, cli.format),
         Command::Bundle(args) => bundle::run(args, cli.format),
+        Command::Verify(args) => directory::verify(args, cli.format),
+        Command::Backup(args) => directory::backup(args, cli.format),
+        Command::AcceptLoss(args) => directory::accept_loss(args, cli.format),
         Command::Help(args) => help::run(args),
         Command::Completions(args) => help::completions(args),
         Command::Man(args) => help::manual(args),

@@ -75,6 +75,9 @@ pub(crate) struct Args {
     /// The partition of all records, instead of one chosen by the key.
     #[arg(short, long, value_name = "N", allow_negative_numbers = true, value_parser = number("the number of a partition", 0i32..))]
     partition: Option<i32>,
+    /// Send each record to the partition that its JSON names [json only].
+    #[arg(long, conflicts_with = "partition")]
+    keep_partition: bool,
     /// A header of all records; may be given several times.
     #[arg(short = 'H', long = "header", value_name = "NAME=VALUE", value_parser = header)]
     headers: Vec<Header>,
@@ -128,6 +131,9 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
 }
 
 fn reading(args: &Args) -> Outcome<Reading> {
+    if args.keep_partition && !matches!(args.input, Input::Json) {
+        return Err(Failure::usage("--keep-partition needs --input json"));
+    }
     let separator = unescape(&args.key_separator);
     if separator.is_empty() {
         return Err(Failure::usage("--key-separator must not be empty"));
@@ -311,7 +317,10 @@ fn send(producer: &Sender, args: &Args, record: &Record) -> Outcome {
     let mut message: BaseRecord<'_, [u8], [u8]> = BaseRecord::to(&args.topic);
     message.key = record.key.as_deref().or(args.key.as_deref().map(str::as_bytes));
     message.payload = record.value.as_deref();
-    message.partition = args.partition;
+    message.partition = record
+        .partition
+        .filter(|_| args.keep_partition)
+        .or(args.partition);
     message.timestamp = record.timestamp_ms;
     message.headers = (headers.count() > 0).then_some(headers);
     loop {

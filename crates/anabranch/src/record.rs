@@ -6,8 +6,8 @@
 //! ```
 //!
 //! Bytes that are not UTF-8 stand in `key_base64` and `value_base64` instead, so nothing is lost or guessed. On the way
-//! in, `topic`, `partition` and `offset` are skipped, and a value that is no string (an object, a number) is sent as
-//! the JSON text that stands there.
+//! in, `topic` and `offset` are skipped, `partition` counts only with `--keep-partition`, and a value that is no string
+//! (an object, a number) is sent as the JSON text that stands there.
 
 use std::io::{self, Write};
 
@@ -23,6 +23,8 @@ pub(crate) struct Record {
     pub(crate) headers: Vec<Header>,
     /// Milliseconds since 1970; `None`: now, which is also what librdkafka takes a zero for.
     pub(crate) timestamp_ms: Option<i64>,
+    /// The partition that it was read from, if its JSON says so.
+    pub(crate) partition: Option<i32>,
 }
 
 /// A header of a record.
@@ -60,8 +62,8 @@ struct RecordIn<'a> {
     timestamp: Option<i64>,
     #[serde(default, rename = "topic")]
     _topic: Option<String>,
-    #[serde(default, rename = "partition")]
-    _partition: Option<i32>,
+    #[serde(default)]
+    partition: Option<i32>,
     #[serde(default, rename = "offset")]
     _offset: Option<i64>,
 }
@@ -115,6 +117,7 @@ pub(crate) fn from_json(line: &[u8]) -> Result<Record, String> {
             .map(header)
             .collect::<Result<_, _>>()?,
         timestamp_ms: read.timestamp.filter(|ms| *ms >= 0),
+        partition: read.partition.filter(|partition| *partition >= 0),
     })
 }
 
@@ -308,7 +311,7 @@ mod tests {
             prop_assert_eq!(line.pop(), Some(b'\n'));
             prop_assert!(!line.contains(&b'\n'));
             let headers = vec![Header { key: name.clone(), value: header }];
-            prop_assert_eq!(from_json(&line).unwrap(), Record { key, value, headers, timestamp_ms });
+            prop_assert_eq!(from_json(&line).unwrap(), Record { key, value, headers, timestamp_ms, partition: Some(3) });
         }
     }
 }

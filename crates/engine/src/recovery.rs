@@ -4,7 +4,7 @@ use anabranch_core::Refused;
 use anabranch_core::ids::{LogId, Lsn, Now};
 use anabranch_core::log::BatchFacts;
 use anabranch_core::node::{Node, Options};
-use anabranch_store::{Replay, ReplayError};
+use anabranch_store::{Partition, Replay, ReplayError};
 use anabranch_wire::batch::BatchIter;
 
 use crate::{Engine, Journal};
@@ -65,5 +65,18 @@ impl Replay for Recovery {
                 .replay_batch(log, header.base_offset, &BatchFacts::from(&header))?;
         }
         Ok(())
+    }
+
+    fn partitions(&self) -> Vec<Partition> {
+        let logs = self.node.topics().flat_map(|topic| {
+            let logs = topic.logs.iter().filter_map(|log| self.node.log(*log));
+            logs.map(move |log| Partition {
+                log: log.id(),
+                topic: topic.name.clone(),
+                index: log.partition(),
+                offsets: log.decided_start()..log.next_offset(),
+            })
+        });
+        logs.collect()
     }
 }

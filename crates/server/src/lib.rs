@@ -48,6 +48,7 @@ mod http;
 mod listener;
 mod log_limit;
 pub mod metrics;
+pub mod offline;
 mod progress;
 mod queues;
 mod retention;

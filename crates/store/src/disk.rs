@@ -120,6 +120,12 @@ pub trait Disk: Send + Sync {
     /// is given back; the lock of a process that died is free.
     fn lock(&self, path: &Path) -> Result<Box<dyn LockGuard>, LockError>;
 
+    /// Keeps others from taking [`Self::lock`], without writing anything. Returns `None` if there is no such file, or if
+    /// the disk has no shared locks.
+    fn lock_shared(&self, _path: &Path) -> Result<Option<Box<dyn LockGuard>>, LockError> {
+        Ok(None)
+    }
+
     /// Bytes that can still be written to the file system that holds `path`.
     fn free_bytes(&self, path: &Path) -> io::Result<u64>;
 

@@ -104,6 +104,9 @@ pub enum OpenError {
         /// What was expected and what was found.
         what: String,
     },
+    /// Files with acknowledged data are missing.
+    #[error("{0}")]
+    Lost(Box<crate::Loss>),
     /// The owner of the state refused what was stored.
     #[error("{} byte {position}: entry {lsn} cannot be replayed: {source}", file.display())]
     Replay {

@@ -3,6 +3,8 @@
 //! ```text
 //! LOCK                        held while a store is open; names the process
 //! META                        format version, cluster id, time of creation
+//! STARTED                     empty; exists once the first segment is durable
+//! LOST                        offsets whose loss the operator has accepted
 //! wal/<seq>.seg               segments, numbered in hexadecimal
 //! wal/spare-<seq>.seg         freed segments that will be used again
 //! wal/*.tmp                   unfinished; removed at the next start
@@ -44,6 +46,14 @@ impl Layout {
 
     pub(crate) fn meta(&self) -> PathBuf {
         self.root.join("META")
+    }
+
+    pub(crate) fn started(&self) -> PathBuf {
+        self.root.join("STARTED")
+    }
+
+    pub(crate) fn lost(&self) -> PathBuf {
+        self.root.join("LOST")
     }
 
     pub(crate) fn segment(&self, seq: u64) -> PathBuf {

@@ -34,6 +34,8 @@ mod error;
 mod format;
 mod index;
 mod layout;
+mod loss;
+pub mod offline;
 mod options;
 mod read;
 mod real_disk;
@@ -49,6 +51,7 @@ mod wal;
 
 pub use disk::{Access, DirEntry, Disk, DiskFile, LockError, LockGuard};
 pub use error::{Damage, MaintainError, OpenError, ReadError, ReplayError, SnapshotError};
+pub use loss::{Cutoff, Loss, Partition};
 pub use options::{Durability, Options};
 pub use read::MaxTimestamp;
 pub use real_disk::RealDisk;

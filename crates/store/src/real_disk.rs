@@ -36,6 +36,21 @@ impl RealDisk {
     }
 }
 
+fn flock(file: &mut File, operation: FlockOperation) -> Result<(), LockError> {
+    match rustix::fs::flock(&*file, operation) {
+        Ok(()) => Ok(()),
+        Err(rustix::io::Errno::WOULDBLOCK) => {
+            let mut text = String::new();
+            let pid = file
+                .read_to_string(&mut text)
+                .ok()
+                .and_then(|_| text.trim().parse().ok());
+            Err(LockError::Held(pid))
+        }
+        Err(errno) => Err(LockError::Io(errno.into())),
+    }
+}
+
 impl Disk for RealDisk {
     fn open(&self, path: &Path, access: Access) -> io::Result<Arc<dyn DiskFile>> {
         Self::open_with(path, OpenOptions::new().write(access.writes()), access)
@@ -88,18 +103,7 @@ impl Disk for RealDisk {
             .truncate(false)
             .open(path)
             .map_err(LockError::Io)?;
-        match rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive) {
-            Ok(()) => {}
-            Err(rustix::io::Errno::WOULDBLOCK) => {
-                let mut text = String::new();
-                let pid = file
-                    .read_to_string(&mut text)
-                    .ok()
-                    .and_then(|_| text.trim().parse().ok());
-                return Err(LockError::Held(pid));
-            }
-            Err(errno) => return Err(LockError::Io(errno.into())),
-        }
+        flock(&mut file, FlockOperation::NonBlockingLockExclusive)?;
         let note = |file: &mut File| {
             file.set_len(0)?;
             file.rewind()?;
@@ -107,6 +111,15 @@ impl Disk for RealDisk {
         };
         note(&mut file).map_err(LockError::Io)?;
         Ok(Box::new(RealLock(file)))
+    }
+
+    fn lock_shared(&self, path: &Path) -> Result<Option<Box<dyn LockGuard>>, LockError> {
+        let mut file = match File::open(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            other => other.map_err(LockError::Io)?,
+        };
+        flock(&mut file, FlockOperation::NonBlockingLockShared)?;
+        Ok(Some(Box::new(RealLock(file))))
     }
 
     fn free_bytes(&self, path: &Path) -> io::Result<u64> {

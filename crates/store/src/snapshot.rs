@@ -60,7 +60,8 @@ pub(crate) fn write_file(disk: &dyn Disk, path: &std::path::Path, parts: &[&[u8]
     result
 }
 
-fn check(bytes: &[u8], cluster: &ClusterId, lsn: u64) -> Result<(), Result<u32, String>> {
+/// Checks a snapshot file. The error is a newer format version, or else what is wrong.
+pub(crate) fn check(bytes: &[u8], cluster: &ClusterId, lsn: u64) -> Result<(), Result<u32, String>> {
     let header = SnapshotHeader::decode(bytes).map_err(|error| error.map_err(str::to_owned))?;
     let payload = bytes.get(SNAPSHOT_HEADER_BYTES..).unwrap_or(&[]);
     let problem = if header.cluster != *cluster {

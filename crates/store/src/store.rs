@@ -316,12 +316,21 @@ impl Store {
     /// Everything below `offset` is dead; its space will be freed by [`Self::maintain`]. Call it once the decision is
     /// durable, and again for each log after an open: the store itself does not remember it.
     pub fn set_log_start(&self, log: LogId, offset: Offset) {
+        let _pause = self.pause_maintenance();
         self.shared.write_state().index.set_log_start(log, offset);
+    }
+
+    /// In relaxed mode, waits for a round of maintenance to end: it must free only what was dead when it synced the log.
+    fn pause_maintenance(&self) -> Option<MutexGuard<'_, impl Sized>> {
+        let is_listener = |thread: &JoinHandle<()>| thread.thread().id() == std::thread::current().id();
+        let is_relaxed = self.shared.options.durability == Durability::Relaxed;
+        (is_relaxed && !self.threads.iter().any(is_listener)).then(|| lock(&self.maintenance))
     }
 
     /// The whole log is dead, including batches that are still queued. Call it once the decision is durable, and after an
     /// open for each of [`Self::logs`] that no longer exists.
     pub fn drop_log(&self, log: LogId) {
+        let _pause = self.pause_maintenance();
         let last = self.shared.queue.last().0;
         let committed = self.shared.committed();
         let mut state = self.shared.write_state();

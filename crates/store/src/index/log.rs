@@ -12,6 +12,8 @@ use super::{Run, Span};
 pub(crate) struct LogIndex {
     /// Offsets below are dead.
     pub(crate) start: Offset,
+    /// The operator has accepted that offsets of this log are lost: a reader gets the next batch that exists.
+    pub(crate) skips_holes: bool,
     pub(crate) spans: VecDeque<Span>,
     pub(crate) active: Vec<Run>,
 }
@@ -47,7 +49,7 @@ impl LogIndex {
 
     fn checked(&self, offset: Offset, found: Offset, place: Place) -> Place {
         // What lies below the start may be gone; a reader who asks for it is served from the first batch there is.
-        if found > offset.max(self.start) {
+        if found > offset.max(self.start) && !self.skips_holes {
             Place::Hole(found)
         } else {
             place

@@ -10,8 +10,8 @@ use crate::layout::Layout;
 use crate::options::Options;
 use crate::snapshot::{read_file, write_file};
 
-/// What an unfinished creation may have left behind, and what file systems put into their root.
-const HARMLESS: [&str; 5] = ["LOCK", "META.tmp", "wal", "snapshots", "lost+found"];
+/// What an unfinished creation or the loss of META may have left behind, and what file systems put into their root.
+const HARMLESS: [&str; 6] = ["LOCK", "STARTED", "META.tmp", "wal", "snapshots", "lost+found"];
 
 fn io<'a>(path: &'a Path, action: &'static str) -> impl FnOnce(std::io::Error) -> OpenError + 'a {
     move |error| OpenError::from_io(path, action, error)
@@ -85,7 +85,8 @@ pub(super) fn upgrade(disk: &dyn Disk, layout: &Layout, meta: &Meta) -> Result<(
     Ok(())
 }
 
-fn read_meta(disk: &dyn Disk, layout: &Layout) -> Result<Meta, OpenError> {
+/// Reads and checks META.
+pub(crate) fn read_meta(disk: &dyn Disk, layout: &Layout) -> Result<Meta, OpenError> {
     let file = layout.meta();
     let bytes = read_file(disk, &file).map_err(io(&file, "read"))?;
     Meta::decode(&bytes).map_err(|error| match error {

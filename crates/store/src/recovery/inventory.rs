@@ -16,23 +16,23 @@ use crate::segment::Segment;
 const TAIL_BYTES: u64 = 32 << 10;
 
 /// A segment file.
-pub(super) struct Found {
-    pub(super) header: SegmentHeader,
-    pub(super) path: PathBuf,
-    pub(super) file_bytes: u64,
-    pub(super) seed: u32,
+pub(crate) struct Found {
+    pub(crate) header: SegmentHeader,
+    pub(crate) path: PathBuf,
+    pub(crate) file_bytes: u64,
+    pub(crate) seed: u32,
     /// What a sealed segment says about itself; `None` if there is no intact footer.
-    pub(super) footer: Option<(Trailer, Vec<Summary>)>,
+    pub(crate) footer: Option<(Trailer, Vec<Summary>)>,
 }
 
 /// What the `wal` folder holds.
 #[derive(Default)]
-pub(super) struct Inventory {
+pub(crate) struct Inventory {
     /// By ascending number.
-    pub(super) segments: Vec<Found>,
-    pub(super) spares: Vec<u64>,
+    pub(crate) segments: Vec<Found>,
+    pub(crate) spares: Vec<u64>,
     /// Higher than any epoch in any of the files.
-    pub(super) next_epoch: u64,
+    pub(crate) next_epoch: u64,
 }
 
 fn io<'a>(path: &'a Path, action: &'static str) -> impl FnOnce(std::io::Error) -> OpenError + 'a {
@@ -41,12 +41,12 @@ fn io<'a>(path: &'a Path, action: &'static str) -> impl FnOnce(std::io::Error) -
 
 impl Found {
     /// Opens the file for reading whole blocks, and for writing.
-    pub(super) fn open(&self, disk: &dyn Disk, access: Access) -> Result<Arc<dyn DiskFile>, OpenError> {
+    pub(crate) fn open(&self, disk: &dyn Disk, access: Access) -> Result<Arc<dyn DiskFile>, OpenError> {
         disk.open(&self.path, access).map_err(io(&self.path, "open"))
     }
 
     /// The segment as the rest of the store knows it.
-    pub(super) fn segment(&self, cluster: &ClusterId, lsns: (u64, u64)) -> Segment {
+    pub(crate) fn segment(&self, cluster: &ClusterId, lsns: (u64, u64)) -> Segment {
         let SegmentHeader {
             seq,
             epoch,
@@ -59,7 +59,7 @@ impl Found {
         segment
     }
 
-    pub(super) fn damaged(&self, position: u64, what: impl Into<String>) -> OpenError {
+    pub(crate) fn damaged(&self, position: u64, what: impl Into<String>) -> OpenError {
         Damage {
             file: self.path.clone(),
             position,
@@ -69,7 +69,7 @@ impl Found {
     }
 
     /// Checks the run entries of every log against the summaries.
-    pub(super) fn entries_are_intact(&self, disk: &dyn Disk) -> Result<bool, OpenError> {
+    pub(crate) fn entries_are_intact(&self, disk: &dyn Disk) -> Result<bool, OpenError> {
         let Some((trailer, summaries)) = &self.footer else {
             return Ok(false);
         };
@@ -121,7 +121,13 @@ fn read_footer(
     Ok(intact.then(|| (trailer, Summary::decode_all(summaries))))
 }
 
-fn read_segment(disk: &dyn Disk, layout: &Layout, cluster: &ClusterId, seq: u64) -> Result<Found, OpenError> {
+/// Reads the header and the footer of a segment file.
+pub(crate) fn read_segment(
+    disk: &dyn Disk,
+    layout: &Layout,
+    cluster: &ClusterId,
+    seq: u64,
+) -> Result<Found, OpenError> {
     let path = layout.segment(seq);
     let file = disk.open(&path, Access::Read).map_err(io(&path, "open"))?;
     let file_bytes = file.len().map_err(io(&path, "read"))?;
@@ -183,7 +189,7 @@ fn spare_epoch(disk: &dyn Disk, path: &Path, cluster: &ClusterId) -> Option<u64>
 }
 
 /// Takes stock of the `wal` folder. Removes what a crash left unfinished, and segments that a packed one stands for.
-pub(super) fn take(disk: &dyn Disk, layout: &Layout, cluster: &ClusterId) -> Result<Inventory, OpenError> {
+pub(crate) fn take(disk: &dyn Disk, layout: &Layout, cluster: &ClusterId) -> Result<Inventory, OpenError> {
     let mut inventory = Inventory::default();
     let mut last_epoch = 0;
     for entry in disk.list(&layout.wal).map_err(io(&layout.wal, "list"))? {

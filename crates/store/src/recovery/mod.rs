@@ -11,11 +11,12 @@
 //! had been there. The first block of a torn end is cleared, so that a later torn write cannot complete it. Damage ends the
 //! start, and nothing is changed.
 
-mod folder;
-mod inventory;
+pub(crate) mod folder;
+pub(crate) mod inventory;
+mod missing;
 mod proof;
 mod replay;
-mod scan;
+pub(crate) mod scan;
 mod segments;
 
 use std::collections::BTreeMap;
@@ -27,8 +28,9 @@ use anabranch_core::ids::Lsn;
 use crate::cache::TailCache;
 use crate::disk::{Access, Disk, LockGuard};
 use crate::error::{CREATE, OpenError};
-use crate::format::BLOCK_BYTES;
+use crate::format::{BLOCK_BYTES, ClusterId};
 use crate::layout::Layout;
+use crate::loss::Accepted;
 use crate::options::Options;
 use crate::shared::{Shared, SharedStart, State};
 use crate::snapshot;
@@ -38,7 +40,7 @@ use crate::wal::prepare::{Prepared, Preparer, PreparerStart, Wanted};
 
 pub use replay::Replay;
 use scan::Chain;
-use segments::Rebuild;
+use segments::{End, Rebuild};
 
 /// What a start found.
 #[derive(Clone, Debug, Default)]
@@ -78,15 +80,6 @@ pub(crate) fn open(
     let inventory = inventory::take(&**disk, &layout, &meta.cluster)?;
     let loaded = snapshot::load(&**disk, &layout, &meta.cluster)?;
 
-    let snapshot_lsn = loaded.newest.as_ref().map_or(0, |(lsn, _)| *lsn);
-    if let Some((lsn, bytes)) = &loaded.newest {
-        replay.snapshot(bytes).map_err(|source| OpenError::Replay {
-            file: layout.snapshot(*lsn),
-            position: 0,
-            lsn: Lsn(*lsn),
-            source,
-        })?;
-    }
     let created = inventory.segments.is_empty() && loaded.kept.is_empty();
     let access = if options.direct_io {
         Access::Direct
@@ -105,9 +98,8 @@ pub(crate) fn open(
     };
     let preparer = Preparer::new(start, &options);
 
-    let mut rebuild = Rebuild::new(&**disk, &layout, meta.cluster, snapshot_lsn, access);
-    rebuild.snapshot_damage = loaded.damaged.first().cloned();
-    let end = rebuild.segments(&inventory.segments, replay)?;
+    let files = (inventory.segments.as_slice(), &loaded);
+    let (mut rebuild, end) = rebuild(&**disk, &layout, (meta.cluster, access), files, replay)?;
     folder::upgrade(&**disk, &layout, &meta)?;
     snapshot::quarantine(&**disk, &layout, &loaded.damaged)?;
     let mut recovered = Recovered {
@@ -128,6 +120,7 @@ pub(crate) fn open(
 
     let (index, sealed, lists) = rebuild.finish();
     let active = active_segment(end.active, &preparer, &layout, end.next_seq)?;
+    missing::mark_started(&**disk, &layout)?;
     budget.refill();
     let tail = tail_of(&active, end.position, end.first_lsn, end.chain);
     match end.prepared {
@@ -164,6 +157,43 @@ pub(crate) fn open(
         recovered,
         guard,
     })
+}
+
+/// Replays the newest snapshot and the segments, and checks that nothing is missing.
+pub(crate) fn rebuild<'a>(
+    disk: &'a dyn Disk,
+    layout: &'a Layout,
+    (cluster, access): (ClusterId, Access),
+    (segments, snapshots): (&[inventory::Found], &snapshot::Loaded),
+    replay: &mut dyn Replay,
+) -> Result<(Rebuild<'a>, End), OpenError> {
+    let snapshot_lsn = snapshots.newest.as_ref().map_or(0, |(lsn, _)| *lsn);
+    if let Some((lsn, bytes)) = &snapshots.newest {
+        replay.snapshot(bytes).map_err(|source| OpenError::Replay {
+            file: layout.snapshot(*lsn),
+            position: 0,
+            lsn: Lsn(*lsn),
+            source,
+        })?;
+    }
+    let accepted = Accepted::load(disk, layout)?;
+    let broken = missing::find_break(disk, layout, segments, snapshots)?;
+    let usable = &segments[..broken.as_ref().map_or(segments.len(), |broken| broken.usable)];
+    let mut rebuild = Rebuild::new(disk, layout, cluster, snapshot_lsn, access);
+    rebuild.snapshot_damage = snapshots.damaged.first().cloned();
+    let end = rebuild.take_all(usable, replay)?;
+    let partitions = replay.partitions();
+    for partition in &partitions {
+        if accepted.of(partition.log).next().is_some() {
+            rebuild.index.logs.entry(partition.log).or_default().skips_holes = true;
+        }
+    }
+    let state = (&rebuild.index, partitions);
+    if let Some(loss) = missing::assess(layout, segments, broken.as_ref(), state, &accepted) {
+        return Err(OpenError::Lost(Box::new(loss)));
+    }
+    let end = end.map_or_else(|| rebuild.end_after(segments), Ok)?;
+    Ok((rebuild, end))
 }
 
 /// The segment that the log goes on in; a new one if none was found.

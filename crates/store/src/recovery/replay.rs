@@ -19,6 +19,11 @@ pub trait Replay {
     /// Consecutive batches of a log, with offsets and epochs as stored. `lsn` is the first one's; the others have the
     /// numbers that follow.
     fn batches(&mut self, lsn: Lsn, log: LogId, bytes: &[u8]) -> Result<(), ReplayError>;
+
+    /// Returns the partitions after what has been replayed. Opening fails if one of their offsets is not stored.
+    fn partitions(&self) -> Vec<crate::Partition> {
+        Vec::new()
+    }
 }
 
 /// One entry, or batches with consecutive numbers that lie behind each other in one frame.

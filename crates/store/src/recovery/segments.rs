@@ -26,7 +26,7 @@ use crate::wal::prepare::Prepared;
 pub(super) type Lists = Vec<(u64, Vec<(LogId, Arc<[Run]>)>)>;
 
 /// Where the log ends.
-pub(super) struct End {
+pub(crate) struct End {
     /// The segment to go on in, unless none is there.
     pub(super) active: Option<Prepared>,
     /// Where the next group goes.
@@ -52,17 +52,17 @@ pub(super) struct Scanned {
 }
 
 /// The store in the making.
-pub(super) struct Rebuild<'a> {
+pub(crate) struct Rebuild<'a> {
     pub(super) disk: &'a dyn Disk,
     layout: &'a Layout,
     cluster: ClusterId,
     pub(super) snapshot_lsn: u64,
     pub(super) access: Access,
-    index: Index,
+    pub(super) index: Index,
     sealed: Sealed,
     lists: Lists,
     pub(super) replayed: u64,
-    pub(super) warnings: Vec<String>,
+    pub(crate) warnings: Vec<String>,
     /// A snapshot that could not be used; what is missing then is its fault.
     pub(super) snapshot_damage: Option<(PathBuf, String)>,
     /// Everything up to here is in the snapshot or was met in a segment.
@@ -100,8 +100,12 @@ impl<'a> Rebuild<'a> {
         (self.index, self.sealed, self.lists)
     }
 
-    /// Takes in all segments.
-    pub(super) fn segments(&mut self, found: &[Found], owner: &mut dyn Replay) -> Result<End, OpenError> {
+    /// Takes in segments until the log ends in one; `None` if it ends in none of them.
+    pub(super) fn take_all(
+        &mut self,
+        found: &[Found],
+        owner: &mut dyn Replay,
+    ) -> Result<Option<End>, OpenError> {
         let newest_sealed = found.iter().rposition(|found| found.footer.is_some());
         for (nth, segment) in found.iter().enumerate() {
             let later = &found[nth + 1..];
@@ -116,11 +120,16 @@ impl<'a> Rebuild<'a> {
                 }
                 _ => {
                     if let Some(end) = self.take_open(segment, later, owner)? {
-                        return Ok(end);
+                        return Ok(Some(end));
                     }
                 }
             }
         }
+        Ok(None)
+    }
+
+    /// Returns the end of a log that has no active segment.
+    pub(super) fn end_after(&self, found: &[Found]) -> Result<End, OpenError> {
         let next_seq = found.last().map_or(1, |found| found.header.seq + 1);
         let chain = match (self.chain, found.is_empty()) {
             (Some((_, chain)), _) => chain,

@@ -257,7 +257,10 @@ fn a_missing_segment_that_is_needed_for_the_replay_is_noticed_at_once() {
         let disk = Arc::new(folder.disk.duplicate());
         assert!(disk.take_away(file));
         let error = open_manual(Path::new(FOLDER), Arc::<SimDisk>::clone(&disk), small()).unwrap_err();
-        assert!(matches!(error, OpenError::Damaged { .. }), "{error}");
+        assert!(
+            matches!(error, OpenError::Lost(_)) && names(&error, file),
+            "{error}"
+        );
     }
 }
 

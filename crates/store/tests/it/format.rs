@@ -133,10 +133,11 @@ fn meta_of_format_2() -> Vec<u8> {
 }
 
 #[test]
-fn todays_code_writes_the_bytes_of_the_fixture_except_for_the_version_in_meta() {
+fn todays_code_writes_the_bytes_of_the_fixture_except_for_what_format_2_adds() {
     let disk = written();
     assert_eq!(disk.content(Path::new(META)), Some(meta_of_format_2()));
     assert!(disk.replace(Path::new(META), &fixture()[Path::new(META)]));
+    assert!(disk.take_away(Path::new("/d/STARTED")), "format 2 adds this file");
     let text = dump(&disk);
     let fixture = std::fs::read_to_string(FIXTURE).unwrap();
     let difference = text

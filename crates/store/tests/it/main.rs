@@ -7,6 +7,7 @@ mod damage;
 mod failed_seal;
 mod format;
 mod full_disk;
+mod lost_files;
 mod model;
 mod read_ahead;
 mod real_disk;

@@ -188,6 +188,7 @@ fn every_use_of_a_file_has_an_epoch_of_its_own_also_after_a_start() {
     for path in disk.files() {
         if path.starts_with("/d/wal") && !path.to_string_lossy().contains("spare")
             || path.starts_with("/d/snapshots")
+            || path.ends_with("STARTED")
         {
             assert!(disk.take_away(&path));
         }

@@ -124,6 +124,22 @@ impl Replay for Owner {
             .for_each(|(lsn, item)| self.0.add(lsn.0, item));
         Ok(())
     }
+
+    /// Makes every start in these tests check that a crash is not taken for a missing file.
+    fn partitions(&self) -> Vec<anabranch_store::Partition> {
+        let live = self
+            .0
+            .next
+            .iter()
+            .filter(|(log, _)| !self.0.dropped.contains(log));
+        live.map(|(log, next)| anabranch_store::Partition {
+            log: LogId(*log),
+            topic: format!("log{log}"),
+            index: 0,
+            offsets: self.0.start.get(log).copied().unwrap_or(0)..*next,
+        })
+        .collect()
+    }
 }
 
 /// Everything that was ever told to the store, and what it promised.

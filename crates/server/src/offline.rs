@@ -1,0 +1,41 @@
+//! Work on a data directory without a server: the store's offline tools, with the broker's state as their owner.
+
+use std::path::Path;
+
+use anabranch_core::node::Options;
+use anabranch_engine::Recovery;
+use anabranch_store::{RealDisk, offline};
+
+pub use anabranch_store::offline::{BackupError, PartitionReport, Progress, Report};
+pub use anabranch_store::{Loss, OpenError};
+
+fn recovery() -> Result<Recovery, OpenError> {
+    Recovery::new(Options::default()).map_err(|refused| OpenError::Option {
+        name: "defaults",
+        problem: refused.to_string(),
+    })
+}
+
+/// Checks every checksum of a stopped directory, and that no record is missing. Writes nothing.
+///
+/// # Errors
+/// The directory is in use or cannot be read. Corruption is part of the report.
+pub fn verify(directory: &Path, progress: Progress<'_>) -> Result<Report, OpenError> {
+    offline::verify(directory, &RealDisk, &mut recovery()?, progress)
+}
+
+/// Copies a directory, in use or not, to a new or empty one.
+///
+/// # Errors
+/// [`BackupError`].
+pub fn backup(directory: &Path, target: &Path, progress: Progress<'_>) -> Result<(), BackupError> {
+    offline::backup(directory, target, &RealDisk, progress)
+}
+
+/// Lets a broker start on a directory without the files that are missing from it. Returns `None` if none is.
+///
+/// # Errors
+/// The directory is in use, is corrupt, or cannot be written.
+pub fn accept_loss(directory: &Path) -> Result<Option<Loss>, OpenError> {
+    offline::accept_loss(directory, &RealDisk, &mut recovery()?)
+}

@@ -1,0 +1,99 @@
+//! Makes a directory with missing files one that a start accepts. Deletes no record.
+//!
+//! Holes are listed in the file `LOST`. If the log breaks off, the segments after the break are renamed, and a new segment
+//! continues from the last usable entry. That segment comes last, so after a crash in between a start is still rejected.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use super::{io, lock_error};
+use crate::buffer::Pool;
+use crate::disk::{Access, Disk};
+use crate::error::{CREATE, OpenError};
+use crate::format::group::GroupHeader;
+use crate::format::header::{SegmentHeader, SegmentKind};
+use crate::format::{BLOCK_BYTES, ClusterId, seed};
+use crate::layout::Layout;
+use crate::loss::{Accepted, Cutoff, Loss};
+use crate::recovery::{self, Replay, folder, inventory};
+use crate::snapshot;
+use crate::wal::prepare::write_header;
+use crate::wal::writer::GroupWriter;
+
+/// Length of the segment that continues the log; the broker soon replaces it with one of its own size.
+const SEGMENT_BYTES: u64 = 64 << 10;
+
+/// Accepts the loss for which a start on this directory is rejected, and returns it; `None` if nothing is missing.
+///
+/// # Errors
+/// The directory is in use, is corrupt, or cannot be written.
+pub fn accept_loss(root: &Path, disk: &dyn Disk, replay: &mut dyn Replay) -> Result<Option<Loss>, OpenError> {
+    let layout = Layout::new(root);
+    let meta = folder::read_meta(disk, &layout)?;
+    let _guard = disk
+        .lock(&layout.lock())
+        .map_err(|error| lock_error(&layout, error))?;
+    let found = inventory::take(disk, &layout, &meta.cluster)?;
+    let snapshots = snapshot::load(disk, &layout, &meta.cluster)?;
+    let files = (found.segments.as_slice(), &snapshots);
+    let loss = match recovery::rebuild(disk, &layout, (meta.cluster, Access::Write), files, replay) {
+        Ok(_) => return Ok(None),
+        Err(OpenError::Lost(loss)) => *loss,
+        Err(error) => return Err(error),
+    };
+    if !loss.holes.is_empty() {
+        Accepted::load(disk, &layout)?.store(disk, &layout, &loss)?;
+    }
+    if let Some(cutoff) = &loss.cutoff {
+        // A number is left out, so that the new segment is not expected to follow the one before it.
+        let seq = found.segments.last().map_or(0, |last| last.header.seq) + 2;
+        set_aside(disk, &layout, cutoff)?;
+        continue_log(disk, &layout, meta.cluster, (seq, found.next_epoch), cutoff.lsn)
+            .map_err(io(&layout.segment(seq), CREATE))?;
+    }
+    Ok(Some(loss))
+}
+
+/// Renames the stranded segments, the last one first.
+fn set_aside(disk: &dyn Disk, layout: &Layout, cutoff: &Cutoff) -> Result<(), OpenError> {
+    for path in cutoff.stranded.iter().rev() {
+        disk.rename(path, &path.with_extension("seg.stranded"))
+            .and_then(|()| disk.sync_dir(&layout.wal))
+            .map_err(io(path, "rename"))?;
+    }
+    Ok(())
+}
+
+/// Writes a segment whose only group is empty and says that the log stands at `lsn`.
+fn continue_log(
+    disk: &dyn Disk,
+    layout: &Layout,
+    cluster: ClusterId,
+    (seq, epoch): (u64, u64),
+    lsn: u64,
+) -> std::io::Result<()> {
+    let path = layout.unfinished("next");
+    let file = disk.create(&path, Access::Write)?;
+    file.allocate(SEGMENT_BYTES)?;
+    let header = SegmentHeader {
+        cluster,
+        seq,
+        epoch,
+        kind: SegmentKind::Plain,
+        replaces: (seq, seq),
+        file_bytes: SEGMENT_BYTES,
+        last_lsn: 0,
+    };
+    write_header(&*file, &header)?;
+    let buffer = Arc::new(Pool::default()).take(BLOCK_BYTES);
+    let group = GroupWriter::new(buffer, seed(&cluster, epoch)).finish(GroupHeader {
+        group_seq: 1,
+        first_lsn: lsn + 1,
+        durable_lsn: lsn,
+        ..GroupHeader::default()
+    });
+    file.write_at(group.buffer.as_slice(), BLOCK_BYTES as u64)?;
+    file.sync_data()?;
+    disk.rename(&path, &layout.segment(seq))?;
+    disk.sync_dir(&layout.wal)
+}
