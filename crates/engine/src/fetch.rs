@@ -16,6 +16,7 @@ use anabranch_core::log::{FetchBounds, Log};
 use anabranch_core::node::{Node, TopicRef};
 use anabranch_store::{ReadError, Store};
 use anabranch_wire::ErrorCode;
+use anabranch_wire::batch::BatchIter;
 use bytes::Bytes;
 
 use crate::slice_fetch::{OfSlice, Part, see_slice};
@@ -225,6 +226,24 @@ impl Fetch {
             || slices.any(|slice| slice.is_enough(self.bytes_min))
             || reads.iter().any(Result::is_err)
             || size(reads) >= self.bytes_min.min(self.bytes_max.max(1))
+    }
+
+    /// Returns whether a read ended far below its limit although the partition has more. The store reads in parts, and
+    /// waiting for new records would not make such a response larger.
+    pub fn is_cut_short(&self, look: &Look, reads: &Reads) -> bool {
+        self.pairs(look).zip(reads).any(|((seen, want), read)| {
+            let (Ok(seen), Ok(read)) = (seen, read) else {
+                return false;
+            };
+            let bytes: usize = read.batches.iter().map(Bytes::len).sum();
+            let last = read
+                .batches
+                .last()
+                .and_then(|slice| BatchIter::new(slice).map_while(Result::ok).last());
+            seen.part == Part::Whole
+                && bytes < want.bytes_max / 2
+                && last.is_some_and(|(_, header)| header.last_offset() + 1 < seen.bounds.high_watermark)
+        })
     }
 
     fn pairs<'a>(

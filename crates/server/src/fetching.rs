@@ -71,7 +71,7 @@ pub(crate) async fn run(broker: &Arc<Broker>, caller: Caller, fetch: Fetch, mut 
             None => {
                 let (reads, permit) = read(broker, &fetch, &look).await;
                 let is_searched = Fetch::has_slices(&look) && broker.note_searches(&look, &reads);
-                if final_look || fetch.is_enough(&reads) {
+                if final_look || fetch.is_enough(&reads) || fetch.is_cut_short(&look, &reads) {
                     match broker.reserve(&look, &reads) {
                         Some(after) => return finish(broker, &fetch, look, reads, (after, permit)),
                         None => continue,

@@ -267,6 +267,10 @@ fn store_options(config: &Config) -> anabranch_store::Options {
         segment_bytes_min: Some(SEGMENT_BYTES_MIN),
         reserve: true,
         cache_bytes: storage.cache_bytes,
+        // Holds the index of a whole segment of the smallest runs; with less, a reader of all logs reads it again and again.
+        index_cache_bytes: usize::try_from(storage.segment_bytes / 10 * 3)
+            .unwrap_or(usize::MAX)
+            .max(16 << 20),
         durability: match config.durability {
             Durability::Durable => anabranch_store::Durability::Durable,
             Durability::Relaxed => anabranch_store::Durability::Relaxed,

@@ -48,8 +48,8 @@ impl TailCache {
         }
     }
 
-    /// The bytes at a place of a segment, if its group is still here.
-    pub(crate) fn get(&self, epoch: u64, position: u32, len: usize) -> Option<Bytes> {
+    /// Returns the bytes at a place of a segment, if its group is still here, and the memory that the group occupies.
+    pub(crate) fn get_with_capacity(&self, epoch: u64, position: u32, len: usize) -> Option<(Bytes, usize)> {
         let behind = self
             .groups
             .partition_point(|group| (group.epoch, group.position) <= (epoch, position));
@@ -59,7 +59,7 @@ impl TailCache {
         }
         let start = (position - group.position) as usize;
         let end = start.checked_add(len)?;
-        (end <= group.content.len()).then(|| group.content.slice(start..end))
+        (end <= group.content.len()).then(|| (group.content.slice(start..end), group.capacity))
     }
 
     /// Bytes of memory in use.
@@ -71,6 +71,13 @@ impl TailCache {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    impl TailCache {
+        fn get(&self, epoch: u64, position: u32, len: usize) -> Option<Bytes> {
+            self.get_with_capacity(epoch, position, len)
+                .map(|(bytes, _)| bytes)
+        }
+    }
 
     fn filled() -> TailCache {
         let mut cache = TailCache::new(100);

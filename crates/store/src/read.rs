@@ -6,8 +6,10 @@
 
 pub(crate) mod ahead;
 mod cache;
+mod collect;
 mod files;
 mod plan;
+mod sparse;
 mod time;
 
 use std::sync::Arc;
@@ -16,7 +18,6 @@ use anabranch_core::ids::{LogId, Offset};
 use bytes::Bytes;
 
 use crate::error::ReadError;
-use crate::format::batch;
 use crate::format::frame::FRAME_HEADER_BYTES;
 use crate::index::Run;
 use crate::segment::Segment;
@@ -25,9 +26,12 @@ use crate::shared::{Shared, State};
 pub(crate) use ahead::ReadAhead;
 use cache::Place;
 pub(crate) use cache::ReadCache;
+use collect::Collector;
 use files::READ_BYTES_MAX;
 pub(crate) use files::{Files, Stretch};
 use plan::{Loaded, Planned};
+pub(crate) use sparse::Accounts;
+use sparse::is_sparse;
 pub use time::MaxTimestamp;
 
 /// How often a read starts again because segments were freed under it. More means that something else is wrong.
@@ -49,154 +53,137 @@ pub(crate) struct Range {
 /// What failed, and on which segment.
 type Failure = (ReadError, Option<Arc<Segment>>);
 
-/// Collects slices of runs until the range is exhausted.
-struct Collector {
-    range: Range,
-    bytes: usize,
-    slices: Vec<Bytes>,
-    /// Behind the last offset collected.
-    next: Offset,
-}
-
-impl Collector {
-    fn new(range: Range) -> Self {
-        Collector {
-            range,
-            bytes: 0,
-            slices: Vec::new(),
-            next: range.from,
-        }
-    }
-
-    /// Takes what it wants of a run; false when it wants no more.
-    fn add(&mut self, run: &Run, payload: &Bytes) -> bool {
-        let room = self.range.max_bytes.saturating_sub(self.bytes);
-        if run.base_offset >= self.range.from && run.last_offset < self.range.upto && payload.len() <= room {
-            self.bytes += payload.len();
-            self.slices.push(payload.clone());
-            self.next = run.last_offset.saturating_add(1);
-            return true;
-        }
-        self.add_part(payload, room)
-    }
-
-    fn add_part(&mut self, payload: &Bytes, room: usize) -> bool {
-        let (mut start, mut end) = (None, 0);
-        let mut whole = true;
-        for (position, found) in batch::walk(payload) {
-            if found.last_offset < self.range.from {
-                continue;
-            }
-            let from = *start.get_or_insert(position);
-            let first = self.slices.is_empty() && position == from;
-            let fits = position + found.bytes - from <= room || (first && self.range.at_least_one);
-            if found.last_offset >= self.range.upto || !fits {
-                whole = false;
-                break;
-            }
-            end = position + found.bytes;
-            self.next = found.last_offset.saturating_add(1);
-        }
-        if let Some(start) = start.filter(|&start| start < end) {
-            self.bytes += end - start;
-            self.slices.push(payload.slice(start..end));
-        }
-        whole
-    }
-}
+/// A run counts as sparse in the tail cache if its commit group is this many times larger.
+const TAIL_SPARSE_FACTOR: usize = 8;
 
 /// Where a payload was found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Origin {
-    Tail,
-    Disk,
+    /// In the tail cache; `is_sparse` if it is a small part of its group.
+    Tail { is_sparse: bool },
+    /// In a stretch of its own log, from the disk or the read cache.
+    Stretch,
+    /// Between other logs, from the disk or the read cache.
+    Window,
 }
 
 /// The bytes of a run's batches, if they are in the tail cache.
-fn cached(state: &State, segment: &Segment, run: &Run) -> Option<Bytes> {
+fn cached(state: &State, segment: &Segment, run: &Run) -> Option<(Bytes, Origin)> {
     let position = run
         .position
         .checked_add(u32::try_from(FRAME_HEADER_BYTES).ok()?)?;
-    state
-        .cache
-        .get(segment.epoch, position, run.payload_bytes as usize)
+    let (payload, group_bytes) =
+        state
+            .cache
+            .get_with_capacity(segment.epoch, position, run.payload_bytes as usize)?;
+    let is_sparse = payload.len() * TAIL_SPARSE_FACTOR < group_bytes;
+    Some((payload, Origin::Tail { is_sparse }))
+}
+
+/// A read in progress.
+struct Reading {
+    collector: Collector,
+    /// Whether it has used a stretch, so that reading ahead would help it.
+    has_stretch: bool,
+}
+
+impl Reading {
+    fn new(range: Range) -> Self {
+        Reading {
+            collector: Collector::new(range),
+            has_stretch: false,
+        }
+    }
+
+    /// Takes what it wants of a run; false when it wants no more.
+    fn add(&mut self, run: &Run, payload: &Bytes, origin: Origin) -> bool {
+        self.has_stretch |= origin == Origin::Stretch;
+        let is_sparse = match origin {
+            // A reader that keeps up gets one run, and is spared the copy.
+            Origin::Tail { is_sparse } => is_sparse && !self.collector.is_empty(),
+            Origin::Stretch => false,
+            Origin::Window => true,
+        };
+        self.collector.add(run, payload, is_sparse)
+    }
 }
 
 impl Shared {
     /// What memory holds of a range, at least its first batch; `None` if that takes the disk.
     pub(crate) fn try_read(&self, log: LogId, range: Range) -> Option<Vec<Bytes>> {
-        let mut found = Vec::new();
-        let mut from = Origin::Tail;
-        {
-            let state = self.read_state();
-            let runs = match state.plan(&self.files, &Loaded::new(), log, range) {
-                Planned::Nothing => return Some(Vec::new()),
-                Planned::Hole(_) | Planned::Entries(_) => return None,
-                Planned::Runs(runs) => runs,
+        let planned = self.read_state().plan(&self.files, &Loaded::new(), log, range);
+        let runs = match planned {
+            Planned::Nothing => return Some(Vec::new()),
+            Planned::Hole(_) | Planned::Entries(_) => return None,
+            Planned::Runs(runs) => runs,
+        };
+        let mut reading = None;
+        for (segment, run) in &runs {
+            let Some((payload, origin)) = self.in_memory(log, segment, run) else {
+                break;
             };
-            for (segment, run) in runs {
-                let payload = cached(&state, &segment, &run).or_else(|| {
-                    from = Origin::Disk;
-                    self.read_cache.get(segment.epoch, log, run.position)
-                });
-                let Some(payload) = payload else { break };
-                found.push((run, payload));
-            }
-        }
-        if found.is_empty() {
-            return None;
-        }
-        let mut collector = Collector::new(range);
-        for (run, payload) in &found {
-            if !collector.add(run, payload) {
+            if !reading
+                .get_or_insert_with(|| Reading::new(range))
+                .add(run, &payload, origin)
+            {
                 break;
             }
         }
-        Some(self.served(log, collector, from))
+        reading.map(|reading| self.served(log, reading))
     }
 
-    /// Reads a range, from disk where needed.
+    /// Reads a range, from disk where needed. Of sparse runs it reads about one window.
     pub(crate) fn read(&self, log: LogId, range: Range) -> Result<Vec<Bytes>, ReadError> {
         self.retrying(|| {
             let runs = self.plan_loaded(log, range)?;
-            let mut collector = Collector::new(range);
-            let mut from = Origin::Tail;
+            let mut reading = Reading::new(range);
+            let mut passed_bytes = 0;
             let mut left = runs.as_slice();
             while let Some((segment, run)) = left.first() {
-                let payloads = match self.in_memory(log, segment, run) {
-                    Some((payload, place)) => {
-                        if place == Origin::Disk {
-                            from = Origin::Disk;
+                let found = match self.in_memory(log, segment, run) {
+                    Some((payload, origin)) => {
+                        if origin == Origin::Window {
+                            // It has caught up with the other logs. Going further would leave them behind.
+                            passed_bytes = self.window_bytes();
                         }
-                        vec![payload]
+                        Ok((vec![payload], origin))
                     }
-                    None => {
-                        from = Origin::Disk;
-                        match self.load(log, left, READ_BYTES_MAX, false) {
-                            Ok(payloads) => payloads,
-                            // What lies before it is good; the error is for who asks for this.
-                            Err(_) if !collector.slices.is_empty() => break,
-                            Err(error) => return Err((error, Some(Arc::clone(segment)))),
-                        }
-                    }
+                    None if !is_sparse(left) => self
+                        .load(log, left, READ_BYTES_MAX, false)
+                        .map(|payloads| (payloads, Origin::Stretch)),
+                    None if passed_bytes >= self.window_bytes() => break,
+                    None => self.load_sparse(log, left).map(|(payloads, passed)| {
+                        passed_bytes += passed;
+                        (payloads, Origin::Window)
+                    }),
+                };
+                let (payloads, origin) = match found {
+                    Ok(found) => found,
+                    // What lies before it is good; the error is for who asks for this.
+                    Err(_) if !reading.collector.is_empty() => break,
+                    Err(error) => return Err((error, Some(Arc::clone(segment)))),
                 };
                 for ((_, run), payload) in left.iter().zip(&payloads) {
-                    if !collector.add(run, payload) {
-                        return Ok(self.served(log, collector, from));
+                    if !reading.add(run, payload, origin) {
+                        return Ok(self.served(log, reading));
                     }
                 }
                 left = left.get(payloads.len().max(1)..).unwrap_or(&[]);
             }
-            Ok(self.served(log, collector, from))
+            Ok(self.served(log, reading))
         })
     }
 
     fn in_memory(&self, log: LogId, segment: &Segment, run: &Run) -> Option<(Bytes, Origin)> {
         let tail = cached(&self.read_state(), segment, run);
-        tail.map(|payload| (payload, Origin::Tail)).or_else(|| {
-            let payload = self.read_cache.get(segment.epoch, log, run.position)?;
-            Some((payload, Origin::Disk))
-        })
+        let stretch = || {
+            Some((
+                self.read_cache.get(segment.epoch, log, run.position)?,
+                Origin::Stretch,
+            ))
+        };
+        let window = || Some((self.in_window(log, segment, run)?, Origin::Window));
+        tail.or_else(stretch).or_else(window)
     }
 
     /// Reads the first of these runs, and those that can be read along with it, up to `bytes_max`. With `room_needed`
@@ -238,11 +225,12 @@ impl Shared {
     }
 
     /// Hands out what was collected, and has the next part read ahead if it came from disk.
-    fn served(&self, log: LogId, collector: Collector, from: Origin) -> Vec<Bytes> {
-        if from == Origin::Disk {
+    fn served(&self, log: LogId, reading: Reading) -> Vec<Bytes> {
+        let collector = reading.collector;
+        if reading.has_stretch {
             self.read_ahead.served(log, collector.range.from, collector.next);
         }
-        collector.slices
+        collector.finish()
     }
 
     /// The runs of a range; loads run entries as needed.

@@ -16,7 +16,7 @@ use crate::format::ClusterId;
 use crate::index::Index;
 use crate::layout::Layout;
 use crate::options::Options;
-use crate::read::{Files, ReadAhead, ReadCache};
+use crate::read::{Accounts, Files, ReadAhead, ReadCache};
 use crate::segment::Segment;
 use crate::space::budget::Budget;
 use crate::wal::prepare::Preparer;
@@ -77,6 +77,7 @@ pub(crate) struct Shared {
     pub(crate) files: Files,
     pub(crate) read_cache: ReadCache,
     pub(crate) read_ahead: ReadAhead,
+    pub(crate) window_accounts: Accounts,
     state: RwLock<State>,
     committed: AtomicU64,
     poisoned: OnceLock<String>,
@@ -120,6 +121,7 @@ impl Shared {
             ),
             read_cache: ReadCache::new(start.options.read_cache_bytes),
             read_ahead: ReadAhead::default(),
+            window_accounts: Accounts::default(),
             disk: start.disk,
             layout: start.layout,
             options: start.options,

@@ -70,6 +70,11 @@ impl SimDisk {
         lock(&self.world).operations
     }
 
+    /// Returns how many bytes were read so far.
+    pub fn bytes_read(&self) -> u64 {
+        lock(&self.world).bytes_read
+    }
+
     /// Lets an operation fail, by its number.
     pub fn fault_at(&self, operation: u64, fault: Fault) {
         lock(&self.world).faults.insert(operation, fault);
@@ -248,7 +253,9 @@ impl DiskFile for SimFile {
 
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<()> {
         self.check_alignment(buf, position);
-        lock(&self.world).read(self.inode, buf, position)
+        let mut world = lock(&self.world);
+        world.bytes_read += buf.len() as u64;
+        world.read(self.inode, buf, position)
     }
 
     fn write_at(&self, buf: &[u8], position: u64) -> io::Result<()> {

@@ -96,6 +96,22 @@ async fn min_bytes_are_waited_for() {
 }
 
 #[tokio::test]
+async fn a_read_that_ends_before_the_high_watermark_does_not_wait_for_min_bytes() {
+    let server = TestServer::start().await;
+    let mut client = server.client().await;
+    client.create_topic("t", 1, &[]).await;
+    client.produce("t", 0, batch(&["small"])).await;
+    client.produce("t", 0, batch(&[&"x".repeat(20_000)])).await;
+    let mut request = FetchRequest {
+        min_bytes: 5000,
+        ..fetch("t", 0, 0, 60_000)
+    };
+    request.topics[0].partitions[0].partition_max_bytes = 10_000;
+    let response = tokio::time::timeout(Duration::from_secs(10), client.call(12, &request)).await;
+    assert_eq!(values(&response.unwrap().responses[0].partitions[0]), ["small"]);
+}
+
+#[tokio::test]
 async fn the_first_batch_comes_whole_and_limits_hold_for_the_rest() {
     let server = TestServer::start().await;
     let mut client = server.client().await;

@@ -169,7 +169,8 @@ impl Shared {
             return false;
         };
         let left = runs.get(missing..).unwrap_or(&[]);
-        matches!(self.load(log, left, READ_BYTES_MAX, true), Ok(payloads) if !payloads.is_empty())
+        !super::is_sparse(left)
+            && matches!(self.load(log, left, READ_BYTES_MAX, true), Ok(payloads) if !payloads.is_empty())
     }
 }
 

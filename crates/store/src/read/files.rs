@@ -126,6 +126,17 @@ impl Files {
         })
     }
 
+    /// Reads whole blocks of a segment, unverified.
+    pub(super) fn blocks(
+        &self,
+        segment: &Segment,
+        range: &std::ops::Range<usize>,
+        room: Room,
+    ) -> Result<Bytes, ReadError> {
+        self.part(segment, range.start, range.end, Some(room))
+            .map(Bytes::from_owner)
+    }
+
     fn io(&self, segment: &Segment, source: io::Error) -> ReadError {
         let file = self.layout.segment(segment.seq);
         if source.kind() == io::ErrorKind::UnexpectedEof {
@@ -198,7 +209,7 @@ impl Files {
     }
 
     /// Cuts a run's batches out of what was read from `start` on.
-    fn verified(
+    pub(super) fn verified(
         &self,
         log: LogId,
         segment: &Segment,

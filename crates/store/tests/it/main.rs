@@ -11,6 +11,7 @@ mod lost_files;
 mod model;
 mod read_ahead;
 mod real_disk;
+mod small_batches;
 mod snapshot_pace;
 mod space;
 mod stale;
