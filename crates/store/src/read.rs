@@ -8,6 +8,7 @@ pub(crate) mod ahead;
 mod cache;
 mod collect;
 mod files;
+mod gather;
 mod plan;
 mod sparse;
 mod time;

@@ -24,7 +24,7 @@ const HANDLES_MAX: usize = 64;
 /// Most bytes that one read of a file asks for, unless a single run is larger: with its first and last block, a huge page.
 pub(crate) const READ_BYTES_MAX: usize = HUGE_PAGE_BYTES - 2 * BLOCK_BYTES;
 /// Runs that are no further apart are read together: a gap costs less than another request.
-const GAP_BYTES_MAX: usize = 16 << 10;
+pub(super) const GAP_BYTES_MAX: usize = 16 << 10;
 
 /// Reads segment files; caches handles and run entries.
 pub(crate) struct Files {
@@ -126,14 +126,14 @@ impl Files {
         })
     }
 
-    /// Reads whole blocks of a segment, unverified.
-    pub(super) fn blocks(
+    /// Reads bytes of a segment without checking them.
+    pub(super) fn unverified(
         &self,
         segment: &Segment,
         range: &std::ops::Range<usize>,
-        room: Room,
+        room: Option<Room>,
     ) -> Result<Bytes, ReadError> {
-        self.part(segment, range.start, range.end, Some(room))
+        self.part(segment, range.start, range.end, room)
             .map(Bytes::from_owner)
     }
 

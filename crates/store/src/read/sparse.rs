@@ -134,7 +134,7 @@ impl Shared {
             return Some(bytes);
         }
         let room = self.read_cache.room(class_of(window.len()))?;
-        let bytes = self.files.blocks(segment, window, room).ok()?;
+        let bytes = self.files.unverified(segment, window, Some(room)).ok()?;
         let kept = vec![(u32::try_from(window.start).ok()?, bytes.clone())];
         self.read_cache.insert(segment.epoch, ALL_LOGS, kept);
         Some(bytes)

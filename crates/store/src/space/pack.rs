@@ -218,8 +218,21 @@ impl Shared {
         };
         let file = self.disk.create(path, access).map_err(io("create"))?;
         let mut packer = Packer::new(self, &*file, self.preparer.fresh_epoch());
-        for (span, start) in &job.spans {
-            self.copy_span(span, *start, &mut packer, &io)?;
+        let mut left = job.spans.as_slice();
+        while let Some((span, start)) = left.first() {
+            let some = &left[..self.gatherable(left)];
+            if some.is_empty() {
+                self.copy_span(span, *start, &mut packer, &io)?;
+            }
+            let gathered = self
+                .gather(some)
+                .map_err(|(segment, error)| Stop::Unreadable(segment, error))?;
+            for ((span, _), gathered) in some.iter().zip(gathered) {
+                for (run, payload) in gathered.into_runs() {
+                    packer.add(span.summary.log, &run, payload).map_err(io("write"))?;
+                }
+            }
+            left = &left[some.len().max(1)..];
         }
         packer.flush().map_err(io("write"))?;
         let (segment, summaries) = packer.finish(&job.segments).map_err(io("write"))?;

@@ -104,3 +104,15 @@ fn a_window_of_the_active_segment_does_not_hide_later_batches() {
         consume(&store, 0..LOGS, end);
     }
 }
+
+#[test]
+fn packing_does_not_read_a_segment_once_for_each_log() {
+    let (disk, store) = filled(1);
+    store.write_snapshot(store.committed(), b"").unwrap();
+    let (before, sealed_bytes) = (disk.bytes_read(), store.usage().sealed_bytes);
+    let packed: usize = (0..20).map(|_| store.maintain().unwrap().packed).sum();
+    assert!(packed >= 4, "{packed}");
+    let read = disk.bytes_read() - before;
+    assert!(read <= 4 * sealed_bytes, "{read} of {sealed_bytes}");
+    consume(&store, 0..LOGS, BATCHES);
+}
