@@ -11,6 +11,9 @@ use super::member::Member;
 /// Longest wait for a phase to settle.
 pub(crate) const SETTLE_MAX: Duration = Duration::from_secs(6);
 
+/// A member that joins is at work when it has processed more than so many records.
+const TRIAL_RECORDS_MAX: u64 = 16;
+
 /// How long a new member waits for work until that was seen: the heartbeat interval of librdkafka, at which the present
 /// members learn that something has changed.
 pub(crate) const SETTLE_EXPECTED: Duration = Duration::from_secs(3);
@@ -105,7 +108,9 @@ impl Phase {
             return;
         }
         let came = match self.step.change {
-            Change::Join => subject.journal.first_done_us().is_some(),
+            Change::Join if self.step.members == 1 => subject.journal.first_done_us().is_some(),
+            // At a group's first split the broker sends a few records, and the rest once they are committed.
+            Change::Join => subject.journal.done() > TRIAL_RECORDS_MAX,
             Change::Leave => subject.has_ended(),
         };
         let waited = now_us.saturating_sub(self.begun_us);

@@ -155,6 +155,8 @@ fn head(picture: &Picture, view: &View, width: usize) -> Vec<Line<'static>> {
     let clock = clock(picture.time_ms);
     let free = picture
         .disk_free_bytes
+        // The figure is out of date then, and the warning needs its room.
+        .filter(|_| view.trouble.is_none())
         .map(|bytes| format!("  disk {} free", human_bytes(bytes)));
     let title = format!(
         "anabranch top  {}  {}{}",

@@ -123,8 +123,7 @@ pub fn validate_records(batch: &[u8], rules: &RecordRules) -> Result<ValidRecord
     let accepted = *rules.timestamps_ms.start()..=*rules.timestamps_ms.end();
     let mut max_timestamp = NO_TIMESTAMP;
     let mut violations = RecordViolations::default();
-    let mut index = 0;
-    for record in &set {
+    for (index, record) in (0..).zip(&set) {
         let record = record?;
         if !record.headers.is_empty() {
             for header in record.headers {
@@ -141,7 +140,6 @@ pub fn validate_records(batch: &[u8], rules: &RecordRules) -> Result<ValidRecord
             let violation = RecordViolation::OffsetDelta(record.offset_delta);
             violations.add(index, violation, rules.listed_max);
         }
-        index += 1;
     }
     if violations.count > 0 {
         return Err(InvalidBatch::Records(violations));
