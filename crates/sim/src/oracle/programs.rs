@@ -44,7 +44,10 @@ impl Oracles {
         self.story.add(self.step, Some(&key), || {
             format!("{} seeks to the end, {}", worker.member, log_offset(end))
         });
-        if slice_of(told).is_some() && self.steering.is_caused_by_broker(&key, worker.member, is_member) {
+        // A chain with several slices has had a seamless move, and is no longer the one that the assignment granted.
+        let is_one_slice =
+            slice_of(told).is_some() && slice_of(end).is_none_or(|id| slice_of(told) == Some(id));
+        if is_one_slice && self.steering.is_caused_by_broker(&key, worker.member, is_member) {
             self.sights.push(Sight::SoughtEndInSplit);
             self.steering
                 .undone_seeks

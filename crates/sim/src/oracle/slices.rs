@@ -320,12 +320,12 @@ impl Slices {
         let to = slice.and_then(|slice| slice.to).unwrap_or(i64::MAX);
         // A position may be beyond the member's commits where no record of the slice is in between.
         let highest = self.highest_commits.entry((key.1, id)).or_default();
-        let goes_back = at.offset() < *highest;
+        // So it may where records were deleted.
+        let goes_back = (log_start..*highest).contains(&at.offset());
         *highest = at.offset().max(*highest);
         let since = || self.positions_since((key.1, name), began);
         let is_reached = since().any(|had| (had.slice, had.offset) >= (id, at.offset().min(to)));
-        let is_ignored =
-            goes_back && since().all(|had| had.slice == id && had.offset > at.offset().max(log_start));
+        let is_ignored = goes_back && since().all(|had| had.slice == id && had.offset > at.offset());
         if is_reached && !is_ignored {
             return Ok(());
         }
