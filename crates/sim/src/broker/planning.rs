@@ -119,7 +119,10 @@ impl Process {
         self.pass_on(outcome);
         for (key, member) in pauses {
             ctx.saw(Sight::PauseEvident);
-            if self.is_revoking(&key, &member) {
+            // A split that has to end is revoked from all members.
+            let group = self.node().groups().groups().get(&key.0);
+            let must_end = group.is_some_and(|group| group.never_split.is_some());
+            if self.is_revoking(&key, &member) && !must_end {
                 let news: Vec<&str> = self
                     .notices
                     .iter()
