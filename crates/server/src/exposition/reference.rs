@@ -50,9 +50,10 @@ mod tests {
     use super::*;
 
     /// Gauges in seconds.
-    const TIMES: [&str; 3] = [
+    const TIMES: [&str; 4] = [
         "process_start_time_seconds",
         "anabranch_group_lag_seconds",
+        "anabranch_group_split_gain_seconds",
         "anabranch_group_stuck_seconds",
     ];
 

@@ -101,7 +101,7 @@ fn rejection(disk: &Arc<SimDisk>) -> Loss {
 fn verified(disk: &SimDisk, directory: &str, replay: &mut dyn Replay) -> Report {
     let operations = disk.operations();
     let report = verify(Path::new(directory), disk, replay, &mut |done, total| {
-        assert!(done <= total)
+        assert!(done <= total);
     })
     .unwrap();
     assert_eq!(disk.operations(), operations);

@@ -192,6 +192,10 @@ impl Scene {
     }
 
     /// The broker sees the seek in the member's first Fetch or commit, before it carries that out.
+    #[expect(
+        clippy::redundant_closure_for_method_calls,
+        reason = "the method alone is not general enough in its lifetimes"
+    )]
     fn seek_end(&mut self, setting: &Setting, at: usize) {
         self.budget.end_seeks -= 1;
         let (client, offset) = (&mut self.clients[at], self.end);
