@@ -57,6 +57,8 @@ impl Commits {
                 began: 0,
                 ended: step,
             });
+            // The owner may still be at work on records that were deleted.
+            self.may_return(key.clone(), 0, value);
         }
     }
 

@@ -209,11 +209,17 @@ impl Watch<'_> {
     /// Returns whether a partition must have log offsets, even if a member's offsets fall by that.
     fn must_be_unsplit(&self, node: &Node, (group, tp): &Key) -> bool {
         let group = node.groups().groups().get(group);
-        let mode = node
-            .topic_by_id(tp.0)
-            .and_then(|topic| topic.configs.get("elastic.mode"));
+        let has_mode = |topic, modes: &[&str]| {
+            let mode = node
+                .topic_by_id(topic)
+                .and_then(|topic| topic.configs.get("elastic.mode"));
+            mode.is_some_and(|mode| modes.contains(&mode.as_str()))
+        };
+        // A topic that is switched off takes those with it that are co-partitioned with it.
+        let mut others = group.into_iter().flat_map(|group| group.cursors.keys());
+        let is_off = has_mode(tp.0, &["off", "queues"]) || others.any(|other| has_mode(other.0, &["off"]));
         let consumer = group.and_then(|group| group.consumer());
-        mode.is_some_and(|mode| mode != "slices")
+        is_off
             || group.is_some_and(|group| group.never_split.is_some())
             || consumer.is_some_and(|consumer| self.strangers.unfit(consumer).is_some())
     }
