@@ -165,7 +165,16 @@ impl Coordinator {
         if !control::concerns_planner(self.model().view(group), &self.elastic().ownership, step.topics) {
             return BTreeSet::new();
         }
-        self.change(step, group, |elastic, group| elastic.ownership.repair(group));
+        self.change(step, group, |elastic, group| {
+            let parts = (&elastic.clients, &elastic.ownership);
+            let interval_ms = group.topics().elastic_group(group.id).interval_ms;
+            let silent =
+                elastic
+                    .steering
+                    .silent_receivers(group.view(), parts, group.now().mono_ms, interval_ms);
+            elastic.ownership.set_silent_receivers(group.id, &silent);
+            elastic.ownership.repair(group)
+        });
         self.inner.with_hooks(step, group, |elastic, group| {
             elastic.clients.note_absences(group.view(), group.now().mono_ms);
             elastic.delivery.review(group, &mut elastic.ownership);

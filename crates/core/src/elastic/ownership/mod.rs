@@ -78,6 +78,8 @@ struct Split {
     was_revoked: bool,
     /// The slots of slow records that no decision has given to a member yet.
     set_aside: SlotSet,
+    /// The holders with a pending grant that showed no sign of consuming in the latest planning round.
+    silent_receivers: Vec<String>,
 }
 
 impl Ownership {

@@ -107,6 +107,7 @@ impl Ownership {
     /// Revokes a partition from each owner whose pending grant is free and can only come with an assignment.
     ///
     /// Free slots without unread records wait for the rest of the grant, so that one revocation brings them all.
+    /// The grant of an owner that may have paused waits until it consumes again.
     pub(super) fn reassign_receivers(
         &mut self,
         group: &mut GroupEdit<'_, '_>,
@@ -126,7 +127,7 @@ impl Ownership {
             let has_room = view
                 .held_chain(tp, member_id)
                 .is_some_and(|(name, _)| split.has_room(name, live));
-            if !holds || (is_seamless && has_room) {
+            if !holds || (is_seamless && has_room) || self.is_silent(group.id, tp, member_id) {
                 continue;
             }
             let own = own.unwrap_or_default();
@@ -142,6 +143,35 @@ impl Ownership {
             rebalance |= self.regrant(group, tp, &member_id, &kept);
         }
         rebalance
+    }
+
+    /// Returns the holders of slices that wait for more slots.
+    pub(in crate::elastic) fn waiting_holders(&self, group: GroupView<'_>) -> Vec<(TopicPartition, String)> {
+        let splits = self.splits.of_group(group.id);
+        let waiting = splits.flat_map(|(tp, _)| {
+            let grants = self.grants.of_partition(group.id, tp);
+            grants.map(move |(member_id, _)| (tp, member_id.clone()))
+        });
+        waiting
+            .filter(|(tp, member_id)| group.held_chain(*tp, member_id).is_some())
+            .collect()
+    }
+
+    /// Replaces a group's list of the waiting holders that may have paused.
+    pub(crate) fn set_silent_receivers(&mut self, group: &str, silent: &[(TopicPartition, String)]) {
+        self.splits.retain(group, |tp, split| {
+            let own = silent.iter().filter(|(of, _)| *of == tp);
+            split.silent_receivers = own.map(|(_, member_id)| member_id.clone()).collect();
+            true
+        });
+    }
+
+    /// Returns whether a waiting holder may have paused a partition or one of its siblings.
+    fn is_silent(&self, group: &str, tp: TopicPartition, member_id: &String) -> bool {
+        let siblings = self.siblings.of(group, tp).into_iter();
+        siblings
+            .filter_map(|tp| self.splits.get(group, tp))
+            .any(|split| split.silent_receivers.contains(member_id))
     }
 
     /// Notes that the broker revokes a partition of its own accord.

@@ -52,6 +52,31 @@ struct Sources<'a> {
 }
 
 impl Steering {
+    /// Returns the holders that wait for more slots and may have paused since these were decided.
+    pub(crate) fn silent_receivers(
+        &self,
+        group: GroupView<'_>,
+        (clients, ownership): (&Clients, &Ownership),
+        now_ms: u64,
+        interval_ms: u64,
+    ) -> Vec<(TopicPartition, String)> {
+        let sources = Sources {
+            steering: self,
+            group,
+            clients,
+            ownership,
+            now_ms,
+            fresh_ms: fresh_ms(interval_ms),
+        };
+        let mut waiting = ownership.waiting_holders(group);
+        waiting.retain(|(tp, member_id)| {
+            group.member(member_id).is_some_and(|state| {
+                !sources.is_consuming(&state.member, *tp, &sources.signs(&state.member, *tp))
+            })
+        });
+        waiting
+    }
+
     /// Adds to a snapshot which partitions must not be revoked, and which members must get no slots because they may have paused.
     pub(crate) fn annotate(
         &self,
@@ -70,7 +95,7 @@ impl Steering {
             clients,
             ownership,
             now_ms: snapshot.now.mono_ms,
-            fresh_ms: CONSUMING_SIGN_MS.saturating_add(snapshot.settings.interval_ms / 2),
+            fresh_ms: fresh_ms(snapshot.settings.interval_ms),
         };
         let mut is_end_noted = BTreeMap::new();
         for state in group.members() {
@@ -122,6 +147,11 @@ impl Steering {
             }
         }
     }
+}
+
+/// Returns how long a commit counts as a sign of consuming, given the time between two planning rounds.
+fn fresh_ms(interval_ms: u64) -> u64 {
+    CONSUMING_SIGN_MS.saturating_add(interval_ms / 2)
 }
 
 /// Returns the partitions with slots that a holder could get only by a revocation, and that no member is to get yet.

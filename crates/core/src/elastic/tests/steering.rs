@@ -348,6 +348,23 @@ fn a_paused_holder_gets_the_slots_of_a_member_that_left_only_when_it_fetches_aga
 }
 
 #[test]
+fn a_holder_that_pauses_while_slots_are_on_their_way_gets_them_when_it_fetches_again() {
+    let mut world = at_work();
+    let assigned_at = world.assigned_at("a");
+    let mut slots = crate::slots::SlotSet::empty();
+    slots.insert(world.slots("b").iter().next().unwrap());
+    world.release("b", "a", &slots);
+    world.paused.push("a");
+    world.bench.pass(3_000);
+    world.live(5);
+    assert_eq!(world.assigned_at("a"), assigned_at);
+    assert!(slots.is_disjoint(&world.slots("a")));
+    world.paused.clear();
+    world.live(3);
+    assert!(slots.is_subset(&world.slots("a")));
+}
+
+#[test]
 fn a_second_fetch_after_a_reset_to_the_log_start_is_no_seek() {
     let mut world = at_work();
     let position = world.position("b");
