@@ -136,7 +136,7 @@ mod tests {
         let key = ("g".to_owned(), Tp::default());
         let (mut outside, mut progress) = (Outside::default(), Progress::default());
         let (mut truth, delivery) = (Truth::default(), Delivery::default());
-        truth.add(key.1, 0, &[1]);
+        truth.add(key.1, 0, &[1, 1]);
         let facts = Facts {
             records: truth.of(key.1).unwrap(),
             delivery: &delivery,
@@ -155,10 +155,10 @@ mod tests {
         progress
             .edited(&key, &[divide], &cursor, (false, &|_| false), &facts)
             .unwrap();
-        outside.durable(&key, Some(&Cursor::Plain(kept(1))), 10, false);
+        outside.durable(&key, Some(&Cursor::Plain(kept(2))), 10, false);
         outside.durable(&key, Some(&Cursor::Plain(kept(0))), 20, false);
         outside.durable(&key, Some(&cursor), 30, false);
-        let read = |began| outside.read(&key, 1, began, &progress, Some(&facts));
+        let read = |began| outside.read(&key, 2, began, &progress, Some(&facts));
         read(15).unwrap();
         assert!(read(25).is_err(), "then it was past");
         read(5).unwrap();

@@ -135,7 +135,10 @@ fn a_partition_that_was_divided_when_its_topic_went_to_queue_mode_is_a_queue_lik
         world.bench.topics.read_queues = Some(2);
         world.bench.topics.elastic.mode = Mode::Queues;
         world.bench.topics_changed();
-        world.let_pass(9);
+        for _ in 0..9 {
+            world.poll();
+            world.let_pass(1);
+        }
         let (a, b) = (world.partitions("a"), world.partitions("b"));
         assert_eq!((a.len(), b.len()), (1, 1), "{partition}: {a:?} and {b:?}");
         let consumer = world.bench.coordinator.groups()["g"].consumer().unwrap();

@@ -3,13 +3,15 @@
 use anabranch_wire::ErrorCode;
 
 use super::moves::{World, moved};
+use super::sharers::moves;
 use crate::cursor::SliceOffset;
-use crate::elastic::{Entry, Mode};
+use crate::elastic::{Entry, How, Mode};
 use crate::group::elastic::Screening;
 use crate::group::model::TopicPartition;
 use crate::group::tests::fixture::Bench;
 use crate::group::{Caller, Connection, OffsetLookup, PartitionRequest, SliceFetch};
 use crate::ids::Offset;
+use crate::slots::SlotSet;
 
 /// The connection on which a member fetches. All members have one client id and address.
 pub(super) fn fetcher(member: &str) -> Caller {
@@ -351,9 +353,9 @@ fn a_paused_holder_gets_the_slots_of_a_member_that_left_only_when_it_fetches_aga
 fn a_holder_that_pauses_while_slots_are_on_their_way_gets_them_when_it_fetches_again() {
     let mut world = at_work();
     let assigned_at = world.assigned_at("a");
-    let mut slots = crate::slots::SlotSet::empty();
-    slots.insert(world.slots("b").iter().next().unwrap());
-    world.release("b", "a", &slots);
+    let slots: SlotSet = world.slots("b").iter().take(8).collect();
+    let parts = [("a", slots.clone()), ("b", world.slots("b").difference(&slots))];
+    world.act(&moves(world.key(), How::Regrant, Some("b"), &parts));
     world.paused.push("a");
     world.bench.pass(3_000);
     world.live(5);
