@@ -160,6 +160,14 @@ limits! {
             "Longest wait of a Fetch for new records; a longer wish is shortened, not refused.";
         FETCH_PARTITIONS_MAX: usize = 100_000, "fetch.partitions.max", "partitions",
             "Partitions that one Fetch may name: all that can exist.";
+        FETCH_SESSIONS_MAX: usize = 1_000, "fetch.sessions.max", "sessions", key "max.incremental.fetch.session.cache.slots",
+            "Fetch sessions, as in Kafka. A client that gets none sends full requests.";
+        FETCH_SESSIONS_PER_CONNECTION_MAX: usize = 16, "fetch.sessions.per.connection.max", "sessions",
+            "Fetch sessions of one connection; the one used longest ago is evicted. Some clients open one with every request.";
+        FETCH_SESSION_BYTES_MAX: usize = 64 * MIB, "fetch.session.bytes.max", "bytes",
+            "Memory of all fetch sessions: about 100 bytes for each partition in a session.";
+        FETCH_SESSION_EVICTION_MS: u64 = 120_000, "fetch.session.eviction.ms", "milliseconds",
+            "A full cache evicts a session that was idle for so long, or one of this age that has fewer partitions than the new one, as in Kafka.";
     }
 
     "Reading slices of a divided partition" {

@@ -43,7 +43,7 @@ pub struct WantTopic {
 }
 
 /// A topic as the client names it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Place {
     /// By name.
     Name(String),

@@ -37,6 +37,7 @@ pub mod counting;
 mod engine;
 pub mod expiry;
 pub mod fetch;
+pub mod fetch_sessions;
 pub mod produce;
 pub mod recalling;
 mod recovery;

@@ -17,7 +17,7 @@ mod planner;
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use anabranch_core::config::BrokerSettings;
 use anabranch_core::group::{Caller, Connection, Coordinator, Effects, Token, Topics};
@@ -26,6 +26,7 @@ use anabranch_core::limits::SCAN_CACHE_BYTES_MAX;
 use anabranch_core::node::{LogEffect, Node};
 use anabranch_engine::counting::Counting;
 use anabranch_engine::fetch::{Fetch, Look, Reads};
+use anabranch_engine::fetch_sessions::FetchSessions;
 use anabranch_engine::slices::ScanCache;
 use anabranch_engine::undated::UndatedBatches;
 use anabranch_engine::{Engine, Outcome};
@@ -52,6 +53,8 @@ pub(crate) struct Broker {
     pub(crate) store: Arc<Store>,
     /// Batches with their records found, for readers of slices.
     pub(crate) scans: ScanCache,
+    /// Under a lock of its own, which is never held together with another.
+    fetch_sessions: Mutex<FetchSessions>,
     /// Timestamps of old batches whose header has none.
     pub(crate) undated: UndatedBatches,
     pub(crate) shared: Arc<Shared>,
@@ -142,6 +145,7 @@ impl Broker {
             }),
             store,
             scans: ScanCache::new(SCAN_CACHE_BYTES_MAX),
+            fetch_sessions: Mutex::new(FetchSessions::new(at_start.fetch_sessions_max)),
             undated: UndatedBatches::default(),
             shared,
             responses,
@@ -238,7 +242,13 @@ impl Broker {
 
     /// A connection has ended.
     pub(crate) fn connection_closed(&self, connection: Connection) {
+        self.fetch_sessions().connection_closed(connection);
         self.lock().engine.connection_closed(connection);
+    }
+
+    /// Locks the cache of fetch sessions.
+    pub(crate) fn fetch_sessions(&self) -> MutexGuard<'_, FetchSessions> {
+        self.fetch_sessions.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Looks at the groups. Returns with the entry that the answer must wait for.

@@ -47,8 +47,12 @@ pub(crate) struct Done {
 }
 
 /// Does it. At `deadline`, or when one of its slices is revoked, it is answered with what there is.
-pub(crate) async fn run(broker: &Arc<Broker>, caller: Caller, fetch: Fetch, mut deadline: Instant) -> Done {
-    let fetch = Arc::new(fetch);
+pub(crate) async fn run(
+    broker: &Arc<Broker>,
+    caller: Caller,
+    fetch: Arc<Fetch>,
+    mut deadline: Instant,
+) -> Done {
     let mut sender = Sender {
         caller,
         wait_ms: ms_until(deadline),

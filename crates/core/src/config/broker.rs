@@ -198,6 +198,10 @@ pub const KEYS: &[ConfigKey] = &[
     ConfigKey::new("max.connections.per.ip", Int, Some("20000"), Check::AtLeast(0),
         "How many connections may be open from one address.")
         .read_only(),
+    ConfigKey::new("max.incremental.fetch.session.cache.slots", Int, Some("1000"), Check::AtLeast(0),
+        "How many fetch sessions the broker keeps; 0: none. A client without a session names all its partitions in \
+         every Fetch.")
+        .read_only(),
     ConfigKey::new("message.max.bytes", Int, Some("1048588"), Check::AtLeast(0),
         "The largest record batch, compressed as it comes, in bytes; topics override it by max.message.bytes."),
     ConfigKey::new("min.insync.replicas", Int, Some("1"), Check::AtLeast(1),

@@ -61,6 +61,8 @@ pub struct BrokerSettings {
     pub offsets_check_ms: u64,
     /// Most bytes of records in one Fetch response.
     pub fetch_bytes_max: usize,
+    /// Most fetch sessions.
+    pub fetch_sessions_max: usize,
     /// Whether the consumer protocol (KIP-848) is offered.
     pub consumer_protocol: bool,
     /// The assignors that its members may name; the first is the default.
@@ -175,6 +177,7 @@ impl BrokerSettings {
             retention_check_ms: read.count("log.retention.check.interval.ms"),
             offsets_check_ms: read.count("offsets.retention.check.interval.ms"),
             fetch_bytes_max: read.count("fetch.max.bytes") as usize,
+            fetch_sessions_max: read.count("max.incremental.fetch.session.cache.slots") as usize,
             consumer_protocol: words_of(&read.text("group.coordinator.rebalance.protocols"))
                 .contains(&"consumer"),
             consumer_assignors: words_of(&read.text("group.consumer.assignors"))

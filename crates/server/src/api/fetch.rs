@@ -2,17 +2,24 @@
 //! [`crate::fetching`].
 
 use std::sync::Arc;
-
-use anabranch_core::ids::TopicId;
-use anabranch_core::limits::FETCH_PARTITIONS_MAX;
-use anabranch_engine::fetch::{Fetch, Place, Want, WantTopic};
-use anabranch_wire::ErrorCode;
-use anabranch_wire::msg::fetch::{FetchPartition, FetchTopic, FetchableTopicResponse, PartitionData};
-use anabranch_wire::msg::{FetchRequest, FetchResponse};
-use anabranch_wire::prim::Records;
 use std::time::Duration;
 
+use anabranch_core::group::Connection;
+use anabranch_core::ids::{Lsn, TopicId};
+use anabranch_core::limits::FETCH_PARTITIONS_MAX;
+use anabranch_engine::fetch::{Fetch, Place, Want, WantTopic};
+use anabranch_engine::fetch_sessions::{
+    FINAL_EPOCH, NO_SESSION, PartitionResult, SessionFetch, SessionRequest,
+};
+use anabranch_wire::ErrorCode;
+use anabranch_wire::msg::fetch::{
+    FetchPartition, FetchTopic, FetchableTopicResponse, ForgottenTopic, PartitionData,
+};
+use anabranch_wire::msg::{FetchRequest, FetchResponse};
+use anabranch_wire::prim::{Records, Uuid};
+
 use crate::broker::Broker;
+use crate::clock::fresh_id;
 use crate::connection::{Close, Pending};
 use crate::dispatch::Call;
 use crate::fetching::Found;
@@ -26,12 +33,6 @@ const WHOLE_ERROR: i16 = 7;
 /// Isolation level of consumers that want committed records only.
 const READ_COMMITTED: i8 = 1;
 
-/// What must be known to make the answer.
-struct Shape {
-    topics: Vec<(String, [u8; 16], usize)>,
-    read_committed: bool,
-}
-
 pub(crate) fn handle(call: Call<'_>, request: FetchRequest) -> Result<Pending, Close> {
     let version = call.version();
     if let Some(error) = refuse(&request, version) {
@@ -39,35 +40,44 @@ pub(crate) fn handle(call: Call<'_>, request: FetchRequest) -> Result<Pending, C
     }
     let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
     let deadline = tokio::time::Instant::now() + wait.min(call.broker.shared.limits.fetch_wait_max);
-    let fetch = Fetch {
-        bytes_min: usize::try_from(request.min_bytes).unwrap_or(0),
-        bytes_max: usize::try_from(request.max_bytes)
-            .unwrap_or(0)
-            .min(call.broker.at_start.fetch_bytes_max),
-        topics: request
-            .topics
-            .iter()
-            .map(|topic| wanted(topic, version))
-            .collect(),
-    };
-    let shape = Shape {
-        read_committed: request.isolation_level == READ_COMMITTED,
-        topics: request
-            .topics
-            .into_iter()
-            .map(|topic| (topic.topic, topic.topic_id, topic.partitions.len()))
-            .collect(),
-    };
+    let bytes_min = usize::try_from(request.min_bytes).unwrap_or(0);
+    let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0);
+    let read_committed = request.isolation_level == READ_COMMITTED;
     let broker = Arc::clone(call.broker);
     let caller = super::groups::caller(&call);
+    let request = session_request(request, version, caller.connection);
     call.later(async move {
-        let done = crate::fetching::run(&broker, caller, fetch, deadline).await;
-        (
-            response(&broker, shape, &mut done.found.into_iter()),
-            done.after,
-            done.permit,
-        )
+        // Not on arrival: an earlier request of the session may still be waiting on this connection.
+        let (topics, session) = match begin(&broker, request) {
+            Ok(begun) => begun,
+            Err(error) => return (whole_error(&broker, error), Lsn(0), None),
+        };
+        let fetch = Arc::new(Fetch {
+            bytes_min,
+            bytes_max: bytes_max.min(broker.at_start.fetch_bytes_max),
+            topics,
+        });
+        let done = crate::fetching::run(&broker, caller, Arc::clone(&fetch), deadline).await;
+        let response = response(&broker, &fetch, session, done.found, read_committed);
+        let response = response.unwrap_or_else(|error| whole_error(&broker, error));
+        (response, done.after, done.permit)
     })
+}
+
+/// Returns all partitions that a request stands for, and its session if it has one.
+fn begin(
+    broker: &Broker,
+    request: SessionRequest,
+) -> Result<(Vec<WantTopic>, Option<SessionFetch>), ErrorCode> {
+    if (request.id, request.epoch) == (NO_SESSION, FINAL_EPOCH) {
+        return Ok((request.topics, None));
+    }
+    let random = || {
+        let [a, b, c, d, ..] = fresh_id();
+        i32::from_be_bytes([a, b, c, d])
+    };
+    let now_ms = broker.clock.now().mono_ms;
+    broker.fetch_sessions().begin(now_ms, request, random)
 }
 
 /// The error for the whole request, if there is one.
@@ -80,23 +90,30 @@ fn refuse(request: &FetchRequest, version: i16) -> Option<ErrorCode> {
     if replica >= 0 {
         return Some(ErrorCode::ClusterAuthorizationFailed);
     }
-    // Sessions are never opened, so only what needs none is understood: 0 would open one, -1 does without.
-    if !matches!(request.session_epoch, 0 | -1) {
-        return Some(ErrorCode::FetchSessionIdNotFound);
+    let named = request.topics.iter().map(|topic| topic.partitions.len());
+    let forgotten = request.forgotten_topics_data.iter();
+    let counts = [
+        named.sum(),
+        forgotten.map(|topic| topic.partitions.len().max(1)).sum(),
+        request.topics.len(),
+    ];
+    let is_too_large = counts.iter().any(|count: &usize| *count > FETCH_PARTITIONS_MAX);
+    is_too_large.then_some(ErrorCode::InvalidRequest)
+}
+
+fn whole_error(broker: &Broker, error: ErrorCode) -> FetchResponse {
+    FetchResponse {
+        error_code: broker.code(error),
+        ..Default::default()
     }
-    let partitions: usize = request.topics.iter().map(|topic| topic.partitions.len()).sum();
-    (partitions > FETCH_PARTITIONS_MAX).then_some(ErrorCode::InvalidRequest)
 }
 
 /// An answer with `error`, at the top where the version has a place for it, else in each partition.
 fn refused(call: &Call<'_>, request: FetchRequest, error: ErrorCode) -> FetchResponse {
-    let error_code = call.code(error);
     if call.version() >= WHOLE_ERROR {
-        return FetchResponse {
-            error_code,
-            ..Default::default()
-        };
+        return whole_error(call.broker, error);
     }
+    let error_code = call.code(error);
     let topic = |topic: FetchTopic| FetchableTopicResponse {
         topic: topic.topic,
         topic_id: topic.topic_id,
@@ -112,14 +129,24 @@ fn refused(call: &Call<'_>, request: FetchRequest, error: ErrorCode) -> FetchRes
     }
 }
 
-fn wanted(topic: &FetchTopic, version: i16) -> WantTopic {
-    let place = match version >= BY_ID {
-        true => Place::Id(TopicId(topic.topic_id)),
-        false => Place::Name(topic.topic.clone()),
+fn session_request(request: FetchRequest, version: i16, connection: Connection) -> SessionRequest {
+    let uses_topic_ids = version >= BY_ID;
+    let place = |name: String, id: Uuid| match uses_topic_ids {
+        true => Place::Id(TopicId(id)),
+        false => Place::Name(name),
     };
-    WantTopic {
-        place,
+    let wanted = |topic: FetchTopic| WantTopic {
+        place: place(topic.topic, topic.topic_id),
         partitions: topic.partitions.iter().map(want).collect(),
+    };
+    let forgotten = |topic: ForgottenTopic| (place(topic.topic, topic.topic_id), topic.partitions);
+    SessionRequest {
+        connection,
+        id: request.session_id,
+        epoch: request.session_epoch,
+        uses_topic_ids,
+        topics: request.topics.into_iter().map(wanted).collect(),
+        forgotten: request.forgotten_topics_data.into_iter().map(forgotten).collect(),
     }
 }
 
@@ -132,21 +159,51 @@ fn want(one: &FetchPartition) -> Want {
     }
 }
 
-fn response(broker: &Broker, shape: Shape, found: &mut impl Iterator<Item = Found>) -> FetchResponse {
-    let read_committed = shape.read_committed;
-    let topic = |(topic, topic_id, count): (String, [u8; 16], usize)| FetchableTopicResponse {
-        topic,
-        topic_id,
-        partitions: found
-            .by_ref()
-            .take(count)
-            .map(|one| partition(broker, one, read_committed))
-            .collect(),
+/// Builds the response from one result per partition. In a session it has only the partitions with news.
+fn response(
+    broker: &Broker,
+    fetch: &Fetch,
+    session: Option<SessionFetch>,
+    found: Vec<Found>,
+    read_committed: bool,
+) -> Result<FetchResponse, ErrorCode> {
+    let due = match session {
+        Some(session) => {
+            let result = |one: &Found| PartitionResult {
+                bounds: one.bounds.ok(),
+                has_records: !one.batches.is_empty(),
+            };
+            let results: Vec<_> = found.iter().map(result).collect();
+            let now_ms = broker.clock.now().mono_ms;
+            broker.fetch_sessions().finish(now_ms, session, &results)?
+        }
+        None => vec![true; found.len()],
     };
-    FetchResponse {
-        responses: shape.topics.into_iter().map(topic).collect(),
+    let mut found = found.into_iter().zip(due);
+    let topic = |wanted: &WantTopic| {
+        let of_topic = found.by_ref().take(wanted.partitions.len());
+        let partitions: Vec<_> = of_topic
+            .filter(|(_, is_due)| *is_due)
+            .map(|(one, _)| partition(broker, one, read_committed))
+            .collect();
+        if session.is_some() && partitions.is_empty() {
+            return None;
+        }
+        let (topic, topic_id) = match &wanted.place {
+            Place::Name(name) => (name.clone(), Uuid::default()),
+            Place::Id(id) => (String::new(), id.0),
+        };
+        Some(FetchableTopicResponse {
+            topic,
+            topic_id,
+            partitions,
+        })
+    };
+    Ok(FetchResponse {
+        session_id: session.map_or(NO_SESSION, |session| session.id),
+        responses: fetch.topics.iter().filter_map(topic).collect(),
         ..Default::default()
-    }
+    })
 }
 
 fn partition(broker: &Broker, found: Found, read_committed: bool) -> PartitionData {

@@ -1,5 +1,6 @@
 //! Connections, requests, and what goes through them.
 
+use anabranch_engine::fetch_sessions::SessionStats;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::api::ApiKey;
 
@@ -22,10 +23,13 @@ rows! {
     FETCHED_BYTES: Counter "anabranch_fetched_bytes_total" [] "Bytes of batches handed out";
     PARKED: Counter "anabranch_fetches_parked_total" [] "Fetches that had to wait for records";
     FROM_DISK: Counter "anabranch_fetches_from_disk_total" [] "Fetches that had to read from the disk";
+    SESSIONS: Gauge "anabranch_fetch_sessions" [] "Open fetch sessions";
+    SESSION_PARTITIONS: Gauge "anabranch_fetch_session_partitions" [] "Partitions in all fetch sessions";
+    SESSION_EVICTIONS: Counter "anabranch_fetch_session_evictions_total" [] "Fetch sessions removed for lack of room";
     AUTO_CREATED: Counter "anabranch_topics_auto_created_total" [] "Topics created because a client asked for them";
 }
 
-pub(super) fn families(metrics: &Metrics) -> Vec<Family> {
+pub(super) fn families(metrics: &Metrics, sessions: SessionStats) -> Vec<Family> {
     vec![
         CONNECTIONS.alone(metrics.connections_now.get()),
         ACCEPTED.alone(metrics.connections_accepted.get()),
@@ -42,6 +46,9 @@ pub(super) fn families(metrics: &Metrics) -> Vec<Family> {
         FETCHED_BYTES.alone(metrics.fetched_bytes.get()),
         PARKED.alone(metrics.fetches_parked.get()),
         FROM_DISK.alone(metrics.fetches_from_disk.get()),
+        SESSIONS.alone(sessions.sessions as u64),
+        SESSION_PARTITIONS.alone(sessions.partitions as u64),
+        SESSION_EVICTIONS.alone(sessions.evictions),
         AUTO_CREATED.alone(metrics.topics_auto_created.get()),
     ]
 }

@@ -84,7 +84,8 @@ pub(crate) async fn handle(State(door): State<Door>, headers: HeaderMap) -> Resp
 
 fn families(broker: &Arc<Broker>, scrape: &Scrape, outlook: &Outlook) -> Vec<Family> {
     let mut families = process::families();
-    families.extend(clients::families(&broker.shared.metrics));
+    let sessions = broker.fetch_sessions().stats();
+    families.extend(clients::families(&broker.shared.metrics, sessions));
     families.extend(storage::families(broker, scrape));
     families.extend(topics::families(scrape));
     families.extend(groups::families(scrape, outlook));

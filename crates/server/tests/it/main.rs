@@ -14,6 +14,7 @@ mod deploy;
 mod divided;
 mod doors;
 mod faults;
+mod fetch_sessions;
 mod full_disk;
 mod groups;
 mod hostile;
