@@ -124,6 +124,14 @@ impl Divided {
         slice.is_some_and(|slice| plan.from < live.served(plan.chain, slice))
     }
 
+    /// Returns whether a position lies beyond all that was delivered of its slice, as after a seek forward.
+    pub(crate) fn is_beyond_delivered(&self, live: &Live, at: Position) -> bool {
+        self.chain_with(at.slice).is_some_and(|(name, chain)| {
+            let slice = chain.slices.iter().find(|slice| slice.id == at.slice);
+            slice.is_some_and(|slice| at.offset > live.served(name, slice))
+        })
+    }
+
     /// What must be read again after a restart, of chains that are held.
     pub fn recall_wanted(&self, live: &Live) -> Vec<Recall> {
         let held = self.chains().filter(|(_, chain)| chain.state == ChainState::Held);

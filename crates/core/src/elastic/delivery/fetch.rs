@@ -3,7 +3,7 @@
 use super::slow_record_search::Portion;
 use super::{Delivery, GapLimit};
 use crate::cursor::{
-    Divided, Found, IdUse, Live, ReadPlan, Recall, Record, Refusal, Reserved, SliceId, SliceOffset,
+    Divided, Found, IdUse, Live, Position, ReadPlan, Recall, Record, Refusal, Reserved, SliceId, SliceOffset,
 };
 use crate::elastic::ownership::Ownership;
 use crate::group::model::{GroupEdit, Model, TopicPartition};
@@ -97,6 +97,15 @@ impl Delivery {
         (records, end): (&[Record], Offset),
     ) -> Result<Reserved, Refusal> {
         let before = ownership.positions(group.view()).uncommitted(tp, plan.chain);
+        let from = Position {
+            slice: plan.slice,
+            offset: plan.from,
+        };
+        let cursor = ownership.split(group.view(), tp);
+        if cursor.is_some_and(|(split, live)| split.is_beyond_delivered(live, from)) {
+            let now_ms = group.now().mono_ms;
+            self.gaps.sought(now_ms, group.id, (tp, plan.chain), from);
+        }
         let reserved = ownership.edit_cursor(group, tp, |edit| edit.reserve(plan, records, end));
         // A reservation changes no member's slice, so it wakes no fetch.
         group.effects().moved.remove(&tp);

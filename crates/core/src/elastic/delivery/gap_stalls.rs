@@ -13,6 +13,8 @@
 //! | below [`GAPS_CROSSED_MIN`] | all members with uncommitted records, two or more | the same if they commit often |
 //! | 1 or more | a member that has crossed none | `elastic.watchdog.commit.ms` |
 //!
+//! A commit that passes records because they were deleted, or because the member sought past them, crosses no gap.
+//!
 //! Ending the split redelivers all that was delivered after the gap. So members that commit often get little until
 //! their group has shown that it copes ([`GapLimit`]).
 
@@ -69,6 +71,8 @@ struct ChainGaps {
     committed: Option<Position>,
     /// The last record that commits have reached, and the gaps up to it.
     reached: Run,
+    /// Where the member last went on after a seek forward.
+    sought: Option<Position>,
     /// Since when the member has had uncommitted records and made no progress, in monotonic milliseconds.
     waiting_since_ms: u64,
     /// Gaps that it may have beyond the usual limit, and whether it got some since its latest commit.
@@ -223,22 +227,44 @@ impl GapStalls {
         group.chains.entry(chain).or_default().waiting_since_ms = now_ms;
     }
 
+    /// Notes that the member of a chain reads on beyond what it was delivered.
+    pub(super) fn sought(
+        &mut self,
+        now_ms: u64,
+        group: &str,
+        chain: (TopicPartition, SliceId),
+        to: Position,
+    ) {
+        let group = self.groups.entry(group.to_owned()).or_default();
+        let state = group.chains.entry(chain).or_insert(ChainGaps {
+            waiting_since_ms: now_ms,
+            ..ChainGaps::default()
+        });
+        state.sought = Some(to);
+    }
+
     /// Returns the records that commits have reached if one at `to` counts. Call it before the cursor changes.
     pub(super) fn reached_by(
         &self,
         (group, tp): (&str, TopicPartition),
         (split, live): (&Divided, &Live),
         to: Position,
+        log_start: Offset,
     ) -> Option<(SliceId, Run)> {
         let (name, _) = split.chain_with(to.slice).filter(|(_, chain)| has_gaps(chain))?;
         let state = self
             .groups
             .get(group)
             .and_then(|group| group.chains.get(&(tp, name)));
-        let records = split
-            .positions_in_hand(live, name)
-            .take_while(|record| *record <= to);
-        let before = state.map(|state| state.reached).unwrap_or_default();
+        let sought = match split.is_beyond_delivered(live, to) {
+            true => Some(to),
+            false => state.and_then(|state| state.sought),
+        };
+        let counts = |record: &Position| record.offset >= log_start && Some(*record) >= sought;
+        let records = split.positions_in_hand(live, name);
+        let records = records.take_while(|record| *record <= to).filter(counts);
+        let mut before = state.map(|state| state.reached).unwrap_or_default();
+        before.last = before.last.filter(counts);
         Some((name, before.extended(records, GAPS_CROSSED_MIN)))
     }
 

@@ -85,7 +85,8 @@ impl Delivery {
         };
         let before = uncommitted(group.view(), ownership);
         let (to, cursor) = (Position { slice, offset }, ownership.split(group.view(), tp));
-        let reached = cursor.and_then(|cursor| self.gaps.reached_by((group.id, tp), cursor, to));
+        let log_start = group.topics().log_start(tp.0, tp.1);
+        let reached = cursor.and_then(|cursor| self.gaps.reached_by((group.id, tp), cursor, to, log_start));
         if let Some(cursor) = cursor {
             self.last_offsets
                 .committing((group.id, tp), cursor, (member_id, to));

@@ -180,3 +180,43 @@ fn members_that_commit_rarely_are_not_held_back_and_have_three_intervals() {
     world.live(50);
     assert_eq!(mark(&world), None);
 }
+
+/// Returns "a" of a split in which it was delivered 80 records, and stands at the first gap.
+fn at_first_gap() -> (World, Reader) {
+    let (mut world, [mut reader, _]) = split(5_000);
+    assert_eq!(reader.fetch(&mut world, 80), 80);
+    reader.commit(&mut world, 1, 10);
+    (world, reader)
+}
+
+/// Lets a member that has gone on at offset 500 stall at the first gap there, and asserts that this is noticed.
+fn assert_stall_is_noticed(world: &mut World, mut reader: Reader) {
+    (reader.next, reader.delivered) = (moved(reader.next, 500), Vec::new());
+    assert_eq!(reader.fetch(world, 2), 2);
+    reader.commit(world, 1, 10);
+    world.live(30);
+    assert!(mark(world).is_some() && world.is_plain());
+}
+
+#[test]
+fn an_offset_reset_crosses_no_gaps() {
+    let (mut world, reader) = at_first_gap();
+    // The reset stays within what was delivered, as when a response was lost.
+    world.delete_below(250);
+    world.commit("a", moved(reader.next, 251));
+    world.live(30);
+    assert!(mark(&world).is_some() && world.is_plain());
+}
+
+#[test]
+fn a_seek_forward_crosses_no_gaps() {
+    let (mut world, reader) = at_first_gap();
+    assert_stall_is_noticed(&mut world, reader);
+}
+
+#[test]
+fn the_commit_of_a_seek_forward_crosses_no_gaps() {
+    let (mut world, reader) = at_first_gap();
+    world.commit("a", moved(reader.next, 500));
+    assert_stall_is_noticed(&mut world, reader);
+}
