@@ -86,9 +86,14 @@ impl SliceIds {
 
     /// The largest id that anybody may still go by; `None` if no group is divided here.
     pub fn largest(&self) -> Option<SliceId> {
-        let (taken, _) = self.taken.last_key_value()?;
+        self.largest_used().filter(|_| !self.taken.is_empty())
+    }
+
+    /// Returns the largest id that is taken or resting.
+    pub(crate) fn largest_used(&self) -> Option<SliceId> {
+        let taken = self.taken.last_key_value().map(|(id, _)| id);
         let resting = self.resting.last_key_value().map(|(id, _)| id);
-        resting.max(Some(taken)).copied()
+        resting.max(taken).copied()
     }
 
     /// A free id above `above` (ids grow along a chain) and not above `up_to` (what the group's clients can

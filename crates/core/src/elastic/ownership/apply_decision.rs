@@ -35,13 +35,16 @@ impl Ownership {
         let mut rebalance = Rebalance::needed_if(are_targets_stale(group.view()));
         rebalance |= self.end_forbidden_splits(group);
         rebalance |= self.align_siblings(group);
+        // A crash may have come between an assignment and the listing of its member.
+        let view = group.view();
+        let unlisted = view.split_cursors().filter(|(tp, _)| view.sharers(*tp).is_none());
+        for tp in unlisted.map(|(tp, _)| tp).collect::<Vec<_>>() {
+            rebalance |= self.keep_sharers(group, tp, Sharers::new(), |_| true);
+        }
         let all = shared(group.view()).map(|(tp, sharers)| (*tp, sharers.clone()));
         for (tp, sharers) in all.collect::<Vec<_>>() {
             let needed = self.needed_sharers(group.view(), tp, &sharers);
-            if needed != sharers {
-                group.set_sharers(tp, needed);
-                rebalance = Rebalance::Needed;
-            }
+            rebalance |= self.keep_sharers(group, tp, needed, |_| true);
             self.grant_pending(group, tp);
             if self.is_out_of_ids(group, tp) {
                 rebalance |= self.consolidate(group, tp);
@@ -124,7 +127,12 @@ impl Ownership {
                 if let Some(split) = self.splits.get_mut(group.id, tp) {
                     split.set_aside = split.set_aside.difference(&one.slots);
                 }
-                sharers.entry(one.to.clone()).or_insert(Sharing::Holds);
+                // An owner that was dropped from the list has yet to revoke the slice that it had.
+                let sharing = match group.view().is_split(tp) && group.view().is_owner(tp, &one.to) {
+                    true => Sharing::Yields,
+                    false => Sharing::Holds,
+                };
+                sharers.entry(one.to.clone()).or_insert(sharing);
             }
             let yields = |member_id: &String| (member_id.clone(), Sharing::Yields);
             match one.how {

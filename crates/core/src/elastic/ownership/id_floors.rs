@@ -23,11 +23,11 @@ pub(super) struct IdFloors {
 }
 
 impl IdFloors {
-    /// Returns the floors after a restart, when a member without a chain may have had any id in use.
+    /// Returns the floors after a restart, when a member without a chain may have had any id that is taken or resting.
     pub(super) fn after_restart(group: GroupView<'_>, tp: TopicPartition) -> Self {
         let split = group.split_cursor(tp);
         let tails = split.into_iter().flat_map(Divided::chains);
-        let of_pool = group.model.slice_ids(tp).and_then(SliceIds::largest);
+        let of_pool = group.model.slice_ids(tp).and_then(SliceIds::largest_used);
         let largest = of_pool.filter(|id| *id <= super::largest_usable_id(group));
         let largest = largest.or_else(|| tails.map(|(_, chain)| chain.tail().id).max());
         let floors = group.members().filter_map(|state| {

@@ -158,6 +158,12 @@ impl Ownership {
         revoked.map(|(group, _, _)| group)
     }
 
+    /// Iterates over the groups in which a partition is split.
+    pub(super) fn groups_splitting(&self, tp: TopicPartition) -> impl Iterator<Item = &str> {
+        let splits = self.splits.iter().filter(move |(_, of, _)| *of == tp);
+        splits.map(|(group, _, _)| group)
+    }
+
     /// Runs cursor operations on a partition and records their changes. Returns `None` if the group has no cursor
     /// there.
     pub(super) fn edit_cursor<T>(

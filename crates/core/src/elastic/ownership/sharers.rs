@@ -12,7 +12,7 @@
 //! A sharer that loses slots yields in the same way, and under `elastic.handover=revoke` one that gains slots too.
 //!
 //! A sharer that leaves the group or unsubscribes is dropped from the list at the next epoch. An empty list
-//! returns the partition to the assignor.
+//! returns the partition to the assignor, so the list of a split partition is never empty while it has owners.
 
 use super::Ownership;
 use crate::cursor::{Cursor, Fault};
@@ -31,7 +31,7 @@ impl Ownership {
         group: &mut GroupEdit<'_, '_>,
         problem: &mut Problem,
     ) -> Plan {
-        drop_unsubscribed(group, problem);
+        self.drop_unsubscribed(group, problem);
         let subscriptions = problem.members.iter().map(|(id, member)| (id, &member.topics));
         self.siblings
             .update(group.view(), (group.topics(), group.now().mono_ms), subscriptions);
@@ -55,6 +55,51 @@ impl Ownership {
         assignment
     }
 
+    /// Drops the sharers that have left the group or no longer subscribe to the topic.
+    fn drop_unsubscribed(&mut self, group: &mut GroupEdit<'_, '_>, problem: &Problem) {
+        let all = shared(group.view()).map(|(tp, sharers)| (*tp, sharers.clone()));
+        for (tp, mut left) in all.collect::<Vec<_>>() {
+            let subscribes = |id: &str| {
+                let member = problem.members.get(id);
+                member.is_some_and(|member| member.topics.contains(&tp.0))
+            };
+            left.retain(|id, _| subscribes(id));
+            // This is the new epoch.
+            let _ = self.keep_sharers(group, tp, left, subscribes);
+        }
+    }
+
+    /// Drops all sharers of a partition but those that are `left`.
+    ///
+    /// If none is left of a split partition that still has owners, one of these is listed to revoke it and get it
+    /// whole. The assignor would leave the partition with an owner that has only some of its slots, or none.
+    pub(super) fn keep_sharers(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        tp: TopicPartition,
+        mut left: Sharers,
+        subscribes: impl Fn(&str) -> bool,
+    ) -> Rebalance {
+        let view = group.view();
+        // The cursors of a deleted topic go after this.
+        let needs_heir = left.is_empty() && view.is_split(tp) && group.topics().by_id(tp.0).is_some();
+        let owners = view.owners(tp).filter(|_| needs_heir);
+        let heir = owners.into_iter().flatten().max_by_key(|id| subscribes(id));
+        if let Some(heir) = heir {
+            self.grants.cancel_partition(group.id, tp);
+            if subscribes(heir) {
+                // All slots, so that those that become free meanwhile are granted to no other member.
+                self.grants.add(group.id, tp, heir, &SlotSet::all());
+            }
+            left.insert(heir.clone(), Sharing::Yields);
+        }
+        if view.sharers(tp).map_or(left.is_empty(), |before| *before == left) {
+            return Rebalance::NotNeeded;
+        }
+        group.set_sharers(tp, left);
+        Rebalance::Needed
+    }
+
     /// Returns whether a member may get a partition of its target assignment now.
     ///
     /// It may get a shared one if it holds a chain of it already, or if a part of its pending grant is free.
@@ -68,8 +113,11 @@ impl Ownership {
         let is_alone = group.sharers(tp).is_none_or(|sharers| sharers.len() == 1);
         let is_free = match group.sharers(tp) {
             // The cursor keeps the slots of other members, so one that is slow to revoke holds up only its own.
+            // One whose chain was ended by a seek may be working on any slot.
             Some(sharers) if !is_alone && group.is_split(tp) => {
-                sharers.get(member_id) == Some(&Sharing::Holds)
+                let holds = |id: &str| sharers.get(id) == Some(&Sharing::Holds);
+                let mut owners = group.owners(tp).into_iter().flatten();
+                holds(member_id) && owners.all(|id| holds(id) || group.held_chain(tp, id).is_some())
             }
             _ => group
                 .consumer()
@@ -211,37 +259,18 @@ pub(in crate::elastic) fn finish_yields(group: &mut GroupEdit<'_, '_>, member_id
     rebalance
 }
 
-/// Returns whether the target assignments lag behind the lists of sharers, as after a crash between the two.
+/// Returns whether members, lists of sharers and target assignments disagree, as after a crash between their changes.
 pub(super) fn are_targets_stale(group: GroupView<'_>) -> bool {
     shared(group).any(|((topic, partition), sharers)| {
-        group.members().any(|state| {
-            let is_target = state.target.get(topic).is_some_and(|set| set.contains(partition));
-            is_target != (sharers.get(&state.member.member_id) == Some(&Sharing::Holds))
-        })
+        sharers.keys().any(|member_id| group.member(member_id).is_none())
+            || group.members().any(|state| {
+                let is_target = state.target.get(topic).is_some_and(|set| set.contains(partition));
+                is_target != (sharers.get(&state.member.member_id) == Some(&Sharing::Holds))
+            })
     })
 }
 
 /// Iterates over the shared partitions of a group.
 pub(super) fn shared(group: GroupView<'_>) -> impl Iterator<Item = (&TopicPartition, &Sharers)> {
     group.consumer().into_iter().flat_map(|consumer| &consumer.shared)
-}
-
-/// Drops the sharers that have left the group or no longer subscribe to the topic.
-fn drop_unsubscribed(group: &mut GroupEdit<'_, '_>, problem: &Problem) {
-    let mut changed = Vec::new();
-    for (tp, sharers) in shared(group.view()) {
-        let mut left = sharers.clone();
-        left.retain(|id, _| {
-            problem
-                .members
-                .get(id)
-                .is_some_and(|member| member.topics.contains(&tp.0))
-        });
-        if left.len() < sharers.len() {
-            changed.push((*tp, left));
-        }
-    }
-    for (tp, sharers) in changed {
-        group.set_sharers(tp, sharers);
-    }
 }

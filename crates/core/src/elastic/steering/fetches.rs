@@ -270,11 +270,10 @@ impl Steering {
         connection: Connection,
         tp: TopicPartition,
     ) -> bool {
-        let mut groups = ownership.revoking_groups().map(|id| model.view(id));
+        let mut groups = ownership.groups_splitting(tp).map(|id| model.view(id));
         let is_revoking = groups.any(|group| {
             let mut owners = group.owners(tp).into_iter().flatten();
-            group.is_split(tp)
-                && owners.any(|id| group.held_chain(tp, id).is_none() && self.is_like(connection, group, id))
+            owners.any(|id| group.held_chain(tp, id).is_none() && self.is_like(connection, group, id))
         });
         is_revoking && !self.is_like_whole_owner(model, connection, tp)
     }

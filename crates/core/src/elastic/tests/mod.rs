@@ -7,6 +7,7 @@ mod client_profile;
 mod commit_metadata;
 mod deleted_records;
 mod eligibility;
+mod ending_splits;
 mod fetch_watchdog;
 mod flow_control;
 mod frameworks;
