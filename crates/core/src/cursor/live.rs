@@ -431,6 +431,8 @@ impl HandedOut {
     /// Something below `until` was committed, and it is not known which records it was.
     pub(super) fn commit_blindly(&mut self, until: Offset) {
         if !self.is_known {
+            // After a rewind the block reaches beyond the position, to where the recall begins.
+            let until = self.block.map_or(until, |block| block.until.max(until));
             self.block = Some(Block::up_to(until));
         }
     }

@@ -139,6 +139,12 @@ impl<'a> Step<'a> {
     /// A fresh id, durable before what it names. The last one is for a slice of all slots.
     pub(super) fn take_id(&mut self, above: Option<SliceId>, is_whole: bool) -> Result<SliceId, Refusal> {
         let World { ids_up_to, now, .. } = self.world;
+        // The limit is for another member's client if this one has had a larger id already.
+        let ids_up_to = if above > Some(ids_up_to) {
+            SliceId::LAST
+        } else {
+            ids_up_to
+        };
         let mut free = match is_whole {
             true => self.ids.free(above, ids_up_to, now.wall_ms),
             false => self.ids.spare(above, ids_up_to, now.wall_ms),

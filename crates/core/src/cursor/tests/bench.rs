@@ -43,6 +43,7 @@ pub(super) struct Bench {
     pub(super) log: Vec<u16>,
     pub(super) evidence: Evidence,
     pub(super) now: Now,
+    pub(super) ids_up_to: SliceId,
     pub(super) journal: Vec<CursorChange>,
 }
 
@@ -56,6 +57,7 @@ impl Bench {
             log: log.to_vec(),
             evidence: Evidence::Latest,
             now: Now::default(),
+            ids_up_to: SliceId::LAST,
             journal: Vec::new(),
         }
     }
@@ -87,7 +89,7 @@ impl Bench {
             now: self.now,
             log_end: self.log.len() as Offset,
             evidence: self.evidence,
-            ids_up_to: SliceId::LAST,
+            ids_up_to: self.ids_up_to,
         };
         let mut step = Step::new(&mut self.cursor, &mut self.live, &mut self.ids, world);
         let result = act(&mut step);

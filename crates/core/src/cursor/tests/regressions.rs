@@ -136,3 +136,31 @@ fn b9_a_commit_is_a_position_in_the_slice_that_it_names() {
         "the end of the old one, nothing of the new"
     );
 }
+
+/// The recall covers only what lay beyond the position at the restart. The records below must not pass for done.
+#[test]
+fn a_rewind_before_the_recall_keeps_its_records() {
+    let mut bench = Bench::held(&[0, 1, 0, 1, 0]);
+    bench.fetch(1, 0, 9);
+    bench.commit("a", 1, 3);
+    bench.crash();
+    let wanted = bench.divided().recall_wanted(&bench.live).remove(0);
+    bench
+        .step(|step| step.rewind(id(1), at(1, 1), Note::default()))
+        .unwrap();
+    let records: Vec<Record> = bench.records(wanted.from, wanted.to).collect();
+    bench.step(|step| step.recall(&wanted, &records)).unwrap();
+    assert_eq!(bench.outside(), 1);
+    bench.step(|step| step.give_up("a"));
+    assert_eq!(bench.grantable(), [Some(1), Some(1)]);
+}
+
+/// A JavaScript client has joined since, and the group's limit is below the ids that this member has had.
+#[test]
+fn a_member_that_has_had_a_large_id_does_not_fall_back_to_a_small_one() {
+    let mut bench = Bench::held(&[0, 1, 0]);
+    bench.ids_up_to = SliceId::LAST_EXACT_IN_DOUBLE;
+    bench.step(|step| step.give_up("a"));
+    let granted = bench.step(|step| step.grant_above("a", 2, &SlotSet::all(), Some(id(134))));
+    assert_eq!(granted, Ok(id(135)));
+}

@@ -281,6 +281,9 @@ impl Ownership {
             .splits
             .get(group.id, tp)
             .and_then(|split| split.floors.of(member_id));
+        let member = group.view().member(member_id);
+        let needs_small_id = member.is_none_or(|state| state.member.needs_small_ids());
+        let floor = floor.filter(|floor| !needs_small_id || *floor <= SliceId::LAST_EXACT_IN_DOUBLE);
         let floor = match self.is_planted(Fault::IdBelowFloor) {
             true => floor.is_none().then_some(SliceId::LAST_EXACT_IN_DOUBLE),
             false => floor,
