@@ -15,7 +15,7 @@
 //! returns the partition to the assignor, so the list of a split partition is never empty while it has owners.
 
 use super::Ownership;
-use crate::cursor::{Cursor, Fault};
+use crate::cursor::{ChainState, Cursor, Fault};
 use crate::elastic::Handover;
 use crate::group::assign::{self, Plan, Problem};
 use crate::group::hooks::Rebalance;
@@ -193,16 +193,21 @@ impl Ownership {
         rebalance
     }
 
-    /// Returns the holders of slices that wait for more slots.
+    /// Returns the holders of slices that wait for more slots, or that the planner may give free ones to.
     pub(in crate::elastic) fn waiting_holders(&self, group: GroupView<'_>) -> Vec<(TopicPartition, String)> {
-        let splits = self.splits.of_group(group.id);
-        let waiting = splits.flat_map(|(tp, _)| {
-            let grants = self.grants.of_partition(group.id, tp);
-            grants.map(move |(member_id, _)| (tp, member_id.clone()))
-        });
+        let mut waiting = Vec::new();
+        for (tp, split, live) in self.splits(group) {
+            let has_free_slots = !split.grantable(live).is_empty();
+            let held = split
+                .chains()
+                .filter(|(_, chain)| chain.state() == ChainState::Held);
+            for member_id in held.map(|(_, chain)| chain.member()) {
+                if has_free_slots || !self.grants.of_member(group.id, tp, member_id).is_empty() {
+                    waiting.push((tp, member_id.to_owned()));
+                }
+            }
+        }
         waiting
-            .filter(|(tp, member_id)| group.held_chain(*tp, member_id).is_some())
-            .collect()
     }
 
     /// Replaces a group's list of the waiting holders that may have paused.

@@ -17,7 +17,7 @@ use super::split::obstacle;
 use super::thresholds::{median_record_us, part_records};
 use crate::ids::TopicId;
 use crate::slots::SlotSet;
-use in_flight::is_unresponsive;
+pub(in crate::elastic) use in_flight::is_unresponsive;
 
 mod candidates;
 mod in_flight;

@@ -139,7 +139,7 @@ impl Steering {
         let (offset, log_start) = (at.offset(), group.topics().log_start(tp.0, tp.1));
         if is_held
             && self.is_fresh(view.id, tp, name, chain)
-            && skips(ownership, view.id, tp, chain, at, log_start)
+            && skips(ownership, view, tp, chain, at, log_start)
         {
             undo_skip(group, ownership, tp, name, member_id);
             return Verdict::Ordinary;

@@ -156,7 +156,7 @@ impl Steering {
         let kind = match (is_fresh, is_below || (went_to_start && !is_fresh)) {
             (true, true) => SteerKind::OnAssignment,
             (false, true) => SteerKind::Seek,
-            (true, false) if skips(ownership, group.id, tp, chain, at, log.0) => SteerKind::Skip,
+            (true, false) if skips(ownership, group, tp, chain, at, log.0) => SteerKind::Skip,
             (_, false) => return Screened::Serve,
         };
         Screened::Steer(Steer {
@@ -337,19 +337,30 @@ impl Steering {
 }
 
 /// Returns whether an offset lies beyond the position of a chain that its member got by a move of the broker.
-/// After records were deleted unread, that is the client's offset reset.
+///
+/// If that position is deleted, a client that compares it with the log start resets its offset before any Fetch.
+/// All others do so only after OFFSET_OUT_OF_RANGE, so their first Fetch is where the application has gone.
 pub(super) fn skips(
     ownership: &Ownership,
-    group: &str,
+    group: GroupView<'_>,
     tp: TopicPartition,
     chain: &Chain,
     at: SliceOffset,
     log_start: Offset,
 ) -> bool {
-    let position = chain.position();
-    at.slice() == Some(position.slice)
-        && (log_start..at.offset()).contains(&position.offset)
-        && ownership.was_revoked(group, tp)
+    let (position, tail) = (chain.position(), chain.tail());
+    let member = group.member(chain.member());
+    let checks_start = member.is_some_and(|state| state.member.recognised().habits().checks_start);
+    // Nothing was delivered, so the tail has all records of the chain, and an older id leads to its start.
+    let from = if position.slice == tail.id {
+        position.offset
+    } else {
+        tail.start
+    };
+    at.slice() == Some(tail.id)
+        && at.offset() > from.max(log_start)
+        && (from >= log_start || !checks_start)
+        && ownership.was_revoked(group.id, tp)
         && !ownership.is_planted(Fault::SkipNotUndone)
 }
 

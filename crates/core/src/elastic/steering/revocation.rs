@@ -9,6 +9,7 @@ use super::Steering;
 use crate::cursor::Fault;
 use crate::elastic::clients::Clients;
 use crate::elastic::ownership::Ownership;
+use crate::elastic::planner::is_unresponsive;
 use crate::elastic::{Handover, MemberState, MemberView, Reading, Snapshot};
 use crate::group::model::{GroupView, TopicPartition};
 use crate::group::state::{self, Member};
@@ -154,14 +155,20 @@ fn fresh_ms(interval_ms: u64) -> u64 {
     CONSUMING_SIGN_MS.saturating_add(interval_ms / 2)
 }
 
-/// Returns the partitions with slots that a holder could get only by a revocation, and that no member is to get yet.
+/// Returns the partitions with slots that a holder could get only by a revocation, and that no responsive member
+/// is to get.
 fn with_unowned_slots(snapshot: &Snapshot) -> BTreeSet<TopicPartition> {
     let mut found = BTreeSet::new();
     let topics = snapshot.topics.iter();
     for (topic, view) in topics.filter(|(_, view)| view.settings.handover == Handover::Revoke) {
         for (partition, state) in &view.partitions {
             if let Reading::Divided(split) = &state.reading
-                && split.loose.iter().any(|loose| loose.promised.is_none())
+                && split.loose.iter().any(|loose| {
+                    loose
+                        .promised
+                        .as_ref()
+                        .is_none_or(|to| is_unresponsive(snapshot, to))
+                })
             {
                 found.insert((*topic, *partition));
             }

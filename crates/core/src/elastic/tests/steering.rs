@@ -6,7 +6,7 @@ use super::moves::{World, moved};
 use super::sharers::moves;
 use crate::cursor::SliceOffset;
 use crate::elastic::{Entry, How, Mode};
-use crate::group::elastic::Screening;
+use crate::group::elastic::{DeletedRecords, Screening};
 use crate::group::model::TopicPartition;
 use crate::group::tests::fixture::Bench;
 use crate::group::{Caller, Connection, OffsetLookup, PartitionRequest, SliceFetch};
@@ -451,4 +451,32 @@ fn offsets_do_not_fall_at_a_merge_until_the_members_are_gone() {
     world.work(&owner, 2_000);
     world.live(3);
     assert!(world.is_plain(), "unless the operator asks for log offsets");
+}
+
+#[test]
+fn slots_that_are_taken_from_a_stalled_receiver_do_not_revoke_a_paused_holder() {
+    let mut world = World::revoking(&["a", "b", "c"], 20_000);
+    world.live(1);
+    world.poll();
+    world.work("a", 200);
+    world.work("b", 200);
+    let assigned_at = world.assigned_at("a");
+    world.paused.push("a");
+    world.live(3);
+    world.leave("c");
+    // b is to get the slots, and never revokes.
+    for _ in 0..20 {
+        world.second_of(&["a"]);
+    }
+    assert_eq!(world.kinds()[..2], ["split", "merge"]);
+    assert_eq!(world.assigned_at("a"), assigned_at);
+}
+
+#[test]
+fn a_seek_to_the_end_is_no_offset_reset_although_the_position_is_deleted() {
+    let mut world = just_split();
+    world.delete_below(500);
+    let end = moved(world.position("a"), 20_000);
+    world.fetch_at("a", end.to_wire());
+    assert_eq!(world.deleted(end), DeletedRecords::Unread);
 }

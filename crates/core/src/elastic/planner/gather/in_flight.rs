@@ -14,7 +14,7 @@ use crate::ids::TopicId;
 use crate::limits::SLOW_STILL_MS_MIN;
 
 /// Returns whether a member is stalled, or is overdue with a revocation.
-pub(super) fn is_unresponsive(snapshot: &Snapshot, member_id: &str) -> bool {
+pub(in crate::elastic) fn is_unresponsive(snapshot: &Snapshot, member_id: &str) -> bool {
     snapshot.members.get(member_id).is_some_and(|member| {
         let patience_ms = handover_ms(snapshot, member).saturating_add(SLOW_STILL_MS_MIN);
         let is_overdue = |since_ms| snapshot.now.mono_ms.saturating_sub(since_ms) >= patience_ms;
