@@ -38,28 +38,26 @@ impl Oracles {
 
     /// Notes a seek to the `end` in the assignment callback. The application wants nothing before it, unless only the broker
     /// has caused the assignment: on Kafka there would have been no such seek.
-    pub fn sought_end(&mut self, worker: &Worker<'_>, tp: Tp, told: i64, end: i64) {
+    pub fn sought_end(&mut self, worker: &Worker<'_>, tp: Tp, (told, end): (i64, i64), checks_start: bool) {
         let key = (worker.group.to_owned(), tp);
         let is_member = |member: &str| self.replay.is_member(worker.group, member);
         self.story.add(self.step, Some(&key), || {
             format!("{} seeks to the end, {}", worker.member, log_offset(end))
         });
-        // A chain with several slices has had a seamless move, and is no longer the one that the assignment granted.
-        let is_one_slice =
-            slice_of(told).is_some() && slice_of(end).is_none_or(|id| slice_of(told) == Some(id));
-        if is_one_slice && self.steering.is_caused_by_broker(&key, worker.member, is_member) {
+        if slice_of(told).is_some() && self.steering.is_caused_by_broker(&key, worker.member, is_member) {
             self.sights.push(Sight::SoughtEndInSplit);
-            self.steering
-                .undone_seeks
-                .push((key, log_offset(told)..log_offset(end)));
-            self.excuse_resets();
+            if checks_start {
+                let skipped = log_offset(told)..log_offset(end);
+                self.steering.undone_seeks.push((key, skipped));
+                self.excuse_resets();
+            }
         } else {
             self.delivery.processed(&key, 0, log_offset(end));
         }
     }
 
-    /// Lets a seek to the end skip records if the member's position was deleted: the broker cannot tell it from
-    /// `auto.offset.reset=latest` then.
+    /// Lets a seek to the end skip records if the position of a member that checks it against the log start was deleted:
+    /// the broker cannot tell that from `auto.offset.reset=latest`.
     pub(super) fn excuse_resets(&mut self) {
         self.steering.undone_seeks.retain(|(key, range)| {
             let is_reset = range.start < watch::start_of(self.replay.node(), &self.log_start, key.1);

@@ -22,18 +22,27 @@ pub struct Rising {
     last: BTreeMap<(usize, Key), Option<SliceId>>,
     /// Splits that a member has ended by a seek or a commit.
     restarted: BTreeSet<Key>,
+    /// How many records each client has yet to begin, up to the first one after its offset reset.
+    resets: BTreeMap<(usize, Key), usize>,
 }
 
 impl Rising {
     /// Checks a record that a member begins: in a slice, or at a log offset.
     pub fn begins(&mut self, client: usize, key: &Key, slice: Option<SliceId>) -> Verdict {
         let before = self.last.insert((client, key.clone()), slice).flatten();
-        if slice >= before {
+        let left = self.resets.get_mut(&(client, key.clone()));
+        let is_reset = left.filter(|left| **left > 0).map(|left| *left -= 1).is_some();
+        if slice >= before || is_reset {
             return Ok(());
         }
         let detail =
             format!("client {client} gets a record of {key:?} in slice {slice:?}, after one in {before:?}");
         Err(Violation::new(SENTENCE, detail))
+    }
+
+    /// Notes an offset reset by a client that first finishes `taken` records.
+    pub fn reset(&mut self, client: usize, key: Key, taken: usize) {
+        self.resets.insert((client, key), taken + 1);
     }
 
     /// Notes that a member has ended a split by a seek or a commit.
@@ -70,5 +79,13 @@ mod tests {
         assert!(begins(1, 0) && begins(1, 5) && begins(1, 5) && begins(2, 3));
         assert!(!begins(1, 4));
         assert!(!begins(2, 0));
+    }
+
+    #[test]
+    fn an_offset_reset_excuses_the_first_record_after_the_taken_batch_and_no_later_one() {
+        let (key, mut oracle) = (("g".to_owned(), Tp::default()), Rising::default());
+        oracle.reset(1, key.clone(), 2);
+        let mut begins = |id| oracle.begins(1, &key, SliceId::new(id)).is_ok();
+        assert!(begins(6) && begins(6) && begins(2) && !begins(1));
     }
 }

@@ -38,7 +38,9 @@ pub struct Steering {
     /// The last acknowledged commit of each member.
     acknowledged: BTreeMap<(String, Tp), i64>,
     /// The members that the broker's last revocation of a partition was for.
-    moved_for: BTreeMap<Key, Vec<String>>,
+    moved_for: BTreeMap<Key, BTreeSet<String>>,
+    /// The partitions that some member has yet to revoke for the broker.
+    yielding: BTreeSet<Key>,
 }
 
 impl Steering {
@@ -115,15 +117,29 @@ impl Steering {
 
     /// Notes a durable list of sharers.
     pub fn shared(&mut self, key: Key, sharers: &Sharers) {
-        if sharers.values().any(|sharing| *sharing == Sharing::Yields) {
-            self.moved_for.insert(key, sharers.keys().cloned().collect());
+        if !sharers.values().any(|sharing| *sharing == Sharing::Yields) {
+            self.yielding.remove(&key);
+            return;
+        }
+        // Whoever leaves or is replaced during a revocation stays listed: that is a change of the membership.
+        let members = self.moved_for.entry(key.clone()).or_default();
+        if self.yielding.insert(key) {
+            members.clear();
+        }
+        members.extend(sharers.keys().cloned());
+    }
+
+    /// Notes that a member was fenced. Its next assignment would come on Kafka too, even under the same member id.
+    pub fn fenced(&mut self, member: &str) {
+        for members in self.moved_for.values_mut() {
+            members.remove(member);
         }
     }
 
     /// Returns whether a member's assignment follows from a move of the broker, and from no change of the membership.
     pub fn is_caused_by_broker(&self, key: &Key, member: &str, is_member: impl Fn(&str) -> bool) -> bool {
-        let members = self.moved_for.get(key).map_or(&[][..], Vec::as_slice);
-        members.iter().any(|id| id == member) && members.iter().all(|id| is_member(id))
+        let members = self.moved_for.get(key);
+        members.is_some_and(|members| members.contains(member) && members.iter().all(|id| is_member(id)))
     }
 }
 
@@ -143,6 +159,18 @@ mod tests {
         assert_eq!(oracle.evident_pauses(4_001), [(key.clone(), "a".to_owned())]);
         oracle.resumed(1, Some(key.1));
         assert!(oracle.evident_pauses(4_001).is_empty());
+    }
+
+    #[test]
+    fn the_broker_does_not_cause_the_assignment_of_a_member_that_was_fenced_or_replaced() {
+        let (key, mut oracle) = (("g".to_owned(), Tp::default()), Steering::default());
+        let yields = |member: &str| Sharers::from([(member.to_owned(), Sharing::Yields)]);
+        oracle.shared(key.clone(), &yields("a"));
+        assert!(oracle.is_caused_by_broker(&key, "a", |_| true));
+        oracle.shared(key.clone(), &yields("b"));
+        assert!(!oracle.is_caused_by_broker(&key, "b", |id| id == "b"));
+        oracle.fenced("a");
+        assert!(!oracle.is_caused_by_broker(&key, "a", |_| true));
     }
 
     #[test]

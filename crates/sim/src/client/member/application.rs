@@ -120,7 +120,9 @@ impl Member {
 
     /// Goes on at the end of a partition instead of the committed offset `told`.
     pub(super) fn start_at_end(&mut self, ctx: &mut Ctx<'_>, tp: Tp, told: i64, end: i64) {
-        ctx.oracle.sought_end(&self.worker(), tp, told, end);
+        let checks_start = self.habits.library.checks_start;
+        ctx.oracle
+            .sought_end(&self.worker(), tp, (told, end), checks_start);
         self.move_to(tp, end);
     }
 

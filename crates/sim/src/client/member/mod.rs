@@ -392,6 +392,7 @@ impl Member {
         let all: BTreeSet<Tp> = self.owned.keys().copied().collect();
         self.give_up(ctx, &all);
         ctx.oracle.rising.forget(self.seat.index);
+        ctx.oracle.steering.fenced(&self.member_id);
         self.giving_up = false;
         self.draining = None;
         self.target = None;

@@ -245,6 +245,10 @@ impl Member {
                     part.done = *offset;
                     part.committed = -1;
                     self.drop_held(tp);
+                    // The reset may lead to an older slice of its chain, after the batch that the program has taken.
+                    let taken = self.work.iter().filter(|work| work.tp == tp).count();
+                    let key = (self.habits.group.clone(), tp);
+                    ctx.oracle.rising.reset(self.seat.index, key, taken);
                     self.began_anew(ctx, tp, why, *offset);
                 }
             }

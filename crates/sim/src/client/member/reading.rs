@@ -106,8 +106,6 @@ impl Member {
             if slice_of(got.asked).is_some() {
                 ctx.saw(Sight::SliceOutOfRange);
             }
-            // A reset to the earliest offset is a seek, and may lead to an older slice of its chain.
-            ctx.oracle.rising.forget(self.seat.index);
             part.position = None;
             let serial = part.serial;
             return self.find_edge(ctx, (tp, serial), Why::Reset);
