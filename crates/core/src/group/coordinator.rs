@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anabranch_wire::ErrorCode;
 
-use super::broker_assigned::{PendingIds, Regexes};
+use super::broker_assigned::{Holds, PendingIds, Regexes};
 use super::client_assigned::{Barrier, Phase};
 use super::hooks::{Event, Hooks};
 use super::model::change::GroupChange;
@@ -31,6 +31,7 @@ pub(crate) struct GroupCoordinator<H> {
     pub(super) barriers: BTreeMap<String, Barrier>,
     pub(super) timers: Timers,
     pub(super) regexes: Regexes,
+    pub(super) holds: Holds,
     pub(super) pending_ids: PendingIds,
     /// Notices about subscriptions that were given already: members repeat their JoinGroup.
     given: BTreeSet<(String, String)>,

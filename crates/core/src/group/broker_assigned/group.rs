@@ -215,6 +215,7 @@ impl<H: Hooks> GroupCoordinator<H> {
             let session = TimerKey::new(group, &member_id, TimerKind::Session);
             let session_expired = self.timers.get(&session).is_none();
             self.timers.cancel_member(group, &member_id);
+            self.holds.forget(group, &member_id);
             let held = self.member(group, &member_id).map(|state| state.current.clone());
             self.record(
                 step,
@@ -246,6 +247,7 @@ impl<H: Hooks> GroupCoordinator<H> {
             return;
         };
         self.timers.cancel_member(group, old);
+        self.holds.forget(group, old);
         self.record(
             step,
             GroupChange::MemberGone {
@@ -362,6 +364,7 @@ impl<H: Hooks> GroupCoordinator<H> {
     /// Topics came, went or grew: groups that subscribe to them plan anew, and cursors of deleted topics go.
     pub(in crate::group) fn replan_after_topics(&mut self, step: &mut Step<'_>) {
         self.regexes.refresh();
+        self.holds.topics_changed(step.now.mono_ms);
         let groups: Vec<String> = self
             .model
             .groups()

@@ -84,6 +84,12 @@ impl<H: Hooks> GroupCoordinator<H> {
             return invalid("the instance id or rack id is an empty string: leave it out instead");
         }
         match request.member_epoch {
+            // librdkafka sends this if it left in the middle of a revocation. Kafka's INVALID_REQUEST is fatal to it; when
+            // it is fenced, it joins properly.
+            JOIN if request.rebalance_timeout_ms == -1 && request.owned.is_none() => {
+                let text = "the member has not joined: send the rebalance timeout and an empty list of owned partitions";
+                return Err(Refused::new(ErrorCode::FencedMemberEpoch, text));
+            }
             JOIN => {
                 if request.rebalance_timeout_ms == -1 {
                     return invalid("the rebalance timeout is missing: a joining member must set it");
@@ -142,6 +148,12 @@ impl<H: Hooks> GroupCoordinator<H> {
         let modern = self.consumer(group).is_some_and(|consumer| consumer.modern);
         if self.put_member(step, group, member) || !modern {
             self.next_epoch(step, group, true);
+        }
+        if let Some(held_ms) = self.held_ms(step.now.mono_ms, &id, request) {
+            self.restart_session(step.now.mono_ms, group, &id);
+            let mut answer = self.answer(step.topics, (group, &id), false, request)?;
+            answer.heartbeat_interval_ms = answer.heartbeat_interval_ms.min(held_ms);
+            return Ok(answer);
         }
         let owned = request.owned.as_ref().map(|owned| to_partitions(owned));
         self.reconcile(step, group, &id, owned.as_ref(), subscription_changed);

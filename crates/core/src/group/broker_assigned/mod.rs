@@ -2,7 +2,7 @@
 //!
 //! - `group`: members come and go, the group epoch grows, the target assignment is made anew.
 //! - `reconcile`: one step of one member towards its target; pure.
-//! - `heartbeat`: members of the consumer protocol (KIP-848).
+//! - `heartbeat`: members of the consumer protocol (KIP-848); `holds`: when such a member's next step waits.
 //! - `classic`: members of the classic protocol, without a client leader and without a barrier; `rejoin`: when such a
 //!   member has to join again; `pending_ids`: member ids that were handed out.
 //! - `subscription`: from names and regular expressions to topics.
@@ -10,6 +10,7 @@
 mod classic;
 mod group;
 mod heartbeat;
+mod holds;
 mod pending_ids;
 mod reconcile;
 mod rejoin;
@@ -20,5 +21,6 @@ mod tests;
 pub(super) use classic::by_name;
 pub(crate) use group::Subscriptions;
 pub(crate) use heartbeat::LEAVE_FOR_A_WHILE;
+pub(super) use holds::Holds;
 pub(super) use pending_ids::PendingIds;
 pub(super) use subscription::Regexes;

@@ -43,6 +43,17 @@ impl ClientSoftware {
     pub fn version(&self) -> &str {
         &self.0.version
     }
+
+    /// Returns the version of librdkafka, if the software is that library or is built on it.
+    pub(crate) fn librdkafka_version(&self) -> Option<&str> {
+        // Bindings give themselves a name and add the library's version to their own.
+        let after = |separator| self.version().split_once(separator);
+        if let Some((_, library)) = after("-rdkafka-").or_else(|| after("-librdkafka-")) {
+            return Some(library);
+        }
+        // An application that sets `client.software.name` alone leaves the version as the library's.
+        (self.name() == "librdkafka" || self.name().ends_with("-librdkafka")).then(|| self.version())
+    }
 }
 
 impl fmt::Display for ClientSoftware {

@@ -272,6 +272,7 @@ fn a_pattern_subscribes_to_whole_names_present_and_future() {
     assert_eq!(names(&bench, &a.assignment.unwrap()), ["log.a", "log.b"]);
     bench.topics.create("log.z", 1);
     bench.topics_changed();
+    bench.pass(super::super::holds::HOLD_MS);
     let more = bench.consumer(&alive("a", a.member_epoch, None)).unwrap();
     assert_eq!(
         names(&bench, &more.assignment.unwrap()),

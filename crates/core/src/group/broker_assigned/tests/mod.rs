@@ -3,5 +3,6 @@
 mod assignor;
 mod classic;
 mod heartbeat;
+mod holds;
 mod lifecycle;
 mod static_members;
