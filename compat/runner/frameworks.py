@@ -119,7 +119,7 @@ ROWS = (
     Row("faststream", "listener", splits=True),
     Row("faust", "listener", splits=False, reason="Faust", remark="it commits by consecutive offsets"),
     Row("nestjs", "listener", splits=True),
-    Row("watermill", "listener", splits=False, reason="go get", remark="it takes sarama 1.46 or newer"),
+    Row("watermill", "listener", splits=False, reason="go get", remark="it takes sarama 1.47 or newer"),
     Row("watermill-new", "listener", splits=True),
 )
 

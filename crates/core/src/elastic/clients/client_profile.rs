@@ -176,13 +176,14 @@ const FRANZ_GO: Habits = Habits {
     ..PLAIN
 };
 
+/// Before 1.47 it tells the version of the application in the place of its own, so the fix of 1.46 cannot be seen.
 /// Before 1.46 it stays where it is when an answer brings no record of its share. UNSTABLE_OFFSET_COMMIT ends its
 /// session; COORDINATOR_LOAD_IN_PROGRESS is tried again. Asks ListOffsets for both ends at every start and rejects a
 /// position outside, then reads everything anew.
 const SARAMA: Habits = Habits {
     family: Family::Sarama,
     title: "sarama",
-    classic: Since::From(Version(1, 46, 0)),
+    classic: Since::From(Version(1, 47, 0)),
     not_yet: ErrorCode::CoordinatorLoadInProgress,
     checks_start: true,
     ..PLAIN
@@ -395,17 +396,12 @@ pub fn recognise(client: &ClientFacts, client_id: &str, protocols: Option<&[Stri
 
 fn by_name(software: &ClientSoftware, in_consumer_protocol: bool) -> (Family, Option<Version>) {
     let version = Version::parse(software.version());
-    // Bindings of librdkafka give themselves a name and add the library's version to their own.
-    let after = |separator| software.version().split_once(separator);
-    if let Some((_, library)) = after("-rdkafka-").or_else(|| after("-librdkafka-")) {
+    if let Some(library) = software.librdkafka_version() {
         return (Family::Librdkafka, Version::parse(library));
     }
     let family = match software.name() {
         "apache-kafka-java" if in_consumer_protocol => Family::JavaConsumer,
         "apache-kafka-java" => Family::JavaClassic,
-        "librdkafka" => Family::Librdkafka,
-        // An application that sets `client.software.name` alone leaves the version as the library's.
-        name if name.ends_with("-librdkafka") => Family::Librdkafka,
         "kgo" => Family::FranzGo,
         "sarama" => Family::Sarama,
         "platformatic-kafka" => Family::Platformatic,

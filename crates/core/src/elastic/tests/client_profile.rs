@@ -188,7 +188,7 @@ fn versions_before_the_row_are_not_admitted() {
         (Family::JavaClassic, Some("2.8.2"), None),
         (Family::JavaConsumer, None, Some("4.0.1")),
         (Family::Librdkafka, Some("1.6.0"), Some("2.12.0")),
-        (Family::Sarama, Some("1.46.0"), None),
+        (Family::Sarama, Some("1.47.0"), None),
         (Family::Platformatic, Some("1.35.0"), Some("1.35.0")),
         (Family::KafkaPython2, Some("2.0.2"), None),
         (Family::KafkaPython3, Some("3.0.0"), None),

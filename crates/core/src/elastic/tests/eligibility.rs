@@ -99,7 +99,7 @@ fn clients_are_refused_for_what_they_are() {
             "c",
             "range",
             Reason::ClientVersion,
-            "sarama does not tell its version; it takes 1.46.0",
+            "sarama does not tell its version; it takes 1.47.0",
         ),
         (
             "apache-kafka-java 4.3.1",

@@ -60,7 +60,7 @@ fn a_reason_that_has_a_cure_names_it() {
             "sarama v1.45.2",
             "watermill",
             "range",
-            "1.46.0 or newer: upgrade the library",
+            "1.47.0 or newer: upgrade the library",
         ),
         (
             "billing 2.16.0",
