@@ -23,9 +23,9 @@ impl Coordinator {
 
     /// Forgets a connection. Call it for every one that closes.
     pub fn connection_closed(&mut self, connection: Connection) {
-        let elastic = self.inner.parts_mut().1;
+        let (model, elastic) = self.inner.parts_mut();
         elastic.clients.connection_closed(connection);
-        elastic.steering.connection_closed(connection);
+        elastic.steering.connection_closed(model, connection);
     }
 
     /// Returns whether any member of a broker-assigned group has an open connection. Members that were killed have

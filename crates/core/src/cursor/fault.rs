@@ -149,5 +149,9 @@ faults! {
         SkipNotUndone,
         /// A Fetch of a log offset is served to the holder of a slice.
         StrayFetchServed,
+        /// A seek goes back no further than to the group's lowest position.
+        SeekCutShort,
+        /// The planner splits a partition although a member has noted its end offset.
+        NotedEndIgnored,
     }
 }

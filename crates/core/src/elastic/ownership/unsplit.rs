@@ -5,7 +5,7 @@
 
 use super::Ownership;
 use super::sharers::shared;
-use crate::cursor::Plain;
+use crate::cursor::{Fault, Plain};
 use crate::group::GroupChange;
 use crate::group::hooks::Rebalance;
 use crate::group::model::{GroupEdit, TopicPartition};
@@ -36,7 +36,8 @@ impl Ownership {
     /// Kafka. No slice is served from now on, and one member gets the partition from that offset.
     ///
     /// Only an offset beyond all that was delivered skips records. Any other one is a step back for some member,
-    /// and must not skip what slower members have still to read.
+    /// and must not skip what slower members have still to read. Once the chains have ended it is not known what
+    /// was delivered, and no offset skips any.
     pub(in crate::elastic) fn restart_at(
         &mut self,
         group: &mut GroupEdit<'_, '_>,
@@ -44,10 +45,14 @@ impl Ownership {
         mut to: Plain,
     ) -> Rebalance {
         let positions = self.positions(group.view());
-        if positions.chains(tp).iter().any(|chain| to.offset <= chain.served) {
+        let chains = positions.chains(tp);
+        if chains.is_empty() || chains.iter().any(|chain| to.offset <= chain.served) {
             to.offset = positions
                 .lowest(tp)
                 .map_or(to.offset, |lowest| lowest.min(to.offset));
+        }
+        if self.is_planted(Fault::SeekCutShort) {
+            to.offset = to.offset.max(positions.lowest(tp).unwrap_or(0));
         }
         // The sharers first: members whose chains have ended must revoke, also after a crash between the two.
         let rebalance = self.revoke_from_all(group, tp);

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | a lower offset in its slice | moves its position back |
 //! | an offset below its slice | moves the group there |
+//! | the offset of a time that it has sought to | changes nothing: its Fetch has moved the group |
 //! | a log offset | moves the group there, and splits it no more |
 //! | the slice of another member, or "no offset" | rejects the commit, and splits the group no more |
 //! | the same again, or records from before its last assignment | changes nothing: they are delivered again |
@@ -73,6 +74,7 @@ impl Steering {
                 )
             }
             None if before == Some(commit.offset)
+                || self.waits_at_time(group.view(), member_id, tp, commit.offset)
                 || self.is_late(group, member_id, tp, before, commit.offset) =>
             {
                 Verdict::Handled(ErrorCode::None, Rebalance::NotNeeded)

@@ -125,6 +125,9 @@ impl Steering {
         if model.slice_ids(tp).is_none() {
             return Screened::Serve;
         }
+        if is_new && let Some(steer) = self.second_seek(model, connection, request, log.0) {
+            return Screened::Steer(steer);
+        }
         let Some((group, name, chain)) = at.slice().and_then(|id| held_chain_with(model, tp, id)) else {
             // A log offset that does not exist gets its error, and the client resets.
             return match at.slice().is_none() && !(log.0..=log.1).contains(&at.offset()) {
@@ -164,6 +167,28 @@ impl Steering {
             tp,
             offset: at.offset(),
             kind,
+        })
+    }
+
+    /// Finds a seek to a time below the offset at which another seek is ending the split.
+    fn second_seek(
+        &self,
+        model: &Model,
+        connection: Connection,
+        request: PartitionRequest,
+        log_start: Offset,
+    ) -> Option<Steer> {
+        let (tp, offset) = (request.key, request.offset);
+        let watched = self.readers.get(connection, tp)?;
+        let holder = watched.holder.as_ref().filter(|_| watched.has_listed_time)?;
+        let group = model.view(&holder.group);
+        let split = group.split_cursor(tp)?;
+        let is_ending = split.chains().next().is_none() && group.is_owner(tp, &holder.member_id);
+        (is_ending && (log_start..split.origin()).contains(&offset)).then(|| Steer {
+            holder: holder.clone(),
+            tp,
+            offset,
+            kind: SteerKind::Seek,
         })
     }
 

@@ -5,6 +5,7 @@
 //!
 //! - `readers`: what each connection has fetched and looked up. Fetch and ListOffsets name no member.
 //! - `progress`: what each member was told and has committed.
+//! - `lookups`: end offsets and times that members have looked up.
 //! - `revocation`: whether a partition may be revoked from a member now.
 //! - `fetches`: a Fetch outside the member's slice. `commits`: a commit outside it, or back in it.
 //! - `bystanders`: a seek to the end in the other partitions of an eager member.
@@ -14,6 +15,7 @@
 mod bystanders;
 mod commits;
 mod fetches;
+mod lookups;
 mod progress;
 mod readers;
 mod revocation;
@@ -24,7 +26,7 @@ pub use fetches::Screening;
 pub use readers::{OffsetLookup, PartitionRequest};
 
 use super::clients::Clients;
-use crate::group::model::TopicPartition;
+use crate::group::model::{Model, TopicPartition};
 use crate::group::{Caller, Connection, Topics};
 use crate::ids::Offset;
 use progress::Progresses;
@@ -62,7 +64,8 @@ impl Steering {
         self.progress.told_start(group, tp, member_id, at);
     }
 
-    pub(crate) fn connection_closed(&mut self, connection: Connection) {
+    pub(crate) fn connection_closed(&mut self, model: &Model, connection: Connection) {
+        self.keep_noted_ends(model, connection);
         self.readers.forget(connection);
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::lookups::ClosedLookup;
 use crate::cursor::SliceId;
 use crate::elastic::partition_map::PartitionMap;
 use crate::group::model::TopicPartition;
@@ -30,6 +31,7 @@ pub(super) struct Progress {
     pub(super) owned_whole: bool,
     /// It has committed a log offset after the split.
     pub(super) committed_late: bool,
+    pub(super) closed_lookup: ClosedLookup,
     /// The chain that it fetched last, and when that Fetch arrived.
     pub(super) fetched: Option<(SliceId, u64)>,
 }

@@ -84,6 +84,11 @@ pub(super) struct Holder {
 }
 
 impl Watched {
+    /// Returns whether the end or a time was looked up.
+    pub(super) fn has_listed(&self) -> bool {
+        self.has_listed_end || self.has_listed_time
+    }
+
     pub(super) fn listed(&mut self, listed: OffsetLookup) {
         match listed {
             OffsetLookup::Start(offset) => self.start = Some(offset),
@@ -177,6 +182,19 @@ impl Readers {
             .filter_map(|connection| self.connections.get(connection))
             .filter(|reader| reader.is_like(member))
             .filter_map(move |reader| Some((reader, reader.partitions.get(&tp)?)))
+    }
+
+    /// Iterates over the end offsets that a connection has noted, each with whether it has fetched that partition.
+    pub(super) fn noted_ends(
+        &self,
+        connection: Connection,
+    ) -> impl Iterator<Item = (TopicPartition, Offset, bool)> {
+        let partitions = self
+            .connections
+            .get(&connection)
+            .into_iter()
+            .flat_map(|reader| &reader.partitions);
+        partitions.filter_map(|(tp, watched)| Some((*tp, watched.noted_end?, watched.fetch.is_some())))
     }
 
     pub(super) fn forget(&mut self, connection: Connection) {

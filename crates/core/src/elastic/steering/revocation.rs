@@ -18,9 +18,6 @@ use crate::limits::CONSUMING_SIGN_MS;
 /// How long a client may take to repeat a Fetch that has waited in vain, in milliseconds.
 const REFETCH_MS: u64 = 250;
 
-/// Client ids that the admin clients of an application share with its consumers unless it sets others.
-const DEFAULT_CLIENT_IDS: [&str; 2] = ["rdkafka", "kafkajs"];
-
 const MAY_HAVE_PAUSED: &str = "it is not fetching or committing, so it may have paused the partition, \
     and a revocation would cancel the pause";
 const PAUSED_OTHER: &str = "it has paused another partition, and its assignor revokes all partitions at once, \
@@ -240,14 +237,13 @@ impl Sources<'_> {
 
     /// Returns whether a member has looked up an end offset once, and the group has not got there yet.
     fn is_end_noted(self, tp: TopicPartition) -> bool {
+        if self.ownership.is_planted(Fault::NotedEndIgnored) {
+            return false;
+        }
         let lowest = self.ownership.positions(self.group).lowest(tp);
         let members = self.group.members().map(|state| &state.member);
         // Some libraries look up both ends at every assignment, whatever the application does.
         let mut members = members.filter(|member| !member.recognised().habits().checks_start);
-        members.any(|member| {
-            let is_distinct = !DEFAULT_CLIENT_IDS.contains(&member.client_id.as_str());
-            let mut readers = self.steering.readers.like(member, tp);
-            readers.any(|(_, watched)| watched.noted_end > lowest && (is_distinct || watched.fetch.is_some()))
-        })
+        members.any(|member| self.steering.noted_end(self.group.id, member, tp) > lowest)
     }
 }

@@ -19,6 +19,7 @@ mod id_exhaustion;
 mod identity;
 mod killed_members;
 mod last_offset_commits;
+mod lookups;
 mod moves;
 mod number_space;
 mod numbering;

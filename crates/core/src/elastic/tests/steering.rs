@@ -102,7 +102,7 @@ impl World {
     }
 }
 
-fn log_offset(offset: Offset) -> SliceOffset {
+pub(super) fn log_offset(offset: Offset) -> SliceOffset {
     SliceOffset::new(None, offset).unwrap()
 }
 
@@ -115,7 +115,7 @@ fn just_split() -> World {
 }
 
 /// The same after a has processed 2,000 records and b 200.
-fn at_work() -> World {
+pub(super) fn at_work() -> World {
     let mut world = just_split();
     world.poll();
     world.work("a", 2_000);

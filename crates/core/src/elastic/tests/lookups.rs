@@ -1,0 +1,65 @@
+//! Members that look up a time or an end offset.
+
+use super::moves::World;
+use super::steering::{at_work, fetcher, log_offset};
+use crate::group::OffsetLookup;
+use crate::ids::Offset;
+
+impl World {
+    fn seek_to_time(&mut self, member: &str, offset: Offset) {
+        self.look_up(member, OffsetLookup::Time(20_000));
+        assert!(!self.fetch_at(member, offset));
+    }
+
+    fn note_end_and_disconnect(&mut self, member: &str) {
+        self.look_up(member, OffsetLookup::End(20_000));
+        let connection = fetcher(member).connection;
+        self.bench.coordinator.connection_closed(connection);
+    }
+}
+
+#[test]
+fn the_commit_of_a_seek_to_a_time_skips_nothing_and_marks_no_group() {
+    let mut world = at_work();
+    let (lowest, to) = (world.bench.committed("t", 0), world.position("a").offset() - 10);
+    assert!(lowest < to);
+    world.seek_to_time("a", to);
+    world.commit("a", log_offset(to));
+    assert_eq!(world.bench.committed("t", 0), lowest);
+    assert!(!world.is_marked());
+}
+
+#[test]
+fn a_log_offset_that_is_committed_while_a_split_ends_skips_nothing() {
+    let mut world = at_work();
+    world.seek_to_time("a", 40);
+    world.commit("b", log_offset(90));
+    assert_eq!(world.bench.committed("t", 0), 40);
+}
+
+#[test]
+fn a_seek_to_an_earlier_time_counts_while_a_split_ends() {
+    let mut world = at_work();
+    world.seek_to_time("a", 60);
+    world.seek_to_time("b", 40);
+    assert_eq!(world.bench.committed("t", 0), 40);
+    assert!(!world.is_marked());
+}
+
+#[test]
+fn a_noted_end_offset_outlasts_its_connection_until_it_is_looked_up_again() {
+    for is_closed_again in [false, true] {
+        let mut world = World::revoking(&["a", "b"], 20_000);
+        world.note_end_and_disconnect("a");
+        world.live(5);
+        assert!(world.is_plain());
+        if is_closed_again {
+            world.note_end_and_disconnect("a");
+        } else {
+            world.look_up("a", OffsetLookup::End(20_000));
+            world.look_up("a", OffsetLookup::End(20_000));
+        }
+        world.live(1);
+        assert_eq!(world.kinds(), ["split"]);
+    }
+}
