@@ -83,6 +83,15 @@ impl Faults {
         }
     }
 
+    /// Returns a driver that only crashes the broker, up to `pause_ms` apart.
+    pub fn only_crashes(pause_ms: u64) -> Self {
+        Self {
+            chosen: vec![(Fault::Crash, 1)],
+            pause_ms,
+            ..Self::default()
+        }
+    }
+
     /// Makes faults rarer: up to so many milliseconds lie between two.
     pub fn thin_out(&mut self, pause_ms: u64) {
         self.pause_ms = self.pause_ms.max(pause_ms);

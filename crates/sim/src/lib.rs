@@ -27,6 +27,7 @@ mod calm;
 pub mod client;
 pub mod disk;
 pub mod faults;
+pub mod focus;
 pub mod message;
 #[cfg(any(test, feature = "planted-faults"))]
 pub mod mutants;

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::process::ExitCode;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::mpsc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, mpsc};
 use std::time::Instant;
 
+use anabranch_sim::focus::Focus;
 use anabranch_sim::sights::{Sight, Sights};
 use anabranch_sim::world::Keep;
 use anabranch_sim::{Outcome, Run};
@@ -28,6 +29,9 @@ struct Args {
     /// Runs every seed whose number is a multiple of this twice, and compares the traces; 0 for none.
     #[arg(long, default_value_t = 20)]
     twice: u64,
+    /// Runs only seeds that have this focus, so many of them.
+    #[arg(long)]
+    focus: Option<Focus>,
     /// Prints the whole trace of each run.
     #[arg(long)]
     trace: bool,
@@ -91,7 +95,7 @@ fn main() -> anyhow::Result<ExitCode> {
     }
     let mut total = Total::default();
     run_all(&args, |done| take(&mut out, &args, &mut total, done))?;
-    let missing = if args.seeds() >= SEEDS_FOR_ALL_SIGHTS {
+    let missing = if args.seeds() >= SEEDS_FOR_ALL_SIGHTS && args.focus.is_none() {
         total.sights.missing()
     } else {
         Vec::new()
@@ -145,8 +149,8 @@ fn story_of(told: Outcome) -> Vec<String> {
 /// Runs all seeds, several at a time, each in one thread, and hands out what came of them in their order, as long as that is
 /// wanted.
 fn run_all(args: &Args, mut take: impl FnMut(Done) -> anyhow::Result<bool>) -> anyhow::Result<()> {
-    let end = args.first.saturating_add(args.seeds());
-    let (next, over) = (AtomicU64::new(args.first), AtomicBool::new(false));
+    let seeds = (args.first..u64::MAX).filter(|seed| args.focus.is_none() || Focus::of(*seed) == args.focus);
+    let (next, over) = (Mutex::new((0..args.seeds()).zip(seeds)), AtomicBool::new(false));
     let jobs = args.jobs();
     std::thread::scope(|scope| {
         let (sender, receiver) = mpsc::sync_channel(jobs);
@@ -154,17 +158,19 @@ fn run_all(args: &Args, mut take: impl FnMut(Done) -> anyhow::Result<bool>) -> a
             let (sender, next, over) = (sender.clone(), &next, &over);
             scope.spawn(move || {
                 while !over.load(Ordering::Relaxed) {
-                    let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed >= end || sender.send(run_one(seed, args)).is_err() {
+                    let Some((nth, seed)) = next.lock().ok().and_then(|mut seeds| seeds.next()) else {
+                        return;
+                    };
+                    if sender.send((nth, run_one(seed, args))).is_err() {
                         return;
                     }
                 }
             });
         }
         drop(sender);
-        let (mut early, mut expected) = (BTreeMap::new(), args.first);
-        for done in receiver {
-            early.insert(done.seed, done);
+        let (mut early, mut expected) = (BTreeMap::new(), 0);
+        for (nth, done) in receiver {
+            early.insert(nth, done);
             while let Some(done) = early.remove(&expected) {
                 expected += 1;
                 if !take(done).inspect_err(|_| over.store(true, Ordering::Relaxed))? {

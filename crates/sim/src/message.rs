@@ -59,6 +59,8 @@ pub enum Edge {
     Earliest,
     /// The first that is not visible yet.
     Latest,
+    /// The first that was sent so many milliseconds after the start of the run, or later.
+    Time(u64),
 }
 
 /// A request.

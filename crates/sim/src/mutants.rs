@@ -7,25 +7,15 @@ use std::sync::mpsc;
 
 use anabranch_core::cursor::Fault;
 
-use crate::Run;
+use crate::focus::Focus;
 use crate::plan::Plan;
 use crate::world::{Keep, World};
-
-/// Rules whose loss shows only in a story so long that chance seldom tells it. After all mutants were tried, `cargo xtask` has the
-/// exploration go through every order of events in a small world, which finds each of them.
-const EXPLORED: &[Fault] = &[
-    Fault::ReleaseIgnoresPosition,
-    Fault::RewindUnmarked,
-    Fault::MarkLostAtRestart,
-    Fault::MarkClearedEarly,
-    // Costs room in a chain and never a record: only the exploration has a check for it.
-    Fault::EmptySlicesStay,
-];
+use crate::{Outcome, Run};
 
 /// What came of a mutant.
 #[derive(Clone, Debug)]
 pub enum Caught {
-    /// An invariant was violated, at this seed.
+    /// An invariant was violated at this seed, which passes without the fault.
     By(u64, String),
     /// Nobody noticed.
     Not,
@@ -85,8 +75,7 @@ pub fn run(out: &mut impl Write, trial: &Trial<'_>) -> std::io::Result<Vec<Strin
     let mut tell = |results: mpsc::Receiver<(Fault, Caught, Effort)>| {
         let mut missed = Vec::new();
         for (fault, caught, effort) in results {
-            let is_explored = trial.only.is_none() && EXPLORED.contains(&fault);
-            missed.extend(report(out, fault, is_explored, caught, effort)?);
+            missed.extend(report(out, fault, caught, effort)?);
             out.flush()?;
         }
         Ok(missed)
@@ -97,7 +86,7 @@ pub fn run(out: &mut impl Write, trial: &Trial<'_>) -> std::io::Result<Vec<Strin
             let (sender, next, chosen) = (sender.clone(), &next, &chosen);
             scope.spawn(move || {
                 while let Some(fault) = chosen.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    let (caught, effort) = catch(*fault, trial);
+                    let (caught, effort) = catch(*fault, trial, run_seed);
                     if sender.send((*fault, caught, effort)).is_err() {
                         return;
                     }
@@ -115,7 +104,6 @@ pub fn run(out: &mut impl Write, trial: &Trial<'_>) -> std::io::Result<Vec<Strin
 fn report(
     out: &mut impl Write,
     fault: Fault,
-    is_explored: bool,
     caught: Caught,
     Effort {
         seeds,
@@ -131,9 +119,6 @@ fn report(
         Caught::By(seed, invariant) => {
             writeln!(out, "{fault:?} -> {invariant} -> seed {seed}, {effort}")?;
         }
-        Caught::Not if is_explored => {
-            writeln!(out, "{fault:?} -> left to `cargo xtask explore`, {effort}")?;
-        }
         Caught::Not => {
             writeln!(out, "{fault:?} -> NOT CAUGHT {effort}")?;
             return Ok(Some(format!("{fault:?}")));
@@ -142,8 +127,27 @@ fn report(
     Ok(None)
 }
 
+/// Returns the focus of the runs that are arranged for a fault, if other runs show it too seldom.
+fn focus_for(fault: Fault) -> Option<Focus> {
+    Some(match fault {
+        Fault::SeekCutShort => Focus::Replay,
+        Fault::NotedEndIgnored => Focus::Job,
+        Fault::DeadCommitMoves | Fault::DeadCommitOpensFence => Focus::LateCommit,
+        Fault::RewindUnmarked | Fault::MarkLostAtRestart => Focus::RereadOverRestart,
+        Fault::MarkClearedEarly => Focus::RereadAhead,
+        Fault::LatestIsEvidence | Fault::EmptySlicesStay => Focus::BatchAhead,
+        Fault::ReleaseIgnoresPosition => Focus::SkipAhead,
+        Fault::ReadUnchecked => Focus::SlowReads,
+        Fault::BackwardCommit => Focus::Deletions,
+        _ => return None,
+    })
+}
+
 /// Returns whether a run is of the kind in which a fault is likely to show.
 fn can_show(fault: Fault, plan: &Plan) -> bool {
+    if let Some(focus) = focus_for(fault) {
+        return plan.broker.focus == Some(focus);
+    }
     let is_of_kind = match fault {
         Fault::ReleaseUnderRevoke | Fault::GrantWithoutCallback => !plan.broker.is_seamless(),
         Fault::IdleMembersIgnored | Fault::DrainedMembersIgnored => {
@@ -157,14 +161,21 @@ fn can_show(fault: Fault, plan: &Plan) -> bool {
     is_of_kind && plan.broker.is_elastic()
 }
 
-fn catch(fault: Fault, trial: &Trial<'_>) -> (Caught, Effort) {
+fn run_seed(seed: u64, fault: Option<Fault>) -> Outcome {
+    Run::with_fault(seed, Keep::Nothing, fault).finish()
+}
+
+/// Runs seeds with a fault until an oracle notices it. `run` runs one seed, with the fault or without.
+fn catch(fault: Fault, trial: &Trial<'_>, run: impl Fn(u64, Option<Fault>) -> Outcome) -> (Caught, Effort) {
     let (mut seed, mut effort, mut first) = (trial.first, Effort::default(), Caught::Not);
     while effort.seeds < trial.seeds && (trial.is_counted || effort.caught == 0) {
         if can_show(fault, &Plan::draw(&mut World::new(seed, Keep::Nothing).rng)) {
             effort.seeds += 1;
-            let outcome = Run::with_fault(seed, Keep::Nothing, Some(fault)).finish();
+            let outcome = run(seed, Some(fault));
             effort.steps += outcome.steps;
-            if let Some(violation) = outcome.violation {
+            // A seed that fails without the fault says nothing about it.
+            let passes = || run(seed, None).violation.is_none();
+            if let Some(violation) = outcome.violation.filter(|_| passes()) {
                 effort.caught += 1;
                 if effort.caught == 1 {
                     first = Caught::By(seed, violation.invariant.to_owned());
@@ -179,6 +190,7 @@ fn catch(fault: Fault, trial: &Trial<'_>) -> (Caught, Effort) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::oracle::Violation;
 
     #[test]
     fn a_name_that_no_mutant_has_is_no_success() {
@@ -196,19 +208,22 @@ mod tests {
     }
 
     #[test]
-    fn a_mutant_is_left_to_the_exploration_only_where_that_follows() {
-        let is_missed = |only| {
-            let trial = Trial {
-                first: 1,
-                seeds: 0,
-                only,
-                is_counted: false,
-                jobs: 1,
-            };
-            let missed = run(&mut Vec::new(), &trial).unwrap();
-            missed.iter().any(|name| name == "MarkClearedEarly")
+    fn a_seed_that_fails_without_the_fault_catches_nothing() {
+        let trial = Trial {
+            first: 1,
+            seeds: 2,
+            only: None,
+            is_counted: false,
+            jobs: 1,
         };
-        assert!(!is_missed(None));
-        assert!(is_missed(Some("MarkClearedEarly")));
+        let passed = run_seed(1, None);
+        let is_caught = |fails_anyway: bool| {
+            let run = |_, fault: Option<Fault>| Outcome {
+                violation: (fails_anyway || fault.is_some()).then(|| Violation::new("a rule", String::new())),
+                ..passed.clone()
+            };
+            matches!(catch(Fault::SmallerId, &trial, run).0, Caught::By(..))
+        };
+        assert!(is_caught(false) && !is_caught(true));
     }
 }

@@ -10,6 +10,7 @@ use crate::client::outsider::Outsider;
 use crate::client::producer::Producer;
 use crate::client::{Client, Clock, Seat};
 use crate::faults::Faults;
+use crate::focus::Focus;
 use crate::oracle::callbacks::HANDOVER;
 use crate::rng::Rng;
 
@@ -45,20 +46,28 @@ impl Plan {
     pub fn draw(rng: &mut Rng) -> Self {
         // Chance of their own, so that runs without queues are what they would be if there were none at all.
         let mut of_queues = Rng::new(rng.clone().bits());
-        let has_backlog = rng.percent(BACKLOG_PERCENT);
-        let mut broker = draw_broker(rng, has_backlog);
+        let focus = Focus::draw(rng);
+        let is_on_cursor = focus.is_some_and(Focus::is_on_cursor);
+        let has_backlog = rng.percent(BACKLOG_PERCENT) && focus.is_none();
+        let mut broker = draw_broker(rng, has_backlog || focus.is_some());
         let is_elastic = broker.is_elastic();
         let mut chaos_ms = draw_chaos(rng);
         let mut groups = draw_groups(rng, is_elastic, has_backlog.then_some(chaos_ms + BACKLOG_MS));
-        let joins = is_elastic && !has_backlog && rng.percent(JOIN_PERCENT);
+        let joins = is_elastic && !has_backlog && focus.is_none() && rng.percent(JOIN_PERCENT);
         if joins {
             groups = vec![joining_group()];
+        } else if is_on_cursor {
+            groups.truncate(1);
+            groups[0].topics.truncate(1);
         }
         let mut of_operator = Rng::new(of_queues.clone().bits());
         if is_elastic && !has_backlog && of_operator.percent(OPERATOR_PERCENT) {
             broker.operator_ms_max = Some(of_operator.between(20, 2_000));
         }
-        if !has_backlog && !joins && of_queues.percent(40) {
+        if let Some(focus) = focus {
+            focus.arrange(rng, &mut broker);
+        }
+        if !has_backlog && !joins && !is_on_cursor && of_queues.percent(40) {
             broker.queues = draw_queues(&mut of_queues, &mut groups);
         }
         let has_queues = !broker.queues.is_empty();
@@ -66,9 +75,12 @@ impl Plan {
         let scope = Scope {
             is_elastic,
             has_queues,
-            switches_handover: is_elastic && rng.percent(SWITCH_PERCENT),
+            switches_handover: is_elastic && !is_on_cursor && rng.percent(SWITCH_PERCENT),
             keeps_records: has_backlog,
-            partitions: joins.then(|| rng.between(1, 2) as i32),
+            focus,
+            partitions: joins
+                .then(|| rng.between(1, 2) as i32)
+                .or(is_on_cursor.then_some(1)),
         };
         let mut clients: Vec<Box<dyn Client>> = vec![Box::new(Admin::new(0, names.clone(), scope))];
         draw_producers(rng, scope, &mut clients);
@@ -89,6 +101,13 @@ impl Plan {
             // It takes two poll intervals to find one, and a restart forgets the search.
             faults.thin_out(rng.between(4_000, 16_000));
             chaos_ms = rng.between(20_000, 30_000);
+        }
+        if is_on_cursor {
+            faults.thin_out(8_000);
+            chaos_ms = chaos_ms.max(12_000);
+        }
+        if focus == Some(Focus::RereadOverRestart) {
+            faults = Faults::only_crashes(6_000);
         }
         Self {
             broker,
@@ -141,7 +160,7 @@ fn joining_group() -> Group {
     }
 }
 
-fn draw_broker(rng: &mut Rng, has_backlog: bool) -> Settings {
+fn draw_broker(rng: &mut Rng, must_split: bool) -> Settings {
     Settings {
         segment_bytes: rng
             .pick(&[64 << 10, 128 << 10, 256 << 10])
@@ -151,9 +170,10 @@ fn draw_broker(rng: &mut Rng, has_backlog: bool) -> Settings {
         pack_live_percent: if rng.percent(20) { 0 } else { 80 },
         commit_pause_us: rng.between(1_000, 80_000),
         session_ms: rng.between(5_000, 10_000),
-        elastic: draw_elastic(rng, has_backlog),
+        elastic: draw_elastic(rng, must_split),
         queues: Vec::new(),
         operator_ms_max: None,
+        focus: None,
         fault: None,
     }
 }
@@ -177,8 +197,8 @@ fn draw_topic(rng: &mut Rng) -> &'static str {
 }
 
 /// Settings of groups whose members share partitions; in some runs they do not. All times are short, so that much happens.
-fn draw_elastic(rng: &mut Rng, has_backlog: bool) -> Vec<(&'static str, String)> {
-    if !has_backlog && rng.percent(30) {
+fn draw_elastic(rng: &mut Rng, must_split: bool) -> Vec<(&'static str, String)> {
+    if !must_split && rng.percent(30) {
         return vec![("elastic.mode", "off".to_owned())];
     }
     let mut drawn = vec![("elastic.mode", "slices".to_owned())];
@@ -209,7 +229,7 @@ fn draw_elastic(rng: &mut Rng, has_backlog: bool) -> Vec<(&'static str, String)>
         ("elastic.watchdog.fetch.ms", 300, 4_000),
     ];
     for setting in rare {
-        if !has_backlog && rng.percent(15) {
+        if !must_split && rng.percent(15) {
             drawn.extend(draw_numbers(rng, &[setting]));
         }
     }
@@ -292,6 +312,7 @@ fn draw_members(
         commit_means_done: settings.elastic.iter().any(takes_latest),
         backlog_until_ms: group.backlog_until_ms,
         joins: group.joins,
+        focus: scope.focus,
     };
     let members = cast::draw(rng, scene, clients.len());
     let has_slow_records = members.iter().any(|habits| habits.slow.is_some());

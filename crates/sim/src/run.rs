@@ -21,7 +21,7 @@ use crate::message::Tp;
 use crate::net::{Lane, Net};
 use crate::oracle::commits::Key;
 use crate::oracle::topics::Shape;
-use crate::oracle::{Oracles, Violation, delivery, queues};
+use crate::oracle::{Oracles, Verdict, Violation, delivery, queues};
 use crate::plan::{Group, Plan};
 use crate::sights::{Sight, Sights};
 use crate::world::{Event, Keep, World};
@@ -371,8 +371,8 @@ impl Run {
                     self.oracle
                         .look_for_idle_members(&group.name, &group.topics, now_ms);
                 }
-                match self.backlog() {
-                    None => {
+                match self.check_drained() {
+                    Ok(()) => {
                         self.world.trace(format_args!("== drained"));
                         self.with(|ctx, broker, _| {
                             broker.audit(ctx);
@@ -382,13 +382,9 @@ impl Run {
                             until_ms: now_ms + RETURN_MS_MAX,
                         };
                     }
-                    Some((key, what)) => {
+                    Err(violation) => {
                         if patience.is_over(now_ms, self.left()) {
-                            let violation = Violation::new(delivery::DRAINED, what);
-                            self.oracle.judge(Err(match key {
-                                Some(key) => violation.about(&key),
-                                None => violation,
-                            }));
+                            self.oracle.judge(Err(violation));
                         }
                         self.stage = Stage::Calm(patience);
                     }
@@ -409,6 +405,17 @@ impl Run {
         let mut topics = node.state().queues().keys();
         let what = topics.find_map(|topic| queues::unsettled(node, *topic, bounds))?;
         Some(format!("{}: {what}", queues::SETTLED))
+    }
+
+    /// Checks that nothing is left to do. What is left is a violation only once the run has waited long enough.
+    fn check_drained(&mut self) -> Verdict {
+        match self.backlog() {
+            Some((about, what)) => Err(Violation {
+                about,
+                ..Violation::new(delivery::DRAINED, what)
+            }),
+            None => self.oracle.check_replays(),
+        }
     }
 
     /// What is still to be done, if anything, and where.

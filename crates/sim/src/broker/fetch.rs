@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use anabranch_core::cursor::Fault;
+use anabranch_core::cursor::{Cursor, Fault};
 use anabranch_core::group::{Caller, OffsetLookup};
 use anabranch_core::ids::{LogId, Lsn};
 use anabranch_core::node::TopicRef;
@@ -11,6 +11,7 @@ use anabranch_engine::slice_fetch::bounds_seen;
 use anabranch_wire::ErrorCode;
 
 use super::Process;
+use crate::focus::Focus;
 use crate::message::{Answer, Edge, Got, Tp};
 use crate::run::Ctx;
 use crate::sights::Sight;
@@ -42,6 +43,8 @@ const LOOKS_MAX: usize = 10_000;
 const HELD_PERCENT: u64 = 8;
 /// How long they take, at most, milliseconds.
 const HELD_MS_MAX: u64 = 40;
+/// Both in runs with slow reads.
+const SLOW_READS: (u64, u64) = (80, 400);
 
 impl Fetching {
     pub(super) fn new(fetch: Fetch, caller: Rc<Caller>, now_ms: u64, wait_ms: u64) -> Self {
@@ -72,11 +75,16 @@ impl Fetching {
     }
 
     /// Whether what was just read is to be looked at again only later. Once for each fetch at most.
-    fn holds(&mut self, ctx: &mut Ctx<'_>, life: u64) -> bool {
-        if self.held_until_ms > 0 || !ctx.world.rng.percent(HELD_PERCENT) {
+    fn holds(&mut self, ctx: &mut Ctx<'_>, life: u64, is_slow: bool) -> bool {
+        let (percent, ms_max) = if is_slow {
+            SLOW_READS
+        } else {
+            (HELD_PERCENT, HELD_MS_MAX)
+        };
+        if self.held_until_ms > 0 || !ctx.world.rng.percent(percent) {
             return false;
         }
-        self.held_until_ms = ctx.world.now().mono_ms + ctx.world.rng.between(1, HELD_MS_MAX);
+        self.held_until_ms = ctx.world.now().mono_ms + ctx.world.rng.between(1, ms_max);
         ctx.world
             .at_mono_ms(self.held_until_ms, Event::Broker(life, Chore::Fetches));
         true
@@ -149,7 +157,8 @@ impl Process {
             let is_due = now.mono_ms >= fetching.until_ms;
             let is_searched = self.engine.note_searches(now, &look, &reads);
             if is_due || fetching.fetch.is_enough(&reads) {
-                if Fetch::has_slices(&look) && fetching.holds(ctx, life) {
+                if Fetch::has_slices(&look) && fetching.holds(ctx, life, self.focus == Some(Focus::SlowReads))
+                {
                     fetching.held = Some((look, reads));
                     return None;
                 }
@@ -189,6 +198,14 @@ impl Process {
         let (now, fetch) = (ctx.world.now(), &fetching.fetch);
         let arrived_ms = *fetching.arrived_ms.get_or_insert(now.mono_ms);
         let waits = (arrived_ms, arrived_ms + fetching.wait_ms);
+        for topic in &fetch.topics {
+            if let (Place::Id(id), [want]) = (&topic.place, topic.partitions.as_slice()) {
+                let (groups, connection) = (self.node().groups(), fetching.caller.connection);
+                ctx.oracle
+                    .replays
+                    .fetched(groups, connection, (*id, want.partition), want.offset);
+            }
+        }
         let (mut look, outcome) = self.engine.screen_fetch(now, &fetching.caller, fetch, waits);
         if self.fault == Some(Fault::StrayFetchServed) {
             look = fetch.look(self.node());
@@ -276,9 +293,24 @@ impl Process {
         let (offset, lookup) = match edge {
             Edge::Earliest => (first, OffsetLookup::Start(first)),
             Edge::Latest => (numbering.last(end), OffsetLookup::End(end)),
+            Edge::Time(ms) => (
+                ctx.oracle.first_sent_since(tp, log.start()..end, ms),
+                OffsetLookup::Time(end),
+            ),
         };
         self.engine.offset_listed(caller, tp, lookup);
         Answer::Offset { offset }
+    }
+
+    /// Returns whether the broker can keep a member from seeing slice offsets of a partition.
+    pub(super) fn is_unsplit_for(&self, group: &str, member: &str, tp: Tp) -> bool {
+        self.node().groups().groups().get(group).is_some_and(|group| {
+            let is_split = matches!(group.cursors.get(&tp), Some(Cursor::Divided(_)));
+            let mut consumers = group.consumer().into_iter();
+            !is_split
+                && consumers
+                    .any(|group| group.members.contains_key(member) && !group.shared.contains_key(&tp))
+        })
     }
 
     /// Everything that every partition holds, for the oracles.

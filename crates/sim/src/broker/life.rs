@@ -110,6 +110,8 @@ impl Broker {
             .trace(format_args!("** started: {:?}", store.recovered()));
         ctx.net.broker_started();
         ctx.oracle.steering.disconnected(None);
+        ctx.oracle.jobs.forget(None);
+        ctx.oracle.replays.restarted();
         if store.recovered().snapshot.is_some() {
             ctx.saw(Sight::SnapshotUsed);
         }
@@ -155,6 +157,7 @@ impl Broker {
             last_connection: 0,
             planning: Planning::default(),
             queueing: Queueing::default(),
+            focus: self.settings.focus,
             fault: self.settings.fault,
             notices: Vec::new(),
             effects: VecDeque::new(),

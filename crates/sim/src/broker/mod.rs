@@ -40,6 +40,7 @@ use anabranch_store::sim_disk::SimDisk;
 use anabranch_store::{Event as StoreEvent, Store};
 
 use crate::disk::FaultDisk;
+use crate::focus::Focus;
 use crate::message::Answer;
 use crate::net::{CallId, Lane};
 use crate::oracle::callbacks::HANDOVER;
@@ -65,6 +66,8 @@ pub struct Settings {
     pub queues: Vec<(&'static str, String)>,
     /// An operator gives orders to the planner, so many milliseconds apart at most.
     pub operator_ms_max: Option<u64>,
+    /// What the run is arranged for.
+    pub focus: Option<Focus>,
     /// A rule that is broken on purpose.
     pub fault: Option<Fault>,
 }
@@ -107,6 +110,7 @@ struct Process {
     last_connection: u64,
     planning: Planning,
     queueing: Queueing,
+    focus: Option<Focus>,
     fault: Option<Fault>,
     /// What the coordinator has told the operator, with the entry by which it is so; nobody has looked at it.
     notices: Vec<(Lsn, Notice)>,

@@ -8,6 +8,7 @@ use anabranch_core::node::{CreateTopic, QueueOrder};
 use anabranch_wire::ErrorCode;
 
 use super::{Client, Seat};
+use crate::focus::Focus;
 use crate::message::{Answer, Request, Tp};
 use crate::net::{CallId, Line};
 use crate::oracle::callbacks::HANDOVER;
@@ -67,6 +68,8 @@ pub struct Scope {
     pub switches_handover: bool,
     /// No records are deleted, so that a backlog lasts.
     pub keeps_records: bool,
+    /// What the run is arranged for.
+    pub focus: Option<Focus>,
     /// All topics have so many partitions throughout, so that they are co-partitioned.
     pub partitions: Option<i32>,
 }
@@ -104,6 +107,9 @@ impl Admin {
         if self.settled {
             return;
         }
+        if self.scope.focus == Some(Focus::Deletions) {
+            return self.delete_records(ctx);
+        }
         if self.scope.has_queues && ctx.world.rng.percent(20) {
             return self.steer_queues(ctx);
         }
@@ -125,7 +131,9 @@ impl Admin {
             0 => self.topic(ctx, FLEETING, Change::Delete),
             1 | 2 if self.scope.partitions.is_none() => self.grow(ctx),
             3 => self.alter(ctx),
-            4..7 if !self.scope.keeps_records => self.delete_records(ctx),
+            4..7 if !self.scope.keeps_records && !self.scope.focus.is_some_and(Focus::is_on_cursor) => {
+                self.delete_records(ctx)
+            }
             7 => self.delete_offset(ctx),
             _ => self.commit_lonely(ctx),
         }
@@ -315,7 +323,9 @@ impl Admin {
         };
         let highest = cursor.outside_view(None).offset;
         let value = ctx.world.rng.between(0, u64::try_from(highest).unwrap_or(0)) as i64;
-        self.commit(ctx, (group, tp), value);
+        let key = (group, tp);
+        ctx.oracle.replays.moved(&key, value);
+        self.commit(ctx, key, value);
     }
 
     fn delete_offset(&mut self, ctx: &mut Ctx<'_>) {

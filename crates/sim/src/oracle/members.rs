@@ -27,6 +27,7 @@ impl Oracles {
         self.story.add(self.step, Some(&key), || {
             format!("client {client} ({member}) is assigned the partition")
         });
+        self.replays.assigned(client, tp, self.step);
         self.callbacks.assigned(&key, client, member, self.step);
         let replay = &self.replay;
         // Of a topic that was deleted while the answer was under way there is nothing to own: those who shared a partition of
@@ -49,6 +50,7 @@ impl Oracles {
         });
         self.ownership.give_up(worker.group, tp, client);
         self.steering.revoked(client, tp);
+        self.replays.revoked(client, Some(tp));
         let is_member = self.replay.is_member(worker.group, worker.member);
         self.callbacks
             .revoked(&key, client, is_member.then_some(self.step));
@@ -60,6 +62,8 @@ impl Oracles {
         self.callbacks.died(client);
         self.rising.forget(client);
         self.steering.resumed(client, None);
+        self.replays.revoked(client, None);
+        self.jobs.forget(Some(client));
     }
 
     /// A member takes a record in hand: that is its delivery.
@@ -74,6 +78,9 @@ impl Oracles {
                 worker.client, worker.member
             )
         });
+        if slice_of(offset).is_none() && self.replays.is_unnoticed(worker.client, tp) {
+            return self.handed(worker, tp, offset);
+        }
         let since = slice_of(offset).and_then(|id| self.slices.since(tp, id));
         let replay = &self.replay;
         let is_member = |member: &str| replay.is_member(worker.group, member);
@@ -99,6 +106,7 @@ impl Oracles {
         self.judge(verdict.map_err(|violation| violation.about(&key)));
         if counts {
             self.delivery.processed(&key, at, at + 1);
+            self.replays.delivered(&key, at);
             self.idle.worked(worker.member);
             let verdict = self.rising.begins(worker.client, &key, slice_of(offset));
             if !self.slices.may_be_out_of_ids(tp) {
@@ -211,6 +219,7 @@ impl Oracles {
     /// A commit of a member is acknowledged.
     pub fn committed_by(&mut self, key: &Key, member: &str, offset: i64, began: u64) {
         self.steering.acknowledged(member, key.1, offset);
+        self.replays.committed(key, member, began);
         let start = watch::start_of(self.replay.node(), &self.log_start, key.1);
         if let Some(at) = SliceOffset::from_wire(offset) {
             self.story

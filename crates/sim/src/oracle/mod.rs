@@ -35,6 +35,9 @@
 //! | `idle` | no member is idle beside a backlog that could be split |
 //! | `rising` | offsets never fall for a living member |
 //! | `steering` | pauses and seeks on assignment are respected; groups that only poll and commit are not marked |
+//! | `replays` | a seek to a time is not cut short |
+//! | `jobs` | a job does not stop before the end offset that it has noted |
+//! | `chains` | a chain keeps no empty slices, and its position does not slip |
 //! | `strangers` | who cannot live with shares stays out of it |
 //! | `outside` | 5: outsiders see a plain offset, the lowest |
 //! | `agreement`, `durability`, and the bytes below | 6 and 7: the log stays as it is, also for those who read slices |
@@ -43,12 +46,14 @@ pub mod agreement;
 pub mod batches;
 mod by_offset;
 pub mod callbacks;
+pub mod chains;
 pub mod commits;
 pub mod delivery;
 pub mod durability;
 pub mod epochs;
 pub mod idempotence;
 pub mod idle;
+pub mod jobs;
 pub mod ledger;
 pub mod log_start;
 mod members;
@@ -60,6 +65,7 @@ mod programs;
 pub mod progress;
 pub mod queues;
 pub mod replay;
+pub mod replays;
 pub mod rested;
 pub mod rising;
 pub mod slices;
@@ -163,6 +169,9 @@ pub struct Oracles {
     pub idle: idle::Idle,
     pub rising: rising::Rising,
     pub steering: steering::Steering,
+    pub replays: replays::Replays,
+    pub jobs: jobs::Jobs,
+    pub chains: chains::Chains,
     /// The step of the run.
     pub step: u64,
     sights: Vec<Sight>,
@@ -217,6 +226,9 @@ impl Oracles {
             idle: idle::Idle::default(),
             rising: rising::Rising::default(),
             steering: steering::Steering::default(),
+            replays: replays::Replays::default(),
+            jobs: jobs::Jobs::default(),
+            chains: chains::Chains::default(),
             step: 0,
             sights: Vec::new(),
             violation: None,
@@ -425,6 +437,7 @@ impl Oracles {
             rising,
             steering,
             commits,
+            chains,
             ..
         } = self;
         let mut watch = watch::Watch {
@@ -444,6 +457,7 @@ impl Oracles {
             rising,
             steering,
             commits,
+            chains,
             step,
         };
         let verdict = match is_restart {

@@ -15,8 +15,9 @@ impl Oracles {
     pub fn handed(&mut self, worker: &Worker<'_>, tp: Tp, offset: i64) {
         if self.replay.is_member(worker.group, worker.member) {
             let at = log_offset(offset);
-            self.delivery
-                .processed(&(worker.group.to_owned(), tp), at, at + 1);
+            let key = (worker.group.to_owned(), tp);
+            self.delivery.processed(&key, at, at + 1);
+            self.replays.delivered(&key, at);
         }
     }
 

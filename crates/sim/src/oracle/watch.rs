@@ -8,6 +8,7 @@ use anabranch_core::node::Node;
 
 use super::batches::Batches;
 use super::callbacks::Callbacks;
+use super::chains::Chains;
 use super::commits::{Commits, Key};
 use super::delivery::Delivery;
 use super::epochs::Epochs;
@@ -48,6 +49,7 @@ pub struct Watch<'a> {
     pub rising: &'a mut Rising,
     pub steering: &'a mut Steering,
     pub commits: &'a mut Commits,
+    pub chains: &'a mut Chains,
     /// What is seen.
     pub sights: &'a mut Vec<Sight>,
     /// The step of the run.
@@ -175,6 +177,8 @@ impl Watch<'_> {
         }
         if let Cursor::Divided(divided) = cursor {
             slots::check(key, divided)?;
+            let may_fall = |to| to >= self.log_start.highest(key.1) || self.commits.is_wanted(key, to);
+            self.chains.edited(key, edits, divided, may_fall)?;
             if divided.chains().any(|(_, chain)| chain.slices().len() > 2) {
                 self.sights.push(Sight::ChainOfMany);
             }

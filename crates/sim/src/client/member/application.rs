@@ -32,6 +32,8 @@ pub enum Application {
     CommitsLastOffset,
     /// Joins the records of its topics by key, and so uses the range assignor.
     Joins,
+    /// Notes the end offsets when it starts, and exits when it has come that far.
+    StopsAtEnd,
 }
 
 /// Draws an application for a group, and fits its members to it.
@@ -195,6 +197,7 @@ impl Member {
             let offset = stored.entry(work.tp).or_default();
             *offset = (work.offset + 1).max(*offset);
         }
+        self.stop_at_end(ctx, work);
         if let Some(then) = self.draining.take_if(|_| self.work.is_empty()) {
             self.after_commit(ctx, then);
         }

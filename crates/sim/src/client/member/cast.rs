@@ -1,7 +1,8 @@
 //! Who is in a group: which libraries, how many members, and whether some of them stand in the way of a division.
 
 use super::library::{Ahead, KNOWN, Library, STRANGE, kafkajs};
-use super::{Habits, SlowRecords, Style, Whim, application, plots};
+use super::{Habits, SlowRecords, Style, Whim, application, plots, roles};
+use crate::focus::Focus;
 use crate::rng::Rng;
 
 /// What a group's members are drawn for.
@@ -26,6 +27,8 @@ pub struct Scene<'a> {
     /// The group has a backlog until then, in milliseconds since the start of the run, and nothing in its members stands in
     /// the way of a split.
     pub backlog_until_ms: Option<u64>,
+    /// What the run is arranged for.
+    pub focus: Option<Focus>,
 }
 
 /// How many of a hundred groups whose members share partitions have one with a plot.
@@ -88,6 +91,10 @@ pub fn draw(rng: &mut Rng, scene: Scene<'_>, first: usize) -> Vec<Habits> {
         habits.instance = is_static.then(|| format!("{}-{nth}", scene.group));
         habits.work_us = rng.between(0, work_us_max);
         members.push(habits);
+    }
+    if let Some(focus) = scene.focus {
+        roles::assign(rng, focus, scene, &mut members, first);
+        return members;
     }
     if let Some(until_ms) = scene.backlog_until_ms {
         fall_behind(rng, scene, &mut members, until_ms);
@@ -194,6 +201,7 @@ mod tests {
             always_revokes: true,
             joins: false,
             backlog_until_ms: None,
+            focus: None,
         };
         let mut rng = Rng::new(1);
         let all: Vec<Habits> = (0..200).flat_map(|_| draw(&mut rng, scene, 7)).collect();

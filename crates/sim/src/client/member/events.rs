@@ -57,6 +57,8 @@ impl Client for Member {
             Call::Commit { offsets, step, then } => self.committed(ctx, &offsets, step, then, answer),
             Call::Offsets { step, parts } => self.resolved(ctx, step, &parts, answer),
             Call::Edge { tp, serial, why } => self.found_edge(ctx, (tp, serial), why, answer.as_ref()),
+            Call::Time { tp, serial } => self.found_time(ctx, tp, serial, answer.as_ref()),
+            Call::End { tp } => self.found_end(tp, answer.as_ref()),
             Call::Fetch { serials } => self.fetched(ctx, &serials, answer),
         }
     }

@@ -26,10 +26,14 @@ pub struct Habits {
     pub ahead: Ahead,
     /// Commits after each batch, and waits for it, instead of now and then.
     pub manual: bool,
+    /// The offset of a seek is committed even before a record follows it.
+    pub commits_seeks: bool,
     /// Interval of commits otherwise, milliseconds.
     pub commit_ms: u64,
     /// How long a record takes, microseconds.
     pub work_us: u64,
+    /// How long a record takes that it has sought back to, if that is longer. It does not fetch meanwhile.
+    pub retry_us: Option<u64>,
     /// Until when a record takes that long even after faults have healed, in milliseconds since the start of the run.
     pub slow_until_ms: u64,
     /// Most records that the program takes at once.
@@ -70,8 +74,12 @@ pub enum Whim {
     SeekBack,
     /// Goes back to where the partition begins.
     SeekToBeginning,
+    /// Goes to the first record of some time, in runs that have this focus.
+    SeekToTime,
     /// Passes records over.
     SeekAhead,
+    /// Passes over its whole backlog and reads nothing for a while, in runs that have this focus.
+    SkipBacklog,
     /// Its heartbeats stop for longer than its session, while it works, commits and fetches.
     Deaf,
     /// Reads nothing for a while, and is a member all the same.
@@ -95,7 +103,10 @@ impl Whim {
 
     /// Whether the member goes to another position.
     pub fn is_seek(self) -> bool {
-        matches!(self, Self::SeekBack | Self::SeekToBeginning | Self::SeekAhead)
+        matches!(
+            self,
+            Self::SeekBack | Self::SeekToBeginning | Self::SeekToTime | Self::SeekAhead | Self::SkipBacklog
+        )
     }
 
     /// Returns whether the member moves its position or the group's out of turn.
@@ -146,8 +157,10 @@ impl Habits {
             application: Application::default(),
             ahead: library.ahead,
             manual: rng.percent(40),
+            commits_seeks: true,
             commit_ms: rng.between(300, 3_000),
             work_us: 0,
+            retry_us: None,
             slow_until_ms: 0,
             batch_max: rng.pick(&batches).copied().unwrap_or(1),
             buffer_min: rng.pick(&buffers).copied().unwrap_or(1),

@@ -3,9 +3,12 @@
 //! ```text
 //! cast.rs      who is in a group
 //! plots.rs     members whose habits fit each other
+//! roles.rs     members of a run that has a focus
 //! library.rs   what clients say of themselves, and the manners of each library
 //! habits.rs    one member's habits: those of its library, of its program, and of its clock
 //! application.rs  applications that queue work, store offsets, seek on assignment or commit in their own way
+//! job.rs       an application that stops at an end offset
+//! replaying.rs seeks to a time
 //! events.rs    timers, responses and faults, routed to the files below
 //! classic.rs   JoinGroup, SyncGroup, Heartbeat: eager (gives up all before it joins) and cooperative
 //! modern.rs    ConsumerGroupHeartbeat (KIP-848)
@@ -26,11 +29,14 @@ mod classic;
 mod commits;
 mod events;
 mod habits;
+mod job;
 mod library;
 mod modern;
 mod owning;
 mod plots;
 mod reading;
+mod replaying;
+mod roles;
 mod whims;
 mod work;
 
@@ -115,6 +121,15 @@ enum Call {
         tp: Tp,
         serial: u64,
         why: Why,
+    },
+    /// The offset of a time, to seek there.
+    Time {
+        tp: Tp,
+        serial: u64,
+    },
+    /// The end offset, to stop there.
+    End {
+        tp: Tp,
     },
     Fetch {
         serials: BTreeMap<Tp, u64>,
@@ -218,6 +233,7 @@ pub struct Member {
     kept: BTreeMap<Tp, Part>,
     /// The commits that were sent last: at which epoch, and what.
     sent: VecDeque<(i32, Vec<(Tp, i64)>)>,
+    ends: job::Ends,
     work: VecDeque<Work>,
     /// So many of these the program has taken.
     taken: usize,
@@ -232,6 +248,8 @@ pub struct Member {
     /// Until when it does not heartbeat, and until when it does not read, milliseconds since the start of the run.
     deaf_until_ms: u64,
     rests_until_ms: u64,
+    /// The offset from which it has last sought back.
+    retries_below: i64,
     /// Whims are over.
     settled: bool,
 }
@@ -265,6 +283,7 @@ impl Member {
             given_up: None,
             kept: BTreeMap::new(),
             sent: VecDeque::new(),
+            ends: job::Ends::new(),
             work: VecDeque::new(),
             taken: 0,
             in_hand: false,
@@ -273,6 +292,7 @@ impl Member {
             lingers: false,
             deaf_until_ms: 0,
             rests_until_ms: 0,
+            retries_below: 0,
             settled: false,
         }
     }
@@ -393,6 +413,7 @@ impl Member {
         self.give_up(ctx, &all);
         ctx.oracle.rising.forget(self.seat.index);
         ctx.oracle.steering.fenced(&self.member_id);
+        ctx.oracle.jobs.forget(Some(self.seat.index));
         self.giving_up = false;
         self.draining = None;
         self.target = None;

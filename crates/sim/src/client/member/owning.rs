@@ -49,6 +49,7 @@ impl Member {
         }
         let serials: BTreeMap<Tp, u64> = self.owned.iter().map(|(tp, part)| (*tp, part.serial)).collect();
         self.drop_work(ctx, |work| serials.get(&work.tp) != Some(&work.serial), |_| false);
+        self.note_ends(ctx);
         self.resolve(ctx);
         self.poll(ctx);
     }
@@ -65,6 +66,7 @@ impl Member {
             ctx.oracle
                 .commits
                 .may_return((group.clone(), tp), part.done, committed);
+            ctx.oracle.replays.moved(&(group.clone(), tp), part.done);
         }
         part
     }

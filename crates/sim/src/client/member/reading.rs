@@ -30,7 +30,8 @@ impl Member {
     }
 
     fn refill(&mut self, ctx: &mut Ctx<'_>) {
-        let is_ready = self.phase != Phase::Gone && !self.giving_up && !self.rests(ctx);
+        let is_ready =
+            self.phase != Phase::Gone && !self.giving_up && !self.rests(ctx) && self.retry_us().is_none();
         if is_ready && !self.fetching && self.work.len() < self.habits.buffer_min {
             self.fetch(ctx);
         }

@@ -69,6 +69,12 @@ impl Member {
             Whim::Double | Whim::Insist => {}
             Whim::Resubscribe => self.resubscribe(ctx),
             Whim::SeekBack | Whim::SeekToBeginning | Whim::SeekAhead => self.seek(ctx, whim),
+            Whim::SeekToTime => {
+                if let Some(tp) = self.some_partition(ctx) {
+                    self.look_time_up(ctx, tp);
+                }
+            }
+            Whim::SkipBacklog => self.skip_backlog(ctx),
             Whim::Deaf => self.deaf_until_ms = now_ms + ctx.world.rng.between(DEAF_MS.0, DEAF_MS.1),
             Whim::Rest => {
                 ctx.saw(Sight::MemberRested);
@@ -225,14 +231,33 @@ impl Member {
             return;
         };
         self.note_seek(ctx, tp, whim, to);
+        self.go_to(ctx, tp, to);
+    }
+
+    /// Seeks to the end that it knows of, and rests: its next commit is beyond all that it has fetched.
+    fn skip_backlog(&mut self, ctx: &mut Ctx<'_>) {
+        let Some(tp) = self.some_partition(ctx) else {
+            return;
+        };
+        let (position, end) = (self.owned[&tp].position, self.owned[&tp].end);
+        if position.is_some_and(|at| at < end && slice_of(at) == slice_of(end)) {
+            self.rests_until_ms = ctx.world.elapsed_ms() + REST_MS.0;
+            self.note_seek(ctx, tp, Whim::SeekAhead, Some(end));
+            self.go_to(ctx, tp, Some(end));
+        }
+    }
+
+    /// Drops what it holds of a partition, and reads on at an offset; `None` is the beginning.
+    pub(super) fn go_to(&mut self, ctx: &mut Ctx<'_>, tp: Tp, to: Option<i64>) {
         ctx.oracle.rising.forget(self.seat.index);
         self.drop_work(ctx, |work| work.tp == tp, |_| false);
         self.serials += 1;
         let serial = self.serials;
         if let Some(part) = self.owned.get_mut(&tp) {
+            self.retries_below = self.retries_below.max(part.done);
             part.serial = serial;
             part.before = None;
-            part.committed = -1;
+            part.committed = to.filter(|_| !self.habits.commits_seeks).unwrap_or(-1);
             part.position = to;
             part.done = to.unwrap_or(part.done);
         }
@@ -272,7 +297,11 @@ impl Member {
             return None;
         }
         let call = match call {
-            Call::Fetch { .. } | Call::Offsets { .. } | Call::Edge { .. } => Call::Again,
+            Call::Fetch { .. }
+            | Call::Offsets { .. }
+            | Call::Edge { .. }
+            | Call::Time { .. }
+            | Call::End { .. } => Call::Again,
             // What it brings is not said twice. Who joins says that it has nothing: no library does so again and then takes
             // what the first answer brings.
             Call::Beat { .. } if self.epoch > 0 => call.clone(),

@@ -136,11 +136,21 @@ impl Member {
             self.working = true;
             let mean_us = match self.settled && ctx.world.elapsed_ms() >= self.habits.slow_until_ms {
                 true => self.habits.work_us.min(CALM_WORK_US_MAX),
-                false => self.habits.work_us,
+                false => self.retry_us().unwrap_or(self.habits.work_us),
             };
             let work_us = ctx.world.rng.between(mean_us / 2, mean_us * 3 / 2);
             self.seat.wake_in_us(ctx, work_us, WORK);
         }
+    }
+
+    /// Returns how long the record in hand takes, if it is a slow retry.
+    pub(super) fn retry_us(&self) -> Option<u64> {
+        let is_retry = self.taken > 0
+            && self
+                .work
+                .front()
+                .is_some_and(|work| work.offset < self.retries_below);
+        self.habits.retry_us.filter(|_| is_retry)
     }
 
     /// How long it stands at a record, if that is a slow one. Only those of shares are: a group that stops before its first

@@ -1,0 +1,102 @@
+//! The habits of members in a run that has a [`Focus`].
+
+use super::cast::Scene;
+use super::library::{Ahead, KNOWN, Library};
+use super::{Application, Habits, Style, Whim};
+use crate::focus::Focus;
+use crate::rng::Rng;
+
+/// Fits the members of a group to the focus of the run. The first has the number `first`.
+pub(super) fn assign(rng: &mut Rng, focus: Focus, scene: Scene<'_>, members: &mut [Habits], first: usize) {
+    for (at, habits) in members.iter_mut().enumerate() {
+        if !fits(focus, habits.library) {
+            let libraries: Vec<&Library> = KNOWN.iter().filter(|library| fits(focus, library)).collect();
+            let library = rng.pick(&libraries).copied().unwrap_or(&KNOWN[0]);
+            let work_us = habits.work_us;
+            *habits = Habits::draw(rng, (scene.group, scene.topics), library, first + at);
+            habits.work_us = work_us;
+        }
+        habits.whims.retain(|whim| !whim.steers());
+        if focus.is_on_cursor() {
+            strain_cursor(rng, focus, habits, at);
+        } else {
+            run_application(rng, focus, habits);
+        }
+        if scene.commit_means_done {
+            habits.ahead = Ahead::Never;
+        }
+    }
+}
+
+/// Returns whether a library can have the habits of a focus.
+fn fits(focus: Focus, library: &Library) -> bool {
+    match focus {
+        Focus::Replay => library.seeks,
+        // The broker cannot tell a job's lookup from the one that these libraries make at every assignment.
+        Focus::Job => !library.checks_start,
+        Focus::RereadAhead => library.modern && library.ahead == Ahead::Batch && !library.repeats_commits,
+        Focus::BatchAhead => library.modern && library.ahead == Ahead::Batch,
+        Focus::Deletions => library.modern && library.repeats_commits,
+        Focus::LateCommit | Focus::RereadOverRestart | Focus::SkipAhead | Focus::SlowReads => {
+            library.modern && !library.fetches_again
+        }
+    }
+}
+
+fn run_application(rng: &mut Rng, focus: Focus, habits: &mut Habits) {
+    if focus == Focus::Replay {
+        habits.whims.push(Whim::SeekToTime);
+        habits.commits_seeks = habits.library.repeats_commits;
+        habits.whim_ms = rng.between(300, 1_200);
+    } else {
+        habits.application = Application::StopsAtEnd;
+        // A second lookup is what tells a lag monitor from a job.
+        habits.whims.retain(|whim| *whim != Whim::Double);
+        // Slow enough to have a backlog when it starts again.
+        habits.work_us = rng.between(20_000, 100_000);
+    }
+}
+
+/// Gives the first member the habit that the focus is about. The others are fast and keep resubscribing, so that its
+/// slots leave it by a release and come back, again and again.
+fn strain_cursor(rng: &mut Rng, focus: Focus, habits: &mut Habits, nth: usize) {
+    (habits.style, habits.instance) = (Style::Modern, None);
+    (habits.manual, habits.linger_ms) = (false, 0);
+    habits.whims.clear();
+    habits.commit_ms = rng.between(100, 400);
+    habits.work_us = rng.between(500, 3_000);
+    if focus == Focus::Deletions {
+        return;
+    }
+    if nth > 0 {
+        return habits.obsess(Whim::Resubscribe, rng.between(500, 1_500));
+    }
+    let slow_us = rng.between(30, 80) * 1_000;
+    let whim_ms = rng.between(1_500, 3_500);
+    match focus {
+        Focus::LateCommit => {
+            (habits.work_us, habits.batch_max, habits.buffer_min) = (slow_us, 500, 30);
+            habits.obsess(Whim::Resubscribe, whim_ms);
+        }
+        Focus::RereadOverRestart => {
+            // No commit tells the broker of the seek.
+            (habits.manual, habits.commit_ms) = (true, 10_000);
+            (habits.batch_max, habits.retry_us) = (500, Some(slow_us));
+            (habits.ahead, habits.commits_seeks) = (Ahead::Never, false);
+            habits.obsess(Whim::SeekBack, whim_ms);
+        }
+        Focus::RereadAhead => {
+            // One batch has what it reads again and the start of its fresh slice.
+            (habits.batch_max, habits.buffer_min) = (500, 300);
+            habits.linger_ms = rng.between(200, 400);
+            (habits.retry_us, habits.commits_seeks) = (Some(slow_us), false);
+            habits.obsess(Whim::SeekBack, whim_ms);
+        }
+        Focus::BatchAhead | Focus::SlowReads => (habits.work_us, habits.batch_max) = (slow_us, 20),
+        Focus::SkipAhead => {
+            (habits.work_us, habits.buffer_min) = (slow_us, 1);
+            habits.obsess(Whim::SkipBacklog, whim_ms / 2);
+        }
+        Focus::Deletions | Focus::Replay | Focus::Job => {}
+    }
+}

@@ -1,0 +1,103 @@
+//! Runs that are arranged for one situation, which an even mixture brings about too seldom.
+//!
+//! A focus narrows what the plan has drawn. It scripts nothing, so its situation stays likely when a change of the broker
+//! alters the course of the runs. `client/member/roles.rs` has the members' part.
+
+use clap::ValueEnum;
+
+use crate::broker::Settings;
+use crate::oracle::callbacks::HANDOVER;
+use crate::rng::Rng;
+
+/// What a run is arranged for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Focus {
+    /// Members seek to a time.
+    Replay,
+    /// Members are copies of a job that stops at an end offset.
+    Job,
+    /// Members leave while slots wait at their fence, and commit when they are back.
+    LateCommit,
+    /// The broker restarts while members work on records below their commits.
+    RereadOverRestart,
+    /// Members seek back, and commit a batch ahead of their work.
+    RereadAhead,
+    /// Members commit a batch ahead of their work.
+    BatchAhead,
+    /// Members seek forward and commit without fetching.
+    SkipAhead,
+    /// Slots move while the broker reads a slice.
+    SlowReads,
+    /// Records are deleted while members repeat their commits.
+    Deletions,
+}
+
+/// Keeps the draw of a focus apart from others that start at the same state.
+const SALT: u64 = 0x666f_6375;
+
+impl Focus {
+    /// Draws the focus of a run, if it has one, and leaves its randomness as it is.
+    pub fn draw(rng: &Rng) -> Option<Self> {
+        let mut drawn = Rng::new(rng.clone().bits() ^ SALT).below(100);
+        Self::value_variants().iter().copied().find(|focus| {
+            let is_hit = drawn < focus.percent();
+            drawn = drawn.saturating_sub(focus.percent());
+            is_hit
+        })
+    }
+
+    /// Returns the focus of a seed's run.
+    pub fn of(seed: u64) -> Option<Self> {
+        Self::draw(&crate::world::World::new(seed, crate::world::Keep::Nothing).rng)
+    }
+
+    /// Returns how many runs of a hundred have this focus.
+    fn percent(self) -> u64 {
+        if self.is_on_cursor() { 1 } else { 3 }
+    }
+
+    /// Returns whether it is about a rule of the cursor. Such a run has one group on one partition, under `seamless`.
+    pub fn is_on_cursor(self) -> bool {
+        !matches!(self, Self::Replay | Self::Job)
+    }
+
+    /// Narrows the broker's settings.
+    pub(crate) fn arrange(self, rng: &mut Rng, broker: &mut Settings) {
+        broker.focus = Some(self);
+        if !self.is_on_cursor() {
+            // `group split` splits a job's partition all the same.
+            broker.operator_ms_max.take_if(|_| self == Self::Job);
+            return;
+        }
+        let evidence = match self {
+            Self::RereadOverRestart => "latest",
+            _ => "previous",
+        };
+        let fixed = [
+            (HANDOVER, "seamless"),
+            ("elastic.commit.evidence", evidence),
+            ("elastic.fence.timeout.ms", "30000"),
+            ("elastic.merge.delay.ms", "30000"),
+            ("elastic.interval.ms", "150"),
+            // The planner would often revoke. Only the operator splits, and only by a release.
+            ("elastic.split.min.remaining", "1000000"),
+            ("elastic.steal.min.remaining", "1000000"),
+        ];
+        let settings = &mut broker.elastic;
+        settings.retain(|(key, _)| fixed.iter().all(|(fixed, _)| fixed != key));
+        settings.extend(fixed.map(|(key, value)| (key, value.to_owned())));
+        broker.operator_ms_max = Some(rng.between(50, 400));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_focus_is_drawn_and_most_runs_have_none() {
+        let drawn: Vec<Focus> = (1..=2_000).filter_map(Focus::of).collect();
+        assert!(Focus::value_variants().iter().all(|focus| drawn.contains(focus)));
+        assert!(drawn.len() < 400, "{}", drawn.len());
+    }
+}
