@@ -31,7 +31,7 @@ enum ConfigCommand {
     Explain(ExplainArgs),
     /// Check a configuration file without starting anything.
     Check {
-        /// The TOML file to check.
+        /// The file to check: TOML, or Kafka's server.properties.
         file: PathBuf,
     },
     /// Print the reference page of all settings, in Markdown.
@@ -80,6 +80,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
 
 fn list(args: &ListArgs, format: Format) -> Outcome {
     let resolved = args.sourcing.resolve(&SettingFlags::default())?;
+    say_warnings(&resolved);
     let mut rows = rows(&resolved);
     rows.retain(|row| !args.changed || row.origin != "default");
     match format {
@@ -140,12 +141,16 @@ fn explain(args: &ExplainArgs) -> Outcome {
     }
 }
 
-fn check(file: &Path) -> Outcome {
-    let sourcing = Sourcing::of_file(file);
-    let resolved = sourcing.resolve_file_alone()?;
+fn say_warnings(resolved: &Resolved) {
     for warning in &resolved.warnings {
         output::say(&format!("warning: {warning}"));
     }
+}
+
+fn check(file: &Path) -> Outcome {
+    let sourcing = Sourcing::of_file(file);
+    let resolved = sourcing.resolve_file_alone()?;
+    say_warnings(&resolved);
     let changed = resolved.set_by_someone().count() as u64;
     output::print(&format!(
         "{}: no errors, {} set\n",

@@ -21,6 +21,7 @@ mod client;
 mod cluster;
 mod config;
 mod consume;
+mod data_contents;
 mod decisions;
 mod demo;
 mod descriptors;

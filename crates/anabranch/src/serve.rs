@@ -29,6 +29,7 @@ Examples:
   anabranch serve                                            for clients on this machine
   anabranch serve --listen 0.0.0.0:9092 --data /srv/kafka    for clients on the network
   anabranch serve --config /etc/anabranch.toml --set num.partitions=3
+  anabranch serve --config config/server.properties          with Kafka's own file
 
 All settings: `anabranch config list`. Stop with Ctrl-C or SIGTERM; a second one ends it at once.";
 

@@ -11,7 +11,7 @@ use crate::failure::{Failure, Outcome, reason};
 /// Where settings are taken from besides flags of their own.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Sourcing {
-    /// Read settings from a TOML file.
+    /// Read settings from a file: TOML, or Kafka's server.properties.
     #[arg(long, value_name = "FILE", env = CONFIG_VARIABLE, hide_env_values = true)]
     config: Option<PathBuf>,
     /// Set any setting; may be given several times.
@@ -111,20 +111,26 @@ impl Sourcing {
         let file = match &self.config {
             None => None,
             Some(path) => {
-                let text = std::fs::read_to_string(path).map_err(|error| {
+                let unreadable = |why: String| {
                     Failure::usage(format!(
-                        "cannot read the configuration file {}: {}",
-                        path.display(),
-                        reason(&error)
+                        "cannot read the configuration file {}: {why}",
+                        path.display()
                     ))
-                    .hint("--config FILE, or the variable ANABRANCH_CONFIG, names it")
+                };
+                let bytes = std::fs::read(path).map_err(|error| {
+                    unreadable(reason(&error))
+                        .hint("--config FILE, or the variable ANABRANCH_CONFIG, names it")
                 })?;
+                let text = settings::decode_file(&bytes).map_err(unreadable)?;
                 Some((path.display().to_string(), text))
             }
         };
         Ok(Sources {
             default_data: default_data(),
             file,
+            home: std::env::var("HOME").ok().filter(|home| !home.is_empty()),
+            host_name: rustix::system::uname().nodename().to_string_lossy().into_owned(),
+            inspect: Some(crate::data_contents::inspect),
             ..Sources::default()
         })
     }

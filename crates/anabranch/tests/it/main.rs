@@ -16,6 +16,8 @@ mod elastic;
 #[cfg(test)]
 mod groups;
 #[cfg(test)]
+mod kafka_configuration;
+#[cfg(test)]
 mod procedures;
 #[cfg(test)]
 mod queues;

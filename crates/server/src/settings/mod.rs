@@ -1,26 +1,37 @@
 //! What an operator may set, where the values come from, and how they are explained.
 //!
 //! ```text
-//!  defaults < TOML file < environment < flags          each source: text with its origin   (source)
-//!        \________ one list of entries ________/
-//!                        |  names: own, Kafka's, or a broker-wide Kafka setting            (table, kafka)
-//!                        |  text -> value                                                  (value)
-//!                        v
-//!   Settings for the server + origin of each value for `config list` and `config explain`  (resolve, reference)
+//!  defaults < file < environment < flags     each source: text with its origin       (source, file, environment)
+//!        \_____ one list of entries _____/
+//!                     |  does it ask for TLS, SASL or ACLs?                           (security)
+//!                     |  names: own, a broker-wide Kafka setting, or without effect   (table, kafka, no_effect)
+//!                     |  text -> value                                                (value, kafka_value)
+//!                     |  rules across settings                                        (listeners, data_dir)
+//!                     v
+//!   Settings for the server + origin of each value for `config list` and `explain`    (resolve, reference)
 //! ```
 //!
 //! Nothing here reads the environment, the file system or the clock: the program hands over what it has read, so that
-//! each rule of precedence is a test. An unknown name is an error with the nearest known one. All errors are reported
-//! at once, each with its place.
+//! each rule of precedence is a test. An unknown name is an error with the nearest known one, or a warning where Kafka
+//! would skip it. All errors are reported at once, each with its place.
 
+mod data_dir;
+mod environment;
+mod file;
 mod item;
 mod kafka;
+mod kafka_value;
 mod limits;
+mod listeners;
+mod no_effect;
 mod reference;
 mod resolve;
+mod security;
 mod source;
 mod suggest;
 mod table;
+#[cfg(test)]
+mod tests;
 mod value;
 
 use std::fmt;
@@ -29,6 +40,8 @@ use anabranch_core::config::{Scope, lookup};
 
 use crate::config::{Advertised, Config, Durability, Listener};
 
+pub use data_dir::DirectoryContents;
+pub use file::decode_file;
 pub use item::{Flag, Item, Kind};
 pub use kafka::{KAFKA_ENV_PREFIX, broker_keys};
 pub use limits::limits_page;
@@ -54,7 +67,14 @@ pub const BOOTSTRAP_VARIABLE: &str = "ANABRANCH_BOOTSTRAP";
 pub const ADMIN_VARIABLE: &str = "ANABRANCH_ADMIN";
 
 /// The variables that begin like a setting and are none: a broker is started with them as without.
-pub const OTHER_VARIABLES: &[&str] = &[CONFIG_VARIABLE, BOOTSTRAP_VARIABLE, ADMIN_VARIABLE];
+pub const OTHER_VARIABLES: &[&str] = &[
+    CONFIG_VARIABLE,
+    BOOTSTRAP_VARIABLE,
+    ADMIN_VARIABLE,
+    environment::IMAGE_DATA,
+    environment::IMAGE_LISTEN,
+    environment::IMAGE_VOLUME,
+];
 
 /// Everything that an operator may set, checked.
 #[derive(Debug, Clone)]
@@ -74,9 +94,13 @@ pub struct Settings {
 impl Settings {
     /// The address to tell clients that came through `listener`; `None`: the one they dialled.
     ///
-    /// An address of the listener's own name goes before one without a name.
+    /// An address of the listener's own name goes before one without a name. A listener without a name is Kafka's
+    /// `PLAINTEXT`, unless another listener has that name.
     pub fn advertised(&self, listener: &NamedAddress) -> Option<&HostPort> {
-        let named = |one: &&NamedAddress| one.name.is_some() && one.name == listener.name;
+        let name = listener.kafka_name();
+        let is_named = |one: &NamedAddress| one.name.as_deref() == Some(name);
+        let has_name = listener.name.is_some() || !self.listen.iter().any(is_named);
+        let named = |one: &&NamedAddress| has_name && is_named(one);
         let for_all = |one: &&NamedAddress| one.name.is_none();
         let chosen = self
             .advertise

@@ -4,7 +4,7 @@ use anabranch_core::config::{ConfigKey, Effect, Update};
 
 use super::item::Item;
 use super::table::{self, ITEMS};
-use super::{ENV_PREFIX, KAFKA_ENV_PREFIX, Resolved, kafka};
+use super::{ENV_PREFIX, KAFKA_ENV_PREFIX, Resolved, kafka, no_effect};
 
 /// Explains the setting `name`, with its value and origin in `resolved`; `None` if there is no such setting.
 pub fn explain(name: &str, resolved: &Resolved) -> Option<String> {
@@ -12,7 +12,12 @@ pub fn explain(name: &str, resolved: &Resolved) -> Option<String> {
         if let Some(key) = kafka::key(name) {
             return Some(explain_key(key, resolved));
         }
-        let why = kafka::without_effect(name)?;
+        if super::security::is_security_setting(name) {
+            return Some(format!(
+                "{name}\n  can ask for TLS, SASL or ACLs, which this version does not have. The broker does not start if it does.\n"
+            ));
+        }
+        let why = no_effect::reason(name)?;
         return Some(format!(
             "{name}\n  is accepted from Kafka's configuration and has no effect here: {why}.\n"
         ));
@@ -113,18 +118,21 @@ const INTRODUCTION: &str = "\
 
 <!-- Made by `anabranch config reference`; a test holds this page against the table of settings. -->
 
-A value comes from the strongest source that names it: flags of `anabranch serve`, then the environment, then a TOML
-file (`--config FILE` or `ANABRANCH_CONFIG`), then the default. An unknown name is an error that names the nearest
-known one; all errors of all sources are reported at once.
+A value comes from the strongest source that names it: flags of `anabranch serve`, then the environment, then a file
+(`--config FILE` or `ANABRANCH_CONFIG`), then the default. The file is TOML or Kafka's `server.properties`. An unknown
+name is an error that names the nearest known one; all errors of all sources are reported at once.
 
 - `anabranch config list` shows every setting with its value and where the value came from.
 - `anabranch config explain KEY` explains one.
 - `anabranch config check FILE` checks a file without starting anything.
 
-In a file, names may be dotted or in tables: `log.level = \"debug\"` and `[log]` with `level = \"debug\"` are the same.
+In TOML, names may be dotted or in tables: `log.level = \"debug\"` and `[log]` with `level = \"debug\"` are the same.
 In the environment, `log.level` is `ANABRANCH_LOG_LEVEL`. On the command line, a setting without a flag of its own is
-given by `--set KEY=VALUE`. The variables of Kafka's container image (`KAFKA_ADVERTISED_LISTENERS`,
-`KAFKA_NUM_PARTITIONS` and so on) are understood; those that have no meaning here are named in a warning.
+given by `--set KEY=VALUE`.
+
+In `server.properties` and in the variables of Kafka's container images (`KAFKA_NUM_PARTITIONS`,
+`KAFKA_CFG_NUM_PARTITIONS`), a name that is unknown or has no effect here is a warning. A setting that asks for TLS, SASL
+or ACLs is an error in every source. [kafka-configuration.md](kafka-configuration.md) has the rules.
 
 ";
 

@@ -4,10 +4,14 @@ use std::collections::BTreeMap;
 
 use anabranch_core::config::{ConfigKey, Effect};
 
+use super::data_dir::DataDir;
 use super::item::Item;
-use super::source::{self, Entry, Origin, SettingError, SettingErrors, Sources};
+use super::kafka_value::{self, Fitted};
+use super::listeners::{self, Listeners};
+use super::security::Security;
+use super::source::{Dialect, Entry, Origin, Reading, SettingError, SettingErrors, Sources};
 use super::table::{self, ITEMS};
-use super::{LogFormat, LogLevel, Settings, kafka, suggest};
+use super::{LogFormat, LogLevel, Settings, environment, file, kafka, no_effect, suggest};
 use crate::config::Config;
 
 /// Settings with the origin of each.
@@ -37,104 +41,186 @@ impl Resolved {
 /// # Errors
 /// All that is wrong, in the order of the sources; a wrong value is an error even if a stronger source replaces it.
 pub fn resolve(sources: &Sources) -> Result<Resolved, SettingErrors> {
-    let mut building = Building::new(&sources.default_data);
+    let mut building = Building::new(sources);
     if let Some((path, text)) = &sources.file {
-        match source::read_toml(path, text) {
-            Ok(entries) => building.layer(entries),
-            Err(errors) => building.errors.extend(errors),
-        }
+        building.layer(file::read(path, text));
     }
-    building.layer(source::read_env(&sources.env));
+    building.layer(environment::read(&sources.env));
     let flag = |(name, texts, flag): &(String, Vec<String>, String)| Entry {
         name: name.clone(),
         texts: texts.clone(),
         origin: Origin::Flag(flag.clone()),
+        dialect: Dialect::Own,
     };
-    building.layer(sources.flags.iter().map(flag).collect());
+    building.layer(Reading {
+        entries: sources.flags.iter().map(flag).collect(),
+        ..Reading::default()
+    });
     building.finish()
 }
 
-struct Building {
+/// Names that Kafka reads only if the same setting is not given under its other name.
+const FALLBACK_NAMES: [&str; 2] = ["log.dir", "broker.id"];
+
+struct Building<'a> {
+    host_name: &'a str,
     settings: Settings,
     origins: BTreeMap<String, Origin>,
-    warnings: Vec<String>,
-    errors: Vec<SettingError>,
+    report: Reading,
+    security: Security,
+    listeners: Listeners,
+    data_dir: DataDir<'a>,
 }
 
-impl Building {
-    fn new(default_data: &str) -> Building {
+impl<'a> Building<'a> {
+    fn new(sources: &'a Sources) -> Building<'a> {
+        let variable = |name| environment::value(&sources.env, name);
         let settings = Settings {
-            server: Config {
-                data_dir: default_data.into(),
-                ..Config::default()
-            },
+            server: Config::default(),
             listen: Vec::new(),
             advertise: Vec::new(),
             log_level: LogLevel::Info,
             log_format: LogFormat::Text,
         };
         let mut building = Building {
+            host_name: &sources.host_name,
             settings,
             origins: BTreeMap::new(),
-            warnings: Vec::new(),
-            errors: Vec::new(),
+            report: Reading::default(),
+            security: Security::default(),
+            listeners: Listeners::new(),
+            data_dir: DataDir::new(sources, variable(environment::IMAGE_DATA)),
         };
         for item in ITEMS.iter().filter(|item| item.name != "data") {
-            building.assign(item, &[item.default.to_owned()], &Origin::Default);
+            let of_image = variable(environment::IMAGE_LISTEN).filter(|_| item.name == "listen");
+            let default = of_image.unwrap_or(item.default).to_owned();
+            if let Err(message) = building.assign(item, &[default], &Origin::Default) {
+                building.error(&Origin::Default, format!("{}: {message}", item.name));
+            }
+        }
+        if let Some(volume) = variable(environment::IMAGE_VOLUME) {
+            let origin = Origin::Env(environment::IMAGE_VOLUME.to_owned());
+            building
+                .data_dir
+                .note(&Entry::new("log.dirs", volume, origin, Dialect::Kafka));
         }
         building
     }
 
     /// Applies one source.
-    fn layer(&mut self, entries: Vec<Entry>) {
-        let mut seen: BTreeMap<String, Origin> = BTreeMap::new();
-        for Entry { name, texts, origin } in entries {
-            let canonical = table::find(&name)
-                .map_or(name.as_str(), |item| item.name)
-                .to_owned();
-            let from_env = matches!(origin, Origin::Env(_));
-            if let Some(first) = seen.insert(canonical, origin.clone())
-                && !from_env
-            {
-                self.error(
-                    &origin,
-                    format!("{name} was already given ({first}); give it once"),
-                );
-                continue;
+    fn layer(&mut self, mut reading: Reading) {
+        self.report.warnings.append(&mut reading.warnings);
+        self.report.errors.append(&mut reading.errors);
+        self.security.next_source();
+        let is_fallback =
+            |entry: &Entry| entry.dialect != Dialect::Own && FALLBACK_NAMES.contains(&&*entry.name);
+        reading
+            .entries
+            .sort_by_key(|entry| (entry.dialect, !is_fallback(entry)));
+        let mut seen: BTreeMap<&str, &Entry> = BTreeMap::new();
+        for entry in &reading.entries {
+            let Entry { name, origin, .. } = entry;
+            let canonical = table::find(name).map_or(name.as_str(), |item| item.name);
+            match seen.insert(canonical, entry) {
+                Some(first) if entry.dialect == Dialect::Own && !matches!(origin, Origin::Env(_)) => {
+                    let message = format!("{name} was already given ({}); give it once", first.origin);
+                    self.error(origin, message);
+                    continue;
+                }
+                // `DataDir` reports what became of a directory.
+                Some(first) if canonical != "data" => self.report.warnings.extend(first.replaced_by(entry)),
+                _ => {}
             }
-            self.entry(&name, &texts, &origin);
+            if !self.security.read(entry) {
+                self.entry(entry);
+            }
         }
     }
 
-    fn entry(&mut self, name: &str, texts: &[String], origin: &Origin) {
+    fn entry(&mut self, entry: &Entry) {
+        let Entry { name, origin, .. } = entry;
         if let Some(item) = table::find(name) {
-            self.assign(item, texts, origin);
-        } else if let Some(why) = kafka::without_effect(name) {
-            self.warnings
-                .push(format!("{origin}: {name} has no effect here: {why}"));
+            self.item(item, entry);
         } else if let Some(key) = kafka::key(name) {
-            self.broker_key(key, texts, origin);
+            self.broker_key(key, entry);
+        } else if let Some(why) = no_effect::reason(name) {
+            self.listeners.note(name, entry, true);
+            self.warn(format!("{origin}: {name} has no effect here: {why}"));
         } else {
-            self.unknown(name, origin);
+            self.unknown(entry);
         }
     }
 
-    fn broker_key(&mut self, key: &ConfigKey, texts: &[String], origin: &Origin) {
+    fn broker_key(&mut self, key: &ConfigKey, entry: &Entry) {
+        let origin = &entry.origin;
+        let mut value = kafka_value::without_unit(key, entry.text());
+        if let Err(refused) = key.check(&value) {
+            let fitted = kafka_value::fit_key(key, &value);
+            match self.fit(entry, fitted, refused.message().to_owned()) {
+                Some(fitted) => value = fitted,
+                None => return,
+            }
+        }
         if key.effect == Effect::AcceptedOnly {
             let why = key.doc.trim_start_matches("Accepted without effect: ");
-            self.warnings
-                .push(format!("{origin}: {} has no effect here: {why}", key.name));
+            self.warn(format!("{origin}: {} has no effect here: {why}", key.name));
         }
-        match kafka::check(key, texts) {
-            Ok(value) => {
-                self.settings.server.broker.insert(key.name.to_owned(), value);
-                self.origins.insert(key.name.to_owned(), origin.clone());
+        self.settings.server.broker.insert(key.name.to_owned(), value);
+        self.origins.insert(key.name.to_owned(), origin.clone());
+    }
+
+    fn item(&mut self, item: &Item, entry: &Entry) {
+        let origin = &entry.origin;
+        let texts = match item.name {
+            "advertise" => listeners::with_host_name(&entry.texts, self.host_name),
+            _ => entry.texts.clone(),
+        };
+        let Err(message) = self.assign(item, &texts, origin) else {
+            self.listeners.note(item.name, entry, true);
+            if item.name == "data" {
+                self.data_dir.note(entry);
             }
-            Err(message) => self.error(origin, message),
+            return;
+        };
+        let message = match origin {
+            // A flag that says which setting it is of: `--listen`, `--set listen`.
+            Origin::Flag(flag) if flag.ends_with(item.name) => message,
+            _ => format!("{}: {message}", entry.name),
+        };
+        // Listeners are never skipped: the one that cannot be read may be a secured one.
+        if matches!(item.kind, super::Kind::Listeners) && !entry.text().is_empty() {
+            self.listeners.note(item.name, entry, false);
+            self.error(origin, message);
+        } else if let Some(fitted) = self.fit(entry, kafka_value::fit_item(item, &entry.text()), message)
+            && let Err(message) = self.assign(item, &[fitted], origin)
+        {
+            self.error(origin, message);
         }
     }
 
-    fn assign(&mut self, item: &Item, texts: &[String], origin: &Origin) {
+    /// Reports a rejected value, as a warning if Kafka or its image would start with it and as the error `message`
+    /// otherwise. Returns the value to use instead, if there is one.
+    fn fit(&mut self, entry: &Entry, fitted: Option<Fitted>, message: String) -> Option<String> {
+        let Entry { name, origin, .. } = entry;
+        let text = entry.text();
+        let is_variable = matches!(origin, Origin::Env(_));
+        match (entry.dialect, fitted) {
+            (Dialect::Own, _) => self.error(origin, message),
+            _ if is_variable && text.is_empty() => self.warn(format!("{origin} is ignored: it is empty")),
+            (_, Some(Fitted { value, reason })) => {
+                self.warn(match &value {
+                    Some(value) => format!("{origin}: {name} is {value} here, not {text}: {reason}"),
+                    None => format!("{origin}: {name}={text} has no effect here: {reason}"),
+                });
+                return value;
+            }
+            (Dialect::Bitnami, None) => self.warn(format!("{origin} is ignored: {message}")),
+            (Dialect::Kafka, None) => self.error(origin, message),
+        }
+        None
+    }
+
+    fn assign(&mut self, item: &Item, texts: &[String], origin: &Origin) -> Result<(), String> {
         let split = |text: &String| -> Vec<String> {
             let parts = text.split(',').map(|part| part.trim().to_owned());
             parts.filter(|part| !part.is_empty()).collect()
@@ -144,40 +230,38 @@ impl Building {
         } else {
             texts.to_vec()
         };
-        match (item.set)(&mut self.settings, item, &texts) {
-            Ok(()) if *origin == Origin::Default => {}
-            Ok(()) => {
-                self.origins.insert(item.name.to_owned(), origin.clone());
-            }
-            // A flag that says which setting it is of: `--listen`, `--set listen`.
-            Err(message) if matches!(origin, Origin::Flag(flag) if flag.ends_with(item.name)) => {
-                self.error(origin, message);
-            }
-            Err(message) => self.error(origin, format!("{}: {message}", item.name)),
+        (item.set)(&mut self.settings, item, &texts)?;
+        if *origin != Origin::Default {
+            self.origins.insert(item.name.to_owned(), origin.clone());
         }
+        Ok(())
     }
 
-    fn unknown(&mut self, name: &str, origin: &Origin) {
+    fn unknown(&mut self, entry: &Entry) {
+        let Entry { name, origin, .. } = entry;
         let known = ITEMS
             .iter()
             .map(|item| item.name)
-            .chain(kafka::keys().map(|key| key.name));
+            .chain(kafka::keys().map(|key| key.name))
+            .chain(ITEMS.iter().flat_map(|item| item.kafka_names.iter().copied()));
         let hint = match suggest::nearest(name, known) {
             Some(nearest) => format!("did you mean \"{nearest}\"?"),
             None => "`anabranch config list` shows all settings".to_owned(),
         };
-        match origin {
-            Origin::Env(variable) if variable.starts_with(kafka::KAFKA_ENV_PREFIX) => {
-                self.warnings.push(format!(
-                    "{origin} is ignored: there is no setting \"{name}\"; {hint}"
-                ));
-            }
-            _ => self.error(origin, format!("there is no setting \"{name}\"; {hint}")),
+        match entry.dialect {
+            Dialect::Own => self.error(origin, format!("there is no setting \"{name}\"; {hint}")),
+            _ => self.warn(format!(
+                "{origin} is ignored: there is no setting \"{name}\"; {hint}"
+            )),
         }
     }
 
+    fn warn(&mut self, warning: String) {
+        self.report.warnings.push(warning);
+    }
+
     fn error(&mut self, origin: &Origin, message: String) {
-        self.errors.push(SettingError {
+        self.report.errors.push(SettingError {
             origin: origin.clone(),
             message,
         });
@@ -185,52 +269,36 @@ impl Building {
 
     /// Checks that concern several settings at once.
     fn finish(mut self) -> Result<Resolved, SettingErrors> {
-        self.check_advertise();
-        self.check_ports();
-        if !self.errors.is_empty() {
-            return Err(SettingErrors(self.errors));
+        if let Some(origin) = self.listeners.settle(&mut self.settings, &mut self.report) {
+            self.origins.insert("listen".to_owned(), origin);
         }
+        self.check_ports();
         let Building {
-            settings,
-            origins,
-            warnings,
+            mut settings,
+            mut origins,
+            mut report,
             ..
         } = self;
+        report.errors.extend(
+            self.security
+                .errors(&settings.listen, &self.listeners.controllers),
+        );
+        match self.data_dir.choose(&mut report.warnings) {
+            Ok((path, origin)) => {
+                settings.server.data_dir = path;
+                origins.insert("data".to_owned(), origin);
+                origins.retain(|_, origin| *origin != Origin::Default);
+            }
+            Err(error) => report.errors.push(error),
+        }
+        if !report.errors.is_empty() {
+            return Err(SettingErrors(report.errors));
+        }
         Ok(Resolved {
             settings,
-            warnings,
+            warnings: report.warnings,
             origins,
         })
-    }
-
-    fn check_advertise(&mut self) {
-        let origin = self.origins.get("advertise").cloned().unwrap_or(Origin::Default);
-        let mut found = Vec::new();
-        for one in &self.settings.advertise {
-            if matches!(one.address.host.as_str(), "0.0.0.0" | "::") {
-                found.push(format!(
-                    "advertise: no client can connect to {}; name a host",
-                    one.address
-                ));
-            }
-            let listens = self.settings.listen.iter().any(|listen| listen.name == one.name);
-            if let Some(name) = one
-                .name
-                .as_ref()
-                .filter(|_| !listens && !self.settings.listen.is_empty())
-            {
-                let lone = self.settings.listen.len() == 1 && self.settings.listen[0].name.is_none();
-                let hint = if lone {
-                    "write HOST:PORT alone, or name the listener"
-                } else {
-                    "name one that listens"
-                };
-                found.push(format!("advertise: no listener is named {name}; {hint}"));
-            }
-        }
-        for message in found {
-            self.error(&origin, message);
-        }
     }
 
     fn check_ports(&mut self) {

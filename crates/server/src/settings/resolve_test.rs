@@ -14,6 +14,7 @@ fn sources(file: &str, env: &[(&str, &str)], flags: &[(&str, &str)]) -> Sources 
             .iter()
             .map(|(name, text)| ((*name).to_owned(), vec![(*text).to_owned()], format!("--{name}")))
             .collect(),
+        ..Sources::default()
     }
 }
 
@@ -203,13 +204,17 @@ fn a_kafka_container_environment_works() {
             "PLAINTEXT_HOST://0.0.0.0:29092 localhost:29092"
         ]
     );
-    assert_eq!(warnings.len(), 2, "{warnings:?}");
+    assert_eq!(warnings.len(), 3, "{warnings:?}");
     assert!(
-        warnings[0].contains("process.roles has no effect here"),
+        warnings[0].contains("KAFKA_HEAP_OPTS has no effect here"),
         "{warnings:?}"
     );
     assert!(
-        warnings[1].contains("KAFKA_SOMETHING_ELSE is ignored"),
+        warnings[1].contains("process.roles has no effect here"),
+        "{warnings:?}"
+    );
+    assert!(
+        warnings[2].contains("KAFKA_SOMETHING_ELSE is ignored"),
         "{warnings:?}"
     );
 }

@@ -1,10 +1,11 @@
-//! Where settings come from: a TOML file, the environment, flags. Each gives [`Entry`]s, text with its origin.
+//! Where settings come from: a file, the environment, flags. Each gives [`Entry`]s, text with its origin.
 
 use std::fmt;
+use std::path::Path;
 
 use toml::de::{DeTable, DeValue};
 
-use super::{ENV_PREFIX, OTHER_VARIABLES, kafka};
+use super::DirectoryContents;
 
 /// What the program has read, from the weakest source to the strongest.
 #[derive(Debug, Default)]
@@ -17,6 +18,12 @@ pub struct Sources {
     pub env: Vec<(String, String)>,
     /// Flags: the setting's name, the values, and the flag as it was written.
     pub flags: Vec<(String, Vec<String>, String)>,
+    /// The home directory, for which `~` stands in the path of the data directory.
+    pub home: Option<String>,
+    /// The name of this machine, for advertised listeners without a host.
+    pub host_name: String,
+    /// Looks into a candidate for the data directory; `None` takes every directory for empty.
+    pub inspect: Option<fn(&Path) -> DirectoryContents>,
 }
 
 /// Where a value came from.
@@ -77,12 +84,62 @@ impl fmt::Display for SettingErrors {
     }
 }
 
+/// Whose rules an entry was written for. In the environment, a later variant is stronger.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Dialect {
+    /// A `KAFKA_CFG_` variable. As `Kafka`, and a wrong value is a warning too, because release 0.1.0 started with any.
+    Bitnami,
+    /// A properties file or a `KAFKA_` variable. What Kafka starts with is a warning at most.
+    Kafka,
+    /// A TOML file, an `ANABRANCH_` variable or a flag. An unknown name is an error.
+    Own,
+}
+
 /// One assignment of a source.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Entry {
     pub(super) name: String,
     pub(super) texts: Vec<String>,
     pub(super) origin: Origin,
+    pub(super) dialect: Dialect,
+}
+
+impl Entry {
+    pub(super) fn new(name: &str, text: &str, origin: Origin, dialect: Dialect) -> Entry {
+        Entry {
+            name: name.to_owned(),
+            texts: vec![text.to_owned()],
+            origin,
+            dialect,
+        }
+    }
+
+    /// Returns the value as one text, with commas between the elements of a list.
+    pub(super) fn text(&self) -> String {
+        self.texts.join(",")
+    }
+
+    pub(super) fn error(&self, message: &str) -> SettingError {
+        SettingError {
+            origin: self.origin.clone(),
+            message: message.to_owned(),
+        }
+    }
+
+    /// Returns the warning that `stronger` replaces this entry; `None` if both have the same value.
+    pub(super) fn replaced_by(&self, stronger: &Entry) -> Option<String> {
+        let Entry { name, origin, .. } = self;
+        let by = &stronger.origin;
+        (self.texts != stronger.texts).then(|| format!("{origin}: {name} has no effect: {by} replaces it"))
+    }
+}
+
+/// The entries of a source, and what was wrong with it.
+#[derive(Debug, Default)]
+pub(super) struct Reading {
+    pub(super) entries: Vec<Entry>,
+    pub(super) warnings: Vec<String>,
+    pub(super) errors: Vec<SettingError>,
 }
 
 /// The entries of a TOML document. Tables nest by dots: `[log] level = 1` and `log.level = 1` are one.
@@ -148,7 +205,12 @@ impl TomlReader<'_> {
                 DeValue::Array(array) => {
                     let texts: Option<Vec<String>> = array.iter().map(|one| scalar(one.get_ref())).collect();
                     match texts {
-                        Some(texts) => self.entries.push(Entry { name, texts, origin }),
+                        Some(texts) => self.entries.push(Entry {
+                            name,
+                            texts,
+                            origin,
+                            dialect: Dialect::Own,
+                        }),
                         None => self.errors.push(SettingError {
                             origin,
                             message: format!("{name}: the elements of a list are plain values"),
@@ -157,7 +219,12 @@ impl TomlReader<'_> {
                 }
                 plain => {
                     let texts = scalar(plain).into_iter().collect();
-                    self.entries.push(Entry { name, texts, origin });
+                    self.entries.push(Entry {
+                        name,
+                        texts,
+                        origin,
+                        dialect: Dialect::Own,
+                    });
                 }
             }
         }
@@ -177,23 +244,4 @@ fn scalar(value: &DeValue<'_>) -> Option<String> {
         DeValue::Datetime(time) => Some(time.to_string()),
         DeValue::Array(_) | DeValue::Table(_) => None,
     }
-}
-
-/// The entries of the environment, Kafka's names first, so that our own win over them.
-pub(super) fn read_env(env: &[(String, String)]) -> Vec<Entry> {
-    let entry = |name: String, variable: &str, text: &str| Entry {
-        name,
-        texts: vec![text.to_owned()],
-        origin: Origin::Env(variable.to_owned()),
-    };
-    let mut entries: Vec<Entry> = env
-        .iter()
-        .filter_map(|(variable, text)| Some(entry(kafka::name_from_env(variable)?, variable, text)))
-        .collect();
-    entries.extend(env.iter().filter_map(|(variable, text)| {
-        let rest = variable.strip_prefix(ENV_PREFIX)?;
-        let ours = !OTHER_VARIABLES.contains(&variable.as_str()) && !kafka::is_service_link(rest);
-        ours.then(|| entry(rest.to_ascii_lowercase().replace('_', "."), variable, text))
-    }));
-    entries
 }

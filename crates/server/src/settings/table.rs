@@ -42,7 +42,8 @@ pub static ITEMS: &[Item] = &[
         default: "$XDG_DATA_HOME/anabranch",
         summary: "folder that keeps messages, topics, groups and offsets",
         details: "Made if it does not exist. One process at a time may use it. Where $XDG_DATA_HOME is not set, the \
-                  default is ~/.local/share/anabranch; without a home folder, ./anabranch-data.",
+                  default is ~/.local/share/anabranch; without a home folder, ./anabranch-data. A leading ~ is the \
+                  home directory. A directory that holds Apache Kafka's data is rejected and left as it is.",
         set: |settings, item, texts| {
             settings.server.data_dir = item.one(texts)?.into();
             Ok(())
@@ -61,12 +62,15 @@ pub static ITEMS: &[Item] = &[
         summary: "where Kafka clients connect; may be given several times",
         details: "The default serves this machine only; 0.0.0.0:9092 serves every network interface. Port 0 lets the \
                   system choose. A name is only needed to give each listener an address of its own to advertise. \
-                  Listeners named CONTROLLER are skipped: there is no controller to talk to.",
+                  Listeners named CONTROLLER or in controller.listener.names are not opened: there is no separate \
+                  controller.",
         set: |settings, item, texts| {
             let mut listen = item.named_addresses(texts)?;
             listen.retain(|one| one.name.as_deref() != Some("CONTROLLER"));
             if listen.is_empty() {
-                return Err("at least one listener is needed".to_owned());
+                return Err(
+                    "at least one listener for clients is needed; there is no separate controller".to_owned(),
+                );
             }
             settings.listen = listen;
             Ok(())

@@ -65,6 +65,16 @@ pub struct NamedAddress {
     pub address: HostPort,
 }
 
+/// Kafka's name for the plaintext protocol, and for its default listener.
+pub(super) const PLAINTEXT: &str = "PLAINTEXT";
+
+impl NamedAddress {
+    /// Returns the listener's name in Kafka's settings: `PLAINTEXT` if it has none.
+    pub(super) fn kafka_name(&self) -> &str {
+        self.name.as_deref().unwrap_or(PLAINTEXT)
+    }
+}
+
 impl FromStr for NamedAddress {
     type Err = String;
 
@@ -87,7 +97,7 @@ impl FromStr for NamedAddress {
         }
         if name == "SSL" || name.starts_with("SASL_") {
             return Err(format!(
-                "\"{text}\": this version has plaintext listeners only, no TLS and no SASL"
+                "\"{text}\": this version has plaintext listeners only, no TLS and no SASL; remove this listener, or make it PLAINTEXT if it may be unsecured"
             ));
         }
         Ok(NamedAddress {
