@@ -53,7 +53,7 @@ func TestTheImageIsMadeOfWhatThereIs(t *testing.T) {
 		t.Errorf("two Debians: %v", bases)
 	}
 	for _, copied := range of(steps, "COPY") {
-		words := slices.DeleteFunc(strings.Fields(copied), func(word string) bool { return strings.HasPrefix(word, "--chmod=") })
+		words := slices.DeleteFunc(strings.Fields(copied), func(word string) bool { return strings.HasPrefix(word, "--ch") })
 		if strings.HasPrefix(words[0], "--from=") {
 			continue
 		}
@@ -92,7 +92,7 @@ func TestTheImageIsWhatTheChartRuns(t *testing.T) {
 		t.Errorf("the image runs as %v, the chart as %d", user, pod.SecurityContext.RunAsUser)
 	}
 	data := of(steps, "VOLUME")[0]
-	if broker.VolumeMounts[0].MountPath != data || !slices.Contains(of(steps, "ENV"), "ANABRANCH_DATA="+data) {
+	if broker.VolumeMounts[0].MountPath != data || !slices.Contains(of(steps, "ENV"), "ANABRANCH_IMAGE_DATA="+data) {
 		t.Errorf("the data: %s, %v, %v", data, of(steps, "ENV"), broker.VolumeMounts)
 	}
 	if !strings.Contains(strings.Join(of(steps, "RUN"), "\n"), "install -d -o anabranch -g anabranch -m 0750 "+data) {

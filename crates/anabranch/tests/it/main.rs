@@ -8,6 +8,8 @@ mod broker;
 #[cfg(test)]
 mod care;
 #[cfg(test)]
+mod container;
+#[cfg(test)]
 mod demo;
 #[cfg(test)]
 mod disk;

@@ -1,28 +1,19 @@
 //! How the broker is run: by a service manager, in a container, from a package.
 
 use std::fs;
-use std::io::{BufRead, BufReader};
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use anabranch_testkit::Port;
 use tempfile::TempDir;
 
 use crate::support::{Process, Run, finish, program, run, serve};
 
 /// A file of the repository.
-fn of_repository(path: &str) -> PathBuf {
+pub(crate) fn of_repository(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path)
-}
-
-/// The folder of the built program, in front of where commands are looked for.
-fn search_path() -> String {
-    let program = Path::new(env!("CARGO_BIN_EXE_anabranch"));
-    let rest = std::env::var("PATH").unwrap_or_default();
-    format!("{}:{rest}", program.parent().unwrap().display())
 }
 
 #[test]
@@ -72,86 +63,6 @@ fn health_is_an_exit_code() {
     assert!(gone.err.contains("connection refused"), "{}", gone.err);
 }
 
-/// What Testcontainers' module for `apache/kafka-native` does: it starts the container with these variables and a shell that
-/// waits for a script, copies that script in once it knows the port on the host, and waits for a line of the log.
-#[test]
-fn a_container_is_driven_as_those_of_kafka_are() {
-    let folder = TempDir::new().unwrap();
-    let script = folder.path().join("start.sh");
-    let waits = format!("while [ ! -f {0} ]; do sleep 0.1; done; {0}", script.display());
-    let mut container = Command::new("sh");
-    container
-        .args(["-c", &waits])
-        .env_clear()
-        .env("PATH", search_path());
-    for (name, value) in [
-        ("CLUSTER_ID", "4L6g3nShT-eMCtK--X86sw"),
-        (
-            "KAFKA_LISTENERS",
-            "PLAINTEXT://127.0.0.1:0,BROKER://127.0.0.1:0,CONTROLLER://:9094",
-        ),
-        (
-            "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP",
-            "BROKER:PLAINTEXT,PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
-        ),
-        ("KAFKA_INTER_BROKER_LISTENER_NAME", "BROKER"),
-        ("KAFKA_PROCESS_ROLES", "broker,controller"),
-        ("KAFKA_CONTROLLER_LISTENER_NAMES", "CONTROLLER"),
-        ("KAFKA_NODE_ID", "1"),
-        ("KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR", "1"),
-        ("KAFKA_OFFSETS_TOPIC_NUM_PARTITIONS", "1"),
-        ("KAFKA_TRANSACTION_STATE_LOG_REPLICATION_FACTOR", "1"),
-        ("KAFKA_TRANSACTION_STATE_LOG_MIN_ISR", "1"),
-        ("KAFKA_LOG_FLUSH_INTERVAL_MESSAGES", "9223372036854775807"),
-        ("KAFKA_GROUP_INITIAL_REBALANCE_DELAY_MS", "0"),
-    ] {
-        container.env(name, value);
-    }
-    // As the image sets it; the port is this test's own, which others must not take.
-    let port = Port::reserve().unwrap();
-    let http = port.address();
-    let url = format!("http://{http}");
-    container.env("ANABRANCH_DATA", folder.path().join("data"));
-    container.env("ANABRANCH_HTTP", http).env("ANABRANCH_ADMIN", &url);
-    let mut container = Process::start(container.stdout(Stdio::piped()).stderr(Stdio::piped()));
-
-    let run_script = of_repository("deploy/docker/run");
-    let advertised = "PLAINTEXT://localhost:49153,BROKER://c0ffee:9093";
-    let text = format!(
-        "#!/bin/bash\nexport KAFKA_ADVERTISED_LISTENERS={advertised}\nexec {}\n",
-        run_script.display()
-    );
-    let copied = folder.path().join("copied");
-    executable(&copied, &text);
-    fs::rename(&copied, &script).unwrap();
-
-    let lines = BufReader::new(container.stdout.take().unwrap()).lines();
-    let (mut seen, mut broker) = (String::new(), None);
-    for line in lines.map(Result::unwrap) {
-        seen.push_str(&line);
-        seen.push('\n');
-        if let Some((_, pid)) = line.split_once("is ready (pid ") {
-            broker = Some(Inside(pid.trim_end_matches(')').to_owned()));
-        }
-        if line.contains("Transitioning from RECOVERY to RUNNING") {
-            break;
-        }
-    }
-    assert!(seen.contains("Transitioning from RECOVERY to RUNNING"), "{seen}");
-    for told in ["clients are told localhost:49153", "clients are told c0ffee:9093"] {
-        assert!(seen.contains(told), "{told}: {seen}");
-    }
-    run(&["health", "--admin", &url]).expect(0);
-    let broker = broker.expect("it says its id");
-    broker.signal("-TERM");
-    let (status, err) = container.end();
-    assert!(
-        status.success() && err.contains("shut down in good order"),
-        "{err}"
-    );
-    assert!(!err.contains("unknown"), "every variable is understood: {err}");
-}
-
 /// Without an HTTP listener there is nobody to ask, again and again and for ever, whether clients are served.
 #[test]
 fn a_container_without_an_http_listener_asks_nobody_for_its_health() {
@@ -176,27 +87,9 @@ fn a_container_without_an_http_listener_asks_nobody_for_its_health() {
 }
 
 /// Writes a script.
-fn executable(path: &Path, text: &str) {
+pub(crate) fn executable(path: &Path, text: &str) {
     fs::write(path, text).unwrap();
     fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
-}
-
-/// The broker in the container, a child of the shell: it would outlive a shell that a failing test ends.
-struct Inside(String);
-
-impl Inside {
-    fn signal(&self, name: &str) {
-        let _ = Command::new("kill")
-            .args([name, &self.0])
-            .stderr(Stdio::null())
-            .status();
-    }
-}
-
-impl Drop for Inside {
-    fn drop(&mut self) {
-        self.signal("-KILL");
-    }
 }
 
 fn tool(name: &str, args: &[&str]) -> Run {

@@ -30,7 +30,7 @@ spec:
     spec:
       serviceAccountName: {{ include "anabranch.serviceAccount" . }}
       automountServiceAccountToken: false
-      # Kubernetes would set variables that look like settings (ANABRANCH_PORT=tcp://...).
+      # The broker has no use for the variables that Kubernetes sets for each service.
       enableServiceLinks: false
       terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
       securityContext: {{- toYaml .Values.podSecurityContext | nindent 8 }}
