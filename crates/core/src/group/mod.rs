@@ -43,6 +43,7 @@ pub(crate) mod model;
 pub(crate) mod offsets;
 pub mod protocol;
 mod queues;
+mod re2;
 mod settings;
 pub(crate) mod step;
 mod timers;

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use regex::{Regex, RegexBuilder};
 
 use crate::Refused;
+use crate::group::re2;
 use crate::group::settings::GroupSettings;
 use crate::group::state::Member;
 use crate::group::topics::Topics;
@@ -98,7 +99,8 @@ impl Regexes {
 
 /// Kafka matches the whole name. The bare pattern must be valid, too, so that it cannot break out of the frame.
 fn compile(pattern: &str, settings: &GroupSettings) -> Result<Regex, regex::Error> {
-    build(pattern, settings)?;
+    let pattern = re2::translate(pattern);
+    build(&pattern, settings)?;
     build(&format!("^(?:{pattern})$"), settings)
 }
 
