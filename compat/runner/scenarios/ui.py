@@ -151,7 +151,7 @@ def _security(show, plain):
     shown = show.security(topic=plain)
     check(shown.pop("acls") == "SECURITY_DISABLED", f"not that there are no access rules: {shown}")
     check(shown.pop("producers") == 1, f"the producer of {plain} is not shown: {shown}")
-    check(shown.pop("quorum", "UNSUPPORTED_VERSION") == "UNSUPPORTED_VERSION", f"a quorum of one broker: {shown}")
+    check(shown.pop("quorum", 1) == 1, f"the quorum is not one voter: {shown}")
     check(all(count == 0 for count in shown.values()), f"security: {shown}")
 
 

@@ -1,7 +1,7 @@
 //! From a frame to its handler, and back from an answer to a frame.
 //!
 //! ```text
-//! frame -> header -> (unknown API: close | unsupported version: close, or the answer of KIP-511)
+//! frame -> header -> (API not served: an error | unknown API: close | unsupported version: close, or the answer of KIP-511)
 //!       -> body as a struct of the API -> api::*::handle(Call, request)
 //!                                            |  Call::now     the answer depends on nothing
 //!                                            |  Call::after   it leaves once a log entry is durable
@@ -18,6 +18,7 @@ use anabranch_wire::ErrorCode;
 use anabranch_wire::api::ApiKey;
 use anabranch_wire::frame::{FrameError, Incoming, RequestHeader, encode_response};
 use anabranch_wire::prim::{Message, Request};
+use anabranch_wire::unserved;
 use bytes::Bytes;
 
 use crate::api;
@@ -142,11 +143,22 @@ impl Dispatch {
     pub(crate) fn new(broker: Arc<Broker>) -> Self {
         Self { broker }
     }
+
+    /// Responds with an error to a request of an API that Kafka serves and this broker does not.
+    fn reject(&self, peer: &Peer, frame: Bytes) -> Option<Pending> {
+        let rejection = unserved::reject(frame)?;
+        tracing::debug!(peer = %peer.addr, api = rejection.api, "request rejected: {}", rejection.reason);
+        self.broker.code(rejection.error);
+        Some(Pending::Ready(Reply {
+            chunks: rejection.frame,
+            ..Reply::default()
+        }))
+    }
 }
 
 impl Service for Dispatch {
     fn call(&self, peer: &mut Peer, frame: Bytes) -> Result<Pending, Close> {
-        let incoming = match Incoming::parse(frame) {
+        let incoming = match Incoming::parse(frame.clone()) {
             Ok(incoming) => incoming,
             Err(FrameError::UnsupportedVersion {
                 api_key: ApiKey::ApiVersions,
@@ -155,7 +167,7 @@ impl Service for Dispatch {
             }) => {
                 return api::api_versions::unsupported(&self.broker, correlation_id);
             }
-            Err(error) => return Err(refused(peer, &error)),
+            Err(error) => return self.reject(peer, frame).ok_or_else(|| refused(peer, &error)),
         };
         let header = &incoming.header;
         self.broker.shared.metrics.request(header.api_key.number());
@@ -217,7 +229,7 @@ fn route(call: Call<'_>, incoming: &Incoming) -> Result<Pending, Close> {
     use ApiKey as Key;
     use api::{
         absent, api_versions, cluster, configs, consumer_groups, fetch, groups, list_offsets, log_dirs,
-        metadata, offsets, partitions, produce, producers, topics,
+        metadata, offsets, partitions, produce, producers, quorum, topics,
     };
     match call.header.api_key {
         Key::Produce => run(call, incoming, produce::handle),
@@ -250,6 +262,8 @@ fn route(call: Call<'_>, incoming: &Incoming) -> Result<Pending, Close> {
         Key::IncrementalAlterConfigs => run(call, incoming, configs::incremental_alter),
         Key::ListConfigResources => run(call, incoming, configs::list_resources),
         Key::DescribeLogDirs => run(call, incoming, log_dirs::handle),
+        Key::AlterReplicaLogDirs => run(call, incoming, log_dirs::alter),
+        Key::DescribeQuorum => run(call, incoming, quorum::describe),
         Key::DescribeCluster => run(call, incoming, cluster::describe),
         Key::DescribeTopicPartitions => run(call, incoming, partitions::describe),
         Key::AlterPartitionReassignments => run(call, incoming, partitions::alter_reassignments),

@@ -82,7 +82,9 @@ async fn every_served_api_answers_a_plain_request_in_every_version() {
         },
         DescribeConfigsRequest::default(),
         AlterConfigsRequest::default(),
+        AlterReplicaLogDirsRequest::default(),
         DescribeLogDirsRequest { topics: None },
+        DescribeQuorumRequest::default(),
         CreatePartitionsRequest::default(),
         DeleteGroupsRequest {
             groups_names: vec![group.clone()]

@@ -1,11 +1,10 @@
 //! Which APIs there are, and which versions of them this broker serves.
 //!
 //! One table, [`Api`] per line: key, name, first flexible version, versions served. The highest versions
-//! are those of Kafka 4.0, so that clients which infer the broker's release from the ranges (kafka-python does) find one that
-//! exists; Produce and ListConfigResources have the next as well, which name topics by id and list groups. Old versions stay
-//! as long as Kafka 4 keeps them: kafkajs, aiokafka and sarama live there.
+//! are those of Kafka 4.3, so that clients which infer the broker's release from the ranges (kafka-python does) find one that
+//! exists. Old versions stay as long as Kafka 4 keeps them: kafkajs, aiokafka and sarama live there.
 //!
-//! APIs without served versions have structs only: nobody can call them, and they are not advertised.
+//! APIs without served versions have structs only and are not advertised. [`crate::unserved`] rejects their requests.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -64,11 +63,11 @@ macro_rules! apis {
 apis! {
     // key, name, first flexible version, versions served
     0 Produce 9 (3 13)
-    1 Fetch 12 (4 17)
-    2 ListOffsets 6 (1 10)
+    1 Fetch 12 (4 18)
+    2 ListOffsets 6 (1 11)
     3 Metadata 9 (0 13)
-    8 OffsetCommit 8 (2 9)
-    9 OffsetFetch 6 (1 9)
+    8 OffsetCommit 8 (2 10)
+    9 OffsetFetch 6 (1 10)
     10 FindCoordinator 3 (0 6)
     11 JoinGroup 6 (0 9)
     12 Heartbeat 4 (0 4)
@@ -92,7 +91,8 @@ apis! {
     31 DeleteAcls 2 (1 3)
     32 DescribeConfigs 4 (1 4)
     33 AlterConfigs 2 (0 2)
-    35 DescribeLogDirs 2 (1 4)
+    34 AlterReplicaLogDirs 2 (1 2)
+    35 DescribeLogDirs 2 (1 5)
     36 SaslAuthenticate 2 -
     37 CreatePartitions 2 (0 3)
     42 DeleteGroups 2 (0 2)
@@ -104,10 +104,11 @@ apis! {
     48 DescribeClientQuotas 1 (0 1)
     49 AlterClientQuotas 1 (0 1)
     50 DescribeUserScramCredentials 0 (0 0)
+    55 DescribeQuorum 0 (0 2)
     60 DescribeCluster 0 (0 2)
     61 DescribeProducers 0 (0 0)
     65 DescribeTransactions 0 (0 0)
-    66 ListTransactions 0 (0 1)
+    66 ListTransactions 0 (0 2)
     68 ConsumerGroupHeartbeat 0 (0 1)
     69 ConsumerGroupDescribe 0 (0 1)
     71 GetTelemetrySubscriptions 0 -

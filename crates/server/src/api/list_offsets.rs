@@ -3,6 +3,8 @@
 //! Neither request says at which offset its client is. One that reads a slice of a partition gets the earliest and the latest
 //! offset in the numbers of that slice ([`Numbering`]), and no leader epoch: its position has none. The offset of a time is
 //! always one in the log, so that a seek to it moves the whole group.
+//!
+//! The replica id is not looked at: there are no followers, and some clients leave it at 0.
 
 use std::sync::Arc;
 
@@ -45,6 +47,9 @@ const EARLIEST_LOCAL: i64 = -4;
 /// The end of what was moved to other storage, from version 9 on (KIP-1005): here nothing ever is.
 const LATEST_TIERED: i64 = -5;
 
+/// The first offset that waits to be moved there, from version 11 on (KIP-1023).
+const EARLIEST_PENDING_UPLOAD: i64 = -6;
+
 /// An answer, or what must be looked up to give it.
 enum Place {
     Known(Result<Spot, ErrorCode>),
@@ -82,18 +87,18 @@ const NOWHERE: Spot = Spot {
 pub(crate) fn handle(call: Call<'_>, request: ListOffsetsRequest) -> Result<Pending, Close> {
     check_partitions(request.topics.iter().map(|topic| topic.partitions.len()))?;
     let version = call.version();
-    let is_replica = request.replica_id >= 0;
     let caller = caller(&call);
     let places: Vec<Vec<(i32, Place)>> = call.broker.with(|core| {
-        let mut place = |topic: &ListOffsetsTopic, one: &ListOffsetsPartition| match is_replica {
-            true => Place::Known(Err(ErrorCode::ClusterAuthorizationFailed)),
-            false => place(core, &caller, &topic.name, one, version),
-        };
         let partitions = |topic: &ListOffsetsTopic| {
             topic
                 .partitions
                 .iter()
-                .map(|one| (one.partition_index, place(topic, one)))
+                .map(|one| {
+                    (
+                        one.partition_index,
+                        place(core, &caller, &topic.name, one, version),
+                    )
+                })
                 .collect()
         };
         request.topics.iter().map(partitions).collect()
@@ -171,6 +176,7 @@ impl Range {
             MAX_TIMESTAMP if version >= 7 => Place::Newest(self),
             EARLIEST_LOCAL if version >= 8 => known(self.numbering.first(self.start)),
             LATEST_TIERED if version >= 9 => Place::Known(Ok(NOWHERE)),
+            EARLIEST_PENDING_UPLOAD if version >= 11 => Place::Known(Ok(NOWHERE)),
             ..0 => Place::Known(Err(ErrorCode::UnsupportedVersion)),
             timestamp => Place::Time(timestamp, self),
         }
@@ -289,13 +295,9 @@ pub(crate) fn for_leader_epoch(
     request: OffsetForLeaderEpochRequest,
 ) -> Result<Pending, Close> {
     check_partitions(request.topics.iter().map(|topic| topic.partitions.len()))?;
-    let is_replica = request.replica_id >= 0;
     let topics = call.broker.with(|core| {
         let partition = |topic: &str, one: &OffsetForLeaderPartition| {
-            let end = match is_replica {
-                true => Err(ErrorCode::ClusterAuthorizationFailed),
-                false => end_of_epoch(core, topic, one),
-            };
+            let end = end_of_epoch(core, topic, one);
             end.unwrap_or_else(|error| EpochEndOffset {
                 error_code: call.code(error),
                 partition: one.partition,

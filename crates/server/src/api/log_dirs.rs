@@ -1,13 +1,20 @@
-//! DescribeLogDirs: how many bytes each partition has on disk.
+//! The one log directory: DescribeLogDirs reports the bytes of each partition, AlterReplicaLogDirs moves nothing.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 
 use anabranch_core::ids::LogId;
+use anabranch_wire::ErrorCode;
+use anabranch_wire::msg::alter_replica_log_dirs::{
+    AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
+};
 use anabranch_wire::msg::describe_log_dirs::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
-use anabranch_wire::msg::{DescribeLogDirsRequest, DescribeLogDirsResponse};
+use anabranch_wire::msg::{
+    AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, DescribeLogDirsRequest, DescribeLogDirsResponse,
+};
 
 use super::check_partitions;
 use crate::broker::{Broker, Core};
@@ -79,4 +86,41 @@ fn answer(broker: &Broker, wanted: Wanted) -> DescribeLogDirsResponse {
         results: vec![result],
         ..Default::default()
     }
+}
+
+/// Reports success for a partition that is to be in the data directory, where it is, and Kafka's errors for others.
+pub(crate) fn alter(call: Call<'_>, request: AlterReplicaLogDirsRequest) -> Result<Pending, Close> {
+    let topics = request.dirs.iter().flat_map(|dir| &dir.topics);
+    check_partitions(topics.map(|topic| topic.partitions.len()))?;
+    let mut errors: BTreeMap<&str, BTreeMap<i32, ErrorCode>> = BTreeMap::new();
+    for dir in &request.dirs {
+        let is_known = Path::new(&dir.path) == call.broker.data_dir;
+        for asked in &dir.topics {
+            let partitions = call.broker.with(|core| {
+                let topic = core.node().topic_by_name(&asked.name);
+                topic.map_or(0, anabranch_core::meta::Topic::partitions)
+            });
+            let error = |index: &i32| match (is_known, (0..partitions).contains(index)) {
+                (false, _) => (*index, ErrorCode::LogDirNotFound),
+                (true, false) => (*index, ErrorCode::ReplicaNotAvailable),
+                (true, true) => (*index, ErrorCode::None),
+            };
+            errors
+                .entry(&asked.name)
+                .or_default()
+                .extend(asked.partitions.iter().map(error));
+        }
+    }
+    let partition = |(partition_index, error)| AlterReplicaLogDirPartitionResult {
+        partition_index,
+        error_code: call.code(error),
+    };
+    let topic = |(name, errors): (&str, BTreeMap<i32, ErrorCode>)| AlterReplicaLogDirTopicResult {
+        topic_name: name.to_owned(),
+        partitions: errors.into_iter().map(partition).collect(),
+    };
+    call.now(&AlterReplicaLogDirsResponse {
+        results: errors.into_iter().map(topic).collect(),
+        ..Default::default()
+    })
 }

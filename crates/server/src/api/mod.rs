@@ -14,6 +14,7 @@ pub(crate) mod offsets;
 pub(crate) mod partitions;
 pub(crate) mod produce;
 pub(crate) mod producers;
+pub(crate) mod quorum;
 pub(crate) mod topics;
 
 use anabranch_core::limits::{FETCH_PARTITIONS_MAX, TOPICS_PER_REQUEST_MAX};

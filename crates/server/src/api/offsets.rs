@@ -185,8 +185,19 @@ fn fetch_one(call: &Call<'_>, asked: &OffsetFetch) -> (Result<FetchAnswer, Error
         return (Err(ErrorCode::NotCoordinator), Lsn(0));
     }
     let caller = caller(call);
-    call.broker
-        .group(|coordinator, topics, now| coordinator.fetch(now, topics, &caller, asked))
+    call.broker.group(|coordinator, topics, now| {
+        let (mut answer, effects) = coordinator.fetch(now, topics, &caller, asked);
+        // If the request names no topics, the coordinator lists them by name.
+        for (topic, _) in answer.iter_mut().flatten() {
+            if call.version() >= BY_ID
+                && let TopicRef::Name(name) = topic
+                && let Some(id) = topics.by_name(name).map(|found| found.id)
+            {
+                *topic = TopicRef::Id(id);
+            }
+        }
+        (answer, effects)
+    })
 }
 
 fn all_refused(asked: &OffsetFetch, error: ErrorCode) -> FetchAnswer {

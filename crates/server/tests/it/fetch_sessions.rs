@@ -72,7 +72,7 @@ impl Session {
 
 #[tokio::test]
 async fn quiet_partitions_are_left_out_and_still_fetched() {
-    for version in [7, 12, 13, 17] {
+    for version in [7, 12, 13, 18] {
         let server = TestServer::start().await;
         let mut admin = server.client().await;
         let topic_id = admin.create_topic("t", 3, &[]).await;

@@ -57,15 +57,15 @@ async fn unknown_apis_and_versions_end_the_connection() {
         body.extend([0, 0, 0, 1, 0xff, 0xff]);
         framed(&body)
     };
-    // Unknown, negative, LeaderAndIsr, UpdateMetadata, Vote, SASL, and versions beyond what is served.
+    // Unknown, negative, LeaderAndIsr, UpdateMetadata, Vote, WriteTxnMarkers, and versions that Kafka does not have.
     for (key, version) in [
         (999, 0),
         (-1, 0),
         (4, 0),
         (6, 0),
         (52, 0),
-        (17, 1),
-        (36, 1),
+        (27, 1),
+        (17, 2),
         (0, 0),
         (0, 99),
         (3, -1),

@@ -45,7 +45,7 @@ async fn every_version_of_produce_and_fetch_carries_records() {
             "version {version}"
         );
     }
-    for version in 4..=17 {
+    for version in 4..=18 {
         let mut request = fetch("t", 0, 0, 0);
         request.topics[0].topic_id = id;
         let response = client.call(version, &request).await;

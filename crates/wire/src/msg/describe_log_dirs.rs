@@ -1,12 +1,12 @@
 //! DescribeLogDirs: sizes on disk.
 //!
-//! Version 4 adds the size of the volume (KIP-827).
+//! Version 4 adds the size of the volume (KIP-827), 5 whether it takes no new partitions (KIP-1066).
 
 use crate::prim::Message;
 
 /// The partitions to report; null asks for all.
 #[derive(Clone, Debug, PartialEq, Message)]
-#[kafka(key = 35, versions(1..=4), flexible(2..))]
+#[kafka(key = 35, versions(1..=5), flexible(2..))]
 pub struct DescribeLogDirsRequest {
     #[kafka(nullable)]
     pub topics: Option<Vec<DescribableLogDirTopic>>,
@@ -21,7 +21,7 @@ pub struct DescribableLogDirTopic {
 
 /// Sizes by directory, topic and partition.
 #[derive(Clone, Debug, PartialEq, Message)]
-#[kafka(key = 35, versions(1..=4), flexible(2..))]
+#[kafka(key = 35, versions(1..=5), flexible(2..))]
 pub struct DescribeLogDirsResponse {
     pub throttle_time_ms: i32,
     #[kafka(versions(3..), ignorable)]
@@ -39,6 +39,8 @@ pub struct DescribeLogDirsResult {
     pub total_bytes: i64,
     #[kafka(versions(4..), default = -1, ignorable)]
     pub usable_bytes: i64,
+    #[kafka(versions(5..), ignorable)]
+    pub is_cordoned: bool,
 }
 
 /// Element of [`DescribeLogDirsResult::topics`].

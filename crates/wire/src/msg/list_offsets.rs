@@ -1,13 +1,14 @@
 //! ListOffsets: finding offsets by time.
 //!
 //! Special times: -1 the end, -2 the start, -3 the largest timestamp (version 7, KIP-734), -4 the start of
-//! the local log (8, KIP-405), -5 the end of the tiered log (9, KIP-1005).
+//! the local log (8, KIP-405), -5 the end of the tiered log (9, KIP-1005), -6 the first offset that waits for
+//! its upload (11, KIP-1023).
 
 use crate::prim::Message;
 
 /// The times to look up; negative numbers mean the ends of the log.
 #[derive(Clone, Debug, PartialEq, Message)]
-#[kafka(key = 2, versions(1..=10), flexible(6..))]
+#[kafka(key = 2, versions(1..=11), flexible(6..))]
 pub struct ListOffsetsRequest {
     pub replica_id: i32,
     #[kafka(versions(2..))]
@@ -35,7 +36,7 @@ pub struct ListOffsetsPartition {
 
 /// The first offset at or after each time.
 #[derive(Clone, Debug, PartialEq, Message)]
-#[kafka(key = 2, versions(1..=10), flexible(6..))]
+#[kafka(key = 2, versions(1..=11), flexible(6..))]
 pub struct ListOffsetsResponse {
     #[kafka(versions(2..), ignorable)]
     pub throttle_time_ms: i32,

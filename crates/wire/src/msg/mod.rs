@@ -1,7 +1,7 @@
 //! The messages: one file per API, with its request, its response and the structs inside them.
 //!
 //! The structs are the specification. Their attributes say what lies on the wire in which version (see the
-//! crate `anabranch-wire-derive`); names, versions, tags, nullability and defaults are those of Kafka 4.1's schemas, with
+//! crate `anabranch-wire-derive`); names, versions, tags, nullability and defaults are those of Kafka 4.3's schemas, with
 //! one exception: error messages in responses are null by default, as Kafka's broker sends them. Note that
 //! other nullable fields without `default = null` are `Some(empty)` by default, as in Kafka.
 //!
@@ -17,6 +17,7 @@ pub mod add_partitions_to_txn;
 pub mod alter_client_quotas;
 pub mod alter_configs;
 pub mod alter_partition_reassignments;
+pub mod alter_replica_log_dirs;
 pub mod api_versions;
 pub mod consumer_group_describe;
 pub mod consumer_group_heartbeat;
@@ -35,6 +36,7 @@ pub mod describe_configs;
 pub mod describe_groups;
 pub mod describe_log_dirs;
 pub mod describe_producers;
+pub mod describe_quorum;
 pub mod describe_topic_partitions;
 pub mod describe_transactions;
 pub mod describe_user_scram_credentials;
@@ -108,6 +110,7 @@ macro_rules! with_messages {
             delete_acls: DeleteAclsRequest => DeleteAclsResponse;
             describe_configs: DescribeConfigsRequest => DescribeConfigsResponse;
             alter_configs: AlterConfigsRequest => AlterConfigsResponse;
+            alter_replica_log_dirs: AlterReplicaLogDirsRequest => AlterReplicaLogDirsResponse;
             describe_log_dirs: DescribeLogDirsRequest => DescribeLogDirsResponse;
             sasl_authenticate: SaslAuthenticateRequest => SaslAuthenticateResponse;
             create_partitions: CreatePartitionsRequest => CreatePartitionsResponse;
@@ -120,6 +123,7 @@ macro_rules! with_messages {
             describe_client_quotas: DescribeClientQuotasRequest => DescribeClientQuotasResponse;
             alter_client_quotas: AlterClientQuotasRequest => AlterClientQuotasResponse;
             describe_user_scram_credentials: DescribeUserScramCredentialsRequest => DescribeUserScramCredentialsResponse;
+            describe_quorum: DescribeQuorumRequest => DescribeQuorumResponse;
             describe_cluster: DescribeClusterRequest => DescribeClusterResponse;
             describe_producers: DescribeProducersRequest => DescribeProducersResponse;
             describe_transactions: DescribeTransactionsRequest => DescribeTransactionsResponse;

@@ -1,0 +1,357 @@
+//! Error responses for APIs that Kafka serves to clients and this broker does not.
+//!
+//! These APIs are not advertised, so a client that reads ApiVersions leaves them out. One that goes by a configured
+//! release sends them anyway. It gets an error and keeps its connection, on which other requests may be in flight.
+//!
+//! An error response has almost no content, so each API is one row with the layout of that response. APIs between
+//! brokers have no row: they close the connection.
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+
+use bytes::Bytes;
+
+use crate::ErrorCode;
+use crate::chunks::Chunks;
+use crate::frame::PREFIX_LEN;
+use crate::msg::{AddPartitionsToTxnRequest, TxnOffsetCommitRequest};
+use crate::prim::{DecodeError, EncodeError, Field, Message, Nullable, Reader, Writer};
+use Part::{Code, Each, Empty, Name, NullStruct, Partitions, Reason, Since, Text, Zeros};
+
+/// Most names in a request that gets a response: each is repeated there, with the reason.
+const NAMES_MAX: usize = 10_000;
+
+/// The response to a request of an API that is not served.
+#[derive(Debug)]
+pub struct Rejection {
+    /// Kafka's name of the API.
+    pub api: &'static str,
+    /// The error in the response.
+    pub error: ErrorCode,
+    /// Why the API is not served.
+    pub reason: &'static str,
+    /// The whole frame, with its length prefix.
+    pub frame: Chunks,
+}
+
+/// One field of a response, or several of fixed size.
+#[derive(Clone, Copy)]
+enum Part {
+    /// Numbers, ids and flags of so many bytes together.
+    Zeros(usize),
+    /// The error code.
+    Code,
+    /// The error message.
+    Reason,
+    /// An empty string.
+    Text,
+    /// An empty array, or no bytes.
+    Empty,
+    NullStruct,
+    /// A field that exists from this version on.
+    Since(i16, &'static Part),
+    /// An array with one struct for each subject that the function finds in the request.
+    Each(ReadSubjects, &'static [Part]),
+    /// In such a struct: the name of its subject.
+    Name,
+    /// In such a struct: an array with the index and the error code of each of its partitions.
+    Partitions,
+}
+
+/// A group, user or topic that a request names, with its partitions if it is a topic.
+type Subject = (String, Vec<i32>);
+
+type ReadSubjects = fn(&mut Reader, i16) -> Result<Vec<Subject>, DecodeError>;
+
+/// The error code and message of a missing feature.
+type Missing = (ErrorCode, &'static str);
+
+/// Key, name, versions, first flexible version, error, and the fields of the response.
+struct Row(
+    i16,
+    &'static str,
+    RangeInclusive<i16>,
+    i16,
+    Missing,
+    &'static [Part],
+);
+
+// The first two codes are those of a plaintext listener of Kafka.
+const SASL: Missing = (ErrorCode::IllegalSaslState, "this listener has no SASL");
+const TOKENS: Missing = (
+    ErrorCode::DelegationTokenRequestNotAllowed,
+    "this broker has no delegation tokens",
+);
+const TRANSACTIONS: Missing = (
+    ErrorCode::TransactionalIdAuthorizationFailed,
+    "this broker has no transactions",
+);
+const SCRAM: Missing = (ErrorCode::UnsupportedVersion, "this broker has no SCRAM users");
+const FEATURES: Missing = (
+    ErrorCode::UnsupportedVersion,
+    "the features of this broker cannot be changed",
+);
+const NODES: Missing = (ErrorCode::UnsupportedVersion, "this broker is a single node");
+const TELEMETRY: Missing = (
+    ErrorCode::UnsupportedVersion,
+    "this broker collects no client metrics",
+);
+const SHARE: Missing = (ErrorCode::UnsupportedVersion, "this broker has no share groups");
+const STREAMS: Missing = (ErrorCode::UnsupportedVersion, "this broker has no streams groups");
+
+const THROTTLE: Part = Zeros(4);
+
+#[rustfmt::skip] // a table
+const ROWS: &[Row] = &[
+    Row(17, "SaslHandshake", 0..=1, i16::MAX, SASL, &[Code, Empty]),
+    Row(24, "AddPartitionsToTxn", 0..=3, 3, TRANSACTIONS, &[THROTTLE, Each(added_topics, &[Name, Partitions])]),
+    Row(24, "AddPartitionsToTxn", 4..=5, 3, TRANSACTIONS, &[THROTTLE, Code, Empty]),
+    Row(25, "AddOffsetsToTxn", 0..=4, 3, TRANSACTIONS, &[THROTTLE, Code]),
+    Row(26, "EndTxn", 0..=5, 3, TRANSACTIONS, &[THROTTLE, Code, Since(5, &Zeros(10))]),
+    Row(28, "TxnOffsetCommit", 0..=5, 3, TRANSACTIONS, &[THROTTLE, Each(committed_topics, &[Name, Partitions])]),
+    Row(36, "SaslAuthenticate", 0..=2, 2, SASL, &[Code, Reason, Empty, Since(1, &Zeros(8))]),
+    Row(38, "CreateDelegationToken", 1..=3, 2, TOKENS,
+        &[Code, Text, Text, Since(3, &Text), Since(3, &Text), Zeros(24), Text, Empty, THROTTLE]),
+    Row(39, "RenewDelegationToken", 1..=2, 2, TOKENS, &[Code, Zeros(8), THROTTLE]),
+    Row(40, "ExpireDelegationToken", 1..=2, 2, TOKENS, &[Code, Zeros(8), THROTTLE]),
+    Row(41, "DescribeDelegationToken", 1..=3, 2, TOKENS, &[Code, Empty, THROTTLE]),
+    Row(51, "AlterUserScramCredentials", 0..=0, 0, SCRAM, &[THROTTLE, Each(scram_users, &[Name, Code, Reason])]),
+    Row(57, "UpdateFeatures", 0..=1, 0, FEATURES, &[THROTTLE, Code, Reason, Empty]),
+    Row(57, "UpdateFeatures", 2..=2, 0, FEATURES, &[THROTTLE, Code, Reason]),
+    Row(64, "UnregisterBroker", 0..=0, 0, NODES, &[THROTTLE, Code, Reason]),
+    Row(71, "GetTelemetrySubscriptions", 0..=0, 0, TELEMETRY, &[THROTTLE, Code, Zeros(20), Empty, Zeros(9), Empty]),
+    Row(72, "PushTelemetry", 0..=0, 0, TELEMETRY, &[THROTTLE, Code]),
+    Row(76, "ShareGroupHeartbeat", 1..=1, 0, SHARE, &[THROTTLE, Code, Reason, Text, Zeros(8), NullStruct]),
+    Row(77, "ShareGroupDescribe", 1..=1, 0, SHARE,
+        &[THROTTLE, Each(group_ids, &[Code, Reason, Name, Text, Zeros(8), Text, Empty, Zeros(4)])]),
+    Row(78, "ShareFetch", 1..=2, 0, SHARE, &[THROTTLE, Code, Reason, Zeros(4), Empty, Empty]),
+    Row(79, "ShareAcknowledge", 1..=2, 0, SHARE, &[THROTTLE, Code, Reason, Since(2, &Zeros(4)), Empty, Empty]),
+    Row(80, "AddRaftVoter", 0..=1, 0, NODES, &[THROTTLE, Code, Reason]),
+    Row(81, "RemoveRaftVoter", 0..=0, 0, NODES, &[THROTTLE, Code, Reason]),
+    Row(88, "StreamsGroupHeartbeat", 0..=0, 0, STREAMS,
+        &[THROTTLE, Code, Reason, Text, Zeros(16), Empty, Empty, Empty, Empty, Zeros(4), Empty]),
+    Row(89, "StreamsGroupDescribe", 0..=0, 0, STREAMS,
+        &[THROTTLE, Each(group_ids, &[Code, Reason, Name, Text, Zeros(8), NullStruct, Empty, Zeros(4)])]),
+    Row(90, "DescribeShareGroupOffsets", 0..=1, 0, SHARE,
+        &[THROTTLE, Each(share_groups, &[Name, Empty, Code, Reason])]),
+    Row(91, "AlterShareGroupOffsets", 0..=0, 0, SHARE, &[THROTTLE, Code, Reason, Empty]),
+    Row(92, "DeleteShareGroupOffsets", 0..=0, 0, SHARE, &[THROTTLE, Code, Reason, Empty]),
+];
+
+/// Builds the response to a request frame (without its length prefix) of an API that is not served. Returns `None`
+/// if Kafka would not respond either: the API or the version is unknown, or the request is malformed.
+pub fn reject(frame: Bytes) -> Option<Rejection> {
+    let mut request = Reader::new(frame);
+    let key = i16::read(&mut request, 0).ok()?;
+    let version = i16::read(&mut request, 0).ok()?;
+    let correlation_id = i32::read(&mut request, 0).ok()?;
+    let row = ROWS.iter().find(|row| row.0 == key && row.2.contains(&version))?;
+    let Row(_, api, _, flexible, (error, reason), parts) = *row;
+    String::read_or_null(&mut request, 0).ok()?;
+    request.set_flexible(version >= flexible);
+    request.skip_tags().ok()?;
+    let subjects = parts.iter().find_map(|part| match part {
+        Each(read, _) => Some(read(&mut request, version)),
+        _ => None,
+    });
+    let subjects = subjects.transpose().ok()?.unwrap_or_default();
+    if subjects.len() > NAMES_MAX {
+        return None;
+    }
+    let mut w = Writer::new();
+    w.put(&[0; PREFIX_LEN]);
+    w.put(&correlation_id.to_be_bytes());
+    w.set_flexible(version >= flexible);
+    w.no_tags();
+    let response = Response {
+        version,
+        error,
+        reason,
+        subjects,
+    };
+    response.write_struct(&mut w, parts, &Subject::default()).ok()?;
+    let length = i32::try_from(w.length() - PREFIX_LEN).ok()?;
+    w.patch(0, length.to_be_bytes());
+    Some(Rejection {
+        api,
+        error,
+        reason,
+        frame: w.finish(),
+    })
+}
+
+/// The values for the fields of a row.
+struct Response {
+    version: i16,
+    error: ErrorCode,
+    reason: &'static str,
+    subjects: Vec<Subject>,
+}
+
+impl Response {
+    fn write_struct(&self, w: &mut Writer, parts: &[Part], subject: &Subject) -> Result<(), EncodeError> {
+        parts.iter().try_for_each(|part| self.write(w, *part, subject))?;
+        w.no_tags();
+        Ok(())
+    }
+
+    fn write(&self, w: &mut Writer, part: Part, subject: &Subject) -> Result<(), EncodeError> {
+        let (version, error_code) = (self.version, self.error.code());
+        match part {
+            Zeros(bytes) => (0..bytes).try_for_each(|_| 0_i8.write(w, version)),
+            Code => error_code.write(w, version),
+            Reason => self.reason.to_owned().write(w, version),
+            Text => String::new().write(w, version),
+            Empty => Vec::<i8>::new().write(w, version),
+            NullStruct => (-1_i8).write(w, version),
+            Since(first, part) if version >= first => self.write(w, *part, subject),
+            Since(..) => Ok(()),
+            Each(_, parts) => {
+                w.put_length(Some(self.subjects.len()), false, version)?;
+                let mut subjects = self.subjects.iter();
+                subjects.try_for_each(|subject| self.write_struct(w, parts, subject))
+            }
+            Name => subject.0.write(w, version),
+            Partitions => {
+                let failed = |index: &i32| FailedPartition {
+                    index: *index,
+                    error_code,
+                };
+                subject.1.iter().map(failed).collect::<Vec<_>>().write(w, version)
+            }
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Message)]
+struct FailedPartition {
+    index: i32,
+    error_code: i16,
+}
+
+#[derive(Clone, Debug, PartialEq, Message)]
+struct ScramDeletion {
+    name: String,
+    mechanism: i8,
+}
+
+#[derive(Clone, Debug, PartialEq, Message)]
+struct ScramUpsertion {
+    name: String,
+    mechanism: i8,
+    iterations: i32,
+    salt: Bytes,
+    salted_password: Bytes,
+}
+
+#[derive(Clone, Debug, PartialEq, Message)]
+struct ShareGroup {
+    group_id: String,
+    #[kafka(nullable)]
+    topics: Option<Vec<ShareTopic>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Message)]
+struct ShareTopic {
+    name: String,
+    partitions: Vec<i32>,
+}
+
+/// Makes one subject of each distinct name.
+fn named(names: impl IntoIterator<Item = String>) -> Vec<Subject> {
+    let names: BTreeSet<String> = names.into_iter().collect();
+    names.into_iter().map(|name| (name, Vec::new())).collect()
+}
+
+fn group_ids(r: &mut Reader, version: i16) -> Result<Vec<Subject>, DecodeError> {
+    Vec::<String>::read(r, version).map(named)
+}
+
+fn share_groups(r: &mut Reader, version: i16) -> Result<Vec<Subject>, DecodeError> {
+    let groups = Vec::<ShareGroup>::read(r, version)?;
+    Ok(named(groups.into_iter().map(|group| group.group_id)))
+}
+
+fn scram_users(r: &mut Reader, version: i16) -> Result<Vec<Subject>, DecodeError> {
+    let deleted = Vec::<ScramDeletion>::read(r, version)?.into_iter();
+    let upserted = Vec::<ScramUpsertion>::read(r, version)?.into_iter();
+    Ok(named(
+        deleted
+            .map(|user| user.name)
+            .chain(upserted.map(|user| user.name)),
+    ))
+}
+
+fn added_topics(r: &mut Reader, version: i16) -> Result<Vec<Subject>, DecodeError> {
+    let topics = AddPartitionsToTxnRequest::decode(r, version)?.v3_and_below_topics;
+    Ok(topics
+        .into_iter()
+        .map(|topic| (topic.name, topic.partitions))
+        .collect())
+}
+
+fn committed_topics(r: &mut Reader, version: i16) -> Result<Vec<Subject>, DecodeError> {
+    let topics = TxnOffsetCommitRequest::decode(r, version)?.topics.into_iter();
+    let subjects = topics.map(|topic| {
+        let indexes = topic.partitions.iter().map(|one| one.partition_index);
+        (topic.name, indexes.collect())
+    });
+    Ok(subjects.collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::ApiKey;
+
+    /// Requests that Kafka's codec wrote, each with a response that it read to the last byte.
+    const GOLDEN: &str = include_str!("../tests/golden/unserved.txt");
+
+    fn golden() -> impl Iterator<Item = [Bytes; 2]> {
+        let bytes = |hex: &str| {
+            let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).expect("two hex digits");
+            (0..hex.len()).step_by(2).map(byte).collect()
+        };
+        let lines = GOLDEN.lines().filter(|line| !line.starts_with('#'));
+        lines.map(move |line| [2, 3].map(|at| bytes(line.split(' ').nth(at).expect("four words"))))
+    }
+
+    #[test]
+    fn every_version_of_every_row_gets_a_response_that_kafka_reads() {
+        for [request, response] in golden() {
+            let rejection = reject(request).expect("a row");
+            assert_eq!(
+                rejection.frame.to_bytes().slice(PREFIX_LEN..),
+                response,
+                "{}",
+                rejection.api
+            );
+        }
+        assert_eq!(golden().count(), ROWS.iter().map(|row| row.2.len()).sum());
+    }
+
+    #[test]
+    fn no_row_is_for_a_served_api() {
+        for row in ROWS {
+            assert!(
+                ApiKey::from_i16(row.0).is_none_or(|key| key.api().served.is_none()),
+                "{}",
+                row.1
+            );
+        }
+    }
+
+    #[test]
+    fn unknown_versions_and_damaged_requests_do_no_harm() {
+        assert!(reject(Bytes::from_static(&[0, 17, 0, 2, 0, 0, 0, 1, 0, 0])).is_none());
+        for [request, _] in golden() {
+            assert!(reject(request.slice(..9)).is_none());
+            for at in 0..request.len() {
+                let mut damaged = request.to_vec();
+                damaged[at] = 0xff;
+                reject(damaged.into());
+                reject(request.slice(..at));
+            }
+        }
+    }
+}
