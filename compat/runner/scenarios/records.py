@@ -61,6 +61,19 @@ for _codec in ("none", "gzip", "snappy", "lz4", "zstd"):
     _declare(_codec)
 
 
+@scenario("records-converted")
+def converted(context):
+    """Uncompressed records in a topic with a compression.type: the library reads what the broker wrote."""
+    can = context.client.can
+    sent = odd_records(can)
+    for codec in filter(can, ("gzip", "snappy", "lz4", "zstd")):
+        topic = context.topic(codec, compression_type=codec)
+        context.produce(topic, sent)
+        got = context.reader(codec, topic).take_exactly(len(sent))
+        same = [one.content(can) for one in sent] == [other.content(can) for other in got]
+        check(same, f"{codec}: the records differ")
+
+
 @scenario("records-many")
 def many(context):
     """Several thousand records over four partitions, in many batches: none lost, each partition in order."""

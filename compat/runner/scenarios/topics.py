@@ -43,7 +43,7 @@ def create_then_produce(context):
         check(error.is_kafka(36, "exist"), f"not TOPIC_ALREADY_EXISTS but {error}")
 
 
-@scenario("delete-while-consuming")
+@scenario("delete-while-consuming", settings={"auto.create.topics.delay.after.delete.ms": "60000"})
 def delete_while_consuming(context):
     """A topic deleted under a consumer stays deleted, and can be made again and used."""
     if not context.ours and not context.client.can("no_auto_create"):

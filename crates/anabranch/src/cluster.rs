@@ -1,5 +1,6 @@
 //! `anabranch cluster`: which cluster this is, its nodes, and the settings that its broker stores.
 
+use anabranch_core::node::is_internal;
 use clap::Subcommand;
 use serde::Serialize;
 
@@ -64,7 +65,11 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
         cluster_id,
         controller,
         nodes,
-        topics: admin.topic_names()?.len(),
+        topics: admin
+            .topic_names()?
+            .iter()
+            .filter(|name| !is_internal(name))
+            .count(),
     };
     match format {
         Format::Json => output::print_json(&cluster),

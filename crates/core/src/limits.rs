@@ -109,8 +109,8 @@ limits! {
             "Topics that Metadata requests may create at once. A test suite starts with some dozens.";
         AUTO_CREATE_PER_SECOND: u64 = 10, "auto.create.per.second", "topics per second",
             "Rate at which that allowance comes back, so that a client with random topic names cannot fill the broker; the refusal is a retriable error.";
-        AUTO_CREATE_REFUSED_MS: u64 = 60_000, "auto.create.refused.ms", "milliseconds",
-            "After an explicit deletion the name is not created by a Metadata request for so long: consumers and exporters that are still running would bring the topic back. An explicit creation works at once.";
+        AUTO_CREATE_REFUSED_MS: u64 = 3_600_000, "auto.create.refused.ms", "milliseconds",
+            "How long the name of a deleted topic is remembered, and so the largest `auto.create.topics.delay.after.delete.ms`.";
         DELETED_NAMES_MAX: usize = 10_000, "deleted.names.max", "names",
             "Deleted names that are remembered for that purpose; the oldest are forgotten first.";
         CONFIG_VALUE_BYTES_MAX: usize = 8 * KIB, "config.value.bytes.max", "bytes",
@@ -149,6 +149,8 @@ limits! {
             "Decompressed records that such a thread holds. Larger batches are validated one at a time in the whole broker.";
         VALIDATION_THREADS_MAX: usize = 8, "validation.threads.max", "threads",
             "Such threads at a time. Further requests wait for their turn.";
+        RECOMPRESSION_GROWTH_BYTES_MAX: usize = 64 * MIB, "recompression.growth.bytes.max", "bytes",
+            "How much the batches of one Produce request may grow when they are converted to their topics' `compression.type`; further ones get MESSAGE_TOO_LARGE. All requests in flight may grow by twice that, and others wait.";
         RECORD_ERRORS_MAX: usize = 20_000, "record.errors.max", "records",
             "Invalid records that one Produce response lists in `record_errors`. The error message counts all of them.";
     }

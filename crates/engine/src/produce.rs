@@ -11,7 +11,7 @@ use anabranch_core::ids::{LogId, Lsn, Now, Offset};
 use anabranch_core::limits::DECOMPRESSED_BATCH_BYTES_MAX;
 use anabranch_core::log::{Append, AppendError, BatchFacts, Log};
 use anabranch_core::meta::Command;
-use anabranch_core::node::{Node, TopicRef};
+use anabranch_core::node::{Node, TopicRef, is_internal};
 use anabranch_store::Batch;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::batch::{
@@ -49,12 +49,13 @@ pub struct Appended {
     pub after: Lsn,
 }
 
-/// Resolves a partition. UNKNOWN_TOPIC_OR_PARTITION, UNKNOWN_TOPIC_ID.
+/// Resolves a partition. UNKNOWN_TOPIC_OR_PARTITION, UNKNOWN_TOPIC_ID; INVALID_TOPIC_EXCEPTION for an internal topic.
 pub fn target(node: &Node, topic: TopicRef<'_>, partition: i32) -> Result<Target, ErrorCode> {
-    let log = node
-        .find_topic(topic)?
-        .log(partition)
-        .ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    let topic = node.find_topic(topic)?;
+    let log = topic.log(partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    if is_internal(&topic.name) {
+        return Err(ErrorCode::InvalidTopicException);
+    }
     let found = node.log(log).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     Ok(Target {
         log,

@@ -6,8 +6,8 @@
 use anabranch_core::config::TimestampType;
 use anabranch_core::limits::DECOMPRESSED_BATCH_BYTES_MAX;
 use anabranch_wire::batch::{
-    BatchError, BatchHeader, InvalidBatch, ProduceLimits, RecordRules, check_produced, set_max_timestamp,
-    validate_records,
+    BatchError, BatchHeader, Compression, DecompressLimits, InvalidBatch, ProduceLimits, RecordRules,
+    check_produced, recompress, set_max_timestamp, validate_records,
 };
 use bytes::{Bytes, BytesMut};
 
@@ -64,9 +64,55 @@ pub fn check_header(target: Target, bytes: Bytes, zstd: bool) -> Result<Produced
 
 impl Produced {
     /// Returns whether [`validate`] opens the records. Even with `record.validation.enable=false` it does for a compacted
-    /// topic, and for a batch without a max timestamp, which retention needs.
+    /// topic, for a batch without a max timestamp, which retention needs, and for one that is to be converted.
     pub fn is_opened(&self) -> bool {
-        self.target.validates || self.target.settings.compact || self.header.max_timestamp < 0
+        self.target.validates
+            || self.target.settings.compact
+            || self.header.max_timestamp < 0
+            || self.conversion().is_some()
+    }
+
+    /// Returns the compression of the topic, if the batch has another one.
+    pub fn conversion(&self) -> Option<Compression> {
+        let codec = self.target.settings.compression;
+        codec.filter(|codec| self.header.compression() != Ok(*codec))
+    }
+
+    /// Returns by how many bytes [`Self::convert`] can enlarge the batch at most.
+    pub fn growth_max(&self) -> usize {
+        let room = self
+            .target
+            .settings
+            .message_bytes_max
+            .saturating_sub(self.bytes.len());
+        self.conversion().map_or(0, |_| room)
+    }
+
+    /// Converts a batch that passed [`validate`] to the compression of its topic. It may grow by `growth_max` bytes.
+    ///
+    /// # Errors
+    /// [`BatchError::TooLarge`] beyond that or beyond `max.message.bytes`. The batch is then unchanged.
+    pub fn convert(&mut self, growth_max: usize) -> Result<(), BatchError> {
+        let Some(codec) = self.conversion() else {
+            return Ok(());
+        };
+        let limits = DecompressLimits::of_size(DECOMPRESSED_BATCH_BYTES_MAX);
+        let converted = recompress(
+            &self.bytes,
+            codec,
+            self.target.settings.compression_level,
+            &limits,
+        )?;
+        let (size, bytes_max) = (
+            converted.len(),
+            self.bytes.len() + growth_max.min(self.growth_max()),
+        );
+        if size > bytes_max {
+            return Err(BatchError::TooLarge { size, bytes_max });
+        }
+        self.header = BatchHeader::parse(&converted)?;
+        self.bytes = converted;
+        Ok(())
     }
 }
 

@@ -174,6 +174,7 @@ impl Server {
         listen_to_store(&broker, &upkeep);
         broker.chore(Engine::note_retention_clock);
         broker.chore(Engine::resume_slices);
+        crate::api::topics::warn_of_replication_settings(&broker.at_start);
         tasks.extend(background::spawn(&broker, effects, upkeep));
         let door = Arc::new(Door::new(shared));
         let dispatch = Arc::new(Dispatch::new(Arc::clone(&broker)));

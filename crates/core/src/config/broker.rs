@@ -5,7 +5,9 @@
 //! AlterConfigs, for this broker or for all ("cluster default").
 
 use super::ConfigType::{Boolean, Double, Int, List, Long, Short, String};
+use super::topic::{CODECS, POLICIES};
 use super::{Check, ConfigKey, elastic};
+use crate::limits::AUTO_CREATE_REFUSED_MS;
 
 const HOUR_MS: i64 = 3_600_000;
 const MINUTE_MS: i64 = 60_000;
@@ -18,6 +20,9 @@ pub const KEYS: &[ConfigKey] = &[
         "The addresses that clients are told, as configured at the start. When it is empty, each client is \
          told the address it dialled.")
         .read_only(),
+    ConfigKey::new("auto.create.topics.delay.after.delete.ms", Long, Some("0"), Check::Between(0, AUTO_CREATE_REFUSED_MS as i64),
+        "For so many milliseconds after its deletion a topic is not auto-created, so that clients which still run do \
+         not bring it back. CreateTopics works at once. 0: no delay, as on Kafka."),
     ConfigKey::new("auto.create.topics.enable", Boolean, Some("true"), Check::Any,
         "Whether a Metadata request that names a missing topic, and allows it, creates the topic."),
     ConfigKey::new("auto.leader.rebalance.enable", Boolean, Some("true"), Check::Any,
@@ -32,13 +37,21 @@ pub const KEYS: &[ConfigKey] = &[
     ConfigKey::new("broker.rack", String, None, Check::Any,
         "The rack of the broker. A single node has no use for it.")
         .accepted_only().read_only(),
-    ConfigKey::new("compression.type", String, Some("producer"), Check::Only("producer", "batches are stored as the producer sent them: set compression.type at the producer"),
-        "The compression of stored batches: always the producer's own choice."),
+    ConfigKey::new("compression.gzip.level", Int, Some("-1"), Check::DefaultOrBetween(1, 9),
+        "The level at which the broker compresses with gzip; -1: the codec's default; topics override it."),
+    ConfigKey::new("compression.lz4.level", Int, Some("9"), Check::Between(1, 17),
+        "Accepted without effect: the broker's lz4 encoder has one level.")
+        .accepted_only(),
+    ConfigKey::new("compression.type", String, Some("producer"), CODECS,
+        "The compression in which batches are stored and fetched; producer: as they came; topics override it."),
+    ConfigKey::new("compression.zstd.level", Int, Some("3"), Check::Between(-131_072, 22),
+        "The level at which the broker compresses with zstd; levels above 12 count as 12; topics override it."),
     ConfigKey::new("connections.max.idle.ms", Long, Some("600000"), Check::AtLeast(-1),
         "A connection without requests is closed after so many milliseconds; -1: never.")
         .read_only(),
-    ConfigKey::new("default.replication.factor", Int, Some("1"), Check::Only("1", "this is a single node"),
-        "Replicas of a new topic. A single node holds one.")
+    ConfigKey::new("default.replication.factor", Int, Some("1"), Check::Between(1, 32_767),
+        "The replication factor of a topic whose creator leaves it to the broker. Above 1 such topics are rejected, as \
+         by a single Kafka node, unless replication.factor.ignore is true.")
         .read_only(),
     ConfigKey::new("delete.topic.enable", Boolean, Some("true"), Check::Any,
         "Whether topics can be deleted by request."),
@@ -127,7 +140,7 @@ pub const KEYS: &[ConfigKey] = &[
     ConfigKey::new("log.cleaner.min.compaction.lag.ms", Long, Some("0"), Check::AtLeast(0),
         "Accepted without effect: keys are not compacted yet.")
         .accepted_only(),
-    ConfigKey::new("log.cleanup.policy", List, Some("delete"), Check::SomeOf(&["compact", "delete"]),
+    ConfigKey::new("log.cleanup.policy", List, Some("delete"), POLICIES,
         "What happens to old records; topics override it by cleanup.policy."),
     ConfigKey::new("log.dir", String, Some(""), Check::Any,
         "The data folder, as configured at the start.")
@@ -164,7 +177,7 @@ pub const KEYS: &[ConfigKey] = &[
     ConfigKey::new("log.preallocate", Boolean, Some("false"), Check::Any,
         "Accepted without effect: segments of the shared log are always prepared in advance.")
         .accepted_only(),
-    ConfigKey::new("log.retention.bytes", Long, Some("-1"), Check::AtLeast(-1),
+    ConfigKey::new("log.retention.bytes", Long, Some("-1"), Check::Any,
         "How many bytes each partition keeps; -1: no bound; topics override it by retention.bytes."),
     ConfigKey::new("log.retention.check.interval.ms", Long, Some("300000"), Check::AtLeast(1),
         "How often retention looks for records to delete, in milliseconds.")
@@ -235,7 +248,8 @@ pub const KEYS: &[ConfigKey] = &[
         "Committed offsets of a group without members are forgotten after so many minutes.")
         .read_only(),
     ConfigKey::new("offsets.topic.num.partitions", Int, Some("50"), Check::AtLeast(1),
-        "Accepted without effect: committed offsets are kept in the journal of the broker, not in a topic.")
+        "Accepted without effect: committed offsets are kept in the journal of the broker, and __consumer_offsets is one \
+         empty partition.")
         .accepted_only().read_only(),
     ConfigKey::new("offsets.topic.replication.factor", Short, Some("1"), Check::AtLeast(1),
         "Accepted without effect: committed offsets are kept in the journal of the broker, not in a topic.")
@@ -253,6 +267,9 @@ pub const KEYS: &[ConfigKey] = &[
         "Whether every produced record is validated, compressed ones too. With false only the header and the \
          checksum of a batch are, and one unreadable batch can stop all consumers of its partition. Batches of \
          compacted topics and batches without a max timestamp are always validated."),
+    ConfigKey::new("replication.factor.ignore", Boolean, Some("false"), Check::Any,
+        "For tests and development: whether a topic with a replication factor above 1 is created all the same, with \
+         one replica and a warning in the log. The disk is still the only copy."),
     ConfigKey::new("socket.receive.buffer.bytes", Int, Some("102400"), Check::AtLeast(-1),
         "Accepted without effect: the operating system sizes the buffers of connections.")
         .accepted_only().read_only(),

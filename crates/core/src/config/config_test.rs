@@ -109,12 +109,12 @@ fn unknown_keys_are_refused_with_a_suggestion() {
 fn values_are_checked_with_the_key_in_the_message() {
     let key = find(Scope::Topic, "compression.type").unwrap();
     assert!(key.check("producer").is_ok());
-    let refused = key.check("zstd").unwrap_err();
+    let refused = key.check("zip").unwrap_err();
     assert_eq!(refused.code(), ErrorCode::InvalidConfig);
     assert!(
         refused
             .message()
-            .starts_with("`zstd` is not a value of `compression.type`: only `producer`")
+            .starts_with("`zip` is not a value of `compression.type`: it must be one of producer, ")
     );
     assert!(
         key.check(&"x".repeat(limits::CONFIG_VALUE_BYTES_MAX + 1))

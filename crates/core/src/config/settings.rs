@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use anabranch_wire::batch::Compression;
+
 use super::resolve::{Layers, Source, Values, effective, is_set};
 use super::value::words_of;
 use super::{Scope, lookup};
@@ -40,6 +42,10 @@ pub struct TopicSettings {
     pub segment_ms: i64,
     /// How many bytes are kept; `None`: all.
     pub retention_bytes: Option<u64>,
+    /// The compression of stored batches; `None`: the producer's.
+    pub compression: Option<Compression>,
+    /// The level of that compression; `None`: its default.
+    pub compression_level: Option<i32>,
 }
 
 /// What the broker goes by.
@@ -49,6 +55,12 @@ pub struct BrokerSettings {
     pub num_partitions: i32,
     /// Whether Metadata requests may create topics.
     pub auto_create_topics: bool,
+    /// How long a deleted topic is not auto-created, in milliseconds.
+    pub auto_create_delay_ms: u64,
+    /// The replication factor of a topic whose creator does not say.
+    pub default_replication_factor: i16,
+    /// Whether a replication factor above 1 counts as 1.
+    pub ignore_replication_factor: bool,
     /// Whether topics can be deleted.
     pub delete_topics: bool,
     /// Whether every produced record is validated.
@@ -146,7 +158,18 @@ impl TopicSettings {
             "LogAppendTime" => TimestampType::LogAppendTime,
             _ => TimestampType::CreateTime,
         };
+        let compression = match read.text("compression.type").trim() {
+            "uncompressed" => Some(Compression::None),
+            name => Compression::ALL.into_iter().find(|codec| codec.name() == name),
+        };
+        let compression_level = match compression {
+            Some(Compression::Gzip) => Some(read.int("compression.gzip.level")).filter(|level| *level > 0),
+            Some(Compression::Zstd) => Some(read.int("compression.zstd.level")),
+            _ => None,
+        };
         Self {
+            compression,
+            compression_level,
             message_bytes_max: read.count("max.message.bytes") as usize,
             timestamp_type,
             timestamp_before_ms_max: read.number("message.timestamp.before.max.ms"),
@@ -171,6 +194,9 @@ impl BrokerSettings {
         Self {
             num_partitions: i32::try_from(read.number("num.partitions")).unwrap_or(1),
             auto_create_topics: read.flag("auto.create.topics.enable"),
+            auto_create_delay_ms: read.count("auto.create.topics.delay.after.delete.ms"),
+            default_replication_factor: i16::try_from(read.number("default.replication.factor")).unwrap_or(1),
+            ignore_replication_factor: read.flag("replication.factor.ignore"),
             delete_topics: read.flag("delete.topic.enable"),
             validate_records: read.flag("record.validation.enable"),
             producer_expiration_ms: read.count("producer.id.expiration.ms"),
@@ -186,6 +212,15 @@ impl BrokerSettings {
                 .collect(),
             elastic: ElasticKeys::new(&Values::new(), &Values::new(), layers).all(),
             elastic_group: GroupElasticSettings::new(&Values::new(), layers),
+        }
+    }
+
+    /// Returns the replication factor that a request asks for: -1 stands for the default.
+    pub fn replication_factor(&self, requested: i16) -> i16 {
+        if requested == -1 {
+            self.default_replication_factor
+        } else {
+            requested
         }
     }
 }

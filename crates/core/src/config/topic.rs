@@ -1,4 +1,4 @@
-//! Configuration keys of topics, with Kafka 4.1's names and defaults.
+//! Configuration keys of topics, with Kafka 4.3's names and defaults.
 
 use super::ConfigType::{Boolean, Double, Int, List, Long, String};
 use super::{Check, ConfigKey, elastic};
@@ -7,28 +7,35 @@ const HOUR_MS: i64 = 3_600_000;
 const MINUTE_MS: i64 = 60_000;
 const MAX: &str = "9223372036854775807";
 
+/// The values of `cleanup.policy`.
+pub(super) const POLICIES: Check = Check::AnyOf(&["compact", "delete"]);
+
+/// The values of `compression.type`.
+pub(super) const CODECS: Check = Check::OneOf(&["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"]);
+
 /// All topic keys, in name order.
 #[rustfmt::skip] // one key a paragraph reads better than one argument a line
 pub const KEYS: &[ConfigKey] = &[
-    ConfigKey::new("cleanup.policy", List, Some("delete"), Check::SomeOf(&["compact", "delete"]),
+    ConfigKey::new("cleanup.policy", List, Some("delete"), POLICIES,
         "What happens to old records. delete: they go by retention.ms and retention.bytes. compact alone: everything is \
          kept; keys are not compacted yet, which readers of compacted topics cannot tell from a compaction that has not \
-         run. compact,delete: as delete.")
+         run. compact,delete: as delete. Empty: everything is kept.")
         .from(&[("log.cleanup.policy", 1)]),
-    ConfigKey::new("compression.gzip.level", Int, Some("-1"), Check::Between(-1, 9),
-        "Accepted without effect: the broker does not compress, batches are stored as the producer sent them.")
-        .accepted_only(),
+    ConfigKey::new("compression.gzip.level", Int, Some("-1"), Check::DefaultOrBetween(1, 9),
+        "The level at which the broker compresses for compression.type=gzip; -1: the codec's default.")
+        .from(&[("compression.gzip.level", 1)]),
     ConfigKey::new("compression.lz4.level", Int, Some("9"), Check::Between(1, 17),
-        "Accepted without effect: the broker does not compress, batches are stored as the producer sent them.")
-        .accepted_only(),
-    ConfigKey::new("compression.type", String, Some("producer"),
-        Check::Only("producer", "batches are stored as the producer sent them: set compression.type at the producer"),
-        "The compression of stored batches: always the producer's own choice. Setting it at the producer saves network \
-         and disk alike.")
+        "Accepted without effect: the broker's lz4 encoder has one level.")
+        .accepted_only().from(&[("compression.lz4.level", 1)]),
+    ConfigKey::new("compression.type", String, Some("producer"), CODECS,
+        "The compression in which batches are stored and fetched. producer: as they came. Otherwise the broker converts \
+         each batch that comes in another one, which costs CPU time. Slices of a split partition may be sent \
+         uncompressed.")
         .from(&[("compression.type", 1)]),
     ConfigKey::new("compression.zstd.level", Int, Some("3"), Check::Between(-131_072, 22),
-        "Accepted without effect: the broker does not compress, batches are stored as the producer sent them.")
-        .accepted_only(),
+        "The level at which the broker compresses for compression.type=zstd. Levels above 12 count as 12, to bound \
+         the encoder's memory.")
+        .from(&[("compression.zstd.level", 1)]),
     ConfigKey::new("delete.retention.ms", Long, Some("86400000"), Check::AtLeast(0),
         "How long compaction keeps markers of deleted keys. Accepted without effect: keys are not compacted yet, so \
          markers are kept with everything else.")
@@ -62,13 +69,17 @@ pub const KEYS: &[ConfigKey] = &[
         "Accepted without effect: in durable mode every acknowledgement follows a sync, which is stricter than any \
          value here.")
         .accepted_only().from(&[("log.flush.interval.ms", 1)]),
-    ConfigKey::new("follower.replication.throttled.replicas", List, Some(""), Check::Any,
+    ConfigKey::new("follower.replication.throttled.replicas", List, Some(""), Check::Replicas,
         "Accepted without effect: a single node has no followers.")
         .accepted_only(),
     ConfigKey::new("index.interval.bytes", Int, Some("4096"), Check::AtLeast(0),
         "Accepted without effect: every batch is found through the index of the shared log.")
         .accepted_only().from(&[("log.index.interval.bytes", 1)]),
-    ConfigKey::new("leader.replication.throttled.replicas", List, Some(""), Check::Any,
+    ConfigKey::new("internal.segment.bytes", Int, None, Check::Any,
+        "Kafka's segment size for tests, shown only where it is set. Accepted without effect: all partitions share the \
+         segments of one log.")
+        .accepted_only(),
+    ConfigKey::new("leader.replication.throttled.replicas", List, Some(""), Check::Replicas,
         "Accepted without effect: a single node has no followers.")
         .accepted_only(),
     ConfigKey::new("local.retention.bytes", Long, Some("-2"), Check::AtLeast(-2),
@@ -81,7 +92,8 @@ pub const KEYS: &[ConfigKey] = &[
         "How long a record may stay without being compacted. Accepted without effect: keys are not compacted yet.")
         .accepted_only().from(&[("log.cleaner.max.compaction.lag.ms", 1)]),
     ConfigKey::new("max.message.bytes", Int, Some("1048588"), Check::AtLeast(0),
-        "The largest record batch, compressed as it comes, in bytes. A larger one is refused with MESSAGE_TOO_LARGE.")
+        "The largest record batch, compressed as it comes and as it is stored, in bytes. A larger one is refused with \
+         MESSAGE_TOO_LARGE.")
         .from(&[("message.max.bytes", 1)]),
     ConfigKey::new("message.timestamp.after.max.ms", Long, Some("3600000"), Check::AtLeast(0),
         "How far in the future a producer's timestamp may lie, by the broker's clock, in milliseconds. Further ones are \
@@ -107,11 +119,17 @@ pub const KEYS: &[ConfigKey] = &[
     ConfigKey::new("preallocate", Boolean, Some("false"), Check::Any,
         "Accepted without effect: segments of the shared log are always prepared in advance.")
         .accepted_only().from(&[("log.preallocate", 1)]),
+    ConfigKey::new("remote.log.copy.disable", Boolean, Some("false"), Check::Any,
+        "Accepted without effect: there is no second storage tier.")
+        .accepted_only(),
+    ConfigKey::new("remote.log.delete.on.disable", Boolean, Some("false"), Check::Any,
+        "Accepted without effect: there is no second storage tier.")
+        .accepted_only(),
     ConfigKey::new("remote.storage.enable", Boolean, Some("false"), Check::Only("false", "there is no second storage tier"),
         "Whether old records move to a second storage tier. There is none.")
         .accepted_only(),
-    ConfigKey::new("retention.bytes", Long, Some("-1"), Check::AtLeast(-1),
-        "How many bytes each partition keeps; -1: no bound. The oldest records go first, in whole pieces of the shared \
+    ConfigKey::new("retention.bytes", Long, Some("-1"), Check::Any,
+        "How many bytes each partition keeps; below 0: no bound. The oldest records go first, in whole pieces of the shared \
          log, so that somewhat more than this is kept, never less.")
         .from(&[("log.retention.bytes", 1)]),
     ConfigKey::new("retention.ms", Long, Some("604800000"), Check::AtLeast(-1),

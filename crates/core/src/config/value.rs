@@ -19,6 +19,12 @@ pub enum Check {
     SomeOf(&'static [&'static str]),
     /// This one value; the text says why there is no choice.
     Only(&'static str, &'static str),
+    /// A list of these words, which may be empty and may repeat them.
+    AnyOf(&'static [&'static str]),
+    /// -1 for the default, or a number in this range, ends included.
+    DefaultOrBetween(i64, i64),
+    /// `*`, or a list of `PARTITION:BROKER`.
+    Replicas,
 }
 
 /// `Ok`, or what would have been allowed, to stand after a colon.
@@ -46,6 +52,14 @@ pub(super) fn check(kind: ConfigType, check: Check, value: &str) -> Result<(), S
         Check::OneOf(words) if words.contains(&value) => Ok(()),
         Check::OneOf(words) => Err(format!("it must be one of {}", words.join(", "))),
         Check::SomeOf(words) => some_of(words, value),
+        Check::AnyOf(words) if words_of(value).iter().all(|word| words.contains(word)) => Ok(()),
+        Check::AnyOf(words) => Err(format!("it must be a list of {}", words.join(", "))),
+        Check::DefaultOrBetween(min, max) => match number {
+            Some(number) if number == -1 || (min..=max).contains(&number) => Ok(()),
+            _ => Err(format!("it must be from {min} to {max}, or -1 for the default")),
+        },
+        Check::Replicas if value == "*" || words_of(value).into_iter().all(is_replica) => Ok(()),
+        Check::Replicas => Err("it must be `*` or a list of PARTITION:BROKER".to_owned()),
         Check::Only(only, _) if value.eq_ignore_ascii_case(only) => Ok(()),
         Check::Only(only, why) => Err(format!("only `{only}` is possible, since {why}")),
     }
@@ -76,6 +90,12 @@ fn of_kind(kind: ConfigType, value: &str) -> Result<Option<i64>, String> {
         },
         ConfigType::String | ConfigType::List | ConfigType::Class | ConfigType::Password => Ok(None),
     }
+}
+
+fn is_replica(word: &str) -> bool {
+    let is_number = |text: &str| !text.is_empty() && text.bytes().all(|digit| digit.is_ascii_digit());
+    word.split_once(':')
+        .is_some_and(|(partition, broker)| is_number(partition) && is_number(broker))
 }
 
 fn some_of(words: &[&str], value: &str) -> Result<(), String> {

@@ -3,8 +3,8 @@
 use super::Node;
 use crate::Refused;
 use crate::config::{
-    Candidate, ConfigKey, ConfigType, Layers, Scope, Source, Update, Values, candidates, effective, find,
-    lookup,
+    Candidate, ConfigKey, ConfigType, Layers, Reader, Scope, Source, Update, Values, candidates, effective,
+    find, lookup,
 };
 use crate::limits;
 use crate::meta::Command;
@@ -165,7 +165,9 @@ impl Node {
         let scope = resource.scope();
         let named = |key: &&ConfigKey| names.is_none_or(|names| names.iter().any(|name| name == key.name));
         let listed = |key: &&ConfigKey| {
-            *resource != Resource::ClusterDefault || own.is_some_and(|own| own.contains_key(key.name))
+            let is_always_listed =
+                *resource != Resource::ClusterDefault && !key.name.starts_with("internal.");
+            is_always_listed || own.is_some_and(|own| own.contains_key(key.name))
         };
         let keys = scope.keys().iter().filter(named).filter(listed);
         Ok(keys.map(|key| self.entry(resource, key)).collect())
@@ -231,6 +233,9 @@ impl Node {
         if let Resource::Group(id) = resource {
             self.check_group(id, &configs)?;
         }
+        if let Resource::Topic(_) = resource {
+            self.check_topic_configs(&configs)?;
+        }
         if self
             .overrides(resource)?
             .map_or(configs.is_empty(), |before| *before == configs)
@@ -241,6 +246,22 @@ impl Node {
             resource: resource.clone(),
             configs,
         }])
+    }
+
+    /// Checks the values of a topic against each other, as Kafka does. INVALID_CONFIG.
+    pub(super) fn check_topic_configs(&self, configs: &Values) -> Result<(), Refused> {
+        let read = Reader {
+            scope: Scope::Topic,
+            own: Some((configs, Source::Topic)),
+            layers: self.layers(),
+        };
+        let (min_name, max_name) = ("min.compaction.lag.ms", "max.compaction.lag.ms");
+        let (min, max) = (read.count(min_name), read.count(max_name));
+        if min > max && (configs.contains_key(min_name) || configs.contains_key(max_name)) {
+            let message = format!("`{min_name}` ({min}) must not be above `{max_name}` ({max})");
+            return Err(Refused::new(ErrorCode::InvalidConfig, message));
+        }
+        Ok(())
     }
 
     /// Group values must lie between the bounds that the broker sets for them.

@@ -127,11 +127,6 @@ fn bad_changes_are_refused_and_change_nothing() {
             change("cleanup.policy", AlterOp::Append, "burn"),
             ErrorCode::InvalidConfig,
         ),
-        (
-            topic("orders"),
-            change("cleanup.policy", AlterOp::Subtract, "delete"),
-            ErrorCode::InvalidConfig,
-        ),
         (topic("orders"), none, ErrorCode::InvalidRequest),
         (
             topic("other"),
@@ -237,7 +232,8 @@ fn topics_show_where_a_value_comes_from() {
     );
     assert_eq!(
         node.describe_configs(&orders, None).unwrap().len(),
-        Scope::Topic.keys().len()
+        Scope::Topic.keys().len() - 1,
+        "internal.segment.bytes is listed only where it is set"
     );
     assert!(
         node.describe_configs(&orders, Some(&["no.such.key".to_owned()]))

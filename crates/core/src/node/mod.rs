@@ -26,6 +26,7 @@
 //! journal is durable: then high watermarks and log starts move, and the store hears which records are gone.
 
 mod configs;
+mod offsets_topic;
 mod partitions;
 mod queues;
 mod records;
@@ -34,6 +35,7 @@ mod retention_clock;
 mod topics;
 
 pub use configs::{AlterConfig, AlterOp, ConfigEntry};
+pub use offsets_topic::{OFFSETS_TOPIC, is_internal};
 pub use partitions::Partitions;
 pub use queues::{QueueGroup, QueueOrder, QueuesView};
 pub use records::ProducerId;

@@ -54,8 +54,13 @@ impl Topics for Partitions<'_> {
     }
 
     fn is_compacted(&self, topic: TopicId) -> bool {
-        // Each of its logs has the topic's settings ready.
+        // Each of its logs has the topic's settings ready. A pattern that matches the empty offsets topic gets no state
+        // from it.
         self.log(topic, 0).is_some_and(|log| log.settings().compact)
+            && self
+                .state
+                .topic_by_id(topic)
+                .is_some_and(|topic| !super::is_internal(&topic.name))
     }
 
     fn log_end(&self, topic: TopicId, partition: i32) -> Offset {

@@ -31,7 +31,7 @@ impl Node {
                 "the partition does not exist",
             ));
         };
-        if !found.settings().delete {
+        if found.settings().compact && !found.settings().delete {
             let message =
                 "records of a topic whose cleanup.policy is compact alone cannot be deleted by offset";
             return Err(Refused::new(ErrorCode::PolicyViolation, message));

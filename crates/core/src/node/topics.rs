@@ -1,6 +1,6 @@
 //! Topics: what may be created, grown and deleted, with the error codes of Kafka's controller.
 
-use super::Node;
+use super::{Node, is_internal, offsets_topic};
 use crate::Refused;
 use crate::config::{Scope, Values, find};
 use crate::ids::{LogId, Now, TopicId};
@@ -12,10 +12,6 @@ use std::collections::BTreeSet;
 /// Names that clients take for Kafka's own topics. They do not exist here, and nobody may put data under them.
 const RESERVED: &[(&str, &str)] = &[
     ("__cluster_metadata", "the broker's state is in its journal"),
-    (
-        "__consumer_offsets",
-        "committed offsets are in the broker's journal; read them through OffsetFetch",
-    ),
     ("__share_group_state", "there are no share groups"),
     ("__transaction_state", "there are no transactions yet"),
 ];
@@ -109,6 +105,7 @@ impl Node {
             return Err(Refused::new(ErrorCode::InvalidTopicException, message));
         }
         let configs = checked_configs(&wish.configs)?;
+        self.check_topic_configs(&configs)?;
         let partitions = self.wished_partitions(wish, &configs)?;
         let id = TopicId(fresh);
         if id == TopicId::default() || self.topic_by_id(id).is_some() {
@@ -137,7 +134,7 @@ impl Node {
 
     /// Decides about a topic that a Metadata request named, does not exist, and may be created on the way (the request
     /// allows it). What is not created looks as if it did not exist: UNKNOWN_TOPIC_OR_PARTITION if auto-creation is
-    /// off, the name is reserved or was deleted shortly before; LEADER_NOT_AVAILABLE, which clients retry, if too many
+    /// off, the name is reserved or its delay after a deletion has not passed; LEADER_NOT_AVAILABLE, which clients retry, if too many
     /// were created just now; INVALID_TOPIC_EXCEPTION for a bad name.
     pub fn auto_create_topic(
         &mut self,
@@ -157,14 +154,17 @@ impl Node {
             return unknown("the name is reserved");
         }
         let deleted_ms = self.state.deleted_ms(name);
-        if deleted_ms.is_some_and(|at_ms| now.wall_ms.abs_diff(at_ms) < limits::AUTO_CREATE_REFUSED_MS) {
+        if deleted_ms.is_some_and(|at_ms| now.wall_ms.abs_diff(at_ms) < self.settings.auto_create_delay_ms) {
             return unknown("it was deleted a moment ago");
         }
-        let wish = CreateTopic {
-            name: name.to_owned(),
-            partitions: -1,
-            replication_factor: -1,
-            ..CreateTopic::default()
+        let wish = match is_internal(name) {
+            true => offsets_topic::request(),
+            false => CreateTopic {
+                name: name.to_owned(),
+                partitions: -1,
+                replication_factor: -1,
+                ..CreateTopic::default()
+            },
         };
         let commands = self.create_topic(now, &wish, fresh)?;
         if !self.auto_create.take(now) {
@@ -257,13 +257,7 @@ impl Node {
             }
             return self.assigned_partitions(&wish.assignments);
         }
-        if wish.replication_factor != -1 && wish.replication_factor != 1 {
-            let message = format!(
-                "replication factor {} is not possible: this is a single node, use 1 or -1",
-                wish.replication_factor
-            );
-            return Err(Refused::new(ErrorCode::InvalidReplicationFactor, message));
-        }
+        self.check_replication_factor(wish.replication_factor)?;
         let partitions = if wish.partitions == -1 {
             self.default_partitions(configs)
         } else {
@@ -277,6 +271,19 @@ impl Node {
                 Err(Refused::new(ErrorCode::InvalidPartitions, message))
             }
         }
+    }
+
+    fn check_replication_factor(&self, requested: i16) -> Result<(), Refused> {
+        let factor = self.settings.replication_factor(requested);
+        let advice = match factor {
+            1 => return Ok(()),
+            2.. if self.settings.ignore_replication_factor => return Ok(()),
+            ..=0 => "use 1 or -1",
+            2.. if requested == -1 => "set default.replication.factor=1 on the broker",
+            2.. => "use 1 or -1, or for tests set replication.factor.ignore=true on the broker",
+        };
+        let message = format!("replication factor {factor} is not possible: this is a single node, {advice}");
+        Err(Refused::new(ErrorCode::InvalidReplicationFactor, message))
     }
 
     fn assigned_partitions(&self, assignments: &[(i32, Vec<i32>)]) -> Result<usize, Refused> {
@@ -377,3 +384,7 @@ fn checked_configs(configs: &[(String, Option<String>)]) -> Result<Values, Refus
 #[cfg(test)]
 #[path = "topics_test.rs"]
 mod tests;
+
+#[cfg(test)]
+#[path = "like_kafka_test.rs"]
+mod like_kafka_tests;

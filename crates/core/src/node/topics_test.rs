@@ -21,9 +21,9 @@ fn names_follow_kafkas_rules() {
             "{good:?}"
         );
     }
-    let reserved = refusal(&node, &wish("__consumer_offsets", 1, &[]));
+    let reserved = refusal(&node, &wish("__transaction_state", 1, &[]));
     assert_eq!(reserved.code(), ErrorCode::InvalidTopicException);
-    assert!(reserved.message().contains("OffsetFetch"));
+    assert!(reserved.message().contains("no transactions"));
 }
 
 #[test]
@@ -116,7 +116,7 @@ fn configurations_are_checked_before_anything_is_created() {
     for (key, value) in [
         ("retention.mss", "1"),
         ("retention.ms", "soon"),
-        ("compression.type", "zstd"),
+        ("compression.type", "zip"),
     ] {
         let refused = refusal(&node, &wish("t", 1, &[(key, value)]));
         assert_eq!(refused.code(), ErrorCode::InvalidConfig);
@@ -213,7 +213,7 @@ fn metadata_requests_create_topics_unless_there_is_a_reason_not_to() {
         Err(ErrorCode::InvalidTopicException)
     );
     assert_eq!(
-        code(&mut node, at(0), "__consumer_offsets"),
+        code(&mut node, at(0), "__transaction_state"),
         Err(ErrorCode::UnknownTopicOrPartition)
     );
     let mut off = super::super::tests::node(&[("auto.create.topics.enable", "false")]);
@@ -224,8 +224,8 @@ fn metadata_requests_create_topics_unless_there_is_a_reason_not_to() {
 }
 
 #[test]
-fn deleted_topics_do_not_come_back_by_themselves() {
-    let mut node = node(&[]);
+fn deleted_topics_do_not_come_back_by_themselves_during_the_delay() {
+    let mut node = node(&[("auto.create.topics.delay.after.delete.ms", "60000")]);
     create(&mut node, "gone", 1, 1);
     let commands = node.delete_topic(at(1_000), TopicRef::Name("gone")).unwrap();
     apply_all(&mut node, &commands);
@@ -239,7 +239,7 @@ fn deleted_topics_do_not_come_back_by_themselves() {
             .is_ok(),
         "by request at once"
     );
-    assert!(code(&mut node, 1_000 + limits::AUTO_CREATE_REFUSED_MS).is_ok());
+    assert!(code(&mut node, 61_000).is_ok());
     // A topic that was created again is not under the ban of its predecessor.
     create(&mut node, "gone", 1, 3);
     assert_eq!(node.state().deleted_ms("gone"), None);

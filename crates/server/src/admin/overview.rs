@@ -7,6 +7,7 @@ use anabranch_core::cursor::{ChainState, Cursor};
 use anabranch_core::elastic::{PartitionView, Snapshot};
 use anabranch_core::group::{Listed, Topics};
 use anabranch_core::ids::{LogId, Now};
+use anabranch_core::node::is_internal;
 use anabranch_engine::counting::Counted;
 
 use super::model::{GroupRow, Overview, TopicRow, Totals};
@@ -77,7 +78,7 @@ fn sum(rates: &HashMap<String, f64>) -> Option<f64> {
 fn topics(core: &Core, seen: &mut Seen, part: &str, rows_max: usize) {
     let node = core.node();
     let partitions = node.partitions();
-    for topic in node.topics() {
+    for topic in node.topics().filter(|topic| !is_internal(&topic.name)) {
         let (mut records, mut end) = (0_i64, 0_i64);
         for log in topic.logs.iter().filter_map(|log| node.log(*log)) {
             end = end.saturating_add(log.high_watermark());

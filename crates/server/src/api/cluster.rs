@@ -1,5 +1,6 @@
 //! The cluster of one: DescribeCluster, FindCoordinator.
 
+use anabranch_core::node::OFFSETS_TOPIC;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::describe_cluster::DescribeClusterBroker;
 use anabranch_wire::msg::find_coordinator::Coordinator;
@@ -8,6 +9,8 @@ use anabranch_wire::msg::{
 };
 
 use super::{CLUSTER_OPERATIONS, operations};
+use crate::broker::Broker;
+use crate::clock::fresh_id;
 use crate::connection::{Close, Pending};
 use crate::dispatch::Call;
 
@@ -42,6 +45,9 @@ pub(crate) fn describe(call: Call<'_>, request: DescribeClusterRequest) -> Resul
 }
 
 pub(crate) fn find_coordinator(call: Call<'_>, request: FindCoordinatorRequest) -> Result<Pending, Close> {
+    if request.key_type == GROUP && !call.is_draining() {
+        create_offsets_topic(call.broker);
+    }
     let find = |key: String| coordinator(&call, key, request.key_type);
     if call.version() >= 4 {
         let coordinators = request.coordinator_keys.into_iter().map(find).collect();
@@ -59,6 +65,16 @@ pub(crate) fn find_coordinator(call: Call<'_>, request: FindCoordinatorRequest) 
         port: found.port,
         ..Default::default()
     })
+}
+
+/// Creates `__consumer_offsets` if it is missing. The response does not depend on it, and so does not wait for it.
+fn create_offsets_topic(broker: &Broker) {
+    broker.update(|update| {
+        if update.node().topic_by_name(OFFSETS_TOPIC).is_none() {
+            let commands = update.node().create_offsets_topic(update.now, fresh_id());
+            update.run(commands);
+        }
+    });
 }
 
 fn coordinator(call: &Call<'_>, key: String, key_type: i8) -> Coordinator {

@@ -8,6 +8,7 @@ use std::collections::HashSet;
 use anabranch_core::ids::TopicId;
 use anabranch_core::limits::METADATA_TOPICS_MAX;
 use anabranch_core::meta::Topic;
+use anabranch_core::node::is_internal;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::metadata::{
     MetadataRequestTopic, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
@@ -73,6 +74,7 @@ impl Shape {
         MetadataResponseTopic {
             name: Some(topic.name.clone()),
             topic_id: topic.id.0,
+            is_internal: is_internal(&topic.name),
             partitions: (0..topic.partitions())
                 .map(|index| self.partition(index))
                 .collect(),
@@ -145,6 +147,9 @@ fn named(
             let commands = update.node_mut().auto_create_topic(now, name, fresh_id());
             update.run(commands.map_err(|refused| refused.code())?);
             broker.auto_created(name);
+            if !is_internal(name) {
+                super::topics::warn_of_replicas(update.node(), name, -1);
+            }
         } else {
             anabranch_core::node::check_name(name).map_err(|refused| refused.code())?;
         }

@@ -1,6 +1,7 @@
 //! Partitions of a cluster of one: DescribeTopicPartitions, reassignments, elections.
 
 use anabranch_core::meta::Topic;
+use anabranch_core::node::is_internal;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::alter_partition_reassignments::{
     ReassignablePartition, ReassignablePartitionResponse, ReassignableTopic, ReassignableTopicResponse,
@@ -29,10 +30,24 @@ pub(crate) fn describe(call: Call<'_>, request: DescribeTopicPartitionsRequest) 
     let limit = usize::try_from(request.response_partition_limit)
         .unwrap_or(0)
         .clamp(1, PARTITIONS_MAX);
-    let cursor = request.cursor.unwrap_or_default();
     let mut names: Vec<String> = request.topics.into_iter().map(|topic| topic.name).collect();
     names.sort_unstable();
     names.dedup();
+    let is_invalid = |cursor: &Cursor| {
+        cursor.partition_index < 0 || !(names.is_empty() || names.contains(&cursor.topic_name))
+    };
+    if request.cursor.as_ref().is_some_and(is_invalid) {
+        let rejected = |name| DescribeTopicPartitionsResponseTopic {
+            error_code: call.code(ErrorCode::InvalidRequest),
+            name: Some(name),
+            ..Default::default()
+        };
+        return call.now(&DescribeTopicPartitionsResponse {
+            topics: names.into_iter().map(rejected).collect(),
+            ..Default::default()
+        });
+    }
+    let cursor = request.cursor.unwrap_or_default();
     let ((topics, next_cursor), after) = call.broker.update(|update| {
         let node = update.node();
         let mut pages = Pages {
@@ -79,7 +94,7 @@ impl Pages {
     /// Adds a topic as far as there is room; false when the answer is full.
     fn add(&mut self, topic: &Topic, cursor: &Cursor) -> bool {
         let first = if topic.name == cursor.topic_name {
-            cursor.partition_index.max(0)
+            cursor.partition_index
         } else {
             0
         };
@@ -97,6 +112,7 @@ impl Pages {
         self.topics.push(DescribeTopicPartitionsResponseTopic {
             name: Some(topic.name.clone()),
             topic_id: topic.id.0,
+            is_internal: is_internal(&topic.name),
             partitions,
             topic_authorized_operations: TOPIC_OPERATIONS,
             ..Default::default()

@@ -3,7 +3,7 @@
 //! ```text
 //! resolve  (short lock): topic -> log and settings
 //! check    (no lock):    lengths, CRC, attributes, counts
-//! validate (no lock):    size and every record; on other threads if that takes long
+//! validate (no lock):    size and every record, then the topic's compression; on other threads if that takes long
 //! append   (short lock): sequence rules, offsets; into the commit queue in the order of offsets
 //! answer:                when the last of the batches is durable; acks = 0 gets none
 //! ```
@@ -132,7 +132,10 @@ pub(crate) fn handle(call: Call<'_>, request: ProduceRequest) -> Result<Pending,
     let broker = Arc::clone(call.broker);
     Ok(Pending::Undecided(Box::pin(async move {
         match validation.finish(&broker.validation).await {
-            Ok(validation) => append_all(&broker, envelope, validation.into_verdicts()),
+            Ok((validation, permit)) => {
+                let reply = append_all(&broker, envelope, validation.into_verdicts())?;
+                Ok(Reply { permit, ..reply })
+            }
             Err(error) => {
                 tracing::error!(%error, "the validation of a Produce request was interrupted");
                 Err(Close::Unanswerable)

@@ -3,9 +3,10 @@
 //! Each answer leaves once the changes are durable, so that what follows it (a produce, say) works at once.
 
 use anabranch_core::Refused;
+use anabranch_core::config::BrokerSettings;
 use anabranch_core::ids::TopicId;
 use anabranch_core::meta::{Command, Resource};
-use anabranch_core::node::{CreateTopic, TopicRef, duplicates};
+use anabranch_core::node::{CreateTopic, Node, TopicRef, duplicates, is_internal};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::create_partitions::{CreatePartitionsTopic, CreatePartitionsTopicResult};
 use anabranch_wire::msg::create_topics::{CreatableTopic, CreatableTopicConfigs, CreatableTopicResult};
@@ -114,6 +115,9 @@ fn create_one(
         return Ok(result);
     }
     update.run(commands);
+    if wish.assignments.is_empty() {
+        warn_of_replicas(update.node(), &result.name, wish.replication_factor);
+    }
     let configs = update
         .node()
         .describe_configs(&Resource::Topic(result.name.clone()), None)?;
@@ -126,6 +130,32 @@ fn create_one(
     };
     result.configs = Some(configs.into_iter().map(config).collect());
     Ok(result)
+}
+
+/// Logs, at the start, the settings that ask a single node for more than one replica.
+pub(crate) fn warn_of_replication_settings(settings: &BrokerSettings) {
+    let factor = settings.default_replication_factor;
+    if settings.ignore_replication_factor {
+        tracing::warn!(
+            "replication.factor.ignore is true: topics get one replica, whatever their creators ask for"
+        );
+    } else if factor > 1 {
+        tracing::warn!(
+            "default.replication.factor is {factor} on a single node, so topics without a replication factor of \
+             their own cannot be created; set it to 1"
+        );
+    }
+}
+
+/// Logs that a new topic has fewer replicas than its creator asked for, if it has.
+pub(super) fn warn_of_replicas(node: &Node, topic: &str, requested: i16) {
+    let factor = node.settings().replication_factor(requested);
+    if factor > 1 {
+        tracing::warn!(
+            topic,
+            "topic created with 1 replica instead of {factor}: replication.factor.ignore is true"
+        );
+    }
 }
 
 pub(crate) fn delete(call: Call<'_>, request: DeleteTopicsRequest) -> Result<Pending, Close> {
@@ -280,6 +310,10 @@ fn delete_up_to(update: &mut Update<'_>, topic: &str, partition: i32, offset: i6
         let message = format!("partition {partition} of topic `{topic}` does not exist");
         Refused::new(ErrorCode::UnknownTopicOrPartition, message)
     })?;
+    if is_internal(topic) {
+        let message = format!("records of the internal topic `{topic}` cannot be deleted");
+        return Err(Refused::new(ErrorCode::InvalidTopicException, message));
+    }
     let (commands, low_watermark) = update.node().delete_records(log, offset)?;
     update.run(commands);
     Ok(low_watermark)

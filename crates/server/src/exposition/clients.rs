@@ -18,7 +18,7 @@ rows! {
     ERRORS: Counter "anabranch_errors_total" ["error"] "Errors in answers, by Kafka's name; one answer can hold several";
     TOOK: Histogram "anabranch_request_seconds" ["api"] "Time from a request's arrival until its answer may leave: waiting for the disk, for new records and for other members of a group included";
     PRODUCED_RECORDS: Counter "anabranch_produced_records_total" [] "Records appended";
-    PRODUCED_BYTES: Counter "anabranch_produced_bytes_total" [] "Bytes of batches appended, as compressed by clients";
+    PRODUCED_BYTES: Counter "anabranch_produced_bytes_total" [] "Bytes of batches appended, compressed as they are stored";
     DUPLICATES: Counter "anabranch_produced_duplicate_batches_total" [] "Batches of idempotent producers that were there already";
     FETCHED_BYTES: Counter "anabranch_fetched_bytes_total" [] "Bytes of batches handed out";
     PARKED: Counter "anabranch_fetches_parked_total" [] "Fetches that had to wait for records";

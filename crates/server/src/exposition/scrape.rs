@@ -7,6 +7,7 @@ use anabranch_core::cursor::{ChainState, Cursor};
 use anabranch_core::elastic::{Gain, Mode, Totals};
 use anabranch_core::group::Topics;
 use anabranch_core::ids::{LogId, Lsn, Now, TopicId};
+use anabranch_core::node::is_internal;
 use anabranch_core::node::{Node, Partitions};
 use anabranch_core::queues::Kind as QueueChange;
 
@@ -86,6 +87,9 @@ impl Scrape {
         let (partitions, groups) = (node.partitions(), node.groups());
         let mut topics = Vec::new();
         partitions.each(&mut |topic| {
+            if is_internal(topic.name) {
+                return;
+            }
             let bounds = |number| {
                 (
                     partitions.log_start(topic.id, number),

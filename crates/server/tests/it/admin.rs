@@ -5,7 +5,11 @@ use anabranch_wire::msg::*;
 
 #[tokio::test]
 async fn topics_are_created_grown_and_deleted() {
-    let server = TestServer::start().await;
+    let delay = (
+        "auto.create.topics.delay.after.delete.ms".to_owned(),
+        "60000".to_owned(),
+    );
+    let server = TestServer::with(|config| config.broker.extend([delay])).await;
     let mut client = server.client().await;
     let mut rehearsal = create_topic("t", 2, &[("retention.ms", "1000")]);
     rehearsal.validate_only = true;

@@ -9,6 +9,7 @@ mod common;
 
 mod admin;
 mod api;
+mod compression;
 mod connections;
 mod deploy;
 mod divided;
@@ -19,6 +20,7 @@ mod full_disk;
 mod groups;
 mod hostile;
 mod http_connections;
+mod like_kafka;
 mod metrics;
 mod other_codec;
 mod peer;

@@ -50,15 +50,25 @@ fn typed(scope: Scope, values: &Values) -> String {
 
 fn changes_something(scope: Scope, key: &ConfigKey) -> bool {
     let candidates: &[&str] = match key.check {
-        Check::OneOf(words) | Check::SomeOf(words) => words,
-        _ => &["true", "false", "3", "1234", "123456"],
+        Check::OneOf(words) | Check::SomeOf(words) | Check::AnyOf(words) => words,
+        _ => &["true", "false", "3", "5", "1234", "123456"],
     };
+    // The level of a codec matters only with that codec.
+    let codec = key
+        .name
+        .strip_prefix("compression.")
+        .and_then(|rest| rest.strip_suffix(".level"));
+    let base: Values = codec
+        .map(|codec| ("compression.type".to_owned(), codec.to_owned()))
+        .into_iter()
+        .collect();
     candidates
         .iter()
         .filter(|value| key.check(value).is_ok())
         .any(|value| {
-            let values = Values::from([(key.name.to_owned(), (*value).to_owned())]);
-            typed(scope, &values) != typed(scope, &Values::new())
+            let mut values = base.clone();
+            values.insert(key.name.to_owned(), (*value).to_owned());
+            typed(scope, &values) != typed(scope, &base)
         })
 }
 

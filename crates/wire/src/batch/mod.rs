@@ -21,6 +21,7 @@
 //! How the parts play together on the way of a produced batch:
 //! - [`check_produced`] judges it on receipt, from the header and one pass of CRC. It returns the [`BatchHeader`].
 //! - [`validate_records`] then reads every record once, and finds the max timestamp, which [`set_max_timestamp`] corrects.
+//! - [`recompress()`] changes its compression, if its topic has one of its own.
 //! - [`patch`] writes offset and leader epoch in place; both lie outside the CRC. A topic with append time uses
 //!   [`set_log_append_time`], which pays a second CRC pass.
 //! - [`BatchIter`] walks stored batches, one header after the other.
@@ -39,6 +40,7 @@ pub mod compress;
 pub mod error;
 pub mod header;
 pub mod index;
+pub mod recompress;
 pub mod records;
 pub mod sift;
 pub mod validate;
@@ -55,6 +57,7 @@ pub use compress::{Compression, DecompressLimits};
 pub use error::BatchError;
 pub use header::{BatchHeader, BatchIter, HEADER_LEN, patch, set_log_append_time, set_max_timestamp};
 pub use index::{IndexedBatch, index_records};
+pub use recompress::recompress;
 pub use records::{Record, RecordHeader, RecordHeaders, RecordIter, RecordSet, records};
 pub use sift::{Gather, Room, Selection, share_batch, sift};
 pub use validate::{

@@ -8,12 +8,15 @@
 //!
 //! A step ends once it has done about as much work as one batch may take. Turns are first come, first served, so a request
 //! with many large batches does not keep others waiting until it is done.
+//!
+//! A batch that must be converted to its topic's compression is converted in the same step, never in the first. Before
+//! that, its request takes a permit for all that its batches can grow by, and keeps what they did grow by.
 
 use std::sync::Arc;
 
 use anabranch_core::limits::{
-    DECOMPRESSED_BATCH_BYTES_MAX, RECORD_ERRORS_MAX, VALIDATION_INLINE_BYTES_MAX, VALIDATION_STEP_BYTES_MAX,
-    VALIDATION_THREADS_MAX,
+    DECOMPRESSED_BATCH_BYTES_MAX, RECOMPRESSION_GROWTH_BYTES_MAX, RECORD_ERRORS_MAX,
+    VALIDATION_INLINE_BYTES_MAX, VALIDATION_STEP_BYTES_MAX, VALIDATION_THREADS_MAX,
 };
 use anabranch_engine::validation::{Allowance, Produced, validate};
 use anabranch_wire::batch::{BatchError, Compression, InvalidBatch};
@@ -21,6 +24,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinError;
 
 use super::Failure;
+use crate::budget::{Budget, Permit};
 
 /// Walking so many bytes of uncompressed records counts as decompressing one.
 const WALK_DISCOUNT: usize = 8;
@@ -28,11 +32,16 @@ const WALK_DISCOUNT: usize = 8;
 /// Setting up a decoder counts as decompressing so many bytes.
 const DECODER_COST_BYTES: usize = 4 << 10;
 
+/// Compressing one byte counts as decompressing so many.
+const ENCODER_FACTOR: usize = 8;
+
 /// The turns on blocking threads, shared by all connections.
 #[derive(Debug)]
 pub(crate) struct ValidationTurns {
     ordinary: Arc<Semaphore>,
     large: Arc<Semaphore>,
+    /// Memory for what batches grow by when they are converted.
+    growth: Budget,
 }
 
 impl Default for ValidationTurns {
@@ -40,6 +49,7 @@ impl Default for ValidationTurns {
         Self {
             ordinary: Arc::new(Semaphore::new(VALIDATION_THREADS_MAX)),
             large: Arc::new(Semaphore::new(1)),
+            growth: Budget::new(2 * RECOMPRESSION_GROWTH_BYTES_MAX),
         }
     }
 }
@@ -61,6 +71,8 @@ pub(super) struct Validation {
     /// Wall time at which the request came, in milliseconds.
     now_ms: i64,
     record_errors_left: usize,
+    /// Bytes by which conversions may still enlarge batches.
+    growth_left: usize,
 }
 
 impl Validation {
@@ -71,6 +83,7 @@ impl Validation {
             waiting: batches.into_iter(),
             now_ms,
             record_errors_left: RECORD_ERRORS_MAX,
+            growth_left: 0,
         };
         let is_short = validation.waiting.as_slice().iter().flatten().all(|batch| {
             // Most data shrinks by half or more: do not start what would have to be repeated.
@@ -78,7 +91,7 @@ impl Validation {
                 true => batch.bytes.len().saturating_mul(2),
                 false => batch.bytes.len() / WALK_DISCOUNT,
             };
-            !batch.is_opened() || expected <= VALIDATION_INLINE_BYTES_MAX
+            !batch.is_opened() || (expected <= VALIDATION_INLINE_BYTES_MAX && batch.conversion().is_none())
         });
         if is_short {
             validation.step(VALIDATION_INLINE_BYTES_MAX, VALIDATION_INLINE_BYTES_MAX);
@@ -95,8 +108,21 @@ impl Validation {
         self.verdicts
     }
 
-    /// Validates the remaining batches on blocking threads. Fails if such a thread panics or the runtime ends.
-    pub(super) async fn finish(mut self, turns: &ValidationTurns) -> Result<Self, JoinError> {
+    /// Validates the remaining batches on blocking threads. Returns with the permit for what they have grown by. Fails if
+    /// such a thread panics or the runtime ends.
+    pub(super) async fn finish(
+        mut self,
+        turns: &ValidationTurns,
+    ) -> Result<(Self, Option<Permit>), JoinError> {
+        let growths = self.waiting.as_slice().iter().flatten().map(Produced::growth_max);
+        let reserved = growths
+            .fold(0, usize::saturating_add)
+            .min(RECOMPRESSION_GROWTH_BYTES_MAX);
+        let permit = match reserved {
+            0 => None,
+            _ => Some(turns.growth.take(reserved).await),
+        };
+        self.growth_left = reserved;
         let mut is_large = false;
         while !self.is_done() {
             let (turns, bytes_max, work_max) = match is_large {
@@ -115,7 +141,8 @@ impl Validation {
             };
             (self, is_large) = tokio::task::spawn_blocking(step).await?;
         }
-        Ok(self)
+        let grown = reserved - self.growth_left;
+        Ok((self, permit.and_then(|permit| permit.shrink_to(grown))))
     }
 
     /// Validates batches until `work_max` bytes of work are done. Returns whether it stopped at a batch that decompresses
@@ -129,7 +156,16 @@ impl Validation {
                     decompressed_bytes: bytes_max,
                     record_errors: self.record_errors_left,
                 };
-                match validate(batch, self.now_ms, allowance) {
+                let validated = validate(batch, self.now_ms, allowance).and_then(|bytes| {
+                    if batch.conversion().is_some() {
+                        let before = batch.bytes.len();
+                        batch.convert(self.growth_left)?;
+                        self.growth_left -= batch.bytes.len().saturating_sub(before);
+                        work += (bytes + DECODER_COST_BYTES) * ENCODER_FACTOR;
+                    }
+                    Ok(bytes)
+                });
+                match validated {
                     Ok(0) => {}
                     Ok(bytes) if is_compressed(batch) => work += bytes + DECODER_COST_BYTES,
                     Ok(bytes) => work += bytes / WALK_DISCOUNT,
