@@ -46,6 +46,9 @@ def selected(options):
         known = ", ".join(client.name for client in clients.CLIENTS_TABLE)
         sys.exit(f"no client named {unknown[0]}; there are: {known}")
     pairs = [(client, scenario) for client in clients.CLIENTS_TABLE for scenario in scenarios.ALL if scenario.concerns(client)]
+    if options.sample or (options.short and not options.client):
+        # The oldest versions are for full runs.
+        pairs = [(client, scenario) for client, scenario in pairs if client.only is None]
     if options.sample:
         pairs = sample.of(pairs)
     elif options.short:

@@ -5,8 +5,10 @@ tools, Anabranch's own commands), the `raw` one, `guide` ones (programs of docs/
 (frameworks.py) have scenarios of their own.
 """
 
+import copy
 import os
 
+from . import oldest
 from .frameworks import FRAMEWORKS
 from .setup import CLIENTS, JAVA_CLIENT_VERSIONS, KAFKA_VERSION
 
@@ -25,6 +27,8 @@ class Client:
         self.eager = eager
         # Whether members on one host must have client ids of their own to be told apart.
         self.client_ids = client_ids
+        # Of a library's oldest version: the row of the current one, and the only scenarios that it runs.
+        self.library, self.only = name, None
 
     def can(self, capability):
         """Whether the client can do it."""
@@ -63,24 +67,24 @@ def _python(part, script):
     return command
 
 
-def _node(script, runtime=None):
+def _node(script, runtime=None, env=None):
     def command(environment):
         program = environment.path("node", "node_modules", runtime, "bin", "node") if runtime else "node"
-        return [program, environment.path("node", script)], {}, environment.path("node")
+        return [program, environment.path("node", script)], env or {}, environment.path("node")
 
     return command
 
 
-def _go(name):
-    return lambda environment: ([environment.path("go", "driver"), name], {}, None)
+def _go(name, part="go"):
+    return lambda environment: ([environment.path(part, "driver"), name], {}, None)
 
 
-def _java(version):
+def _java(version, part="java"):
     def command(environment):
-        jars = os.path.join(environment.path("java", f"jars-{version}"), "*")
+        jars = os.path.join(environment.path(part, f"jars-{version}"), "*")
         quick = ["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto"]
         quiet = "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"
-        return ["java", *quick, quiet, "-cp", f"{environment.path('java', 'classes')}:{jars}", "Driver"], {}, None
+        return ["java", *quick, quiet, "-cp", f"{environment.path(part, 'classes')}:{jars}", "Driver"], {}, None
 
     return command
 
@@ -265,6 +269,29 @@ CLIENTS_TABLE = [
 def named(name):
     """The client of that name, or None."""
     return next((client for client in CLIENTS_TABLE if client.name == name), None)
+
+
+def _oldest(name, library, part, command, lacks=None):
+    """The row of an oldest version. It is like `library`'s, and lacks more."""
+    client = copy.copy(named(library))
+    client.name, client.part, client._command = f"{name}-oldest", part, command
+    client.lacks, client.only = {**client.lacks, **(lacks or {})}, oldest.SCENARIOS
+    return client
+
+
+_CLASSIC = "python-oldest-classic"
+CLIENTS_TABLE += [
+    _oldest("java", "java-3.9", "java-oldest", _java(oldest.JAVA_VERSIONS[0], "java-oldest"), {"kip848": _NO_848}),
+    _oldest("java-848", "java-4.3", "java-oldest", _java(oldest.JAVA_VERSIONS[1], "java-oldest")),
+    _oldest("librdkafka", "librdkafka", _CLASSIC, _python(_CLASSIC, "confluent_driver.py"), {"kip848": _NO_848}),
+    _oldest("librdkafka-848", "librdkafka", "python-oldest", _python("python-oldest", "confluent_driver.py")),
+    _oldest("kafka-python-3", "kafka-python-3", "python-oldest", _python("python-oldest", "kafka_python_driver.py")),
+    _oldest("aiokafka", "aiokafka", _CLASSIC, _python(_CLASSIC, "aiokafka_driver.py")),
+    _oldest("kafkajs", "kafkajs", "node", _node("kafkajs_driver.mjs", env={"KAFKAJS_PACKAGE": "kafkajs-oldest"})),
+    _oldest("franz-go", "franz-go", "go-oldest", _go("franz-go", "go-oldest")),
+    _oldest("sarama", "sarama", "go-oldest", _go("sarama", "go-oldest")),
+    _oldest("kafka-go", "kafka-go", "go-oldest", _go("kafka-go", "go-oldest")),
+]
 
 
 def tool_version():

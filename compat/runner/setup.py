@@ -13,7 +13,7 @@ import sys
 import threading
 import time
 
-from . import guide
+from . import guide, oldest
 
 HERE = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 CLIENTS = os.path.join(HERE, "clients")
@@ -98,13 +98,24 @@ def _sources(folder, *endings):
     return found
 
 
-def _python(requirements, folder=os.path.join(CLIENTS, "python")):
+def _python_39():
+    """Python 3.9, for which confluent-kafka 1.8 has wheels; the runner's own if there is none."""
+    command = ["python3.9", "-c", "import ensurepip, sys; print(sys.executable)"]
+    try:
+        # pyenv starts only a version that is asked for.
+        env = {**os.environ, "PYENV_VERSION": "3.9"}
+        return subprocess.run(command, env=env, capture_output=True, text=True, timeout=60, check=True).stdout.strip()
+    except (OSError, subprocess.SubprocessError):
+        return sys.executable
+
+
+def _python(requirements, folder=os.path.join(CLIENTS, "python"), interpreter=lambda: sys.executable):
     listed = os.path.join(folder, requirements)
 
     def install(environment, part):
         home = environment.path(part)
         shutil.rmtree(home, ignore_errors=True)
-        _run(environment, part, [sys.executable, "-m", "venv", home])
+        _run(environment, part, [interpreter(), "-m", "venv", home])
         quiet = ["--quiet", "--disable-pip-version-check", "--no-deps"]
         _run(environment, part, [os.path.join(home, "bin", "pip"), "install", *quiet, "-r", listed])
 
@@ -128,6 +139,13 @@ def _go(environment, part):
     _run(environment, part, ["go", "build", "-mod=readonly", "-o", output, "."], cwd=os.path.join(CLIENTS, "go"))
 
 
+def _go_oldest(environment, part):
+    _need("go", "Go 1.26 or newer is needed for the Go clients")
+    os.makedirs(environment.path(part), exist_ok=True)
+    command = ["go", "build", "-mod=readonly", "-modfile=oldest.mod", "-o", environment.path(part, "driver"), *oldest.GO_SOURCES]
+    _run(environment, part, command, cwd=os.path.join(CLIENTS, "go"))
+
+
 def _maven(environment, part, pom, folder, version):
     _need("java", "Java 17 or newer is needed for the Java clients and Kafka's tools")
     _need("mvn", "Maven is needed for the Java clients and Kafka's tools")
@@ -148,11 +166,15 @@ def _tools(environment, part):
     _maven(environment, part, "tools-pom.xml", environment.path(part, "jars"), KAFKA_VERSION)
 
 
-def _java(environment, part):
+def _java(environment, part, versions=JAVA_CLIENT_VERSIONS):
     _need("javac", "a Java development kit is needed for the Java driver")
-    for version in JAVA_CLIENT_VERSIONS:
+    for version in versions:
         _maven(environment, part, "driver-pom.xml", environment.path(part, f"jars-{version}"), version)
     _compile(environment, part, JAVA_DRIVER_VERSION, _sources("java", ".java"))
+
+
+def _java_oldest(environment, part):
+    _java(environment, part, (*oldest.JAVA_VERSIONS, JAVA_DRIVER_VERSION))
 
 
 def _java_old(environment, part):
@@ -252,8 +274,12 @@ def _watermill(module_file):
 PARTS = {
     "python": _python("requirements.txt"),
     "python-old": _python("requirements-old.txt"),
+    "python-oldest": _python("requirements-oldest.txt"),
+    "python-oldest-classic": _python("requirements-oldest-classic.txt", interpreter=_python_39),
     "node": (_node, lambda: [path for path in _sources("node", ".json", ".npmrc", "js") if "node_modules" not in path]),
     "go": (_go, lambda: _sources("go", ".go", ".mod", ".sum")),
+    "go-oldest": (_go_oldest, lambda: [*_sources("go", ".go", ".mod", ".sum"), oldest.__file__]),
+    "java-oldest": (_java_oldest, lambda: [*_sources("java", ".java", "driver-pom.xml"), oldest.__file__]),
     "java": (_java, lambda: _sources("java", ".java", "driver-pom.xml")),
     "java-old": (_java_old, lambda: [*_sources("java-old", ".java"), *_sources("java", "driver-pom.xml")]),
     "tools": (_tools, lambda: _sources("java", "tools-pom.xml")),

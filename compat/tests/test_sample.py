@@ -21,7 +21,8 @@ class Sample(unittest.TestCase):
         sys.path.insert(0, COMPAT)
         from runner import clients, sample, scenarios
 
-        cls.core, cls.clients = sample.CORE, clients.CLIENTS_TABLE
+        cls.core, cls.clients = sample.CORE, [client for client in clients.CLIENTS_TABLE if client.only is None]
+        cls.oldest = [client for client in clients.CLIENTS_TABLE if client.only is not None]
         needs = {scenario.name: scenario.needs for scenario in scenarios.ALL}
         cls.matrix, cls.sample = listed(), listed("--sample")
         cls.applicable = {pair for pair in cls.matrix if all(map(clients.named(pair[0]).can, needs[pair[1]]))}
@@ -46,7 +47,14 @@ class Sample(unittest.TestCase):
 
     def test_every_client_runs_each_core_scenario_that_it_is_able_to(self):
         self.assertLessEqual(set(self.core), self.scenarios)
-        self.assertLessEqual({pair for pair in self.applicable if pair[1] in self.core}, set(self.sample))
+        current = {client.name for client in self.clients}
+        self.assertLessEqual({pair for pair in self.applicable if pair[0] in current and pair[1] in self.core}, set(self.sample))
+
+    def test_only_the_whole_matrix_has_the_oldest_versions_with_all_their_scenarios(self):
+        pairs = {(client.name, scenario) for client in self.oldest for scenario in client.only}
+        self.assertIn(("kafka-python-3-oldest", "offsets-start"), pairs)
+        self.assertLessEqual(pairs, set(self.matrix))
+        self.assertEqual(pairs & {*self.sample, *listed("--short")}, set())
 
     def test_no_pair_is_skipped_as_not_applicable(self):
         self.assertLessEqual(set(self.sample), self.applicable)

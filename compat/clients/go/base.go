@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"runtime/debug"
 	"sort"
@@ -157,6 +158,11 @@ type library interface {
 	translate(error) fault
 }
 
+// administrator is a library with admin operations. The build with the oldest versions leaves their files out.
+type administrator interface {
+	adminOperations() map[string]func(arguments) (answer, error)
+}
+
 // store keeps what a consumer got until `take` asks for it.
 type store struct {
 	mutex    sync.Mutex
@@ -271,6 +277,9 @@ func serve(lib library) {
 	out := json.NewEncoder(os.Stdout)
 	_ = out.Encode(answer{"ready": true, "version": lib.version()})
 	operations := lib.operations()
+	if admin, ok := lib.(administrator); ok {
+		maps.Copy(operations, admin.adminOperations())
+	}
 	in := bufio.NewReaderSize(os.Stdin, 1<<20)
 	for {
 		line, err := in.ReadBytes('\n')

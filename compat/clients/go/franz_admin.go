@@ -7,6 +7,18 @@ import (
 
 // The admin operations of franz-go.
 
+func (f *franz) adminOperations() map[string]func(arguments) (answer, error) {
+	return map[string]func(arguments) (answer, error){
+		"metadata":     f.metadata,
+		"create_topic": f.createTopic, "delete_topic": f.deleteTopic, "add_partitions": f.addPartitions,
+		"topic_configs": f.topicConfigs, "set_topic_config": f.setTopicConfig, "list_groups": f.listGroups,
+		"describe_group": f.describeGroup, "delete_group": f.deleteGroup, "delete_records": f.deleteRecords,
+		"ui_cluster": f.page(uiCluster), "ui_topics": f.page(uiTopics), "ui_groups": f.page(uiGroups),
+		"ui_security": f.page(uiSecurity), "ui_reset": f.page(uiReset), "ui_forget": f.page(uiForget),
+		"ui_reassign": f.page(uiReassign), "ui_replace_configs": f.page(uiReplaceConfigs),
+	}
+}
+
 func (f *franz) admin(bootstrap string) (*kadm.Client, error) {
 	if f.admins[bootstrap] == nil {
 		client, err := kgo.NewClient(quick(bootstrap)...)

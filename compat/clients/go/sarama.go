@@ -56,10 +56,7 @@ func (d *saramaDriver) operations() map[string]func(arguments) (answer, error) {
 	return map[string]func(arguments) (answer, error){
 		"producer_open": d.producerOpen, "produce": d.produce, "producer_close": d.producerClose,
 		"consumer_open": d.consumerOpen, "take": d.take, "commit": d.commit, "committed": d.committed,
-		"offsets_for_times": d.offsetsForTimes, "consumer_close": d.consumerClose, "metadata": d.metadata,
-		"create_topic": d.createTopic, "delete_topic": d.deleteTopic, "add_partitions": d.addPartitions,
-		"topic_configs": d.topicConfigs, "set_topic_config": d.setTopicConfig, "list_groups": d.listGroups,
-		"describe_group": d.describeGroup, "delete_group": d.deleteGroup, "delete_records": d.deleteRecords, "reset": d.reset,
+		"offsets_for_times": d.offsetsForTimes, "consumer_close": d.consumerClose, "reset": d.reset,
 	}
 }
 

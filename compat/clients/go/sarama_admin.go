@@ -4,6 +4,15 @@ import "github.com/IBM/sarama"
 
 // The admin operations of sarama.
 
+func (d *saramaDriver) adminOperations() map[string]func(arguments) (answer, error) {
+	return map[string]func(arguments) (answer, error){
+		"metadata":     d.metadata,
+		"create_topic": d.createTopic, "delete_topic": d.deleteTopic, "add_partitions": d.addPartitions,
+		"topic_configs": d.topicConfigs, "set_topic_config": d.setTopicConfig, "list_groups": d.listGroups,
+		"describe_group": d.describeGroup, "delete_group": d.deleteGroup, "delete_records": d.deleteRecords,
+	}
+}
+
 func (d *saramaDriver) admin(bootstrap string) (sarama.ClusterAdmin, error) {
 	if d.admins[bootstrap] == nil {
 		admin, err := sarama.NewClusterAdmin([]string{bootstrap}, saramaConfig())

@@ -65,10 +65,7 @@ func (s *segmentio) operations() map[string]func(arguments) (answer, error) {
 	return map[string]func(arguments) (answer, error){
 		"producer_open": s.producerOpen, "produce": s.produce, "producer_close": s.producerClose,
 		"consumer_open": s.consumerOpen, "take": s.take, "commit": s.commit, "committed": s.committed, "seek": s.seek,
-		"offsets_for_times": s.offsetsForTimes, "consumer_close": s.consumerClose, "metadata": s.metadata,
-		"create_topic": s.createTopic, "delete_topic": s.deleteTopic, "add_partitions": s.addPartitions,
-		"topic_configs": s.topicConfigs, "set_topic_config": s.setTopicConfig, "list_groups": s.listGroups,
-		"describe_group": s.describeGroup, "delete_group": s.deleteGroup, "reset": s.reset,
+		"offsets_for_times": s.offsetsForTimes, "consumer_close": s.consumerClose, "reset": s.reset,
 	}
 }
 
@@ -368,4 +365,48 @@ func (s *segmentio) reset(arguments) (answer, error) {
 		_, _ = s.producerClose(arguments{Name: name})
 	}
 	return nil, nil
+}
+
+func segmentioClient(bootstrap string) *kafka.Client {
+	return &kafka.Client{Addr: kafka.TCP(bootstrap), Timeout: 15 * time.Second}
+}
+
+func (s *segmentio) committed(a arguments) (answer, error) {
+	ctx, cancel := within(20)
+	defer cancel()
+	member := s.members[a.Name]
+	asked := map[string][]int{}
+	for _, p := range a.places() {
+		asked[p.topic] = append(asked[p.topic], int(p.partition))
+	}
+	found, err := segmentioClient(member.address).OffsetFetch(ctx, &kafka.OffsetFetchRequest{GroupID: member.name, Topics: asked})
+	if err != nil {
+		return nil, err
+	}
+	rows := []place{}
+	for _, p := range a.places() {
+		row := place{topic: p.topic, partition: p.partition, offset: -1}
+		for _, one := range found.Topics[p.topic] {
+			if one.Partition == int(p.partition) {
+				row.offset, row.metadata = one.CommittedOffset, one.Metadata
+			}
+		}
+		rows = append(rows, row)
+	}
+	return answer{"offsets": rows}, found.Error
+}
+
+func (s *segmentio) offsetsForTimes(a arguments) (answer, error) {
+	ctx, cancel := within(20)
+	defer cancel()
+	asked := map[string][]kafka.OffsetRequest{a.Topic: {kafka.TimeOffsetOf(int(a.Partition), time.UnixMilli(a.Timestamp))}}
+	found, err := segmentioClient(s.members[a.Name].address).ListOffsets(ctx, &kafka.ListOffsetsRequest{Topics: asked})
+	if err != nil {
+		return nil, err
+	}
+	row := found.Topics[a.Topic][0]
+	for offset := range row.Offsets {
+		return answer{"offset": offset}, row.Error
+	}
+	return answer{"offset": -1}, row.Error
 }

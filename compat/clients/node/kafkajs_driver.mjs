@@ -4,7 +4,8 @@ import { createRequire } from 'node:module'
 import { Store, OperationError, Work, findInside, pack, serve, unpack, until } from './base.mjs'
 
 const require = createRequire(import.meta.url)
-const kafkajs = require('kafkajs')
+const PACKAGE = process.env.KAFKAJS_PACKAGE ?? 'kafkajs'
+const kafkajs = require(PACKAGE)
 const wasm = require('@platformatic/wasm-utils')
 const zstd = require('@mongodb-js/zstd')
 const { CompressionCodecs, CompressionTypes, ConfigResourceTypes, Kafka, logLevel } = kafkajs
@@ -158,7 +159,7 @@ const operations = {
       else store.fail(translate(payload.error))
     })
     await library.connect()
-    await library.subscribe({ topics, fromBeginning: reset !== 'latest' })
+    for (const topic of topics) await library.subscribe({ topic, fromBeginning: reset !== 'latest' })
     const running = {
       autoCommit: false,
       eachBatchAutoResolve: !work,
@@ -308,4 +309,4 @@ operations.seek = async ({ name, topic, partition, offset }) => {
   store.drop(record => record.topic === topic && record.partition === partition)
 }
 
-serve(require('kafkajs/package.json').version, operations, translate)
+serve(require(`${PACKAGE}/package.json`).version, operations, translate)

@@ -6,6 +6,8 @@ from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigEntry, ConfigResource, NewPartitions, NewTopic
 
 SPECIAL = {-1: confluent_kafka.OFFSET_END, -2: confluent_kafka.OFFSET_BEGINNING, -1000: confluent_kafka.OFFSET_STORED}
+# The oldest releases send no text with a commit.
+HAS_METADATA = hasattr(TopicPartition, "metadata")
 
 
 def translate(error):
@@ -91,7 +93,7 @@ class ConfluentMember(Member):
 
     def commit(self, offsets):
         """Commits synchronously; an error of one partition is an error."""
-        rows = [TopicPartition(t, p, o, metadata=m) for t, p, o, m in offsets]
+        rows = [TopicPartition(t, p, o, **({"metadata": m} if HAS_METADATA else {})) for t, p, o, m in offsets]
         for row in self._consumer.commit(offsets=rows, asynchronous=False):
             if row.error:
                 raise KafkaException(row.error)
@@ -99,7 +101,7 @@ class ConfluentMember(Member):
     def committed(self, partitions):
         """Committed offsets and metadata."""
         rows = self._consumer.committed([TopicPartition(t, p) for t, p in partitions], timeout=15)
-        return [[r.topic, r.partition, r.offset if r.offset >= 0 else -1, r.metadata or ""] for r in rows]
+        return [[r.topic, r.partition, r.offset if r.offset >= 0 else -1, getattr(r, "metadata", None) or ""] for r in rows]
 
     def seek(self, topic, partition, offset):
         """Seeks."""

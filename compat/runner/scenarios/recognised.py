@@ -46,7 +46,7 @@ def _check(context, topic, protocol, titles):
     taken, spoken, software = context.until(20, "the log names the member", lambda: _joined(context, group))
     context.log(f"{protocol}: {taken}; {software}")
     consumer.close()
-    name = context.client.name
+    name = context.client.library
     title = titles.get(name) or TITLES[name]
     check(spoken == protocol, f"the member is said to speak the {spoken} protocol")
     check(taken.startswith(title), f"taken for {taken!r}, not for {title!r}; it says {software!r}")

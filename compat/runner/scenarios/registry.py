@@ -21,6 +21,8 @@ class Scenario:
 
     def concerns(self, client):
         """Whether it is for this client."""
+        if client.only is not None and self.name not in client.only:
+            return False
         return client.kind in self.who or client.name in self.who
 
     def is_short(self, client):
