@@ -64,7 +64,11 @@ class ConfluentMember(Member):
             rows = [TopicPartition(t, p, SPECIAL.get(o, o)) for t, p, o in options["assign"]]
             self._consumer.assign(rows)
         else:
-            self._consumer.subscribe(options["topics"], on_revoke=self._revoked, on_lost=self._revoked)
+            self.subscribe(options["topics"])
+
+    def subscribe(self, topics):
+        """Replaces the subscription."""
+        self._consumer.subscribe(topics, on_revoke=self._revoked, on_lost=self._revoked)
 
     def _revoked(self, _, partitions):
         self.gave_up({(row.topic, row.partition) for row in partitions})
@@ -135,6 +139,11 @@ class ConfluentDriver(Driver):
 
     def member(self, options):
         return ConfluentMember(options)
+
+    def op_subscribe(self, name, topics):
+        member = self.members[name]
+        member.ask(member.subscribe, topics)
+        return {}
 
     def op_producer_open(self, name, bootstrap, **options):
         config = {

@@ -9,6 +9,7 @@ import time
 from ..workers import BATCH, FENCED_SECONDS, SOON_SECONDS, Workers
 from .. import messages
 from . import console
+from .groups import resubscribe
 from .registry import check, scenario
 
 PLAIN = "a real Kafka does not divide a partition"
@@ -41,6 +42,18 @@ def elastic(name, variants=("", "-cooperative", "-kip848"), short=("", "-coopera
         return run
 
     return register
+
+
+@elastic("resubscribe", variants=("-cooperative",), who=("librdkafka",))
+def resubscribe_while_split(context, **options):
+    """A member of a split group that changes its subscription gets the new topic, and the other one its slots."""
+    crew = Workers(context, **options)
+    crew.write(RECORDS)
+    crew.gather("first", "second")
+    crew.until_begun("second")
+    resubscribe(context, crew.members["second"])
+    crew.drain()
+    crew.check()
 
 
 @elastic("split", variants=("-cooperative", "-kip848"), seamless=True)

@@ -110,6 +110,27 @@ def uncommitted(context):
     check([r.value for r in again] == [r.value for r in got[12:]], "other records than before")
 
 
+def resubscribe(context, member):
+    """Subscribes a librdkafka member to a topic that it has no metadata of, and waits until it has that alone."""
+    other = context.topic("other", 2)
+    member.driver.call("subscribe", name=member.name, topics=[other])
+
+    def has_other():
+        member.take()
+        return member.assignment == [(other, 0), (other, 1)]
+
+    context.until(25, "the member has the topic that it now subscribes to", has_other)
+
+
+@scenario("group-resubscribe-cooperative", who=("librdkafka",))
+def resubscribe_cooperative(context):
+    """A cooperative member that changes its subscription gets the new topic."""
+    crew = Crew(context, 4, assignor="cooperative-sticky")
+    member = crew.join("only")
+    crew.settle()
+    resubscribe(context, member)
+
+
 def _churn(context, rounds, **options):
     crew = Crew(context, 6, rough=True, **options)
     crew.join("m0")

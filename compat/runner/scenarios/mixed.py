@@ -9,7 +9,7 @@ from .registry import check, scenario
 RAW = ("raw",)
 # Five libraries that all know the range assignor, so that a real Kafka lets them into one group.
 RANGE = ("java-4.3", "librdkafka", "franz-go", "sarama", "kafka-python-3")
-# As above, and two that know only assignors of their own: a group without a client leader takes them, too.
+# As above, and two that know only assignors of their own: the broker then assigns, and takes them too.
 ALL_KINDS = ("java-3.9", "librdkafka", "franz-go", "sarama", "aiokafka", "kafkajs", "platformatic")
 
 

@@ -120,6 +120,7 @@ impl Coordinator {
         elastic.ownership.recover(model, &mut step);
         let groups: Vec<String> = model.groups().keys().cloned().collect();
         for group in &groups {
+            self.inner.refresh_mirror(&mut step, group);
             let subscriptions = self.inner.subscriptions(topics, group).unwrap_or_default();
             let (model, elastic) = self.inner.parts_mut();
             elastic

@@ -34,6 +34,7 @@ sights! {
     CrashInMaintenance: "crash while segments were freed or packed",
     CrashInRoll: "crash while a segment was sealed or the next one prepared",
     CrashInRecovery: "crash during recovery",
+    ClientLed: "a classic member assigned partitions to several members as their leader",
     CrashInRebalance: "crash while members of a group were moving towards their targets",
     ShutDownInOrder: "the broker was closed in good order and started again",
     UnackedLost: "entries that nobody was told of were lost in a crash",

@@ -106,8 +106,8 @@ pub const KEYS: &[ConfigKey] = &[
         "The group protocols that the broker offers. classic is always offered.")
         .read_only(),
     ConfigKey::new("group.initial.rebalance.delay.ms", Int, Some("0"), Check::AtLeast(0),
-        "How long a new group of a protocol that elects a leader among its members waits for further ones, in \
-         milliseconds. Groups whose assignment the broker makes do not wait.")
+        "How long the first member of a classic group waits for further ones, in milliseconds. Kafka's default is \
+         3000. A group that starts on a split topic or on queues does not wait.")
         .read_only(),
     ConfigKey::new("group.max.session.timeout.ms", Int, Some("1800000"), Check::AtLeast(1),
         "The longest session timeout that a classic member may ask for, in milliseconds.")

@@ -183,6 +183,9 @@ impl Coordinator {
         self.change(step, group, |elastic, group| {
             elastic.delivery.check_gaps(group, &mut elastic.ownership)
         });
+        if self.inner.awaits_leader(group) {
+            return BTreeSet::new();
+        }
         let Some(snapshot) = self.snapshot(step, group, counts) else {
             return BTreeSet::new();
         };

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use anabranch_wire::ErrorCode;
 
 use super::Elastic;
-use super::clients::Identity;
+use super::clients::{Family, Identity};
 use super::steering::Verdict;
 use crate::cursor::{Fault, Plain, SliceOffset};
 use crate::group::assign::{Plan, Problem};
@@ -13,6 +13,7 @@ use crate::group::hooks::{Committer, Event, Hooks, OwnershipReport, Rebalance};
 use crate::group::model::client::ClientSoftware;
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::group::offsets::{find, none_committed};
+use crate::group::state::Member;
 use crate::group::{Caller, FetchAnswer, FetchedOffset, GroupChange, OffsetFetch, Topics};
 use crate::ids::TopicId;
 
@@ -76,6 +77,17 @@ impl Hooks for Elastic {
     fn assign(&mut self, group: &mut GroupEdit<'_, '_>, problem: &mut Problem) -> Plan {
         self.control.plan_soon(group);
         self.ownership.assign(group, problem)
+    }
+
+    fn has_placements(&self, group: GroupView<'_>, topics: &dyn Topics) -> bool {
+        self.ownership.has_placements(group.id)
+            && super::control::concerns_planner(group, &self.ownership, topics)
+    }
+
+    /// A cooperative librdkafka consumer that subscribes to a topic it has no metadata of revokes its partitions,
+    /// and rejoins only if it is the leader. An application may have changed the name that the library reports.
+    fn must_be_leader(&self, member: &Member) -> bool {
+        member.is_cooperative() && matches!(member.recognised().family, Family::Librdkafka | Family::Unknown)
     }
 
     fn may_take(&self, group: GroupView<'_>, tp: TopicPartition, member_id: &str) -> bool {

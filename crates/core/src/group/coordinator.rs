@@ -4,13 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anabranch_wire::ErrorCode;
 
-use super::broker_assigned::{Holds, PendingIds, Regexes};
+use super::broker_assigned::{Holds, Parked, PendingIds, Regexes};
 use super::client_assigned::{Barrier, Phase};
 use super::hooks::{Event, Hooks};
 use super::model::change::GroupChange;
 use super::model::{GroupEdit, Model};
 use super::settings::GroupSettings;
-use super::state::Kind;
 use super::step::{Effects, Step};
 use super::timers::{TimerKey, TimerKind, Timers};
 use super::topics::Topics;
@@ -33,10 +32,14 @@ pub(crate) struct GroupCoordinator<H> {
     pub(super) regexes: Regexes,
     pub(super) holds: Holds,
     pub(super) pending_ids: PendingIds,
+    pub(super) parked: Parked,
     /// Notices about subscriptions that were given already: members repeat their JoinGroup.
     given: BTreeSet<(String, String)>,
     /// The fault that a simulator has injected.
     pub(super) planted: Planted,
+    /// Treats every group of known consumers as one that needs the broker, and holds no JoinGroup.
+    #[cfg(test)]
+    pub(crate) always_assigns: bool,
 }
 
 impl<H: Hooks> GroupCoordinator<H> {
@@ -56,6 +59,18 @@ impl<H: Hooks> GroupCoordinator<H> {
     #[cfg(any(test, feature = "planted-faults"))]
     pub(crate) fn plant(&mut self, planted: Planted) {
         self.planted = planted;
+    }
+
+    /// Always false in the shipped broker. Tests of the broker-assigned machine use it to get there without a split.
+    #[cfg_attr(
+        not(test),
+        expect(clippy::unused_self, reason = "the field exists only in tests")
+    )]
+    pub(super) fn always_assigns(&self) -> bool {
+        #[cfg(test)]
+        return self.always_assigns;
+        #[cfg(not(test))]
+        false
     }
 
     pub(crate) fn model(&self) -> &Model {
@@ -124,29 +139,31 @@ impl<H: Hooks> GroupCoordinator<H> {
     pub(crate) fn restart_sessions(&mut self, now: Now) {
         self.timers = Timers::default();
         self.barriers.clear();
+        self.parked = Parked::default();
         let mut members = Vec::new();
         for (id, group) in self.model.groups() {
-            match &group.kind {
-                Kind::Simple => {}
-                Kind::Consumer(consumer) => {
-                    members.extend(consumer.members.keys().map(|member| (id.clone(), member.clone())));
-                }
-                Kind::Classic(generation) => {
-                    let barrier = Barrier::restored(generation);
-                    for (member, seat) in &generation.members {
-                        let key = TimerKey::new(id, member, TimerKind::Session);
-                        self.timers
-                            .set(key, now.mono_ms.saturating_add(to_ms(seat.session_timeout_ms)));
-                    }
-                    if barrier.phase == Phase::Joining {
-                        let key = TimerKey::new(id, "", TimerKind::JoinPhase);
-                        self.timers
-                            .set(key, now.mono_ms.saturating_add(barrier.rebalance_timeout_ms()));
-                    }
-                    if !barrier.is_deserted() {
-                        self.barriers.insert(id.clone(), barrier);
-                    }
-                }
+            let Some(barrier) = Barrier::of(&group.kind) else {
+                let ids = group
+                    .consumer()
+                    .into_iter()
+                    .flat_map(|consumer| consumer.members.keys());
+                members.extend(ids.map(|member| (id.clone(), member.clone())));
+                continue;
+            };
+            for (member, player) in &barrier.members {
+                let key = TimerKey::new(id, member, TimerKind::Session);
+                self.timers.set(
+                    key,
+                    now.mono_ms.saturating_add(to_ms(player.seat.session_timeout_ms)),
+                );
+            }
+            if barrier.phase == Phase::Joining {
+                let key = TimerKey::new(id, "", TimerKind::JoinPhase);
+                self.timers
+                    .set(key, now.mono_ms.saturating_add(barrier.rebalance_timeout_ms()));
+            }
+            if !barrier.is_deserted() {
+                self.barriers.insert(id.clone(), barrier);
             }
         }
         for (group, member) in members {
@@ -172,8 +189,11 @@ impl<H: Hooks> GroupCoordinator<H> {
     pub(crate) fn handle_timeouts(&mut self, now: Now, topics: &dyn Topics) -> Effects {
         let mut step = Step::new(now, topics);
         let mut expelled: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+        let mut retried = Vec::new();
         while let Some(key) = self.timers.pop_due(now.mono_ms) {
-            if self.barriers.contains_key(&key.group) {
+            if key.kind == TimerKind::Parked {
+                retried.push(key.group);
+            } else if self.barriers.contains_key(&key.group) {
                 self.barrier_timer(&mut step, &key);
             } else {
                 step.notice(
@@ -185,6 +205,9 @@ impl<H: Hooks> GroupCoordinator<H> {
         }
         for (group, members) in expelled {
             self.remove_members(&mut step, &group, &members);
+        }
+        for group in retried {
+            self.retry_parked(&mut step, &group);
         }
         step.effects
     }
@@ -209,7 +232,11 @@ impl<H: Hooks> GroupCoordinator<H> {
 
     /// Whether one more group may exist.
     pub(super) fn has_room_for(&self, group: &str) -> bool {
-        self.model.groups().contains_key(group) || self.model.groups().len() < self.settings.groups_max
+        // A barrier exists before its group is stored, from the first member id that is given out.
+        let groups = self.model.groups().len().max(self.barriers.len());
+        self.model.groups().contains_key(group)
+            || self.barriers.contains_key(group)
+            || groups < self.settings.groups_max
     }
 }
 
@@ -223,7 +250,7 @@ fn reason(kind: TimerKind) -> &'static str {
         TimerKind::Rejoin => "it was told to rejoin and did not within its rebalance timeout",
         TimerKind::Sync => "it joined and did not sync within its rebalance timeout",
         TimerKind::Pending => "it did not come back with the member id it was given",
-        TimerKind::JoinPhase | TimerKind::SyncPhase => "the rebalance timeout has passed",
+        TimerKind::JoinPhase | TimerKind::SyncPhase | TimerKind::Parked => "the rebalance timeout has passed",
     }
 }
 

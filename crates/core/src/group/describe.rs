@@ -251,7 +251,7 @@ impl<H: Hooks> GroupCoordinator<H> {
                 client_host: player.seat.client_host.clone(),
                 epoch: barrier.generation,
                 state: barrier.phase.name(),
-                partitions: None,
+                partitions: self.member(group, id).map(MemberState::partition_count),
                 silent_ms: silent(id, super::coordinator::to_ms(player.seat.session_timeout_ms)),
             };
             return barrier.members.iter().map(view).collect();
@@ -267,14 +267,7 @@ impl<H: Hooks> GroupCoordinator<H> {
             client_host: state.member.client_host.clone(),
             epoch: state.current.epoch,
             state: state.word(),
-            partitions: Some(
-                state
-                    .current
-                    .assigned
-                    .values()
-                    .map(std::collections::BTreeMap::len)
-                    .sum(),
-            ),
+            partitions: Some(state.partition_count()),
             silent_ms: silent(id, self.session_timeout_ms(group, &state.member)),
         };
         members.map(view).collect()
@@ -282,6 +275,14 @@ impl<H: Hooks> GroupCoordinator<H> {
 }
 
 impl MemberState {
+    fn partition_count(&self) -> usize {
+        self.current
+            .assigned
+            .values()
+            .map(std::collections::BTreeMap::len)
+            .sum()
+    }
+
     fn word(&self) -> &'static str {
         if !self.current.revoking.is_empty() {
             "releasing"

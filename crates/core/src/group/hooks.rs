@@ -43,6 +43,16 @@ pub(crate) trait Hooks {
         assign::assign(group.view().assignor(), problem)
     }
 
+    /// Returns whether [`Self::assign`] has placed whole partitions of the group, which a client leader would undo.
+    fn has_placements(&self, _group: GroupView<'_>, _topics: &dyn Topics) -> bool {
+        false
+    }
+
+    /// Returns whether a classic member's client works properly only if it is named the leader.
+    fn must_be_leader(&self, _member: &Member) -> bool {
+        false
+    }
+
     /// Returns whether a member may get a partition of its target assignment now.
     fn may_take(&self, group: GroupView<'_>, tp: TopicPartition, member_id: &str) -> bool {
         group
@@ -92,7 +102,7 @@ pub(crate) trait Hooks {
 /// Kafka's coordinator, without elastic groups.
 impl Hooks for () {}
 
-/// An event in a group. All but the last three concern broker-assigned groups only.
+/// An event in a group. All but the last three concern only groups that the broker assigns or mirrors.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Event<'a> {
     /// A member joined or rejoined over the caller's connection.

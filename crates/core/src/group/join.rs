@@ -1,17 +1,19 @@
 //! The classic requests on their way in: what is checked for every group, and which kind of group answers.
 //!
-//! A group is of the kind of its members. An empty or new one takes the kind of whoever joins first: consumers whose
-//! first protocol is known here get a group that the broker assigns; everybody else gets one with a client leader.
+//! A client leads, as on Kafka, unless the group's consumers need the broker to assign.
 
 use anabranch_wire::ErrorCode;
+use bytes::Bytes;
 
 use super::api::{
     Caller, Heartbeat, JoinAnswer, JoinGroup, LeaveAnswer, LeaveGroup, SyncAnswer, SyncGroup, Token,
 };
 use super::assign::Assignor;
+use super::client_assigned::common_protocols;
 use super::coordinator::GroupCoordinator;
 use super::hooks::{Event, Hooks};
 use super::protocol::Subscription;
+use super::state::ConsumerGroup;
 use super::step::{Effects, Step};
 use super::topics::Topics;
 use crate::ids::Now;
@@ -28,8 +30,8 @@ enum Host {
 }
 
 impl<H: Hooks> GroupCoordinator<H> {
-    /// Handles JoinGroup. The answer comes as a reply under `token`: at once where the broker assigns, else when the
-    /// join phase ends. `fresh` becomes the id of a new member.
+    /// Handles JoinGroup. The answer comes as a reply under `token`, at once or later.
+    /// `fresh` becomes the id of a new member.
     pub(crate) fn join(
         &mut self,
         now: Now,
@@ -40,21 +42,14 @@ impl<H: Hooks> GroupCoordinator<H> {
         request: &JoinGroup,
     ) -> Effects {
         let mut step = Step::new(now, topics);
+        let caller = self.with_software(caller);
         let done = self
             .check_join(request)
             .and_then(|()| self.host(&mut step, request));
         match done {
             Err(error) => step.reply_join(token, refused_join(error, &request.member_id)),
-            Ok(Host::Broker) => {
-                let answer = self
-                    .join_consumer(&mut step, fresh, &self.with_software(caller), request)
-                    .unwrap_or_else(|error| refused_join(error, &request.member_id));
-                step.reply_join(token, answer);
-            }
-            Ok(Host::Leader) => {
-                self.emit(&mut step, &request.group_id, Event::ClientAssigns);
-                self.join_barrier(&mut step, fresh, token, caller, request);
-            }
+            Ok(Host::Broker) => self.join_or_hold(&mut step, fresh, token, (caller, request)),
+            Ok(Host::Leader) => self.join_barrier(&mut step, fresh, token, &caller, request),
         }
         step.effects
     }
@@ -70,6 +65,8 @@ impl<H: Hooks> GroupCoordinator<H> {
     ) -> Effects {
         let mut step = Step::new(now, topics);
         let group = request.group_id.as_str();
+        self.review_assigner(&mut step, group);
+        self.seen(&mut step, caller, group, &request.member_id);
         if self.is_barrier_occupied(group) {
             self.sync_barrier(&mut step, token, request);
         } else {
@@ -77,7 +74,6 @@ impl<H: Hooks> GroupCoordinator<H> {
                 Err(error) => Err(error),
                 Ok(()) => self.sync_consumer(&step, request),
             };
-            self.seen(&mut step, caller, group, &request.member_id);
             let refused = |error| SyncAnswer {
                 error,
                 ..SyncAnswer::default()
@@ -96,15 +92,14 @@ impl<H: Hooks> GroupCoordinator<H> {
         request: &Heartbeat,
     ) -> (ErrorCode, Effects) {
         let mut step = Step::new(now, topics);
+        self.review_assigner(&mut step, &request.group_id);
+        self.seen(&mut step, caller, &request.group_id, &request.member_id);
         let error = match self.check_group_id(&request.group_id) {
             Err(error) => error,
             Ok(()) if self.is_barrier_occupied(&request.group_id) => {
                 self.heartbeat_barrier(&mut step, request)
             }
-            Ok(()) => {
-                self.seen(&mut step, caller, &request.group_id, &request.member_id);
-                self.heartbeat_consumer(&mut step, request)
-            }
+            Ok(()) => self.heartbeat_consumer(&mut step, request),
         };
         (error, step.effects)
     }
@@ -117,6 +112,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         request: &LeaveGroup,
     ) -> (LeaveAnswer, Effects) {
         let mut step = Step::new(now, topics);
+        self.review_assigner(&mut step, &request.group_id);
         let answer = match self.check_group_id(&request.group_id) {
             Err(error) => LeaveAnswer {
                 error,
@@ -179,51 +175,74 @@ impl<H: Hooks> GroupCoordinator<H> {
     /// Which kind of group answers; an answer that surprises gets a notice.
     fn host(&mut self, step: &mut Step<'_>, request: &JoinGroup) -> Result<Host, ErrorCode> {
         let group = request.group_id.as_str();
-        if self.is_barrier_occupied(group) {
-            return Ok(Host::Leader);
+        self.review_assigner(step, group);
+        let has_members = |consumer: &ConsumerGroup| consumer.led.is_none() && !consumer.members.is_empty();
+        if self.consumer(group).is_some_and(has_members) {
+            return self.check_protocols(step, request).map(|()| Host::Broker);
         }
         let is_consumer = request.protocol_type == CONSUMER;
-        let known = |name: &str| Assignor::of_protocol(name).is_some();
-        let first = request.protocols.first().map_or("", |(name, _)| name.as_str());
-        if self
-            .consumer(group)
-            .is_some_and(|consumer| !consumer.members.is_empty())
-        {
-            if !is_consumer {
-                return Err(ErrorCode::InconsistentGroupProtocol);
+        let known = is_consumer
+            .then(|| known_subscription(&request.protocols))
+            .flatten();
+        if let Some(subscription) = known.filter(|_| !self.has_opaque_leader(group)) {
+            if self.joiner_needs_broker(step.topics, request, &subscription.topics) {
+                self.take_over(step, group);
+                self.answer_adopted(step, group);
+                return Ok(Host::Broker);
             }
-            let any_known = request.protocols.iter().any(|(name, _)| known(name));
-            if !any_known && has_user_data(request) {
-                return Err(ErrorCode::InconsistentGroupProtocol);
-            }
-            if !known(first) {
-                let text = format!(
-                    "assignor {first:?} is not known; {:?} assigns, since the group's other members let the broker assign",
-                    self.model.view(group).assignor().name()
-                );
-                self.notice_once(step, group, text);
-            }
-            return Ok(Host::Broker);
+            return Ok(Host::Leader);
         }
-        if is_consumer && known(first) {
-            return Ok(Host::Broker);
-        }
-        if is_consumer && !has_user_data(request) && first != STREAMS {
-            let text =
-                format!("assignor {first:?} is not known and sends no data of its own; \"uniform\" assigns");
-            self.notice_once(step, group, text);
-            return Ok(Host::Broker);
-        }
-        if is_consumer {
-            let text = format!("assignor {first:?} is not known here, so a client leads the group");
+        if let Some(first) = unknown_first(request).filter(|_| is_consumer) {
+            let text = format!(
+                "assignor {first:?} is not known here, so a client leads the group and it is not split"
+            );
             self.notice_once(step, group, text);
         }
+        self.emit(step, group, Event::ClientAssigns);
         Ok(Host::Leader)
+    }
+
+    /// Checks whether the sender fits into a group whose members the broker assigns.
+    fn check_protocols(&mut self, step: &mut Step<'_>, request: &JoinGroup) -> Result<(), ErrorCode> {
+        let group = request.group_id.as_str();
+        if request.protocol_type != CONSUMER {
+            return Err(ErrorCode::InconsistentGroupProtocol);
+        }
+        let (Some(first), Some(consumer)) = (unknown_first(request), self.consumer(group)) else {
+            return Ok(());
+        };
+        let mut names = request.protocols.iter().map(|(name, _)| name.as_str());
+        let fits = if consumer.members.values().all(|state| state.member.is_classic()) {
+            // As on Kafka. Without a common protocol, no client could lead once the splits have ended.
+            let common = common_protocols(consumer);
+            consumer.members.contains_key(&request.member_id) || names.any(|name| common.contains(name))
+        } else {
+            !has_user_data(request) || names.any(|name| Assignor::of_protocol(name).is_some())
+        };
+        if !fits {
+            return Err(ErrorCode::InconsistentGroupProtocol);
+        }
+        let text = format!(
+            "assignor {first:?} is not known; {:?} assigns while the group is split or has members of the consumer protocol",
+            self.model.view(group).assignor().name()
+        );
+        self.notice_once(step, group, text);
+        Ok(())
     }
 }
 
-/// Kafka Streams' protocol name: its assignment carries tasks, so only its own leader can make it.
-const STREAMS: &str = "stream";
+/// Returns a consumer's subscription if its first assignor is known here and its metadata can be read.
+pub(super) fn known_subscription(protocols: &[(String, Bytes)]) -> Option<Subscription> {
+    let (name, metadata) = protocols.first()?;
+    Assignor::of_protocol(name)?;
+    Subscription::parse(metadata).ok()
+}
+
+/// Returns the name of the sender's first protocol, unless it is an assignor that is known here.
+fn unknown_first(request: &JoinGroup) -> Option<&str> {
+    let (name, _) = request.protocols.first()?;
+    Assignor::of_protocol(name).is_none().then_some(name)
+}
 
 /// Whether the member's first protocol carries data for a leader of its own; unreadable metadata counts as such.
 fn has_user_data(request: &JoinGroup) -> bool {

@@ -8,13 +8,13 @@
 //!
 //! Classic requests pass `join`, which finds the kind of group. Two kinds have members:
 //!
-//! - **The broker assigns** (`broker_assigned`): consumers of the classic protocol and of the consumer protocol
-//!   (KIP-848), in any mix. The group epoch grows with each change of members, subscriptions or topics, and a
+//! - **The broker assigns** (`broker_assigned`): groups with members of the consumer protocol (KIP-848), and
+//!   classic consumers while they are split or read queues. The group epoch grows with each change of members, subscriptions or topics, and a
 //!   target assignment is computed at once (`assign`). Each member then moves towards its target by itself
 //!   (`broker_assigned::reconcile`); a partition is revoked before it is assigned again. There is no barrier, and
 //!   a member whose assignment stays the same is not disturbed. See ADR 0004.
-//! - **A client assigns** (`client_assigned`): Connect, Streams, schema registries, and assignors that only the
-//!   clients know. These use the classic barrier, and the assignment is opaque to the broker.
+//! - **A client assigns** (`client_assigned`): all other classic groups, at Kafka's barrier. Of consumers whose
+//!   assignor it knows the broker keeps a mirror, which the planner reads and from which the broker can take over.
 //!
 //! Committed offsets (`offsets`) belong to the group whatever its kind.
 //!

@@ -108,6 +108,16 @@ pub fn encode_assignment(topics: &[(String, Vec<i32>)]) -> Bytes {
     assignment.to_bytes(0).expect(NAMES_FIT)
 }
 
+/// Reads the partitions in a leader's assignment, by topic name. Zero bytes are an empty assignment.
+pub(super) fn decode_assignment(bytes: &Bytes) -> Option<Vec<(String, Vec<i32>)>> {
+    if bytes.is_empty() {
+        return Some(Vec::new());
+    }
+    let (_, assignment) = ConsumerProtocolAssignment::parse(bytes.clone()).ok()?;
+    let assigned = assignment.assigned_partitions.into_iter();
+    Some(assigned.map(|one| (one.topic, one.partitions)).collect())
+}
+
 #[cfg(test)]
 mod tests {
     use bytes::{BufMut, BytesMut};

@@ -19,6 +19,8 @@ pub(crate) enum TimerKind {
     JoinPhase,
     /// The sync phase of a barrier group ends.
     SyncPhase,
+    /// The waiting requests of a broker-assigned group are tried again.
+    Parked,
 }
 
 /// Names a timer. Timers of the group as a whole have an empty member id.

@@ -1,5 +1,6 @@
 //! Members of the classic protocol, and their requests.
 
+use anabranch_core::group::protocol::encode_assignment;
 use anabranch_wire::batch::BatchBuilder;
 use anabranch_wire::msg::*;
 use bytes::Bytes;
@@ -30,8 +31,14 @@ pub fn join(group: &str, member: &str, protocol: &str, metadata: Bytes) -> JoinG
     }
 }
 
+/// Sends SyncGroup. A leader assigns partition 0 of "t" to itself, and nothing to the others.
 pub async fn sync(client: &mut Client, group: &str, joined: &JoinGroupResponse) -> SyncGroupResponse {
+    let own = (joined.leader == joined.member_id).then(|| sync_group::SyncGroupRequestAssignment {
+        member_id: joined.member_id.clone(),
+        assignment: encode_assignment(&[("t".to_owned(), vec![0])]),
+    });
     let request = SyncGroupRequest {
+        assignments: own.into_iter().collect(),
         group_id: group.to_owned(),
         generation_id: joined.generation_id,
         member_id: joined.member_id.clone(),
@@ -100,6 +107,24 @@ impl Member {
         member
     }
 
+    /// Lets a second member enter, which takes this one's part in the rebalance.
+    pub async fn admit(&mut self, server: &TestServer) -> Self {
+        let (library, has_entered) = (self.library, std::cell::Cell::new(false));
+        let entering = async {
+            let member = Self::enter(server, library).await;
+            has_entered.set(true);
+            member
+        };
+        let following = async {
+            while !has_entered.get() {
+                self.follow().await;
+                self.position().await;
+                tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+            }
+        };
+        super::soon(async { tokio::join!(entering, following).0 }).await
+    }
+
     pub async fn join(&mut self) {
         for _ in 0..2 {
             let request = join("g", &self.joined.member_id, "range", subscription("t"));
@@ -109,7 +134,9 @@ impl Member {
             }
         }
         assert_eq!(self.joined.error_code, 0);
-        assert_eq!(sync(&mut self.client, "g", &self.joined).await.error_code, 0);
+        // After REBALANCE_IN_PROGRESS the next heartbeat says so again.
+        let synced = sync(&mut self.client, "g", &self.joined).await;
+        assert!(matches!(synced.error_code, 0 | 27), "{synced:?}");
     }
 
     /// Heartbeats, and does as it is told.

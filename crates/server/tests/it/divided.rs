@@ -36,7 +36,7 @@ async fn divided_with(
     assert_eq!(a.position().await, Some(-1));
     a.commit(0).await;
     a.client.fetch("t", 0, 0, 0).await;
-    let mut b = Member::enter(server, library).await;
+    let mut b = a.admit(server).await;
     soon(async {
         loop {
             // The partition is revoked only from an owner that shows that it consumes.

@@ -236,7 +236,7 @@ async fn an_order_to_split_or_merge_is_acknowledged_when_it_is_durable_and_not_b
     let mut owner = Member::enter(&server, LIBRDKAFKA).await;
     assert_eq!(owner.position().await, Some(-1));
     owner.commit(0).await;
-    let mut idle = Member::enter(&server, LIBRDKAFKA).await;
+    let mut idle = owner.admit(&server).await;
     let order = |what: &str, dry_run: bool| {
         let path = format!("/api/v1/groups/g/{what}");
         let body = format!("{{\"topic\":\"t\",\"partition\":0,\"dry_run\":{dry_run}}}");

@@ -23,6 +23,13 @@ pub(in crate::elastic) fn check_stateless(
     group: GroupView<'_>,
     topics: &dyn Topics,
 ) -> Result<(), Ineligible> {
+    // Its leader can assign only once the splits have ended.
+    if let Some(state) = group
+        .members()
+        .find(|state| state.member.own_assignor().is_some())
+    {
+        return state.member.eligibility();
+    }
     let of_state = || state_topic(group, topics).or_else(|| own_changelog(group, topics));
     let found = match connect_sink(group) {
         Some(text) => Some((Reason::Connect, text)),

@@ -123,6 +123,11 @@ impl Ownership {
         self.splits.has_group(group)
     }
 
+    /// Returns whether the planner has placed a whole partition of the group.
+    pub(super) fn has_placements(&self, group: &str) -> bool {
+        self.placements.has_group(group)
+    }
+
     /// Iterates over both halves of the group's split cursors.
     pub(super) fn splits<'a>(
         &'a self,

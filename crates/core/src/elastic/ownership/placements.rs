@@ -25,6 +25,10 @@ impl Placements {
         member_id.clone_into(self.members.get_or_default(group, tp));
     }
 
+    pub(super) fn has_group(&self, group: &str) -> bool {
+        self.members.has_group(group)
+    }
+
     pub(super) fn is_placed_with(&self, group: &str, tp: TopicPartition, member_id: &str) -> bool {
         self.members.get(group, tp).is_some_and(|id| id == member_id)
     }

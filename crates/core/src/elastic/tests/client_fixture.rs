@@ -171,6 +171,13 @@ pub(super) fn slice(number: u32) -> SliceId {
     SliceId::new(number).unwrap()
 }
 
+/// A JoinGroup that lists an assignor after "range".
+pub(super) fn after_range(assignor: &str) -> JoinGroup {
+    let mut request = classic("", "range", &["t"]);
+    request.protocols.extend(classic("", assignor, &["t"]).protocols);
+    request
+}
+
 pub(super) fn range() -> JoinGroup {
     JoinGroup {
         // The oldest that a library without introduction sends.

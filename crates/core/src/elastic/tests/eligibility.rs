@@ -1,10 +1,10 @@
 //! Each reason not to divide, and the sentence for it.
 
-use super::client_fixture::{Client, Room, range};
+use super::client_fixture::{Client, Room, after_range, range};
 use crate::elastic::Mode;
 use crate::group::api::JoinGroup;
 use crate::group::elastic::*;
-use crate::group::tests::fixture::{classic, subscription};
+use crate::group::tests::fixture::subscription;
 
 /// A group with one member that has asked and committed in partition 0.
 fn good() -> (Room, String, Client) {
@@ -125,7 +125,7 @@ fn clients_are_refused_for_what_they_are() {
     ] {
         let mut room = Room::new();
         let client = Client::new(software, client_id, 10);
-        let id = room.enter(&client.on(0), classic("", protocol, &["t"]));
+        let id = room.enter(&client.on(0), after_range(protocol));
         room.fetch(&client.on(0), None, &[0, 1]);
         let refused = room.member(&id).eligibility().unwrap_err();
         assert_eq!(refused.reason, reason, "{software} {client_id}");

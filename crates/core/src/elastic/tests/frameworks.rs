@@ -1,9 +1,8 @@
 //! Which frameworks are split with their default settings, and what the others are told to change.
 
-use super::client_fixture::{Client, Room};
+use super::client_fixture::{Client, Room, after_range};
 use crate::group::api::JoinGroup;
 use crate::group::elastic::{Ineligible, Reason};
-use crate::group::tests::fixture::classic;
 
 /// Returns the verdict on a group of two members on one host that have the same software and client id.
 fn verdict(software: &str, client_id: &'static str, assignor: &str) -> Result<(), Ineligible> {
@@ -12,7 +11,7 @@ fn verdict(software: &str, client_id: &'static str, assignor: &str) -> Result<()
         let caller = Client::new(software, client_id, base).on(0);
         let join = JoinGroup {
             version: 5,
-            ..classic("", assignor, &["t"])
+            ..after_range(assignor)
         };
         room.enter(&caller, join);
         room.fetch(&caller, None, &[0, 1]);

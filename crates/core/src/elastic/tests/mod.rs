@@ -19,6 +19,7 @@ mod id_exhaustion;
 mod identity;
 mod killed_members;
 mod last_offset_commits;
+mod led_groups;
 mod lookups;
 mod moves;
 mod number_space;

@@ -2,9 +2,10 @@
 //!
 //! As Apache Kafka 4 treats classic members of a group of the consumer protocol, with each request mapped onto the
 //! member state machine:
-//! - JoinGroup is answered at once: no leader, no members, the member's own first protocol, and as generation the
-//!   *member's* epoch. It also says what the member owns: an eager member nothing, a cooperative one what its
-//!   subscription lists.
+//! - JoinGroup is answered without waiting for others (but see `parked`): no leader, no members, the member's own
+//!   first protocol, and as generation the *member's* epoch. It also says what the member owns: an eager member
+//!   nothing, a cooperative one what its subscription lists. A client that works properly only as a leader is named
+//!   the leader of a group of itself, and its assignment is ignored.
 //! - SyncGroup answers with what the member holds.
 //! - Heartbeat says REBALANCE_IN_PROGRESS only to a member that must give something up, or for which something has
 //!   become free. (Kafka tells every member at each new epoch; telling only those concerned keeps the others at
@@ -15,7 +16,8 @@ use std::collections::BTreeSet;
 use anabranch_wire::ErrorCode;
 
 use crate::group::api::{
-    Caller, Heartbeat, JoinAnswer, JoinGroup, LeaveAnswer, LeaveGroup, Leaver, SyncAnswer, SyncGroup,
+    Caller, Heartbeat, JoinAnswer, JoinGroup, JoinedMember, LeaveAnswer, LeaveGroup, Leaver, SyncAnswer,
+    SyncGroup,
 };
 use crate::group::assign::is_eager;
 use crate::group::coordinator::{GroupCoordinator, to_ms};
@@ -67,7 +69,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         }
         let owned = owned_by(request, &subscription, step.topics);
         self.ensure_consumer(step, group);
-        self.take_over(step, group, &id, request.instance_id.as_deref());
+        self.take_instance(step, group, &id, request.instance_id.as_deref());
         let modern = self
             .consumer(group)
             .is_some_and(|consumer| consumer.modern && !consumer.members.is_empty());
@@ -96,14 +98,26 @@ impl<H: Hooks> GroupCoordinator<H> {
                 member_id: &id,
             },
         );
-        let generation_id = self.member(group, &id).map_or(-1, |state| state.current.epoch);
-        Ok(JoinAnswer {
-            generation_id,
+        Ok(self.join_answer(id, request))
+    }
+
+    fn join_answer(&self, id: String, request: &JoinGroup) -> JoinAnswer {
+        let (state, first) = (self.member(&request.group_id, &id), request.protocols.first());
+        let leads = state.is_some_and(|state| self.hooks.must_be_leader(&state.member));
+        let itself = first.filter(|_| leads).map(|(_, metadata)| JoinedMember {
+            member_id: id.clone(),
+            instance_id: request.instance_id.clone(),
+            metadata: metadata.clone(),
+        });
+        JoinAnswer {
+            generation_id: state.map_or(-1, |state| state.current.epoch),
             protocol_type: Some(CONSUMER.to_owned()),
-            protocol_name: request.protocols.first().map(|(name, _)| name.clone()),
+            protocol_name: first.map(|(name, _)| name.clone()),
+            leader: if leads { id.clone() } else { String::new() },
+            members: itself.into_iter().collect(),
             member_id: id,
             ..JoinAnswer::default()
-        })
+        }
     }
 
     /// The deadlines of a member that has joined: its session, and the time it has to sync.
@@ -166,7 +180,13 @@ impl<H: Hooks> GroupCoordinator<H> {
     }
 
     /// A static member that comes without a member id takes over what its instance id had; nobody else notices.
-    fn take_over(&mut self, step: &mut Step<'_>, group: &str, id: &str, instance: Option<&str>) {
+    pub(in crate::group) fn take_instance(
+        &mut self,
+        step: &mut Step<'_>,
+        group: &str,
+        id: &str,
+        instance: Option<&str>,
+    ) {
         let holder = instance.and_then(|instance| self.consumer(group)?.instances.get(instance).cloned());
         if let Some(holder) = holder
             && holder != id
@@ -183,11 +203,8 @@ impl<H: Hooks> GroupCoordinator<H> {
     ) -> Result<SyncAnswer, ErrorCode> {
         let (group, id) = (request.group_id.as_str(), request.member_id.as_str());
         let state = self.classic_member(group, id, request.instance_id.as_deref(), request.generation_id)?;
-        let first = state
-            .member
-            .classic
-            .as_ref()
-            .and_then(|classic| classic.protocols.first());
+        // Any of them may have been elected at the barrier, before the broker took over.
+        let mut protocols = state.member.classic.iter().flat_map(|classic| &classic.protocols);
         let other_type = request
             .protocol_type
             .as_ref()
@@ -195,7 +212,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         let other_name = request
             .protocol_name
             .as_ref()
-            .is_some_and(|name| Some(name) != first);
+            .is_some_and(|name| !protocols.any(|own| own == name));
         if other_type || other_name {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
@@ -231,7 +248,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         }
         self.restart_session(now.mono_ms, group, id);
         self.report_ownership(step, group, id, OwnershipReport::Heartbeat);
-        if self.must_rejoin(group, id) {
+        if self.must_rejoin(group, id) || self.delays_hand_back(step.topics, group, id) {
             self.tell_to_rejoin(now.mono_ms, group, id);
             return ErrorCode::RebalanceInProgress;
         }
@@ -341,7 +358,7 @@ fn read_subscription(request: &JoinGroup) -> Result<Subscription, ErrorCode> {
     Subscription::parse(metadata).map_err(|_| ErrorCode::InconsistentGroupProtocol)
 }
 
-fn to_member(
+pub(in crate::group) fn to_member(
     old: Option<&Member>,
     id: &str,
     caller: &Caller,
@@ -376,7 +393,11 @@ fn to_member(
 
 /// What the joining member still works on. With an eager protocol in its list a client gives up everything before
 /// it joins, whatever its subscription lists.
-fn owned_by(request: &JoinGroup, subscription: &Subscription, topics: &dyn Topics) -> Partitions {
+pub(in crate::group) fn owned_by(
+    request: &JoinGroup,
+    subscription: &Subscription,
+    topics: &dyn Topics,
+) -> Partitions {
     let mut owned = Partitions::new();
     if request.protocols.iter().any(|(name, _)| is_eager(name)) {
         return owned;

@@ -11,7 +11,7 @@ use crate::group::hooks::{Event, Hooks, OwnershipReport, Rebalance};
 use crate::group::model::GroupView;
 use crate::group::model::change::{GroupChange, header};
 use crate::group::state::{
-    ConsumerGroup, Current, Kind, Member, MemberState, Partitions, Progress, Sharers, same_partitions,
+    ConsumerGroup, Kind, Member, MemberState, Partitions, Progress, Sharers, same_partitions,
 };
 use crate::group::step::Step;
 use crate::group::timers::{TimerKey, TimerKind};
@@ -35,9 +35,10 @@ impl<H: Hooks> GroupCoordinator<H> {
         self.consumer(group)?.members.get(member_id)
     }
 
-    /// Makes the group one whose assignment the broker makes. It must be empty, or such a group already. Epochs go
+    /// Makes the group one whose assignment the broker makes. It must be empty, mirrored, or such a group already. Epochs go
     /// on where the group's former kind stopped, so that a number never means two things.
     pub(in crate::group) fn ensure_consumer(&mut self, step: &mut Step<'_>, group: &str) {
+        self.take_over(step, group);
         if self.consumer(group).is_some() {
             return;
         }
@@ -47,7 +48,6 @@ impl<H: Hooks> GroupCoordinator<H> {
             _ => 0,
         };
         let empty_since_ms = existing.and_then(|group| group.empty_since_ms);
-        self.barriers.remove(group);
         self.timers.cancel_group(group);
         let fresh = ConsumerGroup {
             epoch,
@@ -112,8 +112,12 @@ impl<H: Hooks> GroupCoordinator<H> {
         }
     }
 
-    /// Raises the group epoch, so that target assignments follow what the hooks have changed.
+    /// Raises the group epoch, so that target assignments follow what the hooks have changed. If a client leads
+    /// the group and those changes need the broker, it takes over.
     pub(crate) fn rebalance(&mut self, step: &mut Step<'_>, group: &str) {
+        if self.is_mirrored(group) {
+            return self.take_over_if_needed(step, group);
+        }
         let is_kip848 = self.consumer(group).is_some_and(|consumer| consumer.modern);
         self.next_epoch(step, group, is_kip848);
     }
@@ -192,124 +196,6 @@ impl<H: Hooks> GroupCoordinator<H> {
         topics
     }
 
-    /// Removes members at once, with one new epoch for those who stay.
-    pub(in crate::group) fn remove_members(
-        &mut self,
-        step: &mut Step<'_>,
-        group: &str,
-        ids: &BTreeSet<String>,
-    ) {
-        let Some(consumer) = self.consumer(group) else {
-            return;
-        };
-        let modern = consumer.modern;
-        let leaving: Vec<_> = ids
-            .iter()
-            .filter(|id| consumer.members.contains_key(*id))
-            .cloned()
-            .collect();
-        if leaving.is_empty() {
-            return;
-        }
-        for member_id in leaving {
-            let session = TimerKey::new(group, &member_id, TimerKind::Session);
-            let session_expired = self.timers.get(&session).is_none();
-            self.timers.cancel_member(group, &member_id);
-            self.holds.forget(group, &member_id);
-            let held = self.member(group, &member_id).map(|state| state.current.clone());
-            self.record(
-                step,
-                GroupChange::MemberGone {
-                    group: group.to_owned(),
-                    member_id: member_id.clone(),
-                },
-            );
-            let removed = Event::MemberRemoved {
-                member_id: &member_id,
-                held: &held.unwrap_or_default(),
-                session_expired,
-            };
-            self.emit(step, group, removed);
-        }
-        self.next_epoch(step, group, modern);
-        self.prune_regexes();
-    }
-
-    /// A static member came back under a new id: the new one has all that the old one had, at epoch 0.
-    pub(in crate::group) fn replace_member(
-        &mut self,
-        step: &mut Step<'_>,
-        group: &str,
-        old: &str,
-        new: &str,
-    ) {
-        let Some(state) = self.member(group, old).cloned() else {
-            return;
-        };
-        self.timers.cancel_member(group, old);
-        self.holds.forget(group, old);
-        self.record(
-            step,
-            GroupChange::MemberGone {
-                group: group.to_owned(),
-                member_id: old.to_owned(),
-            },
-        );
-        let member = Member {
-            member_id: new.to_owned(),
-            ..state.member
-        };
-        let current = Current {
-            epoch: 0,
-            previous_epoch: 0,
-            ..state.current
-        };
-        self.rename_sharer(step, group, old, new);
-        let (group, member_id) = (group.to_owned(), new.to_owned());
-        self.record(
-            step,
-            GroupChange::Member {
-                group: group.clone(),
-                member,
-            },
-        );
-        self.record(
-            step,
-            GroupChange::Target {
-                group: group.clone(),
-                member_id: member_id.clone(),
-                partitions: state.target,
-            },
-        );
-        self.record(
-            step,
-            GroupChange::Current {
-                group: group.clone(),
-                member_id,
-                current,
-            },
-        );
-        self.emit(step, &group, Event::MemberReplaced { old, new });
-    }
-
-    /// Replaces a static member's old id by its new one wherever it shares a partition.
-    fn rename_sharer(&mut self, step: &mut Step<'_>, group: &str, old: &str, new: &str) {
-        let shared = self
-            .consumer(group)
-            .into_iter()
-            .flat_map(|consumer| &consumer.shared);
-        let renamed: Vec<_> = shared
-            .filter(|(_, sharers)| sharers.contains_key(old))
-            .map(|(tp, sharers)| (*tp, sharers.clone()))
-            .collect();
-        for (tp, mut sharers) in renamed {
-            if let Some(sharing) = sharers.remove(old) {
-                sharers.insert(new.to_owned(), sharing);
-            }
-            self.model.edit(step, group).set_sharers(tp, sharers);
-        }
-    }
-
     /// One step of a member towards its target, given what it says it owns.
     pub(in crate::group) fn reconcile(
         &mut self,
@@ -383,6 +269,9 @@ impl<H: Hooks> GroupCoordinator<H> {
 
     /// Plans anew if what the group can be given is not what its plan was made from.
     pub(in crate::group) fn replan_if_topics_differ(&mut self, step: &mut Step<'_>, group: &str) {
+        if self.is_mirrored(group) {
+            return self.refresh_mirror(step, group);
+        }
         let topics = self.subscribed(step, group);
         if let Some(consumer) = self.consumer(group)
             && consumer.topics_hash != hash_topics(&topics, &consumer.shared)
@@ -414,7 +303,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         u64::try_from(timeout).unwrap_or(0)
     }
 
-    fn prune_regexes(&mut self) {
+    pub(super) fn prune_regexes(&mut self) {
         if self.regexes.len() <= REGEXES_KEPT {
             return;
         }

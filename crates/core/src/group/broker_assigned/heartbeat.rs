@@ -39,6 +39,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         let mut step = Step::new(now, topics);
         let answer = self
             .check_heartbeat(request)
+            .and_then(|()| self.check_leader(request))
             .and_then(|()| match request.member_epoch {
                 LEAVE | LEAVE_FOR_A_WHILE => self.leave_consumer(&mut step, request),
                 _ => self.stay_in_consumer(&mut step, fresh, caller, request),
@@ -200,12 +201,6 @@ impl<H: Hooks> GroupCoordinator<H> {
     /// The group must be one for the broker to assign; only a joining member makes it one.
     fn open_to_consumers(&mut self, step: &mut Step<'_>, request: &ConsumerHeartbeat) -> Result<(), Refused> {
         let group = request.group_id.as_str();
-        let not_found = |text: String| Err(Refused::new(ErrorCode::GroupIdNotFound, text));
-        if self.is_barrier_occupied(group) {
-            return not_found(format!(
-                "group {group:?} has members whose own leader assigns partitions"
-            ));
-        }
         if request.member_epoch == JOIN {
             if !self.has_room_for(group) {
                 let text = "the broker has its maximum of groups: delete some, or raise groups.max";
@@ -214,7 +209,8 @@ impl<H: Hooks> GroupCoordinator<H> {
             self.check_size(request)?;
             self.ensure_consumer(step, group);
         } else if self.consumer(group).is_none() {
-            return not_found(format!("there is no group {group:?}: join with epoch 0"));
+            let text = format!("there is no group {group:?}: join with epoch 0");
+            return Err(Refused::new(ErrorCode::GroupIdNotFound, text));
         }
         Ok(())
     }

@@ -1,16 +1,18 @@
 //! Groups whose assignment the broker makes: one member state machine for both protocols.
 //!
-//! - `group`: members come and go, the group epoch grows, the target assignment is made anew.
+//! - `group`: members come, the group epoch grows, the target assignment is made anew; `departures`: members go.
 //! - `reconcile`: one step of one member towards its target; pure.
 //! - `heartbeat`: members of the consumer protocol (KIP-848); `holds`: when such a member's next step waits.
 //! - `classic`: members of the classic protocol, without a client leader and without a barrier; `rejoin`: when such a
-//!   member has to join again; `pending_ids`: member ids that were handed out.
+//!   member has to join again; `pending_ids`: member ids that were handed out; `parked`: requests that wait.
 //! - `subscription`: from names and regular expressions to topics.
 
 mod classic;
+mod departures;
 mod group;
 mod heartbeat;
 mod holds;
+mod parked;
 mod pending_ids;
 mod reconcile;
 mod rejoin;
@@ -18,9 +20,10 @@ mod subscription;
 #[cfg(test)]
 mod tests;
 
-pub(super) use classic::by_name;
+pub(super) use classic::{by_name, owned_by, to_member};
 pub(crate) use group::Subscriptions;
 pub(crate) use heartbeat::LEAVE_FOR_A_WHILE;
 pub(super) use holds::Holds;
+pub(super) use parked::Parked;
 pub(super) use pending_ids::PendingIds;
 pub(super) use subscription::Regexes;

@@ -16,7 +16,7 @@ pub(in crate::group) struct PendingIds {
 
 impl PendingIds {
     /// This id is handed out. The oldest one is forgotten if there are too many.
-    pub(super) fn offer(&mut self, id: &str) {
+    pub(in crate::group) fn offer(&mut self, id: &str) {
         if self.ids.len() >= MEMBER_IDS_OFFERED_MAX {
             self.ids.pop_front();
         }

@@ -2,9 +2,16 @@
 
 use crate::group::coordinator::GroupCoordinator;
 use crate::group::hooks::Hooks;
+use crate::group::topics::Topics;
 use crate::ids::TopicId;
 
 impl<H: Hooks> GroupCoordinator<H> {
+    /// Whether a member has to catch up with the group's epoch, so that a client can lead the group again.
+    pub(super) fn delays_hand_back(&self, topics: &dyn Topics, group: &str, member_id: &str) -> bool {
+        let epoch = self.member(group, member_id).map(|state| state.current.epoch);
+        epoch != self.consumer(group).map(|consumer| consumer.epoch) && self.wants_leader(topics, group)
+    }
+
     /// Whether a classic member has to rejoin: it must give something up, or what it waits for has become free. A
     /// member whose assignment stays as it is is left alone, however often the epoch grows.
     pub(in crate::group) fn must_rejoin(&self, group: &str, member_id: &str) -> bool {

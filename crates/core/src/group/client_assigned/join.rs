@@ -7,7 +7,7 @@ use anabranch_wire::ErrorCode;
 use super::{Barrier, BarrierContext, BarrierMember, Phase, rebalance_timeout_ms, replaced_join};
 use crate::group::api::{Caller, JoinGroup, Token};
 use crate::group::coordinator::{GroupCoordinator, to_ms};
-use crate::group::hooks::Hooks;
+use crate::group::hooks::{Event, Hooks};
 use crate::group::ids::member_id;
 use crate::group::join::refused_join;
 use crate::group::state::GenerationMember;
@@ -29,20 +29,24 @@ impl<H: Hooks> GroupCoordinator<H> {
         caller: &Caller,
         request: &JoinGroup,
     ) {
-        self.at_barrier(step, &request.group_id, |barrier, context| {
-            if let Err(error) = barrier.join(context, fresh, token, caller, request) {
-                let id = if error == ErrorCode::GroupMaxSizeReached {
-                    ""
-                } else {
-                    &request.member_id
-                };
-                context.step.reply_join(token, refused_join(error, id));
-            }
+        let group = request.group_id.as_str();
+        let joined = self.at_barrier(step, group, |barrier, context| {
+            barrier.join(context, fresh, token, caller, request)
         });
+        match joined {
+            Ok(id) if self.member(group, &id).is_some() => {
+                let member_id = id.as_str();
+                self.emit(step, group, Event::Joined { caller, member_id });
+            }
+            Ok(_) => {}
+            Err(error @ ErrorCode::GroupMaxSizeReached) => step.reply_join(token, refused_join(error, "")),
+            Err(error) => step.reply_join(token, refused_join(error, &request.member_id)),
+        }
     }
 }
 
 impl Barrier {
+    /// Returns the sender's member id.
     fn join(
         &mut self,
         context: &mut BarrierContext<'_, '_>,
@@ -50,7 +54,7 @@ impl Barrier {
         token: Token,
         caller: &Caller,
         request: &JoinGroup,
-    ) -> Result<(), ErrorCode> {
+    ) -> Result<String, ErrorCode> {
         let id = request.member_id.as_str();
         if !self.accepts(id, context.settings.size_max) {
             return Err(ErrorCode::GroupMaxSizeReached);
@@ -59,8 +63,7 @@ impl Barrier {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
         if id.is_empty() {
-            self.join_new(context, fresh, token, caller, request);
-            return Ok(());
+            return Ok(self.join_new(context, fresh, token, caller, request));
         }
         if self.pending.contains(id) {
             if request.instance_id.is_some() {
@@ -69,13 +72,14 @@ impl Barrier {
             self.pending.remove(id);
             context.cancel(id, TimerKind::Pending);
             self.add(context, id, token, caller, request);
-            return Ok(());
+            return Ok(id.to_owned());
         }
         self.check_member(id, request.instance_id.as_deref())?;
-        self.join_again(context, token, request)
+        self.join_again(context, token, caller, request)?;
+        Ok(id.to_owned())
     }
 
-    /// Somebody without a member id.
+    /// Somebody without a member id. Returns the one that it is given.
     fn join_new(
         &mut self,
         context: &mut BarrierContext<'_, '_>,
@@ -83,7 +87,7 @@ impl Barrier {
         token: Token,
         caller: &Caller,
         request: &JoinGroup,
-    ) {
+    ) -> String {
         let prefix = request.instance_id.as_ref().unwrap_or(&caller.client_id);
         let id = member_id(prefix, fresh);
         let holder = request
@@ -101,9 +105,10 @@ impl Barrier {
         } else {
             self.add(context, &id, token, caller, request);
             if let Some(player) = self.members.get_mut(&id) {
-                player.is_anonymous = request.instance_id.is_none();
+                player.is_anonymous = request.instance_id.is_none() && player.join.is_some();
             }
         }
+        id
     }
 
     /// A member that the group knows.
@@ -111,6 +116,7 @@ impl Barrier {
         &mut self,
         context: &mut BarrierContext<'_, '_>,
         token: Token,
+        caller: &Caller,
         request: &JoinGroup,
     ) -> Result<(), ErrorCode> {
         let id = request.member_id.as_str();
@@ -126,7 +132,7 @@ impl Barrier {
             Phase::Stable if same && !is_leader => context.step.reply_join(token, self.generation_for(id)),
             // A leader joins again to have everything assigned anew.
             Phase::Joining | Phase::Syncing | Phase::Stable => {
-                self.update(context, id, token, request);
+                self.update(context, id, token, caller, request);
                 self.rebalance_or_complete(context);
             }
         }
@@ -160,8 +166,10 @@ impl Barrier {
             seat,
             join: Some(token),
             is_new: true,
+            joined_as: Some((caller.clone(), request.version)),
             ..BarrierMember::default()
         };
+        self.has_changed = true;
         if self.leader.is_none() {
             self.leader = Some(id.to_owned());
         }
@@ -176,10 +184,20 @@ impl Barrier {
     }
 
     /// Takes over what a known member now says, and parks its request.
-    fn update(&mut self, context: &mut BarrierContext<'_, '_>, id: &str, token: Token, request: &JoinGroup) {
+    fn update(
+        &mut self,
+        context: &mut BarrierContext<'_, '_>,
+        id: &str,
+        token: Token,
+        caller: &Caller,
+        request: &JoinGroup,
+    ) {
         let Some(player) = self.members.get_mut(id) else {
             return;
         };
+        self.has_changed = true;
+        player.is_mirrored = false;
+        player.joined_as = Some((caller.clone(), request.version));
         player.seat.protocols.clone_from(&request.protocols);
         player.seat.rebalance_timeout_ms = rebalance_timeout_ms(request);
         player.seat.session_timeout_ms = request.session_timeout_ms;
@@ -226,7 +244,7 @@ impl Barrier {
         if was_leader {
             self.leader = Some(new.to_owned());
         }
-        self.update(context, new, token, request);
+        self.update(context, new, token, caller, request);
         self.restart_session(context, new);
         match self.phase {
             Phase::Stable if self.elect_protocol() == self.protocol => {
@@ -267,7 +285,7 @@ impl Barrier {
     }
 
     /// Whether the sender has the group's protocol type, and a protocol that all members have.
-    fn supports(&self, request: &JoinGroup) -> bool {
+    pub(super) fn supports(&self, request: &JoinGroup) -> bool {
         if self.members.is_empty() {
             return true;
         }

@@ -1,16 +1,18 @@
-//! Groups with a client leader: Connect, schema registries, Streams, assignors that only the clients know.
+//! Groups with a client leader: all classic groups, except consumers that need the broker to assign (`takeover`).
 //!
 //! The barrier of Kafka's classic protocol. Members join and are parked until everybody is there (`join`); then a
 //! generation is complete, one of them is the leader and gets everybody's metadata; it makes the plan and hands it in
 //! with its SyncGroup, which ends the waiting of the others' (`sync`). Leaving, expiry and new members start over
-//! (`phases`). The plan is opaque to the broker.
+//! (`phases`). The plan is passed on as it is. The broker reads it only if it knows the assignor (`mirror`).
 //!
 //! The working state is volatile, as in Kafka. Durable is each generation, at its beginning (unsettled) and with its
 //! plan (settled): an unsettled one comes back as a join phase.
 
 mod join;
+mod mirror;
 mod phases;
 mod sync;
+mod takeover;
 #[cfg(test)]
 mod tests;
 
@@ -18,14 +20,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anabranch_wire::ErrorCode;
 
-use super::api::{JoinAnswer, JoinGroup, JoinedMember, Reply, SyncAnswer, Token};
+pub(super) use takeover::common_protocols;
+
+use super::api::{Caller, JoinAnswer, JoinGroup, JoinedMember, Reply, SyncAnswer, Token};
 use super::coordinator::GroupCoordinator;
 use super::hooks::Hooks;
 use super::settings::GroupSettings;
 use super::state::{Generation, GenerationMember, Kind};
 use super::step::Step;
 use super::timers::{TimerKey, TimerKind, Timers};
-use crate::group::model::change::GroupChange;
 
 /// Where a group stands between two generations.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -61,6 +64,8 @@ pub(super) struct Barrier {
     prolong_ms: u64,
     /// The generation is to be made durable.
     save: bool,
+    /// A member came, went or joined again since the mirror was last updated.
+    has_changed: bool,
 }
 
 /// A member with its parked requests.
@@ -73,6 +78,10 @@ pub(super) struct BarrierMember {
     is_new: bool,
     /// It joined without an id and was not asked to come again: only its parked request knows it.
     is_anonymous: bool,
+    /// The sender and version of its latest JoinGroup; `None` after a restart.
+    joined_as: Option<(Caller, i16)>,
+    /// The mirror has what that request said.
+    is_mirrored: bool,
 }
 
 /// What a step of a barrier needs from outside.
@@ -96,7 +105,7 @@ impl BarrierContext<'_, '_> {
 
 impl Barrier {
     /// The working state after a restart.
-    pub(super) fn restored(generation: &Generation) -> Self {
+    fn restored(generation: &Generation) -> Self {
         let member = |(id, seat): (&String, &GenerationMember)| {
             (
                 id.clone(),
@@ -119,6 +128,27 @@ impl Barrier {
             leader: generation.leader.clone(),
             members: generation.members.iter().map(member).collect(),
             ..Self::default()
+        }
+    }
+
+    /// The working state of a stored group after a restart, if a client leads it.
+    pub(super) fn of(kind: &Kind) -> Option<Self> {
+        match kind {
+            Kind::Simple => None,
+            Kind::Classic(generation) => Some(Self::restored(generation)),
+            Kind::Consumer(consumer) => {
+                let mut generation = consumer.led.clone()?;
+                if !generation.settled {
+                    // Only the mirror records who leaves during a join phase.
+                    generation
+                        .members
+                        .retain(|id, _| consumer.members.contains_key(id));
+                    generation
+                        .leader
+                        .take_if(|id| !generation.members.contains_key(id));
+                }
+                Some(Self::restored(&generation))
+            }
         }
     }
 
@@ -274,6 +304,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         act: impl FnOnce(&mut Barrier, &mut BarrierContext<'_, '_>) -> T,
     ) -> T {
         let mut barrier = self.take_barrier(group);
+        let before = barrier.phase;
         let mut context = BarrierContext {
             group,
             step,
@@ -281,14 +312,7 @@ impl<H: Hooks> GroupCoordinator<H> {
             settings: &self.settings,
         };
         let result = act(&mut barrier, &mut context);
-        if std::mem::take(&mut barrier.save) {
-            let change = GroupChange::Generation {
-                group: group.to_owned(),
-                generation: barrier.to_generation(),
-                empty_since_ms: barrier.members.is_empty().then_some(step.now.wall_ms),
-            };
-            self.record(step, change);
-        }
+        self.save_barrier(step, group, &mut barrier, before);
         if !barrier.is_deserted() {
             self.barriers.insert(group.to_owned(), barrier);
         }
@@ -300,14 +324,13 @@ impl<H: Hooks> GroupCoordinator<H> {
         if let Some(barrier) = self.barriers.remove(group) {
             return barrier;
         }
-        match self.model.groups().get(group).map(|group| &group.kind) {
-            Some(Kind::Classic(generation)) => Barrier::restored(generation),
-            Some(Kind::Consumer(consumer)) => Barrier {
-                generation: consumer.epoch,
+        let stored = self.model.groups().get(group);
+        stored
+            .and_then(|group| Barrier::of(&group.kind))
+            .unwrap_or_else(|| Barrier {
+                generation: self.consumer(group).map_or(0, |consumer| consumer.epoch),
                 ..Barrier::default()
-            },
-            Some(Kind::Simple) | None => Barrier::default(),
-        }
+            })
     }
 
     /// The client of a parked request has disconnected. Its request is forgotten; a member that was never told its
@@ -319,6 +342,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         token: Token,
     ) -> super::step::Effects {
         let mut step = Step::new(now, topics);
+        self.parked.forget(token);
         let parked = |player: &BarrierMember| player.join == Some(token) || player.sync == Some(token);
         let found = self.barriers.iter().find_map(|(group, barrier)| {
             let (id, _) = barrier.members.iter().find(|(_, player)| parked(player))?;
@@ -339,7 +363,7 @@ impl<H: Hooks> GroupCoordinator<H> {
             TimerKind::Pending => barrier.pending_over(context, &key.member),
             TimerKind::JoinPhase => barrier.join_phase_over(context),
             TimerKind::SyncPhase => barrier.sync_phase_over(context),
-            TimerKind::Release | TimerKind::Rejoin | TimerKind::Sync => {}
+            TimerKind::Release | TimerKind::Rejoin | TimerKind::Sync | TimerKind::Parked => {}
         });
     }
 }

@@ -127,6 +127,7 @@ impl Barrier {
         let Some(player) = self.members.remove(id) else {
             return;
         };
+        self.has_changed = true;
         context.timers.cancel_member(context.group, id);
         self.unsynced.remove(id);
         if let Some(token) = player.join {

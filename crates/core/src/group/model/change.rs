@@ -69,6 +69,13 @@ pub enum GroupChange {
         /// Wall clock at which the last member left, milliseconds.
         empty_since_ms: Option<i64>,
     },
+    /// A client leads a group of consumers in this generation, or the broker takes over.
+    Led {
+        /// Group id.
+        group: String,
+        /// The generation, whole; `None` if the broker assigns from now on.
+        generation: Option<Generation>,
+    },
     /// Offsets were committed.
     Cursors {
         /// Group id.
@@ -172,6 +179,7 @@ impl GroupChange {
             | Self::Current { group, .. }
             | Self::MemberGone { group, .. }
             | Self::Generation { group, .. }
+            | Self::Led { group, .. }
             | Self::Cursors { group, .. }
             | Self::CursorsGone { group, .. }
             | Self::Shared { group, .. }
@@ -241,6 +249,10 @@ pub(crate) fn apply(groups: &mut Groups, change: &GroupChange) {
             let group = groups.entry(group.clone()).or_default();
             group.kind = Kind::Classic(generation.clone());
             group.empty_since_ms = *empty_since_ms;
+        }
+        GroupChange::Led { group, generation } => {
+            let consumer = as_consumer(groups.entry(group.clone()).or_default());
+            consumer.led.clone_from(generation);
         }
         GroupChange::Cursors { group, cursors } => {
             let group = groups.entry(group.clone()).or_default();
@@ -318,6 +330,12 @@ pub(crate) fn rebuild(groups: &Groups) -> Vec<GroupChange> {
             Kind::Simple => {}
             Kind::Consumer(consumer) => {
                 changes.push(header(id, consumer, group.empty_since_ms));
+                if consumer.led.is_some() {
+                    changes.push(GroupChange::Led {
+                        group: id.clone(),
+                        generation: consumer.led.clone(),
+                    });
+                }
                 for (member_id, state) in &consumer.members {
                     let (group, member_id) = (id.clone(), member_id.clone());
                     changes.push(GroupChange::Member {

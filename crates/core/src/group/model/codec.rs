@@ -6,18 +6,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::Bytes;
-
 use super::client::ClientFacts;
+use super::generation_codec::{get_generation, put_generation};
 use crate::codec::{CodecError, Decoder, Encoder};
 use crate::cursor::{Cursor, CursorChange, SliceIds, SliceIdsChange};
 use crate::elastic::{Decision, Refusal, Settled};
 use crate::group::model::change::{GroupChange, Groups, apply, rebuild};
 use crate::group::model::decisions::Decisions;
-use crate::group::state::{
-    ClassicMember, Current, Generation, GenerationMember, Held, Member, Partitions, Progress, Sharers,
-    Sharing,
-};
+use crate::group::state::{ClassicMember, Current, Held, Member, Partitions, Progress, Sharers, Sharing};
 use crate::ids::TopicId;
 
 /// Format version of changes.
@@ -26,7 +22,7 @@ const VERSION: u64 = 1;
 /// Format version of snapshots; the first has no number of the next decision.
 const SNAPSHOT_VERSION: u64 = 2;
 
-type Read<T> = Result<T, CodecError>;
+pub(super) type Read<T> = Result<T, CodecError>;
 
 impl GroupChange {
     /// The change as bytes.
@@ -170,6 +166,10 @@ impl GroupChange {
                 start(e, 17, group);
                 e.opt(reason.as_deref(), Encoder::str);
             }
+            Self::Led { group, generation } => {
+                start(e, 18, group);
+                e.opt(generation.as_ref(), put_generation);
+            }
         }
     }
 
@@ -258,6 +258,10 @@ impl GroupChange {
                 group,
                 reason: d.opt(Decoder::string)?,
             },
+            18 => Self::Led {
+                group,
+                generation: d.opt(get_generation)?,
+            },
             tag => {
                 return Err(CodecError::UnknownTag {
                     at,
@@ -320,11 +324,11 @@ fn start(e: &mut Encoder, tag: u8, group: &str) {
     e.str(group);
 }
 
-fn put_opt_str(e: &mut Encoder, value: Option<&String>) {
+pub(super) fn put_opt_str(e: &mut Encoder, value: Option<&String>) {
     e.opt(value, |e, value| e.str(value));
 }
 
-fn get_opt_str(d: &mut Decoder<'_>) -> Read<Option<String>> {
+pub(super) fn get_opt_str(d: &mut Decoder<'_>) -> Read<Option<String>> {
     d.opt(Decoder::string)
 }
 
@@ -449,49 +453,5 @@ fn get_sharers(d: &mut Decoder<'_>) -> Read<Sharers> {
         let member_id = d.string()?;
         let yields = d.bool()?;
         Ok((member_id, if yields { Sharing::Yields } else { Sharing::Holds }))
-    })
-}
-
-fn put_generation(e: &mut Encoder, generation: &Generation) {
-    e.ivar(i64::from(generation.generation));
-    e.bool(generation.settled);
-    e.str(&generation.protocol_type);
-    put_opt_str(e, generation.protocol.as_ref());
-    put_opt_str(e, generation.leader.as_ref());
-    e.list(&generation.members, |e, (id, seat)| {
-        e.str(id);
-        put_opt_str(e, seat.instance_id.as_ref());
-        e.str(&seat.client_id);
-        e.str(&seat.client_host);
-        e.ivar(i64::from(seat.rebalance_timeout_ms));
-        e.ivar(i64::from(seat.session_timeout_ms));
-        e.list(&seat.protocols, |e, (name, metadata)| {
-            e.str(name);
-            e.bytes(metadata);
-        });
-        e.bytes(&seat.assignment);
-    });
-}
-
-fn get_generation(d: &mut Decoder<'_>) -> Read<Generation> {
-    Ok(Generation {
-        generation: d.ivar32()?,
-        settled: d.bool()?,
-        protocol_type: d.string()?,
-        protocol: get_opt_str(d)?,
-        leader: get_opt_str(d)?,
-        members: get_map(d, |d| Ok((d.string()?, get_seat(d)?)))?,
-    })
-}
-
-fn get_seat(d: &mut Decoder<'_>) -> Read<GenerationMember> {
-    Ok(GenerationMember {
-        instance_id: get_opt_str(d)?,
-        client_id: d.string()?,
-        client_host: d.string()?,
-        rebalance_timeout_ms: d.ivar32()?,
-        session_timeout_ms: d.ivar32()?,
-        protocols: d.list(|d| Ok::<_, CodecError>((d.string()?, Bytes::copy_from_slice(d.bytes()?))))?,
-        assignment: Bytes::copy_from_slice(d.bytes()?),
     })
 }

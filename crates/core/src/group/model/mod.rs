@@ -10,6 +10,7 @@ pub(crate) mod change;
 pub(crate) mod client;
 pub(crate) mod codec;
 pub(crate) mod decisions;
+mod generation_codec;
 pub mod state;
 
 pub(crate) use access::{GroupEdit, GroupView};

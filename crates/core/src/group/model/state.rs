@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::client::ClientFacts;
 use crate::cursor::Cursor;
-use crate::group::assign::is_eager;
+use crate::group::assign::{Assignor, is_eager};
 use crate::ids::TopicId;
 
 /// A set of partitions, by topic.
@@ -41,13 +41,14 @@ pub enum Kind {
     /// No members ever: somebody only commits offsets.
     #[default]
     Simple,
-    /// The broker assigns partitions; members speak the consumer protocol (KIP-848) or the classic one, in any mix.
+    /// Consumers whose partitions the broker assigns or could assign ([`ConsumerGroup::led`]). They speak the consumer
+    /// protocol (KIP-848) or the classic one, in any mix.
     Consumer(ConsumerGroup),
     /// A client leads, and all meet at a barrier: Connect, Streams, schema registries, custom assignors.
     Classic(Generation),
 }
 
-/// A group whose assignment the broker makes.
+/// A group whose assignment the broker makes, or follows while a client leads.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConsumerGroup {
     /// Grows with every change of members, subscriptions or topics; the target assignment always is this epoch's.
@@ -65,6 +66,8 @@ pub struct ConsumerGroup {
     pub owners: BTreeMap<(TopicId, i32), BTreeSet<String>>,
     /// Derived: member id by instance id.
     pub instances: BTreeMap<String, String>,
+    /// Set while a client leads the group: its generation. The other fields then only mirror that.
+    pub led: Option<Generation>,
 }
 
 /// The members that share a partition, and how each stands to it. Never empty.
@@ -237,6 +240,12 @@ impl Member {
     /// Whether the member speaks the classic protocol.
     pub fn is_classic(&self) -> bool {
         self.classic.is_some()
+    }
+
+    /// Returns the assignor that a classic member prefers, if the broker does not know it.
+    pub(crate) fn own_assignor(&self) -> Option<&str> {
+        let first = self.classic.as_ref()?.protocols.first()?;
+        Assignor::of_protocol(first).is_none().then_some(first)
     }
 
     /// Whether the member keeps its partitions while it rejoins.

@@ -223,6 +223,8 @@ fn change() -> impl Strategy<Value = GroupChange> {
                 changes
             }
         ),
+        (group(), prop::option::of(generation()))
+            .prop_map(|(group, generation)| GroupChange::Led { group, generation }),
         (group(), any::<bool>()).prop_map(|(group, paused)| GroupChange::Paused { group, paused }),
         (group(), prop::option::of(".{0,20}"))
             .prop_map(|(group, reason)| GroupChange::NeverSplit { group, reason }),

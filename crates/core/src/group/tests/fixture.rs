@@ -71,11 +71,19 @@ pub(crate) struct Bench {
 }
 
 impl Bench {
+    /// The broker assigns from the first member on, as in a group that it has taken over.
     pub(crate) fn new(topics: &[(&str, i32)]) -> Self {
         Self::with(GroupSettings::default(), topics)
     }
 
     pub(crate) fn with(settings: GroupSettings, topics: &[(&str, i32)]) -> Self {
+        let mut bench = Self::as_shipped(settings, topics);
+        bench.coordinator.inner_mut().always_assigns = true;
+        bench
+    }
+
+    /// A client leads classic consumers until they need the broker.
+    pub(crate) fn as_shipped(settings: GroupSettings, topics: &[(&str, i32)]) -> Self {
         Self {
             coordinator: Coordinator::new(settings),
             topics: TestTopics::of(topics),
@@ -135,7 +143,9 @@ impl Bench {
         self.check_fold();
         let bytes = self.coordinator.snapshot_encode();
         let settings = self.coordinator.settings().clone();
+        let always_assigns = self.coordinator.inner_mut().always_assigns;
         self.coordinator = Coordinator::snapshot_decode(settings, &bytes).unwrap();
+        self.coordinator.inner_mut().always_assigns = always_assigns;
         self.coordinator.restart_sessions(self.now);
     }
 

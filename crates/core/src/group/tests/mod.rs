@@ -2,6 +2,7 @@
 
 mod codec;
 mod commit;
+pub(crate) mod consumer_fixture;
 mod describe;
 pub(crate) mod fixture;
 mod hooks;

@@ -7,11 +7,14 @@ use anabranch_core::ids::TopicId;
 use anabranch_wire::ErrorCode;
 use bytes::{BufMut, Bytes, BytesMut};
 
+use super::leader::Metadata;
 use super::{Call, JOIN, Member, Phase, REBALANCE_MS, SESSION_MS, Style, Then};
 use crate::message::{Answer, Request, Tp};
 use crate::net::Line;
 use crate::run::Ctx;
 use crate::sights::Sight;
+
+const COMMON_PROTOCOL: &[&str] = &["cooperative-sticky"];
 
 fn put_string(out: &mut BytesMut, value: &str) {
     out.put_i16(value.len() as i16);
@@ -81,6 +84,8 @@ impl Member {
         let metadata = subscription(&self.habits.topics, &owned);
         let library = self.habits.library;
         let names = if eager { library.eager } else { library.cooperative };
+        // Members need a protocol in common, as during a rolling change of assignors.
+        let fallback = COMMON_PROTOCOL.iter().filter(|name| !names.contains(name));
         let request = JoinGroup {
             version: library.join_version,
             group_id: self.habits.group.clone(),
@@ -91,6 +96,7 @@ impl Member {
             protocol_type: "consumer".to_owned(),
             protocols: names
                 .iter()
+                .chain(fallback)
                 .map(|name| ((*name).to_owned(), metadata.clone()))
                 .collect(),
         };
@@ -128,6 +134,11 @@ impl Member {
 
     fn sync(&mut self, ctx: &mut Ctx<'_>, step: u64, joined: JoinAnswer) {
         self.phase = Phase::Syncing;
+        self.metadata = Metadata::fetch(ctx, &self.habits, &joined);
+        let assignments = self.metadata.assign(&joined);
+        if joined.members.len() > 1 {
+            ctx.saw(Sight::ClientLed);
+        }
         self.member_id = joined.member_id;
         self.epoch = joined.generation_id;
         let verdict = ctx
@@ -142,7 +153,7 @@ impl Member {
             instance_id: self.habits.instance.clone(),
             protocol_type: joined.protocol_type,
             protocol_name: joined.protocol_name,
-            assignments: Vec::new(),
+            assignments,
         };
         self.call(ctx, Line::Group, Request::Sync(request), Call::Sync);
     }
@@ -219,7 +230,12 @@ impl Member {
         if self.phase != Phase::In {
             return;
         }
-        match error {
+        let must_rejoin = error.is_ok() && self.metadata.is_outdated(ctx);
+        match if must_rejoin {
+            ErrorCode::RebalanceInProgress
+        } else {
+            *error
+        } {
             ErrorCode::RebalanceInProgress if self.giving_up => {}
             ErrorCode::RebalanceInProgress if self.habits.style == Style::Eager => {
                 self.giving_up = true;

@@ -11,6 +11,7 @@
 //! replaying.rs seeks to a time
 //! events.rs    timers, responses and faults, routed to the files below
 //! classic.rs   JoinGroup, SyncGroup, Heartbeat: eager (gives up all before it joins) and cooperative
+//! leader.rs    the assignor of a classic leader, and the metadata that it watches
 //! modern.rs    ConsumerGroupHeartbeat (KIP-848)
 //! owning.rs    taking and giving up partitions, resuming at the committed offset
 //! reading.rs   fetches, and what is held ahead of the work
@@ -30,6 +31,7 @@ mod commits;
 mod events;
 mod habits;
 mod job;
+mod leader;
 mod library;
 mod modern;
 mod owning;
@@ -211,6 +213,7 @@ pub struct Member {
     phase: Phase,
     member_id: String,
     epoch: i32,
+    metadata: leader::Metadata,
     owned: BTreeMap<Tp, Part>,
     calls: BTreeMap<CallId, Call>,
     serials: u64,
@@ -270,6 +273,7 @@ impl Member {
             phase: Phase::Out,
             member_id: String::new(),
             epoch: 0,
+            metadata: leader::Metadata::default(),
             owned: BTreeMap::new(),
             calls: BTreeMap::new(),
             serials: 0,

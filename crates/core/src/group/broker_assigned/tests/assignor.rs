@@ -49,25 +49,19 @@ fn said(bench: &mut Bench) -> Option<String> {
 }
 
 #[test]
-fn unknown_assignors_get_the_nearest_or_a_leader_of_their_own() {
+fn unknown_assignors_need_a_known_one_beside_them_or_a_leader_of_their_own() {
     let mut bench = Bench::new(&[("t", 2)]);
     let with = |name: &str, data: Option<&[u8]>| JoinGroup {
         protocols: vec![(name.into(), subscription(&["t"], &[], data))],
         ..classic("", "", &[])
     };
-    let answer = bench.join(&with("mine", None));
-    assert_eq!((answer.error, answer.leader.as_str()), (ErrorCode::None, ""));
-    assert_eq!(
-        answer.protocol_name.as_deref(),
-        Some("mine"),
-        "the member's own name is given back"
-    );
-    assert!(said(&mut bench).unwrap().contains("\"mine\""));
+    bench.join(&with("range", None));
+    said(&mut bench);
     // Into a group that the broker assigns, nobody brings an assignor that needs its own leader...
-    assert_eq!(
-        bench.join(&with("theirs", Some(b"data"))).error,
-        ErrorCode::InconsistentGroupProtocol
-    );
+    for data in [None, Some(&b"data"[..])] {
+        let answer = bench.join(&with("theirs", data));
+        assert_eq!(answer.error, ErrorCode::InconsistentGroupProtocol);
+    }
     // ...unless it can do with a known one.
     let mut either = with("theirs", Some(b"data"));
     either
@@ -75,11 +69,6 @@ fn unknown_assignors_get_the_nearest_or_a_leader_of_their_own() {
         .push(("range".into(), subscription(&["t"], &[], None)));
     assert_eq!(bench.join(&either).error, ErrorCode::None);
     assert!(said(&mut bench).unwrap().contains("\"theirs\""));
-    bench.join(&either);
-    assert!(
-        said(&mut bench).unwrap().contains("\"range\" assigns"),
-        "the plan is another now"
-    );
     bench.join(&either);
     assert_eq!(said(&mut bench), None, "what was said is not said again");
     let other_type = JoinGroup {
@@ -91,7 +80,11 @@ fn unknown_assignors_get_the_nearest_or_a_leader_of_their_own() {
         ErrorCode::InconsistentGroupProtocol
     );
     // In a group of their own they have a leader.
-    for (group, name, data) in [("h", "theirs", Some(&b"data"[..])), ("s", "stream", None)] {
+    for (group, name, data) in [
+        ("h", "theirs", Some(&b"data"[..])),
+        ("s", "stream", None),
+        ("m", "mine", None),
+    ] {
         let request = JoinGroup {
             group_id: group.into(),
             ..with(name, data)

@@ -128,14 +128,6 @@ fn requests_out_of_bounds_are_refused() {
             ErrorCode::InconsistentGroupProtocol,
         ),
         (
-            "bad metadata",
-            JoinGroup {
-                protocols: bad_bytes,
-                ..good.clone()
-            },
-            ErrorCode::InconsistentGroupProtocol,
-        ),
-        (
             "huge metadata",
             JoinGroup {
                 protocols: huge,
@@ -164,6 +156,15 @@ fn requests_out_of_bounds_are_refused() {
         assert_eq!(bench.join(&request).error, error, "{what}");
     }
     assert!(bench.journal.is_empty());
+    bench.join(&good);
+    let unreadable = JoinGroup {
+        protocols: bad_bytes,
+        ..good.clone()
+    };
+    assert_eq!(
+        bench.join(&unreadable).error,
+        ErrorCode::InconsistentGroupProtocol
+    );
     for session_timeout_ms in [6_000, 1_800_000] {
         assert_eq!(
             bench
