@@ -99,8 +99,9 @@ impl Steering {
         };
         let before = watched.fetch.replace((request, log.1)).map(|(before, _)| before);
         let is_new = before != Some(request);
+        // A seek to a log offset that is deleted leads there too, by the client's offset reset.
         let went_to_start = watched.start == Some(request.offset)
-            && before.is_some_and(|before| before.offset > request.offset);
+            && before.is_some_and(|before| before.offset > request.offset || before.offset < log.0);
         if watched.end != Some(request.offset) {
             (watched.end, watched.bystander) = (None, None);
         }
