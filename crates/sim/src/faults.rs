@@ -57,6 +57,8 @@ const ALL: [(Fault, u64); 13] = [
 ];
 
 const DAY_MS: u64 = 86_400_000;
+/// How often a driver that waits for a retry looks for one, in milliseconds.
+const RETRY_LOOK_MS: u64 = 200;
 
 /// The fault driver.
 #[derive(Debug, Default)]
@@ -64,6 +66,8 @@ pub struct Faults {
     chosen: Vec<(Fault, u64)>,
     /// Longest pause between two faults, milliseconds.
     pause_ms: u64,
+    /// Nothing goes wrong unless a member retries records.
+    awaits_retry: bool,
     full_until_ms: Option<u64>,
     wall_until_ms: Option<u64>,
 }
@@ -78,16 +82,18 @@ impl Faults {
         Self {
             chosen,
             pause_ms: rng.between(200, 3_000),
+            awaits_retry: false,
             full_until_ms: None,
             wall_until_ms: None,
         }
     }
 
-    /// Returns a driver that only crashes the broker, up to `pause_ms` apart.
-    pub fn only_crashes(pause_ms: u64) -> Self {
+    /// Returns a driver that only crashes the broker, and only while a member works on records that it has sought back to.
+    pub fn crashes_in_retries() -> Self {
         Self {
             chosen: vec![(Fault::Crash, 1)],
-            pause_ms,
+            pause_ms: 10_000,
+            awaits_retry: true,
             ..Self::default()
         }
     }
@@ -115,6 +121,9 @@ impl Faults {
             self.wall_until_ms = None;
             ctx.world.jump_wall(-ctx.world.wall_skew_ms());
             ctx.world.trace(format_args!("!! the wall clock is right again"));
+        }
+        if self.awaits_retry && !clients.iter().any(|client| client.is_retrying()) {
+            return RETRY_LOOK_MS;
         }
         let total: u64 = self.chosen.iter().map(|(_, weight)| weight).sum();
         let mut drawn = ctx.world.rng.below(total);

@@ -6,6 +6,7 @@
 use clap::ValueEnum;
 
 use crate::broker::Settings;
+use crate::faults::Faults;
 use crate::oracle::callbacks::HANDOVER;
 use crate::rng::Rng;
 
@@ -18,6 +19,8 @@ pub enum Focus {
     Job,
     /// Members leave while slots wait at their fence, and commit when they are back.
     LateCommit,
+    /// Members work on records below their commits.
+    Reread,
     /// The broker restarts while members work on records below their commits.
     RereadOverRestart,
     /// Members seek back, and commit a batch ahead of their work.
@@ -34,6 +37,9 @@ pub enum Focus {
 
 /// Keeps the draw of a focus apart from others that start at the same state.
 const SALT: u64 = 0x666f_6375;
+
+/// How long faults last in a run that is about the cursor, in milliseconds.
+const CHAOS_MS: u64 = 18_000;
 
 impl Focus {
     /// Draws the focus of a run, if it has one, and leaves its randomness as it is.
@@ -70,7 +76,7 @@ impl Focus {
             return;
         }
         let evidence = match self {
-            Self::RereadOverRestart => "latest",
+            Self::Reread | Self::RereadOverRestart => "latest",
             _ => "previous",
         };
         let fixed = [
@@ -87,6 +93,17 @@ impl Focus {
         settings.retain(|(key, _)| fixed.iter().all(|(fixed, _)| fixed != key));
         settings.extend(fixed.map(|(key, value)| (key, value.to_owned())));
         broker.operator_ms_max = Some(rng.between(50, 400));
+    }
+
+    /// Narrows the faults, and how long they last in milliseconds.
+    pub(crate) fn arrange_faults(self, faults: &mut Faults, chaos_ms: &mut u64) {
+        if self.is_on_cursor() {
+            faults.thin_out(8_000);
+            *chaos_ms = CHAOS_MS;
+        }
+        if self == Self::RereadOverRestart {
+            *faults = Faults::crashes_in_retries();
+        }
     }
 }
 

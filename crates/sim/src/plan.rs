@@ -102,12 +102,8 @@ impl Plan {
             faults.thin_out(rng.between(4_000, 16_000));
             chaos_ms = rng.between(20_000, 30_000);
         }
-        if is_on_cursor {
-            faults.thin_out(8_000);
-            chaos_ms = chaos_ms.max(12_000);
-        }
-        if focus == Some(Focus::RereadOverRestart) {
-            faults = Faults::only_crashes(6_000);
+        if let Some(focus) = focus {
+            focus.arrange_faults(&mut faults, &mut chaos_ms);
         }
         Self {
             broker,

@@ -33,6 +33,10 @@ pub trait Client {
     fn group(&self) -> Option<&str> {
         None
     }
+    /// Returns whether it works slowly on records that it has sought back to.
+    fn is_retrying(&self) -> bool {
+        false
+    }
 }
 
 /// A client's place in the run.

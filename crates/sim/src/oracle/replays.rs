@@ -184,7 +184,12 @@ impl Oracles {
             let (Some(log), Some(_)) = (log.and_then(|log| node.log(log)), seek.proof) else {
                 continue;
             };
-            let from = seek.due.max(watch::start_of(node, &self.log_start, key.1));
+            let start = watch::start_of(node, &self.log_start, key.1);
+            // Its offset reset may be the first that the broker sees of it.
+            if seek.is_unnoticed && seek.to < start {
+                continue;
+            }
+            let from = seek.due.max(start);
             if let Some(gap) = seek.since.gap(key, from, log.next_offset()) {
                 let (member, to, step) = (&seek.member, seek.to, seek.step);
                 let detail =

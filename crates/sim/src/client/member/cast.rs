@@ -93,6 +93,9 @@ pub fn draw(rng: &mut Rng, scene: Scene<'_>, first: usize) -> Vec<Habits> {
         members.push(habits);
     }
     if let Some(focus) = scene.focus {
+        if focus.is_on_cursor() {
+            members.truncate(2);
+        }
         roles::assign(rng, focus, scene, &mut members, first);
         return members;
     }

@@ -102,6 +102,10 @@ impl Client for Member {
         &self.seat
     }
 
+    fn is_retrying(&self) -> bool {
+        self.retry_us().is_some()
+    }
+
     fn group(&self) -> Option<&str> {
         Some(&self.habits.group)
     }

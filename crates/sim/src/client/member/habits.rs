@@ -89,6 +89,8 @@ pub enum Whim {
     Insist,
     /// Gives its subscription up and takes it again at once, with the same member id (consumer protocol).
     Resubscribe,
+    /// Resubscribes if it owns a partition, so that its slots go to the others; in runs that have a focus.
+    HandBack,
     /// Pauses one partition for a while: processes what it has fetched, and fetches no more.
     Pause,
     /// Commits the offset of a record that it has processed, so that the group gets it again.

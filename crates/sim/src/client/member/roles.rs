@@ -37,9 +37,11 @@ fn fits(focus: Focus, library: &Library) -> bool {
         Focus::RereadAhead => library.modern && library.ahead == Ahead::Batch && !library.repeats_commits,
         Focus::BatchAhead => library.modern && library.ahead == Ahead::Batch,
         Focus::Deletions => library.modern && library.repeats_commits,
-        Focus::LateCommit | Focus::RereadOverRestart | Focus::SkipAhead | Focus::SlowReads => {
-            library.modern && !library.fetches_again
-        }
+        Focus::LateCommit
+        | Focus::Reread
+        | Focus::RereadOverRestart
+        | Focus::SkipAhead
+        | Focus::SlowReads => library.modern && !library.fetches_again,
     }
 }
 
@@ -57,8 +59,8 @@ fn run_application(rng: &mut Rng, focus: Focus, habits: &mut Habits) {
     }
 }
 
-/// Gives the first member the habit that the focus is about. The others are fast and keep resubscribing, so that its
-/// slots leave it by a release and come back, again and again.
+/// Gives the first member the habit that the focus is about. The other is fast and keeps resubscribing, so that slots
+/// leave the first by a release and come back, again and again.
 fn strain_cursor(rng: &mut Rng, focus: Focus, habits: &mut Habits, nth: usize) {
     (habits.style, habits.instance) = (Style::Modern, None);
     (habits.manual, habits.linger_ms) = (false, 0);
@@ -69,7 +71,7 @@ fn strain_cursor(rng: &mut Rng, focus: Focus, habits: &mut Habits, nth: usize) {
         return;
     }
     if nth > 0 {
-        return habits.obsess(Whim::Resubscribe, rng.between(500, 1_500));
+        return habits.obsess(Whim::HandBack, rng.between(400, 1_200));
     }
     let slow_us = rng.between(30, 80) * 1_000;
     let whim_ms = rng.between(1_500, 3_500);
@@ -78,19 +80,19 @@ fn strain_cursor(rng: &mut Rng, focus: Focus, habits: &mut Habits, nth: usize) {
             (habits.work_us, habits.batch_max, habits.buffer_min) = (slow_us, 500, 30);
             habits.obsess(Whim::Resubscribe, whim_ms);
         }
-        Focus::RereadOverRestart => {
+        Focus::Reread | Focus::RereadOverRestart => {
             // No commit tells the broker of the seek.
             (habits.manual, habits.commit_ms) = (true, 10_000);
-            (habits.batch_max, habits.retry_us) = (500, Some(slow_us));
+            (habits.batch_max, habits.retry_us) = (500, Some(slow_us * 2));
             (habits.ahead, habits.commits_seeks) = (Ahead::Never, false);
-            habits.obsess(Whim::SeekBack, whim_ms);
+            habits.obsess(Whim::SeekBack, whim_ms + 1_500);
         }
         Focus::RereadAhead => {
             // One batch has what it reads again and the start of its fresh slice.
             (habits.batch_max, habits.buffer_min) = (500, 300);
             habits.linger_ms = rng.between(200, 400);
-            (habits.retry_us, habits.commits_seeks) = (Some(slow_us), false);
-            habits.obsess(Whim::SeekBack, whim_ms);
+            (habits.retry_us, habits.commits_seeks) = (Some(slow_us * 2), false);
+            habits.obsess(Whim::SeekBack, whim_ms + 1_500);
         }
         Focus::BatchAhead | Focus::SlowReads => (habits.work_us, habits.batch_max) = (slow_us, 20),
         Focus::SkipAhead => {

@@ -67,7 +67,8 @@ impl Member {
             Whim::Pause => self.pause(ctx),
             Whim::RewindByCommit => self.rewind_by_commit(ctx),
             Whim::Double | Whim::Insist => {}
-            Whim::Resubscribe => self.resubscribe(ctx),
+            Whim::HandBack if self.owned.is_empty() => {}
+            Whim::Resubscribe | Whim::HandBack => self.resubscribe(ctx),
             Whim::SeekBack | Whim::SeekToBeginning | Whim::SeekAhead => self.seek(ctx, whim),
             Whim::SeekToTime => {
                 if let Some(tp) = self.some_partition(ctx) {
@@ -278,10 +279,9 @@ impl Member {
         let position = part.position.unwrap_or(part.done);
         let Some(to) = to.filter(|_| whim == Whim::SeekAhead) else {
             let key = (self.habits.group.clone(), tp);
-            return ctx
-                .oracle
-                .commits
-                .may_return(key, to.unwrap_or(0), part.done.max(position));
+            // From an older slice it reads all later ones from their starts, which may be lower offsets.
+            let from = to.filter(|to| slice_of(*to) == slice_of(position)).unwrap_or(0);
+            return ctx.oracle.commits.may_return(key, from, part.done.max(position));
         };
         let held = self.work.iter();
         for work in held.filter(|work| work.tp == tp && work.offset < to) {
