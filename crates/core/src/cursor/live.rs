@@ -235,7 +235,8 @@ impl LiveChain {
             // What was committed last may still be in work, and of what slots it was is no longer known.
             found.block = Some(Block::up_to(chain.pos));
         }
-        let was_read = !is_lost && chain.slices.iter().any(|slice| slice.ceiling.is_some());
+        // The member may have gone back in a slice that is closed since.
+        let was_read = !is_lost && chain.touched;
         let is_marked = was_read && !live.is_broken(Fault::MarkLostAtRestart);
         Self {
             slices,

@@ -164,3 +164,17 @@ fn a_member_that_has_had_a_large_id_does_not_fall_back_to_a_small_one() {
     let granted = bench.step(|step| step.grant_above("a", 2, &SlotSet::all(), Some(id(134))));
     assert_eq!(granted, Ok(id(135)));
 }
+
+/// The slice in which the member went back is committed, and so was closed as soon as it had a successor.
+#[test]
+fn a_member_that_went_back_is_still_rewound_after_a_restart_with_only_its_fresh_slice() {
+    let mut bench = Bench::held(&[0, 1, 0]);
+    bench.fetch(1, 0, 9);
+    bench.commit("a", 1, 3);
+    bench.fetch(1, 0, 9);
+    bench.step(|step| step.refresh(id(1))).unwrap();
+    assert_eq!(bench.slices("a"), [2]);
+    bench.crash();
+    bench.recall();
+    assert_eq!(bench.release("a", &half(1)), Err(Refusal::Rewound));
+}
