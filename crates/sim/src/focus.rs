@@ -33,12 +33,14 @@ pub enum Focus {
     SlowReads,
     /// Records are deleted while members repeat their commits.
     Deletions,
+    /// A backlog becomes worth a split while its owner has paused.
+    Pauses,
 }
 
 /// Keeps the draw of a focus apart from others that start at the same state.
 const SALT: u64 = 0x666f_6375;
 
-/// How long faults last in a run that is about the cursor, in milliseconds.
+/// How long faults last in a narrow run, in milliseconds.
 const CHAOS_MS: u64 = 18_000;
 
 impl Focus {
@@ -59,20 +61,36 @@ impl Focus {
 
     /// Returns how many runs of a hundred have this focus.
     fn percent(self) -> u64 {
-        if self.is_on_cursor() { 1 } else { 3 }
+        if self.is_narrow() { 1 } else { 3 }
     }
 
-    /// Returns whether it is about a rule of the cursor. Such a run has one group on one partition, under `seamless`.
-    pub fn is_on_cursor(self) -> bool {
+    /// Returns whether such a run has only two members, on one partition, and few faults.
+    pub fn is_narrow(self) -> bool {
         !matches!(self, Self::Replay | Self::Job)
+    }
+
+    /// Returns whether it is about a rule of the cursor, which needs releases and fences.
+    pub fn is_on_cursor(self) -> bool {
+        self.is_narrow() && self != Self::Pauses
     }
 
     /// Narrows the broker's settings.
     pub(crate) fn arrange(self, rng: &mut Rng, broker: &mut Settings) {
         broker.focus = Some(self);
+        if self == Self::Pauses {
+            // The records of some seconds, so that the pause is evident by then.
+            let records = rng.between(150, 600).to_string();
+            set(
+                broker,
+                &[
+                    ("elastic.split.min.remaining", &records),
+                    ("elastic.steal.min.remaining", &records),
+                ],
+            );
+        }
         if !self.is_on_cursor() {
-            // `group split` splits a job's partition all the same.
-            broker.operator_ms_max.take_if(|_| self == Self::Job);
+            // `group split` heeds neither a noted end offset nor a pause.
+            broker.operator_ms_max.take_if(|_| self != Self::Replay);
             return;
         }
         let evidence = match self {
@@ -89,21 +107,27 @@ impl Focus {
             ("elastic.split.min.remaining", "1000000"),
             ("elastic.steal.min.remaining", "1000000"),
         ];
-        let settings = &mut broker.elastic;
-        settings.retain(|(key, _)| fixed.iter().all(|(fixed, _)| fixed != key));
-        settings.extend(fixed.map(|(key, value)| (key, value.to_owned())));
+        set(broker, &fixed);
         broker.operator_ms_max = Some(rng.between(50, 400));
     }
 
     /// Narrows the faults, and how long they last in milliseconds.
     pub(crate) fn arrange_faults(self, faults: &mut Faults, chaos_ms: &mut u64) {
-        if self.is_on_cursor() {
+        if self.is_narrow() {
             faults.thin_out(8_000);
             *chaos_ms = CHAOS_MS;
         }
         if self == Self::RereadOverRestart {
             *faults = Faults::crashes_in_retries();
         }
+    }
+}
+
+/// Replaces settings of the broker.
+fn set(broker: &mut Settings, values: &[(&'static str, &str)]) {
+    for (key, value) in values {
+        broker.elastic.retain(|(drawn, _)| drawn != key);
+        broker.elastic.push((key, (*value).to_owned()));
     }
 }
 

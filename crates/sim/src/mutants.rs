@@ -134,12 +134,13 @@ fn focus_for(fault: Fault) -> Option<Focus> {
         Fault::NotedEndIgnored => Focus::Job,
         Fault::DeadCommitMoves | Fault::DeadCommitOpensFence => Focus::LateCommit,
         Fault::RewindUnmarked => Focus::Reread,
-        Fault::MarkLostAtRestart => Focus::RereadOverRestart,
+        Fault::MarkLostAtRestart | Fault::CeilingLost => Focus::RereadOverRestart,
         Fault::MarkClearedEarly => Focus::RereadAhead,
         Fault::LatestIsEvidence | Fault::EmptySlicesStay => Focus::BatchAhead,
         Fault::ReleaseIgnoresPosition => Focus::SkipAhead,
         Fault::ReadUnchecked => Focus::SlowReads,
         Fault::BackwardCommit => Focus::Deletions,
+        Fault::PauseIgnored => Focus::Pauses,
         _ => return None,
     })
 }

@@ -47,7 +47,7 @@ impl Plan {
         // Chance of their own, so that runs without queues are what they would be if there were none at all.
         let mut of_queues = Rng::new(rng.clone().bits());
         let focus = Focus::draw(rng);
-        let is_on_cursor = focus.is_some_and(Focus::is_on_cursor);
+        let is_narrow = focus.is_some_and(Focus::is_narrow);
         let has_backlog = rng.percent(BACKLOG_PERCENT) && focus.is_none();
         let mut broker = draw_broker(rng, has_backlog || focus.is_some());
         let is_elastic = broker.is_elastic();
@@ -56,7 +56,7 @@ impl Plan {
         let joins = is_elastic && !has_backlog && focus.is_none() && rng.percent(JOIN_PERCENT);
         if joins {
             groups = vec![joining_group()];
-        } else if is_on_cursor {
+        } else if is_narrow {
             groups.truncate(1);
             groups[0].topics.truncate(1);
         }
@@ -67,7 +67,7 @@ impl Plan {
         if let Some(focus) = focus {
             focus.arrange(rng, &mut broker);
         }
-        if !has_backlog && !joins && !is_on_cursor && of_queues.percent(40) {
+        if !has_backlog && !joins && !is_narrow && of_queues.percent(40) {
             broker.queues = draw_queues(&mut of_queues, &mut groups);
         }
         let has_queues = !broker.queues.is_empty();
@@ -75,12 +75,10 @@ impl Plan {
         let scope = Scope {
             is_elastic,
             has_queues,
-            switches_handover: is_elastic && !is_on_cursor && rng.percent(SWITCH_PERCENT),
+            switches_handover: is_elastic && !is_narrow && rng.percent(SWITCH_PERCENT),
             keeps_records: has_backlog,
             focus,
-            partitions: joins
-                .then(|| rng.between(1, 2) as i32)
-                .or(is_on_cursor.then_some(1)),
+            partitions: joins.then(|| rng.between(1, 2) as i32).or(is_narrow.then_some(1)),
         };
         let mut clients: Vec<Box<dyn Client>> = vec![Box::new(Admin::new(0, names.clone(), scope))];
         draw_producers(rng, scope, &mut clients);

@@ -93,7 +93,7 @@ pub fn draw(rng: &mut Rng, scene: Scene<'_>, first: usize) -> Vec<Habits> {
         members.push(habits);
     }
     if let Some(focus) = scene.focus {
-        if focus.is_on_cursor() {
+        if focus.is_narrow() {
             members.truncate(2);
         }
         roles::assign(rng, focus, scene, &mut members, first);
