@@ -47,9 +47,6 @@ pub(super) fn read(env: &[(String, String)]) -> Reading {
 /// Returns the name of the setting that `variable` sets; `None` if it sets none.
 fn setting(variable: &str, text: &str) -> Option<(String, Dialect)> {
     match variable {
-        "KAFKA_OPTS" if text.contains(security::JAAS_FILE) => {
-            return Some((security::JAAS_FILE.to_owned(), Dialect::Kafka));
-        }
         "ALLOW_PLAINTEXT_LISTENER" if security::is_no(text) => {
             return Some((security::ALLOW_PLAINTEXT.to_owned(), Dialect::Kafka));
         }

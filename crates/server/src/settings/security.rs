@@ -5,11 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use super::source::{Entry, Origin, SettingError};
+use super::source::{Dialect, Entry, Origin, SettingError};
 use super::value::{NamedAddress, PLAINTEXT};
-
-/// The Java system property that names a file of SASL logins.
-pub(super) const JAAS_FILE: &str = "java.security.auth.login.config";
 
 /// Stands for `ALLOW_PLAINTEXT_LISTENER=no`, with which Bitnami's image refuses to serve plaintext.
 pub(super) const ALLOW_PLAINTEXT: &str = "allow.plaintext.listener";
@@ -68,6 +65,10 @@ impl Security {
                         .insert(one.kafka_name().to_owned(), entry.origin.clone());
                 }
             }
+            return false;
+        }
+        let is_variable = entry.dialect == Dialect::Kafka && matches!(entry.origin, Origin::Env(_));
+        if is_variable && is_for_clients(&name) {
             return false;
         }
         let Some(feature) = demand(&name, text.trim()) else {
@@ -177,6 +178,22 @@ pub(super) fn is_security_setting(name: &str) -> bool {
     is_known && ["SSL", "false"].iter().any(|text| demand(name, text).is_some())
 }
 
+/// Returns whether a security setting is one that applications give their clients, and that secures no broker by itself.
+/// Variables such as `KAFKA_SASL_USERNAME` are common in the shell or pod that starts a broker.
+fn is_for_clients(name: &str) -> bool {
+    const OF_BROKERS: [&str; 7] = [
+        "sasl.enabled.mechanisms",
+        "sasl.mechanism.inter.broker.protocol",
+        "sasl.server.",
+        "ssl.client.auth",
+        "ssl.keystore.",
+        "tls.client.auth",
+        "tls.type",
+    ];
+    let is_in = |prefixes: &[&str]| prefixes.iter().any(|prefix| name.starts_with(prefix));
+    is_in(&["sasl.", "ssl.", "tls.", "security.protocol"]) && !is_in(&OF_BROKERS)
+}
+
 /// Returns the feature that the setting `name` asks for with the value `text`; `None` if it asks for no security.
 fn demand(name: &str, text: &str) -> Option<&'static str> {
     const TRANSPORT: &str = "TLS or SASL";
@@ -194,7 +211,6 @@ fn demand(name: &str, text: &str) -> Option<&'static str> {
         // Bitnami's names.
         "client.users" | "client.passwords" => Some("SASL"),
         "certificate.password" => Some("TLS"),
-        JAAS_FILE => Some("SASL"),
         "super.users" => Some("ACLs"),
         _ if is_under("authorizer.") => Some("ACLs"),
         _ if is_under("sasl.") => Some("SASL"),

@@ -86,11 +86,24 @@ fn a_security_setting_prevents_the_start_and_its_value_is_not_shown() {
             assert!(!resolve(&sources).unwrap_err().to_string().contains("hunter2"));
         }
     }
+    assert_rejected(&sources("", &["ALLOW_PLAINTEXT_LISTENER=no"]), "asks for");
+}
+
+#[test]
+fn the_variables_of_a_client_are_named_and_do_not_prevent_the_start() {
     for variable in [
-        "KAFKA_OPTS=-Djava.security.auth.login.config=/jaas.conf",
-        "ALLOW_PLAINTEXT_LISTENER=no",
+        "KAFKA_SASL_PASSWORD=hunter2",
+        "KAFKA_SASL_JAAS_CONFIG=hunter2",
+        "KAFKA_SSL_CA_LOCATION=/hunter2",
+        "KAFKA_SECURITY_PROTOCOL=SASL_SSL",
+        "KAFKA_OPTS=-Djava.security.auth.login.config=/hunter2",
     ] {
-        assert_rejected(&sources("", &[variable]), "asks for");
+        let warnings = accepted(&sources("", &[variable])).warnings.join("\n");
+        let (name, _) = variable.split_once('=').unwrap();
+        assert!(
+            warnings.contains(name) && !warnings.contains("hunter2"),
+            "{warnings}"
+        );
     }
 }
 
