@@ -227,7 +227,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         };
         self.record(step, change);
         self.barriers.insert(group.to_owned(), barrier);
-        self.at_barrier(step, group, |barrier, context| barrier.prepare(context));
+        self.at_barrier(step, group, Barrier::prepare);
     }
 }
 
