@@ -62,15 +62,14 @@ impl<H: Hooks> GroupCoordinator<H> {
     }
 
     /// Always false in the shipped broker. Tests of the broker-assigned machine use it to get there without a split.
-    #[cfg_attr(
-        not(test),
-        expect(clippy::unused_self, reason = "the field exists only in tests")
-    )]
+    #[cfg(not(test))]
     pub(super) fn always_assigns(&self) -> bool {
-        #[cfg(test)]
-        return self.always_assigns;
-        #[cfg(not(test))]
         false
+    }
+
+    #[cfg(test)]
+    pub(super) fn always_assigns(&self) -> bool {
+        self.always_assigns
     }
 
     pub(crate) fn model(&self) -> &Model {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use anabranch_wire::ErrorCode;
+use bytes::Bytes;
 
 use super::{Barrier, BarrierContext, BarrierMember, Phase, rebalance_timeout_ms, replaced_join};
 use crate::group::api::{Caller, JoinGroup, Token};
@@ -159,8 +160,8 @@ impl Barrier {
             client_host: caller.host.clone(),
             rebalance_timeout_ms: rebalance_timeout_ms(request),
             session_timeout_ms: request.session_timeout_ms,
-            protocols: request.protocols.clone(),
-            assignment: bytes::Bytes::new(),
+            protocols: copy_protocols(request),
+            assignment: Bytes::new(),
         };
         let player = BarrierMember {
             seat,
@@ -198,7 +199,7 @@ impl Barrier {
         self.has_changed = true;
         player.is_mirrored = false;
         player.joined_as = Some((caller.clone(), request.version));
-        player.seat.protocols.clone_from(&request.protocols);
+        player.seat.protocols = copy_protocols(request);
         player.seat.rebalance_timeout_ms = rebalance_timeout_ms(request);
         player.seat.session_timeout_ms = request.session_timeout_ms;
         if let Some(old) = player.join.replace(token)
@@ -296,4 +297,10 @@ impl Barrier {
                 .iter()
                 .any(|(name, _)| common.contains(name.as_str()))
     }
+}
+
+/// The request's metadata is a slice of a receive buffer, all of which it would keep in memory.
+fn copy_protocols(request: &JoinGroup) -> Vec<(String, Bytes)> {
+    let copy = |(name, metadata): &(String, Bytes)| (name.clone(), Bytes::copy_from_slice(metadata));
+    request.protocols.iter().map(copy).collect()
 }

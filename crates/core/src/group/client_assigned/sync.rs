@@ -132,7 +132,7 @@ impl Barrier {
             for (id, player) in &mut self.members {
                 player.seat.assignment = plan
                     .get(id.as_str())
-                    .map(|bytes| (*bytes).clone())
+                    .map(|bytes| Bytes::copy_from_slice(bytes))
                     .unwrap_or_default();
             }
             self.phase = Phase::Stable;

@@ -164,6 +164,11 @@ fn metadata_that_is_no_subscription_is_passed_to_the_leader() {
     });
     assert_eq!(answer.error, ErrorCode::None);
     assert_eq!(answer.members[0].metadata, metadata);
+    assert_ne!(
+        answer.members[0].metadata.as_ptr(),
+        metadata.as_ptr(),
+        "the request's buffer is not kept"
+    );
 }
 
 #[test]
