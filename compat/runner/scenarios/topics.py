@@ -43,6 +43,17 @@ def create_then_produce(context):
         check(error.is_kafka(36, "exist"), f"not TOPIC_ALREADY_EXISTS but {error}")
 
 
+@scenario("lookup-after-delete", who=("raw",))
+def lookup_after_delete(context):
+    """The first lookup of a deleted topic does not find it, and creates it again."""
+    topic, wire = context.topic(), context.wire()
+    check(messages.delete_topic(wire, topic) == 0, "the deletion failed")
+    context.until(10, "the topic is gone", lambda: topic not in messages.metadata(wire)["topics"])
+    first = messages.metadata(wire, [topic])["topics"][topic]
+    check(first == (3, []), f"not UNKNOWN_TOPIC_OR_PARTITION but {first}")
+    context.until(10, "the topic is back", lambda: messages.metadata(wire, [topic])["topics"][topic][1])
+
+
 @scenario("delete-while-consuming", settings={"auto.create.topics.delay.after.delete.ms": "60000"})
 def delete_while_consuming(context):
     """A topic deleted under a consumer stays deleted, and can be made again and used."""

@@ -1,6 +1,8 @@
 //! Metadata: brokers, topics, partitions; topics are created on the way if that is allowed.
 //!
-//! A topic that is created here is answered with its leader at once, so that a first write needs no second try.
+//! A topic that is created here is answered with its leader at once, so that a first write needs no second try. One that
+//! was deleted not long ago is created too, but reported as unknown, as Kafka reports every topic that it is
+//! creating: clients look a topic up to see that their deletion worked.
 //! Asking for *all* topics never creates one.
 
 use std::collections::HashSet;
@@ -144,11 +146,15 @@ fn named(
     if update.node().topic_by_name(name).is_none() {
         let now = update.now;
         if may_create {
+            let was_deleted = update.node().state().deleted_ms(name).is_some();
             let commands = update.node_mut().auto_create_topic(now, name, fresh_id());
             update.run(commands.map_err(|refused| refused.code())?);
             broker.auto_created(name);
             if !is_internal(name) {
                 super::topics::warn_of_replicas(update.node(), name, -1);
+            }
+            if was_deleted {
+                return Err(ErrorCode::UnknownTopicOrPartition);
             }
         } else {
             anabranch_core::node::check_name(name).map_err(|refused| refused.code())?;
