@@ -271,11 +271,11 @@ def named(name):
     return next((client for client in CLIENTS_TABLE if client.name == name), None)
 
 
-def _oldest(name, library, part, command, lacks=None):
+def _oldest(name, library, part, command, lacks=None, only=oldest.SCENARIOS):
     """The row of an oldest version. It is like `library`'s, and lacks more."""
     client = copy.copy(named(library))
     client.name, client.part, client._command = f"{name}-oldest", part, command
-    client.lacks, client.only = {**client.lacks, **(lacks or {})}, oldest.SCENARIOS
+    client.lacks, client.only = {**client.lacks, **(lacks or {})}, only
     return client
 
 
@@ -285,7 +285,13 @@ CLIENTS_TABLE += [
     _oldest("java-848", "java-4.3", "java-oldest", _java(oldest.JAVA_VERSIONS[1], "java-oldest")),
     _oldest("librdkafka", "librdkafka", _CLASSIC, _python(_CLASSIC, "confluent_driver.py"), {"kip848": _NO_848}),
     _oldest("librdkafka-848", "librdkafka", "python-oldest", _python("python-oldest", "confluent_driver.py")),
-    _oldest("kafka-python-3", "kafka-python-3", "python-oldest", _python("python-oldest", "kafka_python_driver.py")),
+    _oldest(
+        "kafka-python-3",
+        "kafka-python-3",
+        "python-oldest",
+        _python("python-oldest", "kafka_python_driver.py"),
+        only=oldest.SCENARIOS_WITHOUT_EAGER,
+    ),
     _oldest("aiokafka", "aiokafka", _CLASSIC, _python(_CLASSIC, "aiokafka_driver.py")),
     _oldest("kafkajs", "kafkajs", "node", _node("kafkajs_driver.mjs", env={"KAFKAJS_PACKAGE": "kafkajs-oldest"})),
     _oldest("franz-go", "franz-go", "go-oldest", _go("franz-go", "go-oldest")),

@@ -21,3 +21,14 @@ SCENARIOS = (
     "elastic-steal",
     "elastic-death",
 )
+# kafka-python 3.0.0 stops reading the partitions that it keeps in an eager rebalance, on Kafka too.
+SCENARIOS_WITHOUT_EAGER = (
+    "records-none",
+    "records-gzip",
+    "offsets-start",
+    "offsets-by-time",
+    "group-cooperative",
+    "group-recognised",
+    "elastic-split-cooperative",
+    "elastic-death-cooperative",
+)

@@ -85,6 +85,8 @@ class KafkaPythonMember(Member):
             config["isolation_level"] = options["isolation"]
         if MODERN:
             config["allow_auto_create_topics"] = options.get("auto_create", False)
+            # 3.0.0's default is less than the fetch size that it asks for.
+            config["receive_message_max_bytes"] = 100_000_000
         self._consumer = KafkaConsumer(**config)
         if options.get("assign"):
             rows = {TopicPartition(t, p): o for t, p, o in options["assign"]}
