@@ -13,6 +13,7 @@ use crate::group::assign::Assignor;
 use crate::group::model::{GroupView, TopicPartition};
 use crate::ids::TopicId;
 use crate::limits::SIBLING_START_MS;
+use crate::node::is_internal;
 
 /// The co-partitioned topics of all groups that have some.
 #[derive(Debug, Default)]
@@ -136,7 +137,9 @@ fn co_partitioned<'a>(
     }
     let mut sets: BTreeMap<_, BTreeMap<&str, TopicId>> = BTreeMap::new();
     for (id, members) in subscribers {
-        if let Some(topic) = topics.by_id(id).filter(|_| topics.read_queues(id).is_none()) {
+        // A pattern may match the offsets topic, which has no records to join with.
+        let topic = topics.by_id(id).filter(|topic| !is_internal(topic.name));
+        if let Some(topic) = topic.filter(|_| topics.read_queues(id).is_none()) {
             sets.entry((topic.partitions, members))
                 .or_default()
                 .insert(topic.name, id);
@@ -144,4 +147,22 @@ fn co_partitioned<'a>(
     }
     let several = sets.into_values().filter(|set| set.len() > 1);
     several.map(|set| set.into_values().collect()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::group::tests::fixture::Bench;
+    use crate::node::OFFSETS_TOPIC;
+
+    #[test]
+    fn the_offsets_topic_is_not_co_partitioned() {
+        let topics = Bench::new(&[(OFFSETS_TOPIC, 1), ("t", 1), ("u", 1)]).topics;
+        let (member, all) = (
+            "a".to_owned(),
+            [OFFSETS_TOPIC, "t", "u"].map(|name| topics.id(name)),
+        );
+        let sets = co_partitioned(&topics, [(&member, &BTreeSet::from(all))].into_iter());
+        assert_eq!(sets, [&all[1..]]);
+    }
 }
