@@ -215,8 +215,10 @@ fn a_bundle_has_what_is_needed_and_no_record() {
         ]
     );
     let json = |name: &str| -> Value { serde_json::from_str(&files[name]).unwrap() };
-    assert_eq!(json("topics.json")[0]["topic"], "orders");
-    assert_eq!(json("topics.json")[0]["settings"][0]["value"], "12345678");
+    assert_eq!(json("topics.json")[0]["topic"], "__consumer_offsets");
+    assert_eq!(json("topics.json")[0]["internal"], true);
+    assert_eq!(json("topics.json")[1]["topic"], "orders");
+    assert_eq!(json("topics.json")[1]["settings"][0]["value"], "12345678");
     assert_eq!(json("groups/000.json")["group"], "billing");
     assert_eq!(json("version.json")["anabranch"], env!("CARGO_PKG_VERSION"));
     assert!(json("settings.json").as_array().unwrap().len() > 20);
