@@ -296,7 +296,9 @@ fn cluster(admin: &Admin) -> Outcome<Value> {
 }
 
 fn topics(admin: &Admin) -> Outcome<Vec<Value>> {
-    let names = admin.topic_names()?;
+    let mut names = admin.topic_names()?;
+    // It is always empty here, and has no settings of its own.
+    names.retain(|name| name != "__consumer_offsets");
     if names.is_empty() {
         return Ok(Vec::new());
     }

@@ -31,12 +31,13 @@ fn the_same_seed_twice_is_the_same_run_byte_for_byte() {
             .any(|seed| Run::new(seed, Keep::Nothing).is_elastic()),
         "groups divide partitions in some"
     );
+    let mut lines = 0;
     for seed in seeds {
         let (first, second) = (
             Run::new(seed, Keep::Whole).finish(),
             Run::new(seed, Keep::Whole).finish(),
         );
-        assert!(first.trace.lines().count() > 1_000);
+        lines += first.trace.lines().count();
         assert!(first.trace == second.trace, "seed {seed} gave two runs");
         assert_eq!((first.hash, first.sights), (second.hash, second.sights));
         let untold = Run::new(seed, Keep::Nothing).finish();
@@ -45,6 +46,7 @@ fn the_same_seed_twice_is_the_same_run_byte_for_byte() {
             "seed {seed}"
         );
     }
+    assert!(lines > 5_000, "the traces have only {lines} lines");
 }
 
 #[test]

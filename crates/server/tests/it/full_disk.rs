@@ -38,6 +38,25 @@ async fn pause() {
     tokio::time::sleep(Duration::from_millis(50)).await;
 }
 
+/// Takes all free space of a disk with this capacity. A broker that runs short packs its segments, which can free
+/// enough to go on, so it first gets room for that until it has had nothing to free for two rounds of maintenance.
+async fn fill(disk: &SimDisk, mut capacity: u64, running: &Running) {
+    let mut leave = |bytes: u64| {
+        let taken = disk.free_bytes("/data".as_ref()).unwrap().saturating_sub(bytes);
+        capacity -= taken;
+        disk.set_capacity(capacity);
+        taken
+    };
+    let mut full_since = Instant::now();
+    while full_since.elapsed() < Duration::from_secs(2) {
+        if leave(192 << 10) > 0 || !disk_space(running).await.rejecting_records {
+            full_since = Instant::now();
+        }
+        pause().await;
+    }
+    leave(0);
+}
+
 #[tokio::test]
 async fn a_deletion_brings_a_full_disk_back() {
     for durability in [Durability::Durable, Durability::Relaxed] {
@@ -52,13 +71,7 @@ async fn a_deletion_brings_a_full_disk_back() {
             assert_eq!(client.produce("kept", 0, batch(&["x"])).await.error_code, 0);
         }
         assert!(!disk_space(&running).await.rejecting_records);
-        disk.set_capacity((64 << 20) - disk.free_bytes("/data".as_ref()).unwrap());
-        soon(async {
-            while !disk_space(&running).await.rejecting_records {
-                pause().await;
-            }
-        })
-        .await;
+        soon(fill(&disk, 64 << 20, &running)).await;
         assert_eq!(client.produce("kept", 0, batch(&["x"])).await.error_code, 56);
         let ready = http_get(running.http_address().unwrap(), "/readyz?verbose").await;
         assert!(
