@@ -40,7 +40,9 @@ rows! {
         "How keys change owner in a split partition. revoke: a member that loses keys has the partition revoked, and has \
          finished its callback, before another gets them; a member that gains keys gets an assignment callback first. \
          seamless: after the first split keys move without callbacks, once offset commits cover their delivered records; only \
-         for applications that keep nothing per key in memory and commit at most one batch ahead of their work.";
+         for applications that keep nothing per key in memory and commit at most one batch ahead of their work. It also \
+         splits co-partitioned topics at any time, and leaves out the small first deliveries that test whether commits cross \
+         gaps.";
     MERGE_DELAY: "elastic.merge.delay.ms", Long, "300000", Check::AtLeast(0),
         "A divided partition without any record to read for so long, in milliseconds, flows together at one member and \
          becomes plain again. Shares of members that left do not wait for it.";

@@ -16,16 +16,18 @@
 //! A commit that passes records because they were deleted, or because the member sought past them, crosses no gap.
 //!
 //! Ending the split redelivers all that was delivered after the gap. So members that commit often get little until
-//! their group has shown that it copes ([`GapLimit`]).
+//! their group has shown that it copes ([`GapLimit`]). That idles a member for one commit interval, so it is left out
+//! under `elastic.handover=seamless`, with which the operator vouches for the application.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Delivery;
 use crate::cursor::{Chain, ChainState, Divided, Live, Position, ReadPlan, SliceId};
 use crate::elastic::ownership::Ownership;
+use crate::elastic::{Handover, Snapshot};
 use crate::group::hooks::Rebalance;
 use crate::group::model::{GroupEdit, TopicPartition};
-use crate::ids::Offset;
+use crate::ids::{Offset, TopicId};
 use crate::limits::{
     GAP_STALL_MS_MIN, GAP_TRIAL_INTERVAL_MS_MAX, GAP_TRIAL_STEP, GAP_TRIAL_WAIT_MS_MIN, GAPS_CROSSED_MIN,
 };
@@ -63,6 +65,8 @@ struct GroupGaps {
     /// The most gaps that each member has crossed in one chain.
     members: BTreeMap<String, usize>,
     chains: BTreeMap<(TopicPartition, SliceId), ChainGaps>,
+    /// The topics whose handover is seamless, as of the latest planning round.
+    seamless: BTreeSet<TopicId>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -142,7 +146,7 @@ impl GroupGaps {
             (..GAPS_CROSSED_MIN, ..GAP_TRIAL_WAIT_MS_MIN) => GAPS_CROSSED_MIN,
             _ => return None,
         };
-        if state.is_exempt || !has_gaps(split.chain(name)?) {
+        if state.is_exempt || self.seamless.contains(&tp.0) || !has_gaps(split.chain(name)?) {
             return None;
         }
         let allowed = usual + state.extra;
@@ -219,6 +223,16 @@ impl GapStalls {
             .filter(|last| last.slice == plan.slice)
             .map(|last| last.offset);
         Some(GapLimit { last, gaps })
+    }
+
+    /// Notes the topics of a group in which members get no limit.
+    pub(super) fn note_handovers(&mut self, group: &str, snapshot: &Snapshot) {
+        let topics = snapshot.topics.iter();
+        let seamless = topics.filter(|(_, view)| view.settings.handover == Handover::Seamless);
+        let seamless: BTreeSet<TopicId> = seamless.map(|(id, _)| *id).collect();
+        if !seamless.is_empty() || self.groups.contains_key(group) {
+            self.groups.entry(group.to_owned()).or_default().seamless = seamless;
+        }
     }
 
     /// Notes that a chain without uncommitted records has got some.

@@ -192,9 +192,10 @@ impl Delivery {
         group.effects().moved.extend(woken);
     }
 
-    /// Finds the members that have not fetched their slices for too long.
+    /// Finds the members that have not fetched their slices for too long, and notes the settings that limit fetches.
     pub(crate) fn check_fetches(&mut self, group: &str, snapshot: &Snapshot) {
         self.watchdog.check(group, snapshot);
+        self.gaps.note_handovers(group, snapshot);
     }
 
     /// Notes that a member fetches its slice, and waits for records until `until_ms` (monotonic).

@@ -2,6 +2,7 @@
 
 use super::moves::{World, moved};
 use crate::cursor::SliceOffset;
+use crate::elastic::Handover;
 use crate::group::elastic::SliceFetch;
 use crate::ids::Offset;
 use crate::limits::{GAP_TRIAL_STEP, GAPS_CROSSED_MIN};
@@ -41,7 +42,12 @@ impl Reader {
 
 /// Returns a split at offset 100 among two members that commit every `interval_ms`.
 fn split(interval_ms: u64) -> (World, [Reader; 2]) {
+    split_under(Handover::Revoke, interval_ms)
+}
+
+fn split_under(handover: Handover, interval_ms: u64) -> (World, [Reader; 2]) {
     let mut world = World::uncommitted(&["a", "b"]);
+    world.bench.topics.elastic.handover = handover;
     world.plan();
     for offset in [50, 75, 100] {
         world.bench.pass(interval_ms);
@@ -112,6 +118,32 @@ fn a_group_that_stops_at_the_first_gap_is_named_and_goes_on_unsplit() {
     );
     assert!(world.is_plain());
     assert_eq!(world.bench.committed("t", 0), 102, "the first uncommitted record");
+}
+
+#[test]
+fn under_seamless_no_member_is_held_back_and_a_stall_is_named_all_the_same() {
+    let (mut world, mut readers) = split_under(Handover::Seamless, 1_000);
+    for reader in &mut readers {
+        assert_eq!(reader.fetch(&mut world, 80), 80);
+        reader.commit(&mut world, 1, 10);
+    }
+    world.live(12);
+    assert!(mark(&world).is_some() && world.is_plain());
+}
+
+/// These requests are those of a member that has processed the record after the gap, and of one that has not.
+#[test]
+fn a_commit_that_is_repeated_at_a_gap_does_not_cover_the_record_after_it() {
+    let (mut world, [mut a, mut b]) = split(100);
+    for reader in [&mut a, &mut b] {
+        reader.fetch(&mut world, 1);
+        reader.commit(&mut world, 1, 10);
+        reader.fetch(&mut world, 1);
+        reader.commit(&mut world, 1, 10);
+    }
+    world.live(12);
+    assert!(world.is_plain());
+    assert_eq!(world.bench.committed("t", 0), a.delivered[1]);
 }
 
 #[test]
