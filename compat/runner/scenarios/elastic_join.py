@@ -1,6 +1,7 @@
 """Two co-partitioned topics in a group with the range assignor: they are split together."""
 
 import json
+import urllib.error
 from collections import Counter
 from pathlib import Path
 
@@ -15,9 +16,11 @@ from .registry import check, scenario
 SIDES = ("orders", "payments")
 RECORDS = 15_000
 KEYS = 200
-# Four seconds of work. Members that start within three seconds of each other do not split co-partitioned
-# topics.
-RUNNING_RECORDS = 4_000_000 // ARRANGING_US
+# A second of work: the members that join after it find the group in the middle of its backlog.
+RUNNING_RECORDS = 1_000_000 // ARRANGING_US
+MEMBERS = ("first", "second", "third")
+# Pairs of records with a key of their own.
+PAIRS = 6_000
 
 
 class Joiners:
@@ -37,27 +40,63 @@ class Joiners:
         fresh.write_text(str(record_us), encoding="ascii")
         fresh.replace(self._pace)
 
-    def write_backlog(self) -> None:
-        """Writes the same keys to both topics, and commits their start for the group."""
+    def write(self, records: int, keys: int) -> None:
+        """Writes the same keys to both topics."""
         for side, topic in zip(SIDES, self.topics, strict=True):
             rows = (
-                json.dumps({"key": f"k{n % KEYS}", "value": f"k{n % KEYS}:{n}:{side}|".ljust(120, "x")})
-                for n in range(RECORDS)
+                json.dumps({"key": f"k{n % keys}", "value": f"k{n % keys}:{n}:{side}|".ljust(120, "x")})
+                for n in range(records)
             )
             console.run(self.context, "produce", topic, "--input", "json", data="\n".join(rows).encode())
+
+    def commit_start(self) -> None:
+        """Commits the start of both topics for the group."""
+        for topic in self.topics:
             reset = ("--topic", topic, "--to-earliest", "--execute")
             console.run(self.context, "group", "reset", self.group, *reset)
 
-    def join(self, name: str) -> None:
-        """Starts a member, and waits until it has processed a record."""
+    def start(self, name: str) -> WorkLog:
+        """Starts a member."""
         log = WorkLog(name, self.context.file(f"work-{name}.log"))
         Path(log.path).unlink(missing_ok=True)
         self.logs.append(log)
         work = {"log": log.path, "batch": BATCH, "pace": str(self._pace)}
+        options = dict(self.options)
+        if self.context.client.client_ids:
+            options["client_id"] = f"{self.group}-{name}"
         self.context.consumer(
-            name, group=self.group, topics=self.topics, work=work, session_ms=6000, **self.options
+            name, group=self.group, topics=self.topics, work=work, session_ms=6000, **options
         )
-        self.context.until(FENCED_SECONDS, f"{name} is at work", log.read)
+        return log
+
+    def join(self, name: str) -> None:
+        """Starts a member, and waits until it has processed a record."""
+        self.context.until(FENCED_SECONDS, f"{name} is at work", self.start(name).read)
+
+    def until_stable(self) -> None:
+        """Waits until all members have joined, and one has its assignment."""
+
+        def is_stable() -> bool:
+            try:
+                shown = Shown(self.context, self.topics[0], self.group).shown()
+            except urllib.error.HTTPError:
+                return False
+            return bool(shown["state"] == "Stable" and len(shown["members"]) == len(self.logs))
+
+        self.context.until(FENCED_SECONDS, "all members have joined", is_stable)
+        self.context.stays(1, "the group is stable", is_stable)
+
+    def drain(self, records: int) -> None:
+        """Waits until so many records of each topic are processed, and checks that every member had both."""
+        self.set_pace(DRAINING_US)
+        self.context.until(
+            FENCED_SECONDS,
+            "all records are processed",
+            lambda: len({one.head for one in self.deliveries()}) == records * len(SIDES),
+        )
+        done = Counter((one.member, one.head.split(":")[2]) for one in self.deliveries())
+        self.context.log(f"processed {dict(done)}")
+        check(len(done) == len(self.logs) * len(SIDES), f"not every member had both topics: {done}")
 
     def until_split(self) -> None:
         """Waits until every member holds a slice of both topics."""
@@ -90,22 +129,43 @@ def _check_one_owner(crew: Joiners) -> None:
 
 def _split_together(context: Context, **options: str) -> None:
     crew = Joiners(context, {"assignor": "range", **options})
-    crew.write_backlog()
-    crew.join("first")
+    crew.write(RECORDS, KEYS)
+    crew.commit_start()
+    crew.join(MEMBERS[0])
     context.until(FENCED_SECONDS, "the group is running", lambda: len(crew.deliveries()) >= RUNNING_RECORDS)
-    for name in ("second", "third"):
+    for name in MEMBERS[1:]:
         crew.join(name)
     crew.until_split()
-    crew.set_pace(DRAINING_US)
-    context.until(
-        FENCED_SECONDS,
-        "all records are processed",
-        lambda: len({one.head for one in crew.deliveries()}) == RECORDS * len(SIDES),
-    )
+    crew.drain(RECORDS)
     _check_one_owner(crew)
-    done = Counter((one.member, one.head.split(":")[2]) for one in crew.deliveries())
-    context.log(f"processed {dict(done)}")
-    check(len(done) == len(crew.logs) * len(SIDES), f"not every member had records of both topics: {done}")
+
+
+def _check_pairs(crew: Joiners) -> None:
+    """Checks that the members share the backlog, and that no order went to another one than its payment."""
+    crew.until_split()
+    crew.drain(PAIRS)
+    members: dict[str, set[str]] = {}
+    for one in crew.deliveries():
+        members.setdefault(one.head.split(":")[0], set()).add(one.member)
+    apart = sum(len(both) > 1 for both in members.values())
+    check(apart == 0, f"{apart} of {PAIRS} orders went to another member than their payment")
+
+
+def _split_burst(context: Context, **options: str) -> None:
+    crew = Joiners(context, {"assignor": "range", **options})
+    for name in MEMBERS:
+        crew.start(name)
+    crew.until_stable()
+    crew.write(PAIRS, PAIRS)
+    _check_pairs(crew)
+
+
+def _split_start(context: Context, **options: str) -> None:
+    crew = Joiners(context, {"assignor": "range", **options})
+    crew.write(PAIRS, PAIRS)
+    for name in MEMBERS:
+        crew.start(name)
+    _check_pairs(crew)
 
 
 def eager(context: Context) -> None:
@@ -118,6 +178,32 @@ def kip848(context: Context) -> None:
     _split_together(context, protocol="consumer")
 
 
+def burst(context: Context) -> None:
+    """A burst in two topics is split among waiting members, and no pair is separated (classic, eager)"""
+    _split_burst(context)
+
+
+def burst_kip848(context: Context) -> None:
+    """A burst in two topics is split among waiting members, and no pair is separated (KIP-848)"""
+    _split_burst(context, protocol="consumer")
+
+
+def start(context: Context) -> None:
+    """Members start together beside a backlog in two topics, and no pair is separated (classic, eager)"""
+    _split_start(context)
+
+
+def start_kip848(context: Context) -> None:
+    """Members start together beside a backlog in two topics, and no pair is separated (KIP-848)"""
+    _split_start(context, protocol="consumer")
+
+
 _WHO = ("librdkafka", "java-4.3")
 scenario("elastic-join", who=_WHO, needs=("shares",), beyond_kafka=PLAIN)(eager)
 scenario("elastic-join-kip848", who=_WHO, needs=("shares", "kip848"), beyond_kafka=PLAIN)(kip848)
+# Each library with a range assignor that is split must take a batch that was cut after its first record.
+_ALL = (*_WHO, "franz-go", "sarama", "kafka-go", "kafka-python-3", "aiokafka")
+scenario("elastic-join-burst", who=_ALL, needs=("shares",), beyond_kafka=PLAIN)(burst)
+scenario("elastic-join-burst-kip848", who=_WHO, needs=("shares", "kip848"), beyond_kafka=PLAIN)(burst_kip848)
+scenario("elastic-join-start", who=_WHO, needs=("shares",), beyond_kafka=PLAIN)(start)
+scenario("elastic-join-start-kip848", who=_WHO, needs=("shares", "kip848"), beyond_kafka=PLAIN)(start_kip848)

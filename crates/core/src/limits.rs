@@ -290,7 +290,7 @@ limits! {
         GAPS_CROSSED_MIN: usize = 64, "gaps.crossed.min", "gaps",
             "Gaps in the offsets of one slice that a member has to commit across before its group is known to cope with them.";
         GAP_TRIAL_INTERVAL_MS_MAX: u64 = 2_000, "gap.trial.interval.ms.max", "milliseconds",
-            "Members that commit more often than this get one record after the first gap of a slice, until a member of the group has committed across a gap.";
+            "Members that commit more often than this get one record after the first gap of a slice, until a member of the group has committed across a gap. Not under `elastic.handover=seamless`.";
         GAP_TRIAL_WAIT_MS_MIN: u64 = 500, "gap.trial.wait.ms.min", "milliseconds",
             "A member that is held back so gets more when it has not committed for this long, and for twice its usual time. Members that commit more often than this are held to `gaps.crossed.min` uncommitted gaps until their group is known to cope.";
         GAP_TRIAL_STEP: usize = 3, "gap.trial.step", "gaps",
@@ -310,7 +310,19 @@ limits! {
         SIBLING_TOPICS_MAX: usize = 64, "sibling.topics.max", "topics",
             "Co-partitioned topics that are split together; every move is journaled for each. A group with more is not split in those topics.";
         SIBLING_START_MS: u64 = 3_000, "sibling.start.ms", "milliseconds",
-            "The first members of a group start together while each joins within this time of the one before, as with Kafka's `group.initial.rebalance.delay.ms`. That allows no split of co-partitioned topics.";
+            "The first members of a group start together while each joins within this time of the one before, as with Kafka's `group.initial.rebalance.delay.ms`. A backlog in several co-partitioned topics is held back for so long, to be split among all of them.";
+        SIBLING_LULL_MS: u64 = 3_000, "sibling.lull.ms", "milliseconds",
+            "Co-partitioned partitions are in a lull once all their records have been committed and none has come for so long. A backlog that follows is split before more than its first record in each topic is delivered.";
+        SIBLING_LINGER_MS: u64 = 50, "sibling.linger.ms", "milliseconds",
+            "While a member of the group has no partition, the records after a lull, except the first of each topic, are held back for so long, to see whether they become a backlog.";
+        SIBLING_BURST_MS: u64 = 1_000, "sibling.burst.ms", "milliseconds",
+            "Records after a lull are held back further while they come fast enough to be `elastic.split.min.remaining` within this time.";
+        SIBLING_SETTLE_MS: u64 = 300, "sibling.settle.ms", "milliseconds",
+            "A backlog after a lull is held back for so long before it is split, so that the planner sees all partitions of a burst.";
+        SIBLING_DECIDE_MS_MAX: u64 = 2_000, "sibling.decide.ms.max", "milliseconds",
+            "It is delivered unsplit if no split has been decided this much later, as when its owner does not fetch one of the topics. A group without a committed offset has `commit.interval.assumed.ms` more, to commit its first records.";
+        SIBLING_HOLD_MS_MAX: u64 = 30_000, "sibling.hold.ms.max", "milliseconds",
+            "Longest time that such a backlog waits for further members of a starting group, and again for its owner to revoke.";
         SIBLING_CALM_MS: u64 = 30_000, "sibling.calm.ms", "milliseconds",
             "Co-partitioned partitions count as caught up once they have had fewer than `elastic.split.min.remaining` records for so long.";
         SERVED_CEILING_STEP: u64 = 65_536, "served.ceiling.step", "offsets",

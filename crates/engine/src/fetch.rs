@@ -204,6 +204,7 @@ impl Fetch {
                         let hand = (seen.log, seen.bounds, bytes_max);
                         slice.read(store, scans, hand, source)?
                     }
+                    Part::First(_) => crate::first_record::read(store, scans, (seen, want.offset), source)?,
                     Part::Whole | Part::Later(_) | Part::Nothing => {
                         read_one(store, seen, want, bytes_max, is_first, source)?
                     }
@@ -272,7 +273,7 @@ pub fn check_leader_epoch(log: &Log, epoch: i32) -> Result<(), ErrorCode> {
 
 fn is_at_end((seen, want): (&Result<Seen, ErrorCode>, &Want)) -> bool {
     seen.as_ref().is_ok_and(|seen| match &seen.part {
-        Part::Whole => want.offset >= seen.bounds.high_watermark,
+        Part::Whole | Part::First(_) => want.offset >= seen.bounds.high_watermark,
         Part::Later(_) | Part::Nothing => true,
         Part::Slice(slice) => slice.is_at_end(seen.bounds.high_watermark),
     })

@@ -38,6 +38,7 @@ mod engine;
 pub mod expiry;
 pub mod fetch;
 pub mod fetch_sessions;
+mod first_record;
 pub mod produce;
 pub mod recalling;
 mod recovery;

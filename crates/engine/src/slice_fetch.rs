@@ -33,6 +33,8 @@ pub enum Part {
     Later(Arc<SliceSeen>),
     /// None: the slice was another member's, or is over. Whoever asks waits as for a log without new records.
     Nothing,
+    /// Only the one at the requested log offset of this partition; see [`Screening::FirstRecord`].
+    First((TopicId, i32)),
 }
 
 /// One look at a slice.
@@ -79,6 +81,7 @@ impl PartialEq for Part {
                     && a.plan.scan_from == b.plan.scan_from
                     && (a.until, a.deleted) == (b.until, b.deleted)
             }
+            (Self::First(a), Self::First(b)) => a == b,
             (Self::Later(a), Self::Later(b)) => a.is_same(&b.plan),
             _ => false,
         }
@@ -185,27 +188,35 @@ impl SliceSeen {
                 Some(_) | None => Ok(read),
             }
         });
-        let read = match read {
-            Ok(read) => read,
-            Err(SourceError::NeedsDisk) if source == Source::Memory => return None,
-            Err(error) => return Some(Err(FetchError::Slice(error))),
-        };
-        if source == Source::Memory && read.records.is_empty() && read.stop == Stop::NeedsDisk {
-            return None;
-        }
-        let record = |(offset, slot)| Record { offset, slot };
-        let of_slice = OfSlice {
-            records: read.records.into_iter().map(record).collect(),
-            end: read.end,
-            scanned_to: read.scanned_to,
-            stop: read.stop,
-            log_bytes: read.log_bytes,
-        };
-        Some(Ok(Read {
-            batches: read.batches,
-            of_slice: Some(of_slice),
-        }))
+        into_read(read, source)
     }
+}
+
+/// Converts the result of [`read_slice`]. Returns `None` if the disk is needed and must not be used.
+pub(crate) fn into_read(
+    read: Result<crate::slices::SliceRead, SourceError>,
+    source: Source,
+) -> Option<Result<Read, FetchError>> {
+    let read = match read {
+        Ok(read) => read,
+        Err(SourceError::NeedsDisk) if source == Source::Memory => return None,
+        Err(error) => return Some(Err(FetchError::Slice(error))),
+    };
+    if source == Source::Memory && read.records.is_empty() && read.stop == Stop::NeedsDisk {
+        return None;
+    }
+    let record = |(offset, slot)| Record { offset, slot };
+    let of_slice = OfSlice {
+        records: read.records.into_iter().map(record).collect(),
+        end: read.end,
+        scanned_to: read.scanned_to,
+        stop: read.stop,
+        log_bytes: read.log_bytes,
+    };
+    Some(Ok(Read {
+        batches: read.batches,
+        of_slice: Some(of_slice),
+    }))
 }
 
 /// The bounds of a partition in the number space of the offset that was asked for.
@@ -214,7 +225,7 @@ impl SliceSeen {
 /// as its high watermark only if [`Seen::shows_end`]: clients take that for the end of the partition.
 pub fn bounds_seen(seen: &Seen, asked: Offset, is_empty: bool) -> FetchBounds {
     let slice = match &seen.part {
-        Part::Whole => return seen.bounds,
+        Part::Whole | Part::First(_) => return seen.bounds,
         Part::Slice(slice) if !is_empty => Some(slice.plan.slice),
         Part::Slice(_) | Part::Later(_) | Part::Nothing => {
             SliceOffset::from_wire(asked).and_then(SliceOffset::slice)
@@ -281,6 +292,7 @@ impl<J: Journal> Engine<J> {
                 (Screening::Withhold { shows_end }, Ok(seen)) => {
                     (seen.part, seen.shows_end) = (Part::Nothing, shows_end);
                 }
+                (Screening::FirstRecord, Ok(seen)) => seen.part = Part::First(key),
                 (Screening::Redirect(to), Ok(seen)) => {
                     if let Some(log) = self.node.log(seen.log) {
                         look[at] = see_slice(&self.node, log, key, to);
@@ -388,8 +400,21 @@ impl<J: Journal> Engine<J> {
                 all.absorb(self.settle(effects));
             }
         }
+        self.note_first_records(look, reads);
         all.after = all.after.max(self.node.state_lsn());
         Some(all)
+    }
+
+    /// Reports the records that were read for [`Part::First`].
+    fn note_first_records(&mut self, look: &Look, reads: &Reads) {
+        for pair in look.iter().zip(reads) {
+            if let (Ok(seen), Ok(read)) = pair
+                && let Part::First(key) = seen.part
+                && let Some(record) = read.of_slice.as_ref().and_then(|read| read.records.first())
+            {
+                self.node.groups_mut().0.first_record_read(key, *record);
+            }
+        }
     }
 }
 

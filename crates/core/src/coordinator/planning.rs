@@ -41,7 +41,7 @@ impl Coordinator {
             let uncounted = self.plan_group(&mut step, group, counts);
             self.measure_gain(&mut step, group, counts);
             let wait_ms = match uncounted.is_empty() {
-                true => topics.elastic_group(group).interval_ms,
+                true => self.elastic().control.interval_ms(group, topics),
                 false => 0,
             };
             wanted.extend(uncounted);
@@ -179,6 +179,8 @@ impl Coordinator {
             elastic.clients.note_absences(group.view(), group.now().mono_ms);
             elastic.delivery.review(group, &mut elastic.ownership);
             elastic.ownership.settle_handovers(group);
+            let parts = (&elastic.clients, &elastic.ownership);
+            elastic.control.siblings.lulls.review(group, parts);
         });
         self.change(step, group, |elastic, group| {
             elastic.delivery.check_gaps(group, &mut elastic.ownership)
@@ -206,6 +208,9 @@ impl Coordinator {
         self.inner.with_hooks(step, group, |elastic, group| {
             for refusal in plan.refusals {
                 elastic.control.record_refusal(group, refusal);
+            }
+            if plan.uncounted.is_empty() {
+                elastic.control.siblings.lulls.release_unsplit(group);
             }
             // Counting reads the log, and no member would take what is decided.
             if !elastic.clients.has_connected_member(group.view()) {

@@ -1,6 +1,8 @@
 //! Fetch and ListOffsets, as far as they show what an application does to its position.
 
 use super::Coordinator;
+use crate::cursor::{Record, SliceOffset};
+use crate::elastic::control::{Ration, Surroundings};
 use crate::elastic::steering::{OffsetLookup, PartitionRequest, Screened, Screening, Steering};
 use crate::group::elastic::{ClientFacts, recognise};
 use crate::group::model::TopicPartition;
@@ -29,8 +31,20 @@ impl Coordinator {
             let (model, elastic) = self.inner.parts_mut();
             let parts = (&elastic.clients, &elastic.ownership);
             match elastic.steering.screen(model, parts, caller, request, log) {
-                Screened::Serve => return (Screening::Serve, step.effects),
-                Screened::Redirect(at) => return (Screening::Redirect(at), step.effects),
+                Screened::Serve => {
+                    let at = SliceOffset::from_wire(request.offset);
+                    match at.map(|at| self.ration(&mut step, caller, request.key, at)) {
+                        None | Some(Ration::All) => return (Screening::Serve, step.effects),
+                        Some(Ration::FirstRecord) => return (Screening::FirstRecord, step.effects),
+                        Some(Ration::Nothing) => break,
+                    }
+                }
+                Screened::Redirect(at) => {
+                    if self.ration(&mut step, caller, request.key, at) == Ration::Nothing {
+                        break;
+                    }
+                    return (Screening::Redirect(at), step.effects);
+                }
                 Screened::Bystander(bystander) => {
                     self.inner
                         .with_hooks(&mut step, &bystander.group, |elastic, group| {
@@ -51,6 +65,36 @@ impl Coordinator {
             .habits()
             .needs_end_when_empty;
         (Screening::Withhold { shows_end }, step.effects)
+    }
+
+    /// Notes the record that was read for a Fetch with [`Screening::FirstRecord`], before the response leaves.
+    pub fn first_record_read(&mut self, key: TopicPartition, record: Record) {
+        let control = &mut self.inner.parts_mut().1.control;
+        control.siblings.lulls.first_read(key, record);
+    }
+
+    /// Returns how much a Fetch gets of records that may be split with those of their siblings.
+    fn ration(
+        &mut self,
+        step: &mut Step<'_>,
+        caller: &Caller,
+        tp: TopicPartition,
+        at: SliceOffset,
+    ) -> Ration {
+        let (model, elastic) = self.inner.parts_mut();
+        let around = Surroundings {
+            clients: &elastic.clients,
+            ownership: &elastic.ownership,
+            topics: step.topics,
+            now_ms: step.now.mono_ms,
+        };
+        let ration = elastic
+            .control
+            .ration(model, around, (caller, (tp, at)), &mut step.effects);
+        if ration == Ration::Nothing && at.slice().is_none() {
+            elastic.steering.held_back(caller.connection, tp);
+        }
+        ration
     }
 
     /// Notes what a ListOffsets has asked for.

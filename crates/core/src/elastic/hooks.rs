@@ -76,7 +76,9 @@ impl Hooks for Elastic {
 
     fn assign(&mut self, group: &mut GroupEdit<'_, '_>, problem: &mut Problem) -> Plan {
         self.control.plan_soon(group);
-        self.ownership.assign(group, problem)
+        let assignment = self.ownership.assign(group, problem);
+        self.control.assigned(group, &mut self.ownership);
+        assignment
     }
 
     fn has_placements(&self, group: GroupView<'_>, topics: &dyn Topics) -> bool {
@@ -171,8 +173,11 @@ impl Hooks for Elastic {
             Some((Some(_), _)) => return Some(ErrorCode::InvalidRequest),
             Some((None, _)) | None if is_split => self.ownership.reset_offset(group, tp, commit.clone()),
             Some((None, _)) | None => {
-                self.delivery
-                    .unsplit_commit(group, committer.member_id, tp, commit.offset);
+                let lulls = &self.control.siblings.lulls;
+                if !lulls.is_first_commit(group.id, tp, commit.offset) {
+                    self.delivery
+                        .unsplit_commit(group, committer.member_id, tp, commit.offset);
+                }
                 return None;
             }
         }

@@ -7,7 +7,7 @@ use anabranch_core::group::{Caller, OffsetLookup};
 use anabranch_core::ids::{LogId, Lsn};
 use anabranch_core::node::TopicRef;
 use anabranch_engine::fetch::{Fetch, FetchError, Look, Place, Read, Reads, Seen, Source, Want, WantTopic};
-use anabranch_engine::slice_fetch::bounds_seen;
+use anabranch_engine::slice_fetch::{Part, bounds_seen};
 use anabranch_wire::ErrorCode;
 
 use super::Process;
@@ -219,6 +219,13 @@ impl Process {
                 ctx.oracle
                     .bounds((*id, want.partition), bounds.start, bounds.high_watermark);
             }
+        }
+        if look
+            .iter()
+            .flatten()
+            .any(|seen| matches!(seen.part, Part::First(_)))
+        {
+            ctx.saw(Sight::FirstRecordAlone);
         }
         let wait_ms = fetching.until_ms.saturating_sub(now.mono_ms);
         self.engine

@@ -332,7 +332,14 @@ impl Oracles {
     ) -> Vec<(i64, RecordId)> {
         let mut next = asked;
         let mut found = Vec::new();
-        for bytes in batches {
+        // The first record after a lull in co-partitioned topics comes under a header of its own, in two parts.
+        let is_in_parts =
+            |part: &Bytes| BatchHeader::peek(part).is_ok_and(|header| header.size() > part.len());
+        let joined = batches
+            .first()
+            .is_some_and(is_in_parts)
+            .then(|| [Bytes::from(batches.concat())]);
+        for bytes in joined.as_ref().map_or(batches, |joined| &joined[..]) {
             for (offset, id) in self.open(tp, bytes) {
                 if offset < asked {
                     continue;

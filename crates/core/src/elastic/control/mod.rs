@@ -5,6 +5,7 @@
 //! - `gains`: what splitting would gain where it is switched off.
 //! - `revocations`: since when members have been asked to revoke.
 //! - `sibling_view`, `sibling_gate`: co-partitioned topics as one topic, and when they may be split.
+//! - `lulls`, `lull`: holding their records back, so that a backlog is split before it is begun.
 //! - `admin`, `skip`: an operator's requests.
 //!
 //! The steps of one planning round are in [`Coordinator::plan`](crate::group::Coordinator::plan), because the group
@@ -12,6 +13,8 @@
 
 mod admin;
 mod gains;
+mod lull;
+mod lulls;
 mod planted;
 mod revocations;
 mod sibling_gate;
@@ -25,17 +28,19 @@ use anabranch_wire::slot::SlotRule;
 
 pub use admin::{Order, Ordered};
 pub(crate) use gains::is_idle_beside_backlog;
+pub(crate) use lull::{Ration, Surroundings};
 pub use skip::NotSkipped;
 pub use snapshot::Counts;
 
 use super::ownership::Ownership;
 use super::partition_map::PartitionMap;
 use super::{Change, Decision, DecisionLog, Entry, How, Kind, Mode, Reading, Refusal, Snapshot};
-use crate::cursor::{Cursor, Pieces};
+use crate::cursor::{Cursor, Pieces, SliceOffset};
 use crate::group::hooks::Rebalance;
 use crate::group::model::{GroupEdit, GroupView, Model, TopicPartition};
-use crate::group::{GroupChange, Topics};
+use crate::group::{Caller, Effects, GroupChange, Topics};
 use crate::ids::{Now, Offset, TopicId};
+use crate::limits::SIBLING_LINGER_MS;
 use revocations::Revocations;
 
 /// Records to count before the planner can decide: those of a partition, by slot, from an offset to the log end.
@@ -97,6 +102,38 @@ impl Control {
             state.next_round_ms = None;
         }
         group.effects().plan_soon = true;
+    }
+
+    /// Notes that a group has a new target assignment.
+    pub(super) fn assigned(&mut self, group: &GroupEdit<'_, '_>, ownership: &mut Ownership) {
+        let is_start = ownership.siblings_mut().take_start(group.id);
+        self.siblings.lulls.assigned(group, ownership, is_start);
+    }
+
+    /// Returns how much a Fetch gets of records that may be split first, and makes the round due that decides.
+    pub(crate) fn ration(
+        &mut self,
+        model: &Model,
+        around: Surroundings<'_>,
+        (caller, wanted): (&Caller, (TopicPartition, SliceOffset)),
+        effects: &mut Effects,
+    ) -> Ration {
+        let screened = self.siblings.lulls.screen(model, around, caller, wanted);
+        for group in screened.to_plan {
+            self.group_mut(&group).next_round_ms = None;
+            effects.plan_soon = true;
+        }
+        effects.moved.extend(screened.released);
+        screened.ration
+    }
+
+    /// Returns the milliseconds from one planning round of a group to the next.
+    pub(crate) fn interval_ms(&self, group: &str, topics: &dyn Topics) -> u64 {
+        let interval_ms = topics.elastic_group(group).interval_ms;
+        match self.siblings.lulls.is_holding(group) {
+            true => interval_ms.min(SIBLING_LINGER_MS),
+            false => interval_ms,
+        }
     }
 
     pub(crate) fn is_due(&self, group: &str, now: Now) -> bool {
@@ -175,6 +212,11 @@ impl Control {
             if one.how == How::Assign {
                 state.balanced_ms = Some(now_ms);
             }
+        }
+        for one in change.moves.iter().filter(|_| is_split) {
+            self.siblings
+                .lulls
+                .split(group.id, (one.of.topic, one.of.partition), now_ms);
         }
         ownership.apply_change(group, change)
     }

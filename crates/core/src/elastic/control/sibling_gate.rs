@@ -4,8 +4,9 @@
 //! A move then separates records that the application would have joined. Kafka does that only when the membership
 //! changes. So siblings are split
 //!
-//! - from a change of the membership until they are next seen without a backlog. Members that start together are
-//!   no change;
+//! - at a lull, before the owner has got into the backlog (`lulls`);
+//! - from a change of the membership until they are next seen without a backlog. A change during a lull does not
+//!   count, since the split at the lull serves it;
 //! - while only one of them has had records since they last had no backlog;
 //! - at an operator's request, and under `elastic.handover=seamless`.
 //!
@@ -13,21 +14,27 @@
 
 use std::collections::BTreeMap;
 
+use super::lull::{Lull, Stage};
+use super::lulls::Lulls;
 use super::sibling_view::combine;
 use crate::elastic::ownership::Ownership;
 use crate::elastic::partition_map::PartitionMap;
-use crate::elastic::{Handover, Snapshot};
+use crate::elastic::{ElasticSettings, Handover, Reading, Snapshot};
 use crate::group::model::{GroupEdit, TopicPartition};
 use crate::ids::{Offset, TopicId};
-use crate::limits::{SIBLING_CALM_MS, SIBLING_TOPICS_MAX};
+use crate::limits::{SIBLING_CALM_MS, SIBLING_LULL_MS, SIBLING_TOPICS_MAX};
 
 /// Most topics that a refusal names.
 const NAMES_MAX: usize = 4;
+
+const HELD_BACK: &str = "and their new records are held back for a moment, so that a backlog can be split \
+    before it is begun";
 
 /// The recent past of each set of siblings, under the first of them.
 #[derive(Debug, Default)]
 pub(crate) struct SiblingGate {
     histories: PartitionMap<History>,
+    pub(crate) lulls: Lulls,
 }
 
 #[derive(Debug, Default)]
@@ -40,6 +47,8 @@ struct History {
     small_since_ms: Option<u64>,
     /// How far each was processed when they last had no backlog. Empty if that has not been seen.
     caught_up_at: BTreeMap<TopicId, Offset>,
+    /// Since when all their records have been processed and none has come, in monotonic milliseconds.
+    quiet_since_ms: Option<u64>,
 }
 
 impl SiblingGate {
@@ -85,10 +94,23 @@ impl SiblingGate {
                 let is_calm = history
                     .small_since_ms
                     .is_some_and(|since_ms| now_ms.saturating_sub(since_ms) >= SIBLING_CALM_MS);
-                if is_calm || progress.iter().all(|one| one.is_at_end) {
+                let is_at_end = progress.iter().all(|one| one.is_at_end);
+                let quiet_since_ms = history.quiet_since_ms.take();
+                let lull = self.lulls.get(group.id, (*first, partition));
+                history.follows_change &= lull.is_none_or(Lull::is_used);
+                if is_calm || is_at_end {
                     history.follows_change = false;
                     let offsets = progress.iter().map(|one| one.processed_to);
-                    history.caught_up_at = set.iter().copied().zip(offsets).collect();
+                    let offsets = set.iter().copied().zip(offsets).collect();
+                    let before = std::mem::replace(&mut history.caught_up_at, offsets);
+                    let since_ms = quiet_since_ms.filter(|_| before == history.caught_up_at);
+                    history.quiet_since_ms = is_at_end.then(|| since_ms.unwrap_or(now_ms));
+                }
+                let quiet_ms = history
+                    .quiet_since_ms
+                    .map(|since_ms| now_ms.saturating_sub(since_ms));
+                if quiet_ms >= Some(SIBLING_LULL_MS) && set.len() <= SIBLING_TOPICS_MAX {
+                    self.lulls.begin(group, ownership, (*first, partition), false);
                 }
             }
         }
@@ -109,14 +131,30 @@ impl SiblingGate {
             let mut names: Vec<&str> = views().take(NAMES_MAX).map(|view| view.name.as_str()).collect();
             names.extend((set.len() > NAMES_MAX).then_some("..."));
             let subject = format!("{} are co-partitioned by the range assignor", names.join(", "));
-            let Some(combined) = combine(snapshot, set) else {
+            let members = snapshot.members.len();
+            let (Some(&first), Some(combined)) = (set.first(), combine(snapshot, set)) else {
                 continue;
             };
+            let lull = |partition| self.lulls.get(group.id, (first, partition));
+            let stage = |partition| lull(partition).and_then(Lull::stage);
+            if combined
+                .partitions
+                .keys()
+                .any(|one| stage(*one) == Some(Stage::Ready))
+            {
+                serve_all(&mut combined.settings, members);
+            }
             for (&partition, view) in &mut combined.partitions {
                 let siblings: Vec<TopicPartition> = set.iter().map(|topic| (*topic, partition)).collect();
-                let obstacle = too_many(&siblings)
-                    .or_else(|| without_offset(group, ownership, &siblings))
-                    .or_else(|| self.in_mid_stream(group, &siblings).filter(|_| !is_allowed));
+                let obstacle = too_many(&siblings).or_else(|| match stage(partition) {
+                    Some(Stage::Ready) => without_offset(group, ownership, &siblings),
+                    Some(Stage::Collecting) if !is_allowed => Some(HELD_BACK.to_owned()),
+                    _ => without_offset(group, ownership, &siblings)
+                        .or_else(|| self.in_mid_stream(group, &siblings).filter(|_| !is_allowed)),
+                });
+                if let (Reading::Plain(unsplit), Some(lull)) = (&mut view.reading, lull(partition)) {
+                    unsplit.kept = lull.begun_slots();
+                }
                 view.excluded = obstacle.map(|obstacle| format!("{subject}, {obstacle}"));
             }
         }
@@ -124,6 +162,7 @@ impl SiblingGate {
 
     pub(super) fn forget_group(&mut self, group: &str) {
         self.histories.remove_group(group);
+        self.lulls.forget_group(group);
     }
 
     fn in_mid_stream(&self, group: &GroupEdit<'_, '_>, siblings: &[TopicPartition]) -> Option<String> {
@@ -137,8 +176,9 @@ impl SiblingGate {
             || siblings.iter().filter(has_had_records).count() <= 1;
         (!may_move).then(|| {
             "and moving keys in the middle of their backlog could separate records that the members join; they are \
-             split when a member joins or leaves the running group, or by `anabranch group split`. If the members \
-             join nothing, set elastic.handover=seamless or use another assignor"
+             split at the start of the group, in a burst after a quiet time, when a member joins or leaves, or by \
+             `anabranch group split`. If the members join nothing, set elastic.handover=seamless or use another \
+             assignor"
                 .to_owned()
         })
     }
@@ -169,6 +209,18 @@ impl Progress {
             is_at_end: processed_to >= group.topics().log_end(tp.0, tp.1),
             processed_to,
         }
+    }
+}
+
+/// Lowers the thresholds that the operator has not set, so that one split serves all members. Its backlog may only
+/// have begun, and there will be no second one.
+fn serve_all(settings: &mut ElasticSettings, members: usize) {
+    let part = (settings.split_min_remaining / members.max(1) as u64).max(1);
+    if settings.adaptive.split_records {
+        settings.split_min_remaining = part;
+    }
+    if settings.adaptive.steal_records {
+        settings.steal_min_remaining = settings.steal_min_remaining.min(part);
     }
 }
 

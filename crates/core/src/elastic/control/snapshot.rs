@@ -190,7 +190,7 @@ impl Sources<'_> {
             holder,
             remaining: u64::try_from(log.end.saturating_sub(from)).unwrap_or(0),
             counts: self.counts.records_by_rule(tp, from, SlotRule::CURRENT),
-            without_position: false,
+            ..PlainView::default()
         }
     }
 

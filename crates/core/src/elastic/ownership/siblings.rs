@@ -30,8 +30,10 @@ struct CoPartitioned {
     /// Instance ids of static members, and member ids of the others.
     members: BTreeSet<String>,
     changes: u64,
-    /// Until when a change belongs to the start of the group, in monotonic milliseconds.
+    /// Until when the starting group may get further members, in monotonic milliseconds.
     starting_until_ms: u64,
+    /// The sets have changed since the last call of [`Siblings::take_start`].
+    is_new: bool,
 }
 
 impl Siblings {
@@ -54,16 +56,17 @@ impl Siblings {
         let members: BTreeSet<String> = members.cloned().collect();
         let state = self.groups.entry(group.id.to_owned()).or_default();
         if state.members != members || state.sets != sets {
-            // Kafka gathers the members that start together before it assigns anything.
-            let is_starting = state.members.is_empty() || now_ms < state.starting_until_ms;
+            let is_first = state.members.is_empty();
+            let is_starting = is_first || now_ms < state.starting_until_ms;
             let indexed = sets.iter().enumerate();
             *state = CoPartitioned {
                 set_of: indexed
                     .flat_map(|(index, set)| set.iter().map(move |topic| (*topic, index)))
                     .collect(),
+                is_new: state.is_new || state.sets != sets,
                 sets,
                 members,
-                changes: state.changes.saturating_add(u64::from(!is_starting)),
+                changes: state.changes.saturating_add(u64::from(!is_first)),
                 starting_until_ms: match is_starting {
                     true => now_ms.saturating_add(SIBLING_START_MS),
                     false => 0,
@@ -81,8 +84,19 @@ impl Siblings {
     ) {
         self.update(group, (topics, 0), subscriptions.iter());
         if let Some(state) = self.groups.get_mut(group.id) {
-            state.starting_until_ms = 0;
+            (state.starting_until_ms, state.is_new) = (0, false);
         }
+    }
+
+    /// Returns whether the group has begun to read its sets since the last call.
+    pub(in crate::elastic) fn take_start(&mut self, group: &str) -> bool {
+        let state = self.groups.get_mut(group);
+        state.is_some_and(|state| std::mem::take(&mut state.is_new))
+    }
+
+    /// Returns until when a starting group may get further members, in monotonic milliseconds.
+    pub(in crate::elastic) fn starting_until_ms(&self, group: &str) -> u64 {
+        self.groups.get(group).map_or(0, |state| state.starting_until_ms)
     }
 
     /// Returns the sets of co-partitioned topics of a group, each in the order of names.

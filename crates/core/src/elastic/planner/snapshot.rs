@@ -165,6 +165,8 @@ pub struct PlainView {
     pub without_position: bool,
     /// The same by slot, if they were counted.
     pub counts: Option<SlotCounts>,
+    /// Slots that stay with the holder in a split.
+    pub kept: SlotSet,
 }
 
 /// A partition that is divided. Every slot is in one share, one transit or one loose set.

@@ -111,8 +111,16 @@ fn change(inputs: &DivideInputs, choice: &Choice, victim: &Candidate, weights: &
     if let (How::Release, Some(kept)) = (choice.how, start.first_mut()) {
         *kept = victim.handed_out;
     }
+    // So do the slots of an unsplit partition that were not weighed.
+    let has_unweighed = victim.plain && !weights.slots.is_all();
+    if let (true, Some(kept)) = (has_unweighed, start.first_mut()) {
+        *kept = victim.remaining.saturating_sub(weights.total());
+    }
     let mut sides = deal(weights, &start).into_iter();
-    let kept = sides.next().unwrap_or_default();
+    let mut kept = sides.next().unwrap_or_default();
+    if has_unweighed {
+        kept.slots.insert_all(&SlotSet::all().difference(&weights.slots));
+    }
     let takers: Vec<(&IdleMember, Side)> = choice
         .served
         .iter()

@@ -30,6 +30,9 @@ pub enum Screening {
     Serve,
     /// Read at this offset instead.
     Redirect(SliceOffset),
+    /// Respond with only the record at the requested log offset, and report it to
+    /// [`Coordinator::first_record_read`](crate::group::Coordinator::first_record_read).
+    FirstRecord,
     /// Respond without records.
     Withhold {
         /// Whether the high watermark must be the requested offset, because the client can take no other.

@@ -64,6 +64,17 @@ impl Steering {
         self.progress.told_start(group, tp, member_id, at);
     }
 
+    /// Notes that a Fetch of a log offset waits as if the log ended there.
+    pub(crate) fn held_back(&mut self, connection: Connection, tp: TopicPartition) {
+        let fetch = self
+            .readers
+            .get_mut(connection, tp)
+            .and_then(|watched| watched.fetch.as_mut());
+        if let Some((request, log_end)) = fetch {
+            *log_end = request.offset;
+        }
+    }
+
     pub(crate) fn connection_closed(&mut self, model: &Model, connection: Connection) {
         self.keep_noted_ends(model, connection);
         self.readers.forget(connection);

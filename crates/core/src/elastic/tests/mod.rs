@@ -21,6 +21,7 @@ mod killed_members;
 mod last_offset_commits;
 mod led_groups;
 mod lookups;
+mod lulls;
 mod moves;
 mod number_space;
 mod numbering;

@@ -127,7 +127,7 @@ impl Join {
         }
     }
 
-    fn position(&mut self, member: &str, topic: &str) -> Offset {
+    pub(super) fn position(&mut self, member: &str, topic: &str) -> Offset {
         let topics = Some(vec![(TopicRef::Name(topic.to_owned()), vec![0, 1])]);
         let asked = fetch(Some(member), self.members[member].member_epoch, topics);
         let bench = &mut self.bench;

@@ -5,7 +5,8 @@ use crate::elastic::{Handover, Mode};
 use crate::group::Order;
 use crate::limits::{SIBLING_CALM_MS, SIBLING_TOPICS_MAX};
 
-/// Two members wait on empty topics. Then these records come, and "a" commits the first hundred of each topic.
+/// Two members wait on empty topics. Then these records come, and "a" commits the first hundred of each topic,
+/// which ends the lull.
 fn burst(mut join: Join, records: [i64; 2]) -> Join {
     join.join("a", &BOTH);
     join.join("b", &BOTH);
@@ -54,7 +55,7 @@ fn the_records_of_both_topics_count_towards_the_threshold() {
 }
 
 #[test]
-fn a_burst_in_both_topics_is_split_only_when_a_member_joins() {
+fn a_backlog_that_is_begun_in_both_topics_is_split_only_when_a_member_joins() {
     let mut join = burst(Join::empty(), [20_000, 20_000]);
     assert_eq!(join.holders(), 1);
     assert!(join.has_refused("t, u are co-partitioned") && join.has_refused("elastic.handover=seamless"));
@@ -71,7 +72,7 @@ fn a_burst_in_both_topics_is_split_only_when_a_member_joins() {
 }
 
 #[test]
-fn members_that_start_together_before_a_backlog_are_no_membership_change() {
+fn members_that_start_together_split_the_backlog_that_others_have_left() {
     let mut join = Join::with_backlog(&["b"]);
     join.live(1);
     for names in [["c", "d", "e"], ["f", "g", "h"]] {
@@ -82,8 +83,10 @@ fn members_that_start_together_before_a_backlog_are_no_membership_change() {
             join.bench.pass(2_000);
             join.join_at_once(name, &BOTH);
         }
-        join.live(5);
-        assert_eq!(join.holders(), 1);
+        join.live(3);
+        join.fetch_both(names[0], 100);
+        join.live(2);
+        assert_eq!(join.holders(), 3);
     }
     join.join("i", &BOTH);
     join.live(3);

@@ -1,0 +1,41 @@
+//! A response with one record of an unsplit partition, at its log offset.
+//!
+//! The coordinator asks for it after a lull in co-partitioned topics, and needs the record's slot.
+
+use anabranch_core::cursor::Sieve;
+use anabranch_core::ids::Offset;
+use anabranch_core::limits::{SLICE_ANSWER_BYTES_MAX, SLICE_SCAN_BYTES_MAX};
+use anabranch_core::slots::SlotSet;
+use anabranch_store::Store;
+use anabranch_wire::slot::SlotRule;
+
+use crate::fetch::{FetchError, Read, Seen, Source};
+use crate::slices::{FromDisk, InMemory, ReadLimits, ScanCache, SliceQuery, read_slice};
+
+/// Reads the record at an offset. Returns `None` if the disk is needed and must not be used.
+pub(crate) fn read(
+    store: &Store,
+    scans: &ScanCache,
+    (seen, offset): (&Seen, Offset),
+    source: Source,
+) -> Option<Result<Read, FetchError>> {
+    let mut sieve = Sieve::empty(Offset::MAX).with_rule(SlotRule::CURRENT);
+    sieve.add(&SlotSet::all(), offset);
+    let query = SliceQuery {
+        log: seen.log,
+        id_bits: 0,
+        sieve: &sieve,
+        from: offset,
+        upto: seen.bounds.high_watermark,
+    };
+    let limits = ReadLimits {
+        bytes_max: SLICE_ANSWER_BYTES_MAX,
+        records_max: 1,
+        scan_bytes_max: SLICE_SCAN_BYTES_MAX,
+    };
+    let read = match source {
+        Source::Memory => read_slice(&InMemory(store), scans, &query, &limits),
+        Source::Disk => read_slice(&FromDisk(store), scans, &query, &limits),
+    };
+    crate::slice_fetch::into_read(read, source)
+}
