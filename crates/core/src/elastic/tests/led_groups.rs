@@ -4,6 +4,7 @@ use super::planning::Log;
 use crate::cursor::SliceOffset;
 use crate::elastic::Mode;
 use crate::group::elastic::ClientSoftware;
+use crate::group::step::Step;
 use crate::group::tests::consumer_fixture::Consumers;
 use crate::group::{Order, PartitionRequest};
 
@@ -120,6 +121,28 @@ fn a_stable_group_is_split_and_gets_its_leader_back_when_splitting_is_switched_o
             group.all[1].joined.generation_id
         );
     }
+}
+
+#[test]
+fn a_marked_group_is_spared_the_rebalances_of_a_hand_back() {
+    let mut group = Consumers::with_backlog("range", 1, &[0]);
+    group.add(&["range"]);
+    group.run();
+    group.run();
+    group.live(3);
+    assert_eq!(group.slice_readers(), 2);
+    let bench = &mut group.bench;
+    let mut step = Step::new(bench.now, &bench.topics);
+    bench.coordinator.change(&mut step, "g", |elastic, group| {
+        elastic
+            .ownership
+            .stop_splitting(group, "a member stalls at a gap")
+    });
+    let effects = step.effects;
+    bench.take(effects);
+    group.live(15);
+    assert_eq!((group.slice_readers(), group.owned().concat()), (0, vec![0]));
+    assert!(!group.is_led());
 }
 
 #[test]

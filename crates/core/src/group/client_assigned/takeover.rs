@@ -73,9 +73,15 @@ impl<H: Hooks> GroupCoordinator<H> {
     }
 
     /// Whether the broker assigns in a group that could go back to the barrier.
+    ///
+    /// A marked group does so only for a member's own assignor. Its application is known to suffer from rebalances
+    /// that Kafka would not have made.
     pub(in crate::group) fn wants_leader(&self, topics: &dyn Topics, group: &str) -> bool {
+        let view = self.model.view(group);
+        let has_own_assignor = || view.members().any(|state| state.member.own_assignor().is_some());
         self.consumer(group).is_some_and(|consumer| {
             consumer.led.is_none()
+                && (view.never_split().is_none() || has_own_assignor())
                 && consumer.shared.is_empty()
                 && !common_protocols(consumer).is_empty()
                 && !self.needs_broker(topics, group)
