@@ -296,9 +296,7 @@ fn cluster(admin: &Admin) -> Outcome<Value> {
 }
 
 fn topics(admin: &Admin) -> Outcome<Vec<Value>> {
-    let mut names = admin.topic_names()?;
-    // It is always empty here, and has no settings of its own.
-    names.retain(|name| name != "__consumer_offsets");
+    let names = admin.topic_names()?;
     if names.is_empty() {
         return Ok(Vec::new());
     }
