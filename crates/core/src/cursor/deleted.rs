@@ -99,7 +99,18 @@ impl Step<'_> {
         let in_block = found.block.filter(|block| block.count > 0 && block.until > from);
         let listed = found.at_or_after(from).next().map(|record| record.offset);
         let delivered = in_block.map(|_| from).or(listed).unwrap_or(Offset::MAX);
-        let needed = self.live.first_undone(name, front, from);
+        // A member that waits beyond a part that could not be recalled has read it. If that part held none of its
+        // records, no commit will ever pass it.
+        let is_passed = |until: &Offset| {
+            chain.slices.iter().any(|slice| {
+                let searched = self.live.slice(name, slice.id).and_then(|found| found.searched);
+                searched.is_some_and(|(start, _)| slice.id > front.id || start >= *until)
+            })
+        };
+        let needed = match found.unrecalled.filter(is_passed) {
+            Some(until) => self.live.first_undone(name, front, from.max(until)).or(front.to),
+            None => self.live.first_undone(name, front, from),
+        };
         if let Some(offset) = needed.map(|needed| needed.min(delivered))
             && offset >= log_start
         {
@@ -119,6 +130,7 @@ impl Step<'_> {
         {
             let block = found.block.get_or_insert(Block::up_to(until));
             block.until = block.until.max(until);
+            found.unrecalled = Some(until);
         }
     }
 }

@@ -62,6 +62,8 @@ pub(super) struct HandedOut {
     pub(super) block: Option<Block>,
     /// Where a reader has searched in vain last, wherever that was: a slice loses records and never gains any.
     pub(super) searched: Option<(Offset, Offset)>,
+    /// The end of the part that was deleted before it could be recalled.
+    pub(super) unrecalled: Option<Offset>,
     sieve: OnceLock<Sieve>,
 }
 
@@ -338,6 +340,7 @@ impl HandedOut {
             records: VecDeque::new(),
             block: None,
             searched: None,
+            unrecalled: None,
             sieve: OnceLock::new(),
         }
     }

@@ -3,6 +3,7 @@
 use super::moves::{World, moved};
 use super::sharers::half;
 use crate::cursor::SliceOffset;
+use crate::elastic::Handover;
 use crate::group::OffsetLookup;
 use crate::group::elastic::{DeletedRecords, SliceFetch};
 use crate::ids::Offset;
@@ -154,4 +155,23 @@ fn a_reset_to_a_log_offset_does_not_mark_the_group() {
     world.calm();
     assert!(!world.is_marked());
     assert_eq!(world.bench.committed("t", 0), 500);
+}
+
+#[test]
+fn a_range_that_was_deleted_before_its_recall_is_passed_once_the_member_waits_beyond_it() {
+    // Under `seamless` the member waits in a fresh slice.
+    for handover in [Handover::Revoke, Handover::Seamless] {
+        let (mut world, a) = split();
+        world.bench.topics.elastic.handover = handover;
+        world.read(a, &[(150, 5)], 1_000);
+        world.commit("a", moved(a, 151));
+        world.restart();
+        world.delete_below(500);
+        world.recall(&[]);
+        world.live(1);
+        assert_eq!(world.deleted(moved(a, 151)), DeletedRecords::Unread);
+        world.search(moved(a, 1_000), 1_000);
+        world.live(1);
+        assert_eq!(world.position("a").offset(), 1_000, "{handover:?}");
+    }
 }
