@@ -61,7 +61,7 @@
 //! follows from it · `change`, `codec` its changes and their bytes · `live` the volatile half · `step` moves · `commit`
 //! commits and settling · `read` lookup, reservation, recall · `skip` giving up on a record · `plain` the ways back ·
 //! `deleted` slices that the log start has passed · `delivered` whether the end is reached ·
-//! `seek` positions set by applications ·
+//! `successor` where a chain's next slice begins · `seek` positions set by applications ·
 //! `last_offset` commits without the + 1 ·
 //! `in_hand` what a member has not committed · `view` for the planner · `fault` planted faults.
 
@@ -83,6 +83,7 @@ mod read;
 mod seek;
 mod skip;
 mod step;
+mod successor;
 mod view;
 
 #[cfg(test)]
