@@ -262,6 +262,7 @@ impl World {
                 holder: self.owners.first().cloned().flatten(),
                 remaining: counts.total(),
                 without_position: false,
+                kept: SlotSet::empty(),
                 counts: Some(counts),
             });
         }

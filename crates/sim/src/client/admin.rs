@@ -132,7 +132,7 @@ impl Admin {
             1 | 2 if self.scope.partitions.is_none() => self.grow(ctx),
             3 => self.alter(ctx),
             4..7 if !self.scope.keeps_records && !self.scope.focus.is_some_and(Focus::is_narrow) => {
-                self.delete_records(ctx)
+                self.delete_records(ctx);
             }
             7 => self.delete_offset(ctx),
             _ => self.commit_lonely(ctx),
