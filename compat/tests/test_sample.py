@@ -21,7 +21,10 @@ class Sample(unittest.TestCase):
         sys.path.insert(0, COMPAT)
         from runner import clients, sample, scenarios
 
-        cls.core, cls.clients = sample.CORE, [client for client in clients.CLIENTS_TABLE if client.only is None]
+        cls.core, cls.clients = (
+            sample.CORE,
+            [client for client in clients.CLIENTS_TABLE if client.only is None],
+        )
         cls.oldest = [client for client in clients.CLIENTS_TABLE if client.only is not None]
         needs = {scenario.name: scenario.needs for scenario in scenarios.ALL}
         cls.matrix, cls.sample = listed(), listed("--sample")
@@ -48,7 +51,10 @@ class Sample(unittest.TestCase):
     def test_every_client_runs_each_core_scenario_that_it_is_able_to(self):
         self.assertLessEqual(set(self.core), self.scenarios)
         current = {client.name for client in self.clients}
-        self.assertLessEqual({pair for pair in self.applicable if pair[0] in current and pair[1] in self.core}, set(self.sample))
+        self.assertLessEqual(
+            {pair for pair in self.applicable if pair[0] in current and pair[1] in self.core},
+            set(self.sample),
+        )
 
     def test_only_the_whole_matrix_has_the_oldest_versions_with_all_their_scenarios(self):
         pairs = {(client.name, scenario) for client in self.oldest for scenario in client.only}
