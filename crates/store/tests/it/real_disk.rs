@@ -112,15 +112,15 @@ fn a_folder_of_a_later_release_is_refused() {
     let meta = folder.path().join("META");
     let text = std::fs::read_to_string(&meta)
         .unwrap()
-        .replace("format.version=2", "format.version=3");
+        .replace("format.version=3", "format.version=4");
     std::fs::write(&meta, text).unwrap();
     let error = open(folder.path(), disk(), small()).unwrap_err();
     assert!(
         matches!(
             error,
             OpenError::NewerFormat {
-                found: 3,
-                supported: 2,
+                found: 4,
+                supported: 3,
                 ..
             }
         ),
