@@ -243,6 +243,7 @@ CLIENTS_TABLE = [
         _go("kafka-go"),
         {
             "idempotent": "has no idempotent producer",
+            "aborts": "ignores the list of aborted transactions",
             "empty": "hands out empty and absent bytes alike",
             "patient_create": "gives up at the first answer while the topic is still being made",
             "no_auto_create": "asks for the creation of topics whenever it looks one up",

@@ -84,6 +84,11 @@ type arguments struct {
 	Key          string            `json:"key"`
 	Value        string            `json:"value"`
 	Node         int32             `json:"node"`
+
+	TransactionalID string `json:"transactional_id"`
+	Commit          bool   `json:"commit"`
+	Sink            string `json:"sink"`
+	RecordUs        int    `json:"record_us"`
 }
 
 // count is `partitions` as a number.

@@ -58,6 +58,8 @@ func (f *franz) operations() map[string]func(arguments) (answer, error) {
 		"producer_open": f.producerOpen, "produce": f.produce, "producer_close": f.producerClose,
 		"consumer_open": f.consumerOpen, "take": f.take, "commit": f.commit, "committed": f.committed, "seek": f.seek,
 		"offsets_for_times": f.offsetsForTimes, "consumer_close": f.consumerClose, "reset": f.reset,
+		"transactions_open": f.transactionsOpen, "transaction_write": f.transactionWrite, "transaction_end": f.transactionEnd,
+		"pipeline_start": f.pipelineStart,
 	}
 }
 

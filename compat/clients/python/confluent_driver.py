@@ -1,6 +1,7 @@
 """Driver for confluent-kafka (librdkafka)."""
 
 import confluent_kafka
+import confluent_transactions
 from base import Driver, Member, OperationError, pack, unpack
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigEntry, ConfigResource, NewPartitions, NewTopic
@@ -143,6 +144,23 @@ class ConfluentDriver(Driver):
     def op_subscribe(self, name, topics):
         member = self.members[name]
         member.ask(member.subscribe, topics)
+        return {}
+
+    def op_transactions_open(self, name: str, bootstrap: str, transactional_id: str) -> dict:
+        self.producers[name] = confluent_transactions.open_producer(bootstrap, transactional_id)
+        return {}
+
+    def op_transaction_write(self, name: str, topic: str, records: list) -> dict:
+        confluent_transactions.write(self.producers[name], topic, records)
+        return {}
+
+    def op_transaction_end(self, name: str, commit: bool) -> dict:
+        producer = self.producers[name]
+        (producer.commit_transaction if commit else producer.abort_transaction)(30)
+        return {}
+
+    def op_pipeline_start(self, **options: object) -> dict:
+        confluent_transactions.Pipeline(options).start()
         return {}
 
     def op_producer_open(self, name, bootstrap, **options):

@@ -7,6 +7,7 @@
 //! - `requests`: Kafka's group APIs, and the coordinator's timers.
 //! - `slices`: connections, positions, and fetches of slices.
 //! - `steering`: what Fetch and ListOffsets show of seeks and pauses.
+//! - `transactions`: offsets that are committed in transactions.
 //! - `planning`: planning rounds, the decision log, and admin requests.
 
 mod deleted_records;
@@ -14,6 +15,7 @@ mod planning;
 mod requests;
 mod slices;
 mod steering;
+mod transactions;
 
 use std::collections::BTreeMap;
 

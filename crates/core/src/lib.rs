@@ -23,5 +23,6 @@ pub mod queues;
 mod refused;
 pub mod sieve;
 pub mod slots;
+pub mod txn;
 
 pub use refused::Refused;

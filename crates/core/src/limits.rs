@@ -218,6 +218,21 @@ limits! {
             "Committed offsets of a group without members are forgotten after so long, as in Kafka.";
     }
 
+    "Transactions" {
+        TRANSACTIONAL_IDS_MAX: usize = 100_000, "transactional.ids.max", "ids", key "transactional.ids.max",
+            "Transactional ids that the broker remembers, at about 400 bytes each. InitProducerId of a further one gets POLICY_VIOLATION.";
+        TRANSACTIONAL_ID_BYTES_MAX: usize = 1_024, "transactional.id.bytes.max", "bytes",
+            "Length of a transactional id. A longer one gets INVALID_REQUEST.";
+        TRANSACTION_PARTITIONS_MAX: usize = 10_000, "transaction.partitions.max", "partitions",
+            "Partitions of one transaction, whose markers are written together (1.4 MB). A further one gets POLICY_VIOLATION.";
+        TRANSACTION_GROUPS_MAX: usize = 100, "transaction.groups.max", "groups",
+            "Groups in which one transaction commits offsets. A further one gets POLICY_VIOLATION.";
+        TRANSACTION_OFFSETS_MAX: usize = 10_000, "transaction.offsets.max", "offsets",
+            "Offsets that one transaction commits. A request with more gets INVALID_COMMIT_OFFSET_SIZE.";
+        LAG_SAMPLES_MAX: usize = 256, "lag.samples.max", "samples",
+            "Points of a partition at which the number of markers and aborted records is remembered. Lag is interpolated between them.";
+    }
+
     "Metrics" {
         METRIC_SERIES_MAX: usize = 20_000, "metric.series.max", "series",
             "Series that one metric by group and partition may have: more of them cost Prometheus dearly. Sums by topic are always there, and a metric says how many are left out.";

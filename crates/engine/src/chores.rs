@@ -117,17 +117,22 @@ impl<J: Journal> Engine<J> {
         self.node.queues_view(now, topic)
     }
 
-    /// Lets the coordinator act on what is due.
+    /// Lets the coordinator act on what is due, and aborts transactions whose timeout is over.
     pub fn on_time(&mut self, now: Now) -> Outcome {
-        self.group(now, |coordinator, topics, now| {
+        let ((), mut outcome) = self.group(now, |coordinator, topics, now| {
             ((), coordinator.on_time(now, topics))
-        })
-        .1
+        });
+        outcome.absorb(self.time_out_transactions(now));
+        outcome
     }
 
     /// When [`Self::on_time`] is to be called next, monotonic milliseconds. Any call may bring it nearer.
     pub fn next_deadline(&self) -> Option<u64> {
-        self.node.groups().next_deadline()
+        let deadlines = [
+            self.node.groups().next_deadline(),
+            self.node.transactions().next_deadline(),
+        ];
+        deadlines.into_iter().flatten().min()
     }
 
     /// The whole state, and the entry that it is at: for [`Store::write_snapshot`].

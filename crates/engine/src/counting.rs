@@ -10,12 +10,13 @@ use anabranch_core::elastic::{SlotCounts, Snapshot};
 use anabranch_core::group::{CountWanted, Counts, Order, Ordered, Topics};
 use anabranch_core::ids::{LogId, Now, Offset, TopicId};
 use anabranch_core::limits::{SURVEY_BYTES_MAX, TALLIES_MAX, TALLY_BYTES_MAX, TALLY_STEP_BYTES};
+use anabranch_core::log::AbortedRanges;
 use anabranch_core::sieve::Sieve;
 use anabranch_core::slots::SlotSet;
 use anabranch_store::Store;
 use anabranch_wire::slot::{SLOTS, Slot, SlotRule};
 
-use crate::slices::{self, FromDisk, ScanCache, SourceError, Tally};
+use crate::slices::{self, CommittedOnly, FromDisk, ScanCache, SourceError, Tally};
 use crate::{Engine, Journal, Outcome};
 
 /// Times that records are counted for one thought of the planner, or for one order to it.
@@ -108,9 +109,15 @@ impl Thought {
 #[derive(Debug, Default)]
 pub struct Counting {
     tallies: BTreeMap<(LogId, SlotRule), Tally>,
+    aborted: BTreeMap<LogId, AbortedRanges>,
 }
 
 impl Counting {
+    /// Sets the aborted transactions that the next counts leave out; see [`Engine::aborted_of`].
+    pub fn leave_out(&mut self, aborted: BTreeMap<LogId, AbortedRanges>) {
+        self.aborted = aborted;
+    }
+
     /// Counts. Reads from the disk, so not under a lock.
     ///
     /// # Errors
@@ -154,7 +161,8 @@ impl Counting {
         if from >= task.high_watermark {
             return Ok(SlotCounts::none());
         }
-        let source = FromDisk(store);
+        let aborted = self.aborted.get(&task.log).cloned().unwrap_or_default();
+        let source = CommittedOnly(FromDisk(store), &aborted);
         let tally = self.tally(task.tally_key(), lowest.max(task.log_start));
         scans.note(tally.advance(&source, task.high_watermark, TALLY_STEP_BYTES)?);
         let mut sieve = Sieve::empty(Offset::MAX).with_rule(task.wanted.rule);
@@ -248,6 +256,12 @@ impl<J: Journal> Engine<J> {
             })
         };
         wanted.into_iter().filter_map(task).collect()
+    }
+
+    /// Returns the aborted transactions of the logs that are to be counted, for [`Counting::leave_out`].
+    pub fn aborted_of(&self, tasks: &[CountTask]) -> BTreeMap<LogId, AbortedRanges> {
+        let logs = tasks.iter().filter_map(|task| self.node.log(task.log));
+        logs.map(|log| (log.id(), log.aborted())).collect()
     }
 
     /// When [`Self::plan`] is to be called next, monotonic milliseconds, if nothing happens before.

@@ -10,6 +10,7 @@ use anabranch_core::ids::{LogId, Lsn, Now, Offset, TopicId};
 use anabranch_core::meta::Command;
 use anabranch_core::node::{LogEffect, Node};
 use anabranch_core::queues::Kind as QueueChange;
+use anabranch_core::txn::Ending;
 use anabranch_store::{Batch, Store};
 
 /// Where entries are appended: the store itself, or something that also looks at what goes in.
@@ -25,6 +26,11 @@ pub trait Journal {
     /// Queues a batch, see [`Store::append_batch`].
     fn append_batch(&self, batch: Batch) -> Lsn {
         self.store().append_batch(batch)
+    }
+
+    /// Queues entries for one commit group, see [`Store::append_bundle`].
+    fn append_bundle(&self, states: Vec<Vec<u8>>, batches: Vec<Batch>) -> Lsn {
+        self.store().append_bundle(states, batches)
     }
 }
 
@@ -81,6 +87,7 @@ pub struct Engine<J> {
     next_token: u64,
     pub(crate) state_bytes: u64,
     queue_changes: BTreeMap<QueueChange, u64>,
+    pub(crate) transaction_endings: BTreeMap<Ending, u64>,
 }
 
 impl<J: Journal> Engine<J> {
@@ -91,6 +98,7 @@ impl<J: Journal> Engine<J> {
             next_token: 0,
             state_bytes: 0,
             queue_changes: BTreeMap::new(),
+            transaction_endings: BTreeMap::new(),
         }
     }
 

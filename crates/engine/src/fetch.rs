@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! look    (owner's lock): resolve topics, check epochs, bounds of each partition; of an offset with a slice id, its slice
-//! read    (no lock):      up to the high watermark, from memory; if that does not have it, all of it from the disk
+//! read    (no lock):      up to the high watermark or the last stable offset, from memory; if that does not have it, all of it from the disk
 //! reserve (owner's lock): records of slices are noted as handed out, before the answer leaves; if a slice has changed
 //!                         meanwhile, all begins anew
 //! ```
@@ -19,6 +19,7 @@ use anabranch_wire::ErrorCode;
 use anabranch_wire::batch::BatchIter;
 use bytes::Bytes;
 
+use crate::isolation::Stability;
 use crate::slice_fetch::{OfSlice, Part, see_slice};
 use crate::slices::{ScanCache, SourceError};
 
@@ -85,6 +86,18 @@ pub struct Seen {
     pub part: Part,
     /// Of a slice: whether an empty response has the requested offset as its high watermark.
     pub shows_end: bool,
+    /// Its transactions.
+    pub stability: Stability,
+}
+
+impl Seen {
+    /// Returns the offset below which this reader gets records.
+    pub fn end(&self) -> Offset {
+        match self.stability.is_read_committed {
+            true => self.stability.last_stable_offset,
+            false => self.bounds.high_watermark,
+        }
+    }
 }
 
 /// One look at everything that is asked for: one item per [`Want`], in order.
@@ -146,6 +159,13 @@ impl Fetch {
         self.topics.iter().flat_map(|topic| see(node, topic)).collect()
     }
 
+    /// Makes a look that of a `read_committed` consumer.
+    pub fn read_committed(look: &mut Look) {
+        for seen in look.iter_mut().flatten() {
+            seen.stability.is_read_committed = true;
+        }
+    }
+
     /// Whether a slice is among what was seen.
     pub fn has_slices(look: &Look) -> bool {
         look.iter().flatten().any(|seen| seen.part != Part::Whole)
@@ -200,14 +220,16 @@ impl Fetch {
                 Ok(_) if is_at_end((seen, want)) => Ok(Read::default()),
                 Ok(_) if !is_first && bytes_max == 0 => Ok(Read::default()),
                 Ok(seen) => match &seen.part {
-                    Part::Slice(slice) => {
-                        let hand = (seen.log, seen.bounds, bytes_max);
-                        slice.read(store, scans, hand, source)?
-                    }
+                    Part::Slice(slice) => slice.read(store, scans, (seen, bytes_max), source)?,
                     Part::First(_) => crate::first_record::read(store, scans, (seen, want.offset), source)?,
-                    Part::Whole | Part::Later(_) | Part::Nothing => {
-                        read_one(store, seen, want, bytes_max, is_first, source)?
-                    }
+                    Part::Whole | Part::Later(_) | Part::Nothing => read_one(
+                        store,
+                        seen,
+                        (want.offset, seen.end()),
+                        bytes_max,
+                        is_first,
+                        source,
+                    )?,
                 },
             };
             if let Ok(read) = &read {
@@ -243,7 +265,7 @@ impl Fetch {
                 .and_then(|slice| BatchIter::new(slice).map_while(Result::ok).last());
             seen.part == Part::Whole
                 && bytes < want.bytes_max / 2
-                && last.is_some_and(|(_, header)| header.last_offset() + 1 < seen.bounds.high_watermark)
+                && last.is_some_and(|(_, header)| header.last_offset() + 1 < seen.end())
         })
     }
 
@@ -273,7 +295,7 @@ pub fn check_leader_epoch(log: &Log, epoch: i32) -> Result<(), ErrorCode> {
 
 fn is_at_end((seen, want): (&Result<Seen, ErrorCode>, &Want)) -> bool {
     seen.as_ref().is_ok_and(|seen| match &seen.part {
-        Part::Whole | Part::First(_) => want.offset >= seen.bounds.high_watermark,
+        Part::Whole | Part::First(_) => want.offset >= seen.end(),
         Part::Later(_) | Part::Nothing => true,
         Part::Slice(slice) => slice.is_at_end(seen.bounds.high_watermark),
     })
@@ -296,14 +318,15 @@ fn see<'a>(node: &'a Node, wanted: &'a WantTopic) -> impl Iterator<Item = Result
             bounds: log.fetch_bounds(want.offset)?,
             part: Part::Whole,
             shows_end: false,
+            stability: Stability::of(log),
         })
     })
 }
 
-fn read_one(
+pub(crate) fn read_one(
     store: &Store,
     seen: &Seen,
-    want: &Want,
+    (offset, upto): (Offset, Offset),
     bytes_max: usize,
     at_least_one: bool,
     source: Source,
@@ -312,14 +335,13 @@ fn read_one(
         batches,
         of_slice: None,
     };
-    let upto = seen.bounds.high_watermark;
-    if let Some(batches) = store.try_read(seen.log, want.offset, upto, bytes_max, at_least_one) {
+    if let Some(batches) = store.try_read(seen.log, offset, upto, bytes_max, at_least_one) {
         return Some(Ok(whole(batches)));
     }
     match source {
         Source::Memory => None,
         Source::Disk => {
-            let read = store.read(seen.log, want.offset, upto, bytes_max, at_least_one);
+            let read = store.read(seen.log, offset, upto, bytes_max, at_least_one);
             Some(read.map(whole).map_err(FetchError::Read))
         }
     }

@@ -9,10 +9,10 @@ use anabranch_core::slots::SlotSet;
 use anabranch_store::Store;
 use anabranch_wire::slot::SlotRule;
 
-use crate::fetch::{FetchError, Read, Seen, Source};
-use crate::slices::{FromDisk, InMemory, ReadLimits, ScanCache, SliceQuery, read_slice};
+use crate::fetch::{FetchError, Read, Seen, Source, read_one};
+use crate::slices::{ReadLimits, ScanCache, SliceQuery};
 
-/// Reads the record at an offset. Returns `None` if the disk is needed and must not be used.
+/// Reads the first committed record from an offset on. Returns `None` if the disk is needed and must not be used.
 pub(crate) fn read(
     store: &Store,
     scans: &ScanCache,
@@ -26,16 +26,27 @@ pub(crate) fn read(
         id_bits: 0,
         sieve: &sieve,
         from: offset,
-        upto: seen.bounds.high_watermark,
+        upto: seen.stability.last_stable_offset,
     };
     let limits = ReadLimits {
         bytes_max: SLICE_ANSWER_BYTES_MAX,
         records_max: 1,
         scan_bytes_max: SLICE_SCAN_BYTES_MAX,
     };
-    let read = match source {
-        Source::Memory => read_slice(&InMemory(store), scans, &query, &limits),
-        Source::Disk => read_slice(&FromDisk(store), scans, &query, &limits),
-    };
+    let read = crate::slice_fetch::read_from(store, scans, (seen, source), &query, &limits);
+    // Markers and aborted records are not held back: the client must pass them to reach the end.
+    if let Ok(read) = &read
+        && read.records.is_empty()
+        && read.scanned_to > offset
+    {
+        return read_one(
+            store,
+            seen,
+            (offset, read.scanned_to),
+            SLICE_ANSWER_BYTES_MAX,
+            true,
+            source,
+        );
+    }
     crate::slice_fetch::into_read(read, source)
 }

@@ -21,6 +21,8 @@
 //! | `produce` | from a batch to its place in the queue |
 //! | `validation` | whether a produced batch and its records are valid; without the lock |
 //! | `fetch` | what a reader may see, and reading it; the reading without the lock |
+//! | `transactions` | transactional requests, and the bundle that ends a transaction |
+//! | `isolation` | what a Fetch shows of transactions |
 //! | `slice_fetch` | the part of a Fetch that reads slices |
 //! | `slices` | what members that share a partition read of it, and what is left for them |
 //! | `counting` | records by slot, for the planner of elastic groups |
@@ -39,11 +41,13 @@ pub mod expiry;
 pub mod fetch;
 pub mod fetch_sessions;
 mod first_record;
+pub mod isolation;
 pub mod produce;
 pub mod recalling;
 mod recovery;
 pub mod slice_fetch;
 pub mod slices;
+mod transactions;
 pub mod undated;
 pub mod validation;
 

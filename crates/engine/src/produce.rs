@@ -71,7 +71,7 @@ pub fn check(target: &Target, batch: &Bytes, zstd: bool) -> Result<BatchHeader, 
         .settings
         .compact
         .then_some(target.settings.message_bytes_max);
-    // Size and timestamps are the topic's to judge, and transactions are refused with a reason of their own.
+    // Size and timestamps are the topic's to judge, and transactions the table's.
     let limits = ProduceLimits {
         bytes_max: compact.unwrap_or(usize::MAX),
         transactional: true,
@@ -174,7 +174,7 @@ impl<J: Journal> Engine<J> {
     }
 }
 
-fn stamped(bytes: Bytes, log_append_time_ms: Option<i64>) -> Bytes {
+pub(crate) fn stamped(bytes: Bytes, log_append_time_ms: Option<i64>) -> Bytes {
     let Some(time_ms) = log_append_time_ms else {
         return bytes;
     };

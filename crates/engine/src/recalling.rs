@@ -7,9 +7,10 @@ use anabranch_core::cursor::{Record, SliceOffset};
 use anabranch_core::group::{SliceRecall, Topics};
 use anabranch_core::ids::{LogId, Now, Offset};
 use anabranch_core::limits::SLICE_SCAN_BYTES_MAX;
+use anabranch_core::log::AbortedRanges;
 use anabranch_store::Store;
 
-use crate::slices::{FromDisk, ScanCache, SliceQuery, SourceError, Stop, recall};
+use crate::slices::{CommittedOnly, FromDisk, ScanCache, SliceQuery, SourceError, Stop, recall};
 use crate::{Engine, Journal, Outcome};
 
 /// A range of a slice to be read again.
@@ -19,6 +20,7 @@ pub struct RecallTask {
     log: LogId,
     log_start: Offset,
     high_watermark: Offset,
+    aborted: AbortedRanges,
 }
 
 impl RecallTask {
@@ -47,7 +49,7 @@ impl RecallTask {
                 upto,
             };
             let found = recall(
-                &FromDisk(store),
+                &CommittedOnly(FromDisk(store), &self.aborted),
                 scans,
                 &query,
                 self.high_watermark,
@@ -70,8 +72,10 @@ impl<J: Journal> Engine<J> {
         let partitions = self.node.partitions();
         let task = |wanted: SliceRecall| {
             let (topic, partition) = wanted.key;
+            let log = self.log_of(wanted.key)?;
             Some(RecallTask {
-                log: self.log_of(wanted.key)?,
+                log,
+                aborted: self.node.log(log)?.aborted(),
                 log_start: partitions.log_start(topic, partition),
                 high_watermark: partitions.log_end(topic, partition),
                 wanted,

@@ -11,7 +11,7 @@ use anabranch_core::group::elastic::{DeletedRecords, GapLimit, Screening};
 use anabranch_core::group::{
     Caller, Connection, Effects, OffsetLookup, PartitionRequest, SliceFetch, SliceRead,
 };
-use anabranch_core::ids::{LogId, Now, Offset, TopicId};
+use anabranch_core::ids::{Now, Offset, TopicId};
 use anabranch_core::limits::{SLICE_ANSWER_BYTES_MAX, SLICE_SCAN_BYTES_MAX};
 use anabranch_core::log::{FetchBounds, Log};
 use anabranch_core::node::Node;
@@ -19,7 +19,10 @@ use anabranch_store::Store;
 use anabranch_wire::ErrorCode;
 
 use crate::fetch::{Fetch, FetchError, Look, Read, Reads, Seen, Source};
-use crate::slices::{FromDisk, InMemory, ReadLimits, ScanCache, SliceQuery, SourceError, Stop, read_slice};
+use crate::isolation::Stability;
+use crate::slices::{
+    CommittedOnly, FromDisk, InMemory, ReadLimits, ScanCache, SliceQuery, SourceError, Stop, read_slice,
+};
 use crate::{Engine, Journal, Outcome};
 
 /// Which records of a partition are asked for.
@@ -99,7 +102,8 @@ pub(crate) fn see_slice(
 ) -> Result<Seen, ErrorCode> {
     let bounds = FetchBounds {
         start: log.start(),
-        high_watermark: log.high_watermark(),
+        // A slice ends at the last stable offset, whatever its member asks for.
+        high_watermark: log.last_stable_offset(),
     };
     let seen = |read: Box<SliceRead>| {
         Arc::new(SliceSeen {
@@ -130,6 +134,7 @@ pub(crate) fn see_slice(
         bounds,
         part,
         shows_end,
+        stability: Stability::of(log),
     })
 }
 
@@ -153,9 +158,10 @@ impl SliceSeen {
         &self,
         store: &Store,
         scans: &ScanCache,
-        (log, bounds, bytes_max): (LogId, FetchBounds, usize),
+        (seen, bytes_max): (&Seen, usize),
         source: Source,
     ) -> Option<Result<Read, FetchError>> {
+        let (log, bounds) = (seen.log, seen.bounds);
         // Not an error of the look: the connection must be known to fetch this slice when its client asks ListOffsets.
         if self.deleted == DeletedRecords::Unread {
             return Some(Err(FetchError::Refused(ErrorCode::OffsetOutOfRange)));
@@ -175,10 +181,7 @@ impl SliceSeen {
                 records_max,
                 scan_bytes_max: SLICE_SCAN_BYTES_MAX,
             };
-            match source {
-                Source::Memory => read_slice(&InMemory(store), scans, &query, &limits),
-                Source::Disk => read_slice(&FromDisk(store), scans, &query, &limits),
-            }
+            read_from(store, scans, (seen, source), &query, &limits)
         };
         let read = read_up_to(self.records_max).and_then(|read| {
             // Where the gaps are is known only after reading.
@@ -189,6 +192,21 @@ impl SliceSeen {
             }
         });
         into_read(read, source)
+    }
+}
+
+/// Reads the committed records of a query.
+pub(crate) fn read_from(
+    store: &Store,
+    scans: &ScanCache,
+    (seen, source): (&Seen, Source),
+    query: &SliceQuery<'_>,
+    limits: &ReadLimits,
+) -> Result<crate::slices::SliceRead, SourceError> {
+    let aborted = &seen.stability.aborted;
+    match source {
+        Source::Memory => read_slice(&CommittedOnly(InMemory(store), aborted), scans, query, limits),
+        Source::Disk => read_slice(&CommittedOnly(FromDisk(store), aborted), scans, query, limits),
     }
 }
 

@@ -95,7 +95,7 @@ fn append(engine: &mut Tested, log: LogId, records: usize) -> produce::Appended 
     engine.append(at(2), log, &header, bytes).unwrap()
 }
 
-fn delete_upto(engine: &mut Tested, log: LogId, offset: i64) -> Outcome {
+pub(super) fn delete_upto(engine: &mut Tested, log: LogId, offset: i64) -> Outcome {
     let ((), outcome) = engine.update(at(3), |update| {
         let (commands, _) = update.node().delete_records(log, offset).unwrap();
         update.run(commands);
@@ -103,7 +103,7 @@ fn delete_upto(engine: &mut Tested, log: LogId, offset: i64) -> Outcome {
     outcome
 }
 
-fn fetch(partition: i32, offset: i64, bytes_max: usize) -> Fetch {
+pub(super) fn fetch(partition: i32, offset: i64, bytes_max: usize) -> Fetch {
     let want = Want {
         partition,
         leader_epoch: -1,

@@ -46,8 +46,7 @@ impl Allowance {
 /// # Errors
 /// As [`check_produced`].
 pub fn check_header(target: Target, bytes: Bytes, zstd: bool) -> Result<Produced, BatchError> {
-    // Size and timestamps are judged later, so that a duplicate is still acknowledged; transactions are rejected with a
-    // reason of their own.
+    // Size and timestamps are judged later, so that a duplicate is still acknowledged; so are transactions.
     let limits = ProduceLimits {
         bytes_max: usize::MAX,
         transactional: true,

@@ -42,6 +42,7 @@ use crate::exposition::Insight;
 use crate::fetch_wait::FetchWaits;
 use crate::group_clock::GroupClock;
 use crate::group_replies::{GroupReplies, Waiting};
+use crate::log_limit::LogLimit;
 
 /// Requests that are worked on by threads of their own at a time. Each may hold one batch, decompressed.
 const TURNS: usize = 4;
@@ -84,6 +85,8 @@ pub(crate) struct Broker {
     short_of_space: AtomicBool,
     /// What scrapes of the metrics remember.
     pub(crate) insight: Insight,
+    /// Limits the log lines about rejected requests of transactional producers.
+    pub(crate) transaction_log: LogLimit,
     /// Why the broker must end, once it must.
     fatal: watch::Sender<Option<String>>,
 }
@@ -164,6 +167,7 @@ impl Broker {
             log_effects,
             short_of_space: AtomicBool::new(false),
             insight: Insight::default(),
+            transaction_log: LogLimit::default(),
             fatal: watch::Sender::new(None),
         }
     }
@@ -305,7 +309,9 @@ impl Broker {
         core.group_clock.queued(after, self.clock.now().mono_ms);
         core.replies.deliver(replies, after);
         for notice in notices {
-            if notice.is_warning {
+            if notice.group.is_empty() {
+                tracing::warn!("{}", notice.text);
+            } else if notice.is_warning {
                 tracing::warn!(group = notice.group, "{}", notice.text);
             } else {
                 tracing::info!(group = notice.group, "{}", notice.text);

@@ -229,7 +229,7 @@ fn route(call: Call<'_>, incoming: &Incoming) -> Result<Pending, Close> {
     use ApiKey as Key;
     use api::{
         absent, api_versions, cluster, configs, consumer_groups, fetch, groups, list_offsets, log_dirs,
-        metadata, offsets, partitions, produce, producers, quorum, topics,
+        metadata, offsets, partitions, produce, producers, quorum, topics, transaction_admin, transactions,
     };
     match call.header.api_key {
         Key::Produce => run(call, incoming, produce::handle),
@@ -275,15 +275,15 @@ fn route(call: Call<'_>, incoming: &Incoming) -> Result<Pending, Close> {
         Key::DescribeClientQuotas => run(call, incoming, absent::describe_client_quotas),
         Key::AlterClientQuotas => run(call, incoming, absent::alter_client_quotas),
         Key::DescribeUserScramCredentials => run(call, incoming, absent::describe_user_scram_credentials),
-        Key::ListTransactions => run(call, incoming, absent::list_transactions),
-        Key::DescribeTransactions => run(call, incoming, absent::describe_transactions),
+        Key::ListTransactions => run(call, incoming, transaction_admin::list),
+        Key::DescribeTransactions => run(call, incoming, transaction_admin::describe),
+        Key::AddPartitionsToTxn => run(call, incoming, transactions::add_partitions),
+        Key::AddOffsetsToTxn => run(call, incoming, transactions::add_offsets),
+        Key::TxnOffsetCommit => run(call, incoming, transactions::commit_offsets),
+        Key::EndTxn => run(call, incoming, transactions::end),
         // Without served versions, so that the header of such a request is refused already.
         key @ (Key::SaslHandshake
         | Key::SaslAuthenticate
-        | Key::AddPartitionsToTxn
-        | Key::AddOffsetsToTxn
-        | Key::EndTxn
-        | Key::TxnOffsetCommit
         | Key::GetTelemetrySubscriptions
         | Key::PushTelemetry) => Err(Close::Hostile(format!("{key:?} is not served"))),
     }

@@ -17,10 +17,10 @@ use std::sync::Arc;
 
 use anabranch_core::group::Caller;
 use anabranch_core::ids::LogId;
-use anabranch_core::ids::Lsn;
+use anabranch_core::ids::{Lsn, Offset};
 use anabranch_core::log::FetchBounds;
 use anabranch_engine::fetch::{Fetch, FetchError, Look, Read, Reads, Source, size};
-use anabranch_engine::slice_fetch::bounds_seen;
+use anabranch_engine::slice_fetch::{Part, bounds_seen};
 use anabranch_wire::ErrorCode;
 use bytes::Bytes;
 use tokio::time::Instant;
@@ -36,6 +36,10 @@ pub(crate) struct Found {
     pub(crate) partition: i32,
     pub(crate) bounds: Result<FetchBounds, ErrorCode>,
     pub(crate) batches: Vec<Bytes>,
+    /// In the number space of `bounds`.
+    pub(crate) last_stable_offset: Offset,
+    /// For a `read_committed` consumer: producer id and first offset of the aborted transactions among the batches.
+    pub(crate) aborted: Vec<(i64, Offset)>,
 }
 
 /// All of it: one [`Found`] per [`Want`](anabranch_engine::fetch::Want), in order.
@@ -52,9 +56,11 @@ pub(crate) async fn run(
     caller: Caller,
     fetch: Arc<Fetch>,
     mut deadline: Instant,
+    read_committed: bool,
 ) -> Done {
     let mut sender = Sender {
         caller,
+        read_committed,
         wait_ms: ms_until(deadline),
         arrived_ms: None,
     };
@@ -104,6 +110,7 @@ pub(crate) async fn run(
 /// The client of a fetch, and when the fetch waits.
 struct Sender {
     caller: Caller,
+    read_committed: bool,
     wait_ms: u64,
     /// The time of the first look, on the groups' clock.
     arrived_ms: Option<u64>,
@@ -127,7 +134,10 @@ fn look(
         let now = core.group_clock.now(broker.clock.now());
         let arrived_ms = *sender.arrived_ms.get_or_insert(now.mono_ms);
         let waits = (arrived_ms, arrived_ms.saturating_add(sender.wait_ms));
-        let (look, outcome) = core.engine.screen_fetch(now, &sender.caller, fetch, waits);
+        let (mut look, outcome) = core.engine.screen_fetch(now, &sender.caller, fetch, waits);
+        if sender.read_committed {
+            Fetch::read_committed(&mut look);
+        }
         if let Some(outcome) = outcome {
             broker.pass_on(core, outcome);
         }
@@ -194,6 +204,11 @@ fn finish(
         .zip(reads)
         .zip(fetch.wants())
         .map(|((seen, read), want)| {
+            let of_log = seen
+                .as_ref()
+                .ok()
+                .filter(|seen| matches!(seen.part, Part::Whole | Part::First(_)));
+            let stability = of_log.map(|seen| seen.stability.clone());
             let (bounds, batches) = match (seen, read) {
                 (Ok(seen), Ok(Read { batches, .. })) => {
                     (Ok(bounds_seen(&seen, want.offset, batches.is_empty())), batches)
@@ -207,8 +222,16 @@ fn finish(
                 }
                 (Err(error), _) => (Err(error), Vec::new()),
             };
+            let slice_end = bounds.map_or(-1, |bounds| bounds.high_watermark);
             Found {
                 partition: want.partition,
+                last_stable_offset: stability
+                    .as_ref()
+                    .map_or(slice_end, |found| found.last_stable_offset),
+                aborted: match stability {
+                    Some(stability) if stability.is_read_committed => stability.aborted_among(&batches),
+                    _ => Vec::new(),
+                },
                 bounds,
                 batches,
             }

@@ -23,13 +23,15 @@ pub(crate) struct Progress<'a> {
     pub(crate) cursor: &'a Cursor,
     /// The committed offset that others see.
     pub(crate) committed: Offset,
+    found: Option<&'a Log>,
 }
 
 impl Progress<'_> {
-    /// Records from the committed offset to the end of the partition; what was deleted unread does not count.
+    /// Records from the committed offset to the end of the partition; what was deleted unread does not count, nor
+    /// do transaction markers and aborted records.
     pub(crate) fn lag(&self) -> u64 {
-        let from = self.committed.max(self.start);
-        u64::try_from(self.end.saturating_sub(from)).unwrap_or(0)
+        self.found
+            .map_or(0, |log| log.records_between(self.committed, self.end))
     }
 }
 
@@ -52,6 +54,7 @@ pub(crate) fn of<'a>(
             end: log.map_or(0, Log::high_watermark),
             cursor,
             committed,
+            found: log,
         })
     })
 }

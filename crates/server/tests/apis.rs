@@ -112,6 +112,10 @@ async fn every_served_api_answers_a_plain_request_in_every_version() {
             transactional_ids: vec!["x".to_owned()]
         },
         ListTransactionsRequest::default(),
+        AddPartitionsToTxnRequest::default(),
+        AddOffsetsToTxnRequest::default(),
+        TxnOffsetCommitRequest::default(),
+        EndTxnRequest::default(),
         ConsumerGroupHeartbeatRequest {
             group_id: group.clone(),
             ..Default::default()

@@ -1,5 +1,7 @@
 //! The store as its owner sees it.
 
+mod bundle;
+
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;

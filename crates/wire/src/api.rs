@@ -82,10 +82,10 @@ apis! {
     21 DeleteRecords 2 (0 2)
     22 InitProducerId 2 (0 5)
     23 OffsetForLeaderEpoch 4 (2 4)
-    24 AddPartitionsToTxn 3 -
-    25 AddOffsetsToTxn 3 -
-    26 EndTxn 3 -
-    28 TxnOffsetCommit 3 -
+    24 AddPartitionsToTxn 3 (0 3)
+    25 AddOffsetsToTxn 3 (0 4)
+    26 EndTxn 3 (0 5)
+    28 TxnOffsetCommit 3 (0 5)
     29 DescribeAcls 2 (1 3)
     30 CreateAcls 2 (1 3)
     31 DeleteAcls 2 (1 3)
@@ -218,8 +218,8 @@ mod tests {
 
     #[test]
     fn what_is_not_served_is_not_shown() {
-        assert!(advertised().all(|(key, _)| key != ApiKey::EndTxn && key != ApiKey::SaslHandshake));
-        assert!(!ApiKey::EndTxn.api().serves(3));
+        assert!(advertised().all(|(key, _)| key != ApiKey::PushTelemetry && key != ApiKey::SaslHandshake));
+        assert!(!ApiKey::PushTelemetry.api().serves(0));
         assert!(advertised().count() > 40);
     }
 

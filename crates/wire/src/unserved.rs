@@ -14,9 +14,8 @@ use bytes::Bytes;
 use crate::ErrorCode;
 use crate::chunks::Chunks;
 use crate::frame::PREFIX_LEN;
-use crate::msg::{AddPartitionsToTxnRequest, TxnOffsetCommitRequest};
 use crate::prim::{DecodeError, EncodeError, Field, Message, Nullable, Reader, Writer};
-use Part::{Code, Each, Empty, Name, NullStruct, Partitions, Reason, Since, Text, Zeros};
+use Part::{Code, Each, Empty, Name, NullStruct, Reason, Since, Text, Zeros};
 
 /// Most names in a request that gets a response: each is repeated there, with the reason.
 const NAMES_MAX: usize = 10_000;
@@ -54,12 +53,10 @@ enum Part {
     Each(ReadSubjects, &'static [Part]),
     /// In such a struct: the name of its subject.
     Name,
-    /// In such a struct: an array with the index and the error code of each of its partitions.
-    Partitions,
 }
 
-/// A group, user or topic that a request names, with its partitions if it is a topic.
-type Subject = (String, Vec<i32>);
+/// A group or user that a request names.
+type Subject = String;
 
 type ReadSubjects = fn(&mut Reader, i16) -> Result<Vec<Subject>, DecodeError>;
 
@@ -82,10 +79,6 @@ const TOKENS: Missing = (
     ErrorCode::DelegationTokenRequestNotAllowed,
     "this broker has no delegation tokens",
 );
-const TRANSACTIONS: Missing = (
-    ErrorCode::TransactionalIdAuthorizationFailed,
-    "this broker has no transactions",
-);
 const SCRAM: Missing = (ErrorCode::UnsupportedVersion, "this broker has no SCRAM users");
 const FEATURES: Missing = (
     ErrorCode::UnsupportedVersion,
@@ -104,11 +97,6 @@ const THROTTLE: Part = Zeros(4);
 #[rustfmt::skip] // a table
 const ROWS: &[Row] = &[
     Row(17, "SaslHandshake", 0..=1, i16::MAX, SASL, &[Code, Empty]),
-    Row(24, "AddPartitionsToTxn", 0..=3, 3, TRANSACTIONS, &[THROTTLE, Each(added_topics, &[Name, Partitions])]),
-    Row(24, "AddPartitionsToTxn", 4..=5, 3, TRANSACTIONS, &[THROTTLE, Code, Empty]),
-    Row(25, "AddOffsetsToTxn", 0..=4, 3, TRANSACTIONS, &[THROTTLE, Code]),
-    Row(26, "EndTxn", 0..=5, 3, TRANSACTIONS, &[THROTTLE, Code, Since(5, &Zeros(10))]),
-    Row(28, "TxnOffsetCommit", 0..=5, 3, TRANSACTIONS, &[THROTTLE, Each(committed_topics, &[Name, Partitions])]),
     Row(36, "SaslAuthenticate", 0..=2, 2, SASL, &[Code, Reason, Empty, Since(1, &Zeros(8))]),
     Row(38, "CreateDelegationToken", 1..=3, 2, TOKENS,
         &[Code, Text, Text, Since(3, &Text), Since(3, &Text), Zeros(24), Text, Empty, THROTTLE]),
@@ -211,22 +199,9 @@ impl Response {
                 let mut subjects = self.subjects.iter();
                 subjects.try_for_each(|subject| self.write_struct(w, parts, subject))
             }
-            Name => subject.0.write(w, version),
-            Partitions => {
-                let failed = |index: &i32| FailedPartition {
-                    index: *index,
-                    error_code,
-                };
-                subject.1.iter().map(failed).collect::<Vec<_>>().write(w, version)
-            }
+            Name => subject.write(w, version),
         }
     }
-}
-
-#[derive(Clone, Debug, PartialEq, Message)]
-struct FailedPartition {
-    index: i32,
-    error_code: i16,
 }
 
 #[derive(Clone, Debug, PartialEq, Message)]
@@ -260,7 +235,7 @@ struct ShareTopic {
 /// Makes one subject of each distinct name.
 fn named(names: impl IntoIterator<Item = String>) -> Vec<Subject> {
     let names: BTreeSet<String> = names.into_iter().collect();
-    names.into_iter().map(|name| (name, Vec::new())).collect()
+    names.into_iter().collect()
 }
 
 fn group_ids(r: &mut Reader, version: i16) -> Result<Vec<Subject>, DecodeError> {
@@ -280,23 +255,6 @@ fn scram_users(r: &mut Reader, version: i16) -> Result<Vec<Subject>, DecodeError
             .map(|user| user.name)
             .chain(upserted.map(|user| user.name)),
     ))
-}
-
-fn added_topics(r: &mut Reader, version: i16) -> Result<Vec<Subject>, DecodeError> {
-    let topics = AddPartitionsToTxnRequest::decode(r, version)?.v3_and_below_topics;
-    Ok(topics
-        .into_iter()
-        .map(|topic| (topic.name, topic.partitions))
-        .collect())
-}
-
-fn committed_topics(r: &mut Reader, version: i16) -> Result<Vec<Subject>, DecodeError> {
-    let topics = TxnOffsetCommitRequest::decode(r, version)?.topics.into_iter();
-    let subjects = topics.map(|topic| {
-        let indexes = topic.partitions.iter().map(|one| one.partition_index);
-        (topic.name, indexes.collect())
-    });
-    Ok(subjects.collect())
 }
 
 #[cfg(test)]

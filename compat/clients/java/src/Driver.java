@@ -80,6 +80,22 @@ public final class Driver {
                 return nothing;
             case "produce":
                 return produce(producers.get(name(a)), a);
+            case "transactions_open":
+                producers.put(name(a), Transactions.open(a));
+                return nothing;
+            case "transaction_write":
+                producers.get(name(a)).beginTransaction();
+                return produce(producers.get(name(a)), a);
+            case "transaction_end":
+                if (a.get("commit").asBoolean()) {
+                    producers.get(name(a)).commitTransaction();
+                } else {
+                    producers.get(name(a)).abortTransaction();
+                }
+                return nothing;
+            case "pipeline_start":
+                Transactions.startPipeline(a);
+                return nothing;
             case "producer_close":
                 producers.remove(name(a)).close();
                 return nothing;

@@ -280,14 +280,19 @@ pub const KEYS: &[ConfigKey] = &[
         "Accepted without effect: the operating system sizes the buffers of connections.")
         .accepted_only().read_only(),
     ConfigKey::new("transaction.max.timeout.ms", Int, Some("900000"), Check::AtLeast(1),
-        "Accepted without effect: there are no transactions yet.")
-        .accepted_only().read_only(),
+        "The longest transaction.timeout.ms that a producer may ask for, in milliseconds.")
+        .read_only(),
     ConfigKey::new("transaction.state.log.min.isr", Int, Some("1"), Check::AtLeast(1),
-        "Accepted without effect: there are no transactions yet.")
+        "Accepted without effect: the state of transactions is in the journal of the broker, not in a topic.")
         .accepted_only().read_only(),
     ConfigKey::new("transaction.state.log.replication.factor", Short, Some("1"), Check::AtLeast(1),
-        "Accepted without effect: there are no transactions yet.")
+        "Accepted without effect: the state of transactions is in the journal of the broker, not in a topic.")
         .accepted_only().read_only(),
+    ConfigKey::new("transactional.id.expiration.ms", Int, Some("604800000"), Check::AtLeast(1),
+        "A transactional id without a transaction for so many milliseconds is forgotten, at the next retention check.")
+        .read_only(),
+    ConfigKey::new("transactional.ids.max", Int, Some("100000"), Check::AtLeast(1),
+        "The most transactional ids that the broker remembers. A producer with a further one cannot start."),
     ConfigKey::new("unclean.leader.election.enable", Boolean, Some("false"), Check::Any,
         "Accepted without effect: a single node elects nobody.")
         .accepted_only(),

@@ -67,6 +67,12 @@ pub struct BrokerSettings {
     pub validate_records: bool,
     /// After how many idle milliseconds a producer is forgotten.
     pub producer_expiration_ms: u64,
+    /// The longest timeout of a transaction, in milliseconds.
+    pub transaction_timeout_ms_max: u64,
+    /// After how many idle milliseconds a transactional id is forgotten.
+    pub transactional_id_expiration_ms: u64,
+    /// Most transactional ids.
+    pub transactional_ids_max: usize,
     /// How often retention runs, in milliseconds.
     pub retention_check_ms: u64,
     /// How often committed offsets are checked for expiry, in milliseconds.
@@ -200,6 +206,9 @@ impl BrokerSettings {
             delete_topics: read.flag("delete.topic.enable"),
             validate_records: read.flag("record.validation.enable"),
             producer_expiration_ms: read.count("producer.id.expiration.ms"),
+            transaction_timeout_ms_max: read.count("transaction.max.timeout.ms"),
+            transactional_id_expiration_ms: read.count("transactional.id.expiration.ms"),
+            transactional_ids_max: usize::try_from(read.count("transactional.ids.max")).unwrap_or(usize::MAX),
             retention_check_ms: read.count("log.retention.check.interval.ms"),
             offsets_check_ms: read.count("offsets.retention.check.interval.ms"),
             fetch_bytes_max: read.count("fetch.max.bytes") as usize,

@@ -23,7 +23,7 @@ impl Coordinator {
         let (topic, partition) = request.key;
         let log = (
             topics.log_start(topic, partition),
-            topics.log_end(topic, partition),
+            topics.high_watermark(topic, partition),
         );
         let mut step = Step::new(now, topics);
         // After a seek is carried out the request is either in its slice, or has none.

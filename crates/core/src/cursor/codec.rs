@@ -157,7 +157,7 @@ impl CursorChange {
     }
 }
 
-fn put_plain(e: &mut Encoder, plain: &Plain) {
+pub(crate) fn put_plain(e: &mut Encoder, plain: &Plain) {
     e.ivar(plain.offset);
     e.ivar(i64::from(plain.leader_epoch));
     e.str(&plain.metadata);
@@ -165,7 +165,7 @@ fn put_plain(e: &mut Encoder, plain: &Plain) {
     e.opt(plain.expires_ms, Encoder::ivar);
 }
 
-fn get_plain(d: &mut Decoder<'_>) -> Read<Plain> {
+pub(crate) fn get_plain(d: &mut Decoder<'_>) -> Read<Plain> {
     Ok(Plain {
         offset: d.ivar()?,
         leader_epoch: d.ivar32()?,

@@ -1,6 +1,6 @@
 //! The group coordinator's hooks, routed to the parts of [`Elastic`].
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anabranch_wire::ErrorCode;
 
@@ -185,6 +185,29 @@ impl Hooks for Elastic {
         Some(ErrorCode::None)
     }
 
+    /// Keeps a group that commits offsets in transactions unsplit, and rejects offsets from a split.
+    ///
+    /// ILLEGAL_GENERATION makes clients abort and go on. So no output of a slice is ever committed, and the split ends
+    /// at the group's committed offset.
+    fn stage_offsets(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        offsets: &BTreeMap<TopicPartition, Plain>,
+        rebalance: &mut Rebalance,
+    ) -> Result<(), ErrorCode> {
+        *rebalance |= self.ownership.stop_splitting(group, GroupView::TRANSACTIONAL);
+        self.ownership.end_unowned_splits(group, GroupView::TRANSACTIONAL);
+        self.forget_ended_splits();
+        let is_of_split = |(tp, commit): (&TopicPartition, &Plain)| {
+            group.view().is_split(*tp)
+                || SliceOffset::from_wire(commit.offset).is_some_and(|at| at.slice().is_some())
+        };
+        match offsets.iter().any(is_of_split) {
+            true => Err(ErrorCode::IllegalGeneration),
+            false => Ok(()),
+        }
+    }
+
     /// Gives a member that holds a split partition its position in its slice. If it has no slice yet, or the
     /// sender cannot be identified, the response makes the client retry. Everyone else gets one log offset.
     fn fetch_offsets(
@@ -205,7 +228,8 @@ impl Hooks for Elastic {
                 for fetched in partitions.iter() {
                     let tp = (topic.id, fetched.partition);
                     if !view.is_split(tp) && self.clients.has_not_asked(view.id, member_id, tp) {
-                        let log = group.topics().log_start(tp.0, tp.1)..=group.topics().log_end(tp.0, tp.1);
+                        let log =
+                            group.topics().log_start(tp.0, tp.1)..=group.topics().high_watermark(tp.0, tp.1);
                         let start = log.contains(&fetched.offset).then_some(fetched.offset);
                         self.steering.told_start(view.id, tp, member_id, start);
                     }

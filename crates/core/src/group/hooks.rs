@@ -4,7 +4,7 @@
 //! splits a partition. A hook reads the model and records changes of cursors, sharers and the decision log. It
 //! cannot call the coordinator: when it needs a new group epoch, it returns [`Rebalance::Needed`].
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anabranch_wire::ErrorCode;
 
@@ -86,6 +86,17 @@ pub(crate) trait Hooks {
         _rebalance: &mut Rebalance,
     ) -> Option<ErrorCode> {
         None
+    }
+
+    /// Sees the offsets of a TxnOffsetCommit that passed Kafka's checks, and may reject them all. Sets `rebalance` if the
+    /// group epoch must rise.
+    fn stage_offsets(
+        &mut self,
+        _group: &mut GroupEdit<'_, '_>,
+        _offsets: &BTreeMap<TopicPartition, Plain>,
+        _rebalance: &mut Rebalance,
+    ) -> Result<(), ErrorCode> {
+        Ok(())
     }
 
     /// Sees the response to a successful OffsetFetch, and may replace offsets in it.

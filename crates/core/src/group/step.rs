@@ -27,7 +27,7 @@ pub struct Effects {
 /// Something an operator should know about a group, once.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notice {
-    /// Group id.
+    /// Group id; empty for a warning about a transaction.
     pub group: String,
     /// What happened and why, as a sentence.
     pub text: String,

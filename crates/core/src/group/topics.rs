@@ -34,9 +34,25 @@ pub trait Topics {
     fn is_compacted(&self, _topic: TopicId) -> bool {
         false
     }
-    /// The first offset of a partition's log that readers may not see yet (its high watermark); 0 if there is no
-    /// such partition.
+    /// The first offset of a partition's log that readers of slices may not see yet (its last stable offset); 0 if there
+    /// is no such partition.
     fn log_end(&self, topic: TopicId, partition: i32) -> Offset;
+    /// Returns the high watermark of a partition, up to which readers of uncommitted records see it.
+    fn high_watermark(&self, topic: TopicId, partition: i32) -> Offset {
+        self.log_end(topic, partition)
+    }
+    /// Counts the records of a partition in `from..upto`, without transaction markers and aborted records.
+    fn records_between(&self, _topic: TopicId, _partition: i32, from: Offset, upto: Offset) -> u64 {
+        u64::try_from(upto.saturating_sub(from)).unwrap_or(0)
+    }
+    /// Counts the records of a partition from an offset to [`Self::log_end`].
+    fn records_from(&self, topic: TopicId, partition: i32, from: Offset) -> u64 {
+        self.records_between(topic, partition, from, self.log_end(topic, partition))
+    }
+    /// Returns whether a partition has records of an open transaction.
+    fn has_open_transaction(&self, _topic: TopicId, _partition: i32) -> bool {
+        false
+    }
     /// The first offset of a partition's log that exists; 0 if there is no such partition.
     fn log_start(&self, topic: TopicId, partition: i32) -> Offset;
     /// The offset that the next record of a partition gets, whether the records before it are durable or not; 0 if there is

@@ -32,9 +32,12 @@ pub enum AppendError {
         /// "ahead of" or "behind".
         side: &'static str,
     },
-    /// A batch of a transaction.
-    #[error("transactions are not supported yet")]
+    /// A transactional batch for a partition that is not in an open transaction of its producer.
+    #[error("the partition is not in an open transaction of this producer")]
     Transactional,
+    /// A batch without the transactional flag from a producer with a transactional id.
+    #[error("a producer with a transactional id must write in transactions")]
+    OutsideTransaction,
     /// The sequence rules of idempotent producers.
     #[error(transparent)]
     Sequence(#[from] SequenceError),
@@ -47,7 +50,7 @@ impl AppendError {
             Self::UnknownLog => ErrorCode::UnknownTopicOrPartition,
             Self::TooLarge { .. } => ErrorCode::MessageTooLarge,
             Self::Timestamp { .. } => ErrorCode::InvalidTimestamp,
-            Self::Transactional => ErrorCode::InvalidTxnState,
+            Self::Transactional | Self::OutsideTransaction => ErrorCode::InvalidTxnState,
             Self::Sequence(error) => error.code(),
         }
     }

@@ -213,21 +213,6 @@ fn the_broker_can_be_the_one_who_sets_the_time() {
 }
 
 #[test]
-fn transactions_are_refused() {
-    let batch = BatchFacts {
-        is_transactional: true,
-        producer_id: 1,
-        producer_epoch: 0,
-        base_sequence: 0,
-        ..plain(1)
-    };
-    assert_eq!(
-        log(&[]).append(NOW, &batch, 10).map_err(|e| e.code()),
-        Err(ErrorCode::InvalidTxnState)
-    );
-}
-
-#[test]
 fn producers_are_bounded() {
     let mut log = log(&[]);
     for id in 0..20 {

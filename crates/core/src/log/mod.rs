@@ -18,11 +18,17 @@
 //!
 //! After a restart the same state comes from a snapshot and a replay of the batch headers behind it.
 
+mod aborted;
 mod error;
+mod facts;
 pub mod producers;
 pub mod retention;
+mod skipped;
+mod transactions;
 
+pub use aborted::{AbortedRange, AbortedRanges};
 pub use error::{AppendError, ReplayError};
+pub use facts::BatchFacts;
 pub use producers::{ProducerView, SequenceError};
 pub use retention::{LogStats, Run};
 
@@ -30,51 +36,11 @@ use crate::codec::{CodecError, Decoder, Encoder};
 use crate::config::{TimestampType, TopicSettings};
 use crate::ids::{LogId, Lsn, Now, Offset, TopicId};
 use anabranch_wire::ErrorCode;
-use anabranch_wire::batch::BatchHeader;
 pub(crate) use producers::Place;
 use producers::{Kept, Producers, Sequenced};
 
 /// No log gets so long: a larger offset in a file is damage, and arithmetic on offsets cannot overflow.
 const OFFSET_MAX: Offset = 1 << 62;
-
-/// What the core needs to know of a record batch: fields of its header, and its size.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct BatchFacts {
-    /// Producer id; negative for a producer that is not idempotent.
-    pub producer_id: i64,
-    /// Epoch of the producer id.
-    pub producer_epoch: i16,
-    /// Sequence number of the first record.
-    pub base_sequence: i32,
-    /// Records in the batch, at least 1.
-    pub record_count: i32,
-    /// Offset of the last record minus that of the first.
-    pub last_offset_delta: i32,
-    /// Timestamp of the first record in milliseconds, -1 if it has none.
-    pub base_timestamp: i64,
-    /// Largest timestamp in milliseconds, -1 if no record has one.
-    pub max_timestamp: i64,
-    /// Bytes of the whole batch.
-    pub size: usize,
-    /// Whether the batch belongs to a transaction.
-    pub is_transactional: bool,
-}
-
-impl From<&BatchHeader> for BatchFacts {
-    fn from(header: &BatchHeader) -> Self {
-        Self {
-            producer_id: header.producer_id,
-            producer_epoch: header.producer_epoch,
-            base_sequence: header.base_sequence,
-            record_count: header.record_count,
-            last_offset_delta: header.last_offset_delta,
-            base_timestamp: header.base_timestamp,
-            max_timestamp: header.max_timestamp,
-            size: header.size(),
-            is_transactional: header.is_transactional(),
-        }
-    }
-}
 
 /// What became of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -133,6 +99,8 @@ pub struct Log {
     home: Option<LogId>,
     /// Runs of unknown age; volatile.
     sightings: retention::Sightings,
+    /// `None` until the first transactional batch.
+    transactions: Option<Box<transactions::LogTransactions>>,
 }
 
 impl Log {
@@ -152,6 +120,7 @@ impl Log {
             settings,
             home: None,
             sightings: retention::Sightings::default(),
+            transactions: None,
         }
     }
 
@@ -180,7 +149,7 @@ impl Log {
         self.decided_start
     }
 
-    /// First offset that readers cannot see yet. Also the last stable offset: there are no transactions.
+    /// First offset that readers cannot see yet.
     pub fn high_watermark(&self) -> Offset {
         self.high_watermark
     }
@@ -262,9 +231,6 @@ impl Log {
     /// The first part of [`Log::append`], done by the log that the batch is addressed to: whether it may be appended. If it
     /// is here already it is returned.
     pub(crate) fn admit(&mut self, now: Now, batch: &BatchFacts) -> Result<Option<Append>, AppendError> {
-        if batch.is_transactional {
-            return Err(AppendError::Transactional);
-        }
         if let Sequenced::Duplicate(kept) = self.producers.check(now.mono_ms, batch)? {
             return Ok(Some(self.duplicate(kept)));
         }
@@ -291,10 +257,20 @@ impl Log {
 
     /// The third part, done by the log that the batch is addressed to: what a retry needs.
     pub(crate) fn remember(&mut self, mono_ms: u64, batch: &BatchFacts, place: Place, producers_max: usize) {
-        if batch.producer_id >= 0 {
+        if batch.producer_id >= 0 && !batch.is_marker() {
             self.producers.accept(mono_ms, batch, place);
             self.producers.shrink_to(producers_max);
         }
+    }
+
+    /// Keeps a producer from being forgotten while this partition is in its open transaction.
+    pub(crate) fn spare_producer(&mut self, producer_id: i64, is_spared: bool) {
+        self.producers.spare(producer_id, is_spared);
+    }
+
+    /// Returns whether the sequence numbers of a producer are known here.
+    pub fn knows_producer(&self, producer_id: i64) -> bool {
+        self.producers.contains(producer_id)
     }
 
     /// Notes that the server refuses a batch for a reason of its own, before it comes to [`Log::append`]; unless it is
@@ -332,6 +308,7 @@ impl Log {
         }
         let place = self.advance(batch, batch.max_timestamp);
         self.high_watermark = self.next_offset;
+        self.stabilize();
         Ok(place)
     }
 
@@ -339,6 +316,7 @@ impl Log {
         let base_offset = self.next_offset;
         let last_offset = base_offset + i64::from(batch.last_offset_delta.max(0));
         self.next_offset = last_offset + 1;
+        self.track_batch(batch, base_offset);
         if timestamp < 0 && batch.base_timestamp >= 0 {
             self.undated_below = self.next_offset;
         }
@@ -397,6 +375,7 @@ impl Log {
         );
         let advanced = next_offset > self.high_watermark;
         self.high_watermark = self.high_watermark.max(next_offset.min(self.next_offset));
+        self.stabilize();
         advanced
     }
 
@@ -408,6 +387,7 @@ impl Log {
     /// A decision that records below `offset` go is durable.
     pub(crate) fn commit_start(&mut self, offset: Offset) {
         self.start = self.start.max(offset.min(self.decided_start));
+        self.forget_aborted_below(self.start);
     }
 
     /// Where batches that are addressed to this partition are stored; `None`: here.
@@ -432,7 +412,7 @@ impl Log {
     pub(crate) fn plan_retention(&mut self, now: Now, clock_ms: i64, stats: &LogStats) -> Option<Offset> {
         let bounds = FetchBounds {
             start: self.decided_start,
-            high_watermark: self.high_watermark,
+            high_watermark: self.last_stable_offset(),
         };
         retention::plan(
             &self.settings,

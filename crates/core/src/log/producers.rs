@@ -27,7 +27,7 @@ use crate::codec::{CodecError, Decoder, Encoder};
 use crate::ids::Offset;
 use crate::limits;
 use anabranch_wire::ErrorCode;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use thiserror::Error;
 
 /// Why a batch of an idempotent producer was not accepted.
@@ -182,11 +182,30 @@ pub(super) struct Producers {
     next_turn: u64,
     /// Volatile.
     refused: BTreeMap<i64, RefusedFirst>,
+    /// Producers with an open transaction, which are not forgotten. Derived from the table of transactional ids.
+    spared: BTreeSet<i64>,
 }
 
 impl Producers {
     pub(super) fn len(&self) -> usize {
         self.by_id.len()
+    }
+
+    pub(super) fn contains(&self, producer_id: i64) -> bool {
+        self.by_id.contains_key(&producer_id)
+    }
+
+    pub(super) fn spare(&mut self, producer_id: i64, is_spared: bool) {
+        match is_spared {
+            true => self.spared.insert(producer_id),
+            false => self.spared.remove(&producer_id),
+        };
+    }
+
+    /// Returns the turn and id of the longest idle producer that may be forgotten.
+    fn idlest(&self) -> Option<(u64, i64)> {
+        let mut all = self.by_turn.iter().map(|(turn, id)| (*turn, *id));
+        all.find(|(_, id)| !self.spared.contains(id))
     }
 
     pub(super) fn view(&self) -> Vec<ProducerView> {
@@ -315,24 +334,25 @@ impl Producers {
     /// Forgets the longest idle producers until at most `max` are left.
     pub(super) fn shrink_to(&mut self, max: usize) {
         while self.by_id.len() > max {
-            let Some((_, id)) = self.by_turn.pop_first() else {
+            let Some((turn, id)) = self.idlest() else {
                 return;
             };
+            self.by_turn.remove(&turn);
             self.by_id.remove(&id);
         }
     }
 
     /// Forgets producers that were idle for `expiration_ms`.
     pub(super) fn expire(&mut self, now_ms: u64, started_ms: u64, expiration_ms: u64) {
-        while let Some(first) = self.by_turn.first_entry() {
+        while let Some((turn, id)) = self.idlest() {
             let seen_ms = self
                 .by_id
-                .get(first.get())
+                .get(&id)
                 .map_or(0, |producer| producer.seen_ms.max(started_ms));
             if now_ms.saturating_sub(seen_ms) < expiration_ms {
                 break;
             }
-            let id = first.remove();
+            self.by_turn.remove(&turn);
             self.by_id.remove(&id);
         }
         self.refused

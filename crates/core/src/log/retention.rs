@@ -1,7 +1,7 @@
 //! Which records are old or many enough to go: a pure function of sizes and times.
 //!
 //! The store tells, per log, its *runs*: the consecutive records that lie in one segment of the shared log. Records go
-//! in whole runs, oldest first, and never beyond the high watermark:
+//! in whole runs, oldest first, and never beyond the last stable offset:
 //!
 //! - **by size** (retention.bytes): while what is left without the oldest run is still at least the bound. So at
 //!   least the bound is kept;

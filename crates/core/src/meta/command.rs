@@ -5,6 +5,7 @@ use crate::config::{Scope, Values};
 use crate::group::GroupChange;
 use crate::ids::{LogId, Offset, TopicId};
 use crate::queues::{Decision, Queues};
+use crate::txn::{self, TxnChange};
 
 /// The format version that commands are written in.
 const VERSION: u8 = 1;
@@ -107,6 +108,8 @@ pub enum Command {
         /// The partition that it was addressed to.
         partition: i32,
     },
+    /// A change of a transactional id.
+    Txn(TxnChange),
 }
 
 impl Command {
@@ -172,6 +175,7 @@ impl Command {
                 e.uvar(u64::from(log.0));
                 e.ivar(i64::from(*partition));
             }
+            Self::Txn(change) => change.put(&mut e),
         }
         e.into_bytes()
     }
@@ -231,6 +235,7 @@ impl Command {
                 log: LogId(d.uvar32()?),
                 partition: d.ivar32()?,
             },
+            tag if txn::TAGS.contains(&tag) => Self::Txn(TxnChange::get(tag, d)?),
             tag => {
                 return Err(CodecError::UnknownTag {
                     at,

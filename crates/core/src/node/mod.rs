@@ -5,7 +5,9 @@
 //! configs.rs    alter, describe                            +--> Vec<Command>, nothing changed yet
 //! records.rs    DeleteRecords, retention, producer ids   --+
 //! queues.rs     queue mode: where batches go, changes that are due
-//! here          apply (the only way state changes), append, commit, lookups
+//! transactions.rs  transactional ids: InitProducerId, EndTxn, timeouts
+//! appending.rs  where a batch goes, and its offsets
+//! here          apply (the only way state changes), commit, lookups
 //! recovery.rs   snapshot, restore, replay
 //! ```
 //!
@@ -25,6 +27,7 @@
 //! durable: [`Node::state_lsn`] for state, that of the append for a produce. [`Node::committed`] is told how far the
 //! journal is durable: then high watermarks and log starts move, and the store hears which records are gone.
 
+mod appending;
 mod configs;
 mod offsets_topic;
 mod partitions;
@@ -33,6 +36,7 @@ mod records;
 mod recovery;
 mod retention_clock;
 mod topics;
+mod transactions;
 
 pub use configs::{AlterConfig, AlterOp, ConfigEntry};
 pub use offsets_topic::{OFFSETS_TOPIC, is_internal};
@@ -46,10 +50,10 @@ use crate::Refused;
 use crate::config::{BrokerSettings, ConsumerGroupSettings, Layers, Scope, Values, find};
 use crate::group::{self, Coordinator, GroupSettings};
 use crate::ids::{LogId, Lsn, Now, Offset, TopicId};
-use crate::limits;
-use crate::log::{Append, AppendError, BatchFacts, FetchBounds, Log, Place};
+use crate::log::{FetchBounds, Log};
 use crate::meta::{Command, Resource, State, Topic};
 use crate::queues::Watch;
+use crate::txn::Transactions;
 use anabranch_wire::ErrorCode;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -99,6 +103,7 @@ pub struct Node {
     state: State,
     logs: BTreeMap<LogId, Log>,
     groups: Coordinator,
+    transactions: Transactions,
     /// Derived from the configuration.
     settings: BrokerSettings,
     /// Producers remembered by all logs.
@@ -144,6 +149,7 @@ impl Node {
             state,
             logs,
             groups,
+            transactions: Transactions::default(),
             settings,
             producers_total,
             producer_ids: 0..0,
@@ -278,6 +284,7 @@ impl Node {
                 self.modes_changed = true;
             }
             Command::Group(change) => self.groups.apply(change),
+            Command::Txn(change) => self.apply_transaction(change),
             _ => {}
         }
         effects
@@ -293,72 +300,6 @@ impl Node {
         self.state_lsn = self.state_lsn.max(lsn);
         self.uncommitted
             .extend(effects.into_iter().map(|effect| (lsn, effect)));
-    }
-
-    /// Decides about a batch that is addressed to `log` and, if it is new, assigns its offsets in the log where it is to be
-    /// stored: the server must then hand it to the store before it lets go of the lock, and call [`Node::appended`]. If that
-    /// is another log, [`Node::appended`] is to be called for both, and, if the batch has a sequence number,
-    /// [`Command::Addressed`] goes before it. See the table in [`crate::log::producers`].
-    pub fn append(&mut self, now: Now, log: LogId, batch: &BatchFacts) -> Result<Append, AppendError> {
-        let producers_max = self.producers_max();
-        let found = self.logs.get_mut(&log).ok_or(AppendError::UnknownLog)?;
-        if let Some(home) = found.home() {
-            return self.append_elsewhere(now, log, home, batch);
-        }
-        let before = found.producer_count();
-        let append = found.append(now, batch, producers_max);
-        self.producers_total = self.producers_total + found.producer_count() - before;
-        append
-    }
-
-    fn append_elsewhere(
-        &mut self,
-        now: Now,
-        log: LogId,
-        home: LogId,
-        batch: &BatchFacts,
-    ) -> Result<Append, AppendError> {
-        let found = self.logs.get_mut(&log).ok_or(AppendError::UnknownLog)?;
-        if let Some(duplicate) = found.admit(now, batch)? {
-            return Ok(duplicate);
-        }
-        let home = self.logs.get_mut(&home).ok_or(AppendError::UnknownLog)?;
-        let (append, place) = home.place(now, batch);
-        self.remember(now.mono_ms, log, batch, place.elsewhere());
-        Ok(append)
-    }
-
-    /// Has the log that a batch was addressed to remember where it is.
-    fn remember(&mut self, mono_ms: u64, log: LogId, batch: &BatchFacts, place: Place) {
-        let producers_max = self.producers_max();
-        if let Some(found) = self.logs.get_mut(&log) {
-            let before = found.producer_count();
-            found.remember(mono_ms, batch, place, producers_max);
-            self.producers_total = self.producers_total + found.producer_count() - before;
-        }
-    }
-
-    /// The server refuses a batch before it comes to [`Node::append`], for a reason that may pass. Then what its producer
-    /// has sent behind it must be refused as well. A batch that is here already must not be refused, and is returned as
-    /// the duplicate that it is: while it is refused again and again others may be accepted, until it is no longer known.
-    #[must_use = "a duplicate is to be acknowledged"]
-    pub fn note_refused(&mut self, now: Now, log: LogId, batch: &BatchFacts) -> Option<Append> {
-        self.logs.get_mut(&log)?.note_refused(now, batch)
-    }
-
-    fn producers_max(&self) -> usize {
-        if self.producers_total >= limits::PRODUCERS_TOTAL_MAX {
-            limits::PRODUCERS_PER_LOG_MIN
-        } else {
-            limits::PRODUCERS_PER_LOG_MAX
-        }
-    }
-
-    /// Notes the LSN that the store gave to a batch.
-    pub fn appended(&mut self, log: LogId, lsn: Lsn) {
-        if let Some(log) = self.logs.get_mut(&log) {
-            log.appended(lsn);
-        }
     }
 
     /// The journal is durable up to `upto`, and with it the records up to these offsets (exclusive): high watermarks and

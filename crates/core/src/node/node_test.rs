@@ -1,6 +1,8 @@
 //! The node as a whole; helpers for the tests of its parts.
 
 use super::*;
+use crate::limits;
+use crate::log::{Append, AppendError, BatchFacts};
 
 /// A moment, `ms` after the start.
 pub(super) fn at(ms: u64) -> Now {

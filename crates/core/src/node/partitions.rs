@@ -64,7 +64,21 @@ impl Topics for Partitions<'_> {
     }
 
     fn log_end(&self, topic: TopicId, partition: i32) -> Offset {
+        self.log(topic, partition).map_or(0, Log::last_stable_offset)
+    }
+
+    fn high_watermark(&self, topic: TopicId, partition: i32) -> Offset {
         self.log(topic, partition).map_or(0, Log::high_watermark)
+    }
+
+    fn records_between(&self, topic: TopicId, partition: i32, from: Offset, upto: Offset) -> u64 {
+        self.log(topic, partition)
+            .map_or(0, |log| log.records_between(from, upto))
+    }
+
+    fn has_open_transaction(&self, topic: TopicId, partition: i32) -> bool {
+        self.log(topic, partition)
+            .is_some_and(|log| log.open_transactions().next().is_some())
     }
 
     fn log_start(&self, topic: TopicId, partition: i32) -> Offset {

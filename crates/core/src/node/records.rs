@@ -78,6 +78,7 @@ impl Node {
             }
         }
         self.expire_producers(now);
+        commands.extend(self.expired_transactional_ids(clock_ms));
         commands
     }
 
@@ -135,15 +136,14 @@ impl Node {
     /// Decides about InitProducerId without a transactional id: a producer id that nobody had before. Ids are reserved
     /// in blocks, so most calls need no command; the answer waits for the state LSN all the same.
     ///
-    /// With a transactional id it is refused: there are no transactions yet. The code is the one that every client
-    /// takes as final (others make librdkafka ask again for ever); the same goes for a FindCoordinator of a transaction,
-    /// where the sentence reaches the application.
+    /// A transactional id is rejected here: see [`Node::init_transactions`].
     pub fn init_producer_id(
         &mut self,
         transactional_id: Option<&str>,
     ) -> Result<(ProducerId, Vec<Command>), Refused> {
         if let Some(id) = transactional_id {
-            return Err(no_transactions(id));
+            let message = format!("transactional id {id:?} needs a transaction timeout");
+            return Err(Refused::new(ErrorCode::InvalidTransactionTimeout, message));
         }
         let mut commands = Vec::new();
         if self.producer_ids.is_empty() {
@@ -161,14 +161,6 @@ impl Node {
         self.producer_ids.start += 1;
         Ok((ProducerId { id, epoch: 0 }, commands))
     }
-}
-
-/// The answer to whatever asks for transactions.
-pub(crate) fn no_transactions(transactional_id: &str) -> Refused {
-    let message = format!(
-        "transactions are not supported yet: remove transactional.id `{transactional_id}` from the producer"
-    );
-    Refused::new(ErrorCode::TransactionalIdAuthorizationFailed, message)
 }
 
 #[cfg(test)]

@@ -325,8 +325,8 @@ fn producer_ids_come_in_blocks_and_never_twice() {
 }
 
 #[test]
-fn transactions_are_refused_in_a_way_that_clients_take_as_final() {
+fn a_transactional_id_without_a_timeout_is_rejected() {
     let refused = node(&[]).init_producer_id(Some("tx-1")).unwrap_err();
-    assert_eq!(refused.code(), ErrorCode::TransactionalIdAuthorizationFailed);
-    assert!(refused.message().contains("`tx-1`"));
+    assert_eq!(refused.code(), ErrorCode::InvalidTransactionTimeout);
+    assert!(refused.message().contains("tx-1"));
 }

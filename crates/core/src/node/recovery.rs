@@ -18,6 +18,9 @@ use thiserror::Error;
 /// validation, can be read.
 const VERSION: u64 = 3;
 
+/// The tag of the optional part with transactions, after the groups.
+const TRANSACTIONS_PART: u8 = 32;
+
 /// Why a node could not be restored.
 #[derive(Debug, Error)]
 pub enum RestoreError {
@@ -37,6 +40,10 @@ impl Node {
         e.section(|e| self.state.put(e));
         e.section(|e| e.list(self.logs.values(), |e, log| log.put(e)));
         e.bytes(&self.groups.snapshot_encode());
+        if self.has_transactions() {
+            e.u8(TRANSACTIONS_PART);
+            e.section(|e| self.put_transactions(e));
+        }
         e.into_bytes()
     }
 
@@ -62,8 +69,15 @@ impl Node {
         let logs = get_logs(&mut section, &state, version)?;
         section.finish()?;
         let groups = Coordinator::snapshot_decode(GroupSettings::default(), d.bytes()?)?;
+        let mut node = Self::with_state(options, state, logs, groups)?;
+        if d.clone().u8() == Ok(TRANSACTIONS_PART) {
+            d.u8()?;
+            let mut section = d.section()?;
+            node.get_transactions(&mut section)?;
+            section.finish()?;
+        }
         d.finish()?;
-        Ok(Self::with_state(options, state, logs, groups)?)
+        Ok(node)
     }
 
     /// To be called after the last replay, before the first request: sessions of group members run from now on, at full
@@ -74,6 +88,7 @@ impl Node {
     #[must_use = "what was said of a lost batch would be said of the next one"]
     pub fn recovered(&mut self, now: Now) -> Option<Command> {
         self.groups.restart_sessions(now);
+        self.transactions.start_timers(now.mono_ms);
         let (log, _) = self.addressed.take()?;
         let partition = self.log(log)?.partition();
         Some(Command::Addressed { log, partition })
@@ -102,6 +117,9 @@ impl Node {
     ) -> Result<(), ReplayError> {
         let found = self.logs.get_mut(&log).ok_or(ReplayError::UnknownLog(log))?;
         let place = found.replay_place(base_offset, batch)?;
+        if batch.is_transactional && !batch.is_marker() {
+            self.transactions.note_written(batch.producer_id, log);
+        }
         match self.addressed.take() {
             Some((stored, partition)) if stored == log && partition != found.partition() => {
                 let topic = self.state.topic_by_id(found.topic());

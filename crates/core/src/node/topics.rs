@@ -13,7 +13,10 @@ use std::collections::BTreeSet;
 const RESERVED: &[(&str, &str)] = &[
     ("__cluster_metadata", "the broker's state is in its journal"),
     ("__share_group_state", "there are no share groups"),
-    ("__transaction_state", "there are no transactions yet"),
+    (
+        "__transaction_state",
+        "the state of transactions is in the broker's journal",
+    ),
 ];
 
 /// A wish for a topic.

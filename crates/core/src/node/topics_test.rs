@@ -23,7 +23,7 @@ fn names_follow_kafkas_rules() {
     }
     let reserved = refusal(&node, &wish("__transaction_state", 1, &[]));
     assert_eq!(reserved.code(), ErrorCode::InvalidTopicException);
-    assert!(reserved.message().contains("no transactions"));
+    assert!(reserved.message().contains("journal"));
 }
 
 #[test]

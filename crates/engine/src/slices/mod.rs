@@ -24,8 +24,8 @@
 //! the slots under both rules; a tally counts under one.
 //!
 //! # Batches that have no slot
-//! Control batches belong to no slice; they are passed on where they lie between data of one answer, so that a reader of
-//! transactions sees the ends that it expects, and they never make an answer alone. A batch whose records cannot be
+//! Control batches belong to no slice, and neither do the batches that a [`CommittedOnly`] source knows to be aborted: no
+//! client's own filter works on a part of the log. A batch whose records cannot be
 //! read, which a producer can cause since batches are believed on receipt, is one unit at its last offset, in the
 //! slot of its base offset: one member gets it, whole, and fails on it exactly as it would on any Kafka broker, while the
 //! other slices go on.
@@ -42,7 +42,7 @@ mod walk;
 pub use read::{ReadLimits, SliceQuery, SliceRead, Stop, read_slice};
 pub use recall::{Recalled, recall};
 pub use scan_cache::{Cost, ScanCache};
-pub use source::{FromDisk, InMemory, Source, SourceError};
+pub use source::{CommittedOnly, FromDisk, InMemory, Source, SourceError};
 pub use survey::{SlotCounts, survey};
 pub use tally::Tally;
 

@@ -59,7 +59,7 @@ pub enum Stop {
 pub struct SliceRead {
     /// Batches in the number space of the slice, to be sent one behind the other; empty without a record.
     pub batches: Vec<Bytes>,
-    /// Offset and slot of each record in it, in order. Control records are not named. A batch that cannot be read counts
+    /// Offset and slot of each record in it, in order. A batch that cannot be read counts
     /// as one record at its last offset.
     pub records: Vec<(Offset, Slot)>,
     /// The offset behind the last batch header: where a client stands afterwards. The query's `from` without records.
@@ -136,9 +136,6 @@ struct Answer<'a> {
     last_end: Offset,
     /// The first record without room.
     next: Option<Offset>,
-    /// Control batches since the last data: they go out if more data follows.
-    pending: Vec<Bytes>,
-    pending_bytes: usize,
 }
 
 impl<'a> Answer<'a> {
@@ -152,20 +149,13 @@ impl<'a> Answer<'a> {
             bytes: 0,
             last_end: query.from,
             next: None,
-            pending: Vec::new(),
-            pending_bytes: 0,
         }
     }
 
     fn visit(&mut self, batch: &Opened) -> ControlFlow<()> {
         match &batch.content {
             Content::Records(index) => self.select(index),
-            Content::Control => {
-                if !self.records.is_empty() {
-                    self.pending_bytes += batch.stored.len();
-                    self.pending.push(batch.stored.clone());
-                }
-            }
+            Content::Control => {}
             Content::Unreadable(error) => {
                 let (offset, slot) = unit(batch);
                 if self.keeps(slot, offset) {
@@ -187,10 +177,9 @@ impl<'a> Answer<'a> {
     }
 
     fn select(&mut self, index: &IndexedBatch) {
-        let used = self.bytes + self.pending_bytes;
         let room = Room {
             upto: self.end,
-            bytes_max: self.limits.bytes_max.saturating_sub(used),
+            bytes_max: self.limits.bytes_max.saturating_sub(self.bytes),
             records_max: self.limits.records_max.saturating_sub(self.records.len()),
             at_least_one: self.records.is_empty(),
         };
@@ -199,7 +188,6 @@ impl<'a> Answer<'a> {
         let selection = index.select_by(query.sieve.rule(), &room, keep, &mut self.records);
         self.next = selection.next();
         if selection.records() > 0 {
-            self.send_pending();
             index.write(&selection, query.id_bits, &mut self.out);
             self.bytes += selection.bytes();
             self.last_end = selection.end();
@@ -208,24 +196,16 @@ impl<'a> Answer<'a> {
 
     /// Takes a batch that has no record to choose from, whole or not at all.
     fn pass(&mut self, batch: &Opened, slot: Slot, offset: Offset) {
-        let bytes = self.bytes + self.pending_bytes + batch.stored.len();
+        let bytes = self.bytes + batch.stored.len();
         let fits = bytes <= self.limits.bytes_max && self.records.len() < self.limits.records_max;
         if !fits && !self.records.is_empty() {
             self.next = Some(offset);
             return;
         }
-        self.send_pending();
         share_batch(&batch.stored, self.query.id_bits, &mut self.out);
         self.bytes += batch.stored.len();
         self.records.push((offset, slot));
         self.last_end = batch.header.next_offset();
-    }
-
-    fn send_pending(&mut self) {
-        for batch in self.pending.drain(..) {
-            share_batch(&batch, self.query.id_bits, &mut self.out);
-        }
-        self.bytes += std::mem::take(&mut self.pending_bytes);
     }
 }
 

@@ -246,7 +246,7 @@ fn a_slice_without_matches_says_how_far_and_is_searched_in_turns() {
 }
 
 #[test]
-fn control_batches_are_kept_between_data_only() {
+fn control_batches_are_left_out() {
     let mut fake = Fake::new();
     fake.push_control();
     fake.push(Compression::None, 10, &["a", "b"]);
@@ -270,19 +270,9 @@ fn control_batches_are_kept_between_data_only() {
             .map(|header| (header.base_offset - ID, header.is_control()))
             .collect::<Vec<_>>()
     };
-    assert_eq!(
-        controls("a", &WIDE),
-        [(1, false), (3, true), (5, true), (6, false)]
-    );
-    assert_eq!(controls("b", &WIDE), [(1, false), (3, true), (4, false)]);
+    assert_eq!(controls("a", &WIDE), [(1, false), (6, false)]);
+    assert_eq!(controls("b", &WIDE), [(1, false), (4, false)]);
     assert_eq!(controls("none", &WIDE), []);
-    // No room for what follows: then the control batch in front of it stays away, too.
-    let size = fake.batches[1].len() + 10;
-    let limits = ReadLimits {
-        bytes_max: size,
-        ..WIDE
-    };
-    assert_eq!(controls("a", &limits), [(1, false)]);
 }
 
 #[test]

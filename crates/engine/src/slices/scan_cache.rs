@@ -91,6 +91,18 @@ impl Opened {
         }
     }
 
+    /// Opens a batch that no other reader shares. An aborted one stays closed, and has no records, like a control batch.
+    pub(super) fn for_counting(source: &dyn Source, header: BatchHeader, stored: Bytes) -> Self {
+        match source.is_aborted(&header) {
+            true => Self {
+                header,
+                stored,
+                content: Content::Control,
+            },
+            false => Self::new(header, stored),
+        }
+    }
+
     /// Bytes of its records, decompressed: what looking through it costs.
     pub(super) fn body_bytes(&self) -> usize {
         match &self.content {

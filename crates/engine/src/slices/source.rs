@@ -1,8 +1,9 @@
 //! Where stored batches come from.
 
 use anabranch_core::ids::{LogId, Offset};
+use anabranch_core::log::AbortedRanges;
 use anabranch_store::{ReadError, Store};
-use anabranch_wire::batch::BatchError;
+use anabranch_wire::batch::{BatchError, BatchHeader};
 use bytes::Bytes;
 
 /// Why batches could not be had.
@@ -46,6 +47,39 @@ pub trait Source {
 
     /// Whether the caller's thread may wait, for the disk or for another reader.
     fn may_wait(&self) -> bool;
+
+    /// Returns whether a batch belongs to an aborted transaction, and so to no slice.
+    fn is_aborted(&self, _header: &BatchHeader) -> bool {
+        false
+    }
+}
+
+/// A source of one log, with the aborted transactions of that log. To be read below its last stable offset.
+#[derive(Clone, Copy, Debug)]
+pub struct CommittedOnly<'a, S>(pub S, pub &'a AbortedRanges);
+
+impl<S: Source> Source for CommittedOnly<'_, S> {
+    fn read(
+        &self,
+        log: LogId,
+        from: Offset,
+        upto: Offset,
+        bytes_max: usize,
+    ) -> Result<Vec<Bytes>, SourceError> {
+        self.0.read(log, from, upto, bytes_max)
+    }
+
+    fn bytes_between(&self, log: LogId, from: Offset, upto: Offset) -> u64 {
+        self.0.bytes_between(log, from, upto)
+    }
+
+    fn may_wait(&self) -> bool {
+        self.0.may_wait()
+    }
+
+    fn is_aborted(&self, header: &BatchHeader) -> bool {
+        header.is_transactional() && self.1.is_aborted(header.producer_id, header.base_offset)
+    }
 }
 
 /// The store, as far as its batches are in memory.

@@ -253,7 +253,7 @@ impl Sample {
             }
             let slices = source.read(part.log, at, part.high_watermark, bytes_each)?;
             spent.read += slices.iter().map(|slice| slice.len() as u64).sum::<u64>();
-            let opened = open(&slices, bytes_each);
+            let opened = open(source, &slices, bytes_each);
             spent.opened += opened.iter().map(|batch| batch.body_bytes() as u64).sum::<u64>();
             chunks.extend(chunk(&opened, part.sieve.rule()));
         }
@@ -330,7 +330,7 @@ fn offsets(part: &Part<'_>, slot: usize, from: Offset, to: Offset) -> f64 {
 }
 
 /// Opens batches until they have so many bytes, decompressed; at least one.
-fn open(slices: &[Bytes], bytes_max: usize) -> Vec<Opened> {
+fn open(source: &dyn Source, slices: &[Bytes], bytes_max: usize) -> Vec<Opened> {
     let batches = slices.iter().flat_map(|slice| {
         BatchIter::new(slice)
             .flatten()
@@ -339,7 +339,7 @@ fn open(slices: &[Bytes], bytes_max: usize) -> Vec<Opened> {
     let mut opened = Vec::new();
     let mut bytes = 0;
     for (header, stored) in batches {
-        let batch = Opened::new(header, stored);
+        let batch = Opened::for_counting(source, header, stored);
         bytes += batch.body_bytes();
         opened.push(batch);
         if bytes >= bytes_max {

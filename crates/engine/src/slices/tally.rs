@@ -114,7 +114,7 @@ impl Tally {
         for slice in source.read(self.log, self.end, high_watermark, bytes_max)? {
             cost.read += slice.len() as u64;
             for (at, header) in BatchIter::new(&slice).flatten() {
-                let batch = Opened::new(header, slice.slice(at..at + header.size()));
+                let batch = Opened::for_counting(source, header, slice.slice(at..at + header.size()));
                 cost.opened += batch.body_bytes() as u64;
                 self.count(&batch);
             }

@@ -82,7 +82,7 @@ fn go(
                 return Ok((at, Halt::Budget));
             }
             looked_at += batch.body_bytes();
-            if visit(batch).is_break() {
+            if !source.is_aborted(&batch.header) && visit(batch).is_break() {
                 return Ok((at, Halt::Enough));
             }
             at = batch.header.next_offset();

@@ -178,7 +178,7 @@ impl Place<'_> {
         let logs = self.core.node().partitions();
         let (start, end) = (
             logs.log_start(self.key.0, self.key.1),
-            logs.log_end(self.key.0, self.key.1),
+            logs.high_watermark(self.key.0, self.key.1),
         );
         let committed = self.core.node().groups().committed(self.group, self.key);
         let (form, shares, transits, loose) = match reading {
@@ -206,7 +206,7 @@ impl Place<'_> {
         if committed.is_none() && shares.is_empty() {
             return None;
         }
-        let lag = end.saturating_sub(committed.unwrap_or(start).max(start));
+        let lag = logs.records_between(self.key.0, self.key.1, committed.unwrap_or(start), end);
         Some(Partition {
             topic: self.name.to_owned(),
             partition: self.key.1,
@@ -214,7 +214,7 @@ impl Place<'_> {
             log_start: start,
             log_end: end,
             committed: committed.unwrap_or(-1),
-            lag: u64::try_from(lag).unwrap_or(0),
+            lag,
             shares,
             transits,
             loose,

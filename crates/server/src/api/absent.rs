@@ -1,4 +1,4 @@
-//! Honest answers to what is not there: access rules, quotas, SCRAM users, transactions.
+//! Honest answers to what is not there: access rules, quotas, SCRAM users.
 //!
 //! Tools ask for these while they look around; a clear code lets them hide the feature, where a closed connection
 //! would blank the whole page.
@@ -7,14 +7,12 @@ use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::alter_client_quotas::{EntityData, EntryResult};
 use anabranch_wire::msg::create_acls::AclCreationResult;
 use anabranch_wire::msg::delete_acls::DeleteAclsFilterResult;
-use anabranch_wire::msg::describe_transactions::TransactionState;
 use anabranch_wire::msg::describe_user_scram_credentials::DescribeUserScramCredentialsResult;
 use anabranch_wire::msg::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, CreateAclsRequest, CreateAclsResponse,
     DeleteAclsRequest, DeleteAclsResponse, DescribeAclsRequest, DescribeAclsResponse,
-    DescribeClientQuotasRequest, DescribeClientQuotasResponse, DescribeTransactionsRequest,
-    DescribeTransactionsResponse, DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
-    ListTransactionsRequest, ListTransactionsResponse,
+    DescribeClientQuotasRequest, DescribeClientQuotasResponse, DescribeUserScramCredentialsRequest,
+    DescribeUserScramCredentialsResponse,
 };
 
 use crate::connection::{Close, Pending};
@@ -23,18 +21,6 @@ use crate::dispatch::Call;
 const NO_ACLS: &str = "this broker has no access control: everybody may do everything";
 const NO_QUOTAS: &str = "this broker has no client quotas";
 const NO_SCRAM: &str = "this broker has no SCRAM users";
-
-/// The states that a transaction can have, by Kafka's names.
-const TRANSACTION_STATES: [&str; 8] = [
-    "Empty",
-    "Ongoing",
-    "PrepareCommit",
-    "PrepareAbort",
-    "CompleteCommit",
-    "CompleteAbort",
-    "Dead",
-    "PrepareEpochFence",
-];
 
 pub(crate) fn describe_acls(call: Call<'_>, _request: DescribeAclsRequest) -> Result<Pending, Close> {
     call.now(&DescribeAclsResponse {
@@ -121,34 +107,6 @@ pub(crate) fn describe_user_scram_credentials(
         });
     call.now(&DescribeUserScramCredentialsResponse {
         results: results.collect(),
-        ..Default::default()
-    })
-}
-
-pub(crate) fn list_transactions(call: Call<'_>, request: ListTransactionsRequest) -> Result<Pending, Close> {
-    let mut unknown_state_filters = request.state_filters;
-    unknown_state_filters.retain(|state| !TRANSACTION_STATES.contains(&state.as_str()));
-    call.now(&ListTransactionsResponse {
-        unknown_state_filters,
-        ..Default::default()
-    })
-}
-
-pub(crate) fn describe_transactions(
-    call: Call<'_>,
-    request: DescribeTransactionsRequest,
-) -> Result<Pending, Close> {
-    let error_code = call.code(ErrorCode::TransactionalIdNotFound);
-    let transaction_states = request
-        .transactional_ids
-        .into_iter()
-        .map(|transactional_id| TransactionState {
-            error_code,
-            transactional_id,
-            ..Default::default()
-        });
-    call.now(&DescribeTransactionsResponse {
-        transaction_states: transaction_states.collect(),
         ..Default::default()
     })
 }

@@ -1,7 +1,6 @@
 //! ApiVersions: what this broker speaks (KIP-35, KIP-511, KIP-584).
 //!
-//! Features are shown as a Kafka 4.1 shows them, as far as the broker keeps the promise: `transaction.version` 2 would
-//! make clients rely on transactions of the second kind, so it is not finalised.
+//! Features are shown as a Kafka 4.1 shows them, as far as the broker keeps the promise.
 
 use std::sync::Arc;
 
@@ -19,11 +18,13 @@ use crate::connection::{Close, Pending, Reply};
 use crate::dispatch::Call;
 
 /// Features: name, lowest and highest level known, level in force.
-const FEATURES: [(&str, i16, i16, i16); 2] = [
+const FEATURES: [(&str, i16, i16, i16); 3] = [
     // 27 is the level of Kafka 4.1.
     ("metadata.version", 7, 27, 27),
     // 1: consumer groups of KIP-848.
     ("group.version", 0, 1, 1),
+    // 2: transactions of KIP-890.
+    ("transaction.version", 0, 2, 2),
 ];
 
 pub(crate) fn handle(call: Call<'_>, request: ApiVersionsRequest) -> Result<Pending, Close> {
@@ -93,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_list_is_ascending_and_transactions_of_the_second_kind_are_not_promised() {
+    fn the_list_is_ascending_and_transactions_of_the_second_kind_are_promised() {
         let answer = answer(ErrorCode::None, 4);
         assert!(
             answer
@@ -111,7 +112,7 @@ mod tests {
             answer
                 .finalized_features
                 .iter()
-                .all(|feature| feature.name != "transaction.version")
+                .any(|feature| feature.name == "transaction.version" && feature.max_version_level == 2)
         );
         assert!(
             answer

@@ -17,6 +17,9 @@ use crate::dispatch::Call;
 /// Key type of FindCoordinator: consumer groups, and all that use the group protocol.
 const GROUP: i8 = 0;
 
+/// Key type of FindCoordinator: transactional ids.
+const TRANSACTION: i8 = 1;
+
 /// Endpoint type of DescribeCluster: brokers, as opposed to controllers.
 const BROKERS: i8 = 1;
 
@@ -86,19 +89,19 @@ fn coordinator(call: &Call<'_>, key: String, key_type: i8) -> Coordinator {
         error_message: Some(message.to_owned()),
         ..Default::default()
     };
+    if key_type == TRANSACTION
+        && let Err(refused) = anabranch_core::txn::check_id(&key)
+    {
+        return refuse(key, refused.code(), refused.message());
+    }
     match key_type {
-        GROUP => Coordinator {
+        GROUP | TRANSACTION => Coordinator {
             key,
             node_id: call.broker.node_id,
             host: call.peer.advertised.host.clone(),
             port: i32::from(call.peer.advertised.port),
             ..Default::default()
         },
-        1 => refuse(
-            key,
-            ErrorCode::TransactionalIdAuthorizationFailed,
-            "this broker has no transactions",
-        ),
         2 => refuse(key, ErrorCode::InvalidRequest, "this broker has no share groups"),
         _ => refuse(key, ErrorCode::InvalidRequest, "unknown type of coordinator"),
     }

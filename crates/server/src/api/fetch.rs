@@ -13,7 +13,7 @@ use anabranch_engine::fetch_sessions::{
 };
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::fetch::{
-    FetchPartition, FetchTopic, FetchableTopicResponse, ForgottenTopic, PartitionData,
+    AbortedTransaction, FetchPartition, FetchTopic, FetchableTopicResponse, ForgottenTopic, PartitionData,
 };
 use anabranch_wire::msg::{FetchRequest, FetchResponse};
 use anabranch_wire::prim::{Records, Uuid};
@@ -31,7 +31,7 @@ const BY_ID: i16 = 13;
 const WHOLE_ERROR: i16 = 7;
 
 /// Isolation level of consumers that want committed records only.
-const READ_COMMITTED: i8 = 1;
+pub(super) const READ_COMMITTED: i8 = 1;
 
 pub(crate) fn handle(call: Call<'_>, request: FetchRequest) -> Result<Pending, Close> {
     let version = call.version();
@@ -57,7 +57,7 @@ pub(crate) fn handle(call: Call<'_>, request: FetchRequest) -> Result<Pending, C
             bytes_max: bytes_max.min(broker.at_start.fetch_bytes_max),
             topics,
         });
-        let done = crate::fetching::run(&broker, caller, Arc::clone(&fetch), deadline).await;
+        let done = crate::fetching::run(&broker, caller, Arc::clone(&fetch), deadline, read_committed).await;
         let response = response(&broker, &fetch, session, done.found, read_committed);
         let response = response.unwrap_or_else(|error| whole_error(&broker, error));
         (response, done.after, done.permit)
@@ -211,13 +211,16 @@ fn partition(broker: &Broker, found: Found, read_committed: bool) -> PartitionDa
         Ok(bounds) => bounds,
         Err(error) => return failed(found.partition, broker.code(error)),
     };
+    let aborted = |(producer_id, first_offset)| AbortedTransaction {
+        producer_id,
+        first_offset,
+    };
     PartitionData {
         partition_index: found.partition,
         high_watermark: bounds.high_watermark,
-        // There are no transactions, so nothing is unstable.
-        last_stable_offset: bounds.high_watermark,
+        last_stable_offset: found.last_stable_offset,
         log_start_offset: bounds.start,
-        aborted_transactions: read_committed.then(Vec::new),
+        aborted_transactions: read_committed.then(|| found.aborted.into_iter().map(aborted).collect()),
         records: Some(Records::new(found.batches)),
         ..Default::default()
     }

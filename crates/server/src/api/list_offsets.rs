@@ -88,6 +88,7 @@ pub(crate) fn handle(call: Call<'_>, request: ListOffsetsRequest) -> Result<Pend
     check_partitions(request.topics.iter().map(|topic| topic.partitions.len()))?;
     let version = call.version();
     let caller = caller(&call);
+    let read_committed = request.isolation_level == super::fetch::READ_COMMITTED;
     let places: Vec<Vec<(i32, Place)>> = call.broker.with(|core| {
         let partitions = |topic: &ListOffsetsTopic| {
             topic
@@ -96,7 +97,7 @@ pub(crate) fn handle(call: Call<'_>, request: ListOffsetsRequest) -> Result<Pend
                 .map(|one| {
                     (
                         one.partition_index,
-                        place(core, &caller, &topic.name, one, version),
+                        place(core, &caller, &topic.name, one, (version, read_committed)),
                     )
                 })
                 .collect()
@@ -126,8 +127,14 @@ fn log_of<'a>(core: &'a Core, topic: &str, partition: i32) -> Result<(&'a Log, (
     found.ok_or(ErrorCode::UnknownTopicOrPartition)
 }
 
-fn place(core: &mut Core, caller: &Caller, topic: &str, one: &ListOffsetsPartition, version: i16) -> Place {
-    match range(core, caller, topic, one) {
+fn place(
+    core: &mut Core,
+    caller: &Caller,
+    topic: &str,
+    one: &ListOffsetsPartition,
+    (version, read_committed): (i16, bool),
+) -> Place {
+    match range(core, caller, topic, one, read_committed) {
         Ok(range) => {
             let lookup = match one.timestamp {
                 LATEST => OffsetLookup::End(range.end),
@@ -141,7 +148,13 @@ fn place(core: &mut Core, caller: &Caller, topic: &str, one: &ListOffsetsPartiti
     }
 }
 
-fn range(core: &Core, caller: &Caller, topic: &str, one: &ListOffsetsPartition) -> Result<Range, ErrorCode> {
+fn range(
+    core: &Core,
+    caller: &Caller,
+    topic: &str,
+    one: &ListOffsetsPartition,
+    read_committed: bool,
+) -> Result<Range, ErrorCode> {
     let (log, key) = log_of(core, topic, one.partition_index)?;
     let numbering = core.node().groups().numbering(caller, key)?;
     let leader_epoch = match numbering.is_plain() {
@@ -155,7 +168,10 @@ fn range(core: &Core, caller: &Caller, topic: &str, one: &ListOffsetsPartition) 
         key,
         log: log.id(),
         start: log.start(),
-        end: log.high_watermark(),
+        end: match read_committed || !numbering.is_plain() {
+            true => log.last_stable_offset(),
+            false => log.high_watermark(),
+        },
         leader_epoch,
         numbering,
     })

@@ -16,6 +16,8 @@ pub(crate) mod produce;
 pub(crate) mod producers;
 pub(crate) mod quorum;
 pub(crate) mod topics;
+pub(crate) mod transaction_admin;
+pub(crate) mod transactions;
 
 use anabranch_core::limits::{FETCH_PARTITIONS_MAX, TOPICS_PER_REQUEST_MAX};
 

@@ -39,7 +39,7 @@ fn topic_ref(version: i16, name: String, id: Uuid) -> TopicRef {
 }
 
 /// Name and id for an answer; the one that the version does not carry stays empty.
-fn name_and_id(topic: TopicRef) -> (String, Uuid) {
+pub(super) fn name_and_id(topic: TopicRef) -> (String, Uuid) {
     match topic {
         TopicRef::Name(name) => (name, Uuid::default()),
         TopicRef::Id(id) => (String::new(), id.0),
@@ -133,7 +133,7 @@ pub(crate) fn fetch(call: Call<'_>, request: OffsetFetchRequest) -> Result<Pendi
         member_epoch: -1,
         topics,
     };
-    let (answer, after) = fetch_one(&call, &asked);
+    let (answer, after) = fetch_one(&call, &asked, request.require_stable);
     let response = match answer {
         Ok(topics) => OffsetFetchResponse {
             topics: old_topics(&call, topics),
@@ -165,7 +165,7 @@ fn fetch_many(call: &Call<'_>, version: i16, request: OffsetFetchRequest) -> Res
             member_epoch: group.member_epoch,
             topics,
         };
-        let (answer, after) = fetch_one(call, &asked);
+        let (answer, after) = fetch_one(call, &asked, request.require_stable);
         latest = latest.max(after);
         let (topics, error) = match answer {
             Ok(topics) => (topics, ErrorCode::None),
@@ -180,13 +180,20 @@ fn fetch_many(call: &Call<'_>, version: i16, request: OffsetFetchRequest) -> Res
     call.after(&response, latest)
 }
 
-fn fetch_one(call: &Call<'_>, asked: &OffsetFetch) -> (Result<FetchAnswer, ErrorCode>, Lsn) {
+fn fetch_one(
+    call: &Call<'_>,
+    asked: &OffsetFetch,
+    require_stable: bool,
+) -> (Result<FetchAnswer, ErrorCode>, Lsn) {
     if call.is_draining() {
         return (Err(ErrorCode::NotCoordinator), Lsn(0));
     }
     let caller = caller(call);
     call.broker.group(|coordinator, topics, now| {
         let (mut answer, effects) = coordinator.fetch(now, topics, &caller, asked);
+        if let (Ok(response), true) = (&mut answer, require_stable) {
+            coordinator.require_stable(topics, &asked.group_id, response);
+        }
         // If the request names no topics, the coordinator lists them by name.
         for (topic, _) in answer.iter_mut().flatten() {
             if call.version() >= BY_ID

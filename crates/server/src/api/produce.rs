@@ -16,6 +16,7 @@ use std::sync::Arc;
 
 use anabranch_core::ids::{Lsn, Now, TopicId};
 use anabranch_core::node::TopicRef;
+use anabranch_core::txn::Protocol;
 use anabranch_engine::produce::{Appended, Target, target};
 use anabranch_engine::validation::{Produced, check_header};
 use anabranch_wire::ErrorCode;
@@ -35,6 +36,9 @@ use validation::{Validation, Verdict};
 
 /// First version with topic ids in the place of names.
 const BY_ID: i16 = 13;
+
+/// First version that adds its partitions to a transaction by itself (KIP-890).
+const ADDS_TO_TRANSACTION: i16 = 12;
 
 /// First version whose producers may send zstd (KIP-110).
 const ZSTD: i16 = 7;
@@ -91,6 +95,8 @@ impl From<InvalidBatch> for Failure {
 struct Envelope {
     to: ReplyTo,
     acks: i16,
+    transactional_id: Option<String>,
+    protocol: Protocol,
     /// The response so far: topics and partition indexes.
     topics: Vec<TopicProduceResponse>,
 }
@@ -123,6 +129,12 @@ pub(crate) fn handle(call: Call<'_>, request: ProduceRequest) -> Result<Pending,
     let envelope = Envelope {
         to: call.reply_to(),
         acks: request.acks,
+        transactional_id: request.transactional_id,
+        protocol: if version >= ADDS_TO_TRANSACTION {
+            Protocol::V2
+        } else {
+            Protocol::V1
+        },
         topics,
     };
     let validation = Validation::start(batches, call.broker.clock.now().wall_ms);
@@ -146,7 +158,14 @@ pub(crate) fn handle(call: Call<'_>, request: ProduceRequest) -> Result<Pending,
 
 /// Appends the valid batches, topic by topic, and makes the response.
 fn append_all(broker: &Broker, envelope: Envelope, verdicts: Vec<Verdict>) -> Result<Reply, Close> {
-    let Envelope { to, acks, mut topics } = envelope;
+    let Envelope {
+        to,
+        acks,
+        transactional_id,
+        protocol,
+        mut topics,
+    } = envelope;
+    let transaction = (transactional_id.as_deref(), protocol);
     let refusal = refusal(broker, acks);
     let mut verdicts = verdicts.into_iter();
     let mut latest = Lsn(0);
@@ -156,7 +175,7 @@ fn append_all(broker: &Broker, envelope: Envelope, verdicts: Vec<Verdict>) -> Re
         let of_topic = verdicts.by_ref().take(topic.partition_responses.len());
         let answers: Vec<_> = broker.with(|core| {
             of_topic
-                .map(|verdict| append(broker, core, now, verdict, refusal))
+                .map(|verdict| append(broker, core, now, verdict, transaction, refusal))
                 .collect()
         });
         for (partition, answer) in topic.partition_responses.iter_mut().zip(answers) {
@@ -225,6 +244,7 @@ fn append(
     core: &mut Core,
     now: Now,
     verdict: Verdict,
+    transaction: (Option<&str>, Protocol),
     refusal: Option<(ErrorCode, &'static str)>,
 ) -> Result<Appended, Failure> {
     let (batch, invalid) = match verdict {
@@ -237,6 +257,12 @@ fn append(
         header,
         bytes,
     } = batch;
+    if header.is_transactional() {
+        let now = core.group_clock.now(now);
+        let (enlisted, outcome) = core.engine.enlist(now, transaction, target.log, &header);
+        broker.pass_on(core, outcome);
+        enlisted.map_err(|refused| Failure::new(refused.code(), refused.message()))?;
+    }
     let size = bytes.len() as u64;
     // Under the lock, so that every batch counts those queued before it.
     let refusal = refusal.or_else(|| (!broker.store.has_room_for(bytes.len())).then_some(NO_SPACE));

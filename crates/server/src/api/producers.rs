@@ -14,6 +14,9 @@ use crate::connection::{Close, Pending};
 use crate::dispatch::Call;
 
 pub(crate) fn init(call: Call<'_>, request: InitProducerIdRequest) -> Result<Pending, Close> {
+    if let Some(id) = &request.transactional_id {
+        return super::transactions::init(&call, id, &request);
+    }
     if call.is_draining() {
         let error_code = call.code(ErrorCode::NotCoordinator);
         return call.now(&InitProducerIdResponse {
@@ -23,9 +26,7 @@ pub(crate) fn init(call: Call<'_>, request: InitProducerIdRequest) -> Result<Pen
         });
     }
     let (given, after) = call.broker.update(|update| {
-        let (id, commands) = update
-            .node_mut()
-            .init_producer_id(request.transactional_id.as_deref())?;
+        let (id, commands) = update.node_mut().init_producer_id(None)?;
         update.run(commands);
         Ok(id)
     });
@@ -81,13 +82,14 @@ fn partition(call: &Call<'_>, core: &Core, topic: &str, partition_index: i32) ->
             ..Default::default()
         };
     };
+    let open: std::collections::BTreeMap<_, _> = log.open_transactions().collect();
     let producers = log.producers().into_iter().map(|producer| ProducerState {
         producer_id: producer.producer_id,
         producer_epoch: i32::from(producer.epoch),
         last_sequence: producer.last_sequence,
         last_timestamp: producer.last_timestamp,
         coordinator_epoch: -1,
-        current_txn_start_offset: -1,
+        current_txn_start_offset: open.get(&producer.producer_id).copied().unwrap_or(-1),
     });
     PartitionResponse {
         partition_index,

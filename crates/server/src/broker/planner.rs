@@ -25,7 +25,9 @@ impl Broker {
 
     /// Counts records for the planner; reads from the disk.
     pub(crate) fn count(&self, tasks: &[CountTask]) -> Result<Counted, (LogId, SourceError)> {
+        let aborted = self.lock().engine.aborted_of(tasks);
         let mut counting = self.counting.lock().unwrap_or_else(PoisonError::into_inner);
+        counting.leave_out(aborted);
         counting.count(&self.store, &self.scans, tasks)
     }
 

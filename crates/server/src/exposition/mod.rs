@@ -30,6 +30,7 @@ mod scrape;
 mod storage;
 mod text;
 mod topics;
+mod transactions;
 mod trend;
 
 pub(crate) use insight::Insight;
@@ -49,13 +50,14 @@ use text::Format;
 use trend::Outlook;
 
 /// All rows, in the order in which they are shown.
-const ROWS: [&[Row]; 6] = [
+const ROWS: [&[Row]; 7] = [
     process::ROWS,
     clients::ROWS,
     storage::ROWS,
     topics::ROWS,
     groups::ROWS,
     elastic::ROWS,
+    transactions::ROWS,
 ];
 
 /// Answers a scrape.
@@ -90,5 +92,6 @@ fn families(broker: &Arc<Broker>, scrape: &Scrape, outlook: &Outlook) -> Vec<Fam
     families.extend(topics::families(scrape));
     families.extend(groups::families(scrape, outlook));
     families.extend(elastic::families(scrape));
+    families.extend_from_slice(&scrape.transactions);
     families
 }

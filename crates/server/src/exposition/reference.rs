@@ -21,6 +21,7 @@ const HEADINGS: [&str; ROWS.len()] = [
     "Topics",
     "Groups",
     "Elastic groups",
+    "Transactions",
 ];
 
 /// The page, in Markdown.
@@ -50,11 +51,13 @@ mod tests {
     use super::*;
 
     /// Gauges in seconds.
-    const TIMES: [&str; 4] = [
+    const TIMES: [&str; 6] = [
         "process_start_time_seconds",
         "anabranch_group_lag_seconds",
         "anabranch_group_split_gain_seconds",
         "anabranch_group_stuck_seconds",
+        "anabranch_transaction_oldest_open_seconds",
+        "anabranch_partition_open_transaction_seconds",
     ];
 
     #[test]

@@ -30,6 +30,7 @@ pub(super) struct Scrape {
     pub(super) topics: Vec<Topic>,
     /// In the order of their ids.
     pub(super) groups: Vec<Group>,
+    pub(super) transactions: Vec<super::row::Family>,
 }
 
 /// A topic.
@@ -93,7 +94,7 @@ impl Scrape {
             let bounds = |number| {
                 (
                     partitions.log_start(topic.id, number),
-                    partitions.log_end(topic.id, number),
+                    partitions.high_watermark(topic.id, number),
                 )
             };
             topics.push(Topic {
@@ -118,6 +119,7 @@ impl Scrape {
                 .collect(),
             queue_changes: core.engine.queue_changes().clone(),
             topics,
+            transactions: super::transactions::families(core, now),
             groups: groups
                 .groups()
                 .keys()

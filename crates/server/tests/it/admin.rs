@@ -415,7 +415,7 @@ async fn what_is_not_there_is_said_so() {
         coordinator_keys: vec!["tx".to_owned()],
         ..Default::default()
     };
-    assert_eq!(client.call(4, &transaction).await.coordinators[0].error_code, 53);
+    assert_eq!(client.call(4, &transaction).await.coordinators[0].error_code, 0);
     let given = client
         .call(
             4,
@@ -425,7 +425,7 @@ async fn what_is_not_there_is_said_so() {
             },
         )
         .await;
-    assert_eq!(given.error_code, 53);
+    assert_eq!(given.error_code, 50, "a timeout of 0");
     let describe = DescribeTransactionsRequest {
         transactional_ids: vec!["tx".to_owned()],
     };

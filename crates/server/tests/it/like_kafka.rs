@@ -261,13 +261,10 @@ async fn an_api_that_is_not_served_does_not_cost_the_connection() {
     let mut client = server.client().await;
     let handshake = client.call(1, &SaslHandshakeRequest::default()).await;
     assert_eq!(handshake.error_code, ErrorCode::IllegalSaslState.code());
-    let end = client.call(5, &EndTxnRequest::default()).await;
-    assert_eq!(
-        end.error_code,
-        ErrorCode::TransactionalIdAuthorizationFailed.code()
-    );
+    let push = client.call(0, &PushTelemetryRequest::default()).await;
+    assert_eq!(push.error_code, ErrorCode::UnsupportedVersion.code());
     let served = client.call(0, &ApiVersionsRequest::default()).await.api_keys;
-    assert!(served.iter().all(|api| ![17, 26].contains(&api.api_key)));
+    assert!(served.iter().all(|api| ![17, 72].contains(&api.api_key)));
 }
 
 #[tokio::test]

@@ -29,5 +29,6 @@ mod promql;
 mod settings;
 mod slice_bounds;
 mod slice_long_polls;
+mod transactions;
 mod upkeep;
 mod validation;

@@ -38,13 +38,15 @@ pub struct Batch {
 pub(crate) enum Entry {
     Batch(Batch),
     State(Vec<u8>),
+    /// A state entry that begins a bundle, and how many entries after it belong to the same commit group.
+    Bundle(Vec<u8>, usize),
 }
 
 impl Entry {
     pub(crate) fn bytes(&self) -> usize {
         match self {
             Entry::Batch(batch) => batch.bytes.len(),
-            Entry::State(bytes) => bytes.len(),
+            Entry::State(bytes) | Entry::Bundle(bytes, _) => bytes.len(),
         }
     }
 }

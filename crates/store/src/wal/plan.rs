@@ -49,14 +49,21 @@ pub(crate) struct GroupContent {
     pub(crate) tails: Vec<(LogId, Offset)>,
 }
 
-/// How many entries from the front fit into one group. At least one.
+/// How many entries from the front fit into one group. At least one, and a bundle counts as one.
 fn extent(pending: &VecDeque<Entry>, bytes_max: usize) -> usize {
-    let mut bytes = 0;
-    let too_far = pending.iter().position(|entry| {
-        bytes += entry.bytes();
-        bytes > bytes_max
-    });
-    too_far.unwrap_or(pending.len()).max(1)
+    let (mut taken, mut bytes) = (0, 0);
+    while let Some(first) = pending.get(taken) {
+        let end = match first {
+            Entry::Bundle(_, following) => taken + 1 + following,
+            Entry::State(_) | Entry::Batch(_) => taken + 1,
+        };
+        bytes += pending.range(taken..end).map(Entry::bytes).sum::<usize>();
+        if bytes > bytes_max && taken > 0 {
+            break;
+        }
+        taken = end;
+    }
+    taken
 }
 
 impl GroupPlan {
@@ -64,7 +71,7 @@ impl GroupPlan {
     pub(crate) fn new(pending: &VecDeque<Entry>, bytes_max: usize) -> GroupPlan {
         let entries = extent(pending, bytes_max);
         let log_of = |place: u32| match &pending[place as usize] {
-            Entry::State(_) => None,
+            Entry::State(_) | Entry::Bundle(..) => None,
             Entry::Batch(batch) => Some(batch.log),
         };
         let mut order: Vec<u32> = (0..u32::try_from(entries).unwrap_or(u32::MAX)).collect();
@@ -143,7 +150,7 @@ fn length(bytes: usize) -> u32 {
 
 fn write_state(writer: &mut GroupWriter, pending: &VecDeque<Entry>, places: &[u32], group_lsn: u64) {
     for &place in places {
-        let Entry::State(bytes) = &pending[place as usize] else {
+        let (Entry::State(bytes) | Entry::Bundle(bytes, _)) = &pending[place as usize] else {
             continue;
         };
         writer.begin_frame();
@@ -170,7 +177,7 @@ fn write_batches(
     let batches = || {
         places.iter().filter_map(|&place| match &pending[place as usize] {
             Entry::Batch(batch) => Some((place, batch)),
-            Entry::State(_) => None,
+            Entry::State(_) | Entry::Bundle(..) => None,
         })
     };
     let Some((first_place, first)) = batches().next() else {

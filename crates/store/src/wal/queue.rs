@@ -52,11 +52,18 @@ impl Queue {
 
     /// Adds an entry and gives it the next sequence number.
     pub(crate) fn push(&self, entry: Entry) -> Lsn {
-        self.bytes.fetch_add(entry.bytes() as u64, Ordering::Relaxed);
+        self.push_all([entry])
+    }
+
+    /// Adds entries that the committer takes together. Returns the last sequence number given.
+    pub(crate) fn push_all(&self, entries: impl IntoIterator<Item = Entry>) -> Lsn {
         let mut inner = self.lock();
-        let lsn = inner.next_lsn;
-        inner.next_lsn += 1;
-        inner.entries.push(entry);
+        for entry in entries {
+            self.bytes.fetch_add(entry.bytes() as u64, Ordering::Relaxed);
+            inner.next_lsn += 1;
+            inner.entries.push(entry);
+        }
+        let lsn = inner.next_lsn - 1;
         let wake = std::mem::take(&mut inner.committer_waits);
         drop(inner);
         if wake {

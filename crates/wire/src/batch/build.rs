@@ -264,6 +264,21 @@ pub fn commit_marker(
     builder.finish()
 }
 
+/// Builds the control batch that ends a producer's transaction in a partition, at offset 0.
+pub fn end_marker(producer_id: i64, epoch: i16, is_commit: bool, timestamp_ms: i64) -> (BatchHeader, Bytes) {
+    // Version 0 and the type. Then version 0 and coordinator epoch 0.
+    let (key, value) = ([0, 0, 0, u8::from(is_commit)], [0; 6]);
+    let mut builder = BatchBuilder::new();
+    builder.producer(producer_id, epoch, -1).transactional(true);
+    builder.control = true;
+    builder.append(timestamp_ms, Some(&key), Some(&value), &[]);
+    let bytes = builder
+        .finish()
+        .expect("one small record without compression always fits");
+    let header = BatchHeader::parse(&bytes).expect("the builder has written a header");
+    (header, bytes)
+}
+
 #[cfg(test)]
 mod tests {
     use super::super::{DecompressLimits, records};

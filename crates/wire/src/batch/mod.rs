@@ -51,7 +51,7 @@ mod varint;
 #[cfg(test)]
 mod differential_test;
 
-pub use build::{BatchBuilder, HeaderField, commit_marker};
+pub use build::{BatchBuilder, HeaderField, commit_marker, end_marker};
 pub use check::{ProduceLimits, check_produced, check_records};
 pub use compress::{Compression, DecompressLimits};
 pub use error::BatchError;

@@ -380,6 +380,6 @@ impl Sibling {
     /// Counts the records since the lull; all if it is not known where the owner starts.
     fn records(&self, topics: &dyn Topics, (topic, partition): TopicPartition) -> u64 {
         let from = self.from.unwrap_or_else(|| topics.log_start(topic, partition));
-        u64::try_from(topics.log_end(topic, partition).saturating_sub(from)).unwrap_or(0)
+        topics.records_from(topic, partition, from)
     }
 }

@@ -170,7 +170,7 @@ impl SiblingGate {
         let has_had_records = |(topic, partition): &&TopicPartition| {
             let caught_up_at = history.and_then(|history| history.caught_up_at.get(topic).copied());
             let from = caught_up_at.unwrap_or_else(|| group.topics().log_start(*topic, *partition));
-            from < group.topics().log_end(*topic, *partition)
+            group.topics().records_from(*topic, *partition, from) > 0
         };
         let may_move = history.is_some_and(|history| history.follows_change)
             || siblings.iter().filter(has_had_records).count() <= 1;
@@ -206,7 +206,7 @@ impl Progress {
         };
         Self {
             remaining,
-            is_at_end: processed_to >= group.topics().log_end(tp.0, tp.1),
+            is_at_end: group.topics().records_from(tp.0, tp.1, processed_to) == 0,
             processed_to,
         }
     }

@@ -188,7 +188,7 @@ impl Sources<'_> {
         let from = committed.max(log.start);
         PlainView {
             holder,
-            remaining: u64::try_from(log.end.saturating_sub(from)).unwrap_or(0),
+            remaining: self.topics.records_from(tp.0, tp.1, from),
             counts: self.counts.records_by_rule(tp, from, SlotRule::CURRENT),
             ..PlainView::default()
         }

@@ -128,7 +128,7 @@ impl Delivery {
             return;
         }
         let activity = self.activities.get_or_start(now_ms, view.id, member_id);
-        let between = |from: Offset, to: Offset| u64::try_from(to.saturating_sub(from)).unwrap_or(0);
+        let between = |from: Offset, to: Offset| topics.records_between(tp.0, tp.1, from, to);
         let left = between(offset.max(0), topics.log_end(tp.0, tp.1));
         match view.cursor(tp) {
             None => {

@@ -161,6 +161,15 @@ impl Ownership {
         }
     }
 
+    /// Ends the splits of partitions that no member holds, as [`Self::end_splits`] does.
+    pub(in crate::elastic) fn end_unowned_splits(&mut self, group: &mut GroupEdit<'_, '_>, why: &str) {
+        let view = group.view();
+        let split = view.split_cursors().map(|(tp, _)| tp);
+        for tp in split.filter(|tp| view.owners(*tp).is_none()).collect::<Vec<_>>() {
+            self.end_split(group, tp, why);
+        }
+    }
+
     /// Ends a split at an offset that a tool has committed.
     pub(in crate::elastic) fn reset_offset(
         &mut self,

@@ -113,10 +113,12 @@ impl<'a> Positions<'a> {
     }
 
     /// Counts the records from the committed offset on, durable or not; all records if there is no such offset.
+    /// An open transaction counts as at least one.
     pub(crate) fn unread(self, topics: &dyn Topics, tp: TopicPartition) -> u64 {
         let start = topics.log_start(tp.0, tp.1);
         let from = self.lowest(tp).unwrap_or(start).max(start);
-        u64::try_from(topics.next_offset(tp.0, tp.1).saturating_sub(from)).unwrap_or(0)
+        let records = topics.records_between(tp.0, tp.1, from, topics.next_offset(tp.0, tp.1));
+        records.max(u64::from(topics.has_open_transaction(tp.0, tp.1)))
     }
 
     /// Returns the partitions of a topic in queue mode that are not assigned to the group: those from the read

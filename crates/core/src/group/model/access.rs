@@ -60,6 +60,9 @@ impl Model {
 }
 
 impl<'a> GroupView<'a> {
+    /// The reason not to split a group that commits offsets in transactions.
+    pub(crate) const TRANSACTIONAL: &'static str = "the group commits offsets in transactions";
+
     /// Returns the group if the broker assigns its partitions.
     pub(crate) fn consumer(self) -> Option<&'a ConsumerGroup> {
         self.state?.consumer()
@@ -93,8 +96,11 @@ impl<'a> GroupView<'a> {
     }
 
     /// Returns the reason if the group is marked as one that is not split.
+    /// A pending offset counts as such a mark, which an operator cannot clear.
     pub(crate) fn never_split(self) -> Option<&'a str> {
-        self.state?.never_split.as_deref()
+        let state = self.state?;
+        let pending = (!state.pending.is_empty()).then_some(Self::TRANSACTIONAL);
+        state.never_split.as_deref().or(pending)
     }
 
     pub(crate) fn cursor(self, tp: TopicPartition) -> Option<&'a Cursor> {

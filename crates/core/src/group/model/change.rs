@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use crate::cursor::{Cursor, CursorChange, SliceIdsChange};
 use crate::elastic::{Decision, Refusal, Settled};
 use crate::group::state::{
-    ConsumerGroup, Current, Generation, Group, Kind, Member, MemberState, Partitions, Sharers, partitions_of,
+    ConsumerGroup, Current, Generation, Group, Kind, Member, MemberState, Partitions, PendingOffset, Sharers,
 };
 use crate::ids::TopicId;
 
@@ -162,6 +162,13 @@ pub enum GroupChange {
         /// The reason, as a sentence; `None` clears the mark.
         reason: Option<String>,
     },
+    /// Transactions have staged offsets, or have ended.
+    Pending {
+        /// Group id.
+        group: String,
+        /// All pending offsets of each partition that changes.
+        partitions: Vec<((TopicId, i32), Vec<PendingOffset>)>,
+    },
     /// The group is gone with all it had.
     Gone {
         /// Group id.
@@ -190,6 +197,7 @@ impl GroupChange {
             | Self::Settled { group, .. }
             | Self::Paused { group, .. }
             | Self::NeverSplit { group, .. }
+            | Self::Pending { group, .. }
             | Self::Gone { group } => group,
         }
     }
@@ -302,6 +310,15 @@ pub(crate) fn apply(groups: &mut Groups, change: &GroupChange) {
                 group.never_split.clone_from(reason);
             }
         }
+        GroupChange::Pending { group, partitions } => {
+            let pending = &mut groups.entry(group.clone()).or_default().pending;
+            for (key, list) in partitions {
+                match list.is_empty() {
+                    true => pending.remove(key),
+                    false => pending.insert(*key, list.clone()),
+                };
+            }
+        }
         GroupChange::SliceIds { .. }
         | GroupChange::Decided { .. }
         | GroupChange::Refused { .. }
@@ -379,6 +396,12 @@ pub(crate) fn rebuild(groups: &Groups) -> Vec<GroupChange> {
                 cursors,
             });
         }
+        if !group.pending.is_empty() {
+            changes.push(GroupChange::Pending {
+                group: id.clone(),
+                partitions: group.pending.clone().into_iter().collect(),
+            });
+        }
         if group.paused {
             changes.push(GroupChange::Paused {
                 group: id.clone(),
@@ -425,52 +448,4 @@ fn consumer<'a>(groups: &'a mut Groups, group: &str) -> Option<&'a mut ConsumerG
 
 fn member<'a>(groups: &'a mut Groups, group: &str, member_id: &str) -> Option<&'a mut MemberState> {
     consumer(groups, group)?.members.get_mut(member_id)
-}
-
-impl ConsumerGroup {
-    fn put_member(&mut self, member: Member) {
-        let id = member.member_id.clone();
-        if let Some(instance) = &member.instance_id {
-            self.instances.insert(instance.clone(), id.clone());
-        }
-        self.members.entry(id).or_default().member = member;
-    }
-
-    fn put_current(&mut self, member_id: &str, current: Current) {
-        let Some(state) = self.members.get_mut(member_id) else {
-            return;
-        };
-        let old = std::mem::replace(&mut state.current, current);
-        let new = state.current.clone();
-        self.disown(member_id, &old);
-        for (topic, partition) in partitions_of(&new.assigned).chain(partitions_of(&new.revoking)) {
-            let owners = self.owners.entry((topic, partition)).or_default();
-            owners.insert(member_id.to_owned());
-        }
-    }
-
-    fn remove_member(&mut self, member_id: &str) {
-        let Some(state) = self.members.remove(member_id) else {
-            return;
-        };
-        self.disown(member_id, &state.current);
-        if let Some(instance) = &state.member.instance_id
-            && self.instances.get(instance).is_some_and(|id| id == member_id)
-        {
-            self.instances.remove(instance);
-        }
-    }
-
-    /// Removes what the member holds from the index, but never somebody else's entry: in a replay over a newer
-    /// state the partition may belong to another member already.
-    fn disown(&mut self, member_id: &str, current: &Current) {
-        for key in partitions_of(&current.assigned).chain(partitions_of(&current.revoking)) {
-            if let Some(owners) = self.owners.get_mut(&key) {
-                owners.remove(member_id);
-                if owners.is_empty() {
-                    self.owners.remove(&key);
-                }
-            }
-        }
-    }
 }

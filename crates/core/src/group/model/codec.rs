@@ -9,11 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::client::ClientFacts;
 use super::generation_codec::{get_generation, put_generation};
 use crate::codec::{CodecError, Decoder, Encoder};
-use crate::cursor::{Cursor, CursorChange, SliceIds, SliceIdsChange};
+use crate::cursor::{Cursor, CursorChange, SliceIds, SliceIdsChange, get_plain, put_plain};
 use crate::elastic::{Decision, Refusal, Settled};
 use crate::group::model::change::{GroupChange, Groups, apply, rebuild};
 use crate::group::model::decisions::Decisions;
-use crate::group::state::{ClassicMember, Current, Held, Member, Partitions, Progress, Sharers, Sharing};
+use crate::group::state::{
+    ClassicMember, Current, Held, Member, Partitions, PendingOffset, Progress, Sharers, Sharing,
+};
 use crate::ids::TopicId;
 
 /// Format version of changes.
@@ -170,6 +172,17 @@ impl GroupChange {
                 start(e, 18, group);
                 e.opt(generation.as_ref(), put_generation);
             }
+            Self::Pending { group, partitions } => {
+                start(e, 32, group);
+                e.list(partitions, |e, ((topic, partition), list)| {
+                    e.id(&topic.0);
+                    e.ivar(i64::from(*partition));
+                    e.list(list, |e, one| {
+                        e.ivar(one.producer_id);
+                        put_plain(e, &one.offset);
+                    });
+                });
+            }
         }
     }
 
@@ -262,6 +275,15 @@ impl GroupChange {
                 group,
                 generation: d.opt(get_generation)?,
             },
+            32 => {
+                let one = |d: &mut Decoder<'_>| -> Read<_> {
+                    let (producer_id, offset) = (d.ivar()?, get_plain(d)?);
+                    Ok(PendingOffset { producer_id, offset })
+                };
+                let partitions =
+                    d.list(|d| -> Read<_> { Ok(((TopicId(d.id()?), d.ivar32()?), d.list(one)?)) })?;
+                Self::Pending { group, partitions }
+            }
             tag => {
                 return Err(CodecError::UnknownTag {
                     at,

@@ -11,6 +11,7 @@ pub(crate) mod client;
 pub(crate) mod codec;
 pub(crate) mod decisions;
 mod generation_codec;
+mod indexes;
 pub mod state;
 
 pub(crate) use access::{GroupEdit, GroupView};

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::client::ClientFacts;
-use crate::cursor::Cursor;
+use crate::cursor::{Cursor, Plain};
 use crate::group::assign::{Assignor, is_eager};
 use crate::ids::TopicId;
 
@@ -33,6 +33,17 @@ pub struct Group {
     pub paused: bool,
     /// Why the group is not split any more: a member did something that is only correct on a whole partition.
     pub never_split: Option<String>,
+    /// The offsets that open transactions have staged, by partition, in the order of their staging. No list is empty.
+    pub pending: BTreeMap<(TopicId, i32), Vec<PendingOffset>>,
+}
+
+/// An offset that is committed if its transaction is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PendingOffset {
+    /// The producer of the transaction.
+    pub producer_id: i64,
+    /// The offset, as the client sent it.
+    pub offset: Plain,
 }
 
 /// The protocol family of a group.

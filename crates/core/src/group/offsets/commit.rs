@@ -29,7 +29,7 @@ const MEMBER_EPOCH_SINCE: i16 = 9;
 
 /// What a commit may touch.
 #[derive(Clone, Copy, Debug)]
-enum Right {
+pub(super) enum Right {
     /// Everything.
     All,
     /// What the member held at this older epoch already.
@@ -93,7 +93,12 @@ impl<H: Hooks> GroupCoordinator<H> {
         }
         if !cursors.is_empty() {
             let group = request.group_id.clone();
+            let partitions: Vec<_> = cursors
+                .iter()
+                .map(|(topic, partition, _)| (*topic, *partition))
+                .collect();
             self.record(&mut step, GroupChange::Cursors { group, cursors });
+            self.supersede_pending(&mut step, &request.group_id, &partitions);
         }
         if rebalance == Rebalance::Needed {
             self.rebalance(&mut step, &request.group_id);
@@ -102,7 +107,7 @@ impl<H: Hooks> GroupCoordinator<H> {
     }
 
     /// Whether the sender may commit at all.
-    fn may_commit(&self, request: &OffsetCommit) -> Result<Right, ErrorCode> {
+    pub(super) fn may_commit(&self, request: &OffsetCommit) -> Result<Right, ErrorCode> {
         let group = request.group_id.as_str();
         let epoch = request.generation_or_epoch;
         if self.is_barrier_occupied(group) {
@@ -147,7 +152,12 @@ impl<H: Hooks> GroupCoordinator<H> {
     }
 
     /// An older epoch must have held every partition it commits to, or the whole request is refused, as in Kafka.
-    fn check_held(&self, topics: &dyn Topics, request: &OffsetCommit, right: Right) -> Result<(), ErrorCode> {
+    pub(super) fn check_held(
+        &self,
+        topics: &dyn Topics,
+        request: &OffsetCommit,
+        right: Right,
+    ) -> Result<(), ErrorCode> {
         let Right::HeldAt(epoch) = right else {
             return Ok(());
         };
@@ -203,7 +213,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         }
     }
 
-    fn check_partition(
+    pub(super) fn check_partition(
         &self,
         found: Option<TopicView<'_>>,
         topic: &TopicRef,
@@ -265,7 +275,7 @@ fn may_commit_to_consumer(consumer: &ConsumerGroup, request: &OffsetCommit) -> R
     }
 }
 
-fn answer_all(request: &OffsetCommit, error: ErrorCode) -> CommitAnswer {
+pub(super) fn answer_all(request: &OffsetCommit, error: ErrorCode) -> CommitAnswer {
     let refused = |partition: &CommitPartition| (partition.partition, error);
     request
         .topics
@@ -274,7 +284,7 @@ fn answer_all(request: &OffsetCommit, error: ErrorCode) -> CommitAnswer {
         .collect()
 }
 
-fn to_plain(now: Now, request: &OffsetCommit, partition: &CommitPartition) -> Plain {
+pub(super) fn to_plain(now: Now, request: &OffsetCommit, partition: &CommitPartition) -> Plain {
     Plain {
         offset: partition.offset,
         leader_epoch: partition.leader_epoch,

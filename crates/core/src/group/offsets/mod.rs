@@ -1,6 +1,7 @@
 //! Cursors of a group, besides commits: fetch, delete, expire.
 
 mod commit;
+mod pending;
 
 use std::collections::BTreeSet;
 
@@ -115,6 +116,8 @@ impl<H: Hooks> GroupCoordinator<H> {
                 let cursors = self.model.groups().get(group).map(|group| &group.cursors);
                 let has = |partition: &i32| cursors.is_some_and(|c| c.contains_key(&(topic.id, *partition)));
                 gone.extend(partitions.iter().filter(|p| has(p)).map(|p| (topic.id, *p)));
+                let named: Vec<_> = partitions.iter().map(|p| (topic.id, *p)).collect();
+                self.supersede_pending(&mut step, group, &named);
             }
             answer.push((
                 name.clone(),
@@ -225,7 +228,7 @@ impl<H: Hooks> GroupCoordinator<H> {
                 .model
                 .groups()
                 .get(&id)
-                .is_some_and(|group| group.cursors.is_empty());
+                .is_some_and(|group| group.cursors.is_empty() && group.pending.is_empty());
             if is_bare && !self.has_members(&id) {
                 self.timers.cancel_group(&id);
                 self.record(&mut step, GroupChange::Gone { group: id });
@@ -249,6 +252,7 @@ impl<H: Hooks> GroupCoordinator<H> {
             .iter()
             .filter(|(_, cursor)| cursor.is_expired(now.wall_ms, idle_since, retention))
             .map(|(key, _)| *key)
+            .filter(|key| !group.pending.contains_key(key))
             .collect();
         if occupied {
             if self

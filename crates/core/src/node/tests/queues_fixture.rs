@@ -3,6 +3,7 @@
 use super::tests::{apply_all, at, fresh, node, options, wish};
 use super::*;
 use crate::group::{Caller, CommitPartition, ConsumerHeartbeat, OffsetCommit};
+use crate::log::{Append, AppendError, BatchFacts};
 use crate::queues::Queues;
 
 /// What a journal has.

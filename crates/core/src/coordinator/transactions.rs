@@ -1,0 +1,45 @@
+//! Offsets that are committed in transactions. All of these go straight to [`crate::group`].
+
+use super::Coordinator;
+use crate::group::{CommitAnswer, Effects, FetchAnswer, OffsetCommit, Topics};
+use crate::ids::Now;
+use crate::limits::TRANSACTION_OFFSETS_MAX;
+
+impl Coordinator {
+    /// Handles a TxnOffsetCommit of a producer whose open transaction has the `groups`, this one included. The request's
+    /// `version` must be one that members of both group protocols may use for OffsetCommit.
+    pub fn stage_offsets<'a>(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        producer_id: i64,
+        groups: impl Iterator<Item = &'a String>,
+        request: &OffsetCommit,
+    ) -> (CommitAnswer, Effects) {
+        let staged: usize = groups
+            .map(|group| self.inner.count_pending(group, producer_id))
+            .sum();
+        let room = TRANSACTION_OFFSETS_MAX.saturating_sub(staged);
+        self.inner.stage(now, topics, (producer_id, room), request)
+    }
+
+    /// Commits or drops the offsets that a producer has staged in a group. The changes belong into the bundle that ends its
+    /// transaction.
+    pub fn resolve_pending(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        group: &str,
+        producer_id: i64,
+        is_commit: bool,
+    ) -> Effects {
+        self.inner
+            .resolve_pending(now, topics, group, producer_id, is_commit)
+    }
+
+    /// Applies `require_stable` to the response to an OffsetFetch: a partition with a pending offset gets
+    /// UNSTABLE_OFFSET_COMMIT.
+    pub fn require_stable(&self, topics: &dyn Topics, group: &str, response: &mut FetchAnswer) {
+        self.inner.require_stable(topics, group, response);
+    }
+}
