@@ -151,3 +151,22 @@ groups:
           summary: "{{ $value | humanize }} hand-overs of {{ $labels.instance }} were undone within half an hour"
           description: "Members did not commit in time what they had been sent. `anabranch decisions` names them; a longer elastic.fence.timeout.ms, or more frequent commits, help."
           runbook_url: https://github.com/anabranch/anabranch/blob/main/docs/operations.md#alerts
+
+      - alert: AnabranchTransactionOpenLong
+        expr: anabranch_transaction_oldest_open_seconds > 300
+        labels:
+          severity: warning
+        annotations:
+          summary: "A transaction on {{ $labels.instance }} has been open for over five minutes"
+          description: "Consumers of committed records wait for it in its partitions. `anabranch txn list` names it."
+          runbook_url: https://github.com/anabranch/anabranch/blob/main/docs/operations.md#alerts
+
+      - alert: AnabranchManyAbortedTransactions
+        expr: anabranch_transaction_aborted_ranges > 1000000
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} remembers {{ $value | humanize }} aborted transactions"
+          description: "They stay in memory and in every snapshot until their records are deleted."
+          runbook_url: https://github.com/anabranch/anabranch/blob/main/docs/operations.md#alerts

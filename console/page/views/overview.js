@@ -10,7 +10,7 @@ import { decisionList } from "./decisions.js";
 const DECISIONS = 12;
 
 export function overview(app) {
-  const sums = tiles(["In", "Out", "Unread", "Members", "Groups", "Topics", "Partitions", "Stored", "Disk free"]);
+  const sums = tiles(["In", "Out", "Unread", "Members", "Groups", "Topics", "Partitions", "Stored", "Disk free", "Transactions"]);
   const [cameIn, wentOut] = [spark(), spark()];
   sums.add("In", cameIn.element);
   sums.add("Out", wentOut.element);
@@ -57,6 +57,9 @@ export function overview(app) {
       const { disk } = all;
       sums.set("Disk free", disk.free_bytes == null ? "–" : text.bytes(disk.free_bytes));
       children(rejecting, disk.rejecting_records ? [warning] : []);
+      const oldest = all.oldest_transaction;
+      const age = oldest ? `${text.duration(oldest.open_ms)}: ${oldest.transactional_id}` : "";
+      sums.set("Transactions", `${text.count(all.open_transactions)} open`, age);
       // What the broker found beyond the first thousand, or what is here.
       const from = state.found ?? all;
       show(groupTable, groups, from.groups, (row) => row.group, from.groups_left_out, state.filter);

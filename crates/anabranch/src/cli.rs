@@ -73,6 +73,8 @@ pub(crate) enum Command {
     Consume(consume::Args),
     /// List, describe, reset and delete consumer groups; see and steer how they are divided.
     Group(group::Args),
+    /// List, describe and abort transactions.
+    Txn(crate::txn::Args),
     /// Show what the broker decided about groups, what it refused, and why.
     Decisions(decisions::Args),
     /// Watch who reads what, how far behind, and what is decided, in the terminal.
@@ -155,6 +157,7 @@ impl Command {
             Command::Produce(args) => Some(&mut args.connection),
             Command::Consume(args) => Some(&mut args.connection),
             Command::Group(args) => Some(&mut args.connection),
+            Command::Txn(args) => Some(&mut args.connection),
             Command::Cluster(args) => Some(&mut args.connection),
             Command::Doctor(args) => Some(&mut args.subject.connection),
             Command::Bundle(args) => Some(&mut args.subject.connection),

@@ -76,6 +76,10 @@ pub(crate) struct Args {
     /// Read as a member of this group, and commit what was printed.
     #[arg(short, long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
     group: Option<String>,
+    /// Whether to print only committed records of transactions [default: read_committed].
+    #[arg(long, value_name = "read_committed|read_uncommitted", hide_possible_values = true,
+          value_parser = ["read_committed", "read_uncommitted"])]
+    isolation: Option<String>,
     /// What is printed: value, json, kv, raw, or a format like '%k %s\n'.
     #[arg(short = 'f', long, value_name = "LAYOUT", default_value = "value")]
     output: String,
@@ -360,6 +364,9 @@ fn connect(args: &Args) -> Outcome<BaseConsumer<Printed>> {
         if config.get(name).is_none() {
             config.set(name, value);
         }
+    }
+    if let Some(isolation) = &args.isolation {
+        config.set("isolation.level", isolation);
     }
     config.set_log_level(RDKafkaLogLevel::Debug);
     // Without a group of its own the consumer neither joins nor commits; the library just wants a name.

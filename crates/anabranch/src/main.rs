@@ -44,6 +44,7 @@ mod stored_config;
 mod time;
 mod top;
 mod topic;
+mod txn;
 mod usage;
 mod version;
 
@@ -78,6 +79,7 @@ fn run(cli: &Cli) -> Outcome {
         Command::Produce(args) => produce::run(args, cli.format),
         Command::Consume(args) => consume::run(args, cli.format),
         Command::Group(args) => group::run(args, cli.format),
+        Command::Txn(args) => txn::run(args, cli.format),
         Command::Demo(args) => demo::run(args, cli.format),
         Command::Decisions(args) => decisions::run(args, cli.format),
         Command::Top(args) => top::run(args, cli.format),

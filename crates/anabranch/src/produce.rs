@@ -9,6 +9,7 @@
 
 mod input;
 mod tally;
+mod transaction;
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, IsTerminal};
@@ -92,6 +93,9 @@ pub(crate) struct Args {
     /// Never write a record twice, however often the connection breaks.
     #[arg(long)]
     idempotent: bool,
+    /// Send all records in one transaction of this id: all are committed, or none.
+    #[arg(long, value_name = "ID", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    transactional_id: Option<String>,
     #[command(flatten)]
     pub(crate) connection: Connection,
 }
@@ -113,21 +117,29 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
     let begin = Instant::now();
     let producer: Sender = Arc::new(connect(args)?);
     refuse_unknown(&producer, args)?;
-    finish_on_interrupt(&producer, args.topic.clone(), begin, format)?;
+    if args.transactional_id.is_some() {
+        transaction::begin(&producer, args.connection.timeout())?;
+    }
+    finish_on_interrupt(&producer, args, begin, format)?;
     let progress = Progress::new(&args.files);
     let read = send_all(&producer, args, &reading, sources, &progress);
     // Ends for certain: a record that nobody acknowledges is given up after the delivery timeout.
     let flushed = producer.flush(Timeout::Never);
     progress.clear();
     let summary = Summary::new(&args.topic, producer.context(), begin.elapsed());
-    summary.print(format)?;
     if let Err(error) = flushed {
         producer.context().refused(&error);
     }
-    producer
+    let sent = producer
         .context()
-        .verdict(&args.topic, args.connection.broker())?;
-    read
+        .verdict(&args.topic, args.connection.broker())
+        .and(read);
+    if args.transactional_id.is_some() {
+        transaction::end(&producer, sent, DELIVERY_TIMEOUT)?;
+        return summary.print(format);
+    }
+    summary.print(format)?;
+    sent
 }
 
 fn reading(args: &Args) -> Outcome<Reading> {
@@ -204,17 +216,23 @@ fn open(files: &[PathBuf]) -> Outcome<Vec<(String, Box<dyn BufRead>)>> {
 }
 
 fn connect(args: &Args) -> Outcome<ThreadedProducer<Tally>> {
-    if args.idempotent && !matches!(args.acks.as_str(), "all" | "-1") {
-        return Err(Failure::usage("--idempotent needs --acks all"));
+    let is_idempotent = args.idempotent || args.transactional_id.is_some();
+    if is_idempotent && !matches!(args.acks.as_str(), "all" | "-1") {
+        let flag = if args.idempotent {
+            "--idempotent"
+        } else {
+            "--transactional-id"
+        };
+        return Err(Failure::usage(format!("{flag} needs --acks all")));
     }
     let mut config = args.connection.config()?;
+    if let Some(id) = &args.transactional_id {
+        config.set("transactional.id", id);
+    }
     let own = [
         ("acks", args.acks.as_str()),
         ("compression.type", args.compression.as_str()),
-        (
-            "enable.idempotence",
-            if args.idempotent { "true" } else { "false" },
-        ),
+        ("enable.idempotence", if is_idempotent { "true" } else { "false" }),
         ("queue.buffering.max.kbytes", QUEUE_KIB),
         ("debug", DEBUG_PRODUCE),
         // In a cluster not every broker has heard of a new topic; one that is not there after this will not come.
@@ -229,7 +247,8 @@ fn connect(args: &Args) -> Outcome<ThreadedProducer<Tally>> {
             config.set(name, value);
         }
     }
-    if config.get("message.timeout.ms").is_none() {
+    // In a transaction the default is its timeout.
+    if config.get("message.timeout.ms").is_none() && args.transactional_id.is_none() {
         config.set("message.timeout.ms", DELIVERY_TIMEOUT.as_millis().to_string());
     }
     config.set_log_level(RDKafkaLogLevel::Debug);
@@ -266,16 +285,21 @@ fn refuse_unknown(producer: &Sender, args: &Args) -> Outcome {
     Ok(())
 }
 
-/// On Ctrl-C: waits for the acknowledgements of what was sent, says how much that was, and ends.
-fn finish_on_interrupt(producer: &Sender, topic: String, begin: Instant, format: Format) -> Outcome {
+/// On Ctrl-C: waits for the acknowledgements of what was sent, says how much that was, and ends. A transaction is aborted.
+fn finish_on_interrupt(producer: &Sender, args: &Args, begin: Instant, format: Format) -> Outcome {
     let mut signals =
         signal_hook::iterator::Signals::new([signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM])
             .map_err(|error| Failure::failed(format!("cannot handle signals: {error}")))?;
-    let producer = Arc::clone(producer);
+    let (producer, topic) = (Arc::clone(producer), args.topic.clone());
+    let is_transactional = args.transactional_id.is_some();
     std::thread::spawn(move || {
         if let Some(signal) = signals.forever().next() {
-            let _ = producer.flush(Duration::from_secs(5));
-            let _ = Summary::new(&topic, producer.context(), begin.elapsed()).print(format);
+            if is_transactional {
+                transaction::abort(&producer);
+            } else {
+                let _ = producer.flush(Duration::from_secs(5));
+                let _ = Summary::new(&topic, producer.context(), begin.elapsed()).print(format);
+            }
             std::process::exit(128 + signal);
         }
     });

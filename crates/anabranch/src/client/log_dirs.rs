@@ -1,4 +1,4 @@
-//! Sizes of partitions on disk: the one request that librdkafka does not have, made by hand.
+//! Sizes of partitions on disk: a request that librdkafka does not have, made by hand.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};

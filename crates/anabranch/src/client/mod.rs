@@ -4,7 +4,7 @@
 //! Connection (flags)  ->  reach(): does anybody listen there? a clear answer within milliseconds
 //!                     ->  config(): librdkafka's configuration, for produce and consume
 //!                     ->  native::Admin: administrative requests, typed and safe
-//!                     ->  sizes(): the one request that librdkafka lacks
+//!                     ->  sizes(): a request that librdkafka lacks; transactions has two more
 //! retried, foreign        what librdkafka tries again without a word; who it is that answers
 //! probe                   asks who that is, once the first attempt has failed
 //! AdminUrl (flag)     ->  http::AdminApi: slices and decisions, from the broker's HTTP listener
@@ -18,6 +18,7 @@ mod message;
 mod native;
 mod probe;
 mod retried;
+mod transactions;
 mod watch;
 
 pub(crate) use connection::{Connection, Early, is_loopback, property};
@@ -29,6 +30,7 @@ pub(crate) use native::{
 };
 pub(crate) use probe::{Silence, metadata};
 pub(crate) use retried::{DEBUG_FETCH, DEBUG_PRODUCE, FetchRefusal, produce_refusal};
+pub(crate) use transactions::{Transaction, Transactions};
 pub(crate) use watch::Watch;
 
 use std::time::Duration;

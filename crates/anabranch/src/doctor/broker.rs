@@ -11,6 +11,9 @@ use crate::top::series::samples;
 /// Offsets that have stood still for so long, seconds, are worth a word.
 const STUCK_S: f64 = 300.0;
 
+/// A transaction that has been open for so long, in seconds, is worth a warning: twice the default timeout of clients.
+const OPEN_TRANSACTION_S: f64 = 120.0;
+
 pub(super) fn examine(settings: &Settings, admin: &AdminUrl) -> Vec<Finding> {
     const CHECK: &str = "http";
     let mut findings = Vec::new();
@@ -90,6 +93,18 @@ fn judge(metrics: &str) -> Vec<Finding> {
                 ),
                 format!("`anabranch group describe {group}` shows where, and whose it is"),
             )),
+            "anabranch_partition_open_transaction_seconds" if sample.value > OPEN_TRANSACTION_S => {
+                findings.push(Finding::warning(
+                    CHECK,
+                    format!(
+                        "a transaction has been open in {}-{} for {} s; readers of committed records wait for it",
+                        sample.label("topic"),
+                        sample.label("partition"),
+                        sample.value.round()
+                    ),
+                    "`anabranch txn list` names it, `anabranch txn abort ID` ends it",
+                ));
+            }
             "process_open_fds" => open = sample.value,
             "process_max_fds" => most = sample.value,
             _ => {}
@@ -116,6 +131,17 @@ mod tests {
         assert_eq!(judge_exposed(&"localhost:9099".parse().unwrap()), None);
         let open = judge_exposed(&"0.0.0.0:9099".parse().unwrap()).unwrap();
         assert_eq!(open.level, Level::Note);
+    }
+
+    #[test]
+    fn a_transaction_that_is_open_for_long_is_a_finding() {
+        let open_for = |seconds: u32| {
+            judge(&format!(
+                "anabranch_partition_open_transaction_seconds{{topic=\"t\",partition=\"3\"}} {seconds}\n"
+            ))
+        };
+        assert_eq!(open_for(60), []);
+        assert!(open_for(200)[0].message.contains("t-3 for 200 s"));
     }
 
     #[test]

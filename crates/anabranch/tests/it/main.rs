@@ -38,4 +38,5 @@ mod switching_off;
 #[cfg(test)]
 mod top;
 #[cfg(test)]
+mod transactions;
 mod usage;

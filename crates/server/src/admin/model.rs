@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 pub use gain::Gain;
 pub use messages::{Header, Message, Messages, Text};
 pub use offsets::{Offsets, Place, Reset, ResetOrder, ResetStep, ResetTo};
-pub use overview::{DiskSpace, GroupRow, Overview, TopicRow, Totals};
+pub use overview::{DiskSpace, GroupRow, OpenTransaction, Overview, TopicRow, Totals};
 pub use topic::{Config, Reader, Topic, TopicPartition};
 
 /// A group, from one moment.

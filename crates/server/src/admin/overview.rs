@@ -10,7 +10,7 @@ use anabranch_core::ids::{LogId, Now};
 use anabranch_core::node::is_internal;
 use anabranch_engine::counting::Counted;
 
-use super::model::{GroupRow, Overview, TopicRow, Totals};
+use super::model::{GroupRow, OpenTransaction, Overview, TopicRow, Totals};
 use super::rates::{Numbers, Rates};
 use super::view::mode_name;
 use crate::broker::{Broker, Core};
@@ -31,6 +31,8 @@ struct Seen {
     left_out: (u64, u64),
     totals: Totals,
     numbers: Numbers,
+    open_transactions: u64,
+    oldest_transaction: Option<OpenTransaction>,
 }
 
 /// Takes it: topics and groups with `part` in their names, at most `rows_max` of each.
@@ -41,6 +43,15 @@ pub(super) fn take(broker: &Arc<Broker>, rates: &mut Rates, part: &str, rows_max
         let mut seen = Seen::default();
         topics(core, &mut seen, part, rows_max);
         groups(core, now, &mut seen, part, rows_max);
+        let open = || core.node().transactions().open();
+        seen.open_transactions = open().count() as u64;
+        seen.oldest_transaction =
+            open()
+                .min_by_key(|(_, one)| one.started_ms)
+                .map(|(id, one)| OpenTransaction {
+                    transactional_id: id.to_owned(),
+                    open_ms: u64::try_from(now.wall_ms.saturating_sub(one.started_ms)).unwrap_or(0),
+                });
         seen
     });
     let told = rates.tell(now.mono_ms, seen.numbers);
@@ -68,6 +79,8 @@ pub(super) fn take(broker: &Arc<Broker>, rates: &mut Rates, part: &str, rows_max
         groups: seen.groups,
         groups_left_out: seen.left_out.1,
         disk: crate::disk_space::status(broker),
+        open_transactions: seen.open_transactions,
+        oldest_transaction: seen.oldest_transaction,
     }
 }
 

@@ -268,6 +268,8 @@ async fn operators_see_open_transactions_and_lag_in_records() {
         metrics.contains("anabranch_partition_unstable_offsets{partition=\"0\",topic=\"t\"} 3"),
         "{metrics}"
     );
+    let overview: model::Overview = serde_json::from_str(&get(&server, "/api/v1/overview").await).unwrap();
+    assert_eq!(overview.oldest_transaction.unwrap().transactional_id, "tx");
 
     producer.end(true).await;
     producer.send("b", 2).await;

@@ -27,6 +27,22 @@ pub struct Overview {
     /// The file system of the data directory.
     #[serde(default)]
     pub disk: DiskSpace,
+    /// How many transactions are open.
+    #[serde(default)]
+    pub open_transactions: u64,
+    /// The one that has been open longest.
+    #[serde(default)]
+    pub oldest_transaction: Option<OpenTransaction>,
+}
+
+/// An open transaction.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct OpenTransaction {
+    /// The transactional id of its producer.
+    pub transactional_id: String,
+    /// How long it has been open, in milliseconds.
+    pub open_ms: u64,
 }
 
 /// The space for the data directory, measured once a second.
