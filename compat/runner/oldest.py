@@ -2,7 +2,15 @@
 
 JAVA_VERSIONS = ("2.8.2", "4.0.1")
 # The Go driver without the admin calls, most of which the oldest versions lack.
-GO_SOURCES = ("base.go", "franz.go", "franz_transactions.go", "main.go", "sarama.go", "segmentio.go", "work.go")
+GO_SOURCES = (
+    "base.go",
+    "franz.go",
+    "franz_transactions.go",
+    "main.go",
+    "sarama.go",
+    "segmentio.go",
+    "work.go",
+)
 
 # Reading and writing, finding offsets, each kind of group, and the life of a split.
 SCENARIOS = (

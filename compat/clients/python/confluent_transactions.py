@@ -6,8 +6,9 @@ import time
 import traceback
 from typing import Any
 
-from base import unpack
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Message, Producer, TopicPartition
+
+from base import unpack
 
 BATCH = 20
 ABORT_EVERY = 7
@@ -16,7 +17,11 @@ QUICK = {"reconnect.backoff.ms": 50, "reconnect.backoff.max.ms": 500}
 
 def open_producer(bootstrap: str, transactional_id: str) -> Producer:
     """Starts a transactional producer, which fences any other of its id."""
-    config = {"bootstrap.servers": bootstrap, "transactional.id": transactional_id, "transaction.timeout.ms": 20000}
+    config = {
+        "bootstrap.servers": bootstrap,
+        "transactional.id": transactional_id,
+        "transaction.timeout.ms": 20000,
+    }
     producer = Producer({**config, **QUICK})
     producer.init_transactions(30)
     return producer
@@ -41,7 +46,11 @@ class Pipeline(threading.Thread):
     def run(self) -> None:
         """Starts again after a fatal error, as a supervised application does."""
         options = self._options
-        config = {"bootstrap.servers": options["bootstrap"], "group.id": options["group"], "enable.auto.commit": False}
+        config = {
+            "bootstrap.servers": options["bootstrap"],
+            "group.id": options["group"],
+            "enable.auto.commit": False,
+        }
         config |= {"auto.offset.reset": "earliest", "fetch.wait.max.ms": 200, **QUICK}
         if options.get("protocol") == "consumer":
             config["group.protocol"] = "consumer"
@@ -70,7 +79,11 @@ class Pipeline(threading.Thread):
             if self._batch and not self._transact(consumer, producer, next(numbers) % ABORT_EVERY != 0):
                 producer.abort_transaction(30)
                 for row in consumer.committed(consumer.assignment(), 30):
-                    consumer.seek(TopicPartition(row.topic, row.partition, row.offset if row.offset >= 0 else OFFSET_BEGINNING))
+                    consumer.seek(
+                        TopicPartition(
+                            row.topic, row.partition, row.offset if row.offset >= 0 else OFFSET_BEGINNING
+                        )
+                    )
 
     def _transact(self, consumer: Consumer, producer: Producer, is_commit: bool) -> bool:
         producer.begin_transaction()
@@ -78,11 +91,15 @@ class Pipeline(threading.Thread):
         for message in self._batch:
             marks = [("by", self._options["transactional_id"])]
             producer.produce(self._options["sink"], message.value(), message.key(), 0, headers=marks)
-            offsets[message.partition()] = TopicPartition(message.topic(), message.partition(), message.offset() + 1)
+            offsets[message.partition()] = TopicPartition(
+                message.topic(), message.partition(), message.offset() + 1
+            )
         time.sleep(len(self._batch) * self._options["record_us"] / 1e6)
         try:
             producer.flush(30)
-            producer.send_offsets_to_transaction(list(offsets.values()), consumer.consumer_group_metadata(), 30)
+            producer.send_offsets_to_transaction(
+                list(offsets.values()), consumer.consumer_group_metadata(), 30
+            )
             if is_commit:
                 producer.commit_transaction(30)
         except KafkaException as error:

@@ -19,11 +19,17 @@ class Writer:
     def __init__(self, context: Context, driver: Driver, name: str, transactional_id: str) -> None:
         self._driver, self._name = driver, name
         own_id = context.name(transactional_id)
-        driver.call("transactions_open", name=name, bootstrap=context.broker.bootstrap, transactional_id=own_id)
+        driver.call(
+            "transactions_open", name=name, bootstrap=context.broker.bootstrap, transactional_id=own_id
+        )
 
     def write(self, topic: str, *values: str, partitions: int = 1) -> None:
         """Begins a transaction, and writes the values to each partition."""
-        records = [Record(value.encode(), b"k", partition=one).to_json() for one in range(partitions) for value in values]
+        records = [
+            Record(value.encode(), b"k", partition=one).to_json()
+            for one in range(partitions)
+            for value in values
+        ]
         self._driver.call("transaction_write", name=self._name, topic=topic, records=records)
 
     def end(self, commit: bool) -> None:
@@ -38,9 +44,11 @@ def _expect(reader: Consumer, *values: str) -> None:
 
 @scenario("transactions", who=WRITERS)
 def transactions(context: Context) -> None:
-    """A transaction shows in all its partitions once it is committed, and a new producer aborts and fences the old one."""
+    """A commit shows in all partitions, and a new producer aborts and fences the old one."""
     topic = context.topic(partitions=2)
-    readers = [context.reader(f"c{one}", topic, partitions=(one,), isolation="read_committed") for one in range(2)]
+    readers = [
+        context.reader(f"c{one}", topic, partitions=(one,), isolation="read_committed") for one in range(2)
+    ]
     old = Writer(context, context.driver, "old", "tx")
     old.write(topic, "a", "b", partitions=2)
     _expect(context.reader("dirty", topic, isolation="read_uncommitted"), "a", "b")
@@ -63,7 +71,7 @@ def transactions(context: Context) -> None:
 
 @scenario("transactions-read", needs=("read_committed", "aborts"), others=("librdkafka",))
 def read(context: Context) -> None:
-    """Of interleaved transactions a read_committed consumer gets the committed records, also from the middle of one."""
+    """A read_committed consumer gets the committed ones of interleaved transactions, from any offset."""
     topic = context.topic()
     driver = context.driver_of(named("librdkafka"))
     one, two = Writer(context, driver, "one", "one"), Writer(context, driver, "two", "two")
@@ -83,11 +91,22 @@ def _pipeline(context: Context, partitions: int, protocol: str, kills_broker: bo
     count = 3_000 if context.short else 6_000
     rows = [Record(b"%d" % n, b"%d" % (n % KEYS), partition=n % KEYS % partitions) for n in range(count)]
     context.produce(source, rows, idempotent=True)
-    options = {"bootstrap": context.broker.bootstrap, "group": context.name("group"), "topic": source, "sink": sink}
+    options = {
+        "bootstrap": context.broker.bootstrap,
+        "group": context.name("group"),
+        "topic": source,
+        "sink": sink,
+    }
 
     def start(name: str) -> Driver:
         driver = context.spawn()
-        driver.call("pipeline_start", transactional_id=context.name(name), protocol=protocol, record_us=2_000, **options)
+        driver.call(
+            "pipeline_start",
+            transactional_id=context.name(name),
+            protocol=protocol,
+            record_us=2_000,
+            **options,
+        )
         return driver
 
     reader = context.reader("result", sink, isolation="read_committed")
@@ -122,7 +141,10 @@ def _pipeline(context: Context, partitions: int, protocol: str, kills_broker: bo
     check(not wrong, f"{len(wrong)} records were not copied once: {list(wrong.items())[:10]}")
     last: dict[bytes, int] = {}
     for record in got:
-        check(last.get(record.key, -1) < int(record.value), f"record {int(record.value)} is out of its key's order")
+        check(
+            last.get(record.key, -1) < int(record.value),
+            f"record {int(record.value)} is out of its key's order",
+        )
         last[record.key] = int(record.value)
 
 
