@@ -91,9 +91,8 @@ class Pipeline(threading.Thread):
         for message in self._batch:
             marks = [("by", self._options["transactional_id"])]
             producer.produce(self._options["sink"], message.value(), message.key(), 0, headers=marks)
-            offsets[message.partition()] = TopicPartition(
-                message.topic(), message.partition(), message.offset() + 1
-            )
+            partition, offset = message.partition() or 0, message.offset() or 0
+            offsets[partition] = TopicPartition(self._options["topic"], partition, offset + 1)
         time.sleep(len(self._batch) * self._options["record_us"] / 1e6)
         try:
             producer.flush(30)
