@@ -265,7 +265,7 @@ async fn operators_see_open_transactions_and_lag_in_records() {
     );
     let metrics = get(&server, "/metrics").await;
     assert!(
-        metrics.contains("anabranch_partition_unstable_offsets{partition=\"0\",topic=\"t\"} 3"),
+        metrics.contains("anabranch_partition_unstable_offsets{topic=\"t\",partition=\"0\"} 3"),
         "{metrics}"
     );
     let overview: model::Overview = serde_json::from_str(&get(&server, "/api/v1/overview").await).unwrap();
