@@ -208,6 +208,7 @@ CLIENTS_TABLE = [
             "static_848": "leaves a KIP-848 group for good when it stops, static or not",
             "validate_only": "its topic creation has no such option",
             "max_poll": "has no limit on the time between polls",
+            "aborts": "keeps only the last aborted transaction of each producer in a response",
             "shares": "hands out records of a partition after it has given it up, so that its groups are not divided",
         },
         eager=None,

@@ -21,6 +21,8 @@ def open_producer(bootstrap: str, transactional_id: str) -> Producer:
         "bootstrap.servers": bootstrap,
         "transactional.id": transactional_id,
         "transaction.timeout.ms": 20000,
+        # After a new bootstrap, TxnOffsetCommit waits for a broker handle that librdkafka has dropped.
+        "metadata.recovery.strategy": "none",
     }
     producer = Producer({**config, **QUICK})
     producer.init_transactions(30)
