@@ -33,6 +33,7 @@ impl Hooks for Elastic {
         match event {
             Event::Joined { caller, member_id } => {
                 self.clients.member_joined(group.view(), caller, member_id);
+                self.steering.started(caller);
             }
             Event::Seen { caller, member_id } => self.clients.member_seen(group.id, caller, member_id),
             Event::MemberUpdating(member) => super::clients::log_client_profile(group, member),
@@ -208,6 +209,7 @@ impl Hooks for Elastic {
                         let log = group.topics().log_start(tp.0, tp.1)..=group.topics().log_end(tp.0, tp.1);
                         let start = log.contains(&fetched.offset).then_some(fetched.offset);
                         self.steering.told_start(view.id, tp, member_id, start);
+                        self.steering.started(caller);
                     }
                 }
             }

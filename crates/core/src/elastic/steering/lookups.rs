@@ -1,6 +1,7 @@
 //! What a member's lookups of an end offset or a time mean beyond the connection that they came on.
 
 use super::Steering;
+use super::readers::Watched;
 use crate::group::Connection;
 use crate::group::model::{GroupView, Model, TopicPartition};
 use crate::group::state::Member;
@@ -24,6 +25,13 @@ fn is_by(member: &Member, has_fetched: bool) -> bool {
     has_fetched || !DEFAULT_CLIENT_IDS.contains(&member.client_id.as_str())
 }
 
+/// Returns whether a group reads a partition, or is about to.
+fn reads(group: GroupView<'_>, tp: TopicPartition) -> bool {
+    group.owners(tp).is_some()
+        || group.cursor(tp).is_some()
+        || group.members().any(|state| state.target.contains_key(&tp.0))
+}
+
 impl Steering {
     /// Passes the end offsets that a closing connection has noted on to its members: a job still stops there.
     pub(super) fn keep_noted_ends(&mut self, model: &Model, connection: Connection) {
@@ -35,8 +43,7 @@ impl Steering {
             let members = group.members().map(|state| &state.member);
             for member in members.filter(|member| self.readers.is_like(connection, member)) {
                 for &(tp, end, has_fetched) in &notes {
-                    let is_read = group.owners(tp).is_some() || group.cursor(tp).is_some();
-                    if !is_read || !is_by(member, has_fetched) {
+                    if !reads(group, tp) || !is_by(member, has_fetched) {
                         continue;
                     }
                     let progress = self.progress.get_or_default(group.id, tp, &member.member_id);
@@ -50,11 +57,22 @@ impl Steering {
     }
 
     /// Returns the highest end offset that a member has looked up once, and may stop at.
-    pub(super) fn noted_end(&self, group: &str, member: &Member, tp: TopicPartition) -> Option<Offset> {
+    pub(super) fn noted_end(
+        &self,
+        group: GroupView<'_>,
+        member: &Member,
+        tp: TopicPartition,
+    ) -> Option<Offset> {
         let open = self.readers.like(member, tp).map(|(_, watched)| watched);
         let lookups = open.filter(|watched| watched.has_listed() && is_by(member, watched.fetch.is_some()));
-        lookups.map(|watched| watched.noted_end).max().unwrap_or_else(|| {
-            match self.progress.get(group, tp, &member.member_id)?.closed_lookup {
+        // Each move in a split partition is an assignment, after which every lag monitor would stop the next one.
+        let noted = |watched: &Watched| {
+            watched
+                .noted_end
+                .or(watched.renoted_end.filter(|_| !group.is_split(tp)))
+        };
+        lookups.map(noted).max().unwrap_or_else(|| {
+            match self.progress.get(group.id, tp, &member.member_id)?.closed_lookup {
                 ClosedLookup::Once(end) => Some(end),
                 ClosedLookup::None | ClosedLookup::Repeated => None,
             }

@@ -48,9 +48,12 @@ impl Steering {
         tp: TopicPartition,
         listed: OffsetLookup,
     ) {
-        if let Some(watched) = self.readers.watch(clients, caller, tp) {
-            watched.listed(listed);
-        }
+        self.readers.listed(clients, caller, tp, listed);
+    }
+
+    /// Notes that a client joins a group, or asks where to start after an assignment.
+    pub(super) fn started(&mut self, caller: &Caller) {
+        self.readers.started(caller);
     }
 
     /// Notes the offset that a member was told to start from after the assignment of an unsplit partition.

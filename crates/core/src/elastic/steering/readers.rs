@@ -40,9 +40,17 @@ pub enum OffsetLookup {
 #[derive(Debug, Default)]
 pub(super) struct Readers {
     connections: BTreeMap<Connection, Reader>,
-    by_client: BTreeMap<(String, String), BTreeSet<Connection>>,
+    by_client: BTreeMap<(String, String), Client>,
     /// Partitions of all connections together.
     watched: usize,
+}
+
+/// All that have one client id and address.
+#[derive(Debug, Default)]
+struct Client {
+    connections: BTreeSet<Connection>,
+    /// How often such a client has joined a group or begun an assignment.
+    starts: u64,
 }
 
 #[derive(Debug)]
@@ -67,11 +75,14 @@ pub(super) struct Watched {
     pub(super) start: Option<Offset>,
     /// The log end when it, or a time, was looked up for the only time so far.
     pub(super) noted_end: Option<Offset>,
+    /// The log end that was looked up once since the client last joined or began an assignment.
+    pub(super) renoted_end: Option<Offset>,
     /// The latest offset that was looked up, until a Fetch asks for another one.
     pub(super) end: Option<Offset>,
     /// The member whose slice is served to a Fetch at `end`.
     pub(super) bystander: Option<Bystander>,
-    has_listed_end: bool,
+    /// [`Client::starts`] when the end was last looked up.
+    listed_end_at: Option<u64>,
     pub(super) has_listed_time: bool,
 }
 
@@ -86,16 +97,17 @@ pub(super) struct Holder {
 impl Watched {
     /// Returns whether the end or a time was looked up.
     pub(super) fn has_listed(&self) -> bool {
-        self.has_listed_end || self.has_listed_time
+        self.listed_end_at.is_some() || self.has_listed_time
     }
 
-    pub(super) fn listed(&mut self, listed: OffsetLookup) {
+    fn listed(&mut self, listed: OffsetLookup, starts: u64) {
         match listed {
             OffsetLookup::Start(offset) => self.start = Some(offset),
             // An application that asks again and again reports its lag, and does not stop at one offset.
             OffsetLookup::End(end) => {
-                self.noted_end = (!self.has_listed_end).then_some(end);
-                self.has_listed_end = true;
+                let before = self.listed_end_at.replace(starts);
+                self.noted_end = before.is_none().then_some(end);
+                self.renoted_end = before.is_some_and(|before| before != starts).then_some(end);
                 (self.end, self.bystander) = (Some(end), None);
             }
             OffsetLookup::Time(end) => {
@@ -126,6 +138,7 @@ impl Readers {
             self.by_client
                 .entry(client.clone())
                 .or_default()
+                .connections
                 .insert(caller.connection);
             Reader {
                 client,
@@ -135,6 +148,32 @@ impl Readers {
             }
         });
         Some(reader.partitions.entry(tp).or_default())
+    }
+
+    /// Notes the response to a ListOffsets.
+    pub(super) fn listed(
+        &mut self,
+        clients: &Clients,
+        caller: &Caller,
+        tp: TopicPartition,
+        listed: OffsetLookup,
+    ) {
+        let starts = self.client_of(caller).map_or(0, |client| client.starts);
+        if let Some(watched) = self.watch(clients, caller, tp) {
+            watched.listed(listed, starts);
+        }
+    }
+
+    /// Notes that a client joins a group or begins an assignment. A job may note its end offsets again then.
+    pub(super) fn started(&mut self, caller: &Caller) {
+        if let Some(client) = self.client_of(caller) {
+            client.starts += 1;
+        }
+    }
+
+    fn client_of(&mut self, caller: &Caller) -> Option<&mut Client> {
+        self.by_client
+            .get_mut(&(caller.client_id.clone(), caller.host.clone()))
     }
 
     pub(super) fn get(&self, connection: Connection, tp: TopicPartition) -> Option<&Watched> {
@@ -177,7 +216,11 @@ impl Readers {
         tp: TopicPartition,
     ) -> impl Iterator<Item = (&'a Reader, &'a Watched)> {
         let client = (member.client_id.clone(), member.client_host.clone());
-        let connections = self.by_client.get(&client).into_iter().flatten();
+        let connections = self
+            .by_client
+            .get(&client)
+            .into_iter()
+            .flat_map(|client| &client.connections);
         connections
             .filter_map(|connection| self.connections.get(connection))
             .filter(|reader| reader.is_like(member))
@@ -194,7 +237,13 @@ impl Readers {
             .get(&connection)
             .into_iter()
             .flat_map(|reader| &reader.partitions);
-        partitions.filter_map(|(tp, watched)| Some((*tp, watched.noted_end?, watched.fetch.is_some())))
+        partitions.filter_map(|(tp, watched)| {
+            Some((
+                *tp,
+                watched.noted_end.or(watched.renoted_end)?,
+                watched.fetch.is_some(),
+            ))
+        })
     }
 
     pub(super) fn forget(&mut self, connection: Connection) {
@@ -202,9 +251,9 @@ impl Readers {
             return;
         };
         self.watched -= reader.partitions.len();
-        if let Some(connections) = self.by_client.get_mut(&reader.client) {
-            connections.remove(&connection);
-            if connections.is_empty() {
+        if let Some(client) = self.by_client.get_mut(&reader.client) {
+            client.connections.remove(&connection);
+            if client.connections.is_empty() {
                 self.by_client.remove(&reader.client);
             }
         }

@@ -118,17 +118,19 @@ impl Steering {
                 view.state = MemberState::Paused;
             }
             let revokes_all = !member.is_cooperative();
-            let paused_one = held
-                .iter()
-                .any(|(_, signs)| has_paused(signs) && signs.is_left_out);
+            let is_paused_alone = |signs: &Signs| has_paused(signs) && signs.is_left_out;
+            let paused_one = held.iter().any(|(_, signs)| is_paused_alone(signs));
             let steers_one = revokes_all && held.iter().any(|(tp, _)| sources.steers(member, *tp));
             for (tp, signs) in &held {
                 let partition = snapshot
                     .topics
                     .get(&tp.0)
                     .and_then(|topic| topic.partitions.get(&tp.1));
+                let has_backlog = partition.is_some_and(|partition| partition.remaining() > 0);
                 let reason = match () {
-                    () if partition.is_none_or(|partition| partition.remaining() == 0) => continue,
+                    // It would be revoked together with a co-partitioned one that has a backlog.
+                    () if !has_backlog && is_paused_alone(signs) => MAY_HAVE_PAUSED,
+                    () if !has_backlog => continue,
                     () if steers_one || sources.steers(member, *tp) => STEERS,
                     () if !sources.is_consuming(member, *tp, signs) => MAY_HAVE_PAUSED,
                     () if revokes_all && paused_one => PAUSED_OTHER,
@@ -244,6 +246,6 @@ impl Sources<'_> {
         let members = self.group.members().map(|state| &state.member);
         // Some libraries look up both ends at every assignment, whatever the application does.
         let mut members = members.filter(|member| !member.recognised().habits().checks_start);
-        members.any(|member| self.steering.noted_end(self.group.id, member, tp) > lowest)
+        members.any(|member| self.steering.noted_end(self.group, member, tp) > lowest)
     }
 }

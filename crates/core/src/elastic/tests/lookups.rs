@@ -75,3 +75,49 @@ fn a_noted_end_offset_outlasts_its_connection_until_it_is_looked_up_again() {
         assert_eq!(world.kinds(), ["split"]);
     }
 }
+
+#[test]
+fn an_end_offset_that_is_looked_up_once_after_each_join_is_noted() {
+    let mut world = World::revoking(&["a", "b"], 20_000);
+    world.look_up("b", OffsetLookup::End(20_000));
+    world.leave("b");
+    world.join("b");
+    world.look_up("b", OffsetLookup::End(20_000));
+    world.live(5);
+    assert!(world.is_plain());
+    world.look_up("b", OffsetLookup::End(20_000));
+    world.live(1);
+    assert_eq!(world.kinds(), ["split"]);
+}
+
+#[test]
+fn an_end_offset_that_is_looked_up_once_at_each_assignment_is_noted() {
+    let mut world = World::revoking(&["a", "b", "c"], 20_000);
+    world.look_up("b", OffsetLookup::End(20_000));
+    world.leave("a");
+    world.calm();
+    world.position("b");
+    world.look_up("b", OffsetLookup::End(20_000));
+    world.live(5);
+    assert!(world.is_plain());
+    world.look_up("b", OffsetLookup::End(20_000));
+    world.live(1);
+    assert_eq!(world.kinds(), ["split"]);
+}
+
+#[test]
+fn a_noted_end_offset_outlasts_its_connection_while_the_partition_has_no_owner() {
+    let mut world = World::uncommitted(&["a", "b", "c"]);
+    let key = world.key();
+    world.bench.topics.ends.insert(key, 20_000);
+    world.leave("a");
+    world.note_end_and_disconnect("c");
+    world.calm();
+    world.commit("b", log_offset(100));
+    world.position("b");
+    world.live(5);
+    assert!(world.is_plain());
+    world.note_end_and_disconnect("c");
+    world.live(1);
+    assert_eq!(world.kinds(), ["split"]);
+}

@@ -172,6 +172,10 @@ impl Join {
 
     pub(super) fn plan(&mut self) {
         super::steering::poll(&mut self.bench, &[]);
+        self.plan_without_fetches();
+    }
+
+    pub(super) fn plan_without_fetches(&mut self) {
         let (bench, logs) = (&self.bench, Logs(self.bench.topics.ends.clone()));
         let (now, topics) = (bench.now, bench.topics.clone());
         let (wanted, effects) = self.bench.coordinator.plan(now, &topics, &logs);

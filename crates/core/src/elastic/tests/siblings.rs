@@ -1,6 +1,7 @@
 //! Co-partitioned topics are split together. The fixture checks after every heartbeat that no slot is apart.
 
 use super::sibling_fixture::{BOTH, Join};
+use super::steering::fetch_at;
 use crate::elastic::{Handover, Mode};
 use crate::group::Order;
 use crate::limits::{SIBLING_CALM_MS, SIBLING_TOPICS_MAX};
@@ -290,4 +291,22 @@ fn too_many_siblings_are_not_split() {
     join.live(3);
     assert_eq!(join.holders(), 1);
     assert!(join.has_refused("topics are split together"));
+}
+
+#[test]
+fn a_paused_sibling_without_a_backlog_is_not_revoked_for_the_other() {
+    let mut join = Join::with_backlog(&["b"]);
+    let (t, u) = (join.tp("t"), join.tp("u"));
+    join.commit("a", "u", 20_000);
+    fetch_at(&mut join.bench, "a", u, 20_000);
+    join.bench.pass(3_000);
+    for _ in 0..5 {
+        join.bench.pass(1_000);
+        fetch_at(&mut join.bench, "a", t, 100);
+        join.plan_without_fetches();
+        join.beat();
+    }
+    assert!(!join.view().is_split(t) && join.has_refused("may have paused"));
+    join.live(2);
+    assert_eq!(join.holders(), 2);
 }
