@@ -3,6 +3,7 @@
 
 use std::ops::Range;
 
+use anabranch_wire::batch::{BatchHeader, ProduceLimits, check_produced, patch};
 use bytes::Bytes;
 use foldhash::HashMap;
 
@@ -12,6 +13,22 @@ use crate::record::{self, RecordId};
 const PATCHED: [Range<usize>; 2] = [0..8, 12..16];
 /// The checksum in the header of a batch.
 const CHECKSUM: Range<usize> = 17..21;
+
+const LIMITS: ProduceLimits = ProduceLimits {
+    bytes_max: usize::MAX,
+    transactional: false,
+    zstd: true,
+    timestamps_ms: None,
+};
+
+/// What a batch of an unsplit partition must look like.
+#[derive(Clone, Copy, Debug)]
+pub enum Form {
+    /// As its producer sent it.
+    AsSent,
+    /// One record of such a batch, under a header that ends with it.
+    OneRecord,
+}
 
 /// All that were sent.
 #[derive(Debug, Default)]
@@ -45,6 +62,36 @@ impl Batches {
             None => Ok(record::read(stored)?.into_iter().map(|(_, id)| id).collect()),
         }
     }
+
+    /// Checks a batch of an unsplit partition, and returns the offset and the number of each record.
+    ///
+    /// # Errors
+    /// What is wrong with it.
+    pub fn check(&self, batch: &[u8], form: Form) -> Result<Vec<(i64, RecordId)>, String> {
+        let header = BatchHeader::parse(batch).map_err(|error| error.to_string())?;
+        if let Some(ids) = self.find(batch) {
+            return Ok((header.base_offset..).zip(ids.iter().copied()).collect());
+        }
+        match form {
+            Form::AsSent => {
+                // Offset and epoch lie outside the checksum.
+                let mut sent = batch.to_vec();
+                patch(&mut sent, 0, -1);
+                check_produced(&sent, &LIMITS).map_err(|error| error.to_string())?;
+                record::read(batch)
+            }
+            Form::OneRecord if header.crc != crc32c::crc32c(&batch[CHECKSUM.end..]) => {
+                Err("the checksum is wrong".to_owned())
+            }
+            Form::OneRecord => match record::read(batch)? {
+                found if matches!(found[..], [(offset, _)] if offset == header.last_offset()) => Ok(found),
+                found => Err(format!(
+                    "a batch that ends at {} holds {found:?}",
+                    header.last_offset()
+                )),
+            },
+        }
+    }
 }
 
 fn checksum_of(batch: &[u8]) -> Option<u32> {
@@ -63,7 +110,18 @@ fn is_same(sent: &[u8], stored: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use anabranch_wire::batch::patch;
+
+    #[test]
+    fn one_record_from_the_middle_of_a_batch_must_be_intact_and_end_its_batch() {
+        let check = |bytes: &[u8], form| Batches::default().check(bytes, form);
+        let three = record::batch(&[5, 6, 7], 0, None);
+        assert!(check(&three, Form::OneRecord).is_err());
+        let mut one = record::batch(&[6], 0, None).to_vec();
+        patch(&mut one, 41, 0);
+        assert_eq!(check(&one, Form::OneRecord), Ok(vec![(41, 6)]));
+        one[CHECKSUM.start] ^= 1;
+        assert!(check(&one, Form::OneRecord).is_err());
+    }
 
     #[test]
     fn a_batch_is_known_at_any_offset_and_no_other_byte_may_differ() {

@@ -81,14 +81,15 @@ pub mod work;
 
 use anabranch_core::ids::TopicId;
 use anabranch_core::node::Node;
-use anabranch_wire::batch::{BatchHeader, ProduceLimits, check_produced, patch};
+use anabranch_wire::batch::BatchHeader;
 use bytes::Bytes;
 
 use crate::message::Tp;
-use crate::record::{self, Fate, RecordId, Sent};
+use crate::record::{Fate, RecordId, Sent};
 use crate::sights::Sight;
 use crate::world::World;
 use anabranch_core::cursor::{SliceId, SliceOffset};
+use batches::Form;
 use commits::Key;
 use durability::Audit;
 
@@ -339,8 +340,12 @@ impl Oracles {
             .first()
             .is_some_and(is_in_parts)
             .then(|| [Bytes::from(batches.concat())]);
-        for bytes in joined.as_ref().map_or(batches, |joined| &joined[..]) {
-            for (offset, id) in self.open(tp, bytes) {
+        let (batches, form) = match &joined {
+            Some(joined) => (&joined[..], Form::OneRecord),
+            None => (batches, Form::AsSent),
+        };
+        for bytes in batches {
+            for (offset, id) in self.open(tp, bytes, form) {
                 if offset < asked {
                     continue;
                 }
@@ -360,29 +365,14 @@ impl Oracles {
     }
 
     /// Reads a run of stored batches and checks them.
-    fn open(&mut self, tp: Tp, bytes: &Bytes) -> Vec<(i64, RecordId)> {
-        let limits = ProduceLimits {
-            bytes_max: usize::MAX,
-            transactional: false,
-            zstd: true,
-            timestamps_ms: None,
-        };
+    fn open(&mut self, tp: Tp, bytes: &Bytes, form: Form) -> Vec<(i64, RecordId)> {
         let mut found = Vec::new();
         let mut rest = &bytes[..];
         while !rest.is_empty() {
             let size = BatchHeader::parse(rest).map_or(rest.len(), |header| header.size());
             let (batch, behind) = rest.split_at(size.min(rest.len()));
             rest = behind;
-            if let Some(ids) = self.batches.find(batch) {
-                let base = BatchHeader::parse(batch).map_or(-1, |header| header.base_offset);
-                found.extend((base..).zip(ids.iter().copied()));
-                continue;
-            }
-            // As it was sent: offset and epoch lie outside the checksum.
-            let mut sent = batch.to_vec();
-            patch(&mut sent, 0, -1);
-            let intact = check_produced(&sent, &limits).map_err(|error| error.to_string());
-            match intact.and_then(|_| record::read(batch)) {
+            match self.batches.check(batch, form) {
                 Ok(records) => found.extend(records),
                 Err(problem) => self.judge(Err(Violation::new(BYTES, format!("{tp:?}: {problem}")))),
             }
@@ -401,7 +391,7 @@ impl Oracles {
     pub fn audit(&mut self, tp: Tp, start: i64, high_watermark: i64, batches: &[Bytes]) {
         let mut found = Vec::new();
         for bytes in batches {
-            found.extend(self.open(tp, bytes));
+            found.extend(self.open(tp, bytes, Form::AsSent));
         }
         for (offset, id) in &found {
             let verdict = self.agreement.observe(tp, *offset, *id, "the audit");
