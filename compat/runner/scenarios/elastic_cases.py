@@ -43,13 +43,22 @@ def mixed(context):
 def unfit(context):
     """A library that is known not to go well with shares: its group stays plain, works as on Kafka, and says why."""
     crew = Workers(context)
+    # The backlog comes after the rebalance: this library goes on committing a partition that it has lost, also on Kafka.
+    crew.write(100)
+    crew.join("first")
+    crew.until(SOON_SECONDS, "the first records are done", lambda: len(crew.done()) == 100)
+    crew.join("second")
+    crew.until(SOON_SECONDS, "both are in the group", lambda: _is_stable(crew, 2))
     crew.write(RECORDS)
-    crew.gather("first", "second")
-    crew.until(SOON_SECONDS, "both are in the group", lambda: len(crew.shown()["members"]) == 2)
     crew.drain()
     check(not crew.moves(), lambda: f"divided: {crew.story()}")
     reason = crew.shown()["elastic"]["reason"]
     check("after it has given it up" in (reason or ""), f"the reason is said to be {reason!r}")
+
+
+def _is_stable(crew, members):
+    shown = crew.shown()
+    return shown["state"] == "Stable" and len(shown["members"]) == members
 
 
 @scenario("elastic-hot-key", who=RAW, others=("librdkafka",), beyond_kafka=PLAIN)
@@ -98,10 +107,8 @@ def few_keys(context):
 
 @scenario("elastic-own-assignor", who=("java-4.3",), beyond_kafka=PLAIN)
 def own_assignor(context):
-    """Members bring an assignor that the broker does not know: it deals as it would for others, the group stays plain and says why."""
-    crew = _plain(context, "own-silent", [1, 1])
-    reason = crew.shown()["elastic"]["reason"]
-    check("which the broker does not know" in (reason or ""), f"the reason is said to be {reason!r}")
+    """An assignor that the broker does not know, without user data: it assigns, as on Kafka, and the group is not split."""
+    _plain(context, "own-silent", [0, 2])
 
 
 @scenario("elastic-client-led", who=("java-4.3",), beyond_kafka=PLAIN)

@@ -11,7 +11,7 @@ import org.apache.kafka.common.TopicPartition;
 
 /** An assignor that only its clients know: all partitions go to the member whose id comes first. */
 public class OwnAssignor implements ConsumerPartitionAssignor {
-    /** The same without data of its own: it cannot matter to it who deals the partitions. */
+    /** The same without data of its own. */
     public static final class Silent extends OwnAssignor {
         @Override
         public String name() {
