@@ -68,7 +68,7 @@ fn the_lines_at_the_start_are_for_people() {
     );
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
     let mut text = String::new();
-    while !text.contains("stop") {
+    while !text.contains("Ctrl-C") {
         let line = lines.next().expect("a line about how to stop").unwrap();
         text.push_str(&format!("{line}\n"));
     }

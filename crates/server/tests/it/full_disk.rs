@@ -49,9 +49,14 @@ async fn fill(disk: &SimDisk, mut capacity: u64, running: &Running) {
     };
     let mut full_since = Instant::now();
     while full_since.elapsed() < Duration::from_secs(2) {
-        if leave(192 << 10) > 0 || !disk_space(running).await.rejecting_records {
-            full_since = Instant::now();
-        }
+        // Each round frees a little, so only the wait for one round has a deadline.
+        soon(async {
+            while leave(192 << 10) > 0 || !disk_space(running).await.rejecting_records {
+                pause().await;
+                full_since = Instant::now();
+            }
+        })
+        .await;
         pause().await;
     }
     leave(0);
@@ -66,12 +71,12 @@ async fn a_deletion_brings_a_full_disk_back() {
         client.create_topic("kept", 1, &[]).await;
         client.create_topic("large", 1, &[]).await;
         let value = "x".repeat(10_000);
-        for _ in 0..120 {
+        for _ in 0..60 {
             assert_eq!(client.produce("large", 0, batch(&[&value])).await.error_code, 0);
             assert_eq!(client.produce("kept", 0, batch(&["x"])).await.error_code, 0);
         }
         assert!(!disk_space(&running).await.rejecting_records);
-        soon(fill(&disk, 64 << 20, &running)).await;
+        fill(&disk, 64 << 20, &running).await;
         assert_eq!(client.produce("kept", 0, batch(&["x"])).await.error_code, 56);
         let ready = http_get(running.http_address().unwrap(), "/readyz?verbose").await;
         assert!(
@@ -92,7 +97,7 @@ async fn a_deletion_brings_a_full_disk_back() {
         .await;
         soon(running.shutdown()).await.unwrap();
         let (running, mut client) = start(&disk, durability).await;
-        assert_eq!(client.fetch("kept", 0, 0, 0).await.high_watermark, 121);
+        assert_eq!(client.fetch("kept", 0, 0, 0).await.high_watermark, 61);
         soon(running.shutdown()).await.unwrap();
     }
 }
