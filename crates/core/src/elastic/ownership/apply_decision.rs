@@ -128,7 +128,9 @@ impl Ownership {
                     split.set_aside = split.set_aside.difference(&one.slots);
                 }
                 // An owner that was dropped from the list has yet to revoke the slice that it had.
-                let sharing = match group.view().is_split(tp) && group.view().is_owner(tp, &one.to) {
+                let view = group.view();
+                let has_slice = view.is_split(tp) && view.is_owner(tp, &one.to);
+                let sharing = match has_slice || may_have_old_position(view, tp, &one.to) {
                     true => Sharing::Yields,
                     false => Sharing::Holds,
                 };
@@ -172,6 +174,20 @@ impl Ownership {
         });
         needed
     }
+}
+
+/// Returns whether a member that does not own a partition may still have a position in it.
+///
+/// An eager client that keeps its positions drops one only with an assignment that lacks the partition. It may have
+/// missed every such assignment since it was the owner, so it yields like an owner: its next heartbeat is the proof.
+fn may_have_old_position(group: GroupView<'_>, tp: TopicPartition, member_id: &str) -> bool {
+    !group.is_owner(tp, member_id)
+        && group.member(member_id).is_some_and(|state| {
+            let member = &state.member;
+            member.client.asks_position
+                && !member.is_cooperative()
+                && !member.recognised().habits().rejoin.proves_release()
+        })
 }
 
 /// Logs that slots stay where they are. Their pending grant holds until they become free, or until the planner

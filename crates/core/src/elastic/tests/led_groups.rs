@@ -101,6 +101,28 @@ fn a_split_is_decided_while_the_newcomer_waits_at_the_barrier() {
     }
 }
 
+/// It would otherwise read on in the whole log, beside the members that have slices.
+#[test]
+fn a_former_owner_that_keeps_positions_gets_a_slice_only_after_an_assignment_without_the_partition() {
+    let mut group = Consumers::with_backlog("range", 2, &[0]);
+    let former = &mut group.all[0];
+    former.caller.software = ClientSoftware::new("kafka-python", "3.0.12");
+    (former.keeps_position, former.misses_assignment) = (true, true);
+    group.add(&["range"]);
+    group.run();
+    assert_eq!(group.owned(), [vec![], vec![0]]);
+    let owner = group.all[1].joined.clone();
+    let committed = group
+        .bench
+        .commit(&owner.member_id, owner.generation_id, "t", 0, 0);
+    assert!(committed.is_ok());
+    group.live(3);
+    assert!(!group.is_led());
+    group.all[0].is_silent = false;
+    group.live(3);
+    assert_eq!(group.slice_readers(), 2, "{:?}", group.all[0].assignments);
+}
+
 #[test]
 fn a_stable_group_is_split_and_gets_its_leader_back_when_splitting_is_switched_off() {
     for protocol in ["range", "cooperative-sticky"] {

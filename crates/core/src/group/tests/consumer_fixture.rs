@@ -26,6 +26,10 @@ pub(crate) struct Consumer {
     /// It sends nothing, as if it were busy.
     pub(crate) is_silent: bool,
     pub(crate) must_join: bool,
+    /// It keeps its position in a partition that is in two assignments in a row, as kafka-python 3 does.
+    pub(crate) keeps_position: bool,
+    /// It discards its next assignment and falls silent, to join again when it wakes.
+    pub(crate) misses_assignment: bool,
     waiting: Option<Token>,
 }
 
@@ -178,6 +182,10 @@ impl Consumers {
             return;
         }
         assert_eq!(answer.error, ErrorCode::None, "{consumer:?}");
+        if std::mem::take(&mut consumer.misses_assignment) {
+            consumer.is_silent = true;
+            return;
+        }
         let assigned = read_assignment(&answer.assignment).into_iter();
         let assigned: Vec<i32> = assigned.flat_map(|(_, partitions)| partitions).collect();
         let before = std::mem::replace(&mut consumer.owned, assigned.iter().copied().collect());
@@ -189,7 +197,8 @@ impl Consumers {
                 .coordinator
                 .fetch(bench.now, &bench.topics, &consumer.caller, &request);
         bench.take(effects);
-        if assigned.first() == Some(&0) {
+        let had_it = consumer.assignments.last().is_some_and(|last| last.contains(&0));
+        if assigned.first() == Some(&0) && !(had_it && consumer.keeps_position) {
             consumer.position = offsets.unwrap()[0].1[0].offset;
         }
         consumer.assignments.push(assigned);
