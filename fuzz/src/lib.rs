@@ -8,6 +8,7 @@ pub mod batch;
 pub mod frame;
 pub mod recovery;
 pub mod request;
+pub mod sasl;
 pub mod seeds;
 pub mod sift;
 

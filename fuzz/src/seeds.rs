@@ -40,6 +40,11 @@ pub const TARGETS: &[Target] = &[
         seeds: bodies,
     },
     Target {
+        name: "sasl",
+        run: crate::sasl::run,
+        seeds: crate::sasl::seeds,
+    },
+    Target {
         name: "batch",
         run: crate::batch::run,
         seeds: batches,

@@ -12,6 +12,7 @@
 use std::io::{self, IsTerminal};
 
 use anabranch_core::elastic::{Mode, UNDETECTABLE_HABITS, split_warning};
+use anabranch_server::security::ListenerSecurity;
 use anabranch_server::settings::{LogFormat, LogLevel, NamedAddress, Origin, Resolved, Settings};
 use anabranch_server::{Config, Durability, Running, Server};
 use sd_notify::NotifyState;
@@ -55,6 +56,9 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
     for warning in &resolved.warnings {
         tracing::warn!("{warning}");
     }
+    for open in resolved.settings.exposures() {
+        tracing::warn!("{}; {}", open.problem, open.remedy);
+    }
     let cores = std::thread::available_parallelism().map_or(WORKERS.0, usize::from);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(cores.clamp(WORKERS.0, WORKERS.1))
@@ -78,6 +82,9 @@ async fn serve(resolved: &Resolved, format: Format) -> Outcome {
     // Before the server starts, so that no moment is left in which a signal would end the process unclean.
     let mut signals =
         Signals::new().map_err(|error| Failure::failed(format!("cannot handle signals: {error}")))?;
+    let has_tls = config.security.listeners.values().any(|one| one.tls.is_some());
+    let hangup = has_tls.then(|| signal(SignalKind::hangup())).transpose();
+    let hangup = hangup.map_err(|error| Failure::failed(format!("cannot handle signals: {error}")))?;
     let running = Server::start(config)
         .await
         .map_err(|error| Failure::failed(error.to_string()))?;
@@ -90,6 +97,7 @@ async fn serve(resolved: &Resolved, format: Format) -> Outcome {
     tell_manager(&[NotifyState::Ready, NotifyState::Status(&started.status())]);
     let signal = tokio::select! {
         signal = signals.next() => signal,
+        never = reload_on(hangup, &running) => match never {},
         failure = running.failed() => return Err(Failure::failed(failure.to_string())),
     };
     tell_manager(&[NotifyState::Stopping]);
@@ -102,6 +110,16 @@ async fn serve(resolved: &Resolved, format: Format) -> Outcome {
         }
         again = signals.next() => std::process::exit(128 + again.number),
     }
+}
+
+/// Reloads the TLS files at every SIGHUP.
+async fn reload_on(mut hangup: Option<Signal>, running: &Running) -> std::convert::Infallible {
+    while let Some(signal) = &mut hangup
+        && signal.recv().await.is_some()
+    {
+        running.reload_certificates().await;
+    }
+    std::future::pending().await
 }
 
 /// Leaves the broker the files that it needs itself, however many clients come.
@@ -221,14 +239,23 @@ struct Listening {
     address: String,
     /// `None`: each client is told the address that it dialled.
     advertised: Option<String>,
+    /// Kafka's name for the security protocol.
+    protocol: &'static str,
 }
 
 impl Started {
     fn new(settings: &Settings, running: &Running) -> Started {
-        let listening = |(address, listener): (&std::net::SocketAddr, &NamedAddress)| Listening {
-            address: address.to_string(),
-            advertised: settings.advertised(listener).map(ToString::to_string),
-        };
+        let listening =
+            |(index, (address, listener)): (usize, (&std::net::SocketAddr, &NamedAddress))| Listening {
+                protocol: settings
+                    .server
+                    .security
+                    .listeners
+                    .get(&index)
+                    .map_or("PLAINTEXT", ListenerSecurity::protocol),
+                address: address.to_string(),
+                advertised: settings.advertised(listener).map(ToString::to_string),
+            };
         let mode = running.elastic_mode();
         Started {
             event: "started",
@@ -237,6 +264,7 @@ impl Started {
                 .addresses()
                 .iter()
                 .zip(&settings.listen)
+                .enumerate()
                 .map(listening)
                 .collect(),
             http: running.http_address().map(|address| address.to_string()),
@@ -298,7 +326,14 @@ impl Started {
                 Some(address) => format!("clients are told {address}"),
                 None => "clients are told the address that they dialled".to_owned(),
             };
-            text.push_str(&format!("  kafka       {}   {told}\n", listening.address));
+            let protocol = match listening.protocol {
+                "PLAINTEXT" => String::new(),
+                secured => format!("{secured}; "),
+            };
+            text.push_str(&format!(
+                "  kafka       {}   {protocol}{told}\n",
+                listening.address
+            ));
         }
         if let Some(address) = &self.http {
             text.push_str(&format!(

@@ -21,6 +21,7 @@ pub mod meta;
 pub mod node;
 pub mod queues;
 mod refused;
+pub mod security;
 pub mod sieve;
 pub mod slots;
 pub mod txn;

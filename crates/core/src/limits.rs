@@ -371,6 +371,41 @@ limits! {
             "Length of a client id that is remembered so; longer ones are not made by client libraries.";
     }
 
+    "Security" {
+        LOGINS_PENDING_MAX: usize = 2_048, "logins.pending.max", "connections",
+            "Connections in a TLS handshake or their first SASL exchange. Further ones are closed, and clients try again.";
+        LOGINS_PENDING_PER_ADDRESS_MAX: usize = 512, "logins.pending.per.address.max", "connections",
+            "The same from one address, so that one host cannot keep the others from logging in.";
+        LOGIN_MS_MAX: u64 = 10_000, "login.ms.max", "milliseconds",
+            "Time for the TLS handshake and the first SASL exchange together.";
+        LOGIN_FRAME_BYTES_MAX: usize = 16 * KIB, "login.frame.bytes.max", "bytes",
+            "Largest request before the SASL login. A SCRAM or PLAIN message has a few hundred bytes.";
+        LOGIN_FRAMES_MAX: usize = 8, "login.frames.max", "requests",
+            "Requests before the SASL login. A client needs up to five.";
+        LOGIN_FAILURE_DELAY_MS: u64 = 100, "login.failure.delay.ms", "milliseconds",
+            "Delay of the response to a failed login, as in Kafka.";
+        PASSWORD_CHECKS_MAX: usize = 2, "password.checks.max", "threads",
+            "Passwords of PLAIN that are checked at one time. Each check takes milliseconds of CPU.";
+        PASSWORD_CACHE_MS: u64 = 60_000, "password.cache.ms", "milliseconds",
+            "How long a password that passed is recognized without such a check, unless its credential changes.";
+        USERS_MAX: usize = 10_000, "users.max", "users",
+            "SCRAM users. All are in memory and in every snapshot.";
+        USER_NAME_BYTES_MAX: usize = 255, "user.name.bytes.max", "bytes",
+            "Length of a user name.";
+        SCRAM_SALT_BYTES_MAX: usize = 256, "scram.salt.bytes.max", "bytes",
+            "Length of the salt of a credential.";
+        SCRAM_ITERATIONS_MIN: u32 = 4_096, "scram.iterations.min", "iterations",
+            "Fewest iterations of a credential, as in Kafka.";
+        SCRAM_ITERATIONS_MAX: u32 = 16_384, "scram.iterations.max", "iterations",
+            "Most iterations of a credential, as in Kafka.";
+        TLS_SEND_BUFFER_BYTES_MAX: usize = 32 * KIB, "tls.send.buffer.bytes.max", "bytes",
+            "Encrypted bytes that a connection holds while its socket is full, besides the memory for responses.";
+        TLS_FILE_BYTES_MAX: usize = 16 * MIB, "tls.file.bytes.max", "bytes",
+            "Size of a file with certificates, a key or revocation lists.";
+        TLS_RELOAD_MS: u64 = 30_000, "tls.reload.ms", "milliseconds",
+            "How often those files are read to see whether they changed.";
+    }
+
     "Retention" {
         RETENTION_CLOCK_SPEED: u64 = 24, "retention.clock.speed", "times real time",
             "How fast the clock that retention goes by may catch up with the wall clock. After a jump of a year nothing is deleted at once: the clock needs two weeks to get there; a weekend that the machine was off takes two hours.";

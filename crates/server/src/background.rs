@@ -5,6 +5,7 @@
 //! | deadlines | at the coordinator's next deadline | expels silent members, ends join phases |
 //! | planning | once what was handed out before is known again; then when something happened to an elastic group, and every `elastic.interval.ms` | counts records, asks the planner |
 //! | queues | when members of a group come or go, when the state changes, when a delay is over, every second | changes the queue counts of topics in queue mode |
+//! | certificates | every 30 s | reloads TLS files that changed |
 //! | undated | once | finds the timestamps of old batches whose header has none |
 //! | logs | after a deletion is durable | tells the store what is dead |
 //! | disk space | see [`crate::disk_space`] | snapshots; frees and packs segments; watches the free space |
@@ -44,6 +45,7 @@ pub(crate) type LogEffects = mpsc::UnboundedReceiver<Vec<LogEffect>>;
 /// Starts all tasks. `upkeep` is notified when there may be something to free.
 pub(crate) fn spawn(broker: &Arc<Broker>, effects: LogEffects, upkeep: Arc<Notify>) -> Vec<JoinHandle<()>> {
     vec![
+        until_drained(broker, crate::security::certificates::watch(Arc::clone(broker))),
         until_drained(broker, deadlines(Arc::clone(broker))),
         until_drained(broker, planning(Arc::clone(broker))),
         until_drained(broker, queues(Arc::clone(broker))),

@@ -43,6 +43,8 @@ use crate::fetch_wait::FetchWaits;
 use crate::group_clock::GroupClock;
 use crate::group_replies::{GroupReplies, Waiting};
 use crate::log_limit::LogLimit;
+use crate::security::certificates::Certificates;
+use crate::security::logins::Logins;
 
 /// Requests that are worked on by threads of their own at a time. Each may hold one batch, decompressed.
 const TURNS: usize = 4;
@@ -65,6 +67,8 @@ pub(crate) struct Broker {
     pub(crate) turns: Arc<Semaphore>,
     /// Turns of Produce requests whose validation takes long.
     pub(crate) validation: ValidationTurns,
+    pub(crate) logins: Logins,
+    pub(crate) certificates: Arc<Certificates>,
     pub(crate) clock: Clock,
     pub(crate) cluster_id: String,
     pub(crate) node_id: i32,
@@ -114,6 +118,7 @@ pub(crate) type Update<'a> = anabranch_engine::Update<'a, Arc<Store>>;
 
 /// What a broker is made of.
 pub(crate) struct Parts {
+    pub(crate) certificates: Certificates,
     pub(crate) engine: Engine<Arc<Store>>,
     pub(crate) shared: Arc<Shared>,
     pub(crate) clock: Clock,
@@ -125,6 +130,7 @@ pub(crate) struct Parts {
 impl Broker {
     pub(crate) fn new(parts: Parts) -> Self {
         let Parts {
+            certificates,
             engine,
             shared,
             clock,
@@ -154,6 +160,8 @@ impl Broker {
             responses,
             turns: Arc::new(Semaphore::new(TURNS)),
             validation: ValidationTurns::default(),
+            logins: Logins::default(),
+            certificates: Arc::new(certificates),
             clock,
             cluster_id,
             node_id,

@@ -16,6 +16,8 @@ use std::time::Duration;
 
 use anabranch_core::limits;
 
+use crate::security::{ListenerSecurity, SecurityConfig};
+
 /// Where the broker listens unless told otherwise: this machine only.
 pub const DEFAULT_LISTEN: &str = "127.0.0.1:9092";
 
@@ -47,6 +49,8 @@ pub struct Config {
     pub limits: Limits,
     /// Sizes of the store.
     pub storage: Storage,
+    /// TLS, SASL and users.
+    pub security: SecurityConfig,
 }
 
 /// One socket for Kafka clients.
@@ -145,6 +149,7 @@ impl Default for Config {
             broker: BTreeMap::new(),
             limits: Limits::default(),
             storage: Storage::default(),
+            security: SecurityConfig::default(),
         }
     }
 }
@@ -158,6 +163,13 @@ impl Config {
             advertise: None,
         });
         self
+    }
+
+    /// Adds a listener at `HOST:PORT` with TLS, SASL or both.
+    #[must_use]
+    pub fn listen_secured(mut self, bind: impl Into<String>, security: ListenerSecurity) -> Self {
+        self.security.listeners.insert(self.listeners.len(), security);
+        self.listen(bind)
     }
 }
 

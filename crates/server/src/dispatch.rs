@@ -158,6 +158,20 @@ impl Dispatch {
 
 impl Service for Dispatch {
     fn call(&self, peer: &mut Peer, frame: Bytes) -> Result<Pending, Close> {
+        if let Some(session) = &mut peer.session {
+            if session.expects_bare_token() {
+                return Ok(api::sasl::bare_token(&self.broker, session, &frame));
+            }
+            let key = frame
+                .first_chunk()
+                .and_then(|key| ApiKey::from_i16(i16::from_be_bytes(*key)));
+            session.admit(key)?;
+            if session.principal()?.is_some()
+                && let Some(caller) = session.introduction.take()
+            {
+                self.broker.introduced(&caller);
+            }
+        }
         let incoming = match Incoming::parse(frame.clone()) {
             Ok(incoming) => incoming,
             Err(FrameError::UnsupportedVersion {
@@ -229,7 +243,8 @@ fn route(call: Call<'_>, incoming: &Incoming) -> Result<Pending, Close> {
     use ApiKey as Key;
     use api::{
         absent, api_versions, cluster, configs, consumer_groups, fetch, groups, list_offsets, log_dirs,
-        metadata, offsets, partitions, produce, producers, quorum, topics, transaction_admin, transactions,
+        metadata, offsets, partitions, produce, producers, quorum, sasl, topics, transaction_admin,
+        transactions, users,
     };
     match call.header.api_key {
         Key::Produce => run(call, incoming, produce::handle),
@@ -274,7 +289,10 @@ fn route(call: Call<'_>, incoming: &Incoming) -> Result<Pending, Close> {
         Key::DeleteAcls => run(call, incoming, absent::delete_acls),
         Key::DescribeClientQuotas => run(call, incoming, absent::describe_client_quotas),
         Key::AlterClientQuotas => run(call, incoming, absent::alter_client_quotas),
-        Key::DescribeUserScramCredentials => run(call, incoming, absent::describe_user_scram_credentials),
+        Key::DescribeUserScramCredentials => run(call, incoming, users::describe),
+        Key::AlterUserScramCredentials => run(call, incoming, users::alter),
+        Key::SaslHandshake => run(call, incoming, sasl::handshake),
+        Key::SaslAuthenticate => run(call, incoming, sasl::authenticate),
         Key::ListTransactions => run(call, incoming, transaction_admin::list),
         Key::DescribeTransactions => run(call, incoming, transaction_admin::describe),
         Key::AddPartitionsToTxn => run(call, incoming, transactions::add_partitions),
@@ -282,9 +300,8 @@ fn route(call: Call<'_>, incoming: &Incoming) -> Result<Pending, Close> {
         Key::TxnOffsetCommit => run(call, incoming, transactions::commit_offsets),
         Key::EndTxn => run(call, incoming, transactions::end),
         // Without served versions, so that the header of such a request is refused already.
-        key @ (Key::SaslHandshake
-        | Key::SaslAuthenticate
-        | Key::GetTelemetrySubscriptions
-        | Key::PushTelemetry) => Err(Close::Hostile(format!("{key:?} is not served"))),
+        key @ (Key::GetTelemetrySubscriptions | Key::PushTelemetry) => {
+            Err(Close::Hostile(format!("{key:?} is not served")))
+        }
     }
 }

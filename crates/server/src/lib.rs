@@ -11,6 +11,7 @@
 //! |---|---|
 //! | `server` | the way up and down; the library's door ([`Server`], [`Running`]) |
 //! | `listener`, `connection`, `budget` | clients: who may come in, and what each may cost |
+//! | `security` | TLS, SASL, and who a client is |
 //! | `dispatch`, `api` | from bytes to the core's methods and back, one file per family of APIs |
 //! | `broker` | the lock around the engine, and who is told what comes out of it |
 //! | `durable`, `fetch_wait`, `group_replies` | who waits for what: the disk, records, other members |
@@ -52,6 +53,7 @@ pub mod offline;
 mod progress;
 mod queues;
 mod retention;
+pub mod security;
 mod server;
 pub mod settings;
 mod shutdown;

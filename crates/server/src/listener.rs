@@ -8,31 +8,43 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anabranch_core::group::Connection as ConnectionId;
+use anabranch_core::limits::{LOGIN_MS_MAX, LOGINS_PENDING_MAX, LOGINS_PENDING_PER_ADDRESS_MAX};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
-use crate::config::{Advertised, Limits, Listener};
-use crate::connection::{Connection, Peer, Service, Shared};
+use crate::config::{Advertised, Config, Limits, Listener};
+use crate::connection::{Close, Connection, Peer, Service, Shared, Stream, login};
 use crate::log_limit::LogLimit;
+use crate::security::certificates::Certificates;
+use crate::security::session::Session;
+use crate::security::{Principal, SaslConfig, Tls, host_warning};
+use crate::server::StartError;
 use crate::shutdown::Phase;
 
 /// Pause after a failure to accept (too many open files, mostly), so that it does not become a busy loop.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// A bound socket.
-#[derive(Debug)]
 pub(crate) struct Bound {
     socket: TcpListener,
     advertise: Option<Advertised>,
+    tls: Option<Arc<Tls>>,
+    sasl: Option<Arc<SaslConfig>>,
 }
 
 impl Bound {
     /// Binds `listener`.
-    pub(crate) async fn bind(listener: &Listener) -> io::Result<Self> {
+    pub(crate) async fn bind(
+        listener: &Listener,
+        tls: Option<Arc<Tls>>,
+        sasl: Option<SaslConfig>,
+    ) -> io::Result<Self> {
         let socket = TcpListener::bind(listener.bind.as_str()).await?;
         Ok(Self {
             socket,
             advertise: listener.advertise.clone(),
+            tls,
+            sasl: sasl.map(Arc::new),
         })
     }
 
@@ -49,6 +61,45 @@ impl Bound {
             port: local.port(),
         })
     }
+}
+
+/// Loads the certificates of all listeners and binds them. Returns each with its address.
+pub(crate) async fn bind_all(
+    config: &Config,
+    certificates: &mut Certificates,
+) -> Result<Vec<(Bound, SocketAddr)>, StartError> {
+    let secured = &config.security.listeners;
+    if let Some(index) = secured.keys().find(|index| **index >= config.listeners.len()) {
+        let why = format!("security is configured for listener {index}, which does not exist");
+        return Err(StartError::Security(why));
+    }
+    let mut sockets = Vec::new();
+    for (index, listener) in config.listeners.iter().enumerate() {
+        let security = secured.get(&index).cloned().unwrap_or_default();
+        let tls = security.tls.as_ref().map(Tls::load).transpose();
+        let tls = tls.map_err(|why| StartError::Security(format!("no TLS on {}: {why}", listener.bind)))?;
+        let tls = tls.map(Arc::new);
+        let failed = |error| StartError::Listen {
+            address: listener.bind.clone(),
+            error,
+        };
+        let bound = Bound::bind(listener, tls.clone(), security.sasl)
+            .await
+            .map_err(failed)?;
+        let address = bound.address().map_err(failed)?;
+        if let Some(tls) = tls {
+            if let Some(warning) = listener
+                .advertise
+                .as_ref()
+                .and_then(|told| host_warning(&tls, &told.host))
+            {
+                tracing::warn!(listener = %address, "{warning}");
+            }
+            certificates.add(address, tls);
+        }
+        sockets.push((bound, address));
+    }
+    Ok(sockets)
 }
 
 /// Accepts until the server drains.
@@ -77,7 +128,8 @@ async fn accept_all<S: Service>(bound: &Bound, service: &Arc<S>, door: &Arc<Door
 fn admit<S: Service>(bound: &Bound, stream: TcpStream, addr: SocketAddr, service: &Arc<S>, door: &Arc<Door>) {
     let metrics = &door.shared.metrics;
     metrics.connections_accepted.inc();
-    let visitor = match door.enter(addr.ip()) {
+    let is_secured = bound.tls.is_some() || bound.sasl.is_some();
+    let mut visitor = match door.enter(addr.ip(), is_secured) {
         Ok(visitor) => visitor,
         Err(reason) => {
             metrics.connections_refused.inc();
@@ -89,20 +141,37 @@ fn admit<S: Service>(bound: &Bound, stream: TcpStream, addr: SocketAddr, service
     let (Ok(local), Ok(())) = (stream.local_addr(), stream.set_nodelay(true)) else {
         return;
     };
-    let peer = Peer {
+    let mut peer = Peer {
         connection: door.next_connection(),
         addr,
         advertised: bound.advertised(local),
         software: None,
+        principal: Principal::anonymous(),
+        session: bound.sasl.clone().map(|config| Box::new(Session::new(config))),
     };
     let farewell = Farewell {
         service: Arc::clone(service),
         connection: peer.connection,
     };
-    let connection = Connection::new(stream, peer, Arc::clone(service), Arc::clone(&door.shared));
+    let (service, shared) = (Arc::clone(service), Arc::clone(&door.shared));
+    let (tls, names_host) = (bound.tls.clone(), bound.advertise.is_none());
     tokio::spawn(async move {
         let _farewell = farewell;
-        let (peer, close) = connection.run().await;
+        let stream = match is_secured {
+            // Boxed, so that a connection does not keep the memory of its handshake.
+            true => {
+                Box::pin(authenticate(
+                    stream, &mut peer, tls, names_host, &*service, &shared,
+                ))
+                .await
+            }
+            false => Ok(Stream::Plain(stream)),
+        };
+        visitor.end_login();
+        let (peer, close) = match stream {
+            Ok(stream) => Connection::new(stream, peer, service, shared).run().await,
+            Err(close) => (peer, close),
+        };
         if close.is_expulsion() {
             visitor.door.shared.metrics.connections_expelled.inc();
             visitor.door.report(peer.addr, &close);
@@ -110,6 +179,33 @@ fn admit<S: Service>(bound: &Bound, stream: TcpStream, addr: SocketAddr, service
             tracing::debug!(peer = %peer.addr, software = ?peer.software, reason = %close, "connection closed");
         }
     });
+}
+
+/// Performs the TLS handshake and the SASL login, whichever the listener has, within the time limit.
+async fn authenticate<S: Service>(
+    socket: TcpStream,
+    peer: &mut Peer,
+    tls: Option<Arc<Tls>>,
+    names_host: bool,
+    service: &S,
+    shared: &Shared,
+) -> Result<Stream, Close> {
+    let steps = async {
+        let mut stream = match tls {
+            Some(tls) => login::handshake(&tls, socket, peer, names_host, shared).await?,
+            None => Stream::Plain(socket),
+        };
+        login::log_in(&mut stream, peer, service, shared).await?;
+        tracing::debug!(peer = %peer.addr, principal = %peer.principal, "connection authenticated");
+        Ok(stream)
+    };
+    tokio::select! {
+        stream = steps => stream,
+        () = tokio::time::sleep(Duration::from_millis(LOGIN_MS_MAX)) => Err(Close::Unauthenticated(format!(
+            "the TLS handshake or the SASL login was not complete after {LOGIN_MS_MAX} ms"
+        ))),
+        () = shared.shutdown.reached(Phase::Draining) => Err(Close::Drained),
+    }
 }
 
 /// Tells the service that a connection has ended, however it did.
@@ -136,8 +232,37 @@ pub(crate) struct Door {
 
 #[derive(Debug, Default)]
 struct Inside {
+    all: Count,
+    /// Those in a TLS handshake or their first SASL exchange.
+    logging_in: Count,
+}
+
+/// Counts connections, in total and by address.
+#[derive(Debug, Default)]
+struct Count {
     total: usize,
     per_ip: HashMap<IpAddr, usize>,
+}
+
+impl Count {
+    fn of(&self, ip: IpAddr) -> usize {
+        self.per_ip.get(&ip).copied().unwrap_or(0)
+    }
+
+    fn add(&mut self, ip: IpAddr) {
+        self.total += 1;
+        *self.per_ip.entry(ip).or_default() += 1;
+    }
+
+    fn remove(&mut self, ip: IpAddr) {
+        self.total -= 1;
+        if let Some(count) = self.per_ip.get_mut(&ip) {
+            *count -= 1;
+            if *count == 0 {
+                self.per_ip.remove(&ip);
+            }
+        }
+    }
 }
 
 impl Door {
@@ -156,21 +281,28 @@ impl Door {
         ConnectionId(self.connections.fetch_add(1, Ordering::Relaxed))
     }
 
-    fn enter(self: &Arc<Self>, ip: IpAddr) -> Result<Visitor, &'static str> {
+    fn enter(self: &Arc<Self>, ip: IpAddr, logs_in: bool) -> Result<Visitor, &'static str> {
         let limits: &Limits = &self.shared.limits;
         let mut inside = self.inside.lock().unwrap_or_else(PoisonError::into_inner);
-        if inside.total >= limits.connections_max {
+        if inside.all.total >= limits.connections_max {
             return Err("refused: max.connections is reached");
         }
-        if inside.per_ip.get(&ip).copied().unwrap_or(0) >= limits.connections_per_ip_max {
+        if inside.all.of(ip) >= limits.connections_per_ip_max {
             return Err("refused: max.connections.per.ip is reached");
         }
-        inside.total += 1;
-        *inside.per_ip.entry(ip).or_default() += 1;
+        if logs_in {
+            let pending = &mut inside.logging_in;
+            if pending.total >= LOGINS_PENDING_MAX || pending.of(ip) >= LOGINS_PENDING_PER_ADDRESS_MAX {
+                return Err("refused: too many connections have not logged in yet");
+            }
+            pending.add(ip);
+        }
+        inside.all.add(ip);
         self.shared.metrics.connections_now.inc();
         Ok(Visitor {
             door: Arc::clone(self),
             ip,
+            logs_in,
         })
     }
 
@@ -178,7 +310,14 @@ impl Door {
     pub(crate) async fn empty(&self) {
         loop {
             let emptied = self.emptied.notified();
-            if self.inside.lock().unwrap_or_else(PoisonError::into_inner).total == 0 {
+            if self
+                .inside
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .all
+                .total
+                == 0
+            {
                 return;
             }
             emptied.await;
@@ -196,20 +335,25 @@ impl Door {
 struct Visitor {
     door: Arc<Door>,
     ip: IpAddr,
+    logs_in: bool,
+}
+
+impl Visitor {
+    fn end_login(&mut self) {
+        if std::mem::take(&mut self.logs_in) {
+            let mut inside = self.door.inside.lock().unwrap_or_else(PoisonError::into_inner);
+            inside.logging_in.remove(self.ip);
+        }
+    }
 }
 
 impl Drop for Visitor {
     fn drop(&mut self) {
+        self.end_login();
         self.door.shared.metrics.connections_now.dec();
         let mut inside = self.door.inside.lock().unwrap_or_else(PoisonError::into_inner);
-        inside.total -= 1;
-        if let Some(count) = inside.per_ip.get_mut(&self.ip) {
-            *count -= 1;
-            if *count == 0 {
-                inside.per_ip.remove(&self.ip);
-            }
-        }
-        if inside.total == 0 {
+        inside.all.remove(self.ip);
+        if inside.all.total == 0 {
             self.door.emptied.notify_waiters();
         }
     }

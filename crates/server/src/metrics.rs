@@ -112,6 +112,12 @@ pub struct Metrics {
     pub sync_time: Histogram,
     /// Topics created because a client asked for their metadata.
     pub topics_auto_created: Counter,
+    /// SASL logins and re-authentications that succeeded.
+    pub logins: Counter,
+    /// SASL logins and re-authentications that failed.
+    pub logins_failed: Counter,
+    /// TLS handshakes that failed.
+    pub tls_handshakes_failed: Counter,
 }
 
 impl Default for Metrics {
@@ -135,6 +141,9 @@ impl Default for Metrics {
             commit_groups: Counter::default(),
             sync_time: Histogram::default(),
             topics_auto_created: Counter::default(),
+            logins: Counter::default(),
+            logins_failed: Counter::default(),
+            tls_handshakes_failed: Counter::default(),
         }
     }
 }

@@ -29,6 +29,15 @@ pub fn verify(directory: &Path, progress: Progress<'_>) -> Result<Report, OpenEr
 /// # Errors
 /// [`BackupError`].
 pub fn backup(directory: &Path, target: &Path, progress: Progress<'_>) -> Result<(), BackupError> {
+    use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+    // The copy has the same password verifiers, so it is no more open than the original. The store reports failures.
+    if let (Ok(original), true) = (std::fs::metadata(directory), directory.join("META").exists()) {
+        let mode = original.permissions().mode() | 0o700;
+        let _ = std::fs::DirBuilder::new()
+            .recursive(true)
+            .mode(mode)
+            .create(target);
+    }
     offline::backup(directory, target, &RealDisk, progress)
 }
 

@@ -31,8 +31,10 @@ use crate::connection::Shared;
 use crate::dispatch::Dispatch;
 use crate::durable::Durable;
 use crate::http;
-use crate::listener::{self, Bound, Door};
+use crate::listener::{self, Door};
 use crate::metrics::Metrics;
+use crate::security::certificates::Certificates;
+use crate::security::first_users;
 use crate::shutdown::{Phase, Shutdown};
 use crate::timed_disk::TimedDisk;
 
@@ -73,6 +75,9 @@ pub enum StartError {
     /// No address to listen on.
     #[error("no listener is configured: give at least one address as HOST:PORT")]
     NoListener,
+    /// A certificate, a key or the file of initial users cannot be used.
+    #[error("{0}")]
+    Security(String),
 }
 
 /// Whether it is that a host name means no address. The standard library has no kind for that.
@@ -137,20 +142,19 @@ impl Server {
         if config.listeners.is_empty() {
             return Err(StartError::NoListener);
         }
-        let mut sockets = Vec::new();
-        for listener in &config.listeners {
-            let failed = |error| StartError::Listen {
-                address: listener.bind.clone(),
-                error,
-            };
-            let bound = Bound::bind(listener).await.map_err(failed)?;
-            let address = bound.address().map_err(failed)?;
-            sockets.push((bound, address));
-        }
+        let mut certificates = Certificates::default();
+        let sockets = listener::bind_all(&config, &mut certificates).await?;
         let clock = Clock::new();
         let metrics = Arc::new(Metrics::default());
         let disk = Arc::new(TimedDisk::new(disk, Arc::clone(&metrics)));
-        let engine = open(&config, disk, clock.now()).await?;
+        let mut engine = open(&config, disk, clock.now()).await?;
+        let (prepared, _) = engine.update(clock.now(), |update| {
+            first_users::prepare(update, &config.security)
+        });
+        prepared.map_err(StartError::Security)?;
+        if engine.node().state().security().users().names().len() > 0 {
+            first_users::make_private(&config.data_dir);
+        }
         let shared = Arc::new(shared(&config, engine.store().committed(), metrics));
         let mut http_address = None;
         let mut tasks = Vec::new();
@@ -167,6 +171,7 @@ impl Server {
             clock,
             data_dir: config.data_dir.clone(),
             log_effects,
+            certificates,
         }));
         // Only set once: this is the one broker of this server.
         let _ = door.set(Arc::downgrade(&broker));
@@ -354,6 +359,12 @@ impl Running {
     /// Where the data lies.
     pub fn data_dir(&self) -> &Path {
         &self.broker.data_dir
+    }
+
+    /// Reads the TLS files again now, which otherwise happens every 30 s. Files that cannot be used are logged, and the
+    /// old ones stay in use. Open connections are not affected.
+    pub fn reload_certificates(&self) -> impl Future<Output = ()> + use<> {
+        Arc::clone(&self.broker.certificates).reload_now()
     }
 
     /// Resolves if the broker cannot go on (the disk failed, say): then the process is to end, with an error.

@@ -106,6 +106,9 @@ async fn every_served_api_answers_a_plain_request_in_every_version() {
             ..Default::default()
         },
         DescribeUserScramCredentialsRequest { users: None },
+        AlterUserScramCredentialsRequest::default(),
+        SaslHandshakeRequest::default(),
+        SaslAuthenticateRequest::default(),
         DescribeClusterRequest::default(),
         DescribeProducersRequest::default(),
         DescribeTransactionsRequest {

@@ -75,7 +75,7 @@ apis! {
     14 SyncGroup 4 (0 5)
     15 DescribeGroups 5 (0 6)
     16 ListGroups 3 (0 5)
-    17 SaslHandshake - -
+    17 SaslHandshake - (0 1)
     18 ApiVersions 3 (0 4)
     19 CreateTopics 5 (2 7)
     20 DeleteTopics 4 (1 6)
@@ -93,7 +93,7 @@ apis! {
     33 AlterConfigs 2 (0 2)
     34 AlterReplicaLogDirs 2 (1 2)
     35 DescribeLogDirs 2 (1 5)
-    36 SaslAuthenticate 2 -
+    36 SaslAuthenticate 2 (0 2)
     37 CreatePartitions 2 (0 3)
     42 DeleteGroups 2 (0 2)
     43 ElectLeaders 2 (0 2)
@@ -104,6 +104,7 @@ apis! {
     48 DescribeClientQuotas 1 (0 1)
     49 AlterClientQuotas 1 (0 1)
     50 DescribeUserScramCredentials 0 (0 0)
+    51 AlterUserScramCredentials 0 (0 0)
     55 DescribeQuorum 0 (0 2)
     60 DescribeCluster 0 (0 2)
     61 DescribeProducers 0 (0 0)
@@ -218,7 +219,7 @@ mod tests {
 
     #[test]
     fn what_is_not_served_is_not_shown() {
-        assert!(advertised().all(|(key, _)| key != ApiKey::PushTelemetry && key != ApiKey::SaslHandshake));
+        assert!(advertised().all(|(key, _)| key != ApiKey::PushTelemetry));
         assert!(!ApiKey::PushTelemetry.api().serves(0));
         assert!(advertised().count() > 40);
     }

@@ -16,6 +16,7 @@ pub mod error_code;
 pub mod frame;
 pub mod msg;
 pub mod prim;
+pub mod sasl;
 pub mod slot;
 pub mod unserved;
 

@@ -73,13 +73,11 @@ struct Row(
     &'static [Part],
 );
 
-// The first two codes are those of a plaintext listener of Kafka.
-const SASL: Missing = (ErrorCode::IllegalSaslState, "this listener has no SASL");
+// The first code is that of a plaintext listener of Kafka.
 const TOKENS: Missing = (
     ErrorCode::DelegationTokenRequestNotAllowed,
     "this broker has no delegation tokens",
 );
-const SCRAM: Missing = (ErrorCode::UnsupportedVersion, "this broker has no SCRAM users");
 const FEATURES: Missing = (
     ErrorCode::UnsupportedVersion,
     "the features of this broker cannot be changed",
@@ -96,14 +94,11 @@ const THROTTLE: Part = Zeros(4);
 
 #[rustfmt::skip] // a table
 const ROWS: &[Row] = &[
-    Row(17, "SaslHandshake", 0..=1, i16::MAX, SASL, &[Code, Empty]),
-    Row(36, "SaslAuthenticate", 0..=2, 2, SASL, &[Code, Reason, Empty, Since(1, &Zeros(8))]),
     Row(38, "CreateDelegationToken", 1..=3, 2, TOKENS,
         &[Code, Text, Text, Since(3, &Text), Since(3, &Text), Zeros(24), Text, Empty, THROTTLE]),
     Row(39, "RenewDelegationToken", 1..=2, 2, TOKENS, &[Code, Zeros(8), THROTTLE]),
     Row(40, "ExpireDelegationToken", 1..=2, 2, TOKENS, &[Code, Zeros(8), THROTTLE]),
     Row(41, "DescribeDelegationToken", 1..=3, 2, TOKENS, &[Code, Empty, THROTTLE]),
-    Row(51, "AlterUserScramCredentials", 0..=0, 0, SCRAM, &[THROTTLE, Each(scram_users, &[Name, Code, Reason])]),
     Row(57, "UpdateFeatures", 0..=1, 0, FEATURES, &[THROTTLE, Code, Reason, Empty]),
     Row(57, "UpdateFeatures", 2..=2, 0, FEATURES, &[THROTTLE, Code, Reason]),
     Row(64, "UnregisterBroker", 0..=0, 0, NODES, &[THROTTLE, Code, Reason]),
@@ -205,21 +200,6 @@ impl Response {
 }
 
 #[derive(Clone, Debug, PartialEq, Message)]
-struct ScramDeletion {
-    name: String,
-    mechanism: i8,
-}
-
-#[derive(Clone, Debug, PartialEq, Message)]
-struct ScramUpsertion {
-    name: String,
-    mechanism: i8,
-    iterations: i32,
-    salt: Bytes,
-    salted_password: Bytes,
-}
-
-#[derive(Clone, Debug, PartialEq, Message)]
 struct ShareGroup {
     group_id: String,
     #[kafka(nullable)]
@@ -245,16 +225,6 @@ fn group_ids(r: &mut Reader, version: i16) -> Result<Vec<Subject>, DecodeError> 
 fn share_groups(r: &mut Reader, version: i16) -> Result<Vec<Subject>, DecodeError> {
     let groups = Vec::<ShareGroup>::read(r, version)?;
     Ok(named(groups.into_iter().map(|group| group.group_id)))
-}
-
-fn scram_users(r: &mut Reader, version: i16) -> Result<Vec<Subject>, DecodeError> {
-    let deleted = Vec::<ScramDeletion>::read(r, version)?.into_iter();
-    let upserted = Vec::<ScramUpsertion>::read(r, version)?.into_iter();
-    Ok(named(
-        deleted
-            .map(|user| user.name)
-            .chain(upserted.map(|user| user.name)),
-    ))
 }
 
 #[cfg(test)]
@@ -301,7 +271,7 @@ mod tests {
 
     #[test]
     fn unknown_versions_and_damaged_requests_do_no_harm() {
-        assert!(reject(Bytes::from_static(&[0, 17, 0, 2, 0, 0, 0, 1, 0, 0])).is_none());
+        assert!(reject(Bytes::from_static(&[0, 72, 0, 2, 0, 0, 0, 1, 0, 0])).is_none());
         for [request, _] in golden() {
             assert!(reject(request.slice(..9)).is_none());
             for at in 0..request.len() {

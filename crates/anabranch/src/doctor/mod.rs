@@ -4,6 +4,7 @@
 //!  settings ---> machine   files and sockets, the clock
 //!           \--> disk      the data folder: what it is on, free space, how long a sync takes
 //!            \-> network   each listener: free, or a broker behind it; the addresses that clients are told
+//!            \-> security  what is left open; the TLS files
 //!             \> broker    whether it is ready, and what its metrics complain of
 //!                  |
 //!                  v
@@ -18,6 +19,7 @@ mod disk;
 mod finding;
 mod machine;
 mod network;
+mod security;
 
 use anabranch_server::settings::Resolved;
 use serde::Serialize;
@@ -110,6 +112,7 @@ pub(crate) fn examine(resolved: &Resolved, subject: &Subject) -> Report {
         settings.server.storage.free_bytes_min,
     ));
     findings.extend(network::examine(settings, &subject.connection));
+    findings.extend(security::examine(settings));
     findings.extend(broker::examine(settings, &subject.admin));
     Report::of(findings)
 }

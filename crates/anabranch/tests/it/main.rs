@@ -28,6 +28,8 @@ mod released;
 #[cfg(test)]
 mod running;
 #[cfg(test)]
+mod security;
+#[cfg(test)]
 mod serve;
 #[cfg(test)]
 mod settings;

@@ -5,6 +5,7 @@ use crate::config::{Scope, Values};
 use crate::group::GroupChange;
 use crate::ids::{LogId, Offset, TopicId};
 use crate::queues::{Decision, Queues};
+use crate::security::{self, SecurityChange};
 use crate::txn::{self, TxnChange};
 
 /// The format version that commands are written in.
@@ -110,6 +111,8 @@ pub enum Command {
     },
     /// A change of a transactional id.
     Txn(TxnChange),
+    /// A change of users or access rules.
+    Security(SecurityChange),
 }
 
 impl Command {
@@ -156,6 +159,7 @@ impl Command {
                 e.u8(6);
                 e.ivar(*upto);
             }
+            Self::Security(change) => change.put(&mut e),
             Self::Group(change) => {
                 e.u8(7);
                 change.put(&mut e);
@@ -224,6 +228,7 @@ impl Command {
                 offset: d.ivar()?,
             },
             6 => Self::AllocateProducerIds { upto: d.ivar()? },
+            tag @ security::FIRST_TAG.. => Self::Security(SecurityChange::get(d, tag, at)?),
             7 => Self::Group(GroupChange::get(d)?),
             8 => Self::SetRetentionClock { clock_ms: d.ivar()? },
             9 => Self::SetQueues {

@@ -6,6 +6,7 @@ use crate::config::{Layers, TopicSettings, Values};
 use crate::ids::{LogId, TopicId};
 use crate::limits;
 use crate::queues::{Decision, QueueLog, Queues};
+use crate::security::SecurityState;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
@@ -50,6 +51,7 @@ pub struct State {
     folded: BTreeMap<String, String>,
     partition_count: usize,
     next_log: u32,
+    security: SecurityState,
     next_producer_id: i64,
     cluster_configs: Values,
     broker_configs: Values,
@@ -91,6 +93,11 @@ impl State {
     /// The topic whose name differs from this one in `.` and `_` only, or not at all.
     pub fn colliding(&self, name: &str) -> Option<&str> {
         self.folded.get(&folded(name)).map(String::as_str)
+    }
+
+    /// Returns the users and access rules.
+    pub fn security(&self) -> &SecurityState {
+        &self.security
     }
 
     /// Partitions of all topics.
@@ -186,6 +193,7 @@ impl State {
                 }
                 self.use_logs(logs);
             }
+            Command::Security(change) => self.security.apply(change),
             Command::SetConfigs { resource, configs } => self.set_configs(resource, configs),
             Command::AllocateProducerIds { upto } => self.next_producer_id = self.next_producer_id.max(*upto),
             Command::SetRetentionClock { clock_ms } => self.retention_clock_ms = Some(*clock_ms),
@@ -299,6 +307,7 @@ impl State {
             e.id(&id.0);
             log.put(e);
         });
+        self.security.put(e);
     }
 
     /// Reads the state of a snapshot of this format version.
@@ -344,6 +353,7 @@ impl State {
                 .into_iter()
                 .collect();
         }
+        state.security = SecurityState::get(d)?;
         Ok(state)
     }
 }

@@ -1,4 +1,4 @@
-//! Honest answers to what is not there: access rules, quotas, SCRAM users.
+//! Honest answers to what is not there: access rules, quotas.
 //!
 //! Tools ask for these while they look around; a clear code lets them hide the feature, where a closed connection
 //! would blank the whole page.
@@ -7,12 +7,10 @@ use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::alter_client_quotas::{EntityData, EntryResult};
 use anabranch_wire::msg::create_acls::AclCreationResult;
 use anabranch_wire::msg::delete_acls::DeleteAclsFilterResult;
-use anabranch_wire::msg::describe_user_scram_credentials::DescribeUserScramCredentialsResult;
 use anabranch_wire::msg::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, CreateAclsRequest, CreateAclsResponse,
     DeleteAclsRequest, DeleteAclsResponse, DescribeAclsRequest, DescribeAclsResponse,
-    DescribeClientQuotasRequest, DescribeClientQuotasResponse, DescribeUserScramCredentialsRequest,
-    DescribeUserScramCredentialsResponse,
+    DescribeClientQuotasRequest, DescribeClientQuotasResponse,
 };
 
 use crate::connection::{Close, Pending};
@@ -20,7 +18,6 @@ use crate::dispatch::Call;
 
 const NO_ACLS: &str = "this broker has no access control: everybody may do everything";
 const NO_QUOTAS: &str = "this broker has no client quotas";
-const NO_SCRAM: &str = "this broker has no SCRAM users";
 
 pub(crate) fn describe_acls(call: Call<'_>, _request: DescribeAclsRequest) -> Result<Pending, Close> {
     call.now(&DescribeAclsResponse {
@@ -86,27 +83,6 @@ pub(crate) fn alter_client_quotas(
     });
     call.now(&AlterClientQuotasResponse {
         entries: entries.collect(),
-        ..Default::default()
-    })
-}
-
-pub(crate) fn describe_user_scram_credentials(
-    call: Call<'_>,
-    request: DescribeUserScramCredentialsRequest,
-) -> Result<Pending, Close> {
-    let error_code = call.code(ErrorCode::ResourceNotFound);
-    let results = request
-        .users
-        .into_iter()
-        .flatten()
-        .map(|user| DescribeUserScramCredentialsResult {
-            user: user.name,
-            error_code,
-            error_message: Some(NO_SCRAM.to_owned()),
-            ..Default::default()
-        });
-    call.now(&DescribeUserScramCredentialsResponse {
-        results: results.collect(),
         ..Default::default()
     })
 }

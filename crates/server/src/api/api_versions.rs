@@ -40,7 +40,12 @@ pub(crate) fn handle(call: Call<'_>, request: ApiVersionsRequest) -> Result<Pend
         tracing::debug!(peer = %call.peer.addr, client = ?call.header.client_id, %software, "client software");
         call.peer.software = Some(software);
     }
-    call.broker.introduced(&caller(&call));
+    let caller = caller(&call);
+    match &mut call.peer.session {
+        // A stranger must not change what software a client id is taken for.
+        Some(session) => session.introduction = Some(caller),
+        None => call.broker.introduced(&caller),
+    }
     call.now(&answer(ErrorCode::None, call.version()))
 }
 

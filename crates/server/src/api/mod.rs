@@ -15,9 +15,11 @@ pub(crate) mod partitions;
 pub(crate) mod produce;
 pub(crate) mod producers;
 pub(crate) mod quorum;
+pub(crate) mod sasl;
 pub(crate) mod topics;
 pub(crate) mod transaction_admin;
 pub(crate) mod transactions;
+pub(crate) mod users;
 
 use anabranch_core::limits::{FETCH_PARTITIONS_MAX, TOPICS_PER_REQUEST_MAX};
 

@@ -26,6 +26,12 @@ pub(crate) enum Close {
     /// The client sent what no Kafka client sends.
     #[error("{0}")]
     Hostile(String),
+    /// The TLS handshake or the SASL login failed, or the client sent a request without them.
+    #[error("{0}")]
+    Unauthenticated(String),
+    /// The client sent a request after `connections.max.reauth.ms` without logging in again.
+    #[error("the SASL session has expired, and the client did not re-authenticate")]
+    SessionExpired,
     /// A produce that wants no answer failed; the end of the connection is the only way to say so.
     #[error("a produce without acknowledgement was refused: {0}")]
     Refused(ErrorCode),
@@ -57,7 +63,12 @@ impl Close {
     pub(crate) fn is_expulsion(&self) -> bool {
         matches!(
             self,
-            Self::Hostile(_) | Self::Stalled | Self::NotRead | Self::Truncated { .. }
+            Self::Hostile(_)
+                | Self::Unauthenticated(_)
+                | Self::SessionExpired
+                | Self::Stalled
+                | Self::NotRead
+                | Self::Truncated { .. }
         )
     }
 }

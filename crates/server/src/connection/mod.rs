@@ -20,8 +20,10 @@
 //! | a client that stops in the middle of a request, or does not read | `stall_timeout`, `body_rate_min`, `write_timeout` |
 
 mod close;
+pub(crate) mod login;
 mod pipeline;
 mod reader;
+mod stream;
 mod writer;
 
 #[cfg(test)]
@@ -35,19 +37,21 @@ use std::task::{Context, Poll};
 use anabranch_core::group::Connection as ConnectionId;
 use anabranch_core::group::elastic::ClientSoftware;
 use bytes::Bytes;
-use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep};
 
 use crate::budget::{Budget, RequestBudget};
 use crate::config::{Advertised, Limits};
 use crate::durable::Durable;
 use crate::metrics::Metrics;
+use crate::security::Principal;
+use crate::security::session::Session;
 use crate::shutdown::{Phase, Shutdown, Sleeper};
 
 pub(crate) use close::Close;
 use pipeline::{Asked, Pipeline};
 pub(crate) use pipeline::{Pending, Reply};
 use reader::Reader;
+pub(crate) use stream::Stream;
 use writer::Writer;
 
 /// Who is at the other end, and what it said about itself.
@@ -61,6 +65,10 @@ pub(crate) struct Peer {
     pub(crate) advertised: Advertised,
     /// Name and version of its software, from ApiVersions v3 and later.
     pub(crate) software: Option<ClientSoftware>,
+    /// Who it has proved to be. Fixed once the connection has logged in.
+    pub(crate) principal: Principal,
+    /// Its SASL state; `None` on a listener without SASL.
+    pub(crate) session: Option<Box<Session>>,
 }
 
 /// What a connection hands its requests to.
@@ -88,7 +96,7 @@ pub(crate) struct Shared {
 
 /// The connection, as a future of why it ended.
 pub(crate) struct Connection<S> {
-    stream: TcpStream,
+    stream: Stream,
     peer: Peer,
     service: Arc<S>,
     shared: Arc<Shared>,
@@ -107,7 +115,7 @@ pub(crate) struct Connection<S> {
 }
 
 impl<S: Service> Connection<S> {
-    pub(crate) fn new(stream: TcpStream, peer: Peer, service: Arc<S>, shared: Arc<Shared>) -> Self {
+    pub(crate) fn new(stream: Stream, peer: Peer, service: Arc<S>, shared: Arc<Shared>) -> Self {
         let now = Instant::now();
         let timer = Box::pin(tokio::time::sleep_until(now + shared.limits.idle_timeout));
         Self {
@@ -130,7 +138,14 @@ impl<S: Service> Connection<S> {
     /// Serves until one side has had enough; the peer is given back for the log.
     pub(crate) async fn run(mut self) -> (Peer, Close) {
         let close = std::future::poll_fn(|cx| self.poll_run(cx)).await;
-        (self.peer, close)
+        self.stream.notify_close();
+        // A failed re-authentication is the cause, whatever the client did next.
+        let failure = self
+            .peer
+            .session
+            .as_mut()
+            .and_then(|session| session.principal().err());
+        (self.peer, failure.unwrap_or(close))
     }
 
     fn poll_run(&mut self, cx: &mut Context<'_>) -> Poll<Close> {

@@ -14,10 +14,9 @@ use std::task::{Context, Poll};
 
 use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::AsyncReadExt;
-use tokio::net::TcpStream;
 use tokio::time::Instant;
 
-use super::{Close, Shared};
+use super::{Close, Shared, Stream};
 use crate::budget::{Claim, Permit};
 use crate::config::Limits;
 
@@ -59,7 +58,7 @@ impl Reader {
     pub(crate) fn poll_frame(
         &mut self,
         cx: &mut Context<'_>,
-        stream: &mut TcpStream,
+        stream: &mut Stream,
         shared: &Shared,
     ) -> Result<Poll<Option<(Bytes, Permit)>>, Close> {
         loop {
@@ -136,7 +135,7 @@ impl Reader {
     fn poll_fill(
         &mut self,
         cx: &mut Context<'_>,
-        stream: &mut TcpStream,
+        stream: &mut Stream,
         shared: &Shared,
         announced: Option<usize>,
     ) -> Result<Poll<usize>, Close> {
@@ -228,7 +227,7 @@ fn announced(buffer: &[u8], limits: &Limits) -> Result<Option<usize>, Close> {
 }
 
 /// What the first bytes look like, if not like Kafka.
-fn hint(prefix: &[u8; PREFIX]) -> &'static str {
+pub(super) fn hint(prefix: &[u8; PREFIX]) -> &'static str {
     match prefix {
         [0x16, 0x03, ..] => "; looks like TLS, which this listener does not speak",
         b"GET " | b"POST" | b"PUT " | b"HEAD" | b"DELE" | b"OPTI" | b"PRI " => {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use anabranch_core::ids::Lsn;
 use anabranch_wire::chunks::Chunks;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
@@ -95,8 +95,10 @@ async fn world(limits: Limits) -> World {
         addr,
         advertised,
         software: None,
+        principal: Principal::anonymous(),
+        session: None,
     };
-    let connection = Connection::new(stream, peer, Arc::clone(&toy), Arc::clone(&shared));
+    let connection = Connection::new(Stream::Plain(stream), peer, Arc::clone(&toy), Arc::clone(&shared));
     let server = tokio::spawn(async move { connection.run().await.1 });
     World {
         client,

@@ -7,10 +7,9 @@ use std::task::{Context, Poll};
 use anabranch_wire::chunks::Chunks;
 use bytes::Buf;
 use tokio::io::AsyncWrite;
-use tokio::net::TcpStream;
 use tokio::time::Instant;
 
-use super::{Close, Reply};
+use super::{Close, Reply, Stream};
 use crate::budget::Permit;
 use crate::config::Limits;
 use crate::metrics::Metrics;
@@ -28,6 +27,8 @@ pub(crate) struct Writer {
     permits: Vec<Permit>,
     /// When the socket last took something, or was last owed nothing.
     progress: Instant,
+    /// The stream may hold bytes that it took and has not sent: TLS does while the socket is full.
+    is_unflushed: bool,
 }
 
 impl Writer {
@@ -36,11 +37,12 @@ impl Writer {
             queue: Chunks::default(),
             permits: Vec::new(),
             progress: now,
+            is_unflushed: false,
         }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.queue.is_empty()
+        self.queue.is_empty() && !self.is_unflushed
     }
 
     /// Whether another answer may be queued.
@@ -50,7 +52,7 @@ impl Writer {
 
     /// Queues an answer.
     pub(crate) fn push(&mut self, reply: Reply) {
-        if self.queue.is_empty() {
+        if self.is_empty() {
             self.progress = Instant::now();
         }
         self.queue.append(reply.chunks);
@@ -59,14 +61,14 @@ impl Writer {
 
     /// When the client must have taken something.
     pub(crate) fn deadline(&self, limits: &Limits) -> Option<Instant> {
-        (!self.queue.is_empty()).then(|| self.progress + limits.write_timeout)
+        (!self.is_empty()).then(|| self.progress + limits.write_timeout)
     }
 
     /// Writes until nothing is left or the socket takes no more.
     pub(crate) fn poll_flush(
         &mut self,
         cx: &mut Context<'_>,
-        stream: &mut TcpStream,
+        stream: &mut Stream,
         metrics: &Metrics,
     ) -> Result<Poll<()>, Close> {
         while !self.queue.is_empty() {
@@ -78,6 +80,7 @@ impl Writer {
                 Poll::Ready(Ok(0)) => return Err(Close::Io(ErrorKind::WriteZero.into())),
                 Poll::Ready(Ok(written)) => {
                     self.queue.advance(written);
+                    self.is_unflushed = true;
                     self.progress = Instant::now();
                     metrics.sent_bytes.add(written as u64);
                 }
@@ -85,6 +88,10 @@ impl Writer {
             }
         }
         self.permits.clear();
+        if self.is_unflushed && Pin::new(stream).poll_flush(cx)?.is_pending() {
+            return Ok(Poll::Pending);
+        }
+        self.is_unflushed = false;
         Ok(Poll::Ready(()))
     }
 }

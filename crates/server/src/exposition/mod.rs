@@ -27,6 +27,7 @@ mod process;
 mod reference;
 mod row;
 mod scrape;
+mod security;
 mod storage;
 mod text;
 mod topics;
@@ -50,9 +51,10 @@ use text::Format;
 use trend::Outlook;
 
 /// All rows, in the order in which they are shown.
-const ROWS: [&[Row]; 7] = [
+const ROWS: [&[Row]; 8] = [
     process::ROWS,
     clients::ROWS,
+    security::ROWS,
     storage::ROWS,
     topics::ROWS,
     groups::ROWS,
@@ -88,6 +90,7 @@ fn families(broker: &Arc<Broker>, scrape: &Scrape, outlook: &Outlook) -> Vec<Fam
     let mut families = process::families();
     let sessions = broker.fetch_sessions().stats();
     families.extend(clients::families(&broker.shared.metrics, sessions));
+    families.extend(security::families(broker));
     families.extend(storage::families(broker, scrape));
     families.extend(topics::families(scrape));
     families.extend(groups::families(scrape, outlook));

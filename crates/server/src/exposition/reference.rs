@@ -17,6 +17,7 @@ division. Counters begin at 0 with the process. Keys of records are never in a l
 const HEADINGS: [&str; ROWS.len()] = [
     "Process",
     "Clients",
+    "Security",
     "Storage",
     "Topics",
     "Groups",
@@ -51,8 +52,9 @@ mod tests {
     use super::*;
 
     /// Gauges in seconds.
-    const TIMES: [&str; 6] = [
+    const TIMES: [&str; 7] = [
         "process_start_time_seconds",
+        "anabranch_tls_certificate_expiry_timestamp_seconds",
         "anabranch_group_lag_seconds",
         "anabranch_group_split_gain_seconds",
         "anabranch_group_stuck_seconds",

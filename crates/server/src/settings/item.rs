@@ -54,6 +54,8 @@ pub enum Kind {
     Count(u64, u64),
     /// `true` or `false`.
     Bool,
+    /// Text with a syntax of its own, which the details describe.
+    Text,
 }
 
 impl Kind {
@@ -70,6 +72,9 @@ impl Kind {
             Kind::Listeners => "one or more [NAME://]HOST:PORT".to_owned(),
             Kind::Names => "names of hosts, or none".to_owned(),
             Kind::OneOf(words) => format!("one of {}", words.join(", ")),
+            Kind::DurationMs(0, max) if *max >= i64::MAX as u64 => {
+                "duration (milliseconds, or a unit: 10s)".to_owned()
+            }
             Kind::DurationMs(min, max) => {
                 let (min, max) = (value::format_duration_ms(*min), value::format_duration_ms(*max));
                 format!("duration from {min} to {max} (milliseconds, or a unit: 10s)")
@@ -80,6 +85,7 @@ impl Kind {
             }
             Kind::Count(min, max) => format!("number from {min} to {max}"),
             Kind::Bool => "true or false".to_owned(),
+            Kind::Text => "text".to_owned(),
         }
     }
 }

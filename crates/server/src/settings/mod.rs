@@ -3,7 +3,7 @@
 //! ```text
 //!  defaults < file < environment < flags     each source: text with its origin       (source, file, environment)
 //!        \_____ one list of entries _____/
-//!                     |  does it ask for TLS, SASL or ACLs?                           (security)
+//!                     |  TLS and SASL of each listener; is all of it served?          (security, protocols)
 //!                     |  names: own, a broker-wide Kafka setting, or without effect   (table, kafka, no_effect)
 //!                     |  text -> value                                                (value, kafka_value)
 //!                     |  rules across settings                                        (listeners, data_dir)
@@ -17,6 +17,7 @@
 
 mod data_dir;
 mod environment;
+mod exposure;
 mod file;
 mod item;
 mod kafka;
@@ -24,9 +25,11 @@ mod kafka_value;
 mod limits;
 mod listeners;
 mod no_effect;
+mod protocols;
 mod reference;
 mod resolve;
 mod security;
+mod security_items;
 mod source;
 mod suggest;
 mod table;
@@ -39,8 +42,10 @@ use std::fmt;
 use anabranch_core::config::{Scope, lookup};
 
 use crate::config::{Advertised, Config, Durability, Listener};
+use crate::security::{SaslConfig, TlsConfig};
 
 pub use data_dir::DirectoryContents;
+pub use exposure::Exposure;
 pub use file::decode_file;
 pub use item::{Flag, Item, Kind};
 pub use kafka::{KAFKA_ENV_PREFIX, broker_keys};
@@ -89,6 +94,10 @@ pub struct Settings {
     pub log_level: LogLevel,
     /// How log lines look.
     pub log_format: LogFormat,
+    /// The broker-wide TLS settings. Each listener has its own copy in `server.security`.
+    pub tls: TlsConfig,
+    /// The broker-wide SASL settings, likewise.
+    pub sasl: SaslConfig,
 }
 
 impl Settings {

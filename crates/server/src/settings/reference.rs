@@ -12,9 +12,14 @@ pub fn explain(name: &str, resolved: &Resolved) -> Option<String> {
         if let Some(key) = kafka::key(name) {
             return Some(explain_key(key, resolved));
         }
+        if name == super::protocols::PROTOCOL_MAP {
+            return Some(format!(
+                "{name}\n  gives listeners their protocol, as in EXTERNAL:SASL_SSL,INTERNAL:PLAINTEXT.\n"
+            ));
+        }
         if super::security::is_security_setting(name) {
             return Some(format!(
-                "{name}\n  can ask for TLS, SASL or ACLs, which this version does not have. The broker does not start if it does.\n"
+                "{name}\n  can ask for security. The broker does not start if it would not serve what is asked for.\n"
             ));
         }
         let why = no_effect::reason(name)?;
@@ -131,8 +136,8 @@ In the environment, `log.level` is `ANABRANCH_LOG_LEVEL`. On the command line, a
 given by `--set KEY=VALUE`.
 
 In `server.properties` and in the variables of Kafka's container images (`KAFKA_NUM_PARTITIONS`,
-`KAFKA_CFG_NUM_PARTITIONS`), a name that is unknown or has no effect here is a warning. A setting that asks for TLS, SASL
-or ACLs is an error in every source. [kafka-configuration.md](kafka-configuration.md) has the rules.
+`KAFKA_CFG_NUM_PARTITIONS`), a name that is unknown or has no effect here is a warning. A setting that asks for security
+that would not be served is an error in every source. [kafka-configuration.md](kafka-configuration.md) has the rules.
 
 ";
 

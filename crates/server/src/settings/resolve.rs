@@ -13,6 +13,7 @@ use super::source::{Dialect, Entry, Origin, Reading, SettingError, SettingErrors
 use super::table::{self, ITEMS};
 use super::{LogFormat, LogLevel, Settings, environment, file, kafka, no_effect, suggest};
 use crate::config::Config;
+use crate::security::{SaslConfig, TlsConfig};
 
 /// Settings with the origin of each.
 #[derive(Debug, Clone)]
@@ -81,6 +82,8 @@ impl<'a> Building<'a> {
             advertise: Vec::new(),
             log_level: LogLevel::Info,
             log_format: LogFormat::Text,
+            tls: TlsConfig::default(),
+            sasl: SaslConfig::default(),
         };
         let mut building = Building {
             host_name: &sources.host_name,
@@ -279,10 +282,9 @@ impl<'a> Building<'a> {
             mut report,
             ..
         } = self;
-        report.errors.extend(
-            self.security
-                .errors(&settings.listen, &self.listeners.controllers),
-        );
+        let controllers = &self.listeners.controllers;
+        self.security
+            .settle(&mut settings, controllers, &mut origins, &mut report);
         match self.data_dir.choose(&mut report.warnings) {
             Ok((path, origin)) => {
                 settings.server.data_dir = path;

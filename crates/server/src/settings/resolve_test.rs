@@ -66,7 +66,9 @@ fn choices_are_what_the_table_says() {
     for item in ITEMS {
         if let crate::settings::Kind::OneOf(words) = item.kind {
             for word in words {
-                let resolved = ok("", &[], &[(item.name, word)]);
+                // With TLS, since a setting that applies to no listener is an error.
+                let file = "listen = 'SSL://:1'\nssl.keystore.location = 'k'\nssl.truststore.location = 't'";
+                let resolved = ok(file, &[], &[(item.name, word)]);
                 assert_eq!(item.value(&resolved.settings), *word, "{}", item.name);
             }
         }

@@ -1,22 +1,44 @@
-//! Rejects every configuration that asks for TLS, SASL or ACLs: the broker has none of them, and must never serve less
-//! security than was configured.
+//! Gives each listener its TLS and SASL settings, and rejects every configuration that asks for security that would not be
+//! served: the broker must never serve less security than was configured.
 //!
-//! No message has the value of a setting, which may be a password.
+//! No message has the value of a setting that may be a password.
 
 use std::collections::BTreeMap;
 
-use super::source::{Dialect, Entry, Origin, SettingError};
-use super::value::{NamedAddress, PLAINTEXT};
+use super::protocols::{PROTOCOL_MAP, Protocol, Protocols, mentions_security, suggests_security};
+use super::source::{Dialect, Entry, Origin, Reading};
+use super::{ITEMS, Item, Settings, security_items as items};
+use crate::security::{ClientAuth, ListenerSecurity};
 
 /// Stands for `ALLOW_PLAINTEXT_LISTENER=no`, with which Bitnami's image refuses to serve plaintext.
 pub(super) const ALLOW_PLAINTEXT: &str = "allow.plaintext.listener";
 
-const PROTOCOL_MAP: &str = "listener.security.protocol.map";
+const TLS: Protocol = Protocol {
+    tls: true,
+    sasl: false,
+};
+const SASL: Protocol = Protocol {
+    tls: false,
+    sasl: true,
+};
 
-/// A value and where it was given. `source` counts the sources: file, environment, flags.
+/// What a setting asks for.
+#[derive(Clone, Copy)]
+enum Demand {
+    /// The setting is one of ours.
+    Item(&'static Item),
+    /// It has nothing to act on here, and is in order if a listener has this protocol.
+    Listener(Protocol),
+    /// No listener is PLAINTEXT.
+    NoPlaintext,
+    /// A feature that the broker lacks, and what to do.
+    Missing(&'static str, &'static str),
+}
+
+/// The strongest entry of a setting. `source` counts the sources: file, environment, flags.
 struct Given {
-    value: String,
-    origin: Origin,
+    demand: Demand,
+    entry: Entry,
     source: usize,
 }
 
@@ -24,12 +46,10 @@ struct Given {
 #[derive(Default)]
 pub(super) struct Security {
     source: usize,
-    /// The feature that each setting asks for.
-    demands: BTreeMap<String, Given>,
-    /// The security protocol of each listener name.
-    protocols: BTreeMap<String, Given>,
-    /// Every listener that a source names, also in a value that a stronger source replaces.
-    listeners: BTreeMap<String, Origin>,
+    /// By the setting's name in lower case, with dots for underscores.
+    given: BTreeMap<String, Given>,
+    protocols: Protocols,
+    map_origin: Option<Origin>,
 }
 
 impl Security {
@@ -38,131 +58,237 @@ impl Security {
         self.source += 1;
     }
 
-    /// Takes note of `entry`. Returns whether it asks for security, in which case nothing else needs to read it.
+    /// Takes note of `entry`. Returns whether it is about security, in which case nothing else needs to read it.
     pub(super) fn read(&mut self, entry: &Entry) -> bool {
-        let (name, text) = (entry.name.to_ascii_lowercase().replace('_', "."), entry.text());
-        let given = |value: &str| Given {
-            value: value.to_owned(),
-            origin: entry.origin.clone(),
-            source: self.source,
-        };
+        let (name, text) = (normalize(&entry.name), entry.text());
+        let text = text.trim();
         if name == PROTOCOL_MAP {
-            for (listener, protocol) in mappings(&text) {
-                let stands = self.protocols.get(&listener);
-                if !stands.is_some_and(|old| old.source == self.source && !is_plaintext(&old.value)) {
-                    self.protocols.insert(listener, given(&protocol));
-                }
+            self.protocols.read_map(entry, self.source);
+            self.map_origin = Some(entry.origin.clone());
+            return true;
+        }
+        let item = item_of(&name);
+        if let Some(other) = super::find(&entry.name).filter(|_| item.is_none()) {
+            if matches!(other.kind, super::Kind::Listeners) {
+                self.protocols.read_listeners(entry, other.name == "listen");
             }
             return false;
         }
-        if let Some(item) = super::find(&entry.name) {
-            if matches!(item.kind, super::Kind::Listeners) {
-                let parsed = text
-                    .split(',')
-                    .filter_map(|one| one.trim().parse::<NamedAddress>().ok());
-                for one in parsed.filter(|one| one.name.is_some() || item.name == "listen") {
-                    self.listeners
-                        .insert(one.kafka_name().to_owned(), entry.origin.clone());
-                }
+        let demand = match item {
+            Some(item) => Some(Demand::Item(item)),
+            None if is_client_variable(entry) => return false,
+            None => demand(&name, text),
+        };
+        let withdraws = demand.is_none() || text.is_empty() || (item.is_some() && is_no(text));
+        let is_contested = self.given.get(&name).is_some_and(|old| old.source == self.source);
+        match demand {
+            _ if withdraws && is_contested => {}
+            // An empty value is the default, and the default of one listener is the broker's value.
+            Some(demand) if !text.is_empty() => {
+                let (entry, source) = (entry.clone(), self.source);
+                self.given.insert(
+                    name,
+                    Given {
+                        demand,
+                        entry,
+                        source,
+                    },
+                );
             }
-            return false;
+            _ => drop(self.given.remove(&name)),
         }
-        let is_variable = entry.dialect == Dialect::Kafka && matches!(entry.origin, Origin::Env(_));
-        if is_variable && is_for_clients(&name) {
-            return false;
-        }
-        let Some(feature) = demand(&name, text.trim()) else {
-            if self
-                .demands
-                .get(&name)
-                .is_some_and(|old| old.source < self.source)
+        demand.is_some()
+    }
+
+    /// Applies the settings to the listeners of `settings`, and reports every demand that is not met.
+    pub(super) fn settle(
+        self,
+        settings: &mut Settings,
+        controllers: &[String],
+        origins: &mut BTreeMap<String, Origin>,
+        report: &mut Reading,
+    ) {
+        let protocols = match self.protocols.settle(&settings.listen, controllers) {
+            Ok(protocols) => protocols,
+            Err(errors) => return report.errors.extend(errors),
+        };
+        for (name, given) in &self.given {
+            if let Demand::Item(item) = given.demand
+                && name == item.name
             {
-                self.demands.remove(&name);
+                given.apply(settings, report);
+                origins.insert(name.clone(), given.entry.origin.clone());
             }
-            return false;
-        };
-        self.demands.insert(name, given(feature));
-        true
-    }
-
-    /// Returns an error for each demand and each secured listener. `served` are the listeners that would be opened;
-    /// other listeners that `controllers` names are not opened, so their protocol does not matter.
-    pub(super) fn errors(mut self, served: &[NamedAddress], controllers: &[String]) -> Vec<SettingError> {
-        self.listeners.retain(|name, _| !controllers.contains(name));
-        for one in served {
-            let name = one.kafka_name().to_owned();
-            self.listeners.entry(name).or_insert(Origin::Default);
         }
-        let mut errors: Vec<SettingError> = self
-            .listeners
+        origins.extend(self.map_origin.map(|origin| (PROTOCOL_MAP.to_owned(), origin)));
+        let mut used = Vec::new();
+        for (index, protocol) in protocols.iter().enumerate() {
+            if *protocol != Protocol::default() {
+                let security = listener(&self.given, settings, index, *protocol, &mut used, report);
+                settings.server.security.listeners.insert(index, security);
+            }
+        }
+        for (name, given) in &self.given {
+            let is_for = |listener: &String| name.starts_with(&prefix(listener));
+            if controllers.iter().any(is_for)
+                && !settings.listen.iter().any(|one| one.name.iter().any(is_for))
+            {
+                given.warn(report, "there is no separate controller");
+            } else if !used.contains(name) {
+                given.judge(name, &protocols, report);
+            }
+        }
+    }
+}
+
+/// Returns the security of one listener, and adds the names of the settings that it takes to `used`.
+fn listener(
+    given: &BTreeMap<String, Given>,
+    settings: &Settings,
+    index: usize,
+    protocol: Protocol,
+    used: &mut Vec<String>,
+    report: &mut Reading,
+) -> ListenerSecurity {
+    let name = settings.listen[index].kafka_name();
+    let mut own = settings.clone();
+    if protocol.sasl {
+        own.tls.client_auth = ClientAuth::None;
+    }
+    for item in ITEMS
+        .iter()
+        .filter(|item| needs(item).is_some_and(|needed| protocol.covers(needed)))
+    {
+        let key = prefix(name) + item.name;
+        let is_inherited = !(protocol.sasl && item.name == items::CLIENT_AUTH.name);
+        match given.get(&key).filter(|_| item.name != items::INITIAL_USERS.name) {
+            Some(given) => {
+                given.apply(&mut own, report);
+                used.extend([key, item.name.to_owned()]);
+            }
+            None if is_inherited => used.push(item.name.to_owned()),
+            None if settings.tls.client_auth != ClientAuth::None => report.warnings.push(format!(
+                "ssl.client.auth does not apply to the SASL_SSL listener {name}, as in Kafka; listener.name.{}.ssl.client.auth does",
+                name.to_ascii_lowercase()
+            )),
+            None => {}
+        }
+    }
+    let tls = &own.tls;
+    let missing = match (&tls.keystore, &tls.truststore, tls.client_auth) {
+        (None, ..) => Some("has TLS, which needs ssl.keystore.location"),
+        (_, None, ClientAuth::Requested | ClientAuth::Required) => {
+            Some("has ssl.client.auth, which needs ssl.truststore.location")
+        }
+        _ => None,
+    };
+    if let Some(missing) = missing.filter(|_| protocol.tls) {
+        report.errors.push(super::SettingError {
+            origin: Origin::Default,
+            message: format!("the listener {name} {missing}"),
+        });
+    }
+    ListenerSecurity {
+        tls: protocol.tls.then_some(own.tls),
+        sasl: protocol.sasl.then_some(own.sasl),
+    }
+}
+
+impl Given {
+    /// Sets the item. A wrong value is an error in every dialect: skipping it could weaken security.
+    fn apply(&self, settings: &mut Settings, report: &mut Reading) {
+        let texts: Vec<String> = self
+            .entry
+            .texts
             .iter()
-            .filter_map(|(name, origin)| self.listener_error(name, origin, controllers))
+            .map(|text| text.trim().to_owned())
             .collect();
-        errors.extend(self.demands.into_iter().map(|(name, given)| SettingError {
-            origin: given.origin,
-            message: format!(
-                "{name} asks for {}, which this version does not have; remove it if the broker may run unsecured",
-                given.value
-            ),
-        }));
-        errors
+        if let Demand::Item(item) = self.demand
+            && let Err(why) = (item.set)(settings, item, &texts)
+        {
+            report
+                .errors
+                .push(self.entry.error(&format!("{}: {why}", self.entry.name)));
+        }
     }
 
-    fn listener_error(&self, name: &str, origin: &Origin, controllers: &[String]) -> Option<SettingError> {
-        let error = |origin: &Origin, what: String| SettingError {
-            origin: origin.clone(),
-            message: format!(
-                "{what}, but this version has no TLS and no SASL; if it may be unsecured, write {name}:PLAINTEXT in {PROTOCOL_MAP}"
-            ),
+    fn warn(&self, report: &mut Reading, why: &str) {
+        let Entry { name, origin, .. } = &self.entry;
+        report
+            .warnings
+            .push(format!("{origin}: {name} has no effect here: {why}"));
+    }
+
+    /// Reports a setting that no listener has taken.
+    fn judge(&self, name: &str, protocols: &[Protocol], report: &mut Reading) {
+        const NO_LISTENER: &str =
+            "but it applies to no listener that has it; secure the listener, or remove the setting";
+        let is_served = |needed| protocols.iter().any(|protocol| protocol.covers(needed));
+        let feature = |needed: Protocol| if needed.sasl { "SASL" } else { "TLS" };
+        let text = self.entry.text();
+        let (feature, cure) = match self.demand {
+            Demand::Item(item) if is_no(text.trim()) || text.trim() == item.default => return,
+            Demand::Item(item) => {
+                let needed = needs(item).unwrap_or_default();
+                let is_lifetime = item.name == items::SESSION_LIFETIME.name;
+                if !is_served(needed) && (is_lifetime || is_client_variable(&self.entry)) {
+                    return self.warn(report, &format!("no listener has {}", feature(needed)));
+                }
+                match name == items::CLIENT_AUTH.name && is_served(TLS) {
+                    true => (
+                        "client certificates",
+                        "but a SASL_SSL listener follows only listener.name.NAME.ssl.client.auth",
+                    ),
+                    false => (feature(needed), NO_LISTENER),
+                }
+            }
+            Demand::Listener(_) if name.ends_with("store.type") && is_served(TLS) => return,
+            Demand::Listener(needed) if is_served(needed) => {
+                return self.warn(
+                    report,
+                    "the broker opens no connections and loads no Java classes",
+                );
+            }
+            Demand::Listener(needed) => (feature(needed), NO_LISTENER),
+            Demand::NoPlaintext if !protocols.contains(&Protocol::default()) => return,
+            Demand::NoPlaintext => ("TLS or SASL", "but a listener is PLAINTEXT"),
+            Demand::Missing(feature, cure) => (feature, cure),
         };
-        if let Some(Given { value, origin, .. }) = self.protocols.get(name) {
-            return (!is_plaintext(value))
-                .then(|| error(origin, format!("the listener {name} is mapped to {value}")));
-        }
-        if suggests_security(name) {
-            return Some(error(
-                origin,
-                format!("the name of the listener {name} suggests security"),
-            ));
-        }
-        // Kafka rejects a listener that its map lacks. If the map secures a name that no listener has, that name may be
-        // this one, misspelled. Entries such as SSL:SSL are in Kafka's default map and mean nothing by themselves.
-        let (_, stray) = self.protocols.iter().find(|(other, given)| {
-            let is_used = self.listeners.contains_key(*other) || controllers.contains(other);
-            !is_used && !is_plaintext(&given.value) && **other != given.value
-        })?;
-        let what = format!("the map lacks the listener {name} and asks for {}", stray.value);
-        Some(error(&stray.origin, what))
+        report
+            .errors
+            .push(self.entry.error(&format!("{name} asks for {feature}, {cure}")));
     }
 }
 
-/// Returns the pairs of listener name and protocol in a protocol map, in upper case. A part without a colon is
-/// returned without a name if it mentions a secure protocol, and is skipped otherwise.
-fn mappings(text: &str) -> Vec<(String, String)> {
-    let clean = |word: &str| {
-        word.trim_matches(|c: char| c.is_whitespace() || c == '"' || c == '\'')
-            .to_ascii_uppercase()
-    };
-    let pair = |part: &str| match part.split_once(':') {
-        Some((name, protocol)) => Some((clean(name), clean(protocol))),
-        None => mentions_security(part).then(|| (String::new(), clean(part))),
-    };
-    text.split(',').filter_map(pair).collect()
+fn normalize(name: &str) -> String {
+    name.to_ascii_lowercase().replace('_', ".")
 }
 
-fn is_plaintext(protocol: &str) -> bool {
-    protocol.starts_with(PLAINTEXT) && !mentions_security(protocol)
+/// Returns what the settings of one listener begin with.
+fn prefix(listener: &str) -> String {
+    format!("listener.name.{}.", normalize(listener))
 }
 
-fn mentions_security(text: &str) -> bool {
-    let text = text.to_ascii_uppercase();
-    ["SSL", "SASL", "TLS"].iter().any(|word| text.contains(word))
+/// Returns whether `name` is `setting`, for the broker or for one listener.
+fn is_setting(name: &str, setting: &str) -> bool {
+    let before = name.strip_suffix(setting);
+    before.is_some_and(|before| {
+        before.is_empty() || (before.starts_with("listener.name.") && before.ends_with('.'))
+    })
 }
 
-/// Returns whether a listener's name, such as `EXTERNAL_SSL`, says that it is secured.
-fn suggests_security(name: &str) -> bool {
-    let has = |words: &[&str]| name.split(['_', '-']).any(|word| words.contains(&word));
-    has(&["SSL", "TLS", "MTLS", "SASL"]) && !has(&["NO", "NON"])
+/// Returns what a listener must have for `item` to apply; `None` if it is no setting of TLS or SASL.
+fn needs(item: &Item) -> Option<Protocol> {
+    let is_sasl = item.name.starts_with("sasl.") || item.name == items::SESSION_LIFETIME.name;
+    is_sasl
+        .then_some(SASL)
+        .or(item.name.starts_with("ssl.").then_some(TLS))
+}
+
+fn item_of(name: &str) -> Option<&'static Item> {
+    ITEMS
+        .iter()
+        .find(|item| needs(item).is_some() && is_setting(name, item.name))
 }
 
 /// Returns whether `text` turns something off.
@@ -172,17 +298,18 @@ pub(super) fn is_no(text: &str) -> bool {
         .any(|word| word.eq_ignore_ascii_case(text))
 }
 
-/// Returns whether some value of the setting `name` asks for security.
+/// Returns whether some value of the setting `name` asks for security that the broker lacks.
 pub(super) fn is_security_setting(name: &str) -> bool {
     let is_known = super::no_effect::reason(name).is_some();
-    is_known && ["SSL", "false"].iter().any(|text| demand(name, text).is_some())
+    is_known && item_of(name).is_none() && ["SSL", "false"].iter().any(|text| demand(name, text).is_some())
 }
 
-/// Returns whether a security setting is one that applications give their clients, and that secures no broker by itself.
+/// Returns whether `entry` is a variable that applications give their clients, and that secures no broker by itself.
 /// Variables such as `KAFKA_SASL_USERNAME` are common in the shell or pod that starts a broker.
-fn is_for_clients(name: &str) -> bool {
-    const OF_BROKERS: [&str; 7] = [
+fn is_client_variable(entry: &Entry) -> bool {
+    const OF_BROKERS: [&str; 8] = [
         "sasl.enabled.mechanisms",
+        "sasl.initial.",
         "sasl.mechanism.inter.broker.protocol",
         "sasl.server.",
         "ssl.client.auth",
@@ -190,37 +317,63 @@ fn is_for_clients(name: &str) -> bool {
         "tls.client.auth",
         "tls.type",
     ];
+    let name = normalize(&entry.name);
     let is_in = |prefixes: &[&str]| prefixes.iter().any(|prefix| name.starts_with(prefix));
-    is_in(&["sasl.", "ssl.", "tls.", "security.protocol"]) && !is_in(&OF_BROKERS)
+    let is_variable = entry.dialect == Dialect::Kafka && matches!(entry.origin, Origin::Env(_));
+    is_variable && is_in(&["sasl.", "ssl.", "tls.", "security.protocol"]) && !is_in(&OF_BROKERS)
 }
 
-/// Returns the feature that the setting `name` asks for with the value `text`; `None` if it asks for no security.
-fn demand(name: &str, text: &str) -> Option<&'static str> {
-    const TRANSPORT: &str = "TLS or SASL";
+/// Returns what the setting `name`, which is none of ours, asks for with the value `text`; `None` if it asks for no security.
+fn demand(name: &str, text: &str) -> Option<Demand> {
+    const LACKING: &str = "which this version does not have; remove it if the broker may run without";
+    const PEM: &str = "but the broker reads only unencrypted PEM files; see ssl.keystore.location";
+    const USERS: &str =
+        "but users are stored in the data directory; put the first ones in sasl.initial.users.file";
     let is_under = |family: &str| {
         let of_listener = name.starts_with("listener.name.") && name.contains(&format!(".{family}"));
         name.starts_with(family) || of_listener
     };
-    match name.strip_suffix(".file").unwrap_or(name) {
-        ALLOW_PLAINTEXT => Some(TRANSPORT),
-        "allow.everyone.if.no.acl.found" => is_no(text).then_some("ACLs"),
+    let is = |settings: &[&str]| settings.iter().any(|setting| is_setting(name, setting));
+    let upper = text.to_ascii_uppercase();
+    let named = Protocol {
+        tls: upper.contains("SSL") || upper.contains("TLS"),
+        sasl: upper.contains("SASL"),
+    };
+    Some(match name.strip_suffix(".file").unwrap_or(name) {
+        ALLOW_PLAINTEXT => Demand::NoPlaintext,
+        "allow.everyone.if.no.acl.found" => return is_no(text).then_some(Demand::Missing("ACLs", LACKING)),
         "security.protocol" | "security.inter.broker.protocol" => {
-            mentions_security(text).then_some(TRANSPORT)
+            return mentions_security(text).then_some(Demand::Listener(named));
         }
-        _ if text.is_empty() || is_no(text) => None,
+        _ if text.is_empty() || is_no(text) => return None,
         // Bitnami's names.
-        "client.users" | "client.passwords" => Some("SASL"),
-        "certificate.password" => Some("TLS"),
-        "super.users" => Some("ACLs"),
-        _ if is_under("authorizer.") => Some("ACLs"),
-        _ if is_under("sasl.") => Some("SASL"),
-        _ if is_under("ssl.") || is_under("tls.") => Some("TLS"),
-        "controller.listener.names" => None,
+        "client.users" | "client.passwords" => Demand::Missing("SASL users", USERS),
+        "certificate.password" => Demand::Missing("an encrypted key", PEM),
+        "super.users" => Demand::Missing("ACLs", LACKING),
+        _ if is_under("authorizer.") => Demand::Missing("ACLs", LACKING),
+        _ if is(&["ssl.keystore.type", "ssl.truststore.type"]) && upper == "PEM" => Demand::Listener(TLS),
+        _ if is(&["ssl.protocol", "ssl.endpoint.identification.algorithm"]) => Demand::Listener(TLS),
+        "sasl.mechanism.inter.broker.protocol" | "sasl.mechanism.controller.protocol" => {
+            Demand::Listener(SASL)
+        }
+        // Kafka needs this line for SCRAM; it has no users but the broker's own, for connections to other brokers.
+        _ if is(&["sasl.jaas.config"]) && text.contains("ScramLoginModule") && !text.contains("user_") => {
+            Demand::Listener(SASL)
+        }
+        _ if is(&["sasl.jaas.config"]) => Demand::Missing("a JAAS login module", USERS),
+        _ if is_under("sasl.") => Demand::Missing("a SASL option", LACKING),
+        _ if is_under("ssl.key") || is_under("ssl.truststore.") || is_under("tls.") => {
+            Demand::Missing("a TLS store or its password", PEM)
+        }
+        _ if is_under("ssl.") => Demand::Missing("a TLS option", LACKING),
+        "controller.listener.names" => return None,
         _ if name.ends_with(".listener.name") => {
-            suggests_security(&text.to_ascii_uppercase()).then_some(TRANSPORT)
+            return suggests_security(&upper).then_some(Demand::Listener(named));
         }
         // A misspelled `listeners` or protocol map, which would otherwise cost only a warning.
-        _ if name.contains("listen") => mentions_security(text).then_some(TRANSPORT),
-        _ => None,
-    }
+        _ if name.contains("listen") && mentions_security(text) => {
+            Demand::Missing("TLS or SASL", "but there is no such setting; check its spelling")
+        }
+        _ => return None,
+    })
 }

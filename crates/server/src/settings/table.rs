@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::item::{Flag, Item, Kind};
 use super::value::{self, HostPort};
-use super::{LogFormat, LogLevel, durability_name};
+use super::{LogFormat, LogLevel, durability_name, security_items as security};
 use crate::config::Durability;
 
 const MIB: u64 = 1 << 20;
@@ -61,7 +61,8 @@ pub static ITEMS: &[Item] = &[
         default: "127.0.0.1:9092",
         summary: "where Kafka clients connect; may be given several times",
         details: "The default serves this machine only; 0.0.0.0:9092 serves every network interface. Port 0 lets the \
-                  system choose. A name is only needed to give each listener an address of its own to advertise. \
+                  system choose. The names SSL, SASL_SSL and SASL_PLAINTEXT secure a listener; other names get their \
+                  protocol from listener.security.protocol.map, and are PLAINTEXT without it. \
                   Listeners named CONTROLLER or in controller.listener.names are not opened: there is no separate \
                   controller.",
         set: |settings, item, texts| {
@@ -451,4 +452,15 @@ pub static ITEMS: &[Item] = &[
         },
         get: |settings| format_duration(settings.server.limits.write_timeout),
     },
+    security::KEYSTORE,
+    security::KEY,
+    security::TRUSTSTORE,
+    security::REVOCATION_LISTS,
+    security::CLIENT_AUTH,
+    security::PRINCIPAL_RULES,
+    security::ENABLED_PROTOCOLS,
+    security::CIPHER_SUITES,
+    security::MECHANISMS,
+    security::INITIAL_USERS,
+    security::SESSION_LIFETIME,
 ];

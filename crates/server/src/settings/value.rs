@@ -95,11 +95,6 @@ impl FromStr for NamedAddress {
                 "\"{text}\": a listener's name has letters, digits, _ and - only"
             ));
         }
-        if name == "SSL" || name.starts_with("SASL_") {
-            return Err(format!(
-                "\"{text}\": this version has plaintext listeners only, no TLS and no SASL; remove this listener, or make it PLAINTEXT if it may be unsecured"
-            ));
-        }
         Ok(NamedAddress {
             name: Some(name),
             address: address.parse()?,
@@ -228,12 +223,6 @@ mod tests {
     fn listener_names_are_kafkas() {
         let named: NamedAddress = "plaintext_host://:29092".parse().unwrap();
         assert_eq!(named.to_string(), "PLAINTEXT_HOST://0.0.0.0:29092");
-        assert!(
-            "SASL_SSL://:9092"
-                .parse::<NamedAddress>()
-                .unwrap_err()
-                .contains("no TLS")
-        );
         assert!("a b://:9092".parse::<NamedAddress>().is_err());
     }
 

@@ -264,7 +264,7 @@ async fn an_api_that_is_not_served_does_not_cost_the_connection() {
     let push = client.call(0, &PushTelemetryRequest::default()).await;
     assert_eq!(push.error_code, ErrorCode::UnsupportedVersion.code());
     let served = client.call(0, &ApiVersionsRequest::default()).await.api_keys;
-    assert!(served.iter().all(|api| ![17, 72].contains(&api.api_key)));
+    assert!(served.iter().all(|api| api.api_key != 72));
 }
 
 #[tokio::test]

@@ -26,6 +26,7 @@ mod other_codec;
 mod peer;
 mod produce_fetch;
 mod promql;
+mod security;
 mod settings;
 mod slice_bounds;
 mod slice_long_polls;

@@ -18,6 +18,7 @@ pub mod alter_client_quotas;
 pub mod alter_configs;
 pub mod alter_partition_reassignments;
 pub mod alter_replica_log_dirs;
+pub mod alter_user_scram_credentials;
 pub mod api_versions;
 pub mod consumer_group_describe;
 pub mod consumer_group_heartbeat;
@@ -123,6 +124,7 @@ macro_rules! with_messages {
             describe_client_quotas: DescribeClientQuotasRequest => DescribeClientQuotasResponse;
             alter_client_quotas: AlterClientQuotasRequest => AlterClientQuotasResponse;
             describe_user_scram_credentials: DescribeUserScramCredentialsRequest => DescribeUserScramCredentialsResponse;
+            alter_user_scram_credentials: AlterUserScramCredentialsRequest => AlterUserScramCredentialsResponse;
             describe_quorum: DescribeQuorumRequest => DescribeQuorumResponse;
             describe_cluster: DescribeClusterRequest => DescribeClusterResponse;
             describe_producers: DescribeProducersRequest => DescribeProducersResponse;

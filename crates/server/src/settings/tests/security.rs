@@ -32,35 +32,196 @@ fn by_every_route(settings: &[(&str, &str)]) -> Vec<Sources> {
     routes
 }
 
+const KEYSTORE: (&str, &str) = ("ssl.keystore.location", "/k.pem");
+
+/// Returns the protocol of each listener, as the server gets it.
+fn protocols(resolved: &Resolved) -> String {
+    let config = resolved.settings.config();
+    let protocol = |index| {
+        config
+            .security
+            .listeners
+            .get(&index)
+            .cloned()
+            .unwrap_or_default()
+            .protocol()
+    };
+    (0..config.listeners.len())
+        .map(protocol)
+        .collect::<Vec<_>>()
+        .join(" ")
+}
+
 #[test]
-fn a_secured_listener_prevents_the_start() {
+fn a_listener_gets_the_protocol_of_its_name_or_of_the_map() {
     let external = ("listeners", "EXTERNAL://:1");
-    let cases: &[&[(&str, &str)]] = &[
-        &[("listeners", "SSL://:1")],
-        &[("listeners", "PLAINTEXT://:1,sasl_plaintext://:2")],
-        &[("advertised.listeners", "SASL_SSL://a:1")],
-        &[("listeners", "EXTERNAL_SSL://:1")],
-        &[external, (MAP, "EXTERNAL:SASL_SSL")],
-        &[external, (MAP, "A:PLAINTEXT, external : ssl")],
-        &[external, (MAP, "EXTERNAL:SASL_PLAINTEXT")],
-        &[external, (MAP, "EXTERNAL:SSL,EXTERNAL:PLAINTEXT")],
-        &[external, (MAP, "EXTERNL:SSL")],
-        &[external, (MAP, "EXTERNAL=SSL")],
-        &[external, (MAP, "A:PLAINTEXT;EXTERNAL:SSL")],
-        &[(MAP, "PLAINTEXT:SSL")],
-        &[
-            ("advertised.listeners", "EXTERNAL://a:1"),
-            (MAP, "EXTERNAL:SSL,PLAINTEXT:PLAINTEXT"),
-        ],
-        &[
-            ("listeners", "Q://:1"),
-            ("controller.listener.names", "Q"),
-            (MAP, "Q:SSL"),
-        ],
+    let cases: &[(&[(&str, &str)], &str)] = &[
+        (&[("listeners", "SSL://:1"), KEYSTORE], "SSL"),
+        (
+            &[("listeners", "CONTROLLER://:3,PLAINTEXT://:1,sasl_plaintext://:2")],
+            "PLAINTEXT SASL_PLAINTEXT",
+        ),
+        (&[external, (MAP, "EXTERNAL:SASL_SSL"), KEYSTORE], "SASL_SSL"),
+        (&[external, (MAP, "A:PLAINTEXT, external : ssl"), KEYSTORE], "SSL"),
+        (
+            &[(MAP, "PLAINTEXT:SSL"), KEYSTORE, ("ssl.keystore.type", "PEM")],
+            "SSL",
+        ),
+        (
+            &[
+                ("listeners", "Q://:1"),
+                ("controller.listener.names", "Q"),
+                (MAP, "Q:SASL_PLAINTEXT"),
+            ],
+            "SASL_PLAINTEXT",
+        ),
+        (
+            &[
+                ("listeners", "SASL_PLAINTEXT://:1"),
+                ("security.inter.broker.protocol", "SASL_PLAINTEXT"),
+                ("sasl.mechanism.inter.broker.protocol", "SCRAM-SHA-256"),
+                (
+                    "listener.name.sasl_plaintext.scram-sha-256.sasl.jaas.config",
+                    "x.ScramLoginModule required;",
+                ),
+            ],
+            "SASL_PLAINTEXT",
+        ),
     ];
-    for sources in cases.iter().flat_map(|settings| by_every_route(settings)) {
-        assert_rejected(&sources, "no TLS and no SASL");
+    for (settings, expected) in cases {
+        for sources in by_every_route(settings) {
+            assert_eq!(protocols(&accepted(&sources)), *expected, "{sources:?}");
+        }
     }
+}
+
+#[test]
+fn a_listener_has_its_own_settings_before_the_brokers() {
+    for sources in by_every_route(&[
+        ("listeners", "SSL://:1,SASL_SSL://:2,B://:3"),
+        (MAP, "B:SASL_SSL"),
+        KEYSTORE,
+        ("ssl.truststore.location", "/ca.pem"),
+        ("ssl.client.auth", "required"),
+        ("listener.name.b.ssl.client.auth", "requested"),
+        ("listener.name.sasl_ssl.ssl.keystore.location", "/other.pem"),
+        ("listener.name.sasl_ssl.sasl.enabled.mechanisms", "PLAIN"),
+    ]) {
+        let resolved = accepted(&sources);
+        assert_warns(&resolved, "does not apply to the SASL_SSL listener SASL_SSL");
+        let listeners = resolved.settings.config().security.listeners.into_values();
+        let summary = listeners.map(|one| {
+            let (tls, mechanisms) = (one.tls.unwrap(), one.sasl.map_or(0, |sasl| sasl.mechanisms.len()));
+            format!(
+                "{} {:?} {mechanisms}",
+                tls.keystore.unwrap().display(),
+                tls.client_auth
+            )
+        });
+        assert_eq!(
+            summary.collect::<Vec<_>>(),
+            ["/k.pem Required 0", "/other.pem None 1", "/k.pem Requested 2"]
+        );
+    }
+}
+
+#[test]
+fn security_that_would_not_be_served_prevents_the_start() {
+    let external = ("listeners", "EXTERNAL://:1");
+    let (ssl, sasl_ssl) = (("listeners", "SSL://:1"), ("listeners", "SASL_SSL://:1"));
+    let cases: &[(&[(&str, &str)], &str)] = &[
+        (&[ssl], "needs ssl.keystore.location"),
+        (&[("listeners", "EXTERNAL_SSL://:1")], "suggests security"),
+        (&[external, (MAP, "EXTERNAL:TLS")], "is mapped to TLS"),
+        (
+            &[external, (MAP, "EXTERNAL:SSL,EXTERNAL:PLAINTEXT")],
+            "SSL and PLAINTEXT",
+        ),
+        (&[external, (MAP, "EXTERNL:SSL")], "the map lacks"),
+        (&[external, (MAP, "EXTERNAL=SSL")], "the map lacks"),
+        (&[external, (MAP, "A:PLAINTEXT;EXTERNAL:SSL")], "the map lacks"),
+        (
+            &[
+                ("listeners", "PLAINTEXT://:1"),
+                ("advertised.listeners", "SASL_SSL://a:1"),
+            ],
+            "SASL_SSL is not opened",
+        ),
+        (
+            &[ssl, KEYSTORE, ("ssl.client.auth", "required")],
+            "needs ssl.truststore.location",
+        ),
+        (&[ssl, KEYSTORE, ("ssl.client.auth", "requierd")], "is not one of"),
+        (
+            &[ssl, KEYSTORE, ("listener.name.sll.ssl.client.auth", "required")],
+            "applies to no listener",
+        ),
+        (
+            &[sasl_ssl, KEYSTORE, ("ssl.client.auth", "required")],
+            "follows only",
+        ),
+        (
+            &[ssl, KEYSTORE, ("ssl.keystore.type", "JKS")],
+            "only unencrypted PEM",
+        ),
+        (
+            &[ssl, KEYSTORE, ("ssl.enabled.protocols", "TLSv1.1")],
+            "list TLSv1.2",
+        ),
+        (
+            &[ssl, KEYSTORE, ("sasl.enabled.mechanisms", "PLAIN")],
+            "applies to no listener",
+        ),
+        (
+            &[sasl_ssl, KEYSTORE, ("sasl.enabled.mechanisms", "PLAIN,GSSAPI")],
+            "\"GSSAPI\" is not supported",
+        ),
+        (
+            &[
+                sasl_ssl,
+                KEYSTORE,
+                ("listener.name.sasl_ssl.plain.connections.max.reauth.ms", "9"),
+            ],
+            "applies to no",
+        ),
+        (
+            &[
+                sasl_ssl,
+                KEYSTORE,
+                (
+                    "listener.name.sasl_ssl.plain.sasl.jaas.config",
+                    "PlainLoginModule user_a=b",
+                ),
+            ],
+            "sasl.initial.users.file",
+        ),
+    ];
+    for (settings, why) in cases {
+        for sources in by_every_route(settings) {
+            assert_rejected(&sources, why);
+        }
+    }
+}
+
+#[test]
+fn what_is_open_beyond_this_machine_is_named() {
+    let open = |file: &str| {
+        let exposures = accepted(&sources(file, &[])).settings.exposures();
+        exposures
+            .into_iter()
+            .map(|one| one.problem)
+            .collect::<Vec<_>>()
+            .join("; ")
+    };
+    assert_eq!(open("node.id=1"), "");
+    assert_eq!(open("listeners=PLAINTEXT://:1"), "");
+    assert!(open("listeners=:1").contains("delete everything"));
+    assert!(open("http=:1").contains("can read all messages"));
+    let plain = open("listeners=SASL_PLAINTEXT://:1\nsasl.enabled.mechanisms=PLAIN");
+    assert!(
+        plain.contains("passwords unencrypted") && plain.contains("every local user"),
+        "{plain}"
+    );
 }
 
 #[test]
@@ -95,6 +256,7 @@ fn the_variables_of_a_client_are_named_and_do_not_prevent_the_start() {
         "KAFKA_SASL_PASSWORD=hunter2",
         "KAFKA_SASL_JAAS_CONFIG=hunter2",
         "KAFKA_SSL_CA_LOCATION=/hunter2",
+        "KAFKA_SSL_TRUSTSTORE_LOCATION=/hunter2",
         "KAFKA_SECURITY_PROTOCOL=SASL_SSL",
         "KAFKA_OPTS=-Djava.security.auth.login.config=/hunter2",
     ] {
@@ -140,11 +302,8 @@ fn what_asks_for_no_security_starts() {
 fn only_a_stronger_source_withdraws_a_demand_and_only_by_name() {
     let secured = || sources("listeners=A://:1\nlistener.security.protocol.map=A:SSL", &[]);
     accepted(&with_flag(secured(), MAP, "A:PLAINTEXT"));
-    assert_rejected(&with_flag(secured(), MAP, "B:PLAINTEXT"), "A is mapped to SSL");
-    assert_rejected(
-        &with_flag(secured(), "listen", "127.0.0.1:1"),
-        "A is mapped to SSL",
-    );
+    assert_rejected(&with_flag(secured(), MAP, "B:PLAINTEXT"), "A has TLS");
+    assert_rejected(&with_flag(secured(), "listen", "127.0.0.1:1"), "A is not opened");
     accepted(&sources(
         "authorizer.class.name=Acls",
         &["KAFKA_AUTHORIZER_CLASS_NAME="],

@@ -1,0 +1,137 @@
+//! A secured broker as a process: its start, SIGHUP, and that no output has a secret.
+
+use std::io::Read;
+use std::path::Path;
+
+use tempfile::TempDir;
+
+use crate::support::run;
+
+const PASSWORD: &str = "correct-horse-battery";
+const WRONG_PASSWORD: &str = "incorrect-donkey-staple";
+
+/// Writes a self-signed certificate and its key. Returns a line of the key.
+fn write_keystore(path: &Path) -> String {
+    let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+    let key = made.signing_key.serialize_pem();
+    std::fs::write(path, made.cert.pem() + &key).unwrap();
+    key.lines().nth(2).unwrap().to_owned()
+}
+
+fn files_below(directory: &Path, contents: &mut Vec<u8>) {
+    for entry in std::fs::read_dir(directory).unwrap() {
+        match entry.unwrap().path() {
+            path if path.is_dir() => files_below(&path, contents),
+            // Segments are mostly preallocated space.
+            path => drop(
+                std::fs::File::open(path)
+                    .unwrap()
+                    .take(1 << 20)
+                    .read_to_end(contents),
+            ),
+        }
+    }
+}
+
+#[test]
+fn no_output_and_no_stored_file_has_a_password_or_a_key() {
+    let directory = TempDir::new().unwrap();
+    let path = |name: &str| directory.path().join(name).display().to_string();
+    let key = write_keystore(Path::new(&path("broker.pem")));
+    std::fs::write(path("users"), format!("ann={PASSWORD}\n")).unwrap();
+    let settings = format!(
+        "listen = ['SASL_PLAINTEXT://127.0.0.1:0', 'SSL://127.0.0.1:0']\nhttp = '127.0.0.1:0'\ndata = '{}'\n\
+         log.level = 'trace'\nsasl.enabled.mechanisms = 'PLAIN'\nsasl.initial.users.file = '{}'\n\
+         ssl.keystore.location = '{}'\n\
+         'listener.name.ssl.scram-sha-256.sasl.jaas.config' = 'ScramLoginModule required password=\"{PASSWORD}\";'\n",
+        path("data"),
+        path("users"),
+        path("broker.pem")
+    );
+    let config = path("anabranch.toml");
+    std::fs::write(&config, settings).unwrap();
+    let mut command = crate::support::program();
+    command.args(["serve", "--format", "json", "--config", &config]);
+    let mut broker = anabranch_testkit::Process::spawn_logged("the broker", &mut command, None).unwrap();
+    let started = broker.wait_for_line(anabranch_testkit::READY).unwrap();
+    let started: serde_json::Value = serde_json::from_str(&started).unwrap();
+    assert_eq!(started["kafka"][1]["protocol"], "SSL");
+    let (kafka, http) = (
+        started["kafka"][0]["address"].as_str().unwrap(),
+        started["http"].as_str().unwrap(),
+    );
+
+    let mut output = String::new();
+    let mut client = |args: &[&str], user: &str, password: &str| {
+        let (user, password) = (
+            format!("sasl.username={user}"),
+            format!("sasl.password={password}"),
+        );
+        let login = [
+            "security.protocol=SASL_PLAINTEXT",
+            "sasl.mechanism=PLAIN",
+            &user,
+            &password,
+        ];
+        let login = login.iter().flat_map(|option| ["-X", *option]);
+        let done = run(&args
+            .iter()
+            .copied()
+            .chain(["-b", kafka])
+            .chain(login)
+            .collect::<Vec<_>>());
+        output += &(done.text() + &done.err);
+        done.code
+    };
+    assert_ne!(
+        client(&["topic", "list", "--timeout", "2s"], "ann", WRONG_PASSWORD),
+        0
+    );
+    assert_ne!(
+        client(&["topic", "list", "--timeout", "2s"], PASSWORD, "swapped"),
+        0
+    );
+    assert_eq!(client(&["cluster", "config"], "ann", PASSWORD), 0);
+    client(&["doctor", "--config", &config, "--admin", http], "ann", PASSWORD);
+    let archive = path("bundle.tar.gz");
+    assert_eq!(
+        client(
+            &["bundle", "-o", &archive, "--config", &config, "--admin", http],
+            "ann",
+            PASSWORD
+        ),
+        0
+    );
+    let mut bundle = Vec::new();
+    let archive = std::fs::File::open(archive).unwrap();
+    flate2::read::GzDecoder::new(archive)
+        .read_to_end(&mut bundle)
+        .unwrap();
+    output += &String::from_utf8_lossy(&bundle);
+    output += &run(&["config", "list", "--config", &config]).expect(0).text();
+
+    let new_key = write_keystore(Path::new(&path("broker.pem")));
+    broker.signal(anabranch_testkit::Signal::HUP).unwrap();
+    broker.wait_for_line("reloaded the TLS files").unwrap();
+    assert!(broker.stop().unwrap().success());
+    output += &broker.output().unwrap();
+    let mut stored = Vec::new();
+    files_below(Path::new(&path("data")), &mut stored);
+    output += &String::from_utf8_lossy(&stored);
+
+    for expected in [
+        "wrong password for the user",
+        "anabranch_login_failures_total",
+        "the HTTP port has no login",
+        "the TLS files of SSL://",
+    ] {
+        assert!(output.contains(expected), "{expected}");
+    }
+    for secret in [PASSWORD, WRONG_PASSWORD, &key, &new_key] {
+        assert!(
+            !output.contains(secret),
+            "{:?}",
+            output.lines().find(|line| line.contains(secret))
+        );
+    }
+}

@@ -1,0 +1,116 @@
+//! The security part of [`crate::Config`].
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anabranch_core::security::ScramMechanism;
+
+use super::PrincipalRules;
+
+/// How listeners are secured. The default secures nothing.
+#[derive(Clone, Debug, Default)]
+pub struct SecurityConfig {
+    /// TLS and SASL by index into [`crate::Config::listeners`]. A listener without an entry is PLAINTEXT.
+    pub listeners: BTreeMap<usize, ListenerSecurity>,
+    /// A file of `NAME=PASSWORD` lines. Its users are created at a start that finds no user.
+    pub initial_users_file: Option<PathBuf>,
+}
+
+/// The security protocol of one listener, with its settings.
+#[derive(Clone, Debug, Default)]
+pub struct ListenerSecurity {
+    /// Set for SSL and SASL_SSL.
+    pub tls: Option<TlsConfig>,
+    /// Set for SASL_PLAINTEXT and SASL_SSL.
+    pub sasl: Option<SaslConfig>,
+}
+
+impl ListenerSecurity {
+    /// Returns Kafka's name for the security protocol.
+    pub fn protocol(&self) -> &'static str {
+        match (&self.sasl, &self.tls) {
+            (None, None) => "PLAINTEXT",
+            (None, Some(_)) => "SSL",
+            (Some(_), None) => "SASL_PLAINTEXT",
+            (Some(_), Some(_)) => "SASL_SSL",
+        }
+    }
+}
+
+/// The TLS settings of a listener. All files are PEM, and are read again when they change.
+#[derive(Clone, Debug, Default)]
+pub struct TlsConfig {
+    /// The certificate chain, the broker's certificate first; also the private key, unless `key` is set. Required.
+    pub keystore: Option<PathBuf>,
+    /// The unencrypted private key.
+    pub key: Option<PathBuf>,
+    /// The CAs of client certificates. Required unless `client_auth` is `None`.
+    pub truststore: Option<PathBuf>,
+    /// Revocation lists for client certificates.
+    pub revocation_lists: Option<PathBuf>,
+    /// Whether clients present certificates.
+    pub client_auth: ClientAuth,
+    /// Turns the subject of a client certificate into a user name.
+    pub principal_rules: PrincipalRules,
+    /// `TLSv1.2`, `TLSv1.3`; empty allows both.
+    pub protocols: Vec<String>,
+    /// IANA names of the allowed cipher suites; empty allows all that the broker has.
+    pub cipher_suites: Vec<String>,
+}
+
+/// Kafka's `ssl.client.auth`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ClientAuth {
+    /// Clients are not asked for a certificate.
+    #[default]
+    None,
+    /// A client may present a certificate, which must then be valid.
+    Requested,
+    /// Every client must present a valid certificate.
+    Required,
+}
+
+/// The SASL settings of a listener.
+#[derive(Clone, Debug)]
+pub struct SaslConfig {
+    /// The mechanisms that clients may choose from.
+    pub mechanisms: Vec<SaslMechanism>,
+    /// How long a login lasts (KIP-368); zero: as long as the connection.
+    pub session_lifetime: Duration,
+}
+
+impl Default for SaslConfig {
+    fn default() -> Self {
+        Self {
+            mechanisms: ScramMechanism::ALL.map(SaslMechanism::Scram).into(),
+            session_lifetime: Duration::ZERO,
+        }
+    }
+}
+
+/// A SASL mechanism.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SaslMechanism {
+    /// The client sends its password, which is checked against the user's SCRAM credential.
+    Plain,
+    /// The client proves that it knows the password.
+    Scram(ScramMechanism),
+}
+
+impl SaslMechanism {
+    /// All mechanisms that the broker has.
+    pub const ALL: [Self; 3] = [
+        Self::Scram(ScramMechanism::Sha256),
+        Self::Scram(ScramMechanism::Sha512),
+        Self::Plain,
+    ];
+
+    /// Returns the mechanism's name in SASL.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Plain => "PLAIN",
+            Self::Scram(mechanism) => mechanism.name(),
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! Checks users against their stored credentials, and tracks the logins that rest on each credential.
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use anabranch_core::limits::{PASSWORD_CACHE_MS, PASSWORD_CHECKS_MAX};
+use anabranch_core::security::{ScramCredential, ScramMechanism};
+use subtle::ConstantTimeEq;
+use tokio::sync::Semaphore;
+
+use super::{Principal, scram};
+use crate::broker::Broker;
+use crate::clock::fresh_id;
+
+/// Proof that a user has logged in.
+#[derive(Clone, Debug)]
+pub(crate) struct Login {
+    pub(crate) principal: Principal,
+    revoked: Arc<AtomicBool>,
+}
+
+impl Login {
+    /// Returns whether the credential has been deleted since, even if the user exists again.
+    pub(crate) fn is_revoked(&self) -> bool {
+        self.revoked.load(Ordering::Relaxed)
+    }
+}
+
+/// The volatile state of logins. It has at most one entry for each stored credential.
+pub(crate) struct Logins {
+    /// Locked after the broker's lock, or alone.
+    used: Mutex<HashMap<(String, ScramMechanism), UsedCredential>>,
+    /// Turns to derive a key from a password.
+    turns: Arc<Semaphore>,
+    cache_key: [u8; 16],
+}
+
+#[derive(Default)]
+struct UsedCredential {
+    revoked: Arc<AtomicBool>,
+    /// A keyed hash of the credential and the password that last passed, and when it passed.
+    passed: Option<(Vec<u8>, Instant)>,
+}
+
+impl Default for Logins {
+    fn default() -> Self {
+        Self {
+            used: Mutex::default(),
+            turns: Arc::new(Semaphore::new(PASSWORD_CHECKS_MAX)),
+            cache_key: fresh_id(),
+        }
+    }
+}
+
+impl Logins {
+    fn used(&self) -> MutexGuard<'_, HashMap<(String, ScramMechanism), UsedCredential>> {
+        self.used.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Ends the logins that rest on a credential. Call it under the lock that deletes the credential.
+    pub(crate) fn revoke(&self, user: &str, mechanism: ScramMechanism) {
+        if let Some(used) = self.used().remove(&(user.to_owned(), mechanism)) {
+            used.revoked.store(true, Ordering::Relaxed);
+        }
+    }
+}
+
+/// Returns the credential of `user`, or a decoy if there is none.
+pub(super) fn credential(broker: &Broker, user: &str, mechanism: ScramMechanism) -> ScramCredential {
+    let (stored, key) = broker.with(|core| {
+        let security = core.node().state().security();
+        (
+            security.users().credential(user, mechanism).cloned(),
+            security.decoy_key().cloned(),
+        )
+    });
+    // Made in either case, so that both take the same time.
+    let key = key.map_or_else(|| broker.logins.cache_key.to_vec(), |key| key.0);
+    let decoy = scram::decoy(mechanism, &key, user);
+    stored.unwrap_or(decoy)
+}
+
+/// Logs in a user that has proved to know `proved`. Returns `None` if that is no longer the user's credential.
+pub(super) fn admit(
+    broker: &Broker,
+    user: &str,
+    mechanism: ScramMechanism,
+    proved: &ScramCredential,
+) -> Option<Login> {
+    broker.with(|core| {
+        let stored = core.node().state().security().users().credential(user, mechanism);
+        (stored == Some(proved)).then(|| {
+            let mut used = broker.logins.used();
+            let used = used.entry((user.to_owned(), mechanism)).or_default();
+            Login {
+                principal: Principal::user(user),
+                revoked: Arc::clone(&used.revoked),
+            }
+        })
+    })
+}
+
+/// Returns why the login of `user` failed, for the log. An unknown name is left out: it may be a mistyped password.
+pub(super) fn failure(broker: &Broker, user: &str, mechanism: Option<ScramMechanism>) -> String {
+    broker.with(|core| {
+        let credentials = core.node().state().security().users().credentials(user);
+        match (credentials, mechanism) {
+            (None, _) => "unknown user".to_owned(),
+            (Some(credentials), Some(mechanism)) if !credentials.contains_key(&mechanism) => {
+                format!("the user {user:?} has no {} credential", mechanism.name())
+            }
+            _ => format!("wrong password for the user {user:?}"),
+        }
+    })
+}
+
+/// Checks a password against the user's strongest credential, off the worker threads. The error is for the log.
+pub(crate) async fn check_password(broker: &Broker, user: &str, password: &str) -> Result<Login, String> {
+    let logins = &broker.logins;
+    let mechanism = broker.with(|core| {
+        let credentials = core.node().state().security().users().credentials(user);
+        credentials.and_then(|credentials| credentials.keys().max().copied())
+    });
+    let mechanism = mechanism.unwrap_or(ScramMechanism::Sha512);
+    let stored = credential(broker, user, mechanism);
+    let key = (user.to_owned(), mechanism);
+    let tag = scram::sign(
+        mechanism,
+        &logins.cache_key,
+        &[&stored.stored_key.0, password.as_bytes()].concat(),
+    );
+    let passed = logins.used().get(&key).and_then(|used| used.passed.clone());
+    let is_cached = passed.is_some_and(|(known, at)| {
+        at.elapsed() < Duration::from_millis(PASSWORD_CACHE_MS) && bool::from(known.ct_eq(&tag))
+    });
+    let is_right = is_cached || {
+        let turn = Arc::clone(&logins.turns).acquire_owned().await;
+        let (stored, password) = (stored.clone(), password.to_owned());
+        let checked = tokio::task::spawn_blocking(move || {
+            let _turn = turn;
+            scram::is_password(mechanism, &stored, &password)
+        });
+        checked.await.unwrap_or(false)
+    };
+    let login = is_right
+        .then(|| admit(broker, user, mechanism, &stored))
+        .flatten();
+    let login = login.ok_or_else(|| failure(broker, user, None))?;
+    if !is_cached && let Some(used) = logins.used().get_mut(&key) {
+        used.passed = Some((tag, Instant::now()));
+    }
+    Ok(login)
+}

@@ -1,0 +1,79 @@
+//! TLS and SASL.
+//!
+//! ```text
+//! accept -> TLS handshake -> SASL exchange -> requests, each under the connection's principal
+//!           (tls)            (session, scram, logins)
+//! ```
+//!
+//! | file | what it owns |
+//! |---|---|
+//! | `config` | what a listener is configured with |
+//! | `tls`, `certificates` | one listener's loaded files; reloading those of all listeners |
+//! | `certificate`, `principal_rules` | from a client certificate to a principal |
+//! | `session` | the SASL state of one connection |
+//! | `scram`, `logins` | the cryptography; which logins rest on which credential |
+//! | `first_users` | the users of a new data directory |
+
+mod certificate;
+pub(crate) mod certificates;
+mod config;
+pub(crate) mod first_users;
+pub(crate) mod logins;
+mod principal_rules;
+pub(crate) mod scram;
+pub(crate) mod session;
+mod tls;
+
+use std::fmt;
+use std::sync::Arc;
+
+pub use config::{ClientAuth, ListenerSecurity, SaslConfig, SaslMechanism, SecurityConfig, TlsConfig};
+pub use principal_rules::PrincipalRules;
+pub use scram::salted_password;
+pub(crate) use tls::Tls;
+
+/// Who a request comes from, as Kafka writes it: `User:NAME`.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Principal(Arc<str>);
+
+impl Principal {
+    pub(crate) fn user(name: &str) -> Self {
+        Self(format!("User:{name}").into())
+    }
+
+    /// Returns the principal of clients that have not authenticated.
+    pub(crate) fn anonymous() -> Self {
+        Self::user("ANONYMOUS")
+    }
+}
+
+/// Escapes control characters, which the subject of a certificate may have.
+impl fmt::Display for Principal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.chars().try_for_each(|c| match c.is_control() {
+            true => c.escape_default().fmt(f),
+            false => fmt::Write::write_char(f, c),
+        })
+    }
+}
+
+/// Loads the files of `config` as a start would, and returns warnings about the certificate. `advertised` is the host
+/// that clients are told.
+///
+/// # Errors
+/// Why a broker would not start with these files.
+pub fn check_tls(config: &TlsConfig, advertised: Option<&str>) -> Result<Vec<String>, String> {
+    let tls = Tls::load(config)?;
+    let warnings = [
+        certificates::expiry_warning(&tls),
+        advertised.and_then(|host| host_warning(&tls, host)),
+    ];
+    Ok(warnings.into_iter().flatten().collect())
+}
+
+/// Returns a warning if the certificate does not cover the advertised `host`.
+pub(crate) fn host_warning(tls: &Tls, host: &str) -> Option<String> {
+    (!tls.covers(host)).then(|| {
+        format!("clients are told {host}, which is not a subject alternative name of the certificate; clients that check it will fail")
+    })
+}

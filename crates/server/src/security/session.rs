@@ -1,0 +1,238 @@
+//! The SASL state of one connection: the first login, and re-authentication (KIP-368).
+//!
+//! ```text
+//!            SaslHandshake            first message             final message
+//! Handshake --------------> Token -----------------> Proof -----------------> Done --+
+//!                             ^  \---- PLAIN ---> Checking ------------------/       |
+//!                             +------------------ SaslHandshake ---------------------+
+//! ```
+//!
+//! Any step can end in `Failed`. Only `Done` lets other requests through.
+
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use anabranch_core::group::Caller;
+use anabranch_core::security::ScramMechanism;
+use anabranch_wire::ErrorCode;
+use anabranch_wire::api::ApiKey;
+use anabranch_wire::sasl::{ClientFinal, ClientFirst, Plain};
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+
+use super::logins::{self, Login};
+use super::scram::Exchange;
+use super::{Principal, SaslConfig, SaslMechanism};
+use crate::broker::Broker;
+use crate::clock::fresh_id;
+use crate::connection::Close;
+
+/// The least time between two re-authentications, as in Kafka.
+const REAUTHENTICATION_PAUSE: Duration = Duration::from_secs(1);
+
+/// The SASL state of a connection.
+pub(crate) struct Session {
+    config: Arc<SaslConfig>,
+    state: State,
+    /// The mechanism of the first handshake; a re-authentication must use the same.
+    mechanism: Option<SaslMechanism>,
+    /// The handshake had version 0, so the messages come without Kafka's headers.
+    is_bare: bool,
+    /// The last login, and when it succeeded.
+    login: Option<(Login, Instant)>,
+    reauthenticated: Option<Instant>,
+    /// What the client said of itself before it logged in. The coordinator hears it afterwards.
+    pub(crate) introduction: Option<Caller>,
+}
+
+enum State {
+    Handshake,
+    Token(SaslMechanism),
+    Proof(Box<Exchange>),
+    Checking(Arc<OnceLock<Result<(Login, Instant), String>>>),
+    Done,
+    /// With the reason, for the log.
+    Failed(String),
+}
+
+/// The broker's reaction to a message of the mechanism.
+pub(crate) enum Step {
+    /// Send this; the client has more to say.
+    Challenge(String),
+    /// Send this; the client is logged in.
+    Success(String),
+    /// The future says whether the client is logged in. No request may be read before it has.
+    Check(std::pin::Pin<Box<dyn Future<Output = bool> + Send>>),
+    Failure,
+}
+
+impl std::fmt::Debug for Session {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Session").finish_non_exhaustive()
+    }
+}
+
+impl Session {
+    pub(crate) fn new(config: Arc<SaslConfig>) -> Self {
+        Self {
+            config,
+            state: State::Handshake,
+            mechanism: None,
+            is_bare: false,
+            login: None,
+            reauthenticated: None,
+            introduction: None,
+        }
+    }
+
+    pub(crate) fn config(&self) -> &SaslConfig {
+        &self.config
+    }
+
+    /// Returns whether the next frame is a message of the mechanism without a request header.
+    pub(crate) fn expects_bare_token(&self) -> bool {
+        self.is_bare && matches!(self.state, State::Token(_) | State::Proof(_))
+    }
+
+    /// Returns whether the client is in the middle of an exchange.
+    pub(crate) fn expects_token(&self) -> bool {
+        matches!(self.state, State::Token(_) | State::Proof(_))
+    }
+
+    /// Returns the principal once the client has logged in, and `None` while an exchange is open.
+    ///
+    /// # Errors
+    /// The login has failed, or its user was deleted.
+    pub(crate) fn principal(&mut self) -> Result<Option<&Principal>, Close> {
+        if let State::Checking(verdict) = &self.state {
+            match verdict.get().cloned() {
+                Some(Ok(login)) => (self.login, self.state) = (Some(login), State::Done),
+                Some(Err(why)) => self.state = State::Failed(why),
+                None => {}
+            }
+        }
+        match (&self.state, &self.login) {
+            (State::Failed(why), _) => Err(Close::Unauthenticated(format!("the login failed: {why}"))),
+            (_, Some((login, _))) if login.is_revoked() => Err(Close::Unauthenticated(format!(
+                "the credential of {} was deleted",
+                login.principal
+            ))),
+            (State::Done, Some((login, _))) => Ok(Some(&login.principal)),
+            _ => Ok(None),
+        }
+    }
+
+    /// Checks that a request of the API with number `key` may be served now.
+    pub(crate) fn admit(&mut self, key: Option<ApiKey>) -> Result<(), Close> {
+        self.principal()?;
+        let lifetime = self.config.session_lifetime;
+        let why = match (&self.state, key) {
+            (State::Handshake, Some(ApiKey::ApiVersions | ApiKey::SaslHandshake))
+            | (State::Token(_) | State::Proof(_), Some(ApiKey::SaslAuthenticate))
+            | (State::Done, Some(ApiKey::SaslHandshake)) => return Ok(()),
+            (State::Done, _) => match &self.login {
+                Some((_, since)) if lifetime.is_zero() || since.elapsed() < lifetime => return Ok(()),
+                _ => return Err(Close::SessionExpired),
+            },
+            (State::Handshake, _) => {
+                "before a SASL login; set the client's security.protocol and sasl.mechanism"
+            }
+            _ => "in the middle of a SASL exchange",
+        };
+        let api = key.map_or("an unknown request", ApiKey::name);
+        Err(Close::Unauthenticated(format!("{api} {why}")))
+    }
+
+    /// Handles SaslHandshake and returns its error code.
+    pub(crate) fn handshake(&mut self, name: &str, version: i16) -> ErrorCode {
+        if self.login.is_some() {
+            let is_early = self
+                .reauthenticated
+                .is_some_and(|at| at.elapsed() < REAUTHENTICATION_PAUSE);
+            if self.config.session_lifetime.is_zero() || version == 0 || is_early {
+                return ErrorCode::IllegalSaslState;
+            }
+            self.reauthenticated = Some(Instant::now());
+        }
+        let offered = self
+            .config
+            .mechanisms
+            .iter()
+            .copied()
+            .find(|one| one.name() == name);
+        let Some(mechanism) = offered.filter(|one| self.mechanism.is_none_or(|first| first == *one)) else {
+            let name: String = name.chars().take(20).collect();
+            self.state = State::Failed(match offered {
+                None => format!("the mechanism {name:?} is not in sasl.enabled.mechanisms"),
+                Some(_) => "a re-authentication changed the mechanism".to_owned(),
+            });
+            return ErrorCode::UnsupportedSaslMechanism;
+        };
+        (self.mechanism, self.is_bare) = (Some(mechanism), version == 0);
+        self.state = State::Token(mechanism);
+        ErrorCode::None
+    }
+
+    /// Handles a message of the mechanism.
+    pub(crate) fn step(&mut self, broker: &Arc<Broker>, message: &[u8]) -> Step {
+        let stepped = match std::mem::replace(&mut self.state, State::Handshake) {
+            State::Token(SaslMechanism::Plain) => self.check_password(broker, message),
+            State::Token(SaslMechanism::Scram(mechanism)) => self.challenge(broker, mechanism, message),
+            State::Proof(exchange) => self.check_proof(broker, &exchange, message),
+            _ => Err("no SASL message was expected".to_owned()),
+        };
+        stepped.unwrap_or_else(|why| {
+            self.state = State::Failed(why);
+            Step::Failure
+        })
+    }
+
+    fn check_same_user(&self, user: &str) -> Result<(), String> {
+        match &self.login {
+            Some((login, _)) if login.principal != Principal::user(user) => Err(format!(
+                "{} tried to re-authenticate as another user",
+                login.principal
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    fn check_password(&mut self, broker: &Arc<Broker>, message: &[u8]) -> Result<Step, String> {
+        let plain = Plain::parse(message).map_err(|error| error.to_string())?;
+        self.check_same_user(plain.user)?;
+        let (user, password) = (plain.user.to_owned(), plain.password.to_owned());
+        let (broker, verdict) = (Arc::clone(broker), Arc::new(OnceLock::new()));
+        self.state = State::Checking(Arc::clone(&verdict));
+        Ok(Step::Check(Box::pin(async move {
+            let checked = logins::check_password(&broker, &user, &password).await;
+            verdict
+                .get_or_init(|| checked.map(|login| (login, Instant::now())))
+                .is_ok()
+        })))
+    }
+
+    fn challenge(
+        &mut self,
+        broker: &Broker,
+        mechanism: ScramMechanism,
+        message: &[u8],
+    ) -> Result<Step, String> {
+        let first = ClientFirst::parse(message).map_err(|error| error.to_string())?;
+        self.check_same_user(&first.user)?;
+        let credential = logins::credential(broker, &first.user, mechanism);
+        let nonce = URL_SAFE_NO_PAD.encode(fresh_id());
+        let (exchange, challenge) = Exchange::begin(mechanism, first, credential, &nonce);
+        self.state = State::Proof(Box::new(exchange));
+        Ok(Step::Challenge(challenge))
+    }
+
+    fn check_proof(&mut self, broker: &Broker, exchange: &Exchange, message: &[u8]) -> Result<Step, String> {
+        let last = ClientFinal::parse(message).map_err(|error| error.to_string())?;
+        let (user, mechanism) = (&exchange.user, exchange.mechanism);
+        let failure = || logins::failure(broker, user, Some(mechanism));
+        let signature = exchange.finish(&last).ok_or_else(failure)?;
+        let login = logins::admit(broker, user, mechanism, &exchange.credential).ok_or_else(failure)?;
+        (self.login, self.state) = (Some((login, Instant::now())), State::Done);
+        Ok(Step::Success(signature))
+    }
+}

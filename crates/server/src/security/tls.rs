@@ -1,0 +1,323 @@
+//! TLS for one listener: loads its files, reloads them, and accepts connections. The only user of rustls's provider.
+
+use std::io;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use anabranch_core::limits::{TLS_FILE_BYTES_MAX, TLS_SEND_BUFFER_BYTES_MAX};
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, ServerName};
+use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
+use rustls::{RootCertStore, ServerConfig, SupportedCipherSuite};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
+
+use super::certificate::CertificateFacts;
+use super::{ClientAuth, Principal, TlsConfig};
+
+const KEYSTORE: &str = "ssl.keystore.location";
+const KEY: &str = "ssl.keystore.key.location";
+const TRUSTSTORE: &str = "ssl.truststore.location";
+const REVOCATION_LISTS: &str = "ssl.truststore.crl.location";
+
+/// The TLS side of a listener.
+pub(crate) struct Tls {
+    config: TlsConfig,
+    current: Mutex<Arc<Loaded>>,
+}
+
+/// One consistent reading of the files.
+struct Loaded {
+    files: Files,
+    server: Arc<ServerConfig>,
+    certificate: CertificateDer<'static>,
+    facts: CertificateFacts,
+}
+
+#[derive(PartialEq)]
+struct Files {
+    keystore: File,
+    key: Option<File>,
+    truststore: Option<File>,
+    revocation_lists: Option<File>,
+}
+
+#[derive(PartialEq)]
+struct File {
+    /// The path and the setting, for messages.
+    name: String,
+    content: Vec<u8>,
+}
+
+impl Tls {
+    /// Loads the files. The error names the file and what is wrong with it.
+    pub(crate) fn load(config: &TlsConfig) -> Result<Self, String> {
+        let loaded = Loaded::build(config, Files::read(config)?)?;
+        Ok(Self {
+            config: config.clone(),
+            current: Mutex::new(Arc::new(loaded)),
+        })
+    }
+
+    /// Reads the files again and returns whether they changed. After an error the old ones stay in use. Blocks.
+    pub(crate) fn reload(&self) -> Result<bool, String> {
+        let files = Files::read(&self.config)?;
+        if files == self.current().files {
+            return Ok(false);
+        }
+        let loaded = Arc::new(Loaded::build(&self.config, files)?);
+        *self.current.lock().unwrap_or_else(PoisonError::into_inner) = loaded;
+        Ok(true)
+    }
+
+    fn current(&self) -> Arc<Loaded> {
+        Arc::clone(&self.current.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Returns when the broker's certificate expires, in seconds since 1970.
+    pub(crate) fn expires_s(&self) -> u64 {
+        self.current().facts.expires_s
+    }
+
+    /// Returns whether the broker's certificate is valid for `host`, a name or an address.
+    pub(crate) fn covers(&self, host: &str) -> bool {
+        let current = self.current();
+        match (
+            ParsedCertificate::try_from(&current.certificate),
+            ServerName::try_from(host),
+        ) {
+            (Ok(certificate), Ok(name)) => rustls::client::verify_server_name(&certificate, &name).is_ok(),
+            _ => false,
+        }
+    }
+
+    /// Returns the host to advertise to a client that dialled `local` and sent no server name. Java sends none for a
+    /// name without a dot, and would reject an address that the certificate lacks.
+    pub(crate) fn host_for(&self, local: IpAddr) -> String {
+        let address = local.to_string();
+        if self.covers(&address) {
+            return address;
+        }
+        let current = self.current();
+        let names = current.facts.dns_names.iter().filter(|name| !name.contains('*'));
+        let best = names.min_by_key(|name| (*name == "localhost") != local.is_loopback());
+        best.cloned().unwrap_or(address)
+    }
+
+    /// Performs the handshake. The error is a sentence for the log, or `None` if the client just went away.
+    pub(crate) async fn accept<S>(&self, socket: S) -> Result<TlsStream<S>, Option<String>>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+    {
+        let acceptor = TlsAcceptor::from(Arc::clone(&self.current().server));
+        let accepting = acceptor.accept_with(socket, |connection| {
+            connection.set_buffer_limit(Some(TLS_SEND_BUFFER_BYTES_MAX));
+        });
+        accepting.await.map_err(|error| {
+            let error = error.get_ref()?.downcast_ref::<rustls::Error>()?;
+            Some(format!("the TLS handshake failed: {}", explain(error)))
+        })
+    }
+
+    /// Returns the principal of the client's certificate; `None` if it presented none.
+    pub(crate) fn principal<S>(&self, stream: &TlsStream<S>) -> Result<Option<Principal>, String> {
+        let Some([certificate, ..]) = stream.get_ref().1.peer_certificates() else {
+            return Ok(None);
+        };
+        let subject = CertificateFacts::parse(certificate)?.subject;
+        match self.config.principal_rules.apply(&subject) {
+            Some(name) => Ok(Some(Principal::user(&name))),
+            None => Err(format!(
+                "no rule of ssl.principal.mapping.rules matches {subject:?}"
+            )),
+        }
+    }
+}
+
+impl Files {
+    fn read(config: &TlsConfig) -> Result<Self, String> {
+        let optional = |path: &Option<PathBuf>, setting| {
+            let path = path.as_deref();
+            path.map(|path| File::read(path, setting)).transpose()
+        };
+        let verifies = config.client_auth != ClientAuth::None;
+        let for_clients = |path, setting| {
+            if verifies {
+                optional(path, setting)
+            } else {
+                Ok(None)
+            }
+        };
+        Ok(Self {
+            keystore: optional(&config.keystore, KEYSTORE)?.ok_or(format!("{KEYSTORE} is not set"))?,
+            key: optional(&config.key, KEY)?,
+            truststore: for_clients(&config.truststore, TRUSTSTORE)?,
+            revocation_lists: for_clients(&config.revocation_lists, REVOCATION_LISTS)?,
+        })
+    }
+}
+
+impl File {
+    fn read(path: &Path, setting: &str) -> Result<Self, String> {
+        use io::Read;
+        let name = format!("{} ({setting})", path.display());
+        let mut content = Vec::new();
+        std::fs::File::open(path)
+            .and_then(|file| file.take(TLS_FILE_BYTES_MAX as u64 + 1).read_to_end(&mut content))
+            .map_err(|error| format!("cannot read {name}: {error}"))?;
+        if content.len() > TLS_FILE_BYTES_MAX {
+            return Err(format!("{name} has more than {TLS_FILE_BYTES_MAX} bytes"));
+        }
+        Ok(Self { name, content })
+    }
+
+    /// Returns all PEM sections of one kind, at least one. No error quotes the file, which may hold a key.
+    fn sections<T: PemObject>(&self, kind: &str, hint: &str) -> Result<Vec<T>, String> {
+        let name = &self.name;
+        let sections: Result<Vec<T>, _> = T::pem_slice_iter(&self.content).collect();
+        match (sections, std::str::from_utf8(&self.content)) {
+            (Ok(sections), _) if !sections.is_empty() => Ok(sections),
+            (_, Err(_)) => Err(format!(
+                "{name} is not PEM; convert JKS, PKCS#12 and DER files to PEM"
+            )),
+            (_, Ok(text)) if text.contains("ENCRYPTED") => Err(format!(
+                "{name} has an encrypted key; decrypt it with `openssl pkey`, and make the file private"
+            )),
+            (Err(_), _) => Err(format!("{name} has a malformed PEM section")),
+            (Ok(_), _) => Err(format!("{name} has no {kind}{hint}")),
+        }
+    }
+}
+
+impl Loaded {
+    fn build(config: &TlsConfig, files: Files) -> Result<Self, String> {
+        let keystore = &files.keystore;
+        let chain: Vec<CertificateDer<'static>> = keystore.sections("certificate", "")?;
+        let hint = format!("; append it, or name its file in {KEY}");
+        let mut keys: Vec<PrivateKeyDer<'static>> = match &files.key {
+            Some(file) => file.sections("private key", "")?,
+            None => keystore.sections("private key", &hint)?,
+        };
+        let certificate = chain[0].clone();
+        let in_keystore = |why: String| format!("{}: {why}", keystore.name);
+        let facts = CertificateFacts::parse(&certificate).map_err(in_keystore)?;
+        let provider = Arc::new(provider(&config.cipher_suites));
+        let versions = [
+            ("TLSv1.3", &rustls::version::TLS13),
+            ("TLSv1.2", &rustls::version::TLS12),
+        ];
+        let versions: Vec<_> = versions
+            .into_iter()
+            .filter(|(name, _)| is_allowed(&config.protocols, name))
+            .filter(|(_, version)| {
+                provider
+                    .cipher_suites
+                    .iter()
+                    .any(|suite| suite.version() == *version)
+            })
+            .map(|(_, version)| version)
+            .collect();
+        let mut server = ServerConfig::builder_with_provider(Arc::clone(&provider))
+            .with_protocol_versions(&versions)
+            .map_err(|_| no_cipher_suite())?
+            .with_client_cert_verifier(verifier(config.client_auth, &files, provider)?)
+            .with_single_cert(chain, keys.swap_remove(0))
+            .map_err(|error| in_keystore(explain(&error)))?;
+        // No resumption: every connection is checked against the CAs and revocation lists that are loaded now.
+        server.session_storage = Arc::new(NoServerSessionStorage {});
+        server.send_tls13_tickets = 0;
+        Ok(Self {
+            files,
+            server: Arc::new(server),
+            certificate,
+            facts,
+        })
+    }
+}
+
+fn is_allowed(names: &[String], name: &str) -> bool {
+    names.is_empty() || names.iter().any(|one| one.eq_ignore_ascii_case(name))
+}
+
+fn provider(cipher_suites: &[String]) -> CryptoProvider {
+    #[expect(
+        deprecated,
+        reason = "ring has no post-quantum key exchange; the ADR on TLS accepts that"
+    )]
+    let mut provider = rustls::crypto::ring::default_provider();
+    provider
+        .cipher_suites
+        .retain(|suite| is_allowed(cipher_suites, &iana_name(suite)));
+    provider
+}
+
+fn iana_name(suite: &SupportedCipherSuite) -> String {
+    suite
+        .suite()
+        .as_str()
+        .unwrap_or_default()
+        .replace("TLS13_", "TLS_")
+}
+
+fn no_cipher_suite() -> String {
+    let known: Vec<String> = provider(&[]).cipher_suites.iter().map(iana_name).collect();
+    format!(
+        "ssl.enabled.protocols and ssl.cipher.suites leave no cipher suite; the broker has TLSv1.3 and TLSv1.2 with {}",
+        known.join(", ")
+    )
+}
+
+fn verifier(
+    client_auth: ClientAuth,
+    files: &Files,
+    provider: Arc<CryptoProvider>,
+) -> Result<Arc<dyn ClientCertVerifier>, String> {
+    if client_auth == ClientAuth::None {
+        return Ok(WebPkiClientVerifier::no_client_auth());
+    }
+    let truststore = files.truststore.as_ref();
+    let truststore = truststore.ok_or(format!("ssl.client.auth needs {TRUSTSTORE}"))?;
+    let mut roots = RootCertStore::empty();
+    for certificate in truststore.sections::<CertificateDer<'static>>("certificate", "")? {
+        let added = roots.add(certificate);
+        added.map_err(|error| format!("{}: {}", truststore.name, explain(&error)))?;
+    }
+    let mut builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
+    if let Some(file) = &files.revocation_lists {
+        let lists = file.sections::<CertificateRevocationListDer<'static>>("revocation list", "")?;
+        builder = builder.with_crls(lists).only_check_end_entity_revocation();
+    }
+    if client_auth == ClientAuth::Requested {
+        builder = builder.allow_unauthenticated();
+    }
+    let culprit = files.revocation_lists.as_ref().unwrap_or(truststore);
+    builder
+        .build()
+        .map_err(|error| format!("{}: {error}", culprit.name))
+}
+
+/// Adds the usual cause to an error of rustls.
+fn explain(error: &rustls::Error) -> String {
+    let text = error.to_string();
+    let cause = match error {
+        rustls::Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType) => {
+            "the client does not speak TLS; set its security.protocol to SSL or SASL_SSL"
+        }
+        rustls::Error::InconsistentKeys(_) => "the private key does not belong to the first certificate",
+        rustls::Error::AlertReceived(_) => {
+            "the client gave up; check that it trusts the broker's CA and host name"
+        }
+        _ if text.contains("UnsupportedCertVersion") => {
+            "X.509 v1 certificates are not accepted; issue it again with an extension, such as subjectAltName"
+        }
+        _ if text.contains("CaUsedAsEndEntity") => {
+            "a client certificate must not be a CA; issue it with CA:FALSE"
+        }
+        _ => return text,
+    };
+    format!("{text}: {cause}")
+}

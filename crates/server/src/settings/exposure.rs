@@ -1,0 +1,73 @@
+//! Warnings about what a configuration leaves open, for the start and for `doctor`.
+
+use std::net::IpAddr;
+
+use super::{HostPort, Settings};
+use crate::security::SaslMechanism;
+
+/// Something that others can reach without protection.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Exposure {
+    /// What is open, and to whom.
+    pub problem: String,
+    /// What to do about it.
+    pub remedy: &'static str,
+}
+
+fn is_loopback(address: &HostPort) -> bool {
+    address.host == "localhost" || address.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+}
+
+impl Settings {
+    /// Returns what these settings leave open.
+    pub fn exposures(&self) -> Vec<Exposure> {
+        let secured = &self.server.security.listeners;
+        let mut found = Vec::new();
+        let mut add = |problem, remedy| found.push(Exposure { problem, remedy });
+        for (index, listener) in self.listen.iter().enumerate() {
+            let address = &listener.address;
+            let security = secured.get(&index).cloned().unwrap_or_default();
+            let has_plain = security
+                .sasl
+                .iter()
+                .any(|sasl| sasl.mechanisms.contains(&SaslMechanism::Plain));
+            if is_loopback(address) || security.tls.is_some() {
+                continue;
+            }
+            if has_plain {
+                add(
+                    format!("PLAIN sends passwords unencrypted to {address}"),
+                    "use SASL_SSL, or only SCRAM mechanisms",
+                );
+            } else if security.sasl.is_none() && listener.name.is_none() {
+                add(
+                    format!(
+                        "every client that reaches {address} can read, write and delete everything, unencrypted"
+                    ),
+                    "secure the listener (docs/security.md), or write PLAINTEXT:// before its address if that is intended",
+                );
+            }
+        }
+        let http = self
+            .server
+            .http
+            .as_ref()
+            .and_then(|http| http.parse::<HostPort>().ok());
+        match http {
+            Some(address) if !is_loopback(&address) => add(
+                format!(
+                    "the HTTP port has no login: every client that reaches {address} can read all messages"
+                ),
+                "let it listen on 127.0.0.1, or put a proxy that authenticates before it",
+            ),
+            Some(address) if !secured.is_empty() => add(
+                format!(
+                    "the HTTP port has no login: every local user can read all messages and reset offsets at {address}"
+                ),
+                "set http=none if this machine has users that you do not trust",
+            ),
+            _ => {}
+        }
+        found
+    }
+}
