@@ -339,11 +339,17 @@ impl<'a> Gather<'a> {
         let quiet_for_ms = quiet_since.map(|since| self.age(since));
         let merge_delay_ms = view.settings.merge_delay_ms;
         let of = of(topic, view, partition);
+        // A merge revokes the partition from all. Only a split that has to end does so against a pause.
+        let is_kept = |id: &MemberId| {
+            mode == Mode::Slices
+                && self
+                    .snapshot
+                    .unrevocable
+                    .contains_key(&(id.clone(), topic, partition))
+        };
         let takes = |id: &MemberId| {
-            self.snapshot
-                .members
-                .get(id)
-                .is_some_and(super::MemberView::takes)
+            let member = self.snapshot.members.get(id);
+            member.is_some_and(super::MemberView::takes) && !is_kept(id)
         };
         if divided.shares.len() > 1 {
             let shares = divided.shares.iter().map(|(id, share)| FoldShare {

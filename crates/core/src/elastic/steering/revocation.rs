@@ -82,9 +82,10 @@ impl Steering {
         (clients, ownership): (&Clients, &Ownership),
         snapshot: &mut Snapshot,
     ) {
-        // Without a member that needs work, or slots that need an owner, the planner revokes nothing.
+        // Without a member that needs work, slots that need an owner or slices to merge, the planner revokes nothing.
         let unowned = with_unowned_slots(snapshot);
-        if unowned.is_empty() && !snapshot.members.values().any(MemberView::is_needy) {
+        if unowned.is_empty() && !snapshot.members.values().any(MemberView::is_needy) && !may_merge(snapshot)
+        {
             return;
         }
         let sources = Sources {
@@ -128,7 +129,7 @@ impl Steering {
                     .and_then(|topic| topic.partitions.get(&tp.1));
                 let has_backlog = partition.is_some_and(|partition| partition.remaining() > 0);
                 let reason = match () {
-                    // It would be revoked together with a co-partitioned one that has a backlog.
+                    // It would be revoked in a merge, or together with a co-partitioned one that has a backlog.
                     () if !has_backlog && is_paused_alone(signs) => MAY_HAVE_PAUSED,
                     () if !has_backlog => continue,
                     () if steers_one || sources.steers(member, *tp) => STEERS,
@@ -152,6 +153,18 @@ impl Steering {
 /// Returns how long a commit counts as a sign of consuming, given the time between two planning rounds.
 fn fresh_ms(interval_ms: u64) -> u64 {
     CONSUMING_SIGN_MS.saturating_add(interval_ms / 2)
+}
+
+/// Returns whether some partition has several slices and nothing to read.
+fn may_merge(snapshot: &Snapshot) -> bool {
+    let mut partitions = snapshot
+        .topics
+        .values()
+        .flat_map(|topic| topic.partitions.values());
+    partitions.any(|partition| {
+        partition.quiet_since_ms.is_some()
+            && matches!(&partition.reading, Reading::Divided(split) if split.shares.len() > 1)
+    })
 }
 
 /// Returns the partitions with slots that a holder could get only by a revocation, and that no responsive member

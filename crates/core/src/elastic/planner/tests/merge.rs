@@ -53,6 +53,26 @@ fn shares_of_live_members_flow_together_only_after_a_long_quiet() {
 }
 
 #[test]
+fn a_merge_waits_for_a_member_that_has_paused_the_partition_unless_the_split_has_to_end() {
+    for (mode, expected) in [(Mode::Slices, vec![]), (Mode::Off, vec![Kind::Fold])] {
+        let mut world = shared_by(2, 0);
+        let since = world.snapshot.now.mono_ms;
+        world
+            .parts
+            .values_mut()
+            .for_each(|part| part.quiet_since_ms = Some(since));
+        world.settings().mode = mode;
+        world.wait(300_000);
+        let mut snapshot = world.look();
+        assert_eq!(kinds(&plan(&snapshot)), [Kind::Fold]);
+        snapshot
+            .unrevocable
+            .insert(("m1".into(), TOPIC, 0), "paused".to_owned());
+        assert_eq!(kinds(&plan(&snapshot)), expected);
+    }
+}
+
+#[test]
 fn a_topic_that_is_switched_off_flows_together_at_once() {
     let mut world = shared_by(4, 40_000);
     world.settings().mode = Mode::Off;
