@@ -333,13 +333,13 @@ impl Oracles {
     ) -> Vec<(i64, RecordId)> {
         let mut next = asked;
         let mut found = Vec::new();
-        // The first record after a lull in co-partitioned topics comes under a header of its own, in two parts.
-        let is_in_parts =
-            |part: &Bytes| BatchHeader::peek(part).is_ok_and(|header| header.size() > part.len());
+        // The first record after a lull in co-partitioned topics comes alone under a header of its own, maybe in parts.
+        let size: usize = batches.iter().map(Bytes::len).sum();
         let joined = batches
             .first()
-            .is_some_and(is_in_parts)
-            .then(|| [Bytes::from(batches.concat())]);
+            .and_then(|part| BatchHeader::peek(part).ok())
+            .filter(|header| header.record_count == 1 && header.size() == size)
+            .map(|_| [Bytes::from(batches.concat())]);
         let (batches, form) = match &joined {
             Some(joined) => (&joined[..], Form::OneRecord),
             None => (batches, Form::AsSent),
