@@ -185,15 +185,15 @@ impl Node {
             };
             match change {
                 TxnChange::Add { logs, .. } => {
-                    each(&mut logs.iter(), &|log| log.spare_producer(producer_id, true))
+                    each(&mut logs.iter(), &|log| log.spare_producer(producer_id, true));
                 }
                 TxnChange::End { ending, .. } => {
                     let is_commit = *ending == Ending::Committed;
                     each(&mut found.partitions.iter(), &|log| {
-                        log.spare_producer(producer_id, false)
+                        log.spare_producer(producer_id, false);
                     });
                     each(&mut found.written.iter(), &|log| {
-                        log.end_transaction(producer_id, is_commit)
+                        log.end_transaction(producer_id, is_commit);
                     });
                 }
                 TxnChange::Init { .. } | TxnChange::Gone { .. } => {}

@@ -272,7 +272,7 @@ fn a_transaction_outlives_its_topic() {
     producer.stage(&mut engine, 1);
     let id = log(&engine, logs[0]).topic();
     let ((), _) = engine.update(at(3), |update| {
-        update.run(vec![Command::DeleteTopic { id, deleted_ms: 0 }])
+        update.run(vec![Command::DeleteTopic { id, deleted_ms: 0 }]);
     });
     let mut engine = restart(&mut disk, engine, true);
     producer.end(&mut engine, true).unwrap();
