@@ -1,7 +1,7 @@
 //! Topics that come and go while the broker dies.
 
 use crate::journal::Journal;
-use crate::{TOPICS, shared};
+use crate::{TOPICS, shared, transactions};
 use anyhow::{Context, Result};
 use rdkafka::ClientConfig;
 use rdkafka::admin::{
@@ -20,7 +20,10 @@ use std::time::Duration;
 /// Creates the topics of the load.
 pub(crate) fn create_topics(address: &str) -> Result<()> {
     let admin = client(address)?;
-    for (topic, partitions) in TOPICS {
+    for (topic, partitions) in TOPICS
+        .iter()
+        .chain(&[(transactions::TOPIC, transactions::PARTITIONS)])
+    {
         create(
             &admin,
             NewTopic::new(topic, *partitions, TopicReplication::Fixed(1)),

@@ -44,6 +44,8 @@ impl Record {
 /// All that was promised, by partition.
 #[derive(Default)]
 pub(crate) struct Promises {
+    /// How many transactions of the counter are known to be committed.
+    pub(crate) transactions: i64,
     /// Acknowledged records and the offset that was told.
     pub(crate) acknowledged: BTreeMap<Place, BTreeMap<Record, i64>>,
     /// Records handed to the client, acknowledged or not: one past the largest number, by producer.

@@ -5,6 +5,7 @@
 //!  consumers ──> journal of commits ───────────┼──> verify: log and committed offsets against the journal
 //!  admin     ──> journal of topics ────────────┘
 //!  sharers   ──> ledger of records done and committed, of a partition that they divide (see `shared`)
+//!  counter   ──> transactions with records and an offset (see `transactions`)
 //!  killer: watches the data folder, kills at a random moment or right after a segment or snapshot appears
 //! ```
 //!
@@ -20,6 +21,7 @@ mod killer;
 mod producer;
 mod rng;
 mod shared;
+mod transactions;
 mod verify;
 
 use anyhow::{Context, Result};
@@ -109,8 +111,9 @@ fn run(args: &Args) -> Result<()> {
         done += cycles;
         let report = verify::verify(broker.address(), &journal)?;
         let shared = shared::verify(broker.address(), &ledger)?;
+        let counter = transactions::verify(broker.address(), &journal)?;
         say(&format!(
-            "cycle {done}/{}: {report}; {shared}; slowest restart {restart_ms_max} ms",
+            "cycle {done}/{}: {report}; {shared}; {counter}; slowest restart {restart_ms_max} ms",
             args.cycles
         ));
     }
@@ -159,8 +162,10 @@ impl Load {
             let (address, journal, stop) = (address.clone(), journal.clone(), load.stop.clone());
             load.client(move || consumer::run(&address, &journal, &stop, number))?;
         }
+        let (to, of_admin, stop) = (address.clone(), journal.clone(), load.stop.clone());
+        load.client(move || admin::churn(&to, &of_admin, &stop, stretch))?;
         let (to, journal, stop) = (address.clone(), journal.clone(), load.stop.clone());
-        load.client(move || admin::churn(&to, &journal, &stop, stretch))?;
+        load.client(move || transactions::run(&to, &journal, &stop))?;
         let (to, of_writer, stop) = (address.clone(), ledger.clone(), load.stop.clone());
         load.client(move || shared::writer::run(&to, &of_writer, &stop))?;
         for number in 0..shared::MEMBERS {
