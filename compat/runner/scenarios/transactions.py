@@ -1,16 +1,19 @@
 """Transactions: what readers get, fencing, and pipelines that copy each record exactly once."""
 
 from collections import Counter
+from itertools import pairwise
 
 from ..clients import named
 from ..context import Consumer, Context, Record
 from ..driver import Driver
 from ..errors import ClientError
+from . import console
 from .registry import check, scenario
 
 # The clients whose drivers have the transactional operations.
 WRITERS = ("librdkafka", "franz-go", "java-4.3", "java-3.9")
 KEYS = 50
+PLAIN = "Kafka gives a partition to one member"
 
 
 class Writer:
@@ -86,9 +89,11 @@ def read(context: Context) -> None:
         _expect(context.reader("late", topic, start=1, isolation="read_committed"), *committed)
 
 
-def _pipeline(context: Context, partitions: int, protocol: str, kills_broker: bool) -> None:
+def _pipeline(
+    context: Context, partitions: int, protocol: str, kills_broker: bool, is_split: bool = False
+) -> None:
     source, sink = context.topic("source", partitions), context.topic("sink")
-    count = 3_000 if context.short else 6_000
+    count = 3_000 if context.short and not is_split else 6_000
     rows = [Record(b"%d" % n, b"%d" % (n % KEYS), partition=n % KEYS % partitions) for n in range(count)]
     context.produce(source, rows, idempotent=True)
     options = {
@@ -97,6 +102,9 @@ def _pipeline(context: Context, partitions: int, protocol: str, kills_broker: bo
         "topic": source,
         "sink": sink,
     }
+
+    if is_split:
+        console.run(context, "group", "config", options["group"], "elastic.split.transactional=true")
 
     def start(name: str) -> Driver:
         driver = context.spawn()
@@ -146,6 +154,11 @@ def _pipeline(context: Context, partitions: int, protocol: str, kills_broker: bo
             f"record {int(record.value)} is out of its key's order",
         )
         last[record.key] = int(record.value)
+    turns = sum(one.headers != other.headers for one, other in pairwise(got))
+    check(
+        not is_split or turns > 20,
+        f"the members took only {turns} turns, so they did not share the partition",
+    )
 
 
 @scenario("transactions-pipeline", who=WRITERS, short=False)
@@ -164,3 +177,21 @@ def pipeline_848(context: Context) -> None:
 def pipeline_restart(context: Context) -> None:
     """The same on two partitions through a kill of the broker."""
     _pipeline(context, 2, "classic", True)
+
+
+@scenario("transactions-split", who=WRITERS, short=False, beyond_kafka=PLAIN)
+def split(context: Context) -> None:
+    """Members that share one partition copy each record exactly once, while they abort and are killed."""
+    _pipeline(context, 1, "classic", False, is_split=True)
+
+
+@scenario(
+    "transactions-split-restart",
+    who=("librdkafka", "java-4.3"),
+    short=False,
+    own_broker=True,
+    beyond_kafka=PLAIN,
+)
+def split_restart(context: Context) -> None:
+    """The same by KIP-848 and through a kill of the broker."""
+    _pipeline(context, 1, "consumer", True, is_split=True)

@@ -1,6 +1,6 @@
 //! Configuration keys of groups (KIP-848), resource type GROUP.
 
-use super::ConfigType::Int;
+use super::ConfigType::{Boolean, Int};
 use super::{Check, ConfigKey, elastic};
 
 /// All group keys, in name order.
@@ -23,6 +23,9 @@ pub const KEYS: &[ConfigKey] = &[
     elastic::SLICES_MAX.group,
     elastic::SPLIT_COOLDOWN.group,
     elastic::SPLIT_MIN_REMAINING.group,
+    ConfigKey::new("elastic.split.transactional", Boolean, Some("false"), Check::Any,
+        "Whether the group may be split although it commits offsets in transactions. Each record's output is then \
+         committed once, unless a split has to end at its lowest position. The group must read one topic."),
     elastic::STEAL_MIN_MS.group,
     elastic::STEAL_MIN_REMAINING.group,
     elastic::WATCHDOG_COMMIT.group,

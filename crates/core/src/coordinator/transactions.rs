@@ -23,6 +23,11 @@ impl Coordinator {
         self.inner.stage(now, topics, (producer_id, room), request)
     }
 
+    /// Returns whether all offsets that a producer has staged in a group can still be committed: no slot of theirs has moved.
+    pub fn can_commit_pending(&self, topics: &dyn Topics, group: &str, producer_id: i64) -> bool {
+        self.inner.can_commit_pending(topics, group, producer_id)
+    }
+
     /// Commits or drops the offsets that a producer has staged in a group. The changes belong into the bundle that ends its
     /// transaction.
     pub fn resolve_pending(

@@ -40,8 +40,21 @@ impl Step<'_> {
     /// before it in its chain. `epoch` is the generation or member epoch of the request. Whether the sender is that
     /// member has been checked.
     pub fn commit(&mut self, member: &str, epoch: i32, id: SliceId, offset: Offset, note: Note) -> Committed {
+        self.commit_as(false, (member, epoch), (id, offset), note)
+    }
+
+    pub(super) fn commit_as(
+        &mut self,
+        is_transactional: bool,
+        (member, epoch): (&str, i32),
+        (id, offset): (SliceId, Offset),
+        note: Note,
+    ) -> Committed {
         match self.read_commit(member, epoch, id, offset) {
             Ok((name, to)) => {
+                if let Some(live) = self.live.chains.get_mut(&name) {
+                    live.is_transactional = is_transactional;
+                }
                 self.collect_evidence(name, to);
                 self.advance(name, to, Some(note));
                 Committed::Moved
@@ -138,7 +151,11 @@ impl Step<'_> {
             live.sure = live.last;
             live.last = to;
         }
-        let proven = if latest || early { to } else { live.sure };
+        let proven = if latest || early || live.is_transactional {
+            to
+        } else {
+            live.sure
+        };
         if let Mark::Fresh(id) = live.mark
             && proven.slice >= id
         {
@@ -245,7 +262,11 @@ impl Step<'_> {
             return opened_by_number(chain, to);
         }
         let latest = self.world.evidence == Evidence::Latest || self.live.is_broken(Fault::LatestIsEvidence);
-        let judge = if latest { to } else { live.sure };
+        let judge = if latest || live.is_transactional {
+            to
+        } else {
+            live.sure
+        };
         waiting.difference(&live.busy(judge, Some(chain.tail().id)))
     }
 

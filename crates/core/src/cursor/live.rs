@@ -31,6 +31,8 @@ pub(super) struct LiveChain {
     /// The latest such position.
     pub(super) last: Position,
     pub(super) mark: Mark,
+    /// Whether the position was last moved by a transaction.
+    pub(super) is_transactional: bool,
     /// A record that the member has processed although its commit names it; see [`super::Step::note_processed`].
     pub(super) processed: Option<Position>,
     /// When each transit began, monotonic milliseconds.
@@ -212,6 +214,7 @@ impl LiveChain {
             sure: start,
             last: start,
             mark: Mark::Clear,
+            is_transactional: false,
             processed: None,
             since_ms: BTreeMap::new(),
         }
@@ -247,6 +250,7 @@ impl LiveChain {
                 offset: 0,
             },
             last: chain.position(),
+            is_transactional: false,
             processed: None,
             mark: if is_marked { Mark::Rewound } else { Mark::Clear },
             since_ms: chain

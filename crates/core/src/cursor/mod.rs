@@ -62,7 +62,7 @@
 //! commits and settling · `read` lookup, reservation, recall · `skip` giving up on a record · `plain` the ways back ·
 //! `deleted` slices that the log start has passed · `delivered` whether the end is reached ·
 //! `successor` where a chain's next slice begins · `seek` positions set by applications ·
-//! `last_offset` commits without the + 1 ·
+//! `last_offset` commits without the + 1 · `transactions` commits with their output ·
 //! `in_hand` what a member has not committed · `view` for the planner · `fault` planted faults.
 
 mod change;
@@ -84,6 +84,7 @@ mod seek;
 mod skip;
 mod step;
 mod successor;
+mod transactions;
 mod view;
 
 #[cfg(test)]

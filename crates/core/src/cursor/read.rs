@@ -227,7 +227,9 @@ impl Step<'_> {
         found.note(plan.from, records, end);
         found.served = found.served.max(end);
         live.bound();
-        if again && !unmarked {
+        // Every abort goes back, and a mark costs a slice id.
+        let follows_abort = live.is_transactional && plan.from >= floor;
+        if again && !unmarked && !follows_abort {
             live.mark = Mark::Rewound;
         }
     }

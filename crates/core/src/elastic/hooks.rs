@@ -186,27 +186,16 @@ impl Hooks for Elastic {
         Some(ErrorCode::None)
     }
 
-    /// Keeps a group that commits offsets in transactions unsplit, and rejects offsets from a split.
-    ///
-    /// ILLEGAL_GENERATION makes clients abort and go on. So no output of a slice is ever committed, and the split ends
-    /// at the group's committed offset.
     fn stage_offsets(
         &mut self,
         group: &mut GroupEdit<'_, '_>,
+        committer: Committer<'_>,
         offsets: &BTreeMap<TopicPartition, Plain>,
         rebalance: &mut Rebalance,
     ) -> Result<(), ErrorCode> {
-        *rebalance |= self.ownership.stop_splitting(group, GroupView::TRANSACTIONAL);
-        self.ownership.end_unowned_splits(group, GroupView::TRANSACTIONAL);
+        let result = self.ownership.stage_offsets(group, committer, offsets, rebalance);
         self.forget_ended_splits();
-        let is_of_split = |(tp, commit): (&TopicPartition, &Plain)| {
-            group.view().is_split(*tp)
-                || SliceOffset::from_wire(commit.offset).is_some_and(|at| at.slice().is_some())
-        };
-        match offsets.iter().any(is_of_split) {
-            true => Err(ErrorCode::IllegalGeneration),
-            false => Ok(()),
-        }
+        result
     }
 
     /// Gives a member that holds a split partition its position in its slice. If it has no slice yet, or the

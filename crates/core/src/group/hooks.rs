@@ -93,6 +93,7 @@ pub(crate) trait Hooks {
     fn stage_offsets(
         &mut self,
         _group: &mut GroupEdit<'_, '_>,
+        _committer: Committer<'_>,
         _offsets: &BTreeMap<TopicPartition, Plain>,
         _rebalance: &mut Rebalance,
     ) -> Result<(), ErrorCode> {
@@ -157,6 +158,7 @@ pub(crate) struct Committer<'a> {
     /// Generation or member epoch.
     pub(crate) epoch: i32,
     pub(crate) group_has_members: bool,
+    pub(crate) is_transactional: bool,
 }
 
 /// Whether the coordinator has to raise the group epoch, so that target assignments follow a change.

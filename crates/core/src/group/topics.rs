@@ -70,6 +70,10 @@ pub trait Topics {
     }
     /// All that a topic goes by when a group divides it.
     fn elastic(&self, group: &str, topic: TopicId) -> ElasticSettings;
+    /// Returns `elastic.split.transactional` of a group.
+    fn splits_transactional(&self, _group: &str) -> bool {
+        false
+    }
     /// What a group as a whole goes by.
     fn elastic_group(&self, group: &str) -> GroupElasticSettings;
     /// Why a topic must not be divided whatever the settings, as text for people.

@@ -113,6 +113,14 @@ impl Topics for Partitions<'_> {
         own.map_or_else(|| self.settings.elastic.clone(), |keys| keys.all())
     }
 
+    fn splits_transactional(&self, group: &str) -> bool {
+        let value = self
+            .state
+            .group_configs(group)
+            .and_then(|own| own.get("elastic.split.transactional"));
+        value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+    }
+
     fn elastic_group(&self, group: &str) -> GroupElasticSettings {
         let own = self.state.group_configs(group);
         own.map_or(self.settings.elastic_group, |own| {

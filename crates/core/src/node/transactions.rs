@@ -77,7 +77,7 @@ impl Node {
     /// Decides about EndTxn. Returns the pair that the producer goes on with.
     ///
     /// # Errors
-    /// Those of [`Transactions::check`]; INVALID_TXN_STATE.
+    /// Those of [`Transactions::check`]; INVALID_TXN_STATE; TRANSACTION_ABORTABLE if slots of its offsets have moved.
     pub fn end_transaction(
         &mut self,
         now: Now,
@@ -85,6 +85,20 @@ impl Node {
         is_commit: bool,
         protocol: Protocol,
     ) -> Result<(ProducerId, Vec<Command>), Refused> {
+        if let (Ok(found), true) = (self.transactions.check(claim), is_commit) {
+            let is_lost = |group: &&String| {
+                !self
+                    .groups
+                    .can_commit_pending(&self.partitions(), group, claim.producer.id)
+            };
+            if let Some(group) = found.groups.iter().find(is_lost) {
+                let message = format!(
+                    "the transaction of {:?} must be aborted: its records of group {group:?} have gone to another member",
+                    claim.id
+                );
+                return Err(Refused::new(ErrorCode::TransactionAbortable, message));
+            }
+        }
         let (next, mut commands) = match (self.transactions.plan_end(claim, is_commit, protocol)?, protocol) {
             (EndPlan::Repeat(producer), _) => return Ok((producer, Vec::new())),
             (EndPlan::End, Protocol::V1) => (claim.producer, Vec::new()),

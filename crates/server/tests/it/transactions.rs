@@ -10,6 +10,8 @@ use crate::common::group::*;
 use crate::common::*;
 use crate::divided::{RECORDS, divided, listed};
 
+mod split;
+
 /// A producer of transactional id `tx` that writes to partition 0 of `t`.
 struct Producer {
     client: Client,

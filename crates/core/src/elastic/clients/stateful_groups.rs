@@ -30,7 +30,10 @@ pub(in crate::elastic) fn check_stateless(
     {
         return state.member.eligibility();
     }
-    let of_state = || state_topic(group, topics).or_else(|| own_changelog(group, topics));
+    let of_state = || {
+        let found = state_topic(group, topics).or_else(|| own_changelog(group, topics));
+        found.or_else(|| transactions(group, topics))
+    };
     let found = match connect_sink(group) {
         Some(text) => Some((Reason::Connect, text)),
         None => of_state().map(|text| (Reason::Topic, text)),
@@ -55,6 +58,21 @@ fn connect_sink(group: GroupView<'_>) -> Option<String> {
             "the group has Java members and an id that begins with {CONNECT_PREFIX:?}, like a Kafka Connect sink, \
              which keeps offsets of its own; if it is none, give it another group.id to allow splits"
         )
+    })
+}
+
+/// Looks for a reason not to split a group that commits in transactions, or to merge it without repeating a record.
+fn transactions(group: GroupView<'_>, topics: &dyn Topics) -> Option<String> {
+    if !topics.splits_transactional(group.id) {
+        let is_split = group.has_transactional_slices() && group.split_cursors().next().is_some();
+        return is_split.then(|| "the group commits offsets in transactions, and its elastic.split.transactional is no longer true".to_owned());
+    }
+    // Co-partitioned topics are split without a revocation, so that a transaction could have records from before.
+    let shared = group.consumer()?.shared.keys().map(|(topic, _)| topic);
+    let assigned = group.members().flat_map(|state| state.target.keys());
+    let subscribed: BTreeSet<_> = assigned.chain(shared).collect();
+    (subscribed.len() > 1).then(|| {
+        "a group with elastic.split.transactional=true is split only while it reads one topic".to_owned()
     })
 }
 

@@ -371,7 +371,11 @@ impl Delivery {
                 waiting.push(one);
             }
         }
-        let reason = gaps.stalled(&waiting).map(|one| {
+        // Ending the split would repeat the output of committed transactions.
+        let stalled = gaps
+            .stalled(&waiting)
+            .filter(|_| !view.has_transactional_slices());
+        let reason = stalled.map(|one| {
             let topic = group.topics().by_id(one.tp.0).map_or("", |topic| topic.name);
             format!(
                 "member {} commits only unbroken runs of offsets, and has been stalled for {} s at the gap in its slice at \

@@ -69,7 +69,12 @@ impl Delivery {
         &mut self,
         group: &mut GroupEdit<'_, '_>,
         ownership: &mut Ownership,
-        Committer { member_id, epoch, .. }: Committer<'_>,
+        Committer {
+            member_id,
+            epoch,
+            is_transactional,
+            ..
+        }: Committer<'_>,
         tp: TopicPartition,
         (slice, offset): (SliceId, Offset),
         commit: &Plain,
@@ -91,8 +96,9 @@ impl Delivery {
             self.last_offsets
                 .committing((group.id, tp), cursor, (member_id, to));
         }
-        let result = ownership.edit_cursor(group, tp, |edit| {
-            edit.commit(member_id, epoch, slice, offset, note)
+        let result = ownership.edit_cursor(group, tp, |edit| match is_transactional {
+            true => edit.commit_transaction(member_id, epoch, slice, offset, note),
+            false => edit.commit(member_id, epoch, slice, offset, note),
         });
         if result != Some(Committed::Moved) {
             return;

@@ -32,6 +32,7 @@ mod recovery;
 mod sharers;
 mod sibling_moves;
 mod siblings;
+mod transactions;
 mod unsplit;
 
 use std::collections::BTreeMap;

@@ -20,7 +20,7 @@ impl Ownership {
         group: &mut GroupEdit<'_, '_>,
         reason: &str,
     ) -> Rebalance {
-        if group.view().state.is_none_or(|state| state.never_split.is_none()) {
+        if group.view().never_split().is_none() {
             group.notice(format!(
                 "the group is not split any more: {reason}; `anabranch group resume` allows it again"
             ));

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use super::change::GroupChange;
-use super::state::{ConsumerGroup, Group, MemberState, Sharers};
+use super::state::{ConsumerGroup, Group, MemberState, PendingOffset, Sharers};
 use super::{Model, TopicPartition};
-use crate::cursor::{self, Chain, ChainState, Cursor, Divided, Live, SliceId};
+use crate::cursor::{self, Chain, ChainState, Cursor, Divided, Edit, Live, SliceId, SliceOffset};
 use crate::elastic::WhyNot;
 use crate::group::step::{Effects, Step};
 use crate::group::topics::Topics;
-use crate::ids::Now;
+use crate::ids::{Now, Offset};
 
 /// One group, to read. A group that does not exist reads as one without members and cursors.
 #[derive(Clone, Copy, Debug)]
@@ -60,9 +60,6 @@ impl Model {
 }
 
 impl<'a> GroupView<'a> {
-    /// The reason not to split a group that commits offsets in transactions.
-    pub(crate) const TRANSACTIONAL: &'static str = "the group commits offsets in transactions";
-
     /// Returns the group if the broker assigns its partitions.
     pub(crate) fn consumer(self) -> Option<&'a ConsumerGroup> {
         self.state?.consumer()
@@ -96,11 +93,27 @@ impl<'a> GroupView<'a> {
     }
 
     /// Returns the reason if the group is marked as one that is not split.
-    /// A pending offset counts as such a mark, which an operator cannot clear.
     pub(crate) fn never_split(self) -> Option<&'a str> {
-        let state = self.state?;
-        let pending = (!state.pending.is_empty()).then_some(Self::TRANSACTIONAL);
-        state.never_split.as_deref().or(pending)
+        self.state?.never_split.as_deref()
+    }
+
+    /// Returns whether transactions may have committed positions in the group's slices.
+    pub(crate) fn has_transactional_slices(self) -> bool {
+        self.state.is_some_and(|state| state.has_transactional_slices)
+    }
+
+    /// Returns the held chain that a slice offset lies in, with its name.
+    pub(crate) fn chain_at(self, tp: TopicPartition, offset: Offset) -> Option<(SliceId, &'a Chain)> {
+        self.split_cursor(tp)?
+            .held_chain_with(SliceOffset::from_wire(offset)?.slice()?)
+    }
+
+    /// Returns whether a transaction may commit an offset: a log offset of an unsplit partition, or a position in a held chain.
+    pub(crate) fn is_committable(self, tp: TopicPartition, offset: Offset) -> bool {
+        match SliceOffset::from_wire(offset).and_then(SliceOffset::slice) {
+            Some(_) => self.chain_at(tp, offset).is_some(),
+            None => offset != PendingOffset::VOID && !self.is_split(tp),
+        }
     }
 
     pub(crate) fn cursor(self, tp: TopicPartition) -> Option<&'a Cursor> {
@@ -187,6 +200,24 @@ impl<'s> GroupEdit<'_, 's> {
         });
     }
 
+    /// Keeps the offsets that were staged before a split from being committed, even after it has ended.
+    fn void_pending(&mut self, tp: TopicPartition) {
+        let Some(mut list) = self
+            .view()
+            .state
+            .and_then(|state| state.pending.get(&tp))
+            .cloned()
+        else {
+            return;
+        };
+        list.iter_mut()
+            .for_each(|one| one.offset.offset = PendingOffset::VOID);
+        self.record(GroupChange::Pending {
+            group: self.id.to_owned(),
+            partitions: vec![(tp, list)],
+        });
+    }
+
     /// Runs cursor operations on a partition and adds their changes to the effects. Returns the result of
     /// `operations` and whether the cursor changed, or `None` if the group has no cursor there.
     pub(crate) fn edit_cursor<T>(
@@ -203,6 +234,13 @@ impl<'s> GroupEdit<'_, 's> {
         let changes = edit.finish();
         if ids.is_unused() {
             self.model.slice_ids.remove(&tp);
+        }
+        if changes
+            .cursor
+            .iter()
+            .any(|change| matches!(change.edit, Edit::Divide { .. }))
+        {
+            self.void_pending(tp);
         }
         let effects = &mut self.step.effects;
         if !changes.is_empty() {

@@ -169,6 +169,13 @@ pub enum GroupChange {
         /// All pending offsets of each partition that changes.
         partitions: Vec<((TopicId, i32), Vec<PendingOffset>)>,
     },
+    /// Sets [`Group::has_transactional_slices`].
+    TransactionalSlices {
+        /// Group id.
+        group: String,
+        /// The new value.
+        is_set: bool,
+    },
     /// The group is gone with all it had.
     Gone {
         /// Group id.
@@ -198,6 +205,7 @@ impl GroupChange {
             | Self::Paused { group, .. }
             | Self::NeverSplit { group, .. }
             | Self::Pending { group, .. }
+            | Self::TransactionalSlices { group, .. }
             | Self::Gone { group } => group,
         }
     }
@@ -319,6 +327,11 @@ pub(crate) fn apply(groups: &mut Groups, change: &GroupChange) {
                 };
             }
         }
+        GroupChange::TransactionalSlices { group, is_set } => {
+            if let Some(group) = groups.get_mut(group) {
+                group.has_transactional_slices = *is_set;
+            }
+        }
         GroupChange::SliceIds { .. }
         | GroupChange::Decided { .. }
         | GroupChange::Refused { .. }
@@ -401,6 +414,10 @@ pub(crate) fn rebuild(groups: &Groups) -> Vec<GroupChange> {
                 group: id.clone(),
                 partitions: group.pending.clone().into_iter().collect(),
             });
+        }
+        if group.has_transactional_slices {
+            let group = id.clone();
+            changes.push(GroupChange::TransactionalSlices { group, is_set: true });
         }
         if group.paused {
             changes.push(GroupChange::Paused {

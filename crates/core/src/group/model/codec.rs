@@ -172,6 +172,10 @@ impl GroupChange {
                 start(e, 18, group);
                 e.opt(generation.as_ref(), put_generation);
             }
+            Self::TransactionalSlices { group, is_set } => {
+                start(e, 33, group);
+                e.bool(*is_set);
+            }
             Self::Pending { group, partitions } => {
                 start(e, 32, group);
                 e.list(partitions, |e, ((topic, partition), list)| {
@@ -274,6 +278,10 @@ impl GroupChange {
             18 => Self::Led {
                 group,
                 generation: d.opt(get_generation)?,
+            },
+            33 => Self::TransactionalSlices {
+                group,
+                is_set: d.bool()?,
             },
             32 => {
                 let one = |d: &mut Decoder<'_>| -> Read<_> {

@@ -35,6 +35,8 @@ pub struct Group {
     pub never_split: Option<String>,
     /// The offsets that open transactions have staged, by partition, in the order of their staging. No list is empty.
     pub pending: BTreeMap<(TopicId, i32), Vec<PendingOffset>>,
+    /// Whether transactions may have committed positions in its slices, so that a split must end without repeating records.
+    pub has_transactional_slices: bool,
 }
 
 /// An offset that is committed if its transaction is.
@@ -42,8 +44,13 @@ pub struct Group {
 pub struct PendingOffset {
     /// The producer of the transaction.
     pub producer_id: i64,
-    /// The offset, as the client sent it.
+    /// The offset, as the client sent it, or [`Self::VOID`].
     pub offset: Plain,
+}
+
+impl PendingOffset {
+    /// Replaces a log offset when its partition is split: the transaction can only abort.
+    pub const VOID: i64 = i64::MIN;
 }
 
 /// The protocol family of a group.

@@ -60,6 +60,7 @@ impl<H: Hooks> GroupCoordinator<H> {
             member_id: &request.member_id,
             epoch: request.generation_or_epoch,
             group_has_members: self.has_members(&request.group_id),
+            is_transactional: false,
         };
         let (mut cursors, mut rebalance) = (Vec::new(), Rebalance::NotNeeded);
         let mut answer = Vec::with_capacity(request.topics.len().min(64));

@@ -1,7 +1,8 @@
 //! Offsets that open transactions have staged (TxnOffsetCommit), and what becomes of them.
 //!
 //! A pending offset moves nothing. It becomes the committed offset when its transaction commits, unless an offset that was
-//! sent later has been committed by then, as in Kafka's `OffsetMetadataManager`.
+//! sent later has been committed by then, as in Kafka's `OffsetMetadataManager`. One whose slots have
+//! moved meanwhile stays until its transaction aborts, and keeps that from committing ([`crate::cursor::Divided::may_stage`]).
 
 use std::collections::BTreeMap;
 
@@ -9,10 +10,10 @@ use anabranch_wire::ErrorCode;
 
 use super::commit::{answer_all, to_plain};
 use super::{find, none_committed};
-use crate::cursor::{Cursor, Plain};
+use crate::cursor::{Cursor, Plain, SliceOffset};
 use crate::group::api::{CommitAnswer, FetchAnswer, OffsetCommit};
 use crate::group::coordinator::GroupCoordinator;
-use crate::group::hooks::{Hooks, Rebalance};
+use crate::group::hooks::{Committer, Hooks, Rebalance};
 use crate::group::model::TopicPartition;
 use crate::group::model::change::GroupChange;
 use crate::group::state::PendingOffset;
@@ -59,6 +60,17 @@ impl<H: Hooks> GroupCoordinator<H> {
                 step.effects,
             );
         }
+        // The output that belongs to a lost position must not be committed under a new one.
+        let is_lost = |tp: &TopicPartition| {
+            let mut own = self
+                .pending(group, *tp)
+                .iter()
+                .filter(|one| one.producer_id == producer_id);
+            own.any(|one| !self.model.view(group).is_committable(*tp, one.offset.offset))
+        };
+        if staged.keys().any(is_lost) {
+            return (answer_all(request, ErrorCode::IllegalGeneration), step.effects);
+        }
         if staged.is_empty() {
             return (answer, step.effects);
         }
@@ -66,10 +78,19 @@ impl<H: Hooks> GroupCoordinator<H> {
             let (group, cursors) = (group.to_owned(), Vec::new());
             self.record(&mut step, GroupChange::Cursors { group, cursors });
         }
+        let committer = Committer {
+            member_id: &request.member_id,
+            epoch: request.generation_or_epoch,
+            group_has_members: self.has_members(group),
+            is_transactional: true,
+        };
         let mut rebalance = Rebalance::NotNeeded;
-        let allowed =
-            self.hooks
-                .stage_offsets(&mut self.model.edit(&mut step, group), &staged, &mut rebalance);
+        let allowed = self.hooks.stage_offsets(
+            &mut self.model.edit(&mut step, group),
+            committer,
+            &staged,
+            &mut rebalance,
+        );
         match allowed {
             Err(error) => answer = answer_all(request, error),
             Ok(()) => {
@@ -89,7 +110,19 @@ impl<H: Hooks> GroupCoordinator<H> {
         (answer, step.effects)
     }
 
-    /// Commits or drops the offsets that a producer has staged in a group. Nothing is checked again.
+    /// Returns whether all offsets that a producer has staged in a group can still be committed.
+    pub(crate) fn can_commit_pending(&self, topics: &dyn Topics, group: &str, producer_id: i64) -> bool {
+        let view = self.model.view(group);
+        let lists = view.state.into_iter().flat_map(|state| &state.pending);
+        lists
+            .filter(|(tp, _)| topics.by_id(tp.0).is_some())
+            .all(|(tp, list)| {
+                let mut own = list.iter().filter(|one| one.producer_id == producer_id);
+                own.all(|one| view.is_committable(*tp, one.offset.offset))
+            })
+    }
+
+    /// Commits or drops the offsets that a producer has staged in a group. A commit needs [`Self::can_commit_pending`].
     pub(crate) fn resolve_pending(
         &mut self,
         now: Now,
@@ -99,27 +132,54 @@ impl<H: Hooks> GroupCoordinator<H> {
         is_commit: bool,
     ) -> Effects {
         let mut step = Step::new(now, topics);
-        let (mut cursors, mut lists) = (Vec::new(), Vec::new());
+        let (mut commits, mut lists) = (Vec::new(), Vec::new());
         let pending = self.model.groups().get(group).map(|group| &group.pending);
         for (&tp, list) in pending.into_iter().flatten() {
             let Some(at) = list.iter().position(|one| one.producer_id == producer_id) else {
                 continue;
             };
-            let mut left = list.clone();
-            let own = left.remove(at);
-            if is_commit {
-                left.drain(..at);
-            }
+            let earlier = list[..at].iter().filter(|one| !(is_commit && is_log_offset(one)));
+            lists.push((tp, earlier.chain(&list[at + 1..]).cloned().collect()));
             if is_commit && topics.by_id(tp.0).is_some() {
-                cursors.push((tp.0, tp.1, Cursor::Plain(own.offset)));
+                commits.push((tp, list[at].offset.clone()));
             }
-            lists.push((tp, left));
+        }
+        self.set_pending(&mut step, group, lists);
+        let (mut cursors, mut rebalance) = (Vec::new(), Rebalance::NotNeeded);
+        for (tp, offset) in commits {
+            let view = self.model.view(group);
+            let (member_id, epoch) = match view.chain_at(tp, offset.offset) {
+                Some((_, chain)) => (chain.member().to_owned(), chain.epoch()),
+                None => (
+                    view.owners(tp)
+                        .and_then(|owners| owners.first())
+                        .cloned()
+                        .unwrap_or_default(),
+                    -1,
+                ),
+            };
+            let committer = Committer {
+                member_id: &member_id,
+                epoch,
+                group_has_members: !member_id.is_empty(),
+                is_transactional: true,
+            };
+            let mut edit = self.model.edit(&mut step, group);
+            if self
+                .hooks
+                .commit_offset(&mut edit, committer, tp, &offset, &mut rebalance)
+                .is_none()
+            {
+                cursors.push((tp.0, tp.1, Cursor::Plain(offset)));
+            }
         }
         if !cursors.is_empty() {
             let group = group.to_owned();
             self.record(&mut step, GroupChange::Cursors { group, cursors });
         }
-        self.set_pending(&mut step, group, lists);
+        if rebalance == Rebalance::Needed {
+            self.rebalance(&mut step, group);
+        }
         step.effects
     }
 
@@ -130,31 +190,47 @@ impl<H: Hooks> GroupCoordinator<H> {
         all.filter(|one| one.producer_id == producer_id).count()
     }
 
-    /// Replaces the offsets of partitions with a pending one by UNSTABLE_OFFSET_COMMIT, which clients retry.
+    /// Replaces each offset that an open transaction may still move by UNSTABLE_OFFSET_COMMIT, which clients retry. In a split
+    /// that is only a position in the same chain: among many members, one nearly always has an offset pending.
     pub(crate) fn require_stable(&self, topics: &dyn Topics, group: &str, response: &mut FetchAnswer) {
+        let view = self.model.view(group);
         for (topic, partitions) in response {
             let Some(topic) = find(topics, topic) else {
                 continue;
             };
             for one in partitions {
-                if !self.pending(group, (topic.id, one.partition)).is_empty() {
+                let tp = (topic.id, one.partition);
+                let chain = |offset| view.chain_at(tp, offset).map(|(name, _)| name);
+                let mut pending = self
+                    .pending(group, tp)
+                    .iter()
+                    .map(|pending| pending.offset.offset);
+                if pending.any(|offset| view.is_committable(tp, offset) && chain(offset) == chain(one.offset))
+                {
                     *one = none_committed(one.partition, ErrorCode::UnstableOffsetCommit);
                 }
             }
         }
     }
 
-    /// Drops the pending offsets of partitions whose offset was just committed or deleted.
+    /// Drops the pending log offsets of partitions whose offset was just committed or deleted.
     pub(super) fn supersede_pending(
         &mut self,
         step: &mut Step<'_>,
         group: &str,
         partitions: &[TopicPartition],
     ) {
-        let with_pending = partitions
+        let superseded = partitions
             .iter()
-            .filter(|tp| !self.pending(group, **tp).is_empty());
-        let lists = with_pending.map(|tp| (*tp, Vec::new())).collect();
+            .filter(|tp| self.pending(group, **tp).iter().any(is_log_offset));
+        let left = |tp| {
+            self.pending(group, tp)
+                .iter()
+                .filter(|one| !is_log_offset(one))
+                .cloned()
+                .collect()
+        };
+        let lists = superseded.map(|tp| (*tp, left(*tp))).collect();
         self.set_pending(step, group, lists);
     }
 
@@ -200,4 +276,8 @@ impl<H: Hooks> GroupCoordinator<H> {
             other => other,
         }
     }
+}
+
+fn is_log_offset(pending: &PendingOffset) -> bool {
+    (-1..SliceOffset::OFFSET_END).contains(&pending.offset.offset)
 }

@@ -21,6 +21,12 @@ pub(super) enum Act {
     Commit(usize, usize),
     CommitAndResend(usize, usize),
     LoseCommit(usize, usize),
+    /// The transaction has all its output, and its TxnOffsetCommit is sent.
+    SendOffsets(usize),
+    Stage(usize),
+    /// A commit, which may be rejected.
+    EndTxn(usize),
+    Abort(usize),
     Seek(usize, usize, Offset),
     Skip(usize),
     /// To the end, in the callback of an assignment that the broker caused.
@@ -90,7 +96,10 @@ fn of_requests(scene: &Scene, setting: &Setting, at: usize, client: &Client, act
 
 /// Work and commits.
 fn of_work(scene: &Scene, setting: &Setting, at: usize, client: &Client, acts: &mut Vec<Act>) {
-    if client.lives() {
+    if setting.is_transactional {
+        super::transactions::possible(scene, at, client, acts);
+    }
+    if client.lives() && client.ending.is_none() {
         if client.work.is_empty() {
             let most = setting.ahead.max(1).min(client.buffer.len());
             acts.extend((1..=most).map(|count| Act::TakeUp(at, count)));
@@ -98,7 +107,7 @@ fn of_work(scene: &Scene, setting: &Setting, at: usize, client: &Client, acts: &
             acts.push(Act::Finish(at));
         }
         let has_news = client.done.is_some() && client.done != client.sent;
-        if has_news && client.commits.len() < setting.commits_max {
+        if has_news && !setting.is_transactional && client.commits.len() < setting.commits_max {
             acts.push(Act::SendCommit(at));
         }
     }

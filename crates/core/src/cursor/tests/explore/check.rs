@@ -116,6 +116,10 @@ impl Scene {
     /// Members process the records of a slot in the order of the log.
     pub(super) fn finish(&mut self, setting: &Setting, at: usize) -> Result<(), String> {
         let work = std::mem::take(&mut self.clients[at].work);
+        if setting.is_transactional {
+            self.clients[at].output.extend(work);
+            return Ok(());
+        }
         if self.clients[at].role != Role::Member {
             return Ok(());
         }
@@ -125,7 +129,7 @@ impl Scene {
         Ok(())
     }
 
-    fn process(&mut self, setting: &Setting, at: usize, offset: Offset) -> Result<(), String> {
+    pub(super) fn process(&mut self, setting: &Setting, at: usize, offset: Offset) -> Result<(), String> {
         let (slot, name) = (setting.log[offset as usize], NAMES[at]);
         let known = self.processed | self.excused;
         let mut before = (0..offset).zip(setting.log).filter(|(_, of)| **of == slot);

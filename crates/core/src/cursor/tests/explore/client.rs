@@ -1,6 +1,7 @@
 //! A client: what it was handed, what it works at, what it has sent.
 
 use super::model::Setting;
+use super::transactions::Ending;
 use crate::cursor::Position;
 
 /// What a client is to the group.
@@ -44,6 +45,9 @@ pub(super) struct Client {
     pub(super) own_slots: u16,
     /// The slots that other members have processed since its last assignment callback.
     pub(super) foreign_slots: u16,
+    /// The records whose output is in its open transaction.
+    pub(super) output: Vec<Position>,
+    pub(super) ending: Option<Ending>,
 }
 
 pub(super) fn after(place: Position) -> Position {
@@ -68,6 +72,8 @@ impl Client {
             answers: Vec::new(),
             own_slots: 0,
             foreign_slots: 0,
+            output: Vec::new(),
+            ending: None,
         }
     }
 
@@ -92,6 +98,11 @@ impl Client {
             epoch: self.epoch,
             commits: std::mem::take(&mut self.commits),
             answers,
+            output: self.ending.map(|_| self.output.clone()).unwrap_or_default(),
+            ending: self.ending.map(|ending| Ending {
+                is_revoked: true,
+                ..ending
+            }),
             ..Self::new()
         };
     }

@@ -78,6 +78,13 @@ impl Scene {
                 }
             }
             Act::Finish(at) => self.finish(setting, at)?,
+            Act::SendOffsets(at) => self.send_offsets(at),
+            Act::Stage(at) => self.stage(setting, at),
+            Act::EndTxn(at) => self.end_transaction(setting, at)?,
+            Act::Abort(at) => {
+                self.budget.aborts -= 1;
+                self.abort(setting, at);
+            }
             Act::SendCommit(at) => {
                 let client = &mut self.clients[at];
                 client

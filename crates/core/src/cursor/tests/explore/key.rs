@@ -27,10 +27,11 @@ impl Scene {
     fn named(&self) -> BTreeSet<SliceId> {
         let mut ids = BTreeSet::new();
         for client in &self.clients {
-            let lists = [&client.buffer, &client.work, &client.fetches];
+            let lists = [&client.buffer, &client.work, &client.fetches, &client.output];
             ids.extend(lists.into_iter().flatten().map(|place| place.slice));
             let places = [client.position, client.done, client.sent];
             ids.extend(places.into_iter().flatten().map(|place| place.slice));
+            ids.extend(client.ending.map(|ending| ending.to.slice));
             ids.extend(client.commits.iter().map(|(_, place)| place.slice));
             ids.extend(client.answers.iter().flat_map(|a| [a.to.slice, a.end.slice]));
         }
@@ -98,6 +99,7 @@ impl Scene {
         bytes.number(-2);
         bytes.place(live.sure);
         bytes.place(live.last);
+        bytes.number(i64::from(live.is_transactional));
         match live.mark {
             Mark::Clear => bytes.number(-1),
             Mark::Rewound => bytes.number(-2),
@@ -111,7 +113,7 @@ impl Scene {
             bytes.epoch(client.epoch);
             bytes.number(i64::from(client.own_slots));
             bytes.number(i64::from(client.foreign_slots));
-            for list in [&client.buffer, &client.work, &client.fetches] {
+            for list in [&client.buffer, &client.work, &client.fetches, &client.output] {
                 list.iter().for_each(|place| bytes.place(*place));
                 bytes.number(-2);
             }
@@ -121,6 +123,12 @@ impl Scene {
                     None => bytes.number(-3),
                 }
             }
+            if let Some(ending) = client.ending {
+                bytes.epoch(ending.epoch);
+                bytes.place(ending.to);
+                bytes.number(i64::from(ending.is_staged) + 2 * i64::from(ending.is_revoked));
+            }
+            bytes.number(-2);
             for (epoch, place) in &client.commits {
                 bytes.epoch(*epoch);
                 bytes.place(*place);
@@ -164,6 +172,7 @@ impl Bytes {
         }
         for client in &scene.clients {
             epochs.insert(client.epoch);
+            epochs.extend(client.ending.map(|ending| ending.epoch));
             epochs.extend(client.commits.iter().map(|(epoch, _)| *epoch));
         }
         Self {

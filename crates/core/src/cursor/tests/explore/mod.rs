@@ -44,7 +44,8 @@
 //! # Where what is
 //!
 //! `model` settings and the world · `client` a client · `acts` what can happen · `happen` what it does · `check` what must
-//! hold · `key` when worlds are the same · `search` through all of them · `walk` at random · `settings`, `runs` what is run.
+//! hold · `key` when worlds are the same · `search` through all of them · `walk` at random · `settings`, `runs` what is run ·
+//! `transactions` clients whose output is committed with their position, and I9: once.
 
 mod acts;
 mod check;
@@ -55,4 +56,5 @@ mod model;
 mod runs;
 mod search;
 mod settings;
+mod transactions;
 mod walk;

@@ -6,6 +6,7 @@ use anabranch_wire::slot::Slot;
 
 use super::super::super::live::HandedOut;
 use super::client::Client;
+use super::transactions::TxnFault;
 use crate::cursor::*;
 use crate::ids::{Now, Offset};
 use crate::slots::SlotSet;
@@ -56,6 +57,11 @@ pub(super) struct Setting {
     pub(super) false_give_up: bool,
     /// Whether a client takes answers that were on their way when it was assigned anew (B17).
     pub(super) takes_late_answers: bool,
+    /// Whether clients commit in transactions.
+    pub(super) is_transactional: bool,
+    /// Whether they ask for their position after an abort, rather than go back to its first record.
+    pub(super) asks_after_abort: bool,
+    pub(super) txn_fault: Option<TxnFault>,
 }
 
 /// How often what may go wrong does.
@@ -83,6 +89,8 @@ pub(super) struct Budget {
     pub(super) resends: u8,
     /// Answers and commits that get lost.
     pub(super) lost: u8,
+    /// Transactions that are aborted although they could commit.
+    pub(super) aborts: u8,
 }
 
 /// Sets of the slots that have records, by their bits.
@@ -124,6 +132,9 @@ impl Setting {
             fault: None,
             false_give_up: false,
             takes_late_answers: false,
+            is_transactional: false,
+            asks_after_abort: false,
+            txn_fault: None,
         }
     }
 

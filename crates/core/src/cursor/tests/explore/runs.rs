@@ -14,7 +14,7 @@ const BOUND_FAULT: usize = 500_000;
 const BOUND_LARGE: usize = 3_000_000;
 
 /// What `cargo xtask explore` asks for: the settings whose name has this in it; `all`: every one. None in a test run.
-fn wanted() -> Option<String> {
+pub(super) fn wanted() -> Option<String> {
     std::env::var("ANABRANCH_EXPLORE").ok()
 }
 
@@ -34,7 +34,7 @@ pub(super) fn say(line: &str) {
 }
 
 /// Goes through a setting; panics with the shortest way to what is wrong with it.
-fn holds(name: &str, setting: &Setting) {
+pub(super) fn holds(name: &str, setting: &Setting) {
     let mut outcome = explore(setting, bound(), Order::Depth);
     if outcome.broken.is_some() || outcome.dead.is_some() {
         outcome = explore(setting, bound().min(1_000_000), Order::Breadth);
@@ -72,12 +72,12 @@ fn the_real_cursor_holds_in_larger_settings() {
 }
 
 /// What finds what is wrong in a setting.
-fn found(setting: &Setting) -> (Option<Check>, String) {
+pub(super) fn found(setting: &Setting) -> (Option<Check>, String) {
     let outcome = explore(setting, BOUND_FAULT, Order::Breadth);
     let states = outcome.states;
     match (outcome.broken, outcome.dead) {
         (Some((broken, path)), _) => {
-            let names = ["I1", "I2", "I3", "I4", "I5", "I7", "I8", "F4"];
+            let names = ["I1", "I2", "I3", "I4", "I5", "I7", "I8", "I9", "F4"];
             let check = names.into_iter().find(|check| broken.starts_with(check));
             let text = format!("{broken}, in {} steps, {states} states", path.len());
             (check.map(Check::Named), text)

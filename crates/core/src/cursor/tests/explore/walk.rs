@@ -38,6 +38,7 @@ fn setting(evidence: Evidence, ahead: usize, last_plus_one: bool) -> Setting {
             foreign: 3,
             resends: 4,
             lost: 6,
+            aborts: 0,
         },
         ..Setting::base()
     }
