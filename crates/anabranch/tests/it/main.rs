@@ -41,4 +41,5 @@ mod switching_off;
 mod top;
 #[cfg(test)]
 mod transactions;
+#[cfg(test)]
 mod usage;
