@@ -79,6 +79,12 @@ impl Steering {
             {
                 Verdict::Handled(ErrorCode::None, Rebalance::NotNeeded)
             }
+            // The offset reset of a member whose chain has ended leads to a log offset, which some clients commit.
+            None if commit.offset <= group.topics().log_start(tp.0, tp.1)
+                && group.view().held_chain(tp, member_id).is_none() =>
+            {
+                Verdict::Handled(ErrorCode::None, ownership.restart_at(group, tp, commit.clone()))
+            }
             None => {
                 let name = name_of(group.topics(), tp);
                 let reason = format!("member {member_id} sets its own position in {name} by a commit");

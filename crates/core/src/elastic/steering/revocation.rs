@@ -3,7 +3,7 @@
 //! A revocation that Kafka would not have made must not change what the application does. It would cancel a
 //! `pause()`, repeat a seek, and change the offsets that a job compares with an end offset.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::Steering;
 use crate::cursor::Fault;
@@ -96,7 +96,6 @@ impl Steering {
             now_ms: snapshot.now.mono_ms,
             fresh_ms: fresh_ms(snapshot.settings.interval_ms),
         };
-        let mut is_end_noted = BTreeMap::new();
         for state in group.members() {
             let member = &state.member;
             let held: Vec<(TopicPartition, Signs)> = state::partitions_of(&state.current.assigned)
@@ -135,18 +134,13 @@ impl Steering {
                     () if steers_one || sources.steers(member, *tp) => STEERS,
                     () if !sources.is_consuming(member, *tp, signs) => MAY_HAVE_PAUSED,
                     () if revokes_all && paused_one => PAUSED_OTHER,
-                    () if *is_end_noted
-                        .entry(*tp)
-                        .or_insert_with(|| sources.is_end_noted(*tp)) =>
-                    {
-                        NOTED_END
-                    }
                     () => continue,
                 };
                 let key = (member.member_id.clone(), tp.0, tp.1);
                 snapshot.unrevocable.insert(key, reason.to_owned());
             }
         }
+        sources.annotate_noted_ends(snapshot);
     }
 }
 
@@ -248,6 +242,25 @@ impl Sources<'_> {
         !self.group.is_split(tp)
             && has_read
             && (went_elsewhere || self.clients.has_not_asked(group, member_id, tp))
+    }
+
+    /// Goes by the planner's holders: one that is in a rebalance may not have the partition at the moment.
+    fn annotate_noted_ends(self, snapshot: &mut Snapshot) {
+        for (&topic, view) in &snapshot.topics {
+            for (&partition, state) in &view.partitions {
+                if state.remaining() == 0 || !self.is_end_noted((topic, partition)) {
+                    continue;
+                }
+                let holders: Vec<&String> = match &state.reading {
+                    Reading::Plain(unsplit) => unsplit.holder.iter().collect(),
+                    Reading::Divided(split) => split.shares.keys().collect(),
+                };
+                for holder in holders {
+                    let entry = snapshot.unrevocable.entry((holder.clone(), topic, partition));
+                    entry.or_insert_with(|| NOTED_END.to_owned());
+                }
+            }
+        }
     }
 
     /// Returns whether a member has looked up an end offset once, and the group has not got there yet.

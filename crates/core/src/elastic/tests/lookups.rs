@@ -59,6 +59,16 @@ fn a_seek_to_a_time_that_is_deleted_meanwhile_moves_the_group_to_the_log_start()
 }
 
 #[test]
+fn the_commit_of_an_offset_reset_while_a_split_ends_marks_no_group() {
+    let mut world = at_work();
+    world.seek_to_time("a", 40);
+    world.delete_below(150);
+    world.commit("b", log_offset(150));
+    assert_eq!(world.bench.committed("t", 0), 150);
+    assert!(!world.is_marked());
+}
+
+#[test]
 fn a_noted_end_offset_outlasts_its_connection_until_it_is_looked_up_again() {
     for is_closed_again in [false, true] {
         let mut world = World::revoking(&["a", "b"], 20_000);
