@@ -64,7 +64,11 @@ fn the_commit_of_an_offset_reset_while_a_split_ends_marks_no_group() {
     world.seek_to_time("a", 40);
     world.delete_below(150);
     world.commit("b", log_offset(150));
-    assert_eq!(world.bench.committed("t", 0), 150);
+    assert_eq!(
+        world.bench.committed("t", 0),
+        40,
+        "the next owner resets its own offset"
+    );
     assert!(!world.is_marked());
 }
 
