@@ -22,6 +22,7 @@ READY_SECONDS = 60
 COMMON = {
     # Many records are dated 2023: the first look for old ones, half a minute after Kafka's start, would take them.
     "log.retention.ms": "-1",
+    "log.cleaner.backoff.ms": "200",
     "group.initial.rebalance.delay.ms": "0",
     "group.consumer.min.session.timeout.ms": "6000",
     "group.consumer.session.timeout.ms": "6000",

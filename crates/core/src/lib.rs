@@ -9,6 +9,7 @@
 //! Groups are the exception: [`group::Coordinator`] applies its changes itself and returns them to be journaled.
 
 pub mod codec;
+pub mod compaction;
 pub mod config;
 mod coordinator;
 pub mod cursor;

@@ -28,6 +28,7 @@
 //! | `counting` | records by slot, for the planner of elastic groups |
 //! | `recalling` | which records were handed out before a restart |
 //! | `chores` | what happens without being asked: retention, expiry, deadlines, snapshots |
+//! | `compaction` | passes that keep the latest record of each key; without the lock |
 //! | `expiry` | which records of a slowly written log have expired |
 //! | `undated` | the timestamps of stored batches whose header has none |
 //! | `recovery` | how the state comes back |
@@ -35,6 +36,7 @@
 //! What is left to the owner: sockets, the lock, when chores are due, and who waits for what.
 
 mod chores;
+pub mod compaction;
 pub mod counting;
 mod engine;
 pub mod expiry;

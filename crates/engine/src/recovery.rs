@@ -1,7 +1,7 @@
 //! How the state comes back: the store replays its newest snapshot and what lies behind it into a node.
 
 use anabranch_core::Refused;
-use anabranch_core::ids::{LogId, Lsn, Now};
+use anabranch_core::ids::{LogId, Lsn, Now, Offset};
 use anabranch_core::log::BatchFacts;
 use anabranch_core::node::{Node, Options};
 use anabranch_store::{Partition, Replay, ReplayError};
@@ -78,5 +78,9 @@ impl Replay for Recovery {
             })
         });
         logs.collect()
+    }
+
+    fn clean_points(&self) -> Vec<(LogId, Offset)> {
+        self.node.state().compaction().clean_points().collect()
     }
 }

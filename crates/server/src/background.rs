@@ -10,6 +10,7 @@
 //! | logs | after a deletion is durable | tells the store what is dead |
 //! | disk space | see [`crate::disk_space`] | snapshots; frees and packs segments; watches the free space |
 //! | retention | every `log.retention.check.interval.ms` | deletes old records, forgets idle producers |
+//! | compaction | while a log is due, else every `log.cleaner.backoff.ms` | see [`crate::compaction`] |
 //! | offsets | every `offsets.retention.check.interval.ms` | forgets old cursors and groups |
 //!
 //! All of them end when the server drains. What may wait for the disk runs on threads that may wait.
@@ -55,6 +56,10 @@ pub(crate) fn spawn(broker: &Arc<Broker>, effects: LogEffects, upkeep: Arc<Notif
             disk_space::keep_up(Arc::clone(broker), Arc::clone(&upkeep)),
         ),
         until_drained(broker, retention::delete_records(Arc::clone(broker))),
+        until_drained(
+            broker,
+            crate::compaction::run(Arc::clone(broker), Arc::clone(&upkeep)),
+        ),
         until_drained(broker, disk_space::watch(Arc::clone(broker))),
         until_drained(broker, disk_space::reclaim(Arc::clone(broker), upkeep)),
         until_drained(broker, retention::expire_offsets(Arc::clone(broker))),

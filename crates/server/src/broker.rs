@@ -37,6 +37,7 @@ use tokio::sync::{Notify, Semaphore, mpsc, watch};
 use crate::api::produce::ValidationTurns;
 use crate::budget::Budget;
 use crate::clock::Clock;
+use crate::compaction::CleanerTotals;
 use crate::connection::Shared;
 use crate::exposition::Insight;
 use crate::fetch_wait::FetchWaits;
@@ -60,6 +61,7 @@ pub(crate) struct Broker {
     fetch_sessions: Mutex<FetchSessions>,
     /// Timestamps of old batches whose header has none.
     pub(crate) undated: UndatedBatches,
+    pub(crate) cleaner: CleanerTotals,
     pub(crate) shared: Arc<Shared>,
     /// Memory for fetch answers.
     pub(crate) responses: Budget,
@@ -156,6 +158,7 @@ impl Broker {
             scans: ScanCache::new(SCAN_CACHE_BYTES_MAX),
             fetch_sessions: Mutex::new(FetchSessions::new(at_start.fetch_sessions_max)),
             undated: UndatedBatches::default(),
+            cleaner: CleanerTotals::default(),
             shared,
             responses,
             turns: Arc::new(Semaphore::new(TURNS)),

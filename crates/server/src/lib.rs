@@ -34,6 +34,7 @@ mod background;
 mod broker;
 mod budget;
 mod clock;
+mod compaction;
 mod config;
 mod connection;
 mod console;

@@ -179,6 +179,7 @@ impl Server {
         listen_to_store(&broker, &upkeep);
         broker.chore(Engine::note_retention_clock);
         broker.chore(Engine::resume_slices);
+        crate::compaction::start(&broker);
         crate::api::topics::warn_of_replication_settings(&broker.at_start);
         tasks.extend(background::spawn(&broker, effects, upkeep));
         let door = Arc::new(Door::new(shared));

@@ -10,9 +10,16 @@
 //! wal/*.tmp                   unfinished; removed at the next start
 //! wal/reserve.tmp             holds space for a full disk; made again at each start
 //! snapshots/<lsn>.snap        state as of that entry, in hexadecimal; the newest two are kept
+//! clean/<name>.seg            what compaction has left of a range of one log, see `CleanName`
+//! clean/*.tmp                 unfinished; removed at the next start
 //! ```
 
 use std::path::{Path, PathBuf};
+
+use anabranch_core::ids::{LogId, Offset};
+
+use crate::format::header::{SegmentHeader, SegmentKind};
+use crate::segment::Segment;
 
 /// The paths of one data folder.
 #[derive(Clone, Debug)]
@@ -20,6 +27,51 @@ pub(crate) struct Layout {
     pub(crate) root: PathBuf,
     pub(crate) wal: PathBuf,
     pub(crate) snapshots: PathBuf,
+    /// Exists from the first compaction on.
+    pub(crate) clean: PathBuf,
+}
+
+/// The name of a clean file: `<log>-<from>-<to>-<epoch>.seg`, in hexadecimal. A name is never given to other content.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct CleanName {
+    pub(crate) log: LogId,
+    /// The file stands for the offsets `from..to`.
+    pub(crate) from: Offset,
+    pub(crate) to: Offset,
+    pub(crate) epoch: u64,
+}
+
+impl CleanName {
+    /// Returns the name that belongs to a header; `None` if that is not a clean file's.
+    pub(crate) fn of(header: &SegmentHeader) -> Option<Self> {
+        if header.kind != SegmentKind::Clean {
+            return None;
+        }
+        Some(CleanName {
+            log: LogId(header.seq.try_into().ok()?),
+            from: header.replaces.0.try_into().ok()?,
+            to: header.replaces.1.try_into().ok()?,
+            epoch: header.epoch,
+        })
+    }
+
+    /// Parses the name of a file; `None` if it is not a clean file's.
+    pub(crate) fn parse(name: &str) -> Option<Self> {
+        let mut numbers = name.strip_suffix(".seg")?.split('-').map(parse_hex);
+        let mut next = || numbers.next().flatten();
+        let parsed = CleanName {
+            log: LogId(next()?.try_into().ok()?),
+            from: next()?.try_into().ok()?,
+            to: next()?.try_into().ok()?,
+            epoch: next()?,
+        };
+        (numbers.next().is_none() && parsed.from < parsed.to).then_some(parsed)
+    }
+
+    /// Returns whether this file takes the place of `other`: it is newer, and stands for all of its offsets.
+    pub(crate) fn replaces(&self, other: &CleanName) -> bool {
+        self.log == other.log && self.epoch > other.epoch && self.from <= other.from && other.to <= self.to
+    }
 }
 
 /// A file of the `wal` folder, by its name.
@@ -37,6 +89,7 @@ impl Layout {
             root: root.to_owned(),
             wal: root.join("wal"),
             snapshots: root.join("snapshots"),
+            clean: root.join("clean"),
         }
     }
 
@@ -58,6 +111,20 @@ impl Layout {
 
     pub(crate) fn segment(&self, seq: u64) -> PathBuf {
         self.wal.join(format!("{seq:016x}.seg"))
+    }
+
+    pub(crate) fn clean_file(&self, name: &CleanName) -> PathBuf {
+        let CleanName { log, from, to, epoch } = name;
+        self.clean
+            .join(format!("{:016x}-{from:016x}-{to:016x}-{epoch:016x}.seg", log.0))
+    }
+
+    /// Returns the path of a segment or of a clean file.
+    pub(crate) fn file_of(&self, segment: &Segment) -> PathBuf {
+        match &segment.clean {
+            Some(name) => self.clean_file(name),
+            None => self.segment(segment.seq),
+        }
     }
 
     pub(crate) fn spare(&self, seq: u64) -> PathBuf {

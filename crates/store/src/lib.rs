@@ -20,6 +20,8 @@
 //!   the start fails and names the damage; what was not acknowledged may be gone from the end.
 //! - **Space.** A segment is freed when all in it is dead: batches below their log's start, and entries covered by a
 //!   snapshot. What keeps an old segment alive although it is mostly dead is packed with its like into a new one.
+//! - **Clean files** ([`CleanWriter`]). The owner writes what compaction leaves of a log's prefix to files of that log alone.
+//!   Readers get those, and the prefix is dead in the segments.
 //!
 //! The store knows nothing of Kafka messages beyond five fields of a batch's header, and decides nothing: what is dead, when to
 //! take a snapshot, and when to refuse appends is told by its owner. The formats are in `docs/format`, the reasons in
@@ -29,6 +31,7 @@
 
 mod buffer;
 mod cache;
+mod clean;
 mod disk;
 mod error;
 mod format;
@@ -49,6 +52,7 @@ mod space;
 mod store;
 mod wal;
 
+pub use clean::{CleanError, CleanFile, CleanUsage, CleanWriter};
 pub use disk::{Access, DirEntry, Disk, DiskFile, LockError, LockGuard};
 pub use error::{Damage, MaintainError, OpenError, ReadError, ReplayError, SnapshotError};
 pub use loss::{Cutoff, Loss, Partition};

@@ -40,6 +40,8 @@ pub struct Loss {
     pub directory: PathBuf,
     /// Numbers of absent segments that may have held the records. Retention may have deleted some of them.
     pub segments: Vec<RangeInclusive<u64>>,
+    /// Compacted offsets, by log, whose clean files are absent.
+    pub clean_files: Vec<(LogId, Range<Offset>)>,
     /// Offsets that the state knows of and no segment holds.
     pub holes: Vec<(Partition, Range<Offset>)>,
     /// Set if the log itself breaks off, so that whatever was written later is unknown.
@@ -55,7 +57,7 @@ pub struct Cutoff {
     pub segment: u64,
     /// The partitions at that entry.
     pub partitions: Vec<Partition>,
-    /// Later segments, which cannot be replayed without the missing ones.
+    /// Later segments and clean files, which cannot be used without the missing ones.
     pub stranded: Vec<PathBuf>,
 }
 
@@ -71,15 +73,28 @@ impl Loss {
                 (first, last) if first == last => name(first),
                 (first, last) => format!("one or more of {} to {last:016x}.seg", name(first)),
             });
-        let cutoff = self.cutoff.iter().map(|cutoff| match cutoff.stranded.first() {
-            Some(next) => format!(
-                "{} and any others before {}, or a snapshot that covers them",
-                name(cutoff.segment),
-                next.display()
-            ),
-            None => format!("{} and any later segments", name(cutoff.segment)),
+        let clean = self.clean_files.iter().map(|(log, offsets)| {
+            let files = layout.clean.join(format!("{:016x}-*.seg", log.0));
+            format!(
+                "{} for offsets {} to {}",
+                files.display(),
+                offsets.start,
+                offsets.end - 1
+            )
         });
-        ranges.chain(cutoff).collect()
+        let is_segment = |path: &&PathBuf| path.starts_with(&layout.wal);
+        let cutoff = self
+            .cutoff
+            .iter()
+            .map(|cutoff| match cutoff.stranded.iter().find(is_segment) {
+                Some(next) => format!(
+                    "{} and any others before {}, or a snapshot that covers them",
+                    name(cutoff.segment),
+                    next.display()
+                ),
+                None => format!("{} and any later segments", name(cutoff.segment)),
+            });
+        ranges.chain(clean).chain(cutoff).collect()
     }
 
     /// Returns the missing offsets, one text for each range of them.

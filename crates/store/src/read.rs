@@ -51,6 +51,9 @@ pub(crate) struct Range {
     pub(crate) at_least_one: bool,
 }
 
+/// Runs, each with its segment.
+type Runs = Vec<(Arc<Segment>, Run)>;
+
 /// What failed, and on which segment.
 type Failure = (ReadError, Option<Arc<Segment>>);
 
@@ -113,10 +116,10 @@ impl Shared {
     /// What memory holds of a range, at least its first batch; `None` if that takes the disk.
     pub(crate) fn try_read(&self, log: LogId, range: Range) -> Option<Vec<Bytes>> {
         let planned = self.read_state().plan(&self.files, &Loaded::new(), log, range);
-        let runs = match planned {
+        let (runs, range) = match planned {
             Planned::Nothing => return Some(Vec::new()),
             Planned::Hole(_) | Planned::Entries(_) => return None,
-            Planned::Runs(runs) => runs,
+            Planned::Runs(runs, range) => (runs, range),
         };
         let mut reading = None;
         for (segment, run) in &runs {
@@ -136,7 +139,7 @@ impl Shared {
     /// Reads a range, from disk where needed. Of sparse runs it reads about one window.
     pub(crate) fn read(&self, log: LogId, range: Range) -> Result<Vec<Bytes>, ReadError> {
         self.retrying(|| {
-            let runs = self.plan_loaded(log, range)?;
+            let (runs, range) = self.plan_loaded(log, range)?;
             let mut reading = Reading::new(range);
             let mut passed_bytes = 0;
             let mut left = runs.as_slice();
@@ -234,14 +237,14 @@ impl Shared {
         collector.finish()
     }
 
-    /// The runs of a range; loads run entries as needed.
-    fn plan_loaded(&self, log: LogId, range: Range) -> Result<Vec<(Arc<Segment>, Run)>, Failure> {
+    /// Returns the runs of a range, and the range to take from them; loads run entries as needed.
+    fn plan_loaded(&self, log: LogId, range: Range) -> Result<(Runs, Range), Failure> {
         let mut loaded = Loaded::new();
         loop {
             let planned = self.read_state().plan(&self.files, &loaded, log, range);
             match planned {
-                Planned::Nothing => return Ok(Vec::new()),
-                Planned::Runs(runs) => return Ok(runs),
+                Planned::Nothing => return Ok((Vec::new(), range)),
+                Planned::Runs(runs, range) => return Ok((runs, range)),
                 Planned::Hole(next) => {
                     return Err((
                         ReadError::Missing {

@@ -2,8 +2,9 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use crate::format::header::SegmentKind;
+use crate::format::header::{SegmentHeader, SegmentKind};
 use crate::format::{self, ClusterId};
+use crate::layout::CleanName;
 
 /// A segment. Shared between the index, the readers and those who free and pack.
 #[derive(Debug)]
@@ -14,6 +15,8 @@ pub(crate) struct Segment {
     /// What its checksums start from.
     pub(crate) seed: u32,
     pub(crate) kind: SegmentKind,
+    /// The name of a clean file; `None` for a segment of the shared log.
+    pub(crate) clean: Option<CleanName>,
     /// The first of the segments that it stands for; its own number if it was not packed.
     pub(crate) replaces_from: u64,
     /// Length of the file.
@@ -44,6 +47,7 @@ impl Segment {
             epoch,
             seed: format::seed(cluster, epoch),
             kind,
+            clean: None,
             replaces_from: seq,
             file_bytes,
             lsns,
@@ -54,6 +58,22 @@ impl Segment {
         }
     }
 
+    /// Returns the segment that a header describes.
+    pub(crate) fn of(header: &SegmentHeader, file_bytes: u64, lsns: (u64, u64)) -> Self {
+        Segment {
+            clean: CleanName::of(header),
+            replaces_from: header.replaces.0,
+            ..Segment::new(
+                &header.cluster,
+                header.seq,
+                header.epoch,
+                header.kind,
+                file_bytes,
+                lsns,
+            )
+        }
+    }
+
     /// The same file, with other length or entries.
     pub(crate) fn with(&self, file_bytes: u64, lsns: (u64, u64)) -> Self {
         Segment {
@@ -61,6 +81,7 @@ impl Segment {
             epoch: self.epoch,
             seed: self.seed,
             kind: self.kind,
+            clean: self.clean,
             replaces_from: self.replaces_from,
             file_bytes,
             lsns,

@@ -1,6 +1,7 @@
 //! What the committer, the readers and the maintenance share.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{
     Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard,
@@ -83,6 +84,8 @@ pub(crate) struct Shared {
     poisoned: OnceLock<String>,
     /// Entries that the kept snapshots were taken at, ascending.
     pub(crate) snapshots: Mutex<Vec<u64>>,
+    /// Files in `clean` that are not in the index and must be gone before the next one is written.
+    pub(crate) stray_clean_files: Mutex<Vec<PathBuf>>,
     /// Somebody waits for a commit: held with `progress`.
     waiting: Mutex<usize>,
     progress: Condvar,
@@ -134,6 +137,7 @@ impl Shared {
             committed: AtomicU64::new(start.committed),
             poisoned: OnceLock::new(),
             snapshots: Mutex::new(start.snapshots),
+            stray_clean_files: Mutex::default(),
             waiting: Mutex::new(0),
             progress: Condvar::new(),
             commit_listener: OnceLock::new(),

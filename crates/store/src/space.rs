@@ -1,7 +1,7 @@
 //! Gives space back: frees segments that hold nothing live, and tells what is stored.
 //!
-//! A segment can go when every batch in it is below its log's start and every entry in it is covered by the oldest kept
-//! snapshot. Freed files are kept for the log to use again, a few of them; more are removed. The newest sealed segment always
+//! A segment can go when every batch in it is below its log's start or clean point, and every entry in it is covered by the
+//! oldest kept snapshot. Freed files are kept for the log to use again, a few of them; more are removed. The newest sealed segment always
 //! stays: it tells a start where the log stood when the active one is still empty.
 //!
 //! A round of maintenance does what needs no space first:
@@ -16,6 +16,7 @@
 
 pub(crate) mod budget;
 mod pack;
+pub(crate) mod packer;
 mod reserve;
 pub(crate) mod survey;
 
@@ -24,11 +25,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use anabranch_core::ids::LogId;
+use anabranch_core::ids::{LogId, Offset};
 
 use crate::error::MaintainError;
 use crate::format::header::SegmentKind;
-use crate::index::{LogIndex, Run};
+use crate::index::{LogIndex, Run, Span};
 use crate::segment::Segment;
 use crate::shared::{Shared, State};
 use crate::store::{LogStats, StoredRange};
@@ -104,6 +105,7 @@ impl Shared {
     ) -> Result<Maintained, MaintainError> {
         self.budget.measure();
         let freed = self.free_dead()?;
+        self.remove_dead_clean_files()?;
         self.budget.remove_spares(self.spares_wanted());
         survey.update(self);
         self.note_live_bytes(survey);
@@ -258,14 +260,16 @@ impl Shared {
         let Some(log) = state.index.logs.get(&log) else {
             return LogStats::default();
         };
-        let sealed = log.spans.iter().map(|span| StoredRange {
+        let range = |span: &Span| StoredRange {
             first_offset: span.summary.first_offset,
             last_offset: span.summary.last_offset,
             bytes: span.summary.bytes,
             max_timestamp: span.summary.max_timestamp,
-        });
-        let mut ranges: Vec<StoredRange> = sealed.collect();
-        ranges.extend(active_ranges(log, self.options.segment_bytes / ACTIVE_PARTS));
+        };
+        let active = active_ranges(log, self.options.segment_bytes / ACTIVE_PARTS);
+        let shared = log.spans.iter().map(range).chain(active);
+        let mut ranges: Vec<StoredRange> = log.clean_spans().map(range).collect();
+        ranges.extend(shared.map(|range| part_from(range, log.clean_point)));
         LogStats {
             bytes: ranges.iter().map(|range| range.bytes).sum(),
             ranges,
@@ -273,10 +277,24 @@ impl Shared {
     }
 }
 
+/// Returns the part of a range from `offset` on, with its bytes estimated by its fraction of the offsets.
+fn part_from(range: StoredRange, offset: Offset) -> StoredRange {
+    if range.first_offset >= offset {
+        return range;
+    }
+    let count = |first: Offset| u128::from(range.last_offset.abs_diff(first)) + 1;
+    let bytes = u128::from(range.bytes) * count(offset) / count(range.first_offset);
+    StoredRange {
+        first_offset: offset,
+        bytes: u64::try_from(bytes).unwrap_or(range.bytes).max(1),
+        ..range
+    }
+}
+
 /// Gathers the live runs of the active segment into parts of some size.
 fn active_ranges(log: &LogIndex, part_bytes: u64) -> Vec<StoredRange> {
     let mut ranges: Vec<StoredRange> = Vec::new();
-    let live = |run: &&Run| run.last_offset >= log.start;
+    let live = |run: &&Run| run.last_offset >= log.floor();
     for run in log.active.iter().filter(live) {
         let bytes = u64::from(run.payload_bytes);
         match ranges.last_mut() {

@@ -71,7 +71,7 @@ pub struct StoredRange {
 pub struct LogStats {
     /// Bytes of all its batches.
     pub bytes: u64,
-    /// One for each sealed segment, and some for the active one. The first may begin below the log's start.
+    /// One for each clean file and sealed segment, and some for the active one. The first may begin below the log's start.
     pub ranges: Vec<StoredRange>,
 }
 
@@ -79,8 +79,8 @@ pub struct LogStats {
 ///
 /// All methods may be called from any thread. Those that append, or that read from memory, never block on the disk.
 pub struct Store {
-    shared: Arc<Shared>,
-    committer: Arc<Mutex<Committer>>,
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) committer: Arc<Mutex<Committer>>,
     threads: Vec<JoinHandle<()>>,
     maintenance: Mutex<Survey>,
     recovered: Recovered,
@@ -111,7 +111,7 @@ impl Drop for PanicGuard<'_> {
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

@@ -94,6 +94,20 @@ fn judge(metrics: &str) -> Vec<Finding> {
                     "`anabranch txn list` names it, `anabranch txn abort ID` ends it",
                 ));
             }
+            "anabranch_compaction_failing" => findings.push(Finding::error(
+                CHECK,
+                format!(
+                    "it cannot compact partition {} of {:?}, which grows meanwhile",
+                    sample.label("partition"),
+                    sample.label("topic")
+                ),
+                "its log says why; `anabranch backup` verifies a copy of all records",
+            )),
+            "anabranch_compaction_held" => findings.push(Finding::warning(
+                CHECK,
+                format!("the compacted topic {:?} is from an older version and keeps all its records", sample.label("topic")),
+                "start the broker once with log.cleaner.enable=true to have it compacted",
+            )),
             "process_open_fds" => open = sample.value,
             "process_max_fds" => most = sample.value,
             _ => {}
@@ -123,6 +137,16 @@ mod tests {
         };
         assert_eq!(open_for(60), []);
         assert!(open_for(200)[0].message.contains("t-3 for 200 s"));
+    }
+
+    #[test]
+    fn topics_that_are_not_compacted_are_named() {
+        let found = judge("anabranch_compaction_held{topic=\"old\"} 1\n");
+        assert_eq!(found[0].level, Level::Warning);
+        assert!(found[0].message.contains("\"old\""), "{found:?}");
+        let found = judge("anabranch_compaction_failing{topic=\"t\",partition=\"2\"} 1\n");
+        assert_eq!(found[0].level, Level::Error);
+        assert!(found[0].message.contains("partition 2 of \"t\""), "{found:?}");
     }
 
     #[test]

@@ -125,21 +125,26 @@ pub const KEYS: &[ConfigKey] = &[
     ConfigKey::new("listeners", List, Some(""), Check::Any,
         "The addresses the broker listens on, as configured at the start.")
         .read_only(),
+    ConfigKey::new("log.cleaner.backoff.ms", Long, Some("15000"), Check::AtLeast(0),
+        "How long the cleaner sleeps when no partition is due for compaction, in milliseconds."),
+    ConfigKey::new("log.cleaner.dedupe.buffer.size", Long, Some("67108864"), Check::AtLeast(1),
+        "The most memory for the keys of one compaction pass, in bytes; about 22 for each key. A partition with more new \
+         keys takes several passes."),
     ConfigKey::new("log.cleaner.delete.retention.ms", Long, Some("86400000"), Check::AtLeast(0),
-        "Accepted without effect: keys are not compacted yet.")
-        .accepted_only(),
+        "How long compaction keeps a tombstone, in milliseconds; topics override it by delete.retention.ms."),
     ConfigKey::new("log.cleaner.enable", Boolean, Some("true"), Check::Any,
-        "Accepted without effect: keys are not compacted yet.")
-        .accepted_only().read_only(),
+        "Whether compacted topics are compacted. Those from a data directory of format 1 or 2 keep all their records \
+         until a start has this set to true explicitly.")
+        .read_only(),
+    ConfigKey::new("log.cleaner.io.max.bytes.per.second", Double, Some("1.7976931348623157E308"), Check::Positive,
+        "The most bytes that compaction reads and writes in a second, together."),
     ConfigKey::new("log.cleaner.max.compaction.lag.ms", Long, Some(MAX), Check::AtLeast(1),
-        "Accepted without effect: keys are not compacted yet.")
-        .accepted_only(),
+        "How long a record may stay without being compacted, in milliseconds; topics override it by \
+         max.compaction.lag.ms."),
     ConfigKey::new("log.cleaner.min.cleanable.ratio", Double, Some("0.5"), Check::Fraction,
-        "Accepted without effect: keys are not compacted yet.")
-        .accepted_only(),
+        "The dirty fraction above which a partition is compacted; topics override it by min.cleanable.dirty.ratio."),
     ConfigKey::new("log.cleaner.min.compaction.lag.ms", Long, Some("0"), Check::AtLeast(0),
-        "Accepted without effect: keys are not compacted yet.")
-        .accepted_only(),
+        "How long a record is safe from compaction, in milliseconds; topics override it by min.compaction.lag.ms."),
     ConfigKey::new("log.cleanup.policy", List, Some("delete"), POLICIES,
         "What happens to old records; topics override it by cleanup.policy."),
     ConfigKey::new("log.dir", String, Some(""), Check::Any,
@@ -193,15 +198,15 @@ pub const KEYS: &[ConfigKey] = &[
          decides; topics override it by retention.ms.")
         .from(&[("log.retention.minutes", MINUTE_MS), ("log.retention.hours", HOUR_MS)]),
     ConfigKey::new("log.roll.hours", Int, Some("168"), Check::AtLeast(1),
-        "How long a record may outlive its retention, in hours. log.roll.ms is stronger."),
+        "How long a record may outlive its retention, and how long compaction leaves the newest records alone, in hours. \
+         log.roll.ms is stronger."),
     ConfigKey::new("log.roll.ms", Long, None, Check::AtLeast(1),
-        "How long a record may outlive its retention, in milliseconds. When it is not set, log.roll.hours \
-         decides; topics override it by segment.ms.")
+        "How long a record may outlive its retention, and how long compaction leaves the newest records alone, in \
+         milliseconds. When it is not set, log.roll.hours decides; topics override it by segment.ms.")
         .from(&[("log.roll.hours", HOUR_MS)]),
     ConfigKey::new("log.segment.bytes", Int, Some("1073741824"), Check::AtLeast(14),
-        "Accepted without effect: all partitions share the segments of one log, whose size is set for the \
-         whole broker.")
-        .accepted_only(),
+        "How many of a partition's newest bytes compaction may leave alone; topics override it by segment.bytes. It does \
+         not size any file: all partitions share the segments of one log."),
     ConfigKey::new("log.segment.delete.delay.ms", Long, Some("60000"), Check::AtLeast(0),
         "Accepted without effect: there are no files per topic to delete.")
         .accepted_only(),

@@ -7,6 +7,7 @@ use anabranch_wire::batch::Compression;
 use super::resolve::{Layers, Source, Values, effective, is_set};
 use super::value::words_of;
 use super::{Scope, lookup};
+use crate::compaction::{CleanerSettings, CompactionSettings};
 use crate::elastic::{ElasticKeys, ElasticSettings, GroupElasticSettings};
 use crate::group::GroupSettings;
 use crate::limits;
@@ -36,6 +37,8 @@ pub struct TopicSettings {
     pub delete: bool,
     /// Whether keys are to be compacted (cleanup.policy has `compact`).
     pub compact: bool,
+    /// When they are.
+    pub compaction: CompactionSettings,
     /// How long records are kept in milliseconds; `None`: for ever.
     pub retention_ms: Option<i64>,
     /// How long an expired record may wait for the rest of its run, in milliseconds.
@@ -75,6 +78,8 @@ pub struct BrokerSettings {
     pub transactional_ids_max: usize,
     /// How often retention runs, in milliseconds.
     pub retention_check_ms: u64,
+    /// What compaction goes by.
+    pub cleaner: CleanerSettings,
     /// How often committed offsets are checked for expiry, in milliseconds.
     pub offsets_check_ms: u64,
     /// Most bytes of records in one Fetch response.
@@ -141,7 +146,7 @@ impl<'a> Reader<'a> {
         self.number(name).max(0).unsigned_abs()
     }
 
-    fn flag(&self, name: &str) -> bool {
+    pub(crate) fn flag(&self, name: &str) -> bool {
         self.text(name).trim().eq_ignore_ascii_case("true")
     }
 
@@ -182,6 +187,7 @@ impl TopicSettings {
             timestamp_after_ms_max: read.number("message.timestamp.after.max.ms"),
             delete: words_of(&policy).contains(&"delete"),
             compact: words_of(&policy).contains(&"compact"),
+            compaction: CompactionSettings::read(&read),
             retention_ms: read.bound("retention.ms"),
             segment_ms: read.number("segment.ms"),
             retention_bytes: read.bound("retention.bytes").map(i64::unsigned_abs),
@@ -210,6 +216,7 @@ impl BrokerSettings {
             transactional_id_expiration_ms: read.count("transactional.id.expiration.ms"),
             transactional_ids_max: usize::try_from(read.count("transactional.ids.max")).unwrap_or(usize::MAX),
             retention_check_ms: read.count("log.retention.check.interval.ms"),
+            cleaner: CleanerSettings::read(&read),
             offsets_check_ms: read.count("offsets.retention.check.interval.ms"),
             fetch_bytes_max: read.count("fetch.max.bytes") as usize,
             fetch_sessions_max: read.count("max.incremental.fetch.session.cache.slots") as usize,

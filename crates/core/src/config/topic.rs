@@ -17,9 +17,8 @@ pub(super) const CODECS: Check = Check::OneOf(&["producer", "uncompressed", "gzi
 #[rustfmt::skip] // one key a paragraph reads better than one argument a line
 pub const KEYS: &[ConfigKey] = &[
     ConfigKey::new("cleanup.policy", List, Some("delete"), POLICIES,
-        "What happens to old records. delete: they go by retention.ms and retention.bytes. compact alone: everything is \
-         kept; keys are not compacted yet, which readers of compacted topics cannot tell from a compaction that has not \
-         run. compact,delete: as delete. Empty: everything is kept.")
+        "What happens to old records. delete: they go by retention.ms and retention.bytes. compact: the latest \
+         record of each key stays, and older ones go. compact,delete: both. Empty: everything is kept.")
         .from(&[("log.cleanup.policy", 1)]),
     ConfigKey::new("compression.gzip.level", Int, Some("-1"), Check::DefaultOrBetween(1, 9),
         "The level at which the broker compresses for compression.type=gzip; -1: the codec's default.")
@@ -37,9 +36,9 @@ pub const KEYS: &[ConfigKey] = &[
          the encoder's memory.")
         .from(&[("compression.zstd.level", 1)]),
     ConfigKey::new("delete.retention.ms", Long, Some("86400000"), Check::AtLeast(0),
-        "How long compaction keeps markers of deleted keys. Accepted without effect: keys are not compacted yet, so \
-         markers are kept with everything else.")
-        .accepted_only().from(&[("log.cleaner.delete.retention.ms", 1)]),
+        "How long compaction keeps a tombstone after the first pass that covered it, in milliseconds. A consumer that \
+         reads the topic from its start must finish within this time to see every deletion.")
+        .from(&[("log.cleaner.delete.retention.ms", 1)]),
     elastic::COMMIT_EVIDENCE.topic,
     elastic::FENCE_TIMEOUT.topic,
     elastic::HANDOVER.topic,
@@ -89,8 +88,9 @@ pub const KEYS: &[ConfigKey] = &[
         "Accepted without effect: there is no second storage tier; retention.ms decides.")
         .accepted_only(),
     ConfigKey::new("max.compaction.lag.ms", Long, Some(MAX), Check::AtLeast(1),
-        "How long a record may stay without being compacted. Accepted without effect: keys are not compacted yet.")
-        .accepted_only().from(&[("log.cleaner.max.compaction.lag.ms", 1)]),
+        "How long a record may stay without being compacted, in milliseconds. After that a pass is due whatever the dirty \
+         ratio and the segment settings are.")
+        .from(&[("log.cleaner.max.compaction.lag.ms", 1)]),
     ConfigKey::new("max.message.bytes", Int, Some("1048588"), Check::AtLeast(0),
         "The largest record batch, compressed as it comes and as it is stored, in bytes. A larger one is refused with \
          MESSAGE_TOO_LARGE.")
@@ -107,12 +107,11 @@ pub const KEYS: &[ConfigKey] = &[
         "Whose time records carry: the producer's, or the broker's at the append.")
         .from(&[("log.message.timestamp.type", 1)]),
     ConfigKey::new("min.cleanable.dirty.ratio", Double, Some("0.5"), Check::Fraction,
-        "When compaction is worth its work. Accepted without effect: keys are not compacted yet.")
-        .accepted_only().from(&[("log.cleaner.min.cleanable.ratio", 1)]),
+        "A partition is compacted when more than this fraction of its bytes can be compacted and has not been yet.")
+        .from(&[("log.cleaner.min.cleanable.ratio", 1)]),
     ConfigKey::new("min.compaction.lag.ms", Long, Some("0"), Check::AtLeast(0),
-        "How long a record is safe from compaction. Accepted without effect: keys are not compacted yet, so every record \
-         is safe.")
-        .accepted_only().from(&[("log.cleaner.min.compaction.lag.ms", 1)]),
+        "How long a record is safe from compaction after its timestamp, in milliseconds.")
+        .from(&[("log.cleaner.min.compaction.lag.ms", 1)]),
     ConfigKey::new("min.insync.replicas", Int, Some("1"), Check::AtLeast(1),
         "Accepted without effect: a single node holds the only replica, and an acknowledgement follows its sync to disk.")
         .accepted_only().from(&[("min.insync.replicas", 1)]),
@@ -137,8 +136,9 @@ pub const KEYS: &[ConfigKey] = &[
          segment.ms and one retention check later. After a jump of the wall clock deletion is slowed down.")
         .from(&[("log.retention.ms", 1), ("log.retention.minutes", MINUTE_MS), ("log.retention.hours", HOUR_MS)]),
     ConfigKey::new("segment.bytes", Int, Some("1073741824"), Check::AtLeast(14),
-        "Accepted without effect: all partitions share the segments of one log, whose size is set for the whole broker.")
-        .accepted_only().from(&[("log.segment.bytes", 1)]),
+        "Compaction leaves the newest records of a partition alone until they have this many bytes, or the age \
+         segment.ms. No segment is rolled for it: all partitions share the segments of one log.")
+        .from(&[("log.segment.bytes", 1)]),
     ConfigKey::new("segment.index.bytes", Int, Some("10485760"), Check::AtLeast(4),
         "Accepted without effect: the index of the shared log is sized by itself.")
         .accepted_only().from(&[("log.index.size.max.bytes", 1)]),
@@ -146,8 +146,9 @@ pub const KEYS: &[ConfigKey] = &[
         "Accepted without effect: all partitions share the segments of one log.")
         .accepted_only(),
     ConfigKey::new("segment.ms", Long, Some("604800000"), Check::AtLeast(1),
-        "How long a record may outlive retention.ms because newer records are in the same segment, in milliseconds. No \
-         segment is rolled for it: all partitions share the segments of one log.")
+        "How long a record may outlive retention.ms because newer records are in the same segment, and how long \
+         compaction leaves the newest records alone, in milliseconds. No segment is rolled for it: all partitions \
+         share the segments of one log.")
         .from(&[("log.roll.ms", 1), ("log.roll.hours", HOUR_MS)]),
     ConfigKey::new("unclean.leader.election.enable", Boolean, Some("false"), Check::Any,
         "Accepted without effect: a single node elects nobody.")

@@ -25,6 +25,8 @@ pub enum Check {
     DefaultOrBetween(i64, i64),
     /// `*`, or a list of `PARTITION:BROKER`.
     Replicas,
+    /// A decimal number above 0.
+    Positive,
 }
 
 /// `Ok`, or what would have been allowed, to stand after a colon.
@@ -49,6 +51,8 @@ pub(super) fn check(kind: ConfigType, check: Check, value: &str) -> Result<(), S
             Ok(fraction) if (0.0..=1.0).contains(&fraction) => Ok(()),
             _ => Err("it must be from 0 to 1".to_owned()),
         },
+        Check::Positive if value.parse::<f64>().is_ok_and(|number| number > 0.0) => Ok(()),
+        Check::Positive => Err("it must be above 0".to_owned()),
         Check::OneOf(words) if words.contains(&value) => Ok(()),
         Check::OneOf(words) => Err(format!("it must be one of {}", words.join(", "))),
         Check::SomeOf(words) => some_of(words, value),

@@ -1,6 +1,7 @@
 //! State changes as values, and their bytes in the journal.
 
 use crate::codec::{CodecError, Decoder, Encoder};
+use crate::compaction;
 use crate::config::{Scope, Values};
 use crate::group::GroupChange;
 use crate::ids::{LogId, Offset, TopicId};
@@ -111,6 +112,8 @@ pub enum Command {
     },
     /// A change of a transactional id.
     Txn(TxnChange),
+    /// A change of what compaction has done, or may do.
+    Compaction(compaction::Change),
     /// A change of users or access rules.
     Security(SecurityChange),
 }
@@ -180,6 +183,7 @@ impl Command {
                 e.ivar(i64::from(*partition));
             }
             Self::Txn(change) => change.put(&mut e),
+            Self::Compaction(change) => change.put(&mut e),
         }
         e.into_bytes()
     }
@@ -241,6 +245,7 @@ impl Command {
                 partition: d.ivar32()?,
             },
             tag if txn::TAGS.contains(&tag) => Self::Txn(TxnChange::get(tag, d)?),
+            tag if compaction::Change::has_tag(tag) => Self::Compaction(compaction::Change::get(tag, d)?),
             tag => {
                 return Err(CodecError::UnknownTag {
                     at,

@@ -2,6 +2,7 @@
 
 use super::command::{Command, Resource, get_logs, put_logs};
 use crate::codec::{CodecError, Decoder, Encoder};
+use crate::compaction::Compaction;
 use crate::config::{Layers, TopicSettings, Values};
 use crate::ids::{LogId, TopicId};
 use crate::limits;
@@ -63,6 +64,7 @@ pub struct State {
     queues: BTreeMap<TopicId, Queues>,
     /// Topics that are, or were, in queue mode.
     queue_logs: BTreeMap<TopicId, QueueLog>,
+    pub(crate) compaction: Compaction,
 }
 
 impl State {
@@ -165,6 +167,11 @@ impl State {
         &self.queue_logs
     }
 
+    /// What compaction has done, and which topics it must leave alone.
+    pub fn compaction(&self) -> &Compaction {
+        &self.compaction
+    }
+
     /// Makes a change. What it does not find it does nothing about.
     pub fn apply(&mut self, command: &Command) {
         match command {
@@ -197,6 +204,7 @@ impl State {
             Command::SetConfigs { resource, configs } => self.set_configs(resource, configs),
             Command::AllocateProducerIds { upto } => self.next_producer_id = self.next_producer_id.max(*upto),
             Command::SetRetentionClock { clock_ms } => self.retention_clock_ms = Some(*clock_ms),
+            Command::Compaction(change) => self.compaction.apply(change),
             // The decision is noted when it has its number.
             Command::SetQueues { id, queues, .. } => self.set_queues(*id, queues.as_ref()),
             // The start of a log is kept by the log, groups by their coordinator; what is said of a batch counts for that.
@@ -240,6 +248,7 @@ impl State {
         self.partition_count -= topic.logs.len();
         self.queues.remove(&id);
         self.queue_logs.remove(&id);
+        self.compaction.forget(&topic);
         self.folded.remove(&folded(&topic.name));
         let forgotten = i64::try_from(limits::AUTO_CREATE_REFUSED_MS).unwrap_or(i64::MAX);
         self.deleted

@@ -28,6 +28,7 @@
 //! journal is durable: then high watermarks and log starts move, and the store hears which records are gone.
 
 mod appending;
+mod compaction;
 mod configs;
 mod offsets_topic;
 mod partitions;
@@ -47,6 +48,7 @@ pub use recovery::RestoreError;
 pub use topics::{CreateTopic, TopicRef, check_name, duplicates};
 
 use crate::Refused;
+use crate::compaction::Change;
 use crate::config::{BrokerSettings, ConsumerGroupSettings, Layers, Scope, Values, find};
 use crate::group::{self, Coordinator, GroupSettings};
 use crate::ids::{LogId, Lsn, Now, Offset, TopicId};
@@ -285,6 +287,7 @@ impl Node {
             }
             Command::Group(change) => self.groups.apply(change),
             Command::Txn(change) => self.apply_transaction(change),
+            Command::Compaction(Change::Cleaned(cleaned)) => self.apply_cleaned(cleaned),
             _ => {}
         }
         effects

@@ -6,6 +6,7 @@
 use super::{Node, Options};
 use crate::Refused;
 use crate::codec::{CodecError, Decoder, Encoder};
+use crate::compaction::Compaction;
 use crate::config::{Layers, TopicSettings, Values};
 use crate::group::{Coordinator, GroupSettings};
 use crate::ids::{LogId, Now, Offset};
@@ -20,6 +21,9 @@ const VERSION: u64 = 3;
 
 /// The tag of the optional part with transactions, after the groups.
 const TRANSACTIONS_PART: u8 = 32;
+
+/// The tag of the optional part of a snapshot that has the state of compaction.
+const COMPACTION_PART: u8 = 48;
 
 /// Why a node could not be restored.
 #[derive(Debug, Error)]
@@ -43,6 +47,10 @@ impl Node {
         if self.has_transactions() {
             e.u8(TRANSACTIONS_PART);
             e.section(|e| self.put_transactions(e));
+        }
+        if self.state.compaction != Compaction::default() {
+            e.u8(COMPACTION_PART);
+            e.section(|e| self.state.compaction.put(e));
         }
         e.into_bytes()
     }
@@ -74,6 +82,12 @@ impl Node {
             d.u8()?;
             let mut section = d.section()?;
             node.get_transactions(&mut section)?;
+            section.finish()?;
+        }
+        if d.clone().u8() == Ok(COMPACTION_PART) {
+            d.u8()?;
+            let mut section = d.section()?;
+            node.state.compaction = Compaction::get(&mut section)?;
             section.finish()?;
         }
         d.finish()?;

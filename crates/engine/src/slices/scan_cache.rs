@@ -270,7 +270,7 @@ impl ScanCache {
         self.totals.add(cost);
     }
 
-    /// Forgets a log that is deleted.
+    /// Forgets a log that is deleted, or was compacted.
     pub fn forget(&self, log: LogId) {
         let mut inner = self.lock();
         let keys: Vec<_> = inner

@@ -239,6 +239,10 @@ fn response(
 }
 
 fn find(broker: &Broker, place: Place) -> Result<Spot, ErrorCode> {
+    let unreadable = |error: anabranch_store::ReadError| {
+        tracing::error!(%error, "cannot look up an offset by time");
+        ErrorCode::KafkaStorageError
+    };
     let (timestamp, range) = match place {
         Place::Known(known) => return known,
         Place::Time(timestamp, range) => (timestamp, range),
@@ -246,8 +250,8 @@ fn find(broker: &Broker, place: Place) -> Result<Spot, ErrorCode> {
             undated::finish_scan(broker, range.log);
             let indexed = broker
                 .store
-                .max_timestamp(range.log)
-                .map(|newest| newest.timestamp);
+                .surviving_max_timestamp(range.log)
+                .map_err(unreadable)?;
             match indexed.max(broker.undated.max_timestamp(range.log, range.start)) {
                 Some(newest) if newest >= 0 => (newest, range),
                 _ => return Ok(NOWHERE),
@@ -255,10 +259,7 @@ fn find(broker: &Broker, place: Place) -> Result<Spot, ErrorCode> {
         }
     };
     let found = first_at_or_after(broker, range.log, timestamp, range.start..range.end);
-    let found = found.map_err(|error| {
-        tracing::error!(%error, "cannot look up an offset by time");
-        ErrorCode::KafkaStorageError
-    })?;
+    let found = found.map_err(unreadable)?;
     Ok(range.told(found.map(|(offset, timestamp)| Spot {
         offset,
         timestamp,

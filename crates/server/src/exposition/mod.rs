@@ -20,6 +20,7 @@
 //! [`metrics_page`] is the reference in `docs/metrics.md`, from the same rows ([`Row`]).
 
 mod clients;
+mod compaction;
 mod elastic;
 mod groups;
 mod insight;
@@ -51,11 +52,12 @@ use text::Format;
 use trend::Outlook;
 
 /// All rows, in the order in which they are shown.
-const ROWS: [&[Row]; 8] = [
+const ROWS: [&[Row]; 9] = [
     process::ROWS,
     clients::ROWS,
     security::ROWS,
     storage::ROWS,
+    compaction::ROWS,
     topics::ROWS,
     groups::ROWS,
     elastic::ROWS,
@@ -92,6 +94,7 @@ fn families(broker: &Arc<Broker>, scrape: &Scrape, outlook: &Outlook) -> Vec<Fam
     families.extend(clients::families(&broker.shared.metrics, sessions));
     families.extend(security::families(broker));
     families.extend(storage::families(broker, scrape));
+    families.extend(compaction::families(broker));
     families.extend(topics::families(scrape));
     families.extend(groups::families(scrape, outlook));
     families.extend(elastic::families(scrape));

@@ -19,6 +19,7 @@ const HEADINGS: [&str; ROWS.len()] = [
     "Clients",
     "Security",
     "Storage",
+    "Compaction",
     "Topics",
     "Groups",
     "Elastic groups",

@@ -30,7 +30,7 @@ const REASONS: &[(&str, &[&str])] = &[
     ("a transaction ends with one write to the journal, which also keeps its state",
         &["transaction.", "transactional.", "add.partitions.to.txn."]),
     ("there is no tiered storage", &["remote.", "log.local.retention."]),
-    ("keys are not compacted yet", &["log.cleaner."]),
+    ("the cleaner has one thread, and buffers of a fixed size", &["log.cleaner."]),
     ("there are no quotas", &["quota.", "client.quota."]),
     ("max.connections and max.connections.per.ip are the only limits on connections",
         &["max.connection.creation.rate", "max.connections.per.ip.overrides"]),

@@ -226,7 +226,7 @@ fn broker_wide_kafka_settings_are_checked_and_passed_on() {
     let file = "num.partitions = 3\n[log.retention]\nms = 60000\n";
     let env = [
         ("KAFKA_AUTO_CREATE_TOPICS_ENABLE", "false"),
-        ("KAFKA_LOG_SEGMENT_BYTES", "1048576"),
+        ("KAFKA_LOG_INDEX_INTERVAL_BYTES", "8192"),
     ];
     let resolved = ok(file, &env, &[("message.max.bytes", "2000000")]);
     let broker = &resolved.settings.server.broker;
@@ -241,7 +241,7 @@ fn broker_wide_kafka_settings_are_checked_and_passed_on() {
     assert_eq!(resolved.origin("num.partitions").to_string(), "broker.toml:1:1");
     assert_eq!(resolved.warnings.len(), 1, "{:?}", resolved.warnings);
     assert!(
-        resolved.warnings[0].contains("log.segment.bytes has no effect here: all partitions share"),
+        resolved.warnings[0].contains("log.index.interval.bytes has no effect here: every batch is found"),
         "{:?}",
         resolved.warnings
     );

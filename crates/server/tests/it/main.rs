@@ -9,6 +9,7 @@ mod common;
 
 mod admin;
 mod api;
+mod compaction;
 mod compression;
 mod connections;
 mod deploy;

@@ -13,21 +13,26 @@ pub(crate) enum SegmentKind {
     Plain,
     /// Written by packing; holds only batches that were live in the segments it replaces.
     Packed,
+    /// Written by compaction; holds the surviving batches of one log, in the layout of a packed segment.
+    Clean,
 }
 
 /// The header of a segment file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SegmentHeader {
     pub(crate) cluster: ClusterId,
+    /// The segment's number; for a clean file the id of its log.
     pub(crate) seq: u64,
     /// Differs for every use of every segment file of a store, see [`super::seed`].
     pub(crate) epoch: u64,
     pub(crate) kind: SegmentKind,
-    /// First and last sequence number of the segments that this one stands for; both `seq` for a plain one.
+    /// First and last sequence number of the segments that this one stands for; both `seq` for a plain one. For a
+    /// clean file its first offset and its end offset.
     pub(crate) replaces: (u64, u64),
     /// Length of the file when it was made; it never gets shorter.
     pub(crate) file_bytes: u64,
-    /// For a packed segment the last entry of those it replaces, 0 for a plain one.
+    /// For a packed segment the last entry of those it replaces, 0 for a plain one. For a clean file the last
+    /// entry that was durable when it was written.
     pub(crate) last_lsn: u64,
 }
 
@@ -55,6 +60,7 @@ impl SegmentHeader {
         let kind = match self.kind {
             SegmentKind::Plain => 0,
             SegmentKind::Packed => 1,
+            SegmentKind::Clean => 2,
         };
         let mut put = Put::new(&mut bytes);
         put.bytes(&MAGIC)
@@ -101,6 +107,10 @@ impl SegmentHeader {
             0 => Ok(header),
             1 => Ok(SegmentHeader {
                 kind: SegmentKind::Packed,
+                ..header
+            }),
+            2 => Ok(SegmentHeader {
+                kind: SegmentKind::Clean,
                 ..header
             }),
             _ => Err(HeaderError::NewerFormat(version)),

@@ -138,8 +138,12 @@ mod tests {
 
     #[test]
     fn a_newer_version_is_told_apart_from_damage() {
-        let text = Meta { version: 3, ..meta() }.encode();
-        assert_eq!(Meta::decode(text.as_bytes()), Err(MetaError::NewerFormat(3)));
+        let version = FORMAT_VERSION + 1;
+        let text = Meta { version, ..meta() }.encode();
+        assert_eq!(
+            Meta::decode(text.as_bytes()),
+            Err(MetaError::NewerFormat(version))
+        );
     }
 
     #[test]

@@ -21,7 +21,7 @@ use crate::format::frame::{FrameKind, frame_bytes};
 use crate::format::header::SegmentKind;
 use crate::segment::Segment;
 
-pub(crate) use log::{LogIndex, Place};
+pub(crate) use log::{CleanEntry, LogIndex, Place};
 
 /// Consecutive batches of one log in one frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,7 +42,7 @@ impl Run {
     pub(crate) fn frame_bytes(&self, kind: SegmentKind) -> usize {
         let kind = match kind {
             SegmentKind::Plain => FrameKind::Batches,
-            SegmentKind::Packed => FrameKind::Packed,
+            SegmentKind::Packed | SegmentKind::Clean => FrameKind::Packed,
         };
         frame_bytes(kind, self.payload_bytes as usize, self.batches as usize)
     }
@@ -64,6 +64,8 @@ pub(crate) struct Index {
     active_runs: usize,
     /// Dropped logs of which entries may still be on their way, with the last entry number that can be one.
     dropped: HashMap<LogId, u64>,
+    /// Clean files below their log's start, or of a dropped log, until maintenance removes them.
+    pub(crate) dead_clean: Vec<CleanEntry>,
 }
 
 impl Index {
@@ -112,7 +114,7 @@ impl Index {
             return;
         }
         let entry = self.logs.entry(summary.log).or_default();
-        if summary.last_offset < entry.start {
+        if summary.last_offset < entry.floor() {
             return;
         }
         segment.live_bytes.fetch_add(summary.bytes, Ordering::Relaxed);
@@ -126,7 +128,7 @@ impl Index {
     pub(crate) fn set_log_start(&mut self, log: LogId, start: Offset) {
         // A log without batches needs no entry: everything it will get lies above its start.
         if let Some(entry) = self.logs.get_mut(&log) {
-            entry.set_start(start);
+            self.dead_clean.extend(entry.set_start(start));
         }
     }
 
@@ -137,7 +139,7 @@ impl Index {
                 self.active_runs -= entry.active.len();
                 self.active_logs.retain(|active| *active != log);
             }
-            entry.set_start(Offset::MAX);
+            self.dead_clean.extend(entry.set_start(Offset::MAX));
         }
         self.dropped.insert(log, last_lsn);
     }

@@ -15,6 +15,7 @@ use crate::format::header::{SegmentHeader, SegmentKind};
 use crate::format::{BLOCK_BYTES, ClusterId, seed};
 use crate::layout::Layout;
 use crate::loss::{Accepted, Cutoff, Loss};
+use crate::recovery::clean_files::FoundClean;
 use crate::recovery::{self, Replay, folder, inventory};
 use crate::snapshot;
 use crate::wal::prepare::write_header;
@@ -35,8 +36,7 @@ pub fn accept_loss(root: &Path, disk: &dyn Disk, replay: &mut dyn Replay) -> Res
         .map_err(|error| lock_error(&layout, error))?;
     let found = inventory::take(disk, &layout, &meta.cluster)?;
     let snapshots = snapshot::load(disk, &layout, &meta.cluster)?;
-    let files = (found.segments.as_slice(), &snapshots);
-    let loss = match recovery::rebuild(disk, &layout, (meta.cluster, Access::Write), files, replay) {
+    let loss = match recovery::rebuild(disk, &layout, Access::Write, (&found, &snapshots), replay) {
         Ok(_) => return Ok(None),
         Err(OpenError::Lost(loss)) => *loss,
         Err(error) => return Err(error),
@@ -48,6 +48,7 @@ pub fn accept_loss(root: &Path, disk: &dyn Disk, replay: &mut dyn Replay) -> Res
         // A number is left out, so that the new segment is not expected to follow the one before it.
         let seq = found.segments.last().map_or(0, |last| last.header.seq) + 2;
         set_aside(disk, &layout, cutoff)?;
+        backdate_clean_files(disk, &found.clean, cutoff)?;
         continue_log(disk, &layout, meta.cluster, (seq, found.next_epoch), cutoff.lsn)
             .map_err(io(&layout.segment(seq), CREATE))?;
     }
@@ -58,8 +59,25 @@ pub fn accept_loss(root: &Path, disk: &dyn Disk, replay: &mut dyn Replay) -> Res
 fn set_aside(disk: &dyn Disk, layout: &Layout, cutoff: &Cutoff) -> Result<(), OpenError> {
     for path in cutoff.stranded.iter().rev() {
         disk.rename(path, &path.with_extension("seg.stranded"))
-            .and_then(|()| disk.sync_dir(&layout.wal))
+            .and_then(|()| disk.sync_dir(path.parent().unwrap_or(&layout.wal)))
             .map_err(io(path, "rename"))?;
+    }
+    Ok(())
+}
+
+/// Has the clean files that stay name no entry after the break, since a start takes that as proof of corruption.
+fn backdate_clean_files(disk: &dyn Disk, files: &[FoundClean], cutoff: &Cutoff) -> Result<(), OpenError> {
+    for found in files.iter().map(|file| &file.found) {
+        if found.header.last_lsn > cutoff.lsn && !cutoff.stranded.contains(&found.path) {
+            let header = SegmentHeader {
+                last_lsn: cutoff.lsn,
+                ..found.header.clone()
+            };
+            let file = found.open(disk, Access::Write)?;
+            write_header(&*file, &header)
+                .and_then(|()| file.sync_data())
+                .map_err(io(&found.path, "write"))?;
+        }
     }
     Ok(())
 }

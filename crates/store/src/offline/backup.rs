@@ -1,15 +1,17 @@
 //! Copies a directory while a broker writes to it, without the broker's help. The copy is what a crash would have left.
 //!
 //! ```text
-//! round: read the newest snapshot -> list the segments -> copy the sealed ones that the copy lacks
-//!        -> copy the intact groups of the active one
+//! round: read the newest snapshot -> list the segments and the clean files
+//!        -> copy the clean files and sealed segments that the copy lacks -> copy the intact groups of the active one
 //! ```
 //!
 //! The active segment comes last, so the copy has every entry that caused a segment to be freed before the listing. If the
 //! broker frees, packs or reuses a listed file before it is copied, another round follows and copies only the difference.
+//! With clean files, the active segment is copied only as far as it reached when they were listed: a later entry may speak
+//! of a later file.
 //! `META` is written at the very end: no broker starts on an unfinished copy.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -19,10 +21,10 @@ use crate::disk::{Access, Disk, DiskFile};
 use crate::error::{CREATE, OpenError};
 use crate::format::header::SegmentHeader;
 use crate::format::{BLOCK_BYTES, ClusterId};
-use crate::layout::{Layout, WalFile, parse_snapshot_name, parse_wal_name};
-use crate::recovery::folder;
+use crate::layout::{CleanName, Layout, WalFile, parse_snapshot_name, parse_wal_name};
 use crate::recovery::inventory::{Found, read_segment};
 use crate::recovery::scan::{Chain, Scanner};
+use crate::recovery::{clean_files, folder};
 use crate::snapshot::{read_file, write_file};
 
 /// Rounds after which a backup gives up.
@@ -47,11 +49,26 @@ pub enum BackupError {
     File(#[from] OpenError),
 }
 
+/// A position after a group, and what the next group must follow.
+type GroupsEnd = (u64, Option<Chain>);
+
+const FIRST_GROUP: GroupsEnd = (BLOCK_BYTES as u64, None);
+
+/// How much of a segment is copied.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Extent {
+    Whole,
+    IntactGroups,
+    Upto(u64),
+}
+
 /// The files of the source at about one moment.
 struct Listing {
     snapshot: Option<(u64, Vec<u8>)>,
     sealed: Vec<Found>,
     active: Found,
+    /// The clean files, and where the groups of the active segment ended then; `None` if nothing was ever compacted.
+    clean: Option<(Vec<CleanName>, u64)>,
 }
 
 /// A backup in progress.
@@ -62,6 +79,8 @@ struct Backup<'a> {
     cluster: ClusterId,
     /// The segments in the target by number, each with its epoch if it is a whole sealed one.
     copied: BTreeMap<u64, Option<u64>>,
+    /// The clean files in the target.
+    copied_clean: BTreeSet<CleanName>,
     buffer: Buffer,
     progress: Progress<'a>,
     done_bytes: u64,
@@ -96,6 +115,7 @@ pub fn backup(
         target,
         cluster,
         copied: BTreeMap::new(),
+        copied_clean: BTreeSet::new(),
         buffer: Buffer::zeroed(HUGE_PAGE_BYTES),
         progress,
         done_bytes: 0,
@@ -159,11 +179,81 @@ impl Backup<'_> {
         sealed.truncate(active + 1);
         // The entries after a snapshot stay only until the oldest kept snapshot is a newer one.
         let is_covered = self.snapshots()?.first().copied() <= newest;
-        Ok(sealed.pop().filter(|_| is_covered).map(|active| Listing {
+        let Some(active) = sealed.pop().filter(|_| is_covered) else {
+            return Ok(None);
+        };
+        let clean = match clean_files::list(self.disk, &self.source)? {
+            Some(_) => match self.list_clean(&active)? {
+                Some(clean) => Some(clean),
+                None => return Ok(None),
+            },
+            None => None,
+        };
+        Ok(Some(Listing {
             snapshot,
             sealed,
             active,
+            clean,
         }))
+    }
+
+    /// Returns the clean files and the end of the active segment's groups at one moment; `None` if either moved on.
+    fn list_clean(&self, active: &Found) -> Result<Option<(Vec<CleanName>, u64)>, OpenError> {
+        let names = || {
+            let entries = clean_files::list(self.disk, &self.source)?;
+            Ok::<_, OpenError>(clean_files::current(&entries.unwrap_or_default()))
+        };
+        let file = active.open(self.disk, Access::ReadDirect)?;
+        let scan = |from| {
+            groups_end(
+                &*file,
+                active,
+                file.len().map_err(io(&active.path, "read"))?,
+                from,
+            )
+        };
+        // Most of the scan comes first, so that the files must stand still only for the rest.
+        let scanned = scan(FIRST_GROUP)?;
+        let before = names()?;
+        let (end, _) = scan(scanned)?;
+        let is_settled = names()? == before;
+        let read = || read_segment(self.disk, &self.source, &self.cluster, active.header.seq);
+        let again = read().or_else(|_| read())?;
+        let is_active = again.header.epoch == active.header.epoch && again.footer.is_none();
+        Ok((is_settled && is_active).then_some((before, end)))
+    }
+
+    /// Makes the target's clean files those named. Returns false if one of them has gone from the source.
+    fn copy_clean(&mut self, names: &[CleanName]) -> Result<bool, OpenError> {
+        let directory = &self.target.clean;
+        self.disk
+            .create_dir_all(directory)
+            .map_err(io(directory, CREATE))?;
+        for name in self
+            .copied_clean
+            .extract_if(.., |name| names.binary_search(name).is_err())
+        {
+            let path = self.target.clean_file(&name);
+            self.disk.remove(&path).map_err(io(&path, "remove"))?;
+        }
+        let mut is_whole = true;
+        for name in names {
+            if self.copied_clean.contains(name) {
+                continue;
+            }
+            let source = self.source.clean_file(name);
+            let opened = self.disk.open(&source, Access::ReadDirect);
+            let Some(file) = unless_gone(opened.map_err(io(&source, "open")))? else {
+                is_whole = false;
+                continue;
+            };
+            let bytes = file.len().map_err(io(&source, "read"))?;
+            self.total_bytes += bytes;
+            let target = self.target.clean_file(name);
+            self.copy_bytes((&*file, &source), &target, bytes, bytes)?;
+            self.copied_clean.insert(*name);
+        }
+        Ok(is_whole)
     }
 
     /// Makes the target's segments those of a listing. Returns false if one of them has gone from the source.
@@ -186,11 +276,16 @@ impl Backup<'_> {
             .collect();
         let bytes: u64 = lacking.iter().map(|found| found.file_bytes).sum();
         self.total_bytes = self.done_bytes + bytes + listing.active.file_bytes;
-        let mut is_whole = true;
-        for found in lacking {
-            is_whole &= self.copy_segment(found, false)?;
+        let (mut is_whole, mut active) = (true, Extent::IntactGroups);
+        if let Some((names, end)) = &listing.clean {
+            (is_whole, active) = (self.copy_clean(names)?, Extent::Upto(*end));
         }
-        Ok(is_whole && self.copy_segment(&listing.active, true)?)
+        for found in lacking {
+            is_whole &= self.copy_segment(found, Extent::Whole)?;
+        }
+        is_whole = is_whole && self.copy_segment(&listing.active, active)?;
+        // The first compaction may have begun since the listing.
+        Ok(is_whole && (listing.clean.is_some() || clean_files::list(self.disk, &self.source)?.is_none()))
     }
 
     /// Returns whether a file still holds the listed segment. Its header is the first thing to change when it is reused.
@@ -201,7 +296,7 @@ impl Backup<'_> {
     }
 
     /// Copies a segment; the active one without a footer, even if it has one by now. Returns false if it has gone.
-    fn copy_segment(&mut self, found: &Found, is_active: bool) -> Result<bool, OpenError> {
+    fn copy_segment(&mut self, found: &Found, extent: Extent) -> Result<bool, OpenError> {
         let Some(file) = unless_gone(found.open(self.disk, Access::ReadDirect))? else {
             return Ok(false);
         };
@@ -210,35 +305,43 @@ impl Backup<'_> {
         }
         // The active segment may have grown for a large entry.
         let file_bytes = file.len().map_err(io(&found.path, "read"))?;
-        let end = if is_active {
-            groups_end(&*file, found, file_bytes)?
-        } else {
-            file_bytes
+        let end = match extent {
+            Extent::Whole => file_bytes,
+            Extent::IntactGroups => groups_end(&*file, found, file_bytes, FIRST_GROUP)?.0,
+            Extent::Upto(end) => end,
         };
         let path = self.target.segment(found.header.seq);
-        let copy = self
-            .disk
-            .create(&path, Access::Write)
-            .map_err(io(&path, CREATE))?;
         self.copied.insert(found.header.seq, None);
+        self.copy_bytes((&*file, &found.path), &path, end, file_bytes)?;
+        let is_whole = self.holds(&*file, found)?;
+        if is_whole && extent == Extent::Whole {
+            self.copied.insert(found.header.seq, Some(found.header.epoch));
+        }
+        Ok(is_whole)
+    }
+
+    /// Makes `path` a durable file of `file_bytes` that begins with the first `end` bytes of `file`.
+    fn copy_bytes(
+        &mut self,
+        (file, source): (&dyn DiskFile, &Path),
+        path: &Path,
+        end: u64,
+        file_bytes: u64,
+    ) -> Result<(), OpenError> {
+        let copy = self.disk.create(path, Access::Write).map_err(io(path, CREATE))?;
         for position in (0..end).step_by(HUGE_PAGE_BYTES) {
             let len =
                 usize::try_from(end - position).map_or(HUGE_PAGE_BYTES, |left| left.min(HUGE_PAGE_BYTES));
             let part = &mut self.buffer.as_mut_slice()[..len];
-            file.read_at(part, position).map_err(io(&found.path, "read"))?;
-            copy.write_at(part, position).map_err(io(&path, "write"))?;
+            file.read_at(part, position).map_err(io(source, "read"))?;
+            copy.write_at(part, position).map_err(io(path, "write"))?;
             (self.progress)(self.done_bytes + position + len as u64, self.total_bytes);
         }
         self.done_bytes += file_bytes;
         // The broker counts on the space of its active segment being reserved.
         copy.allocate(file_bytes)
             .and_then(|()| copy.sync_data())
-            .map_err(io(&path, "write"))?;
-        let is_whole = self.holds(&*file, found)?;
-        if is_whole && !is_active {
-            self.copied.insert(found.header.seq, Some(found.header.epoch));
-        }
-        Ok(is_whole)
+            .map_err(io(path, "write"))
     }
 
     /// Writes the snapshot and the small files, `META` last.
@@ -252,8 +355,10 @@ impl Backup<'_> {
             .root
             .parent()
             .filter(|parent| !parent.as_os_str().is_empty());
-        for directory in [target.wal.as_path(), target.root.as_path()]
+        let clean = listing.clean.as_ref().map(|_| target.clean.as_path());
+        for directory in clean
             .into_iter()
+            .chain([target.wal.as_path(), target.root.as_path()])
             .chain(parent)
         {
             disk.sync_dir(directory).map_err(io(directory, "sync"))?;
@@ -268,13 +373,22 @@ impl Backup<'_> {
     }
 }
 
-/// Returns where the intact groups of the active segment end. Fails if that is at corruption.
-fn groups_end(file: &dyn DiskFile, found: &Found, file_bytes: u64) -> Result<u64, OpenError> {
+/// Returns where the intact groups of the active segment end, searching from `from` on. Fails if that is at corruption.
+fn groups_end(
+    file: &dyn DiskFile,
+    found: &Found,
+    file_bytes: u64,
+    from: GroupsEnd,
+) -> Result<GroupsEnd, OpenError> {
     let read = || io(&found.path, "read");
     let mut scanner = Scanner::new(file, file_bytes, found.seed);
-    let (mut end, mut chain) = (BLOCK_BYTES as u64, None);
+    let (mut end, mut chain) = from;
     while let Some(group) = scanner.group(end, chain).map_err(read())? {
         (end, chain) = (group.end(), Some(Chain::after(&group.header, group.crc)));
+    }
+    if from != FIRST_GROUP {
+        // The scan before this one has looked for corruption.
+        return Ok((end, chain));
     }
     let next_lsn = chain.map_or(0, |chain: Chain| chain.last_lsn + 1);
     if scanner.proof_of(next_lsn, end).map_err(read())?.is_some() {
@@ -284,5 +398,5 @@ fn groups_end(file: &dyn DiskFile, found: &Found, file_bytes: u64) -> Result<u64
             return Err(found.damaged(end, "an acknowledged commit group is not intact"));
         }
     }
-    Ok(end)
+    Ok((end, chain))
 }

@@ -12,18 +12,19 @@ use crate::disk::{Access, Disk, DiskFile};
 use crate::error::{Damage, OpenError};
 use crate::format::footer::{Summary, decode_runs};
 use crate::format::frame::Frame;
+use crate::format::header::SegmentKind;
 use crate::format::{BLOCK_BYTES, ClusterId};
-use crate::layout::{Layout, WalFile, parse_snapshot_name, parse_wal_name};
+use crate::layout::{CleanName, Layout, WalFile, parse_snapshot_name, parse_wal_name};
 use crate::loss::{Accepted, Loss, Partition};
 use crate::recovery::inventory::{self, Found};
 use crate::recovery::scan::{Chain, Scanner};
-use crate::recovery::{self, Replay, folder};
+use crate::recovery::{self, Replay, clean_files, folder};
 use crate::snapshot;
 
 /// The result of [`verify`].
 #[derive(Clone, Debug, Default)]
 pub struct Report {
-    /// Segment and snapshot files that were checked.
+    /// Segments, clean files and snapshots that were checked.
     pub files: u64,
     /// Their length.
     pub bytes: u64,
@@ -74,6 +75,12 @@ impl Report {
     }
 }
 
+/// A file with batches.
+enum DataFile {
+    Segment(u64),
+    Clean(CleanName),
+}
+
 /// Offsets by log, in order.
 type Ranges = BTreeMap<LogId, Vec<Range<Offset>>>;
 
@@ -112,16 +119,26 @@ pub fn verify(
     let segments = entries
         .iter()
         .filter_map(|entry| match parse_wal_name(&entry.name) {
-            WalFile::Segment(seq) => Some((seq, entry.bytes)),
+            WalFile::Segment(seq) => Some((DataFile::Segment(seq), entry.bytes)),
             _ => None,
         });
-    let total = report.bytes + segments.clone().map(|(_, bytes)| bytes).sum::<u64>();
+    let entries = clean_files::list(disk, &layout)?.unwrap_or_default();
+    let current = clean_files::current(&entries);
+    let clean = entries.iter().filter_map(|entry| {
+        let name = CleanName::parse(&entry.name).filter(|name| current.binary_search(name).is_ok())?;
+        Some((DataFile::Clean(name), entry.bytes))
+    });
+    let files = clean.chain(segments);
+    let total = report.bytes + files.clone().map(|(_, bytes)| bytes).sum::<u64>();
     let mut corrupt = Ranges::new();
-    for (seq, bytes) in segments {
+    for (file, bytes) in files {
         let before = report.bytes;
         let mut reached = |position| progress(before + position, total);
-        let checked = inventory::read_segment(disk, &layout, &cluster, seq)
-            .and_then(|found| check_segment(disk, &found, &mut corrupt, &mut reached));
+        let found = match file {
+            DataFile::Segment(seq) => inventory::read_segment(disk, &layout, &cluster, seq),
+            DataFile::Clean(name) => clean_files::read(disk, &layout, &cluster, name).map(|file| file.found),
+        };
+        let checked = found.and_then(|found| check_segment(disk, &found, &mut corrupt, &mut reached));
         reached(bytes);
         (report.files, report.bytes) = (report.files + 1, before + bytes);
         if let Err(error) = checked {
@@ -143,8 +160,7 @@ fn dry_start(
 ) -> Result<Vec<String>, OpenError> {
     let snapshots = snapshot::load(disk, layout, &cluster)?;
     let found = inventory::take(disk, layout, &cluster)?;
-    let files = (found.segments.as_slice(), &snapshots);
-    let (rebuild, _) = recovery::rebuild(disk, layout, (cluster, Access::Read), files, replay)?;
+    let (rebuild, _) = recovery::rebuild(disk, layout, Access::Read, (&found, &snapshots), replay)?;
     let pending =
         |warning: &String| warning.replace("was damaged and is rebuilt", "is damaged; a start rebuilds it");
     Ok(rebuild.warnings.iter().map(pending).collect())
@@ -217,6 +233,9 @@ fn check_segment(
 
 /// Returns whether no later segment is sealed. A start checks that footer itself, since a crash may leave half of it.
 fn is_newest_footer(disk: &dyn Disk, found: &Found) -> Result<bool, OpenError> {
+    if found.header.kind == SegmentKind::Clean {
+        return Ok(false);
+    }
     let root = found.path.parent().and_then(Path::parent).unwrap_or(&found.path);
     let all = inventory::take(disk, &Layout::new(root), &found.header.cluster)?;
     let newest = all.segments.iter().rfind(|other| other.footer.is_some());

@@ -161,7 +161,7 @@ impl Shared {
     /// Reads the first part of a window that is not in memory. False if there is none, or it cannot be had: whatever is
     /// wrong will be told to the reader who gets there.
     fn read_one_ahead(&self, log: LogId, window: Range) -> bool {
-        let Ok(runs) = self.plan_loaded(log, window) else {
+        let Ok((runs, _)) = self.plan_loaded(log, window) else {
             return false;
         };
         let in_memory = |(segment, run): &(Arc<Segment>, Run)| self.in_memory(log, segment, run).is_some();

@@ -87,7 +87,7 @@ impl Files {
             *used = tick;
             return Ok(Arc::clone(file));
         }
-        let file = self.disk.open(&self.layout.segment(segment.seq), self.access)?;
+        let file = self.disk.open(&self.layout.file_of(segment), self.access)?;
         if handles.open.len() >= HANDLES_MAX
             && let Some(oldest) = handles
                 .open
@@ -138,7 +138,7 @@ impl Files {
     }
 
     fn io(&self, segment: &Segment, source: io::Error) -> ReadError {
-        let file = self.layout.segment(segment.seq);
+        let file = self.layout.file_of(segment);
         if source.kind() == io::ErrorKind::UnexpectedEof {
             return Damage {
                 file,
@@ -175,7 +175,7 @@ impl Files {
         if crc32c::crc32c_append(segment.seed, bytes) != summary.entries_crc {
             let what = format!("the index of log {} fails its checksum", summary.log);
             return Err(Damage {
-                file: self.layout.segment(segment.seq),
+                file: self.layout.file_of(segment),
                 position: position as u64,
                 what,
             }
@@ -241,7 +241,7 @@ impl Files {
                 );
                 let position = u64::from(run.position);
                 Err(Damage {
-                    file: self.layout.segment(segment.seq),
+                    file: self.layout.file_of(segment),
                     position,
                     what,
                 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use anabranch_core::ids::{LogId, Offset};
 
 use super::{Files, Range};
-use crate::index::{LogIndex, Place, Run, Span};
+use crate::index::{Place, Run, Span};
 use crate::segment::Segment;
 use crate::shared::State;
 
@@ -14,8 +14,8 @@ const RUNS_MAX: usize = 4096;
 
 /// The answer of the index.
 pub(crate) enum Planned {
-    /// These runs, in order; the last ones may turn out not to be needed.
-    Runs(Vec<(Arc<Segment>, Run)>),
+    /// These runs, in order, and the range to take from them; the last ones may turn out not to be needed.
+    Runs(Vec<(Arc<Segment>, Run)>, Range),
     /// The run entries of this span are on disk.
     Entries(Span),
     /// Nothing is stored for the range.
@@ -62,8 +62,9 @@ impl Planner<'_> {
             .or_else(|| self.files.cached_entries(span))
     }
 
-    fn take_spans(&mut self, log: &LogIndex, first: usize) -> Option<Span> {
-        for span in log.spans.range(first..) {
+    /// Takes from `spans`, and then from `active`. Returns the span whose run entries must be loaded first, if any.
+    fn take_spans<'s>(&mut self, spans: impl Iterator<Item = &'s Span>, active: &[Run]) -> Option<Span> {
+        for span in spans {
             if span.summary.first_offset >= self.range.upto {
                 return None;
             }
@@ -76,22 +77,32 @@ impl Planner<'_> {
                 return None;
             }
         }
-        self.take_active(log, 0);
+        self.take_active(active);
         None
     }
 
-    fn take_active(&mut self, log: &LogIndex, first: usize) {
+    fn take_active(&mut self, runs: &[Run]) {
         let active = Arc::clone(self.active);
-        self.add(&active, log.active.get(first..).unwrap_or(&[]));
+        self.add(&active, runs);
     }
 }
 
 impl State {
-    /// Finds the runs of a range, as far as the index is in memory.
-    pub(super) fn plan(&self, files: &Files, loaded: &Loaded, log: LogId, range: Range) -> Planned {
+    /// Finds the runs of a range, as far as the index is in memory. They are all in clean files or all in the shared log,
+    /// whose first run may begin with batches that compaction has moved or removed.
+    pub(super) fn plan(&self, files: &Files, loaded: &Loaded, log: LogId, mut range: Range) -> Planned {
         let Some(log) = self.index.logs.get(&log) else {
             return Planned::Nothing;
         };
+        let from = range.from;
+        let mut clean = log
+            .clean_spans()
+            .skip_while(|span| span.summary.last_offset < from)
+            .peekable();
+        let is_clean = from < log.clean_point && clean.peek().is_some();
+        if !is_clean {
+            range.from = from.max(log.clean_point);
+        }
         if range.from >= range.upto {
             return Planned::Nothing;
         }
@@ -104,18 +115,19 @@ impl State {
             active: &self.active,
         };
         let missing = match log.place(range.from) {
+            _ if is_clean => planner.take_spans(clean, &[]),
             Place::End => return Planned::Nothing,
             Place::Hole(next) => return Planned::Hole(next),
-            Place::Span(first) => planner.take_spans(log, first),
+            Place::Span(first) => planner.take_spans(log.spans.range(first..), &log.active),
             Place::Active(first) => {
-                planner.take_active(log, first);
+                planner.take_active(log.active.get(first..).unwrap_or(&[]));
                 None
             }
         };
         match missing {
             Some(span) => Planned::Entries(span),
             None if planner.runs.is_empty() => Planned::Nothing,
-            None => Planned::Runs(planner.runs),
+            None => Planned::Runs(planner.runs, range),
         }
     }
 }

@@ -3,10 +3,10 @@
 use anabranch_core::ids::{LogId, Offset};
 use bytes::Bytes;
 
-use super::{Failure, Range};
+use super::{Failure, READ_BYTES_MAX, Range};
 use crate::error::ReadError;
 use crate::format::batch;
-use crate::index::Run;
+use crate::index::{LogIndex, Run, Span};
 use crate::shared::Shared;
 
 /// The newest moment in a log.
@@ -37,15 +37,18 @@ impl Shared {
                 max_bytes: usize::MAX,
                 at_least_one: true,
             };
+            // A read ends at the clean point, which may be in the run.
+            let mut next = range.upto;
             for slice in self.read(log, range)? {
                 for (position, found) in batch::walk(&slice) {
                     let inside = found.last_offset >= from && found.last_offset < upto;
                     if inside && found.max_timestamp >= timestamp {
                         return Ok(Some(slice.slice(position..position + found.bytes)));
                     }
+                    next = found.last_offset.saturating_add(1);
                 }
             }
-            from = base.last_offset.saturating_add(1);
+            from = next;
         }
         Ok(None)
     }
@@ -65,14 +68,15 @@ impl Shared {
             let Some(log) = state.index.logs.get(&log) else {
                 return Ok(None);
             };
-            let candidates = log.spans.iter().filter(|span| {
+            let candidates = log.clean_spans().chain(&log.spans).filter(|span| {
                 let summary = &span.summary;
                 summary.last_offset >= from
                     && summary.first_offset < upto
                     && summary.max_timestamp >= timestamp
             });
             let spans: Vec<_> = candidates.cloned().collect();
-            (spans, log.active.iter().find(wanted).copied())
+            let mut active = log.active.iter().filter(|run| run.last_offset >= log.clean_point);
+            (spans, active.find(wanted).copied())
         };
         for span in spans {
             let entries = self
@@ -89,25 +93,74 @@ impl Shared {
     /// The largest timestamp of a log's batches, by the segments that reach above the log's start.
     pub(crate) fn max_timestamp(&self, log: LogId) -> Option<MaxTimestamp> {
         let state = self.read_state();
-        let log = state.index.logs.get(&log)?;
-        let sealed = log
-            .spans
-            .iter()
-            .map(|span| (span.summary.max_timestamp, span.summary.max_timestamp_base));
-        let active = log
-            .active
-            .iter()
-            .filter(|run| run.last_offset >= log.start)
-            .map(|run| (run.max_timestamp, run.max_timestamp_base));
-        let newest = sealed
-            .chain(active)
-            .fold(None, |best: Option<(i64, Offset)>, next| match best {
-                Some(best) if best.0 >= next.0 => Some(best),
-                _ => Some(next),
-            });
-        newest.map(|(timestamp, base_offset)| MaxTimestamp {
-            timestamp,
-            base_offset,
+        let parts = newest_of_parts(state.index.logs.get(&log)?);
+        parts.map(|(newest, _)| newest).reduce(|best, next| {
+            if best.timestamp >= next.timestamp {
+                best
+            } else {
+                next
+            }
         })
     }
+
+    /// Returns the largest timestamp that compaction has left in a log.
+    pub(crate) fn surviving_max_timestamp(&self, log: LogId) -> Result<Option<i64>, ReadError> {
+        let parts: Vec<_> = match self.read_state().index.logs.get(&log) {
+            Some(log) => newest_of_parts(log).collect(),
+            None => Vec::new(),
+        };
+        let mut best = None;
+        for (newest, mut unknown) in parts {
+            if unknown.is_empty() {
+                best = best.max(Some(newest.timestamp));
+            }
+            while !unknown.is_empty() && best < Some(newest.timestamp) {
+                let range = Range {
+                    from: unknown.start,
+                    upto: unknown.end,
+                    max_bytes: READ_BYTES_MAX,
+                    at_least_one: true,
+                };
+                unknown.start = unknown.end;
+                let slices = self.read(log, range)?;
+                for (_, found) in slices.iter().flat_map(|slice| batch::walk(slice)) {
+                    best = best.max(Some(found.max_timestamp));
+                    unknown.start = found.last_offset.saturating_add(1);
+                }
+            }
+        }
+        Ok(best)
+    }
+}
+
+/// Iterates over the largest timestamp of each span and active run of a log. If that is in a part of the shared log below
+/// the clean point, it comes with the offsets that are left there; otherwise with none.
+fn newest_of_parts(log: &LogIndex) -> impl Iterator<Item = (MaxTimestamp, std::ops::Range<Offset>)> + '_ {
+    let newest = |timestamp, base_offset| MaxTimestamp {
+        timestamp,
+        base_offset,
+    };
+    let of_span = move |span: &Span| {
+        let summary = &span.summary;
+        (
+            newest(summary.max_timestamp, summary.max_timestamp_base),
+            summary.last_offset,
+        )
+    };
+    let active = log.active.iter().filter(|run| run.last_offset >= log.floor());
+    let active = active.map(move |run| (newest(run.max_timestamp, run.max_timestamp_base), run.last_offset));
+    let shared = log.spans.iter().map(of_span).chain(active).map(|(newest, last)| {
+        let is_cleaned = newest.base_offset < log.clean_point;
+        (
+            newest,
+            if is_cleaned {
+                log.clean_point..last + 1
+            } else {
+                0..0
+            },
+        )
+    });
+    log.clean_spans()
+        .map(move |span| (of_span(span).0, 0..0))
+        .chain(shared)
 }

@@ -11,7 +11,15 @@ use crate::options::Options;
 use crate::snapshot::{read_file, write_file};
 
 /// What an unfinished creation or the loss of META may have left behind, and what file systems put into their root.
-const HARMLESS: [&str; 6] = ["LOCK", "STARTED", "META.tmp", "wal", "snapshots", "lost+found"];
+const HARMLESS: [&str; 7] = [
+    "LOCK",
+    "STARTED",
+    "META.tmp",
+    "wal",
+    "snapshots",
+    "clean",
+    "lost+found",
+];
 
 fn io<'a>(path: &'a Path, action: &'static str) -> impl FnOnce(std::io::Error) -> OpenError + 'a {
     move |error| OpenError::from_io(path, action, error)

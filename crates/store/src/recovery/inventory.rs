@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::clean_files::{self, FoundClean};
 use crate::buffer::Buffer;
 use crate::disk::{Access, Disk, DiskFile};
 use crate::error::{Damage, OpenError};
@@ -25,12 +26,14 @@ pub(crate) struct Found {
     pub(crate) footer: Option<(Trailer, Vec<Summary>)>,
 }
 
-/// What the `wal` folder holds.
+/// What the directories `wal` and `clean` hold.
 #[derive(Default)]
 pub(crate) struct Inventory {
     /// By ascending number.
     pub(crate) segments: Vec<Found>,
     pub(crate) spares: Vec<u64>,
+    /// By log and offset.
+    pub(crate) clean: Vec<FoundClean>,
     /// Higher than any epoch in any of the files.
     pub(crate) next_epoch: u64,
 }
@@ -46,17 +49,8 @@ impl Found {
     }
 
     /// The segment as the rest of the store knows it.
-    pub(crate) fn segment(&self, cluster: &ClusterId, lsns: (u64, u64)) -> Segment {
-        let SegmentHeader {
-            seq,
-            epoch,
-            kind,
-            replaces,
-            ..
-        } = self.header;
-        let mut segment = Segment::new(cluster, seq, epoch, kind, self.file_bytes, lsns);
-        segment.replaces_from = replaces.0;
-        segment
+    pub(crate) fn segment(&self, lsns: (u64, u64)) -> Segment {
+        Segment::of(&self.header, self.file_bytes, lsns)
     }
 
     pub(crate) fn damaged(&self, position: u64, what: impl Into<String>) -> OpenError {
@@ -128,7 +122,22 @@ pub(crate) fn read_segment(
     cluster: &ClusterId,
     seq: u64,
 ) -> Result<Found, OpenError> {
-    let path = layout.segment(seq);
+    let found = read_file_ends(disk, layout.segment(seq), cluster)?;
+    if found.header.kind == SegmentKind::Clean {
+        return Err(found.damaged(0, "it is a file of the directory clean"));
+    }
+    if found.header.seq != seq {
+        return Err(found.damaged(0, format!("it holds segment {:016x}", found.header.seq)));
+    }
+    Ok(found)
+}
+
+/// Reads the header and the footer of a segment file or a clean file, whatever its name.
+pub(super) fn read_file_ends(
+    disk: &dyn Disk,
+    path: PathBuf,
+    cluster: &ClusterId,
+) -> Result<Found, OpenError> {
     let file = disk.open(&path, Access::Read).map_err(io(&path, "open"))?;
     let file_bytes = file.len().map_err(io(&path, "read"))?;
     let mut block = Buffer::zeroed(BLOCK_BYTES);
@@ -153,9 +162,6 @@ pub(crate) fn read_segment(
     })?;
     if header.cluster != *cluster {
         return Err(damaged("it belongs to another cluster".to_owned()));
-    }
-    if header.seq != seq {
-        return Err(damaged(format!("it holds segment {:016x}", header.seq)));
     }
     if file_bytes < header.file_bytes {
         let what = format!(
@@ -214,7 +220,9 @@ pub(crate) fn take(disk: &dyn Disk, layout: &Layout, cluster: &ClusterId) -> Res
             }
         }
     }
-    inventory.next_epoch = last_epoch + 1;
+    inventory.clean = clean_files::take(disk, layout, cluster)?;
+    let clean_epochs = inventory.clean.iter().map(|file| file.name.epoch);
+    inventory.next_epoch = clean_epochs.fold(last_epoch, u64::max) + 1;
     inventory.segments.sort_by_key(|found| found.header.seq);
     remove_replaced(disk, &mut inventory)?;
     Ok(inventory)

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | A segment is sealed only after the next one is durable, and the newest sealed one is never freed | the log breaks off |
 //! | Every entry after the oldest snapshot stays | the log breaks off |
-//! | A batch is freed only after the entry that deletes it is durable | a partition has a hole |
+//! | A batch is freed only after the entry that deletes it, or the clean file that replaces it, is durable | a partition has a hole |
 
 use std::collections::BTreeSet;
 use std::ops::{Range, RangeInclusive};
@@ -27,7 +27,7 @@ pub(super) struct Break {
     /// How many of the segments come before it.
     pub(super) usable: usize,
     /// The last entry that the snapshot or those segments hold.
-    lsn: u64,
+    pub(super) lsn: u64,
 }
 
 /// Returns where the log breaks off for lack of a file; `None` if it does not, or if corruption hides the answer.
@@ -95,15 +95,19 @@ pub(super) fn mark_started(disk: &dyn Disk, layout: &Layout) -> Result<(), OpenE
     }
 }
 
-/// Returns the offsets of a log that are stored, in order, each range with its segment (`u64::MAX` for the active one).
+/// Returns the offsets of a log that are stored, in order, each range with its segment (`u64::MAX` for the active one,
+/// 0 for a clean file).
 fn stored(log: Option<&LogIndex>) -> impl Iterator<Item = (Range<Offset>, u64)> + '_ {
     log.into_iter().flat_map(|log| {
+        let clean = log.clean.iter().map(|file| (file.name.from..file.name.to, 0));
         let sealed = log.spans.iter().map(|span| {
             let offsets = span.summary.first_offset..span.summary.last_offset + 1;
             (offsets, span.segment.seq)
         });
         let active = log.active.iter();
-        sealed.chain(active.map(|run| (run.base_offset..run.last_offset + 1, u64::MAX)))
+        let shared = sealed.chain(active.map(|run| (run.base_offset..run.last_offset + 1, u64::MAX)));
+        let live = shared.map(|(offsets, seq)| (offsets.start.max(log.clean_point)..offsets.end, seq));
+        clean.chain(live.filter(|(offsets, _)| !offsets.is_empty()))
     })
 }
 
@@ -131,7 +135,7 @@ pub(super) fn assess(
     let (usable, stranded) = segments.split_at(broken.map_or(segments.len(), |broken| broken.usable));
     let absent = absent(usable);
     let mut suspects = BTreeSet::new();
-    let mut holes = Vec::new();
+    let (mut holes, mut clean_files) = (Vec::new(), Vec::new());
     for partition in &partitions {
         let stored = || stored(index.logs.get(&partition.log));
         for hole in uncovered(&partition.offsets, stored().map(|(offsets, _)| offsets)) {
@@ -141,7 +145,13 @@ pub(super) fn assess(
                     .last();
                 let after = stored().find(|(offsets, _)| offsets.start > hole.start);
                 let between = before.map_or(0, |(_, seq)| seq)..after.map_or(u64::MAX, |(_, seq)| seq);
-                suspects.extend((0..absent.len()).filter(|&nth| between.contains(absent[nth].start())));
+                let clean_point = index.logs.get(&partition.log).map_or(0, |log| log.clean_point);
+                if hole.start < clean_point {
+                    clean_files.push((partition.log, hole.start..hole.end.min(clean_point)));
+                }
+                if hole.end > clean_point {
+                    suspects.extend((0..absent.len()).filter(|&nth| between.contains(absent[nth].start())));
+                }
                 holes.push((partition.clone(), hole));
             }
         }
@@ -155,6 +165,7 @@ pub(super) fn assess(
     (cutoff.is_some() || !holes.is_empty()).then(|| Loss {
         directory: layout.root.clone(),
         segments: suspects.into_iter().map(|nth| absent[nth].clone()).collect(),
+        clean_files,
         holes,
         cutoff,
     })

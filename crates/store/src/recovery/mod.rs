@@ -11,6 +11,7 @@
 //! had been there. The first block of a torn end is cleared, so that a later torn write cannot complete it. Damage ends the
 //! start, and nothing is changed.
 
+pub(crate) mod clean_files;
 pub(crate) mod folder;
 pub(crate) mod inventory;
 mod missing;
@@ -28,7 +29,7 @@ use anabranch_core::ids::Lsn;
 use crate::cache::TailCache;
 use crate::disk::{Access, Disk, LockGuard};
 use crate::error::{CREATE, OpenError};
-use crate::format::{BLOCK_BYTES, ClusterId};
+use crate::format::BLOCK_BYTES;
 use crate::layout::Layout;
 use crate::loss::Accepted;
 use crate::options::Options;
@@ -86,7 +87,7 @@ pub(crate) fn open(
     } else {
         Access::Write
     };
-    let budget = Arc::new(Budget::new(disk, &layout, &options, inventory.spares));
+    let budget = Arc::new(Budget::new(disk, &layout, &options, inventory.spares.clone()));
     budget.set_snapshot_bytes(loaded.newest.as_ref().map_or(0, |(_, bytes)| bytes.len() as u64));
     let start = PreparerStart {
         disk: Arc::clone(disk),
@@ -98,8 +99,7 @@ pub(crate) fn open(
     };
     let preparer = Preparer::new(start, &options);
 
-    let files = (inventory.segments.as_slice(), &loaded);
-    let (mut rebuild, end) = rebuild(&**disk, &layout, (meta.cluster, access), files, replay)?;
+    let (mut rebuild, end) = rebuild(&**disk, &layout, access, (&inventory, &loaded), replay)?;
     folder::upgrade(&**disk, &layout, &meta)?;
     snapshot::quarantine(&**disk, &layout, &loaded.damaged)?;
     let mut recovered = Recovered {
@@ -163,10 +163,11 @@ pub(crate) fn open(
 pub(crate) fn rebuild<'a>(
     disk: &'a dyn Disk,
     layout: &'a Layout,
-    (cluster, access): (ClusterId, Access),
-    (segments, snapshots): (&[inventory::Found], &snapshot::Loaded),
+    access: Access,
+    (inventory, snapshots): (&inventory::Inventory, &snapshot::Loaded),
     replay: &mut dyn Replay,
 ) -> Result<(Rebuild<'a>, End), OpenError> {
+    let segments = inventory.segments.as_slice();
     let snapshot_lsn = snapshots.newest.as_ref().map_or(0, |(lsn, _)| *lsn);
     if let Some((lsn, bytes)) = &snapshots.newest {
         replay.snapshot(bytes).map_err(|source| OpenError::Replay {
@@ -179,7 +180,7 @@ pub(crate) fn rebuild<'a>(
     let accepted = Accepted::load(disk, layout)?;
     let broken = missing::find_break(disk, layout, segments, snapshots)?;
     let usable = &segments[..broken.as_ref().map_or(segments.len(), |broken| broken.usable)];
-    let mut rebuild = Rebuild::new(disk, layout, cluster, snapshot_lsn, access);
+    let mut rebuild = Rebuild::new(disk, layout, snapshot_lsn, access);
     rebuild.snapshot_damage = snapshots.damaged.first().cloned();
     let end = rebuild.take_all(usable, replay)?;
     let partitions = replay.partitions();
@@ -188,11 +189,28 @@ pub(crate) fn rebuild<'a>(
             rebuild.index.logs.entry(partition.log).or_default().skips_holes = true;
         }
     }
+    let stranded = broken.as_ref().map_or_else(Vec::new, |broken| {
+        clean_files::stranded(&inventory.clean, broken.lsn, &partitions)
+    });
+    for file in inventory
+        .clean
+        .iter()
+        .filter(|file| !stranded.contains(&file.found.path))
+    {
+        clean_files::add(&mut rebuild.index, file);
+    }
+    for (log, offset) in replay.clean_points() {
+        rebuild.index.logs.entry(log).or_default().set_clean_point(offset);
+    }
     let state = (&rebuild.index, partitions);
-    if let Some(loss) = missing::assess(layout, segments, broken.as_ref(), state, &accepted) {
+    if let Some(mut loss) = missing::assess(layout, segments, broken.as_ref(), state, &accepted) {
+        if let Some(cutoff) = &mut loss.cutoff {
+            cutoff.stranded.extend(stranded);
+        }
         return Err(OpenError::Lost(Box::new(loss)));
     }
     let end = end.map_or_else(|| rebuild.end_after(segments), Ok)?;
+    clean_files::check_log_reaches(&inventory.clean, end.chain.last_lsn)?;
     Ok((rebuild, end))
 }
 

@@ -1,6 +1,6 @@
 //! Hands the entries of a group to the owner of the state, in the order in which they were appended.
 
-use anabranch_core::ids::{LogId, Lsn};
+use anabranch_core::ids::{LogId, Lsn, Offset};
 
 use super::scan::Group;
 use crate::error::ReplayError;
@@ -22,6 +22,11 @@ pub trait Replay {
 
     /// Returns the partitions after what has been replayed. Opening fails if one of their offsets is not stored.
     fn partitions(&self) -> Vec<crate::Partition> {
+        Vec::new()
+    }
+
+    /// Returns the logs that were compacted, each with the offset up to which its clean files must reach.
+    fn clean_points(&self) -> Vec<(LogId, Offset)> {
         Vec::new()
     }
 }

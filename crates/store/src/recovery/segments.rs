@@ -12,11 +12,11 @@ use super::scan::{Chain, Group, Scanner, run_of};
 use crate::buffer::Buffer;
 use crate::disk::{Access, Disk, DiskFile};
 use crate::error::OpenError;
+use crate::format::BLOCK_BYTES;
 use crate::format::footer::{FooterBuilder, Summary, Trailer};
 use crate::format::frame::FrameKind;
 use crate::format::group::FLAG_CLEAN_CLOSE;
 use crate::format::header::SegmentKind;
-use crate::format::{BLOCK_BYTES, ClusterId};
 use crate::index::{Index, Run};
 use crate::layout::Layout;
 use crate::wal::committer::write_footer;
@@ -55,7 +55,6 @@ pub(super) struct Scanned {
 pub(crate) struct Rebuild<'a> {
     pub(super) disk: &'a dyn Disk,
     layout: &'a Layout,
-    cluster: ClusterId,
     pub(super) snapshot_lsn: u64,
     pub(super) access: Access,
     pub(super) index: Index,
@@ -72,17 +71,10 @@ pub(crate) struct Rebuild<'a> {
 }
 
 impl<'a> Rebuild<'a> {
-    pub(super) fn new(
-        disk: &'a dyn Disk,
-        layout: &'a Layout,
-        cluster: ClusterId,
-        snapshot_lsn: u64,
-        access: Access,
-    ) -> Self {
+    pub(super) fn new(disk: &'a dyn Disk, layout: &'a Layout, snapshot_lsn: u64, access: Access) -> Self {
         Rebuild {
             disk,
             layout,
-            cluster,
             snapshot_lsn,
             access,
             index: Index::default(),
@@ -201,7 +193,7 @@ impl<'a> Rebuild<'a> {
                 return Err(found.damaged(scanned.end, "a commit group in a sealed segment is not intact"));
             }
         }
-        let segment = Arc::new(found.segment(&self.cluster, (first, last)));
+        let segment = Arc::new(found.segment((first, last)));
         for summary in summaries {
             self.index.add_span(&segment, *summary);
         }
@@ -340,13 +332,13 @@ impl<'a> Rebuild<'a> {
         let file = found.open(self.disk, self.access)?;
         self.make_durable(found, &*file, scanned)?;
         let active = Prepared {
-            segment: Arc::new(found.segment(&self.cluster, (1, 0))),
+            segment: Arc::new(found.segment((1, 0))),
             file,
         };
         let prepared = match later {
             [] => None,
             [next] if next.header.seq == found.header.seq + 1 && next.header.kind == SegmentKind::Plain => {
-                let segment = Arc::new(next.segment(&self.cluster, (1, 0)));
+                let segment = Arc::new(next.segment((1, 0)));
                 Some(Prepared {
                     segment,
                     file: next.open(self.disk, self.access)?,
@@ -429,7 +421,7 @@ impl<'a> Rebuild<'a> {
         let summaries = write_footer(builder, trailer, &*file, found.file_bytes)
             .map_err(|error| OpenError::from_io(&found.path, "write", error))?;
         self.sync(&*file, found)?;
-        let segment = Arc::new(found.segment(&self.cluster, lsns));
+        let segment = Arc::new(found.segment(lsns));
         self.index.seal_active(&segment, &summaries);
         self.lists.push((segment.epoch, list));
         self.sealed.insert(segment.seq, segment);

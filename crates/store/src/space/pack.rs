@@ -16,25 +16,20 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use anabranch_core::ids::{LogId, Offset};
-use bytes::Bytes;
 
 use super::budget::Purpose;
+use super::packer::Packer;
 use super::survey::Survey;
 use super::{Pressure, failed};
-use crate::disk::{Access, DiskFile};
+use crate::disk::Access;
 use crate::error::{MaintainError, ReadError, is_out_of_space};
-use crate::format::footer::{FooterBuilder, Summary, Trailer};
-use crate::format::frame::{FRAME_PAYLOAD_MAX, FrameHeader, FrameKind, frame_bytes};
-use crate::format::group::{GROUP_HEADER_BYTES, GroupHeader};
-use crate::format::header::{SegmentHeader, SegmentKind};
-use crate::format::{BLOCK_BYTES, seed, whole_blocks};
-use crate::index::{Run, Span};
+use crate::format::BLOCK_BYTES;
+use crate::format::footer::Summary;
+use crate::format::header::SegmentKind;
+use crate::index::Span;
 use crate::read::Stretch;
 use crate::segment::Segment;
 use crate::shared::{Event, Shared, State};
-use crate::wal::committer::write_footer;
-use crate::wal::prepare::write_header;
-use crate::wal::writer::GroupWriter;
 
 /// Most segments that one packing replaces.
 const SEGMENTS_MAX: usize = 1024;
@@ -60,7 +55,7 @@ struct Bounds {
 /// Neighbouring segments to be packed, and what is live in them.
 struct Job {
     segments: Vec<Arc<Segment>>,
-    /// By log, then by offset; each with its log's start.
+    /// By log, then by offset; each with its log's floor.
     spans: Vec<(Span, Offset)>,
 }
 
@@ -112,7 +107,7 @@ impl State {
                 .spans
                 .range(from..)
                 .take_while(|span| span.segment.seq <= last);
-            spans.extend(inside.map(|span| (span.clone(), log.start)));
+            spans.extend(inside.map(|span| (span.clone(), log.floor())));
         }
         let mut entries: BTreeMap<u64, usize> = BTreeMap::new();
         for (span, _) in &spans {
@@ -217,7 +212,7 @@ impl Shared {
             Access::Write
         };
         let file = self.disk.create(path, access).map_err(io("create"))?;
-        let mut packer = Packer::new(self, &*file, self.preparer.fresh_epoch());
+        let mut packer = Packer::new(self, file, SegmentKind::Packed, self.preparer.fresh_epoch());
         let mut left = job.spans.as_slice();
         while let Some((span, start)) = left.first() {
             let some = &left[..self.gatherable(left)];
@@ -234,9 +229,12 @@ impl Shared {
             }
             left = &left[some.len().max(1)..];
         }
-        packer.flush().map_err(io("write"))?;
-        let (segment, summaries) = packer.finish(&job.segments).map_err(io("write"))?;
-        file.sync_data().map_err(io("sync"))?;
+        let from = job.segments.first().map_or(0, |segment| segment.replaces_from);
+        let seq = job.segments.last().map_or(0, |segment| segment.seq);
+        let last_lsn = job.segments.iter().map(|segment| segment.lsns.1).max();
+        let (segment, summaries) = packer
+            .finish(seq, (from, seq), last_lsn.unwrap_or(0))
+            .map_err(io("write"))?;
         let live = summaries.iter().map(|summary| summary.bytes).sum();
         segment.packed_bytes.store(live, Ordering::Relaxed);
         Ok((segment, summaries))
@@ -246,7 +244,7 @@ impl Shared {
         &self,
         span: &Span,
         start: Offset,
-        packer: &mut Packer<'_>,
+        packer: &mut Packer,
         io: &dyn Fn(&'static str) -> Box<dyn FnOnce(io::Error) -> Stop>,
     ) -> Result<(), Stop> {
         let unreadable = |error| Stop::Unreadable(Arc::clone(&span.segment), error);
@@ -297,169 +295,5 @@ impl Shared {
         };
         self.files.forget(last.epoch);
         self.give_away(others).map_err(Stop::Io)
-    }
-}
-
-/// A frame of the packed segment.
-struct PackedFrame {
-    log: LogId,
-    run: Run,
-    pieces: Vec<Bytes>,
-}
-
-/// Writes the packed segment, group by group.
-struct Packer<'a> {
-    shared: &'a Shared,
-    file: &'a dyn DiskFile,
-    epoch: u64,
-    seed: u32,
-    position: u64,
-    frames: Vec<PackedFrame>,
-    bytes: usize,
-    group_seq: u64,
-    group_crc: u32,
-    footer: FooterBuilder,
-    /// Runs of the log that is being written.
-    log: Option<LogId>,
-    runs: Vec<Run>,
-}
-
-impl<'a> Packer<'a> {
-    fn new(shared: &'a Shared, file: &'a dyn DiskFile, epoch: u64) -> Self {
-        let seed = seed(&shared.cluster, epoch);
-        Packer {
-            shared,
-            file,
-            epoch,
-            seed,
-            position: BLOCK_BYTES as u64,
-            frames: Vec::new(),
-            bytes: 0,
-            group_seq: 0,
-            group_crc: 0,
-            footer: FooterBuilder::new(seed),
-            log: None,
-            runs: Vec::new(),
-        }
-    }
-
-    /// Adds the batches of a run: to the last frame if they continue it and it has room.
-    fn add(&mut self, log: LogId, run: &Run, payload: Bytes) -> io::Result<()> {
-        if let Some(frame) = self.frames.last_mut()
-            && frame.log == log
-            && frame.run.last_offset + 1 == run.base_offset
-            && frame.run.payload_bytes as usize + payload.len() <= FRAME_PAYLOAD_MAX
-        {
-            frame.run.last_offset = run.last_offset;
-            frame.run.payload_bytes += run.payload_bytes;
-            frame.run.batches += run.batches;
-            if run.max_timestamp > frame.run.max_timestamp {
-                frame.run.max_timestamp = run.max_timestamp;
-                frame.run.max_timestamp_base = run.max_timestamp_base;
-            }
-            self.bytes += payload.len();
-            frame.pieces.push(payload);
-            return Ok(());
-        }
-        if self.bytes + payload.len() > self.shared.options.group_bytes_max() {
-            self.flush()?;
-        }
-        self.bytes += payload.len();
-        self.frames.push(PackedFrame {
-            log,
-            run: *run,
-            pieces: vec![payload],
-        });
-        Ok(())
-    }
-
-    /// Writes the frames gathered so far as one group.
-    fn flush(&mut self) -> io::Result<()> {
-        if self.frames.is_empty() {
-            return Ok(());
-        }
-        let kind = FrameKind::Packed;
-        let length = |frame: &PackedFrame| frame_bytes(kind, frame.run.payload_bytes as usize, 0);
-        let bytes = whole_blocks(GROUP_HEADER_BYTES + self.frames.iter().map(length).sum::<usize>());
-        let mut writer = GroupWriter::new(self.shared.pool.take(bytes), self.seed);
-        for mut frame in std::mem::take(&mut self.frames) {
-            let at = writer.begin_frame() as u64;
-            for piece in &frame.pieces {
-                writer.push(piece);
-            }
-            writer.end_frame(&FrameHeader {
-                kind,
-                log: frame.log,
-                payload_bytes: frame.run.payload_bytes,
-                entries: frame.run.batches,
-                first_lsn: 0,
-                base_offset: frame.run.base_offset,
-                last_offset: frame.run.last_offset,
-            });
-            frame.run.position = u32::try_from(self.position + at).map_err(io::Error::other)?;
-            self.index(frame.log, frame.run);
-        }
-        self.group_seq += 1;
-        let group = writer.finish(GroupHeader {
-            group_seq: self.group_seq,
-            first_lsn: 1,
-            previous_crc: self.group_crc,
-            ..GroupHeader::default()
-        });
-        self.file.write_at(group.buffer.as_slice(), self.position)?;
-        self.position += group.buffer.as_slice().len() as u64;
-        self.group_crc = group.crc;
-        self.bytes = 0;
-        Ok(())
-    }
-
-    fn index(&mut self, log: LogId, run: Run) {
-        if let Some(before) = self.log.filter(|before| *before != log) {
-            self.footer.add(before, &self.runs);
-            self.runs.clear();
-        }
-        self.log = Some(log);
-        self.runs.push(run);
-    }
-
-    /// Writes footer and header.
-    fn finish(mut self, replaced: &[Arc<Segment>]) -> io::Result<(Segment, Vec<Summary>)> {
-        if let Some(log) = self.log {
-            self.footer.add(log, &self.runs);
-        }
-        let from = replaced.first().map_or(0, |segment| segment.replaces_from);
-        let seq = replaced.last().map_or(0, |segment| segment.seq);
-        let last_lsn = replaced.iter().map(|segment| segment.lsns.1).max().unwrap_or(0);
-        let file_bytes = self.position + self.footer.bytes() as u64;
-        let trailer = Trailer {
-            epoch: self.epoch,
-            first_lsn: 1,
-            last_lsn,
-            last_group_seq: self.group_seq,
-            last_group_crc: self.group_crc,
-            groups_end: u32::try_from(self.position).map_err(io::Error::other)?,
-            ..Trailer::default()
-        };
-        let summaries = write_footer(self.footer, trailer, self.file, file_bytes)?;
-        let header = SegmentHeader {
-            cluster: self.shared.cluster,
-            seq,
-            epoch: self.epoch,
-            kind: SegmentKind::Packed,
-            replaces: (from, seq),
-            file_bytes,
-            last_lsn,
-        };
-        write_header(self.file, &header)?;
-        let mut segment = Segment::new(
-            &self.shared.cluster,
-            seq,
-            self.epoch,
-            SegmentKind::Packed,
-            file_bytes,
-            (1, last_lsn),
-        );
-        segment.replaces_from = from;
-        Ok((segment, summaries))
     }
 }

@@ -12,7 +12,7 @@ use crate::index::Span;
 use crate::segment::Segment;
 use crate::shared::Shared;
 
-/// The part of a log's first span that is below the log's start.
+/// The part of a log's first span that is below the log's floor.
 #[derive(Clone, Copy, Debug)]
 struct DeadPrefix {
     epoch: u64,
@@ -39,9 +39,9 @@ impl Survey {
             let first = log
                 .spans
                 .front()
-                .filter(|span| span.summary.first_offset < log.start);
-            partial.extend(first.map(|span| (span.clone(), log.start)));
-            let live = log.active.iter().filter(|run| run.last_offset >= log.start);
+                .filter(|span| span.summary.first_offset < log.floor());
+            partial.extend(first.map(|span| (span.clone(), log.floor())));
+            let live = log.active.iter().filter(|run| run.last_offset >= log.floor());
             self.active_bytes += live.map(|run| u64::from(run.payload_bytes)).sum::<u64>();
         }
         // In a fixed order, so that a simulation can be replayed.

@@ -30,6 +30,7 @@
 //!   rules that only the records show.
 //! - [`index_records`] opens a batch for many readers of a divided partition; each gets the records of its slice by
 //!   [`IndexedBatch::select`] and [`IndexedBatch::write`].
+//! - [`retain_records`] rebuilds a batch without the records that compaction removes.
 //! - [`BatchBuilder`] makes batches, [`commit_marker`] the filler that moves a client over a hole.
 //!
 //! Everything that fails is a [`BatchError`], and each of these knows the Kafka code that a client gets.
@@ -42,6 +43,7 @@ pub mod header;
 pub mod index;
 pub mod recompress;
 pub mod records;
+pub mod retain;
 pub mod sift;
 pub mod validate;
 
@@ -59,6 +61,7 @@ pub use header::{BatchHeader, BatchIter, HEADER_LEN, patch, set_log_append_time,
 pub use index::{IndexedBatch, index_records};
 pub use recompress::recompress;
 pub use records::{Record, RecordHeader, RecordHeaders, RecordIter, RecordSet, records};
+pub use retain::{Retained, retain_records};
 pub use sift::{Gather, Room, Selection, share_batch, sift};
 pub use validate::{
     InvalidBatch, RecordRules, RecordViolation, RecordViolations, ValidRecords, max_timestamp_of,

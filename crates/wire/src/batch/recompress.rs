@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::compress::{Compression, DecompressLimits, compress};
 use super::error::BatchError;
-use super::header::{HEADER_LEN, LENGTH_END, seal};
+use super::header::{BatchHeader, HEADER_LEN, LENGTH_END, seal};
 use super::records::records;
 
 /// The highest zstd level that is used. Higher ones take hundreds of MiB for one large batch.
@@ -22,20 +22,29 @@ pub fn recompress(
     limits: &DecompressLimits,
 ) -> Result<Bytes, BatchError> {
     let set = records(batch, limits)?;
+    assemble(*set.header(), set.body(), codec, level)
+}
+
+/// Makes a batch of a header and uncompressed records, with its length, compression and checksum set.
+pub(super) fn assemble(
+    mut header: BatchHeader,
+    records: &[u8],
+    codec: Compression,
+    level: Option<i32>,
+) -> Result<Bytes, BatchError> {
     let body = match codec {
         // In one call, so that the encoder sizes its tables by the input.
         Compression::Zstd => {
             let level = level
                 .unwrap_or(zstd::DEFAULT_COMPRESSION_LEVEL)
                 .min(ZSTD_LEVEL_MAX);
-            zstd::bulk::compress(set.body(), level).map_err(|error| BatchError::Compress {
+            zstd::bulk::compress(records, level).map_err(|error| BatchError::Compress {
                 codec,
                 reason: error.to_string(),
             })?
         }
-        _ => compress(codec, level, set.body())?,
+        _ => compress(codec, level, records)?,
     };
-    let mut header = *set.header();
     let length = HEADER_LEN - LENGTH_END + body.len();
     header.batch_length = i32::try_from(length).map_err(|_| BatchError::BuildTooLarge)?;
     header.attributes = header.uncompressed_attributes() | i16::from(codec.id());

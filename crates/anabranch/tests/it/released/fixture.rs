@@ -66,7 +66,14 @@ impl Fixture {
     /// The fixture does not age: its topics keep records forever, and the broker's retention clock continues
     /// from its stored value at no more than 24 times real time, so offsets and producer ids outlast a test.
     pub(super) fn serve(&self) -> Server {
-        let (process, started) = serve(&self.path("data"), &["--set", "wal.segment.bytes=1MiB"]);
+        self.serve_with(&[])
+    }
+
+    /// The same with further settings, each as `KEY=VALUE`.
+    pub(super) fn serve_with(&self, settings: &[&str]) -> Server {
+        let settings = ["wal.segment.bytes=1MiB"].iter().chain(settings);
+        let flags: Vec<&str> = settings.flat_map(|setting| ["--set", setting]).collect();
+        let (process, started) = serve(&self.path("data"), &flags);
         Server {
             process,
             kafka: text(&started["kafka"][0]["address"]).to_owned(),

@@ -1,0 +1,7 @@
+//! Compaction on a simulated disk.
+
+mod faults;
+mod files;
+mod fixture;
+mod rules;
+mod transactions;
