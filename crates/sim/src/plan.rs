@@ -8,6 +8,7 @@ use crate::client::member::Member;
 use crate::client::member::cast::{self, Scene};
 use crate::client::outsider::Outsider;
 use crate::client::producer::Producer;
+use crate::client::table::TableUser;
 use crate::client::{Client, Clock, Seat};
 use crate::faults::Faults;
 use crate::focus::Focus;
@@ -92,6 +93,12 @@ impl Plan {
         for group in &groups {
             has_slow_records |= draw_members(rng, group, &broker, scope, &mut clients);
         }
+        let mut of_table = Rng::new(of_operator.bits());
+        broker.compacts = !has_backlog && focus.is_none() && of_table.percent(TABLE_PERCENT);
+        if broker.compacts {
+            let seat = draw_seat(&mut of_table, clients.len());
+            clients.push(Box::new(TableUser::draw(&mut of_table, seat)));
+        }
         let looked_at = names.into_iter().chain([LONELY_GROUP.to_owned()]).collect();
         clients.push(Box::new(Outsider::new(clients.len(), looked_at)));
         let mut faults = Faults::draw(rng);
@@ -120,6 +127,9 @@ const BACKLOG_MS: u64 = 45_000;
 /// How many of a hundred runs whose groups divide partitions have one group that joins two topics by key, and which.
 const JOIN_PERCENT: u64 = 12;
 const JOINED: [&str; 2] = [STEADY, SHRINKING];
+
+/// How many of a hundred runs without a backlog or a focus have a compacted topic.
+const TABLE_PERCENT: u64 = 25;
 
 /// How many of a hundred runs whose groups divide partitions change `elastic.handover` on the way.
 const SWITCH_PERCENT: u64 = 15;
@@ -166,6 +176,7 @@ fn draw_broker(rng: &mut Rng, must_split: bool) -> Settings {
         session_ms: rng.between(5_000, 10_000),
         elastic: draw_elastic(rng, must_split),
         queues: Vec::new(),
+        compacts: false,
         operator_ms_max: None,
         focus: None,
         fault: None,

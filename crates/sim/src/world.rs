@@ -47,6 +47,8 @@ pub enum Chore {
     Snapshot,
     /// Frees and packs segments.
     Maintain,
+    /// One step of compaction.
+    Clean,
     /// Retention of logs, expiry of offsets.
     Retention,
     /// The planner of elastic groups.

@@ -33,6 +33,7 @@ impl Broker {
             Chore::Fetches => process.stir_due(ctx),
             Chore::Snapshot => process.snapshot(ctx, life),
             Chore::Maintain => process.maintain(ctx, life),
+            Chore::Clean => process.clean(ctx, life),
             Chore::Retention => process.retain(ctx, life),
             Chore::Plan if process.is_planned_later(ctx) => return,
             Chore::Plan => process.plan(ctx, life),

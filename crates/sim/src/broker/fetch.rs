@@ -345,7 +345,11 @@ impl Process {
                 }
                 batches.extend(read);
             }
-            ctx.oracle.audit(tp, start, high_watermark, &batches);
+            if log.settings().compact {
+                super::cleaning::audit(ctx, tp, (start, high_watermark), &batches);
+            } else {
+                ctx.oracle.audit(tp, start, high_watermark, &batches);
+            }
         }
     }
 }

@@ -157,6 +157,7 @@ impl Broker {
             last_connection: 0,
             planning: Planning::default(),
             queueing: Queueing::default(),
+            cleaning: None,
             focus: self.settings.focus,
             fault: self.settings.fault,
             notices: Vec::new(),
@@ -187,6 +188,9 @@ impl Broker {
         process.pass_on(outcome);
         let outcome = process.engine.resume_slices(ctx.world.now());
         process.pass_on(outcome);
+        if self.settings.compacts {
+            process.start_cleaning(ctx, self.life);
+        }
         process.follow_up(ctx, self.life, &self.settings);
         ctx.observe_topics();
     }
@@ -369,6 +373,7 @@ fn see_end(ctx: &mut Ctx<'_>, chore: Option<Chore>, kind: Kind, path: &Path) {
         (Some(Chore::Snapshot), Kind::Name) if !unfinished => ctx.saw(Sight::CrashBeforeRename),
         (Some(Chore::Snapshot), _) => ctx.saw(Sight::CrashInSnapshot),
         (Some(Chore::Maintain), _) => ctx.saw(Sight::CrashInMaintenance),
+        (Some(Chore::Clean), _) => ctx.saw(Sight::CrashInCompaction),
         (Some(Chore::Commit), Kind::Name) => ctx.saw(Sight::CrashInRoll),
         (Some(Chore::Commit), _) if unfinished => ctx.saw(Sight::CrashInRoll),
         (Some(Chore::Commit), Kind::Write) => ctx.saw(Sight::CrashInWrite),

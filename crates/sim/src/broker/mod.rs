@@ -9,6 +9,7 @@
 //! ```
 
 mod chores;
+mod cleaning;
 mod fetch;
 mod groups;
 mod handle;
@@ -64,6 +65,8 @@ pub struct Settings {
     pub elastic: Vec<(&'static str, String)>,
     /// The broker's values of `elastic.queues.*`; none if no topic is in queue mode.
     pub queues: Vec<(&'static str, String)>,
+    /// Whether the run has a compacted topic, and the broker its cleaner.
+    pub compacts: bool,
     /// An operator gives orders to the planner, so many milliseconds apart at most.
     pub operator_ms_max: Option<u64>,
     /// What the run is arranged for.
@@ -110,6 +113,7 @@ struct Process {
     last_connection: u64,
     planning: Planning,
     queueing: Queueing,
+    cleaning: Option<cleaning::Cleaning>,
     focus: Option<Focus>,
     fault: Option<Fault>,
     /// What the coordinator has told the operator, with the entry by which it is so; nobody has looked at it.

@@ -5,6 +5,7 @@ pub mod idempotent;
 pub mod member;
 pub mod outsider;
 pub mod producer;
+pub mod table;
 
 use anabranch_wire::ErrorCode;
 

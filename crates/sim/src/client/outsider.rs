@@ -122,7 +122,12 @@ impl Client for Outsider {
             return;
         };
         match (stage, answer) {
-            (Stage::Topics, Some(Answer::Metadata(topics))) if !topics.is_empty() => {
+            (Stage::Topics, Some(Answer::Metadata(mut topics))) => {
+                // The compacted topic has a reader and an oracle of its own.
+                topics.retain(|topic| topic.name != super::table::TABLE);
+                if topics.is_empty() {
+                    return self.rest(ctx);
+                }
                 let Some(topic) = ctx.world.rng.pick(&topics) else {
                     return;
                 };

@@ -13,6 +13,7 @@
 //! | `ledger` | nothing invented, nothing foreign, nothing refused |
 //! | `watermark` | the high watermark never goes back |
 //! | `log_start` | deletion only when asked for, or due |
+//! | `compaction` | the latest value of each key survives |
 //! | `commits` | acknowledged commits stay, and go forward |
 //! | `topics` | acknowledged changes of topics stay |
 //! | `ownership` | one owner at a time; nobody else commits what it owns |
@@ -48,6 +49,7 @@ mod by_offset;
 pub mod callbacks;
 pub mod chains;
 pub mod commits;
+pub mod compaction;
 pub mod delivery;
 pub mod durability;
 pub mod epochs;

@@ -14,6 +14,7 @@ use anabranch_core::node::Node;
 use bytes::Bytes;
 
 use super::callbacks::HANDOVER;
+use super::compaction::Tables;
 use super::epochs::Epochs;
 use super::ownership::Ownership;
 use super::truth::Truth;
@@ -46,6 +47,8 @@ pub struct Replay {
     /// Entries that are not durable so far, as far as anybody knows.
     waiting: VecDeque<(u64, Entry)>,
     truth: Truth,
+    /// What the compacted partitions hold; they are not in `truth`.
+    pub tables: Tables,
     /// Named resets of divided cursors: the group, and the entry by which each is made.
     resets: VecDeque<(u64, String)>,
 }
@@ -58,6 +61,7 @@ impl Replay {
             upto: 0,
             waiting: VecDeque::new(),
             truth: Truth::default(),
+            tables: Tables::default(),
             resets: VecDeque::new(),
         }
     }
@@ -187,7 +191,10 @@ impl Replay {
         let done = match entry {
             Entry::Batch(log, base_offset, facts, batch) => {
                 let found = self.node.log(*log);
-                if let Some(tp) = found.map(|log| (log.topic(), log.partition())) {
+                if let Some(log) = found.filter(|log| log.settings().compact) {
+                    self.tables
+                        .stored((log.topic(), log.partition()), *base_offset, batch)?;
+                } else if let Some(tp) = found.map(|log| (log.topic(), log.partition())) {
                     let ids = watch.batches.records_of(batch);
                     let ids = ids.map_err(|error| Violation::new(BYTES, format!("{tp:?}: {error}")))?;
                     watch
