@@ -1,7 +1,7 @@
 //! Topics that come and go while the broker dies.
 
 use crate::journal::Journal;
-use crate::{TOPICS, shared, transactions};
+use crate::{TOPICS, shared, table, transactions};
 use anyhow::{Context, Result};
 use rdkafka::ClientConfig;
 use rdkafka::admin::{
@@ -30,11 +30,16 @@ pub(crate) fn create_topics(address: &str) -> Result<()> {
         )?
         .map_err(refused)?;
     }
-    let mut topic = NewTopic::new(shared::TOPIC, 1, TopicReplication::Fixed(1));
-    for (key, value) in shared::SETTINGS {
-        topic = topic.set(key, value);
+    for (name, settings) in [
+        (shared::TOPIC, shared::SETTINGS),
+        (table::TOPIC, &table::SETTINGS[..]),
+    ] {
+        let mut topic = NewTopic::new(name, 1, TopicReplication::Fixed(1));
+        for (key, value) in settings {
+            topic = topic.set(key, value);
+        }
+        create(&admin, topic)?.map_err(refused)?;
     }
-    create(&admin, topic)?.map_err(refused)?;
     Ok(())
 }
 

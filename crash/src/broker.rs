@@ -20,6 +20,7 @@ impl Broker {
             .timeout(START_MAX)
             // Small segments: many changes of segment and snapshots to die in.
             .set("wal.segment.bytes", "2097152")
+            .set("log.cleaner.backoff.ms", "100")
             // Members that could not say goodbye are missed soon, and shares are looked at often.
             .set("group.consumer.min.session.timeout.ms", "6000")
             .set("group.consumer.session.timeout.ms", "6000")

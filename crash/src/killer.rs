@@ -19,6 +19,8 @@ pub(crate) enum Moment {
     SegmentChange,
     /// Within a few milliseconds after the files of the snapshots changed.
     Snapshot,
+    /// Within a few milliseconds after a clean file was begun, renamed or removed.
+    Compaction,
     /// While the broker is still recovering or has just begun to serve.
     Recovery,
     /// While several members share a partition, shortly after one came, left, or read a share for the first time: shares are on
@@ -28,11 +30,12 @@ pub(crate) enum Moment {
 
 /// Waits for a moment, then kills.
 pub(crate) fn kill(broker: &mut Broker, rng: &mut Rng, ledger: &Ledger) -> Result<Moment> {
-    let moment = match rng.below(14) {
+    let moment = match rng.below(16) {
         0..=3 => Moment::Random,
         4..=6 => Moment::SegmentChange,
         7..=8 => Moment::Snapshot,
         9 => Moment::Recovery,
+        10..=11 => Moment::Compaction,
         _ => Moment::Division,
     };
     let reached = match moment {
@@ -43,6 +46,7 @@ pub(crate) fn kill(broker: &mut Broker, rng: &mut Rng, ledger: &Ledger) -> Resul
         Moment::SegmentChange => changed(&broker.data().join("wal"), 3, rng),
         // Few brokers live long enough for one.
         Moment::Snapshot => changed(&broker.data().join("snapshots"), 1, rng),
+        Moment::Compaction => changed(&broker.data().join("clean"), 2, rng),
         Moment::Division => {
             let reached = within(2, || ledger.is_divided());
             let before = ledger.events();

@@ -6,6 +6,7 @@
 //!  admin     ──> journal of topics ────────────┘
 //!  sharers   ──> ledger of records done and committed, of a partition that they divide (see `shared`)
 //!  counter   ──> transactions with records and an offset (see `transactions`)
+//!  table     ──> history of a compacted topic, whose latest values must survive (see `table`)
 //!  killer: watches the data folder, kills at a random moment or right after a segment or snapshot appears
 //! ```
 //!
@@ -21,6 +22,7 @@ mod killer;
 mod producer;
 mod rng;
 mod shared;
+mod table;
 mod transactions;
 mod verify;
 
@@ -87,12 +89,16 @@ fn run(args: &Args) -> Result<()> {
 
     let journal = Arc::new(Journal::default());
     let ledger = Arc::new(Ledger::default());
+    let history = Arc::new(table::History::default());
     let mut rng = rng::Rng::new(args.seed);
     let started = Instant::now();
     let mut restart_ms_max = 0;
     let mut done = 0;
     while done < args.cycles {
-        let load = Load::start(broker.address(), (&journal, &ledger), u64::from(done) + args.seed)?;
+        let stretch = u64::from(done) + args.seed;
+        let mut load = Load::start(broker.address(), (&journal, &ledger), stretch)?;
+        let (address, of_writer, stop) = (broker.address().to_owned(), history.clone(), load.stop.clone());
+        load.client(move || table::write(&address, &of_writer, &stop, stretch))?;
         let cycles = args.verify_every.min(args.cycles - done);
         admin::set_handover(broker.address(), "revoke")?;
         for cycle in 0..cycles {
@@ -112,8 +118,9 @@ fn run(args: &Args) -> Result<()> {
         let report = verify::verify(broker.address(), &journal)?;
         let shared = shared::verify(broker.address(), &ledger)?;
         let counter = transactions::verify(broker.address(), &journal)?;
+        let table = table::verify(broker.address(), &history)?;
         say(&format!(
-            "cycle {done}/{}: {report}; {shared}; {counter}; slowest restart {restart_ms_max} ms",
+            "cycle {done}/{}: {report}; {shared}; {counter}; {table}; slowest restart {restart_ms_max} ms",
             args.cycles
         ));
     }

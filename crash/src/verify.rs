@@ -46,7 +46,7 @@ struct Counts {
     repeated: usize,
 }
 
-fn consumer(address: &str, group: &str) -> Result<BaseConsumer> {
+pub(crate) fn consumer(address: &str, group: &str) -> Result<BaseConsumer> {
     ClientConfig::new()
         .set("bootstrap.servers", address)
         .set("group.id", group)
