@@ -88,7 +88,10 @@ pub(crate) struct Line {
 
 /// Computes every row that the rounds have numbers for. `of_one_run` says whether a number of two contenders is of one command.
 pub(crate) fn lines(rounds: &[Round], of_one_run: impl Fn(&str, Contender, Contender) -> bool) -> Vec<Line> {
-    let rows = ROWS.iter().chain(elastic::rows::ROWS);
+    let rows = ROWS
+        .iter()
+        .chain(crate::case::compaction::ROWS)
+        .chain(elastic::rows::ROWS);
     rows.filter_map(|row| {
         let is_of_one_run = match row.against {
             Against::AtLeast(other, _) | Against::AtMost(other, _) => of_one_run(row.metric, row.who, other),

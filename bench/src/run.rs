@@ -1,7 +1,7 @@
 //! One run: rounds of all contenders in turn, forwards and backwards, one alive at a time.
 
 use crate::broker::{Broker, Contender, Places};
-use crate::case::{Numbers, Scale, clients, latency, life, throughput};
+use crate::case::{Numbers, Scale, clients, compaction, latency, life, throughput};
 use crate::elastic;
 use crate::machine::{Foreign, Probes, level_the_field, own_cpu_seconds, wait_until_quiet};
 use crate::report::Round;
@@ -149,6 +149,9 @@ impl Plan {
         }
         if self.wants("R1") {
             life::restart(contender, &self.places, self.scale, numbers).context("R1")?;
+        }
+        if self.wants("K1") {
+            compaction::run(contender, &self.places, self.scale, numbers).context("K1")?;
         }
         if self.wants("R2") {
             life::terminate_under_load(contender, &self.places, numbers).context("R2")?;

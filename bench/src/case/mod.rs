@@ -2,6 +2,7 @@
 //! brokers itself.
 
 pub(crate) mod clients;
+pub(crate) mod compaction;
 pub(crate) mod latency;
 pub(crate) mod life;
 pub(crate) mod throughput;
@@ -25,6 +26,8 @@ pub(crate) struct Scale {
     pub(crate) catch_up_gb: u64,
     /// Gigabytes stored before the restarts.
     pub(crate) restart_gb: u64,
+    /// Megabytes that are compacted.
+    pub(crate) compacted_mb: u64,
     /// Seconds before idle memory is read.
     pub(crate) idle_seconds: u64,
 }
@@ -36,6 +39,7 @@ impl Scale {
         load_seconds: 8,
         catch_up_gb: 5,
         restart_gb: 10,
+        compacted_mb: 1_000,
         idle_seconds: 60,
     };
     pub(crate) const QUICK: Self = Self {
@@ -44,6 +48,7 @@ impl Scale {
         load_seconds: 3,
         catch_up_gb: 1,
         restart_gb: 1,
+        compacted_mb: 100,
         idle_seconds: 5,
     };
 }

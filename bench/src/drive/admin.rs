@@ -56,6 +56,24 @@ impl Admin {
         self.wait_for_leaders(topic, partitions)
     }
 
+    /// Sets configurations of a topic, or with `None` of all brokers (IncrementalAlterConfigs version 0).
+    pub(crate) fn set_configs(&mut self, topic: Option<&str>, configs: &[(&str, &str)]) -> Result<()> {
+        let mut frame = Frame::request(44, 0);
+        frame.i32(1);
+        frame.i8(if topic.is_some() { 2 } else { 4 });
+        frame.string(topic.unwrap_or_default());
+        frame.i32(i32::try_from(configs.len())?);
+        for (name, value) in configs {
+            frame.string(name);
+            frame.i8(0);
+            frame.string(value);
+        }
+        frame.i8(0);
+        let error = number(&self.call(frame.finish())?, 4 + 4)?;
+        ensure!(error == 0, "setting {configs:?}: error {error}");
+        Ok(())
+    }
+
     /// Deletes a topic (DeleteTopics version 1).
     pub(crate) fn delete_topic(&mut self, topic: &str) -> Result<()> {
         let mut frame = Frame::request(20, 1);

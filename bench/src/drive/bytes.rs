@@ -149,6 +149,11 @@ fn seal(batch: &mut [u8]) {
 
 /// A v2 batch of records without keys and headers, of the present time.
 pub(crate) fn batch(values: &[Vec<u8>]) -> Vec<u8> {
+    keyed_batch(values, |_| None)
+}
+
+/// The same with the key that `key` gives for each index.
+pub(crate) fn keyed_batch(values: &[Vec<u8>], mut key: impl FnMut(usize) -> Option<[u8; 8]>) -> Vec<u8> {
     let timestamp = super::now_ms();
     let mut out = vec![0; BATCH_HEADER];
     let mut record = Vec::new();
@@ -157,7 +162,9 @@ pub(crate) fn batch(values: &[Vec<u8>]) -> Vec<u8> {
         record.push(0);
         varint(&mut record, 0);
         varint(&mut record, i64::try_from(index).expect("few records"));
-        varint(&mut record, -1);
+        let key = key(index);
+        varint(&mut record, if key.is_some() { 8 } else { -1 });
+        record.extend(key.into_iter().flatten());
         varint(&mut record, i64::try_from(value.len()).expect("short values"));
         record.extend_from_slice(value);
         record.push(0);
