@@ -71,8 +71,14 @@ impl Fixture {
 
     /// The same with further settings, each as `KEY=VALUE`.
     pub(super) fn serve_with(&self, settings: &[&str]) -> Server {
+        self.serve_with_flags(settings, &[])
+    }
+
+    /// The same with further flags of `serve`.
+    pub(super) fn serve_with_flags(&self, settings: &[&str], flags: &[&str]) -> Server {
         let settings = ["wal.segment.bytes=1MiB"].iter().chain(settings);
-        let flags: Vec<&str> = settings.flat_map(|setting| ["--set", setting]).collect();
+        let settings = settings.flat_map(|setting| ["--set", *setting]);
+        let flags: Vec<&str> = settings.chain(flags.iter().copied()).collect();
         let (process, started) = serve(&self.path("data"), &flags);
         Server {
             process,

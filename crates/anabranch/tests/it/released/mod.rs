@@ -4,5 +4,6 @@
 mod compaction;
 mod fixture;
 mod format_2;
+mod format_3;
 mod interface;
 mod stored_data;
