@@ -298,6 +298,8 @@ fn listen_to_store(broker: &Arc<Broker>, upkeep: &Arc<Notify>) {
             broker.committed(commit.upto, commit.tails);
         }
     }));
+    // A commit before this point, such as that of the first users, has woken nobody.
+    broker.shared.durable.advance(broker.store.committed());
     let weak = Arc::downgrade(broker);
     let upkeep = Arc::clone(upkeep);
     broker.store.on_event(Box::new(move |event| match event {
