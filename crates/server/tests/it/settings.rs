@@ -12,7 +12,11 @@ use anabranch_wire::msg::*;
 use crate::common::*;
 
 /// Settings that change no typed value, and what reads each of them.
-const READ_ELSEWHERE: [(&str, &str); 5] = [
+const READ_ELSEWHERE: [(&str, &str); 6] = [
+    (
+        "elastic.split.transactional",
+        "the coordinator, at TxnOffsetCommit",
+    ),
     (
         "group.consumer.max.heartbeat.interval.ms",
         "AlterConfigs of a group",
@@ -51,7 +55,7 @@ fn typed(scope: Scope, values: &Values) -> String {
 fn changes_something(scope: Scope, key: &ConfigKey) -> bool {
     let candidates: &[&str] = match key.check {
         Check::OneOf(words) | Check::SomeOf(words) | Check::AnyOf(words) => words,
-        _ => &["true", "false", "3", "5", "1234", "123456"],
+        _ => &["true", "false", "0.25", "3", "5", "1234", "123456"],
     };
     // The level of a codec matters only with that codec.
     let codec = key
