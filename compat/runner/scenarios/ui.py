@@ -19,7 +19,6 @@ LIBRARIES = ("java-4.3", "java-3.9", "franz-go")
 RECORDS = 20_000
 # Error numbers of the protocol.
 UNKNOWN_MEMBER_ID, NON_EMPTY_GROUP, GROUP_SUBSCRIBED_TO_TOPIC, INVALID_CONFIG = 25, 68, 86, 40
-ALTER_USER_SCRAM_CREDENTIALS = 51
 
 
 class OpenConsole:
@@ -102,8 +101,8 @@ def _the_cluster(show, crew, queues, plain):
     # franz-go guesses a release by the requests that are served, and takes one without transactions for an old one.
     check(cluster.get("version", "a guess"), "no version")
     check(cluster.get("features", 1) > 0, "no features")
-    hidden = cluster.get("hidden", [ALTER_USER_SCRAM_CREDENTIALS])
-    check(hidden == [ALTER_USER_SCRAM_CREDENTIALS], f"pages are hidden for want of {hidden}")
+    hidden = cluster.get("hidden", [])
+    check(not hidden, f"pages are hidden for want of {hidden}")
     sizes = {(topic, partition): size for topic, partition, size in cluster["logs"]}
 
     topics = show.topics()
