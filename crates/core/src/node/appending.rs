@@ -9,7 +9,7 @@ impl Node {
     /// Decides about a batch that is addressed to `log` and, if it is new, assigns its offsets in the log where it is to be
     /// stored: the server must then hand it to the store before it lets go of the lock, and call [`Node::appended`]. If that
     /// is another log, [`Node::appended`] is to be called for both, and, if the batch has a sequence number,
-    /// [`Command::Addressed`] goes before it. See the table in [`crate::log::producers`].
+    /// [`crate::meta::Command::Addressed`] goes before it. See the table in [`crate::log::producers`].
     pub fn append(&mut self, now: Now, log: LogId, batch: &BatchFacts) -> Result<Append, AppendError> {
         if let Some(duplicate) = self.check_transactional(now, log, batch)? {
             return Ok(duplicate);
