@@ -29,6 +29,7 @@ pub(crate) struct Trends {
 struct OfGroup {
     places: BTreeMap<Key, OfPlace>,
     speed: Speed,
+    room: Room,
     /// Share of the hottest slot among the unread records of a topic, as last counted.
     hottest: BTreeMap<String, f64>,
 }
@@ -51,6 +52,14 @@ struct Speed {
     arrivals_per_s: f64,
     /// Records that a member works off while there is work; `None` until that was seen.
     member_per_s: Option<f64>,
+}
+
+/// How many members can have work. It falls only after [`WINDOW_MS`]: a group cannot be split while a newcomer has yet to
+/// ask for its offsets, and an autoscaler would remove that member again.
+#[derive(Clone, Copy, Debug, Default)]
+struct Room {
+    members: u64,
+    lower_since_ms: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -109,6 +118,7 @@ impl Trends {
             let mut trend = OfGroup {
                 places: BTreeMap::new(),
                 speed: before.speed.after(now.mono_ms, group),
+                room: before.room.after(now.mono_ms, group.room),
                 hottest: before.hottest,
             };
             for place in &group.places {
@@ -129,7 +139,7 @@ impl Trends {
                 }
                 trend.places.insert(key, one);
             }
-            let desired = trend.speed.desired(group);
+            let desired = trend.speed.desired(group, trend.room.members);
             outlook
                 .desired
                 .extend(desired.map(|desired| (group.id.clone(), desired)));
@@ -215,6 +225,22 @@ impl Wanted {
     }
 }
 
+impl Room {
+    fn after(self, now_ms: u64, members: u64) -> Self {
+        let since_ms = self.lower_since_ms.unwrap_or(now_ms);
+        if members < self.members && now_ms.saturating_sub(since_ms) < WINDOW_MS {
+            return Self {
+                lower_since_ms: Some(since_ms),
+                ..self
+            };
+        }
+        Self {
+            members,
+            lower_since_ms: None,
+        }
+    }
+}
+
 impl Speed {
     fn after(self, now_ms: u64, group: &Group) -> Self {
         let sum = |value: fn(&Place) -> i64| group.places.iter().map(value).fold(0, i64::saturating_add);
@@ -260,7 +286,7 @@ impl Speed {
 
     /// How many members would read what is there, and what comes, within [`DRAIN_S`]; no more than find work. Without a
     /// measured speed as many as there are, and one if there is none.
-    fn desired(&self, group: &Group) -> Option<u64> {
+    fn desired(&self, group: &Group, room: u64) -> Option<u64> {
         if group.places.is_empty() {
             return None;
         }
@@ -277,7 +303,7 @@ impl Speed {
             Some(speed) => (work / (speed * DRAIN_S)).ceil() as u64,
             None => group.members as u64,
         };
-        Some(wanted.clamp(1, group.room.max(1)))
+        Some(wanted.clamp(1, room.max(1)))
     }
 }
 

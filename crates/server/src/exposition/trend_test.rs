@@ -180,6 +180,31 @@ fn the_desired_number_follows_speed_and_backlog_within_what_can_be_shared() {
 }
 
 #[test]
+fn the_desired_number_falls_only_if_the_group_cannot_be_split_for_a_while() {
+    let mut world = World::new(1);
+    world.work(6_000, 0);
+    world.look();
+    world.pass(20);
+    world.work(0, 200);
+    for (room, seconds, desired) in [
+        (4, 0, 4),
+        (1, 30, 4),
+        (4, 30, 4),
+        (1, 30, 4),
+        (1, 14, 4),
+        (1, 1, 1),
+    ] {
+        world.group.room = room;
+        world.pass(seconds);
+        assert_eq!(
+            world.desired(),
+            Some(desired),
+            "room for {room} after {seconds} s"
+        );
+    }
+}
+
+#[test]
 fn a_group_that_keeps_up_is_not_taken_for_slow() {
     let mut world = World::new(2);
     world.work(1_000, 0);
