@@ -7,7 +7,7 @@ use crate::client::{Connection, Early};
 use crate::failure::{Failure, Outcome};
 use crate::output::Format;
 use crate::{
-    bundle, cluster, config, consume, decisions, demo, directory, doctor, group, health, help, produce,
+    bundle, cluster, config, consume, decisions, demo, directory, doctor, group, health, help, init, produce,
     serve, top, topic,
 };
 
@@ -63,6 +63,8 @@ pub(crate) struct Cli {
 pub(crate) enum Command {
     /// Run the broker.
     Serve(serve::Args),
+    /// Write certificates, an administrator and settings for a broker with TLS, logins and ACLs.
+    Init(init::Args),
     /// Watch a backlog in one partition divide among members that come and go, and check every record.
     Demo(demo::Args),
     /// Create, list, describe, alter and delete topics.
@@ -163,7 +165,11 @@ impl Command {
             Command::Bundle(args) => Some(&mut args.subject.connection),
             // The demo's broker is its own unless one is named; decisions come over HTTP.
             Command::Demo(_) | Command::Decisions(_) | Command::Top(_) | Command::Health(_) => None,
-            Command::Serve(_) | Command::Config(_) | Command::Version | Command::Reference => None,
+            Command::Serve(_)
+            | Command::Init(_)
+            | Command::Config(_)
+            | Command::Version
+            | Command::Reference => None,
             Command::Verify(_) | Command::Backup(_) | Command::AcceptLoss(_) => None,
             Command::Help(_) | Command::Completions(_) | Command::Man(_) => None,
         }

@@ -31,6 +31,7 @@ mod failure;
 mod group;
 mod health;
 mod help;
+mod init;
 mod interrupt;
 mod names;
 mod number;
@@ -74,6 +75,7 @@ fn main() -> ExitCode {
 fn run(cli: &Cli) -> Outcome {
     match &cli.command {
         Command::Serve(args) => serve::run(args, cli.format),
+        Command::Init(args) => init::run(args, cli.format),
         Command::Config(args) => config::run(args, cli.format),
         Command::Topic(args) => topic::run(args, cli.format),
         Command::Produce(args) => produce::run(args, cli.format),

@@ -82,7 +82,8 @@ async fn serve(resolved: &Resolved, format: Format) -> Outcome {
     // Before the server starts, so that no moment is left in which a signal would end the process unclean.
     let mut signals =
         Signals::new().map_err(|error| Failure::failed(format!("cannot handle signals: {error}")))?;
-    let has_tls = config.security.listeners.values().any(|one| one.tls.is_some());
+    let has_tls =
+        config.security.listeners.values().any(|one| one.tls.is_some()) || config.security.http_tls.is_some();
     let hangup = has_tls.then(|| signal(SignalKind::hangup())).transpose();
     let hangup = hangup.map_err(|error| Failure::failed(format!("cannot handle signals: {error}")))?;
     let running = Server::start(config)

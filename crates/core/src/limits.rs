@@ -398,6 +398,12 @@ limits! {
             "Fewest iterations of a credential, as in Kafka.";
         SCRAM_ITERATIONS_MAX: u32 = 16_384, "scram.iterations.max", "iterations",
             "Most iterations of a credential, as in Kafka.";
+        ACLS_MAX: usize = 100_000, "acls.max", "rules",
+            "ACLs. All are in memory and in every snapshot, and are copied at each change.";
+        ACL_TEXT_BYTES_MAX: usize = 1_024, "acl.text.bytes.max", "bytes",
+            "Length of the resource name or the principal of an ACL.";
+        ACL_FILTERS_MAX: usize = 1_000, "acl.filters.max", "filters",
+            "Filters in one DeleteAcls request. Each is compared with every rule.";
         TLS_SEND_BUFFER_BYTES_MAX: usize = 32 * KIB, "tls.send.buffer.bytes.max", "bytes",
             "Encrypted bytes that a connection holds while its socket is full, besides the memory for responses.";
         TLS_FILE_BYTES_MAX: usize = 16 * MIB, "tls.file.bytes.max", "bytes",

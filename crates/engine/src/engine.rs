@@ -10,6 +10,7 @@ use anabranch_core::ids::{LogId, Lsn, Now, Offset, TopicId};
 use anabranch_core::meta::Command;
 use anabranch_core::node::{LogEffect, Node};
 use anabranch_core::queues::Kind as QueueChange;
+use anabranch_core::security::SecurityChange;
 use anabranch_core::txn::Ending;
 use anabranch_store::{Batch, Store};
 
@@ -266,7 +267,7 @@ pub struct Update<'a, J> {
     /// The moment of the request.
     pub now: Now,
     gone: Vec<LogId>,
-    /// Whether topics have come, gone or grown, or have other queues.
+    /// Whether topics have come, gone or grown, or have other queues or ACLs.
     topics: bool,
 }
 
@@ -305,6 +306,7 @@ impl<J: Journal> Update<'_, J> {
                     | Command::DeleteTopic { .. }
                     | Command::CreatePartitions { .. }
                     | Command::SetQueues { .. }
+                    | Command::Security(SecurityChange::AddAcl(_) | SecurityChange::RemoveAcl(_))
             );
             let effects = node.apply(&command);
             self.gone.extend(effects.iter().filter_map(|effect| match effect {

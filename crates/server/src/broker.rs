@@ -44,6 +44,7 @@ use crate::fetch_wait::FetchWaits;
 use crate::group_clock::GroupClock;
 use crate::group_replies::{GroupReplies, Waiting};
 use crate::log_limit::LogLimit;
+use crate::security::Rights;
 use crate::security::certificates::Certificates;
 use crate::security::logins::Logins;
 
@@ -70,6 +71,7 @@ pub(crate) struct Broker {
     /// Turns of Produce requests whose validation takes long.
     pub(crate) validation: ValidationTurns,
     pub(crate) logins: Logins,
+    pub(crate) rights: Rights,
     pub(crate) certificates: Arc<Certificates>,
     pub(crate) clock: Clock,
     pub(crate) cluster_id: String,
@@ -145,6 +147,7 @@ impl Broker {
         let responses = Budget::new(shared.limits.response_budget_bytes);
         let at_start = engine.node().settings().clone();
         let node_id = engine.node().node_id();
+        let rights = Rights::new(engine.node().state().security().authorizer());
         let (waits, replies) = (FetchWaits::default(), GroupReplies::default());
         Self {
             core: Mutex::new(Core {
@@ -164,6 +167,7 @@ impl Broker {
             turns: Arc::new(Semaphore::new(TURNS)),
             validation: ValidationTurns::default(),
             logins: Logins::default(),
+            rights,
             certificates: Arc::new(certificates),
             clock,
             cluster_id,

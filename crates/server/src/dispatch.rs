@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! frame -> header -> (API not served: an error | unknown API: close | unsupported version: close, or the answer of KIP-511)
-//!       -> body as a struct of the API -> api::*::handle(Call, request)
+//!       -> body as a struct of the API -> its rule (api::rules) -> api::*::handle(Call, request)
 //!                                            |  Call::now     the answer depends on nothing
 //!                                            |  Call::after   it leaves once a log entry is durable
 //!                                            |  Call::later   a future: a parked fetch, a join
@@ -10,6 +10,7 @@
 //!
 //! A request that cannot be decoded ends the connection, as in Kafka: what follows it cannot be trusted.
 
+use std::any::Any;
 use std::sync::Arc;
 
 use anabranch_core::group::Connection;
@@ -17,14 +18,16 @@ use anabranch_core::ids::Lsn;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::api::ApiKey;
 use anabranch_wire::frame::{FrameError, Incoming, RequestHeader, encode_response};
-use anabranch_wire::prim::{Message, Request};
+use anabranch_wire::prim::Message;
 use anabranch_wire::unserved;
 use bytes::Bytes;
 
 use crate::api;
+use crate::api::rules::{Judge, Rule, Verdict};
 use crate::broker::Broker;
 use crate::budget::Permit;
 use crate::connection::{Close, Peer, Pending, Reply, Service};
+use crate::security::Access;
 use crate::shutdown::Phase;
 
 /// So much of a client id is shown in a line of the log.
@@ -35,18 +38,28 @@ pub(crate) struct Call<'a> {
     pub(crate) broker: &'a Arc<Broker>,
     pub(crate) peer: &'a mut Peer,
     pub(crate) header: &'a RequestHeader,
+    /// What the client may do; `None` if ACLs are off.
+    pub(crate) access: Option<Access>,
+    amendment: Option<Amendment>,
 }
 
+/// Encodes the handler's response as the API's rule has changed it.
+type Amendment = Arc<dyn Fn(&dyn Any, Lsn) -> Result<Reply, Close> + Send + Sync>;
+
 /// Where an answer goes.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone)]
 pub(crate) struct ReplyTo {
     correlation_id: i32,
     version: i16,
+    amendment: Option<Amendment>,
 }
 
 impl ReplyTo {
     /// Makes the frame.
-    pub(crate) fn encode<R: Message>(self, response: &R, after: Lsn) -> Result<Reply, Close> {
+    pub(crate) fn encode<R: Message + 'static>(&self, response: &R, after: Lsn) -> Result<Reply, Close> {
+        if let Some(amendment) = &self.amendment {
+            return amendment(response, after);
+        }
         match encode_response(self.correlation_id, response, self.version) {
             Ok(chunks) => Ok(Reply {
                 chunks,
@@ -72,6 +85,7 @@ impl Call<'_> {
         ReplyTo {
             correlation_id: self.header.correlation_id,
             version: self.header.api_version,
+            amendment: self.amendment.clone(),
         }
     }
 
@@ -86,19 +100,19 @@ impl Call<'_> {
     }
 
     /// Answers with what depends on nothing.
-    pub(crate) fn now<R: Message>(&self, response: &R) -> Result<Pending, Close> {
+    pub(crate) fn now<R: Message + 'static>(&self, response: &R) -> Result<Pending, Close> {
         self.after(response, Lsn(0))
     }
 
     /// Answers once the entry `after` is durable.
-    pub(crate) fn after<R: Message>(&self, response: &R, after: Lsn) -> Result<Pending, Close> {
+    pub(crate) fn after<R: Message + 'static>(&self, response: &R, after: Lsn) -> Result<Pending, Close> {
         self.reply_to().encode(response, after).map(Pending::Ready)
     }
 
     /// Answers when the future has come to an end, with the memory that the answer holds.
     pub(crate) fn later<R, F>(&self, future: F) -> Result<Pending, Close>
     where
-        R: Message,
+        R: Message + 'static,
         F: Future<Output = (R, Lsn, Option<Permit>)> + Send + 'static,
     {
         let to = self.reply_to();
@@ -189,6 +203,8 @@ impl Service for Dispatch {
         route(
             Call {
                 broker: &self.broker,
+                access: self.broker.rights.of(&peer.principal, peer.addr),
+                amendment: None,
                 peer,
                 header,
             },
@@ -217,13 +233,44 @@ fn refused(peer: &Peer, error: &FrameError) -> Close {
     })
 }
 
-fn run<R: Request>(
+/// Applies the API's rule if ACLs are on, and has the handler serve what is allowed.
+fn authorized<R: Rule<Response: Clone + 'static> + 'static>(
+    mut call: Call<'_>,
+    mut request: R,
+    handle: fn(Call<'_>, R) -> Result<Pending, Close>,
+) -> Result<Pending, Close> {
+    let Some(access) = &call.access else {
+        return handle(call, request);
+    };
+    let judge = Judge {
+        access,
+        broker: call.broker,
+        version: call.version(),
+    };
+    match request.authorize(&judge) {
+        Verdict::Allow => {}
+        Verdict::Reject(response) => return call.now(&response),
+        Verdict::Close(close) => return Err(close),
+        Verdict::Amend(amend) => {
+            let to = call.reply_to();
+            call.amendment = Some(Arc::new(move |response: &dyn Any, after: Lsn| {
+                let response = response.downcast_ref::<R::Response>();
+                let mut response = response.ok_or(Close::Unanswerable)?.clone();
+                amend(&mut response);
+                to.encode(&response, after)
+            }));
+        }
+    }
+    handle(call, request)
+}
+
+fn run<R: Rule<Response: Clone + 'static> + 'static>(
     call: Call<'_>,
     incoming: &Incoming,
     handle: fn(Call<'_>, R) -> Result<Pending, Close>,
 ) -> Result<Pending, Close> {
     match incoming.decode::<R>() {
-        Ok(request) => handle(call, request),
+        Ok(request) => authorized(call, request, handle),
         Err(error) => {
             let RequestHeader {
                 api_version,
@@ -242,7 +289,7 @@ fn run<R: Request>(
 fn route(call: Call<'_>, incoming: &Incoming) -> Result<Pending, Close> {
     use ApiKey as Key;
     use api::{
-        absent, api_versions, cluster, configs, consumer_groups, fetch, groups, list_offsets, log_dirs,
+        absent, acls, api_versions, cluster, configs, consumer_groups, fetch, groups, list_offsets, log_dirs,
         metadata, offsets, partitions, produce, producers, quorum, sasl, topics, transaction_admin,
         transactions, users,
     };
@@ -284,9 +331,9 @@ fn route(call: Call<'_>, incoming: &Incoming) -> Result<Pending, Close> {
         Key::AlterPartitionReassignments => run(call, incoming, partitions::alter_reassignments),
         Key::ListPartitionReassignments => run(call, incoming, partitions::list_reassignments),
         Key::ElectLeaders => run(call, incoming, partitions::elect_leaders),
-        Key::DescribeAcls => run(call, incoming, absent::describe_acls),
-        Key::CreateAcls => run(call, incoming, absent::create_acls),
-        Key::DeleteAcls => run(call, incoming, absent::delete_acls),
+        Key::DescribeAcls => run(call, incoming, acls::describe),
+        Key::CreateAcls => run(call, incoming, acls::create),
+        Key::DeleteAcls => run(call, incoming, acls::delete),
         Key::DescribeClientQuotas => run(call, incoming, absent::describe_client_quotas),
         Key::AlterClientQuotas => run(call, incoming, absent::alter_client_quotas),
         Key::DescribeUserScramCredentials => run(call, incoming, users::describe),

@@ -13,6 +13,7 @@
 //! A fetch is worked on only when its answer is next on its connection, and holds a permit for the bytes of its answer
 //! until they are written.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use anabranch_core::group::Caller;
@@ -28,6 +29,8 @@ use tokio::time::Instant;
 use crate::broker::Broker;
 use crate::budget::Permit;
 use crate::fetch_wait::Parked;
+use crate::security::Principal;
+use crate::security::fetch_access::Denied;
 use crate::shutdown::Phase;
 
 /// What became of it.
@@ -54,6 +57,7 @@ pub(crate) struct Done {
 pub(crate) async fn run(
     broker: &Arc<Broker>,
     caller: Caller,
+    client: (Principal, SocketAddr),
     fetch: Arc<Fetch>,
     mut deadline: Instant,
     read_committed: bool,
@@ -61,6 +65,7 @@ pub(crate) async fn run(
     let mut sender = Sender {
         caller,
         read_committed,
+        client,
         wait_ms: ms_until(deadline),
         arrived_ms: None,
     };
@@ -111,6 +116,7 @@ pub(crate) async fn run(
 struct Sender {
     caller: Caller,
     read_committed: bool,
+    client: (Principal, SocketAddr),
     wait_ms: u64,
     /// The time of the first look, on the groups' clock.
     arrived_ms: Option<u64>,
@@ -134,7 +140,13 @@ fn look(
         let now = core.group_clock.now(broker.clock.now());
         let arrived_ms = *sender.arrived_ms.get_or_insert(now.mono_ms);
         let waits = (arrived_ms, arrived_ms.saturating_add(sender.wait_ms));
-        let (mut look, outcome) = core.engine.screen_fetch(now, &sender.caller, fetch, waits);
+        let access = broker.rights.of(&sender.client.0, sender.client.1);
+        let denied = access.and_then(|access| Denied::find(&access, core.node(), fetch));
+        let allowed = denied.as_ref().map_or(fetch, |denied| &denied.rest);
+        let (mut look, outcome) = core.engine.screen_fetch(now, &sender.caller, allowed, waits);
+        if let Some(denied) = denied {
+            denied.mark(&mut look);
+        }
         if sender.read_committed {
             Fetch::read_committed(&mut look);
         }

@@ -18,6 +18,7 @@ use crate::admin::guard::{Guard, known_host};
 use crate::admin::routes::Door;
 use crate::admin::state::Admin;
 use crate::connection::Shared;
+use crate::security::Tls;
 use crate::shutdown::Phase;
 use crate::{admin, console, disk_space, exposition};
 use connections::{BoundedListener, HttpPeer};
@@ -28,10 +29,11 @@ pub(crate) async fn spawn(
     shared: Arc<Shared>,
     door: Door,
     guard: Guard,
+    tls: Option<Arc<Tls>>,
 ) -> io::Result<(SocketAddr, JoinHandle<()>)> {
     let socket = TcpListener::bind(bind).await?;
     let address = socket.local_addr()?;
-    let socket = BoundedListener::new(socket, &shared.limits);
+    let socket = BoundedListener::new(socket, &shared.limits, tls);
     let task = tokio::spawn(async move {
         let ended = Arc::clone(&shared.shutdown);
         let end = async move { ended.reached(Phase::Cut).await };
@@ -54,14 +56,16 @@ fn routes(shared: Arc<Shared>, door: Door, guard: Guard) -> Router {
     let metrics = get(exposition::handle).with_state(Arc::clone(&door));
     let admin = Admin::new(door, guard);
     let known_host = middleware::from_fn_with_state(admin.guard(), known_host);
+    let authorize = middleware::from_fn_with_state(admin.clone(), admin::access::authorize);
     let pages = Router::new()
         .merge(console::routes())
         .merge(admin::routes::routes(admin))
+        .route_layer(authorize.clone())
         .layer(known_host);
     Router::new()
         .route("/healthz", get(|| async { "ok\n" }))
         .route("/readyz", get(ready))
-        .route("/metrics", metrics)
+        .route("/metrics", metrics.route_layer(authorize))
         .merge(pages)
 }
 

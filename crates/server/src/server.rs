@@ -34,7 +34,7 @@ use crate::http;
 use crate::listener::{self, Door};
 use crate::metrics::Metrics;
 use crate::security::certificates::Certificates;
-use crate::security::first_users;
+use crate::security::{Tls, first_users};
 use crate::shutdown::{Phase, Shutdown};
 use crate::timed_disk::TimedDisk;
 
@@ -75,7 +75,7 @@ pub enum StartError {
     /// No address to listen on.
     #[error("no listener is configured: give at least one address as HOST:PORT")]
     NoListener,
-    /// A certificate, a key or the file of initial users cannot be used.
+    /// A certificate, a key or the file of initial users cannot be used, or ACLs would be turned off by mistake.
     #[error("{0}")]
     Security(String),
 }
@@ -159,7 +159,7 @@ impl Server {
         let mut http_address = None;
         let mut tasks = Vec::new();
         let door = crate::admin::routes::Door::default();
-        if let Some((address, task)) = serve_http(&config, &shared, &door).await? {
+        if let Some((address, task)) = serve_http(&config, &shared, &door, &mut certificates).await? {
             http_address = Some(address);
             tasks.push(task);
         }
@@ -204,13 +204,21 @@ async fn serve_http(
     config: &Config,
     shared: &Arc<Shared>,
     door: &crate::admin::routes::Door,
+    certificates: &mut Certificates,
 ) -> Result<Option<(SocketAddr, JoinHandle<()>)>, StartError> {
     let Some(bind) = &config.http else {
         return Ok(None);
     };
     let guard = guard(config)?;
-    match http::spawn(bind, Arc::clone(shared), Arc::clone(door), guard).await {
-        Ok(serving) => Ok(Some(serving)),
+    let tls = config.security.http_tls.as_ref().map(Tls::load).transpose();
+    let tls = tls
+        .map_err(|why| StartError::Security(format!("no TLS on {bind}: {why}")))?
+        .map(Arc::new);
+    match http::spawn(bind, Arc::clone(shared), Arc::clone(door), guard, tls.clone()).await {
+        Ok(serving) => {
+            tls.into_iter().for_each(|tls| certificates.add(serving.0, tls));
+            Ok(Some(serving))
+        }
         Err(error) if error.kind() == std::io::ErrorKind::AddrInUse && !config.http_required => {
             tracing::warn!(
                 "{bind} is in use, so nothing is served over HTTP; `http` names another address, or none"
@@ -236,6 +244,7 @@ fn guard(config: &Config) -> Result<Guard, StartError> {
     };
     Ok(Guard {
         hosts: config.admin_hosts.clone(),
+        has_acls: config.security.authorizer.is_some(),
         token: config.admin_token_file.as_ref().map(read).transpose()?,
     })
 }

@@ -7,10 +7,13 @@ use std::time::Duration;
 
 use anabranch_server::DEFAULT_HTTP;
 use anabranch_server::admin::model::{Decisions, DiskSpace, Group, Order, QueueWish, Queues, Refusal, Skip};
-use anabranch_server::settings::ADMIN_VARIABLE;
+use anabranch_server::settings::{ADMIN_LOGIN_VARIABLE, ADMIN_VARIABLE};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use ureq::http::StatusCode;
+use ureq::http::header::AUTHORIZATION;
+use ureq::http::{HeaderValue, StatusCode};
 
 use crate::failure::{Failure, Outcome, reason};
 
@@ -21,6 +24,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 const EXAMPLE_OF_ADDRESS: &str = "write http://HOST:PORT, for example http://127.0.0.1:9099";
+
+const LOGIN_HINT: &str = "if the broker has ACLs, put NAME:PASSWORD into the variable ANABRANCH_ADMIN_LOGIN";
 
 /// The largest answer that is read: a group of 1,000 divided partitions is about 10 MB.
 const ANSWER_BYTES_MAX: u64 = 64 << 20;
@@ -73,6 +78,23 @@ pub(crate) struct Wanted<'a> {
     pub(crate) wait: Duration,
 }
 
+/// Adds the login of the environment to a request.
+fn log_in(
+    mut request: ureq::http::Request<ureq::SendBody<'_>>,
+    next: ureq::middleware::MiddlewareNext<'_>,
+) -> Result<ureq::http::Response<ureq::Body>, ureq::Error> {
+    let login = std::env::var(ADMIN_LOGIN_VARIABLE)
+        .ok()
+        .filter(|login| !login.is_empty());
+    if let Some(Ok(mut value)) =
+        login.map(|login| HeaderValue::try_from(format!("Basic {}", BASE64.encode(login))))
+    {
+        value.set_sensitive(true);
+        request.headers_mut().insert(AUTHORIZATION, value);
+    }
+    next.handle(request)
+}
+
 /// A client of the administration API.
 #[derive(Debug, Clone)]
 pub(crate) struct AdminApi {
@@ -90,7 +112,7 @@ impl AdminApi {
         if address.contains('@') {
             // Without the address, which may have a password.
             return Err(
-                Failure::usage("--admin names a user, and the listener knows none").hint(EXAMPLE_OF_ADDRESS),
+                Failure::usage("--admin names a user, which a command line would show").hint(LOGIN_HINT),
             );
         }
         let rest = match address.split_once("://") {
@@ -115,6 +137,7 @@ impl AdminApi {
             .http_status_as_error(false)
             .max_redirects(0)
             .proxy(None)
+            .middleware(log_in)
             .user_agent(concat!("anabranch/", env!("CARGO_PKG_VERSION")))
             .build();
         Ok(AdminApi {
@@ -139,6 +162,9 @@ impl AdminApi {
         let (status, body) = self.page("metrics")?;
         match String::from_utf8(body) {
             Ok(text) if status.is_success() => Ok(text),
+            _ if matches!(status.as_u16(), 401 | 403) => {
+                Err(Failure::failed("the metrics need a user that may describe the cluster").hint(LOGIN_HINT))
+            }
             _ => Err(self.foreign(status)),
         }
     }
@@ -261,6 +287,8 @@ impl AdminApi {
         };
         if status.as_u16() == 404 {
             Err(Failure::not_found(error.message).hint(what_there_is(path)))
+        } else if status.as_u16() == 401 {
+            Err(Failure::failed(error.message).hint(LOGIN_HINT))
         } else {
             Err(Failure::failed(error.message))
         }

@@ -135,3 +135,55 @@ fn no_output_and_no_stored_file_has_a_password_or_a_key() {
         );
     }
 }
+
+#[test]
+fn init_writes_private_files_from_which_a_broker_with_acls_starts() {
+    use std::os::unix::fs::PermissionsExt;
+    let parent = TempDir::new().unwrap();
+    let directory = parent.path().join("sécure files");
+    let init = [
+        "init",
+        "--secure",
+        directory.to_str().unwrap(),
+        "--host",
+        "localhost",
+    ];
+    let said = run(&init).expect(0).text();
+    for entry in std::fs::read_dir(&directory).unwrap() {
+        assert_eq!(
+            entry.unwrap().metadata().unwrap().permissions().mode() & 0o777,
+            0o600
+        );
+    }
+    let read = |name: &str| std::fs::read_to_string(directory.join(name)).unwrap();
+    let users = read("users");
+    let password = users.trim().strip_prefix("admin=").unwrap();
+    assert!(!said.contains(password) && !read("anabranch.toml").contains(password));
+    assert!(read("client.properties").contains(password) && read("librdkafka.properties").contains(password));
+    assert!(read("client.properties").contains("s\\u00e9cure files/ca.pem"));
+    assert!(run(&init).expect(1).err.contains("nothing is overwritten"));
+
+    let mut command = crate::support::program();
+    command.args([
+        "serve",
+        "--format",
+        "json",
+        "--listen",
+        "SASL_SSL://127.0.0.1:0",
+        "--http",
+        "127.0.0.1:0",
+    ]);
+    command.arg("--config").arg(directory.join("anabranch.toml"));
+    let mut broker = anabranch_testkit::Process::spawn_logged("the broker", &mut command, None).unwrap();
+    let started = broker.wait_for_line(anabranch_testkit::READY).unwrap();
+    let started: serde_json::Value = serde_json::from_str(&started).unwrap();
+    assert_eq!(started["kafka"][0]["protocol"], "SASL_SSL");
+    let decisions = ["decisions", "--admin", started["http"].as_str().unwrap()];
+    assert!(run(&decisions).expect(1).err.contains("ANABRANCH_ADMIN_LOGIN"));
+    let mut command = crate::support::program();
+    command
+        .args(decisions)
+        .env("ANABRANCH_ADMIN_LOGIN", format!("admin:{password}"));
+    crate::support::finish(&mut command, b"").expect(0);
+    assert!(!broker.output().unwrap().contains(password));
+}

@@ -62,7 +62,7 @@ UNSTABLE = {
 class Broker:
     """The release's broker, and its command line."""
 
-    def __init__(self, binary: Path, data: Path) -> None:
+    def __init__(self, binary: Path, data: Path, *more: str) -> None:
         self.binary = binary
         serve = [
             "serve",
@@ -76,6 +76,7 @@ class Broker:
             "127.0.0.1:0",
         ]
         settings = ["--set", "wal.segment.bytes=1MiB", "--log-level", "warn"]
+        settings += [argument for setting in more for argument in ("--set", setting)]
         self.process = subprocess.Popen([binary, *serve, *settings], env=ENVIRONMENT, stdout=subprocess.PIPE)
         assert self.process.stdout
         started = json.loads(self.process.stdout.readline())

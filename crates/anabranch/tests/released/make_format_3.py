@@ -9,7 +9,7 @@ NAME-new is only in the log.
     payments   a topic with a committed, an aborted and an open transaction
     payer      their transactional id
     reader     a group with a committed offset, and a later one that is pending in the open transaction
-    user       a user with a SCRAM credential
+    user       a user with a SCRAM credential and ACLs; one of user-old's is deleted in the log
 """
 
 import json
@@ -21,6 +21,11 @@ from pathlib import Path
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import (
+    AclBinding,
+    AclBindingFilter,
+    AclOperation,
+    AclPermissionType,
+    ResourcePatternType,
     ResourceType,
     ScramCredentialInfo,
     ScramMechanism,
@@ -30,6 +35,7 @@ from make_data import Broker, Json, Scenario, anonymous, wait_for
 
 CENTURY_MS = str(100 * 365 * 24 * 3600 * 1000)
 PASSWORD = "stored-for-the-test"
+AUTHORIZER = "authorizer.class.name=StandardAuthorizer"
 # Keeps the clients until the process exits: closing them would wait for a broker that is gone.
 CLIENTS: list[object] = []
 
@@ -73,36 +79,58 @@ def add_user(scenario: Scenario, age: str, mechanism: ScramMechanism) -> None:
     scenario.admin.alter_user_scram_credentials([upsertion])[user].result(30)
 
 
+def rule(age: str, permission: AclPermissionType, topic: str) -> tuple[object, ...]:
+    """Returns the fields of an ACL for a topic, or for all topics with a prefix that ends in `*`."""
+    pattern = ResourcePatternType.PREFIXED if topic.endswith("*") else ResourcePatternType.LITERAL
+    resource = (ResourceType.TOPIC, topic.rstrip("*"), pattern)
+    return (*resource, f"User:user-{age}", "127.0.0.1", AclOperation.ALL, permission)
+
+
+def add_acl(scenario: Scenario, fields: tuple[object, ...]) -> None:
+    (created,) = scenario.admin.create_acls([AclBinding(*fields)]).values()
+    created.result(30)
+
+
 def fill(binary: Path, data: Path) -> Json:
     """Writes the directory, and returns what a broker must find in it."""
-    first = Scenario(Broker(binary, data), data)
+    first = Scenario(Broker(binary, data, AUTHORIZER, "super.users=User:ANONYMOUS"), data)
+    revoked = rule("old", AclPermissionType.ALLOW, "payments-*")
     try:
         first.configure(ResourceType.BROKER, "1", {"log.cleaner.backoff.ms": "50"})
         compact(first, "prices-old")
         transact(first.broker, "old")
         add_user(first, "old", ScramMechanism.SCRAM_SHA_256)
+        add_acl(first, rule("old", AclPermissionType.ALLOW, "prices-old"))
+        add_acl(first, revoked)
         # A graceful shutdown writes a snapshot.
         first.broker.process.terminate()
         first.broker.process.wait(60)
     finally:
         first.broker.kill()
     snapshots = first.snapshots()
-    second = Scenario(Broker(binary, data), data)
+    second = Scenario(Broker(binary, data, AUTHORIZER, "super.users=User:ANONYMOUS;User:root"), data)
     try:
         compact(second, "prices-new")
         transact(second.broker, "new")
         add_user(second, "new", ScramMechanism.SCRAM_SHA_512)
+        add_acl(second, rule("new", AclPermissionType.ALLOW, "p*"))
+        add_acl(second, rule("new", AclPermissionType.DENY, "prices-old"))
+        (deleted,) = second.admin.delete_acls([AclBindingFilter(*revoked)]).values()
+        assert len(deleted.result(30)) == 1
         records = {topic: second.broker.records(topic, 0) for topic in ["prices-old", "prices-new"]}
     finally:
         second.broker.kill()
     assert snapshots, "the shutdown wrote no snapshot"
     assert second.snapshots() == snapshots, "a snapshot covers what should be only in the log; run again"
     CLIENTS.extend([first, second])
-    topics = [{"name": name} for name in ["payments-new", "payments-old", "prices-new", "prices-old"]]
+    visible = {"old": ["prices-old"], "new": ["payments-new", "payments-old", "prices-new"]}
     return {
         "records": records,
-        "settings": {"open": [], "secured": ["sasl.enabled.mechanisms=PLAIN"]},
-        "users": {f"user-{age}": {"password": PASSWORD, "topics": topics} for age in ["old", "new"]},
+        "settings": {"open": ["acls.disable=true"], "secured": ["sasl.enabled.mechanisms=PLAIN", AUTHORIZER]},
+        "users": {
+            f"user-{age}": {"password": PASSWORD, "topics": [{"name": name} for name in names]}
+            for age, names in visible.items()
+        },
     }
 
 

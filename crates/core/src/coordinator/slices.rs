@@ -68,6 +68,11 @@ impl Coordinator {
         self.model().slice_ids(key).and_then(SliceIds::largest)
     }
 
+    /// Returns the group whose state a Fetch of this slice would change, if there is one.
+    pub fn group_of_slice(&self, key: TopicPartition, slice: SliceId) -> Option<&str> {
+        self.model().group_of_slice(key, slice).map(|group| group.id)
+    }
+
     /// Returns a group's cursor in a partition.
     pub fn cursor_of(&self, group: &str, key: TopicPartition) -> Option<&Cursor> {
         self.groups().get(group)?.cursors.get(&key)

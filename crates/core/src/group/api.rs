@@ -20,7 +20,7 @@ pub struct Connection(pub u64);
 pub struct Caller {
     /// Client id from the request header; empty if it had none.
     pub client_id: String,
-    /// Address of the peer, as tools shall see it.
+    /// Address of the peer, with its principal if it has one: see [`Subject::origin`](crate::security::Subject::origin).
     pub host: String,
     /// The connection that the request came over.
     pub connection: Connection,

@@ -10,6 +10,7 @@ use super::step::{Effects, Step};
 use super::topics::Topics;
 use crate::elastic::Mode;
 use crate::ids::{Now, TopicId};
+use crate::security::Operation;
 
 /// A group with members that read a topic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -24,7 +25,7 @@ pub struct QueueReader {
 pub type QueueReaders = BTreeMap<TopicId, BTreeMap<String, QueueReader>>;
 
 impl<H: Hooks> GroupCoordinator<H> {
-    /// Who reads these topics. Every member counts, wherever it is.
+    /// Who reads these topics. Every member that may read a topic counts, wherever it is.
     pub(crate) fn queue_readers<'a>(
         &mut self,
         topics: &dyn Topics,
@@ -38,7 +39,9 @@ impl<H: Hooks> GroupCoordinator<H> {
                 Kind::Consumer(consumer) => {
                     for state in consumer.members.values() {
                         for topic in self.regexes.resolve(&state.member, topics, &self.settings) {
-                            *counted.entry(topic).or_default() += 1;
+                            if topics.allows(&state.member.client_host, Operation::Read, topic) {
+                                *counted.entry(topic).or_default() += 1;
+                            }
                         }
                     }
                 }
@@ -89,7 +92,9 @@ fn count_led(topics: &dyn Topics, generation: &Generation, counted: &mut BTreeMa
         };
         let names: BTreeSet<String> = subscription.topics.into_iter().collect();
         for topic in names.iter().filter_map(|name| topics.by_name(name)) {
-            *counted.entry(topic.id).or_default() += 1;
+            if topics.allows(&seat.client_host, Operation::Read, topic.id) {
+                *counted.entry(topic.id).or_default() += 1;
+            }
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::elastic::{CommitEvidence, ElasticSettings, GroupElasticSettings, Handover, Mode};
 use crate::ids::{Offset, TopicId};
+use crate::security::Operation;
 
 /// One topic, as the coordinator needs to know it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +30,11 @@ pub trait Topics {
                 visit(topic);
             }
         });
+    }
+    /// Returns whether the ACLs let a member perform an operation on a topic. `origin` is the member's
+    /// [`Caller::host`](super::Caller::host).
+    fn allows(&self, _origin: &str, _operation: Operation, _topic: TopicId) -> bool {
+        true
     }
     /// Returns whether the `cleanup.policy` of a topic includes `compact`.
     fn is_compacted(&self, _topic: TopicId) -> bool {

@@ -8,6 +8,7 @@ use crate::group::{TopicView, Topics};
 use crate::ids::{LogId, Offset, TopicId};
 use crate::log::Log;
 use crate::meta::{State, Topic};
+use crate::security::{Operation, ResourceType, Subject};
 
 /// What is set of a topic or a group of which nothing is set.
 static NONE: Values = Values::new();
@@ -51,6 +52,19 @@ impl Topics for Partitions<'_> {
 
     fn each_with_prefix(&self, prefix: &str, visit: &mut dyn FnMut(TopicView<'_>)) {
         self.state.topics_with_prefix(prefix).map(view).for_each(visit);
+    }
+
+    fn allows(&self, origin: &str, operation: Operation, topic: TopicId) -> bool {
+        let authorizer = self.state.security().authorizer();
+        let allows = |topic: &Topic| {
+            authorizer.allows(
+                Subject::of_origin(origin),
+                operation,
+                ResourceType::Topic,
+                &topic.name,
+            )
+        };
+        authorizer.settings().is_none() || self.state.topic_by_id(topic).is_some_and(allows)
     }
 
     fn is_compacted(&self, topic: TopicId) -> bool {

@@ -1,8 +1,14 @@
-//! The durable state of security. No cryptography: the server derives and checks the keys that are stored here.
+//! The durable state of security: users and ACLs. No cryptography: the server derives and checks the keys that are stored here.
 
+mod acl;
+mod authorizer;
 mod users;
 
+pub use acl::{Acl, AclFields, CLUSTER_NAME, Operation, PatternType, Permission, ResourceType};
+pub use authorizer::{ANONYMOUS, Authorizer, AuthorizerSettings, Subject, host_of_origin};
 pub use users::{ScramCredential, ScramMechanism, Secret, UserAlteration, Users};
+
+use std::sync::Arc;
 
 use crate::codec::{CodecError, Decoder, Encoder};
 
@@ -23,6 +29,12 @@ pub enum SecurityChange {
     },
     /// Sets the key from which the salts of unknown users are derived.
     SetDecoyKey(Secret),
+    /// Adds a rule.
+    AddAcl(Acl),
+    /// Removes a rule.
+    RemoveAcl(Acl),
+    /// Turns ACLs on with these settings, or off. The rules are kept either way.
+    SetAuthorizer(Option<AuthorizerSettings>),
 }
 
 impl SecurityChange {
@@ -43,6 +55,21 @@ impl SecurityChange {
                 e.u8(65);
                 e.bytes(&key.0);
             }
+            Self::AddAcl(acl) => {
+                e.u8(66);
+                acl.put(e);
+            }
+            Self::RemoveAcl(acl) => {
+                e.u8(67);
+                acl.put(e);
+            }
+            Self::SetAuthorizer(settings) => {
+                e.u8(68);
+                e.opt(settings.as_ref(), |e, settings| {
+                    e.list(&settings.super_users, |e, principal| e.str(principal));
+                    e.bool(settings.allow_without_acl);
+                });
+            }
         }
     }
 
@@ -56,6 +83,18 @@ impl SecurityChange {
                 credential: d.opt(ScramCredential::get)?,
             },
             65 => Self::SetDecoyKey(Secret(d.bytes()?.to_vec())),
+            66 => Self::AddAcl(Acl::get(d)?),
+            67 => Self::RemoveAcl(Acl::get(d)?),
+            68 => Self::SetAuthorizer(d.opt(|d| {
+                let super_users = d.list(Decoder::string)?;
+                if !super_users.is_sorted_by(|a, b| a < b) {
+                    return Err(d.invalid("the super users are not ascending"));
+                }
+                Ok(AuthorizerSettings {
+                    super_users: super_users.into_iter().collect(),
+                    allow_without_acl: d.bool()?,
+                })
+            })?),
             _ => {
                 return Err(CodecError::UnknownTag {
                     at,
@@ -72,12 +111,19 @@ impl SecurityChange {
 pub struct SecurityState {
     users: Users,
     decoy_key: Option<Secret>,
+    /// Shared, so that the server can decide without its lock; copied on a change.
+    authorizer: Arc<Authorizer>,
 }
 
 impl SecurityState {
     /// Returns the SCRAM users.
     pub fn users(&self) -> &Users {
         &self.users
+    }
+
+    /// Returns the ACLs.
+    pub fn authorizer(&self) -> &Arc<Authorizer> {
+        &self.authorizer
     }
 
     /// Returns the key for the salts of unknown users; `None` before the first start with SASL.
@@ -93,6 +139,11 @@ impl SecurityState {
                 credential,
             } => self.users.set(user, *mechanism, credential.clone()),
             SecurityChange::SetDecoyKey(key) => self.decoy_key = Some(key.clone()),
+            SecurityChange::AddAcl(acl) => Arc::make_mut(&mut self.authorizer).insert(acl),
+            SecurityChange::RemoveAcl(acl) => Arc::make_mut(&mut self.authorizer).remove(acl),
+            SecurityChange::SetAuthorizer(settings) => {
+                Arc::make_mut(&mut self.authorizer).settings.clone_from(settings)
+            }
         }
     }
 
@@ -100,6 +151,9 @@ impl SecurityState {
     fn changes(&self) -> Vec<SecurityChange> {
         let mut changes: Vec<_> = self.users.changes().collect();
         changes.extend(self.decoy_key.clone().map(SecurityChange::SetDecoyKey));
+        changes.extend(self.authorizer.acls().cloned().map(SecurityChange::AddAcl));
+        let settings = self.authorizer.settings().cloned();
+        changes.extend(settings.map(|settings| SecurityChange::SetAuthorizer(Some(settings))));
         changes
     }
 
@@ -128,5 +182,7 @@ impl SecurityState {
     }
 }
 
+#[cfg(test)]
+mod authorizer_test;
 #[cfg(test)]
 mod tests;

@@ -27,7 +27,23 @@ fn every_kind() -> Vec<(&'static str, SecurityChange)> {
             credential: one.credential,
         }
     };
+    let acl = Acl {
+        resource_type: ResourceType::Topic,
+        pattern_type: PatternType::Prefixed,
+        name: "t".to_owned(),
+        principal: "User:a".to_owned(),
+        host: "*".to_owned(),
+        operation: Operation::Write,
+        permission: Permission::Allow,
+    };
+    let settings = AuthorizerSettings {
+        super_users: ["User:b".to_owned()].into(),
+        allow_without_acl: false,
+    };
     vec![
+        ("RemoveAcl", SecurityChange::RemoveAcl(acl.clone())),
+        ("AddAcl", SecurityChange::AddAcl(acl)),
+        ("SetAuthorizer", SecurityChange::SetAuthorizer(Some(settings))),
         ("SetCredential", set("a", Some(4_096))),
         ("SetCredential, a deletion", set("b", None)),
         (

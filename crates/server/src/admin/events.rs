@@ -17,6 +17,8 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use anabranch_core::limits::ADMIN_STREAMS_MAX;
+use anabranch_core::security::{Operation, ResourceType};
+use axum::Extension;
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use axum::response::sse::{Event, KeepAlive, Sse};
@@ -26,6 +28,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::Instant;
 
+use super::access::{DESCRIBE_CLUSTER, Identity};
 use super::durably::seen_is_durable;
 use super::model::{Decisions, Verdict};
 use super::routes::{broker, refused};
@@ -61,7 +64,11 @@ pub(super) struct Watch {
     bands: Option<usize>,
 }
 
-pub(super) async fn events(State(admin): State<Admin>, Query(watch): Query<Watch>) -> Response {
+pub(super) async fn events(
+    State(admin): State<Admin>,
+    identity: Option<Extension<Identity>>,
+    Query(watch): Query<Watch>,
+) -> Response {
     let broker = match broker(admin.door()) {
         Ok(broker) => broker,
         Err(response) => return *response,
@@ -78,6 +85,7 @@ pub(super) async fn events(State(admin): State<Admin>, Query(watch): Query<Watch
     });
     let feed = Feed {
         admin,
+        identity: identity.map(|identity| identity.0),
         group,
         decided: None,
         open: BTreeSet::new(),
@@ -85,6 +93,9 @@ pub(super) async fn events(State(admin): State<Admin>, Query(watch): Query<Watch
         last_group: String::new(),
         to_reader,
     };
+    if let Err(response) = feed.authorize() {
+        return *response;
+    }
     tokio::spawn(feed.run(broker));
     let events = Events {
         events,
@@ -107,11 +118,12 @@ impl Stream for Events {
     }
 }
 
-/// The reader is gone, or the server ends.
+/// The reader is gone or has lost its rights, or the server ends.
 struct Ended;
 
 struct Feed {
     admin: Admin,
+    identity: Option<Identity>,
     group: Option<Wish>,
     /// Number of the last decision that was told.
     decided: Option<u64>,
@@ -124,6 +136,19 @@ struct Feed {
 }
 
 impl Feed {
+    /// Checks the reader's rights, at the start and for each event.
+    fn authorize(&self) -> Result<(), Box<Response>> {
+        let Some(identity) = &self.identity else {
+            return Ok(());
+        };
+        let broker = broker(self.admin.door())?;
+        identity.require(&broker, DESCRIBE_CLUSTER)?;
+        let mut groups = self.group.iter().map(|wish| wish.group.as_str());
+        groups.try_for_each(|group| {
+            identity.require(&broker, (Operation::Describe, ResourceType::Group, group))
+        })
+    }
+
     async fn run(mut self, broker: Arc<Broker>) {
         let shared = Arc::clone(&broker.shared);
         let reader = self.to_reader.clone();
@@ -251,6 +276,7 @@ impl Feed {
     }
 
     async fn send(&self, name: &str, text: &str) -> Result<(), Ended> {
+        self.authorize().map_err(|_| Ended)?;
         let event = Event::default().event(name).data(text);
         self.to_reader.send(event).await.map_err(|_| Ended)
     }

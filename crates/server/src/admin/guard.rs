@@ -1,6 +1,7 @@
 //! Who may ask, and who may order.
 //!
-//! The API has no users. It is kept from web pages of others, which a browser on a trusted machine may be made to load:
+//! Without ACLs the API has no users; with them, [`super::access`] decides who may do what. Either way it is kept
+//! from web pages of others, which a browser on a trusted machine may be made to load:
 //!
 //! - *DNS rebinding*: a page of `evil.example` whose name has come to mean 127.0.0.1. Its requests carry that name as their
 //!   `Host`, so only names that nobody else can own are answered: addresses, `localhost`, names without a dot, and
@@ -37,6 +38,8 @@ pub(crate) struct Guard {
     pub(crate) hosts: Vec<String>,
     /// Lets orders in from elsewhere.
     pub(crate) token: Option<String>,
+    /// ACLs are on, and decide instead of the client's address and the token.
+    pub(crate) has_acls: bool,
 }
 
 /// Checks a token from a file: one line of visible ASCII.
@@ -133,12 +136,16 @@ impl Guard {
             || self.hosts.iter().any(|known| known == "*" || *known == name)
     }
 
+    pub(super) fn is_token(&self, given: &str) -> bool {
+        self.token.as_ref().is_some_and(|token| is_same(given, token))
+    }
+
     fn judge(&self, peer: IpAddr, host: &str, headers: &HeaderMap) -> Verdict {
         if !is_own_page(host, headers) {
             return Verdict::OtherOrigin;
         }
         let is_forwarded = headers.contains_key(FORWARDED) || headers.contains_key(FORWARDED_FOR);
-        if peer.to_canonical().is_loopback() && !is_forwarded {
+        if self.has_acls || (peer.to_canonical().is_loopback() && !is_forwarded) {
             return Verdict::Welcome;
         }
         let Some(token) = &self.token else {
@@ -204,6 +211,7 @@ mod tests {
         Guard {
             hosts: vec!["broker.example".to_owned()],
             token: token.map(str::to_owned),
+            has_acls: false,
         }
     }
 
@@ -247,6 +255,7 @@ mod tests {
             assert!(!guard.is_known(host), "{host}");
         }
         let open = Guard {
+            has_acls: false,
             hosts: vec!["*".to_owned()],
             token: None,
         };

@@ -25,6 +25,7 @@
 //! Every answer is bounded: rows have a most, and what is left out is counted. An answer that is no success carries a
 //! [`model::Refusal`].
 
+pub(crate) mod access;
 mod bands;
 mod decisions;
 mod durably;

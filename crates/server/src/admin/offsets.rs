@@ -6,12 +6,14 @@ use std::sync::Arc;
 use anabranch_core::group::{Caller, CommitPartition, OffsetCommit, TopicRef};
 use anabranch_core::ids::{LogId, Lsn, Offset};
 use anabranch_core::limits::ADMIN_PLACES_MAX;
+use anabranch_core::security::{Operation, ResourceType};
 use anabranch_wire::ErrorCode;
-use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 
+use super::access::Identity;
 use super::durably::durable;
 use super::model::{Offsets, Place, Reset, ResetOrder, ResetStep, ResetTo};
 use super::routes::{Door, broker, refused};
@@ -84,12 +86,17 @@ struct Target {
 pub(super) async fn reset(
     State(door): State<Door>,
     Path(group): Path<String>,
+    identity: Option<Extension<Identity>>,
     Json(order): Json<ResetOrder>,
 ) -> Response {
     let broker = match broker(&door) {
         Ok(broker) => broker,
         Err(response) => return *response,
     };
+    let right = (Operation::Read, ResourceType::Topic, order.topic.as_str());
+    if let Some(Err(response)) = identity.map(|identity| identity.require(&broker, right)) {
+        return *response;
+    }
     let targets = match broker.with(|core| targets(core, &group, &order)) {
         Ok(targets) => targets,
         Err(response) => return *response,

@@ -1,6 +1,6 @@
 //! The administration API: requests over HTTP to the engine and back.
 //!
-//! Reading is free; who may order is said in [`super::guard`].
+//! Who may read and who may order is said in [`super::guard`] and [`super::access`].
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;

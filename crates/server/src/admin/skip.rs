@@ -1,11 +1,13 @@
 //! A record that no member can process: the group goes on without it.
 
 use anabranch_core::group::NotSkipped;
-use axum::Json;
+use anabranch_core::security::{Operation, ResourceType};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 
+use super::access::Identity;
 use super::durably::durable;
 use super::model::Skip;
 use super::routes::{Door, broker, key_of, refused};
@@ -13,10 +15,17 @@ use super::routes::{Door, broker, key_of, refused};
 pub(super) async fn skip(
     State(door): State<Door>,
     Path(group): Path<String>,
+    identity: Option<Extension<Identity>>,
     Json(order): Json<Skip>,
 ) -> Response {
     let done = async {
         let broker = broker(&door)?;
+        if let Some(identity) = &identity {
+            identity.require(
+                &broker,
+                (Operation::Read, ResourceType::Topic, order.topic.as_str()),
+            )?;
+        }
         let key = key_of(&broker, &order.topic, order.partition)?;
         let after = broker.skip_record(&group, key, order.offset);
         durable(&broker, after.map_err(|why| not_skipped(&group, &order, &why))?).await

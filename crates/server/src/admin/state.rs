@@ -13,6 +13,7 @@ use super::overview;
 use super::rates::Rates;
 use super::routes::Door;
 use crate::broker::Broker;
+use crate::log_limit::LogLimit;
 
 /// A view is computed once in so long a time, however many ask for it.
 const FRESH: Duration = Duration::from_millis(400);
@@ -38,6 +39,7 @@ struct Inner {
     overview: Mutex<Option<(Instant, Arc<Overview>)>>,
     groups: Mutex<Vec<(Instant, Wish, Arc<Group>)>>,
     streams: Arc<Semaphore>,
+    failed_logins: LogLimit,
 }
 
 impl Admin {
@@ -48,12 +50,17 @@ impl Admin {
             rates: Mutex::default(),
             overview: Mutex::default(),
             groups: Mutex::default(),
+            failed_logins: LogLimit::default(),
             streams: Arc::new(Semaphore::new(ADMIN_STREAMS_MAX)),
         }))
     }
 
     pub(crate) fn guard(&self) -> Arc<Guard> {
         Arc::clone(&self.0.guard)
+    }
+
+    pub(super) fn failed_logins(&self) -> &LogLimit {
+        &self.0.failed_logins
     }
 
     pub(super) fn door(&self) -> &Door {

@@ -6,6 +6,7 @@ use anabranch_core::cursor::{ChainState, ChainView, Cursor};
 use anabranch_core::elastic::{self, Eligibility, MemberView, Precision, Reading, ShareView, Snapshot};
 use anabranch_core::group::Topics;
 use anabranch_core::ids::{Now, TopicId};
+use anabranch_core::security::host_of_origin;
 use anabranch_core::slots::SlotSet;
 use anabranch_engine::counting::Counted;
 
@@ -93,7 +94,9 @@ fn members(core: &Core, group: &str, snapshot: &Snapshot, now: Now) -> Vec<Membe
         Member {
             member: id.clone(),
             client_id: member.map_or_else(String::new, |member| member.client_id.clone()),
-            host: member.map_or_else(String::new, |member| member.client_host.clone()),
+            host: member.map_or_else(String::new, |member| {
+                host_of_origin(&member.client_host).to_owned()
+            }),
             software: member
                 .and_then(|member| member.client.software.as_ref())
                 .map_or_else(String::new, ToString::to_string),

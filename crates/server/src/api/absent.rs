@@ -16,7 +16,7 @@ use anabranch_wire::msg::{
 use crate::connection::{Close, Pending};
 use crate::dispatch::Call;
 
-const NO_ACLS: &str = "this broker has no access control: everybody may do everything";
+const NO_ACLS: &str = "ACLs are off, so every client may do everything; authorizer.class.name turns them on";
 const NO_QUOTAS: &str = "this broker has no client quotas";
 
 pub(crate) fn describe_acls(call: Call<'_>, _request: DescribeAclsRequest) -> Result<Pending, Close> {

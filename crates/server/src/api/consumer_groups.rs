@@ -4,6 +4,7 @@ use anabranch_core::Refused;
 use anabranch_core::config::BrokerSettings;
 use anabranch_core::group::{ConsumerDescribed, ConsumerHeartbeat, ConsumerHeartbeatAnswer, ConsumerMember};
 use anabranch_core::ids::{Lsn, TopicId};
+use anabranch_core::security::host_of_origin;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::consumer_group_heartbeat::{Assignment, TopicPartitions};
 use anabranch_wire::msg::{
@@ -174,7 +175,7 @@ fn member(member: ConsumerMember) -> consumer_group_describe::Member {
         rack_id: member.rack_id,
         member_epoch: member.epoch,
         client_id: member.client_id,
-        client_host: member.client_host,
+        client_host: host_of_origin(&member.client_host).to_owned(),
         subscribed_topic_names: member.topics,
         subscribed_topic_regex: member.regex,
         assignment: assignment(member.assignment),

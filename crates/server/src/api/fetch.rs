@@ -45,6 +45,7 @@ pub(crate) fn handle(call: Call<'_>, request: FetchRequest) -> Result<Pending, C
     let read_committed = request.isolation_level == READ_COMMITTED;
     let broker = Arc::clone(call.broker);
     let caller = super::groups::caller(&call);
+    let client = (call.peer.principal.clone(), call.peer.addr);
     let request = session_request(request, version, caller.connection);
     call.later(async move {
         // Not on arrival: an earlier request of the session may still be waiting on this connection.
@@ -57,7 +58,15 @@ pub(crate) fn handle(call: Call<'_>, request: FetchRequest) -> Result<Pending, C
             bytes_max: bytes_max.min(broker.at_start.fetch_bytes_max),
             topics,
         });
-        let done = crate::fetching::run(&broker, caller, Arc::clone(&fetch), deadline, read_committed).await;
+        let done = crate::fetching::run(
+            &broker,
+            caller,
+            client,
+            Arc::clone(&fetch),
+            deadline,
+            read_committed,
+        )
+        .await;
         let response = response(&broker, &fetch, session, done.found, read_committed);
         let response = response.unwrap_or_else(|error| whole_error(&broker, error));
         (response, done.after, done.permit)

@@ -8,6 +8,7 @@ use anabranch_core::group::{
     SyncAnswer, SyncGroup, Token,
 };
 use anabranch_core::ids::Lsn;
+use anabranch_core::security::host_of_origin;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::delete_groups::DeletableGroupResult;
 use anabranch_wire::msg::describe_groups::{DescribedGroup, DescribedGroupMember};
@@ -36,8 +37,7 @@ const LEAVE_SEVERAL: i16 = 3;
 pub(crate) fn caller(call: &Call<'_>) -> Caller {
     Caller {
         client_id: call.header.client_id.clone().unwrap_or_default(),
-        // As Kafka's tools show it: the address after a slash.
-        host: format!("/{}", call.peer.addr.ip().to_canonical()),
+        host: call.peer.principal.at(call.peer.addr).origin(),
         connection: call.peer.connection,
         software: call.peer.software.clone(),
     }
@@ -123,7 +123,7 @@ pub(crate) fn sync(call: Call<'_>, request: SyncGroupRequest) -> Result<Pending,
 
 /// Answers at once if the reply is there, else when it comes. `make` gets the reply with the number of its error, or
 /// nothing and the number to refuse with, if the server ends before there is a reply.
-fn reply<R: Message>(
+fn reply<R: Message + 'static>(
     call: &Call<'_>,
     due: Waiting,
     make: impl FnOnce(Option<Due>, i16) -> (R, Lsn) + Send + 'static,
@@ -320,7 +320,7 @@ fn described(call: &Call<'_>, group_id: String, found: Described, operations: i3
         member_id: one.member_id,
         group_instance_id: one.instance_id,
         client_id: one.client_id,
-        client_host: one.client_host,
+        client_host: host_of_origin(&one.client_host).to_owned(),
         member_metadata: one.metadata,
         member_assignment: one.assignment,
     };

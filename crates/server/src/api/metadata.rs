@@ -11,6 +11,8 @@ use anabranch_core::ids::TopicId;
 use anabranch_core::limits::METADATA_TOPICS_MAX;
 use anabranch_core::meta::Topic;
 use anabranch_core::node::is_internal;
+use anabranch_core::security::Operation::Describe;
+use anabranch_core::security::{CLUSTER_NAME, ResourceType};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::metadata::{
     MetadataRequestTopic, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
@@ -23,6 +25,7 @@ use crate::broker::{Broker, Update};
 use crate::clock::fresh_id;
 use crate::connection::{Close, Pending};
 use crate::dispatch::Call;
+use crate::security::Access;
 
 pub(crate) fn handle(call: Call<'_>, request: MetadataRequest) -> Result<Pending, Close> {
     let version = call.version();
@@ -39,10 +42,14 @@ pub(crate) fn handle(call: Call<'_>, request: MetadataRequest) -> Result<Pending
     let shape = Shape {
         node_id: call.broker.node_id,
         operations: operations_of_topic,
+        access: call.access.as_ref(),
     };
     let may_create = request.allow_auto_topic_creation && !call.is_draining();
     let (topics, after) = call.broker.update(|update| match asked {
-        None => update.node().topics().map(|topic| shape.topic(topic)).collect(),
+        None => {
+            let visible = update.node().topics().filter(|topic| shape.shows(topic));
+            visible.map(|topic| shape.topic(topic)).collect()
+        }
         Some(asked) => some(&call, update, asked, may_create, shape),
     });
     let response = MetadataResponse {
@@ -57,7 +64,13 @@ pub(crate) fn handle(call: Call<'_>, request: MetadataRequest) -> Result<Pending
         topics,
         cluster_authorized_operations: operations(
             request.include_cluster_authorized_operations,
-            CLUSTER_OPERATIONS,
+            match &call.access {
+                None => CLUSTER_OPERATIONS,
+                Some(access) if access.allows_on_cluster(Describe) => {
+                    access.narrow(CLUSTER_OPERATIONS, ResourceType::Cluster, CLUSTER_NAME)
+                }
+                Some(_) => 0,
+            },
         ),
         ..Default::default()
     };
@@ -66,12 +79,18 @@ pub(crate) fn handle(call: Call<'_>, request: MetadataRequest) -> Result<Pending
 
 /// What is the same for all topics of an answer.
 #[derive(Clone, Copy)]
-struct Shape {
+struct Shape<'a> {
     node_id: i32,
     operations: i32,
+    access: Option<&'a Access>,
 }
 
-impl Shape {
+impl Shape<'_> {
+    fn shows(self, topic: &Topic) -> bool {
+        self.access
+            .is_none_or(|access| access.allows(Describe, ResourceType::Topic, &topic.name))
+    }
+
     fn topic(self, topic: &Topic) -> MetadataResponseTopic {
         MetadataResponseTopic {
             name: Some(topic.name.clone()),
@@ -80,7 +99,9 @@ impl Shape {
             partitions: (0..topic.partitions())
                 .map(|index| self.partition(index))
                 .collect(),
-            topic_authorized_operations: self.operations,
+            topic_authorized_operations: self.access.map_or(self.operations, |access| {
+                access.narrow(self.operations, ResourceType::Topic, &topic.name)
+            }),
             ..Default::default()
         }
     }
@@ -103,7 +124,7 @@ fn some(
     update: &mut Update<'_>,
     asked: Vec<MetadataRequestTopic>,
     may_create: bool,
-    shape: Shape,
+    shape: Shape<'_>,
 ) -> Vec<MetadataResponseTopic> {
     let mut seen = HashSet::with_capacity(asked.len());
     let mut topics = Vec::with_capacity(asked.len());
@@ -117,12 +138,11 @@ fn some(
             Some(name) => {
                 named(call.broker, update, &name, may_create, shape).map_err(|error| (error, Some(name)))
             }
-            None if by_id => {
-                let topic = update.node().topic_by_id(TopicId(one.topic_id));
-                topic
-                    .map(|topic| shape.topic(topic))
-                    .ok_or((ErrorCode::UnknownTopicId, None))
-            }
+            None if by_id => match update.node().topic_by_id(TopicId(one.topic_id)) {
+                Some(topic) if shape.shows(topic) => Ok(shape.topic(topic)),
+                Some(_) => Err((ErrorCode::TopicAuthorizationFailed, None)),
+                None => Err((ErrorCode::UnknownTopicId, None)),
+            },
             None => Err((ErrorCode::InvalidRequest, None)),
         };
         topics.push(found.unwrap_or_else(|(error, name)| MetadataResponseTopic {
@@ -141,11 +161,19 @@ fn named(
     update: &mut Update<'_>,
     name: &str,
     may_create: bool,
-    shape: Shape,
+    shape: Shape<'_>,
 ) -> Result<MetadataResponseTopic, ErrorCode> {
+    if shape.access.is_some_and(|access| !access.topic(Describe, name)) {
+        return Err(ErrorCode::TopicAuthorizationFailed);
+    }
     if update.node().topic_by_name(name).is_none() {
         let now = update.now;
         if may_create {
+            if update.node().settings().auto_create_topics
+                && shape.access.is_some_and(|access| !access.creates_topic(name))
+            {
+                return Err(ErrorCode::TopicAuthorizationFailed);
+            }
             let was_deleted = update.node().state().deleted_ms(name).is_some();
             let commands = update.node_mut().auto_create_topic(now, name, fresh_id());
             update.run(commands.map_err(|refused| refused.code())?);

@@ -1,6 +1,7 @@
 //! One file per API or family of APIs: from the wire's structs to the core's methods and back, and nothing else.
 
 pub(crate) mod absent;
+pub(crate) mod acls;
 pub(crate) mod api_versions;
 pub(crate) mod cluster;
 pub(crate) mod configs;
@@ -15,6 +16,7 @@ pub(crate) mod partitions;
 pub(crate) mod produce;
 pub(crate) mod producers;
 pub(crate) mod quorum;
+pub(crate) mod rules;
 pub(crate) mod sasl;
 pub(crate) mod topics;
 pub(crate) mod transaction_admin;
@@ -60,7 +62,7 @@ pub(crate) fn each_once<T: Ord + Clone>(all: Vec<T>) -> impl Iterator<Item = T> 
 /// Authorised operations when they were not asked for.
 pub(crate) const OPERATIONS_NOT_ASKED: i32 = i32::MIN;
 
-/// All operations on the cluster, as bits: nobody is refused anything here.
+/// All operations on the cluster, as bits.
 pub(crate) const CLUSTER_OPERATIONS: i32 =
     bits(&[CREATE, ALTER, DESCRIBE, 9, DESCRIBE_CONFIGS, ALTER_CONFIGS, 12]);
 

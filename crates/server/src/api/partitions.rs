@@ -2,6 +2,7 @@
 
 use anabranch_core::meta::Topic;
 use anabranch_core::node::is_internal;
+use anabranch_core::security::{Operation, ResourceType};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::alter_partition_reassignments::{
     ReassignablePartition, ReassignablePartitionResponse, ReassignableTopic, ReassignableTopicResponse,
@@ -48,7 +49,11 @@ pub(crate) fn describe(call: Call<'_>, request: DescribeTopicPartitionsRequest) 
         });
     }
     let cursor = request.cursor.unwrap_or_default();
-    let ((topics, next_cursor), after) = call.broker.update(|update| {
+    let access = call.access.as_ref();
+    let shows = |name: &str| {
+        access.is_none_or(|access| access.allows(Operation::Describe, ResourceType::Topic, name))
+    };
+    let ((mut topics, next_cursor), after) = call.broker.update(|update| {
         let node = update.node();
         let mut pages = Pages {
             node_id: node.node_id(),
@@ -58,10 +63,13 @@ pub(crate) fn describe(call: Call<'_>, request: DescribeTopicPartitionsRequest) 
         };
         if names.is_empty() {
             let rest = node.topics().skip_while(|topic| topic.name < cursor.topic_name);
-            rest.take_while(|topic| pages.add(topic, &cursor)).count();
+            rest.filter(|topic| shows(&topic.name))
+                .take_while(|topic| pages.add(topic, &cursor))
+                .count();
         } else {
             for name in names.into_iter().filter(|name| *name >= cursor.topic_name) {
                 let goes_on = match node.topic_by_name(&name) {
+                    _ if !shows(&name) => pages.add_error(&call, name, ErrorCode::TopicAuthorizationFailed),
                     Some(topic) => pages.add(topic, &cursor),
                     None => pages.add_unknown(&call, name),
                 };
@@ -72,6 +80,12 @@ pub(crate) fn describe(call: Call<'_>, request: DescribeTopicPartitionsRequest) 
         }
         (pages.topics, pages.next)
     });
+    for topic in &mut topics {
+        if let (Some(access), Some(name)) = (access, &topic.name) {
+            topic.topic_authorized_operations =
+                access.narrow(topic.topic_authorized_operations, ResourceType::Topic, name);
+        }
+    }
     call.after(
         &DescribeTopicPartitionsResponse {
             topics,
@@ -130,6 +144,10 @@ impl Pages {
     fn add_unknown(&mut self, call: &Call<'_>, name: String) -> bool {
         let error = anabranch_core::node::check_name(&name)
             .map_or_else(|refused| refused.code(), |()| ErrorCode::UnknownTopicOrPartition);
+        self.add_error(call, name, error)
+    }
+
+    fn add_error(&mut self, call: &Call<'_>, name: String, error: ErrorCode) -> bool {
         self.topics.push(DescribeTopicPartitionsResponseTopic {
             error_code: call.code(error),
             name: Some(name),

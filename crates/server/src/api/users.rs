@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use anabranch_core::Refused;
+use anabranch_core::limits::USER_NAME_BYTES_MAX;
 use anabranch_core::meta::Command;
 use anabranch_core::security::{ScramMechanism, UserAlteration, Users};
 use anabranch_wire::ErrorCode;
@@ -35,6 +36,18 @@ pub(crate) fn alter(call: Call<'_>, request: AlterUserScramCredentialsRequest) -
         });
         (one.name, alteration)
     });
+    // Kafka stores it too, and test suites rely on that.
+    let is_odd = |one: &&ScramCredentialUpsertion| {
+        mechanism(one.mechanism)
+            .is_ok_and(|mechanism| one.salted_password.len() != scram::hash_len(mechanism))
+    };
+    if let Some(odd) = request.upsertions.iter().find(is_odd) {
+        let user: String = odd.name.chars().take(USER_NAME_BYTES_MAX).collect();
+        tracing::warn!(
+            ?user,
+            "a salted password is not as long as its mechanism's hash, so no password will match it"
+        );
+    }
     let upsertions = request
         .upsertions
         .iter()
@@ -96,7 +109,7 @@ fn mechanism(code: i8) -> Result<ScramMechanism, Refused> {
 fn upsertion(one: &ScramCredentialUpsertion) -> Result<UserAlteration, Refused> {
     let mechanism = mechanism(one.mechanism)?;
     let length = scram::hash_len(mechanism);
-    if one.salted_password.len() != length {
+    if one.salted_password.is_empty() {
         let why = format!("a salted password of {} has {length} bytes", mechanism.name());
         return Err(Refused::new(ErrorCode::UnacceptableCredential, why));
     }

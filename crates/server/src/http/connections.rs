@@ -23,7 +23,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, Sleep};
 
 use crate::config::Limits;
+use crate::connection::Stream;
 use crate::log_limit::LogLimit;
+use crate::security::Tls;
 
 /// How long a new connection waits for the one that it replaces to close.
 const REPLACE_WAIT: Duration = Duration::from_secs(1);
@@ -48,10 +50,11 @@ pub(super) struct BoundedListener {
     open: Vec<Weak<Mutex<Activity>>>,
     idle_timeout: Duration,
     log: LogLimit,
+    tls: Option<Arc<Tls>>,
 }
 
 impl BoundedListener {
-    pub(super) fn new(socket: TcpListener, limits: &Limits) -> Self {
+    pub(super) fn new(socket: TcpListener, limits: &Limits, tls: Option<Arc<Tls>>) -> Self {
         Self {
             socket,
             permits: Arc::new(Semaphore::new(
@@ -60,6 +63,7 @@ impl BoundedListener {
             open: Vec::new(),
             idle_timeout: limits.http_idle_timeout,
             log: LogLimit::default(),
+            tls,
         }
     }
 
@@ -112,7 +116,7 @@ impl Listener for BoundedListener {
             }));
             self.open.push(Arc::downgrade(&activity));
             let stream = TimedStream {
-                stream,
+                stream: Transport::new(stream, self.tls.clone()),
                 activity,
                 idle_timeout: self.idle_timeout,
                 timer: Box::pin(tokio::time::sleep(self.idle_timeout)),
@@ -127,9 +131,39 @@ impl Listener for BoundedListener {
     }
 }
 
+/// A socket whose TLS handshake, if it has one, happens at its first use, so that it holds up no other connection.
+enum Transport {
+    Handshake(Pin<Box<dyn Future<Output = Option<Stream>> + Send>>),
+    Open(Stream),
+    Failed,
+}
+
+impl Transport {
+    fn new(socket: TcpStream, tls: Option<Arc<Tls>>) -> Self {
+        let Some(tls) = tls else {
+            return Self::Open(Stream::Plain(socket));
+        };
+        Self::Handshake(Box::pin(async move {
+            let accepted = tls.accept(socket).await;
+            let stream = accepted.inspect_err(|why| tracing::debug!(?why, "HTTP connection closed"));
+            Some(Stream::Tls(Box::new(stream.ok()?)))
+        }))
+    }
+
+    fn poll_open(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Pin<&mut Stream>>> {
+        if let Self::Handshake(handshake) = self {
+            *self = ready!(handshake.as_mut().poll(cx)).map_or(Self::Failed, Self::Open);
+        }
+        Poll::Ready(match self {
+            Self::Open(stream) => Ok(Pin::new(stream)),
+            _ => Err(io::ErrorKind::ConnectionAborted.into()),
+        })
+    }
+}
+
 /// A socket that fails once its connection was idle for too long, or was replaced.
 pub(super) struct TimedStream {
-    stream: TcpStream,
+    stream: Transport,
     activity: Arc<Mutex<Activity>>,
     idle_timeout: Duration,
     /// Fires at or before the end of the idle time.
@@ -163,24 +197,26 @@ impl AsyncRead for TimedStream {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         self.check(cx)?;
-        Pin::new(&mut self.stream).poll_read(cx, buf)
+        ready!(self.stream.poll_open(cx))?.poll_read(cx, buf)
     }
 }
 
 impl AsyncWrite for TimedStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         self.check(cx)?;
-        let written = ready!(Pin::new(&mut self.stream).poll_write(cx, buf))?;
+        let written = ready!(ready!(self.stream.poll_open(cx))?.poll_write(cx, buf))?;
         lock(&self.activity).last = Instant::now();
         Poll::Ready(Ok(written))
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
+        self.check(cx)?;
+        ready!(self.stream.poll_open(cx))?.poll_flush(cx)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(cx)
+        self.check(cx)?;
+        ready!(self.stream.poll_open(cx))?.poll_shutdown(cx)
     }
 }
 

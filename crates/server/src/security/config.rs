@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anabranch_core::security::ScramMechanism;
+use anabranch_core::security::{AuthorizerSettings, ScramMechanism};
 
 use super::PrincipalRules;
 
@@ -15,6 +15,12 @@ pub struct SecurityConfig {
     pub listeners: BTreeMap<usize, ListenerSecurity>,
     /// A file of `NAME=PASSWORD` lines. Its users are created at a start that finds no user.
     pub initial_users_file: Option<PathBuf>,
+    /// Turns ACLs on.
+    pub authorizer: Option<AuthorizerSettings>,
+    /// Lets the broker start without ACLs on a data directory that had them on.
+    pub may_disable_acls: bool,
+    /// TLS for the HTTP port.
+    pub http_tls: Option<TlsConfig>,
 }
 
 /// The security protocol of one listener, with its settings.

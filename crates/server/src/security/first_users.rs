@@ -1,4 +1,4 @@
-//! Prepares a data directory for SASL at the start: the first users, the decoy key, and who may read the directory.
+//! Prepares a data directory at the start: the first users, the decoy key, whether ACLs are on, and who may read the directory.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -24,10 +24,16 @@ pub(crate) fn set_password(users: &Users, user: &str, password: &str) -> Result<
     ScramMechanism::ALL.into_iter().map(alter).collect()
 }
 
-/// Journals what SASL needs and is missing. Changes nothing if the file of initial users is wrong.
+/// Journals what the configuration needs and the directory lacks. Changes nothing if it fails.
 pub(crate) fn prepare<J: Journal>(update: &mut Update<'_, J>, config: &SecurityConfig) -> Result<(), String> {
     let has_sasl = config.listeners.values().any(|listener| listener.sasl.is_some());
     let security = update.node().state().security();
+    let enforced = security.authorizer().settings();
+    if enforced.is_some() && config.authorizer.is_none() && !config.may_disable_acls {
+        let why = "this data directory has ACLs on, and the configuration lacks authorizer.class.name; set it, or start \
+                   once with --set acls.disable=true to let every client do everything";
+        return Err(why.to_owned());
+    }
     let mut commands = Vec::new();
     match &config.initial_users_file {
         _ if security.users().names().len() > 0 => {}
@@ -49,6 +55,12 @@ pub(crate) fn prepare<J: Journal>(update: &mut Update<'_, J>, config: &SecurityC
     if has_sasl && security.decoy_key().is_none() {
         let key = Secret([fresh_id(), fresh_id()].concat());
         commands.push(Command::Security(SecurityChange::SetDecoyKey(key)));
+    }
+    if enforced != config.authorizer.as_ref() {
+        tracing::info!(target: "audit", settings = ?config.authorizer, "the authorizer's settings have changed");
+        commands.push(Command::Security(SecurityChange::SetAuthorizer(
+            config.authorizer.clone(),
+        )));
     }
     update.run(commands);
     Ok(())

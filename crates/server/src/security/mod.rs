@@ -1,4 +1,4 @@
-//! TLS and SASL.
+//! TLS, SASL and ACLs.
 //!
 //! ```text
 //! accept -> TLS handshake -> SASL exchange -> requests, each under the connection's principal
@@ -12,11 +12,14 @@
 //! | `certificate`, `principal_rules` | from a client certificate to a principal |
 //! | `session` | the SASL state of one connection |
 //! | `scram`, `logins` | the cryptography; which logins rest on which credential |
-//! | `first_users` | the users of a new data directory |
+//! | `first_users` | the users of a new data directory; turning ACLs on and off |
+//! | `access`, `fetch_access` | what a client may do; the rule of each API is in `api::rules` |
 
+mod access;
 mod certificate;
 pub(crate) mod certificates;
 mod config;
+pub(crate) mod fetch_access;
 pub(crate) mod first_users;
 pub(crate) mod logins;
 mod principal_rules;
@@ -25,8 +28,12 @@ pub(crate) mod session;
 mod tls;
 
 use std::fmt;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
+use anabranch_core::security::{ANONYMOUS, Subject};
+
+pub(crate) use access::{Access, Rights};
 pub use config::{ClientAuth, ListenerSecurity, SaslConfig, SaslMechanism, SecurityConfig, TlsConfig};
 pub use principal_rules::PrincipalRules;
 pub use scram::salted_password;
@@ -43,7 +50,15 @@ impl Principal {
 
     /// Returns the principal of clients that have not authenticated.
     pub(crate) fn anonymous() -> Self {
-        Self::user("ANONYMOUS")
+        Self(ANONYMOUS.into())
+    }
+
+    /// Returns this principal as a client at `peer`.
+    pub(crate) fn at(&self, peer: SocketAddr) -> Subject<'_> {
+        Subject {
+            principal: &self.0,
+            host: Some(peer.ip().to_canonical()),
+        }
     }
 }
 

@@ -22,6 +22,7 @@ impl Settings {
     /// Returns what these settings leave open.
     pub fn exposures(&self) -> Vec<Exposure> {
         let secured = &self.server.security.listeners;
+        let authorizer = self.server.security.authorizer.as_ref();
         let mut found = Vec::new();
         let mut add = |problem, remedy| found.push(Exposure { problem, remedy });
         for (index, listener) in self.listen.iter().enumerate() {
@@ -39,7 +40,7 @@ impl Settings {
                     format!("PLAIN sends passwords unencrypted to {address}"),
                     "use SASL_SSL, or only SCRAM mechanisms",
                 );
-            } else if security.sasl.is_none() && listener.name.is_none() {
+            } else if security.sasl.is_none() && listener.name.is_none() && authorizer.is_none() {
                 add(
                     format!(
                         "every client that reaches {address} can read, write and delete everything, unencrypted"
@@ -53,18 +54,29 @@ impl Settings {
             .http
             .as_ref()
             .and_then(|http| http.parse::<HostPort>().ok());
+        if authorizer.is_some_and(|settings| settings.allow_without_acl) {
+            add(
+                "allow.everyone.if.no.acl.found lets every client change ACLs and passwords unless the cluster has an ACL".to_owned(),
+                "create an ACL for the cluster, or remove the setting",
+            );
+        }
         match http {
+            Some(address) if authorizer.is_some() && !is_loopback(&address) && !self.http_tls => add(
+                format!("passwords and messages cross the network unencrypted at the HTTP port {address}"),
+                "set admin.tls=true, or let it listen on 127.0.0.1",
+            ),
+            _ if authorizer.is_some() => {}
             Some(address) if !is_loopback(&address) => add(
                 format!(
                     "the HTTP port has no login: every client that reaches {address} can read all messages"
                 ),
-                "let it listen on 127.0.0.1, or put a proxy that authenticates before it",
+                "turn ACLs on, let it listen on 127.0.0.1, or put a proxy that authenticates before it",
             ),
             Some(address) if !secured.is_empty() => add(
                 format!(
                     "the HTTP port has no login: every local user can read all messages and reset offsets at {address}"
                 ),
-                "set http=none if this machine has users that you do not trust",
+                "turn ACLs on, or set http=none, if this machine has users that you do not trust",
             ),
             _ => {}
         }

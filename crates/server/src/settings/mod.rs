@@ -40,6 +40,7 @@ mod value;
 use std::fmt;
 
 use anabranch_core::config::{Scope, lookup};
+use anabranch_core::security::AuthorizerSettings;
 
 use crate::config::{Advertised, Config, Durability, Listener};
 use crate::security::{SaslConfig, TlsConfig};
@@ -71,11 +72,15 @@ pub const BOOTSTRAP_VARIABLE: &str = "ANABRANCH_BOOTSTRAP";
 /// Names the broker's HTTP listener for client commands where no flag does.
 pub const ADMIN_VARIABLE: &str = "ANABRANCH_ADMIN";
 
+/// Has `NAME:PASSWORD` for that listener, if the broker has ACLs.
+pub const ADMIN_LOGIN_VARIABLE: &str = "ANABRANCH_ADMIN_LOGIN";
+
 /// The variables that begin like a setting and are none: a broker is started with them as without.
 pub const OTHER_VARIABLES: &[&str] = &[
     CONFIG_VARIABLE,
     BOOTSTRAP_VARIABLE,
     ADMIN_VARIABLE,
+    ADMIN_LOGIN_VARIABLE,
     environment::IMAGE_DATA,
     environment::IMAGE_LISTEN,
     environment::IMAGE_VOLUME,
@@ -98,6 +103,10 @@ pub struct Settings {
     pub tls: TlsConfig,
     /// The broker-wide SASL settings, likewise.
     pub sasl: SaslConfig,
+    /// The settings of the authorizer, whether it is on or not.
+    pub authorizer: AuthorizerSettings,
+    /// Whether the HTTP port has TLS.
+    pub http_tls: bool,
 }
 
 impl Settings {

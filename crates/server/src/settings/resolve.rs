@@ -84,6 +84,8 @@ impl<'a> Building<'a> {
             log_format: LogFormat::Text,
             tls: TlsConfig::default(),
             sasl: SaslConfig::default(),
+            authorizer: Default::default(),
+            http_tls: false,
         };
         let mut building = Building {
             host_name: &sources.host_name,

@@ -1,4 +1,4 @@
-//! Gives each listener its TLS and SASL settings, and rejects every configuration that asks for security that would not be
+//! Gives each listener its TLS and SASL settings, turns ACLs on, and rejects every configuration that asks for security that would not be
 //! served: the broker must never serve less security than was configured.
 //!
 //! No message has the value of a setting that may be a password.
@@ -21,6 +21,12 @@ const SASL: Protocol = Protocol {
     tls: false,
     sasl: true,
 };
+
+const ACL_ITEMS: [&str; 3] = [
+    items::AUTHORIZER.name,
+    items::SUPER_USERS.name,
+    items::ALLOW_WITHOUT_ACL.name,
+];
 
 /// What a setting asks for.
 #[derive(Clone, Copy)]
@@ -79,7 +85,11 @@ impl Security {
             None if is_client_variable(entry) => return false,
             None => demand(&name, text),
         };
-        let withdraws = demand.is_none() || text.is_empty() || (item.is_some() && is_no(text));
+        let is_lax = match name == items::ALLOW_WITHOUT_ACL.name {
+            true => !is_no(text),
+            false => item.is_some() && is_no(text),
+        };
+        let withdraws = demand.is_none() || text.is_empty() || is_lax;
         let is_contested = self.given.get(&name).is_some_and(|old| old.source == self.source);
         match demand {
             _ if withdraws && is_contested => {}
@@ -108,7 +118,7 @@ impl Security {
         origins: &mut BTreeMap<String, Origin>,
         report: &mut Reading,
     ) {
-        let protocols = match self.protocols.settle(&settings.listen, controllers) {
+        let mut protocols = match self.protocols.settle(&settings.listen, controllers) {
             Ok(protocols) => protocols,
             Err(errors) => return report.errors.extend(errors),
         };
@@ -124,9 +134,25 @@ impl Security {
         let mut used = Vec::new();
         for (index, protocol) in protocols.iter().enumerate() {
             if *protocol != Protocol::default() {
-                let security = listener(&self.given, settings, index, *protocol, &mut used, report);
+                let security = listener(
+                    &self.given,
+                    settings,
+                    settings.listen[index].kafka_name(),
+                    *protocol,
+                    &mut used,
+                    report,
+                );
                 settings.server.security.listeners.insert(index, security);
             }
+        }
+        if settings.http_tls {
+            settings.server.security.http_tls =
+                listener(&self.given, settings, "HTTP", TLS, &mut used, report).tls;
+            protocols.push(TLS);
+        }
+        if let Some(authorizer) = &mut settings.server.security.authorizer {
+            authorizer.clone_from(&settings.authorizer);
+            used.extend(ACL_ITEMS.map(str::to_owned));
         }
         for (name, given) in &self.given {
             let is_for = |listener: &String| name.starts_with(&prefix(listener));
@@ -145,12 +171,11 @@ impl Security {
 fn listener(
     given: &BTreeMap<String, Given>,
     settings: &Settings,
-    index: usize,
+    name: &str,
     protocol: Protocol,
     used: &mut Vec<String>,
     report: &mut Reading,
 ) -> ListenerSecurity {
-    let name = settings.listen[index].kafka_name();
     let mut own = settings.clone();
     if protocol.sasl {
         own.tls.client_auth = ClientAuth::None;
@@ -227,6 +252,16 @@ impl Given {
         let feature = |needed: Protocol| if needed.sasl { "SASL" } else { "TLS" };
         let text = self.entry.text();
         let (feature, cure) = match self.demand {
+            Demand::Item(_) if name == items::AUTHORIZER.name => return,
+            Demand::Item(_) if ACL_ITEMS.contains(&name) => {
+                if text.trim() == "none" || is_no(text.trim()) != (name == items::ALLOW_WITHOUT_ACL.name) {
+                    return;
+                }
+                (
+                    "ACLs",
+                    "but they are off; set authorizer.class.name=StandardAuthorizer, or remove the setting",
+                )
+            }
             Demand::Item(item) if is_no(text.trim()) || text.trim() == item.default => return,
             Demand::Item(item) => {
                 let needed = needs(item).unwrap_or_default();
@@ -286,9 +321,10 @@ fn needs(item: &Item) -> Option<Protocol> {
 }
 
 fn item_of(name: &str) -> Option<&'static Item> {
-    ITEMS
-        .iter()
-        .find(|item| needs(item).is_some() && is_setting(name, item.name))
+    ITEMS.iter().find(|item| match needs(item) {
+        Some(_) => is_setting(name, item.name),
+        None => item.name == name && ACL_ITEMS.contains(&name),
+    })
 }
 
 /// Returns whether `text` turns something off.
@@ -341,7 +377,6 @@ fn demand(name: &str, text: &str) -> Option<Demand> {
     };
     Some(match name.strip_suffix(".file").unwrap_or(name) {
         ALLOW_PLAINTEXT => Demand::NoPlaintext,
-        "allow.everyone.if.no.acl.found" => return is_no(text).then_some(Demand::Missing("ACLs", LACKING)),
         "security.protocol" | "security.inter.broker.protocol" => {
             return mentions_security(text).then_some(Demand::Listener(named));
         }
@@ -349,8 +384,11 @@ fn demand(name: &str, text: &str) -> Option<Demand> {
         // Bitnami's names.
         "client.users" | "client.passwords" => Demand::Missing("SASL users", USERS),
         "certificate.password" => Demand::Missing("an encrypted key", PEM),
-        "super.users" => Demand::Missing("ACLs", LACKING),
-        _ if is_under("authorizer.") => Demand::Missing("ACLs", LACKING),
+        // In an image, with the suffix `_FILE`.
+        "super.users" | "allow.everyone.if.no.acl.found" => {
+            Demand::Missing("ACLs", "but it cannot be read from a file")
+        }
+        _ if is_under("authorizer.") => Demand::Missing("an option of ACLs", LACKING),
         _ if is(&["ssl.keystore.type", "ssl.truststore.type"]) && upper == "PEM" => Demand::Listener(TLS),
         _ if is(&["ssl.protocol", "ssl.endpoint.identification.algorithm"]) => Demand::Listener(TLS),
         "sasl.mechanism.inter.broker.protocol" | "sasl.mechanism.controller.protocol" => {

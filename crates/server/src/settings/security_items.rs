@@ -1,4 +1,4 @@
-//! The settings of TLS and SASL: a part of the table of settings.
+//! The settings of TLS, SASL and ACLs: a part of the table of settings.
 
 use std::path::PathBuf;
 
@@ -7,6 +7,9 @@ use super::value::format_duration_ms;
 use crate::security::{ClientAuth, SaslMechanism};
 
 const PROTOCOLS: [&str; 2] = ["TLSv1.2", "TLSv1.3"];
+
+const UNKNOWN_AUTHORIZER: &str =
+    "it asks for ACLs by a Java class, and the broker loads none; write StandardAuthorizer";
 
 fn path(item: &Item, texts: &[String]) -> Result<Option<PathBuf>, String> {
     let text = item.one(texts)?;
@@ -204,4 +207,103 @@ pub(super) const SESSION_LIFETIME: Item = Item {
         format_duration_ms(u64::try_from(settings.sasl.session_lifetime.as_millis()).unwrap_or(u64::MAX))
     },
     ..KEYSTORE
+};
+
+pub(super) const AUTHORIZER: Item = Item {
+    name: "authorizer.class.name",
+    kind: Kind::Text,
+    summary: "StandardAuthorizer turns ACLs on, for Kafka clients and the HTTP port",
+    details: "The full names of Kafka's StandardAuthorizer and AclAuthorizer do the same; other classes are rejected. A \
+              client may then do only what an ACL allows, unless it is in super.users.",
+    set: |settings, item, texts| {
+        settings.server.security.authorizer = match item.one(texts)? {
+            "none" => None,
+            "StandardAuthorizer"
+            | "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+            | "kafka.security.authorizer.AclAuthorizer" => Some(settings.authorizer.clone()),
+            _ => return Err(UNKNOWN_AUTHORIZER.to_owned()),
+        };
+        Ok(())
+    },
+    get: |settings| {
+        settings
+            .server
+            .security
+            .authorizer
+            .as_ref()
+            .map_or("none", |_| "StandardAuthorizer")
+            .to_owned()
+    },
+    ..KEYSTORE
+};
+
+pub(super) const SUPER_USERS: Item = Item {
+    name: "super.users",
+    kind: Kind::Text,
+    summary: "principals that may do everything, whatever the ACLs say",
+    details: "Separated by semicolons: `User:admin;User:CN=ops,O=Example`.",
+    set: |settings, _, texts| {
+        let all = texts.iter().flat_map(|text| text.split(';')).map(str::trim);
+        let all = all.filter(|one| !one.is_empty() && *one != "none");
+        settings.authorizer.super_users = all.map(str::to_owned).collect();
+        match settings
+            .authorizer
+            .super_users
+            .iter()
+            .all(|one| one.starts_with("User:"))
+        {
+            true => Ok(()),
+            false => Err("a principal is written User:NAME".to_owned()),
+        }
+    },
+    get: |settings| match Vec::from_iter(settings.authorizer.super_users.iter().cloned()).as_slice() {
+        [] => "none".to_owned(),
+        all => all.join(";"),
+    },
+    ..KEYSTORE
+};
+
+pub(super) const ALLOW_WITHOUT_ACL: Item = Item {
+    name: "allow.everyone.if.no.acl.found",
+    kind: Kind::Bool,
+    summary: "whether a resource without any ACL is open to every client; unset, it is not",
+    details: "That includes the cluster: until it has an ACL, every client can change ACLs and passwords. An explicit false \
+              asks for ACLs, so it needs authorizer.class.name.",
+    set: |settings, item, texts| {
+        settings.authorizer.allow_without_acl = item.one(texts)? != "none" && item.boolean(texts)?;
+        Ok(())
+    },
+    get: |settings| match (
+        settings.authorizer.allow_without_acl,
+        &settings.server.security.authorizer,
+    ) {
+        (false, None) => "none".to_owned(),
+        (is_open, _) => is_open.to_string(),
+    },
+    ..KEYSTORE
+};
+
+pub(super) const DISABLE_ACLS: Item = Item {
+    name: "acls.disable",
+    kind: Kind::Bool,
+    default: "false",
+    summary: "confirms a start without authorizer.class.name on a data directory that had ACLs on",
+    details: "Without it such a start is rejected, so that a lost configuration file opens nothing. It is needed once. The \
+              rules are kept, and apply again when ACLs are turned on.",
+    set: |settings, item, texts| {
+        item.boolean(texts)
+            .map(|may| settings.server.security.may_disable_acls = may)
+    },
+    get: |settings| settings.server.security.may_disable_acls.to_string(),
+    ..KEYSTORE
+};
+
+pub(super) const HTTP_TLS: Item = Item {
+    name: "admin.tls",
+    summary: "whether the HTTP port speaks HTTPS",
+    details: "It takes the ssl.* settings like an SSL listener named HTTP. The anabranch commands that use this port speak no \
+              HTTPS.",
+    set: |settings, item, texts| item.boolean(texts).map(|has_tls| settings.http_tls = has_tls),
+    get: |settings| settings.http_tls.to_string(),
+    ..DISABLE_ACLS
 };

@@ -134,3 +134,10 @@ fn users_log_in_and_see_their_topics() {
     }
     assert_ne!(list("user-old", "wrong", "2s").code, 0);
 }
+
+#[test]
+fn the_directory_remembers_that_acls_are_on() {
+    let fixture = unpack();
+    let launcher = crate::support::launcher(&fixture.path("data")).set("wal.segment.bytes", "1MiB");
+    assert!(format!("{:#}", launcher.start().err().unwrap()).contains("has ACLs on"));
+}

@@ -16,6 +16,7 @@ use crate::group::model::GroupView;
 use crate::group::model::client::Version;
 use crate::group::state::{Group, Kind, Member, MemberState};
 use crate::ids::TopicId;
+use crate::security::Operation;
 
 /// Why a group, a topic or a partition is not divided.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,6 +56,8 @@ pub enum Reason {
     Indistinct,
     /// A member did something that is only correct on a whole partition, and the group is marked for it.
     Marked,
+    /// The ACLs do not let a member read the topic, so its keys would stall.
+    Unauthorized,
 }
 
 impl Ineligible {
@@ -240,6 +243,28 @@ pub(in crate::elastic) enum Indistinct {
     SameMemory,
 }
 
+/// Checks that every member that may get a slice of a topic may read it. A pattern counts as a subscription to every topic
+/// that its member may describe.
+pub(in crate::elastic) fn check_rights(
+    topics: &dyn Topics,
+    group: GroupView<'_>,
+    topic: TopicId,
+) -> Result<(), Ineligible> {
+    let name = topics.by_id(topic).map_or("", |topic| topic.name);
+    let is_denied = |member: &&Member| {
+        let allows = |operation| topics.allows(&member.client_host, operation, topic);
+        !allows(Operation::Read)
+            && (member.topics.iter().any(|one| one == name)
+                || (member.regex.is_some() && allows(Operation::Describe)))
+    };
+    match group.members().map(|state| &state.member).find(is_denied) {
+        Some(member) => {
+            Err(Ineligible::new(Reason::Unauthorized, "the ACLs do not let it read the topic").of(member))
+        }
+        None => Ok(()),
+    }
+}
+
 impl Clients {
     /// Checks whether a topic may be split among the members of a group. Fails with the first reason against it.
     pub(crate) fn eligibility(
@@ -266,6 +291,7 @@ impl Clients {
             return Err(Ineligible::new(Reason::NoMembers, "there is no such group"));
         };
         check_mark(group)?;
+        check_rights(topics, group, topic)?;
         // First: one that is taken for another may seem not to have asked, too.
         match self.indistinct(group).pop_first() {
             Some((id, why)) => Err(why.refuses(id)),

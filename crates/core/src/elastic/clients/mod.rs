@@ -32,8 +32,8 @@ use std::collections::btree_map::Entry;
 
 pub use asker::{Asker, Identity};
 pub use client_profile::{Family, Habits, Recognised, Rejoin, Since, recognise};
-pub(super) use eligibility::member_eligibility;
 pub use eligibility::{Ineligible, Reason};
+pub(super) use eligibility::{check_rights, member_eligibility};
 pub use numbering::Numbering;
 pub(super) use stateful_groups::check_stateless;
 #[cfg(test)]

@@ -7,7 +7,7 @@ use anabranch_wire::slot::{Slot, SlotRule};
 
 use super::{Control, Revocations};
 use crate::cursor::{ChainState, ChainView, Cursor, Divided, Pieces, Rewound};
-use crate::elastic::clients::{Clients, check_stateless, member_eligibility};
+use crate::elastic::clients::{Clients, check_rights, check_stateless, member_eligibility};
 use crate::elastic::delivery::Delivery;
 use crate::elastic::ownership::{Ownership, places_by_load, whole_owner};
 use crate::elastic::{
@@ -52,6 +52,11 @@ impl Control {
             delivery,
         };
         let mut snapshot = sources.without_members(&subscriptions);
+        for (id, topic) in &mut snapshot.topics {
+            if let Err(why) = check_rights(group.topics(), view, *id) {
+                topic.excluded.get_or_insert(why.to_string());
+            }
+        }
         if let Err(why) = check_stateless(view, group.topics()) {
             for topic in snapshot.topics.values_mut() {
                 topic.excluded = Some(why.text.clone());

@@ -10,6 +10,7 @@ use crate::group::settings::GroupSettings;
 use crate::group::state::Member;
 use crate::group::topics::Topics;
 use crate::ids::TopicId;
+use crate::security::Operation;
 use anabranch_wire::ErrorCode;
 
 /// Compiled regular expressions with the topics they match at present. Volatile: both can be made again from the
@@ -91,7 +92,8 @@ impl Regexes {
             .map(|topic| topic.id)
             .collect();
         if let Some(pattern) = &member.regex {
-            ids.extend(self.matches(pattern, topics, settings));
+            let matches = self.matches(pattern, topics, settings).iter();
+            ids.extend(matches.filter(|id| topics.allows(&member.client_host, Operation::Describe, **id)));
         }
         ids
     }

@@ -204,6 +204,28 @@ fn security_that_would_not_be_served_prevents_the_start() {
 }
 
 #[test]
+fn acls_are_turned_on_by_kafkas_settings_only() {
+    for sources in by_every_route(&[
+        (
+            "authorizer.class.name",
+            "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        ),
+        ("super.users", "User:a; User:CN=b,O=c"),
+        ("allow.everyone.if.no.acl.found", "false"),
+        ("admin.tls", "true"),
+        KEYSTORE,
+    ]) {
+        let security = accepted(&sources).settings.config().security;
+        let settings = security.authorizer.unwrap();
+        assert_eq!(Vec::from_iter(settings.super_users), ["User:CN=b,O=c", "User:a"]);
+        assert!(!settings.allow_without_acl && security.http_tls.is_some());
+    }
+    for sources in by_every_route(&[("authorizer.class.name", "com.example.Authorizer")]) {
+        assert_rejected(&sources, "the broker loads none");
+    }
+}
+
+#[test]
 fn what_is_open_beyond_this_machine_is_named() {
     let open = |file: &str| {
         let exposures = accepted(&sources(file, &[])).settings.exposures();
@@ -227,7 +249,7 @@ fn what_is_open_beyond_this_machine_is_named() {
 #[test]
 fn a_security_setting_prevents_the_start_and_its_value_is_not_shown() {
     for setting in [
-        ("authorizer.class.name", "hunter2"),
+        ("authorizer.zookeeper.url", "hunter2"),
         ("super.users", "User:hunter2"),
         ("allow.everyone.if.no.acl.found", "false"),
         ("ssl.keystore.password", "hunter2"),

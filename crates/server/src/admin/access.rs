@@ -1,0 +1,204 @@
+//! Logins and rights on the HTTP port, if ACLs are on. Then loopback is no privilege: a proxy makes every client local.
+//!
+//! A request logs in by Basic, checked as PLAIN is, or by the token of `admin.token.file`, as `User:admin-token`. Browsers
+//! ask for name and password themselves, when the console's page is challenged.
+
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use anabranch_core::limits::LOGIN_FAILURE_DELAY_MS;
+use anabranch_core::security::Operation::{self, AlterConfigs, Delete, Describe, Read};
+use anabranch_core::security::{CLUSTER_NAME, ResourceType};
+use axum::extract::{ConnectInfo, RawPathParams, Request, State};
+use axum::http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
+use axum::http::{HeaderValue, Method, StatusCode};
+use axum::middleware::Next;
+use axum::response::Response;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+
+use super::routes::{broker, refused};
+use super::state::Admin;
+use crate::broker::Broker;
+use crate::security::Principal;
+use crate::security::logins::{Login, check_password};
+
+/// Who sent a request. Handlers find it among the request's extensions if ACLs are on.
+#[derive(Clone, Debug)]
+pub(super) struct Identity {
+    principal: Principal,
+    peer: SocketAddr,
+    /// `None` without a user.
+    login: Option<Login>,
+}
+
+/// An operation on a resource.
+pub(super) type Right<'a> = (Operation, ResourceType, &'a str);
+
+pub(super) const DESCRIBE_CLUSTER: Right<'static> = (Describe, ResourceType::Cluster, CLUSTER_NAME);
+
+impl Identity {
+    /// Checks a right against the rules as they are now. The error is the response.
+    pub(super) fn require(&self, broker: &Broker, right: Right<'_>) -> Result<(), Box<Response>> {
+        let (operation, resource_type, name) = right;
+        let access = broker.rights.of(&self.principal, self.peer);
+        let is_valid = !self.login.as_ref().is_some_and(Login::is_revoked);
+        if is_valid && access.is_none_or(|access| access.check(operation, resource_type, name)) {
+            return Ok(());
+        }
+        let text = format!(
+            "{} may not {operation:?} the {resource_type:?} {name:?}",
+            self.principal
+        );
+        Err(Box::new(refused(StatusCode::FORBIDDEN, "forbidden", &text)))
+    }
+}
+
+/// Returns the rights that a route needs; `None` for a route without a rule, which no client may use. `name` is the group or
+/// topic in the path. Views that name other topics and groups need Describe on the cluster. The handlers check what is named
+/// in a body or a query: the topic of `reset` and `skip`, and the group of `events`.
+fn rights<'a>(path: &str, name: &'a str) -> Option<Vec<Right<'a>>> {
+    let group = |operation| (operation, ResourceType::Group, name);
+    let topic = |operation| (operation, ResourceType::Topic, name);
+    let segments: Vec<&str> = path
+        .strip_prefix("/api/v1")
+        .unwrap_or(path)
+        .split('/')
+        .skip(1)
+        .collect();
+    Some(match segments[..] {
+        [""] => Vec::new(),
+        ["metrics" | "overview" | "events" | "counters" | "decisions"] => vec![DESCRIBE_CLUSTER],
+        ["groups", _] | ["groups", _, "offsets" | "plan"] => vec![group(Describe)],
+        ["groups", _, "split" | "merge" | "pause" | "resume"] => vec![group(AlterConfigs)],
+        ["groups", _, "reset" | "skip"] => vec![group(Read)],
+        ["topics", _, "messages"] => vec![topic(Read)],
+        ["topics", _] | ["topics", _, "queues"] => vec![topic(Describe), DESCRIBE_CLUSTER],
+        ["topics", _, "queues", "wish"] => vec![topic(AlterConfigs), DESCRIBE_CLUSTER],
+        ["topics", _, "queues", "force"] => vec![topic(AlterConfigs), topic(Delete), DESCRIBE_CLUSTER],
+        _ => return None,
+    })
+}
+
+/// Lets a request through if its principal has the route's rights, and logs admin requests.
+pub(crate) async fn authorize(
+    State(admin): State<Admin>,
+    ConnectInfo(peer): ConnectInfo<SocketAddr>,
+    parameters: RawPathParams,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    let path = request.uri().path().to_owned();
+    if !admin.guard().has_acls || path.starts_with("/console/") {
+        return next.run(request).await;
+    }
+    let credentials = request.headers().get(AUTHORIZATION).cloned();
+    let identity = async {
+        let broker = broker(admin.door())?;
+        let identity = match &credentials {
+            // A scraper without a login has the rights of `User:ANONYMOUS`.
+            None if path == "/metrics" => Identity {
+                principal: Principal::anonymous(),
+                peer,
+                login: None,
+            },
+            None => return Err(challenge()),
+            Some(credentials) => log_in(&admin, &broker, credentials, peer)
+                .await
+                .ok_or_else(challenge)?,
+        };
+        let name = parameters.iter().next().map_or("", |(_, name)| name);
+        let unknown = || {
+            Box::new(refused(
+                StatusCode::FORBIDDEN,
+                "forbidden",
+                "this route has no access rule",
+            ))
+        };
+        for right in rights(&path, name).ok_or_else(unknown)? {
+            let denied = |response| {
+                if credentials.is_none() {
+                    challenge()
+                } else {
+                    response
+                }
+            };
+            identity.require(&broker, right).map_err(denied)?;
+        }
+        Ok(identity)
+    };
+    let identity = match identity.await {
+        Ok(identity) => identity,
+        Err(response) => return *response,
+    };
+    if request.method() == Method::POST {
+        tracing::info!(target: "audit", principal = %identity.principal, %peer, ?path, "admin request");
+    }
+    request.extensions_mut().insert(identity);
+    next.run(request).await
+}
+
+/// Checks an `Authorization` header. A failure is logged, counted and delayed.
+async fn log_in(
+    admin: &Admin,
+    broker: &Broker,
+    credentials: &HeaderValue,
+    peer: SocketAddr,
+) -> Option<Identity> {
+    let text = credentials.to_str().unwrap_or_default();
+    let (scheme, given) = text.split_once(' ').unwrap_or_default();
+    let basic = scheme
+        .eq_ignore_ascii_case("basic")
+        .then(|| BASE64.decode(given.trim()).ok())
+        .flatten();
+    let basic = basic.and_then(|bytes| String::from_utf8(bytes).ok());
+    let checked = match basic.as_ref().and_then(|text| text.split_once(':')) {
+        Some((user, password)) => {
+            let login = check_password(broker, user, password).await;
+            login.map(|login| (login.principal.clone(), Some(login)))
+        }
+        None if scheme.eq_ignore_ascii_case("bearer") && admin.guard().is_token(given.trim()) => {
+            Ok((Principal::user("admin-token"), None))
+        }
+        None => Err("neither Basic nor the token of admin.token.file".to_owned()),
+    };
+    match checked {
+        Ok((principal, login)) => Some(Identity {
+            principal,
+            peer,
+            login,
+        }),
+        Err(why) => {
+            broker.shared.metrics.logins_failed.inc();
+            if let Some(suppressed) = admin.failed_logins().admit(peer.ip(), Instant::now()) {
+                tracing::warn!(target: "audit", %peer, suppressed, "an HTTP login failed: {why}");
+            }
+            tokio::time::sleep(Duration::from_millis(LOGIN_FAILURE_DELAY_MS)).await;
+            None
+        }
+    }
+}
+
+fn challenge() -> Box<Response> {
+    let text = "this broker has ACLs: log in with the name and password of a user";
+    let mut response = refused(StatusCode::UNAUTHORIZED, "unauthorized", text);
+    let scheme = HeaderValue::from_static("Basic realm=\"Anabranch\", charset=\"UTF-8\"");
+    response.headers_mut().insert(WWW_AUTHENTICATE, scheme);
+    Box::new(response)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::routes::{gauges, orders, reads};
+    use super::*;
+
+    #[test]
+    fn every_route_needs_a_right() {
+        for (path, _) in reads().into_iter().chain(gauges()).chain(orders()) {
+            assert!(
+                rights(path, "x").is_some_and(|rights| !rights.is_empty()),
+                "{path}"
+            );
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! What one client may do: the authorizer's decisions for its principal and address, and the log of denials.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, PoisonError, RwLock};
+use std::time::Instant;
+
+use anabranch_core::security::{Authorizer, CLUSTER_NAME, Operation, ResourceType, Subject};
+
+use super::Principal;
+use crate::log_limit::LogLimit;
+
+/// So many characters of a resource name are logged.
+const NAME_SHOWN_MAX: usize = 255;
+
+/// The rules in force, readable without the broker's lock.
+#[derive(Debug)]
+pub(crate) struct Rights {
+    /// `None` if ACLs are off, which does not change while the broker runs.
+    current: Option<RwLock<Arc<Authorizer>>>,
+    denials: Arc<LogLimit>,
+}
+
+impl Rights {
+    pub(crate) fn new(authorizer: &Arc<Authorizer>) -> Self {
+        Self {
+            current: authorizer.settings().map(|_| RwLock::new(Arc::clone(authorizer))),
+            denials: Arc::default(),
+        }
+    }
+
+    /// Puts changed rules in force. Call it under the lock that changed them.
+    pub(crate) fn publish(&self, authorizer: &Arc<Authorizer>) {
+        if let Some(current) = &self.current {
+            *current.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(authorizer);
+        }
+    }
+
+    /// Returns what a client may do now; `None` if ACLs are off.
+    pub(crate) fn of(&self, principal: &Principal, peer: SocketAddr) -> Option<Access> {
+        let authorizer = self
+            .current
+            .as_ref()?
+            .read()
+            .unwrap_or_else(PoisonError::into_inner);
+        Some(Access {
+            authorizer: Arc::clone(&authorizer),
+            principal: principal.clone(),
+            peer,
+            denials: Arc::clone(&self.denials),
+        })
+    }
+}
+
+/// The rights of one client at one moment.
+#[derive(Clone)]
+pub(crate) struct Access {
+    authorizer: Arc<Authorizer>,
+    pub(crate) principal: Principal,
+    peer: SocketAddr,
+    denials: Arc<LogLimit>,
+}
+
+impl Access {
+    fn subject(&self) -> Subject<'_> {
+        self.principal.at(self.peer)
+    }
+
+    /// Returns whether the operation is allowed. For filtering lists: a denial is not logged.
+    pub(crate) fn allows(&self, operation: Operation, resource_type: ResourceType, name: &str) -> bool {
+        self.authorizer
+            .allows(self.subject(), operation, resource_type, name)
+    }
+
+    pub(crate) fn allows_on_cluster(&self, operation: Operation) -> bool {
+        self.allows(operation, ResourceType::Cluster, CLUSTER_NAME)
+    }
+
+    pub(crate) fn writes_any_topic(&self) -> bool {
+        self.authorizer
+            .allows_any(self.subject(), Operation::Write, ResourceType::Topic)
+    }
+
+    /// Returns whether the operation is allowed, and logs that if it is administrative. Logs a denial, at most one a minute
+    /// for each address.
+    pub(crate) fn check(&self, operation: Operation, resource_type: ResourceType, name: &str) -> bool {
+        let is_allowed = self.allows(operation, resource_type, name);
+        if is_allowed {
+            self.note_allowed(operation, resource_type, name);
+        }
+        if !is_allowed && let Some(suppressed) = self.denials.admit(self.peer.ip(), Instant::now()) {
+            let (principal, peer) = (&self.principal, self.peer);
+            let name: String = name.chars().take(NAME_SHOWN_MAX).collect();
+            tracing::warn!(target: "audit", %principal, %peer, suppressed, "denied {operation:?} on {resource_type:?} {name:?}");
+        }
+        is_allowed
+    }
+
+    /// Logs that an operation is allowed, unless it only reads, describes or writes records.
+    fn note_allowed(&self, operation: Operation, resource_type: ResourceType, name: &str) {
+        if matches!(
+            operation,
+            Operation::Create | Operation::Delete | Operation::Alter | Operation::AlterConfigs
+        ) {
+            let (principal, peer) = (&self.principal, self.peer);
+            let name: String = name.chars().take(NAME_SHOWN_MAX).collect();
+            tracing::info!(target: "audit", %principal, %peer, "allowed {operation:?} on {resource_type:?} {name:?}");
+        }
+    }
+
+    pub(crate) fn topic(&self, operation: Operation, name: &str) -> bool {
+        self.check(operation, ResourceType::Topic, name)
+    }
+
+    pub(crate) fn group(&self, operation: Operation, id: &str) -> bool {
+        self.check(operation, ResourceType::Group, id)
+    }
+
+    pub(crate) fn transaction(&self, operation: Operation, id: &str) -> bool {
+        self.check(operation, ResourceType::TransactionalId, id)
+    }
+
+    pub(crate) fn cluster(&self, operation: Operation) -> bool {
+        self.check(operation, ResourceType::Cluster, CLUSTER_NAME)
+    }
+
+    /// Returns whether the client may create the topic `name`.
+    pub(crate) fn creates_topic(&self, name: &str) -> bool {
+        self.topic_or_cluster(Operation::Create, name)
+    }
+
+    /// Checks an operation on a topic that the same right on the cluster allows too.
+    pub(crate) fn topic_or_cluster(&self, operation: Operation, name: &str) -> bool {
+        if !self.allows_on_cluster(operation) {
+            return self.topic(operation, name);
+        }
+        self.note_allowed(operation, ResourceType::Topic, name);
+        true
+    }
+
+    /// Keeps the allowed ones of `operations`, a set with bit n for the operation with number n. "Not asked" stays.
+    pub(crate) fn narrow(&self, operations: i32, resource_type: ResourceType, name: &str) -> i32 {
+        let listed = Operation::ALL
+            .iter()
+            .filter(|one| operations & (1 << **one as i32) != 0);
+        let denied = listed.filter(|one| !self.allows(**one, resource_type, name));
+        denied.fold(operations, |left, one| left & !(1 << *one as i32))
+    }
+}

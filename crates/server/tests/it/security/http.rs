@@ -1,0 +1,222 @@
+//! Every route of the HTTP port, with no login, no right, each single right and all rights.
+
+use anabranch_core::security::Operation::{Alter, AlterConfigs, Delete, Describe, Read, Write};
+use anabranch_core::security::ResourceType::{Cluster, Group, Topic};
+use anabranch_wire::msg::*;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+use super::login::alter_user;
+use super::pki::{Ca, connect};
+use super::secured::*;
+use crate::common::*;
+
+const CLUSTER: Right = (Cluster, Describe);
+
+/// Method, path, and the rights that are needed.
+const ROUTES: &[(&str, &str, &[Right])] = &[
+    ("GET", "/", &[]),
+    ("GET", "/metrics", &[CLUSTER]),
+    ("GET", "/api/v1/overview", &[CLUSTER]),
+    ("GET", "/api/v1/counters", &[CLUSTER]),
+    ("GET", "/api/v1/decisions", &[CLUSTER]),
+    ("GET", "/api/v1/events", &[CLUSTER]),
+    ("GET", "/api/v1/events?group=g", &[CLUSTER, (Group, Describe)]),
+    ("GET", "/api/v1/groups/{group}", &[(Group, Describe)]),
+    ("GET", "/api/v1/groups/{group}/offsets", &[(Group, Describe)]),
+    ("GET", "/api/v1/groups/{group}/plan", &[(Group, Describe)]),
+    ("GET", "/api/v1/topics/{topic}", &[CLUSTER, (Topic, Describe)]),
+    (
+        "GET",
+        "/api/v1/topics/{topic}/queues",
+        &[CLUSTER, (Topic, Describe)],
+    ),
+    ("GET", "/api/v1/topics/{topic}/messages", &[(Topic, Read)]),
+    ("POST", "/api/v1/groups/{group}/split", &[(Group, AlterConfigs)]),
+    ("POST", "/api/v1/groups/{group}/merge", &[(Group, AlterConfigs)]),
+    ("POST", "/api/v1/groups/{group}/pause", &[(Group, AlterConfigs)]),
+    ("POST", "/api/v1/groups/{group}/resume", &[(Group, AlterConfigs)]),
+    (
+        "POST",
+        "/api/v1/groups/{group}/reset",
+        &[(Group, Read), (Topic, Read)],
+    ),
+    (
+        "POST",
+        "/api/v1/groups/{group}/skip",
+        &[(Group, Read), (Topic, Read)],
+    ),
+    (
+        "POST",
+        "/api/v1/topics/{topic}/queues/wish",
+        &[CLUSTER, (Topic, AlterConfigs)],
+    ),
+    (
+        "POST",
+        "/api/v1/topics/{topic}/queues/force",
+        &[CLUSTER, (Topic, AlterConfigs), (Topic, Delete)],
+    ),
+];
+
+fn basic(password: &str) -> String {
+    format!(
+        "Authorization: Basic {}\r\n",
+        BASE64.encode(format!("ann:{password}"))
+    )
+}
+
+/// Sends a request. Returns its status, and the connection after the head of the response.
+async fn open(server: &TestServer, method: &str, path: &str, headers: &str) -> (u16, TcpStream) {
+    // The names are percent-encoded, which must not change the decision.
+    let path = path.replace("{group}", "%67").replace("{topic}", "%74");
+    let body = r#"{"topic":"t","partition":0,"offset":0,"to":"earliest"}"#;
+    let request = format!(
+        "{method} {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{headers}Content-Type: application/json\r\n\
+         Content-Length: {}\r\n\r\n{body}",
+        body.len()
+    );
+    let mut stream = TcpStream::connect(server.http()).await.unwrap();
+    stream.write_all(request.as_bytes()).await.unwrap();
+    let head = hear(&mut stream, |text| text.contains("\r\n\r\n")).await;
+    (parts(&head).0, stream)
+}
+
+/// Starts a broker on which anonymous clients have no rights on the HTTP port, and returns an administrator.
+async fn start_with_admin(change: impl FnOnce(&mut anabranch_server::Config)) -> (TestServer, Client) {
+    let server = start(|config| {
+        http_too(config);
+        config.security.authorizer.as_mut().unwrap().super_users = ["User:root".to_owned()].into();
+        let users = config.security.initial_users_file.as_ref().unwrap();
+        std::fs::write(users, format!("ann={PASSWORD}\nroot=root")).unwrap();
+        change(config);
+    })
+    .await;
+    let mut admin = Client::connect(server.running.addresses()[1]).await;
+    super::login::log_in(&mut admin, "PLAIN", "root", "root").await;
+    (server, admin)
+}
+
+#[tokio::test]
+async fn every_route_needs_its_rights() {
+    let described: serde_json::Value =
+        serde_json::from_str(include_str!("../../../../../docs/openapi.json")).unwrap();
+    for path in described["paths"].as_object().unwrap().keys() {
+        assert!(ROUTES.iter().any(|route| route.1 == path), "{path} has no row");
+    }
+    let (server, mut admin) = start_with_admin(|_| {}).await;
+    admin.create_topic("t", 1, &[]).await;
+    let mut sets = vec![Vec::new(), single_rights()];
+    sets.extend(single_rights().into_iter().map(|right| vec![right]));
+    sets.extend(
+        ROUTES
+            .iter()
+            .filter(|route| route.2.len() > 1)
+            .map(|route| route.2.to_vec()),
+    );
+    for rights in sets {
+        grant(&mut admin, &rights).await;
+        let has = |(kind, operation): &Right| {
+            let implying: &[_] = if *operation == Describe {
+                &[Describe, Read, Write, Delete, Alter]
+            } else {
+                &[*operation]
+            };
+            implying
+                .iter()
+                .any(|operation| rights.contains(&(*kind, *operation)))
+        };
+        for (method, path, needed) in ROUTES {
+            let (status, _) = open(&server, method, path, &basic(PASSWORD)).await;
+            assert!(
+                status != 401 && (status != 403) == needed.iter().all(has),
+                "{path} with {rights:?}: {status}"
+            );
+        }
+    }
+    for (method, path, _) in ROUTES {
+        assert_eq!(open(&server, method, path, "").await.0, 401, "{path}");
+    }
+    for path in ["/healthz", "/readyz", "/console/app.js"] {
+        assert_eq!(open(&server, "GET", path, "").await.0, 200);
+    }
+}
+
+#[tokio::test]
+async fn a_login_is_a_password_or_the_token_and_other_origins_stay_out() {
+    let ca = Ca::new();
+    let token = ca.write("token", "0123456789abcdef");
+    let (server, mut admin) = start_with_admin(|config| config.admin_token_file = Some(token)).await;
+    let status = async |method, path, headers: &str| open(&server, method, path, headers).await.0;
+    let bearer = "Authorization: Bearer 0123456789abcdef\r\n";
+    for wrong in [
+        basic("wrong"),
+        bearer.replace('0', "1"),
+        "Authorization: Basic !\r\n".to_owned(),
+    ] {
+        assert_eq!(status("GET", "/", &wrong).await, 401);
+    }
+    assert_eq!(status("GET", "/metrics", bearer).await, 403);
+    let to = |principal: &str| create_acls::AclCreation {
+        principal: principal.to_owned(),
+        ..permission(CLUSTER)
+    };
+    let creations = vec![
+        to("User:admin-token"),
+        to("User:ANONYMOUS"),
+        permission((Group, AlterConfigs)),
+    ];
+    admin.call(3, &CreateAclsRequest { creations }).await;
+    assert_eq!(
+        (
+            status("GET", "/metrics", bearer).await,
+            status("GET", "/metrics", "").await
+        ),
+        (200, 200)
+    );
+    let pause = "/api/v1/groups/g/pause";
+    assert_eq!(status("POST", pause, &basic(PASSWORD)).await, 404);
+    assert_eq!(
+        status(
+            "POST",
+            pause,
+            &(basic(PASSWORD) + "Origin: http://other.example\r\n")
+        )
+        .await,
+        403
+    );
+}
+
+#[tokio::test]
+async fn an_event_stream_ends_with_its_right_or_its_user() {
+    let (server, mut admin) = start_with_admin(|_| {}).await;
+    for deletes_user in [false, true] {
+        grant(&mut admin, &[CLUSTER]).await;
+        let (status, mut events) = open(&server, "GET", "/api/v1/events", &basic(PASSWORD)).await;
+        assert_eq!(status, 200);
+        let mut deletion = alter_user("ann", None);
+        deletion.deletions[0].mechanism = 2;
+        match deletes_user {
+            true => assert_eq!(admin.call(0, &deletion).await.results[0].error_code, 0),
+            false => grant(&mut admin, &[]).await,
+        }
+        soon(events.read_to_end(&mut Vec::new())).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn the_port_can_have_tls_and_a_silent_client_holds_up_no_other() {
+    let ca = Ca::new();
+    let (server, _) = start_with_admin(|config| config.security.http_tls = Some(ca.listener())).await;
+    let _silent = TcpStream::connect(server.http()).await.unwrap();
+    let mut tls = connect(server.http(), ca.client_config(None)).await.unwrap();
+    let request = format!(
+        "GET / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{}\r\n",
+        basic(PASSWORD)
+    );
+    tls.write_all(request.as_bytes()).await.unwrap();
+    let mut response = String::new();
+    soon(tls.read_to_string(&mut response)).await.unwrap();
+    assert_eq!(parts(&response).0, 200);
+}
