@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { Broker, until } from "./broker.js";
-import { launch, nameless, open, shots } from "./page.js";
+import { launch, longestTaskMs, nameless, open, shots } from "./page.js";
 
 const PROGRAM = process.env.ANABRANCH;
 const RECORDS = 20_000;
@@ -225,13 +225,8 @@ test("two hundred groups and a thousand partitions do not hold the page up", { t
   const { page, faults, close } = await open(browser, `${broker.url}/`);
   const groups = page.getByRole("table", { name: /^Groups/ });
   await until(async () => (await groups.getByRole("row").count()) > 200, "all groups");
-  const slow = await page.evaluate(async () => {
-    const tasks = [];
-    new PerformanceObserver((list) => tasks.push(...list.getEntries())).observe({ type: "longtask" });
-    await new Promise((resolve) => setTimeout(resolve, 5000));
-    return Math.max(0, ...tasks.map((task) => task.duration));
-  });
-  console.log(`longest task in five seconds of 200 groups and 1,000 partitions: ${Math.round(slow)} ms`);
+  const slow = await longestTaskMs(browser, page, 5000);
+  console.log(`longest task in five seconds of 200 groups and 1,000 partitions: ${Math.round(slow)} ms of CPU time`);
   assert.ok(slow < 250, `${slow} ms`);
   await page.keyboard.press("/");
   await page.keyboard.type("team-17");

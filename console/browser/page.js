@@ -35,6 +35,18 @@ export async function open(browser, url, theme = "light", size = "wide") {
   return { page, faults, close: () => context.close() };
 }
 
+/** The CPU time of the longest task that the page runs in the next `ms` milliseconds. Other processes do not add to it. */
+export async function longestTaskMs(browser, page, ms) {
+  await browser.startTracing(page, { categories: ["disabled-by-default-devtools.timeline"] });
+  await page.waitForTimeout(ms);
+  const events = JSON.parse(String(await browser.stopTracing())).traceEvents;
+  const threads = events.filter((event) => event.name === "thread_name" && event.args.name === "CrRendererMain");
+  const isOfPage = (event) => threads.some((thread) => thread.pid === event.pid && thread.tid === event.tid);
+  const tasks = events.filter((event) => event.name === "RunTask" && event.tdur > 0 && isOfPage(event));
+  if (tasks.length === 0) throw new Error("the trace has no task with a CPU time");
+  return tasks.reduce((longest, task) => Math.max(longest, task.tdur), 0) / 1000;
+}
+
 /** The page's files as they are in the folder, not as they are in the program: for whoever works on them. */
 async function fromFolder(page) {
   const folder = new URL("../page/", import.meta.url).pathname;
