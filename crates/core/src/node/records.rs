@@ -111,8 +111,10 @@ impl Node {
         let clock_ms = self
             .retention_clock
             .map_or(now.wall_ms, |clock| clock.earliest_date_ms(now));
+        // After a crash the clock goes on from the noted time, even if it has since followed the wall clock back.
+        let noted_ms = self.state.retention_clock_ms().unwrap_or(clock_ms);
         Now {
-            wall_ms: now.wall_ms.max(clock_ms),
+            wall_ms: now.wall_ms.max(clock_ms).max(noted_ms),
             ..now
         }
     }

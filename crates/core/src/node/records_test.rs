@@ -235,6 +235,20 @@ fn groups_date_by_the_wall_clock_or_by_the_clock_of_retention_if_that_is_ahead()
 }
 
 #[test]
+fn nothing_is_dated_before_the_time_from_which_the_clock_would_go_on_after_a_crash() {
+    let mut node = node(&[]);
+    let noted_ms = at(0).wall_ms;
+    node.by_retention_clock(at(0));
+    node.apply(&Command::SetRetentionClock { clock_ms: noted_ms });
+    let set_back = Now { wall_ms: 7, ..at(5) };
+    assert_eq!(node.by_retention_clock(set_back), set_back);
+    assert_eq!(node.dated(set_back).wall_ms, noted_ms);
+
+    retain(&mut node, set_back, &[]);
+    assert_eq!(node.dated(set_back), set_back, "the correction is noted");
+}
+
+#[test]
 fn a_jump_before_the_first_look_deletes_nothing_either() {
     let mut node = node(&[]);
     let log = filled(&mut node);
