@@ -352,10 +352,13 @@ impl Delivery {
                     ..ChainGaps::default()
                 });
                 let recovered = Some(chain.position()).filter(|at| at.offset > chain.front().start);
+                // The broker moves a position over deleted records, and so over the gap at which the commits stand.
+                let may_be_moved =
+                    state.committed.is_none() && group.topics().log_start(tp.0, tp.1) > chain.front().start;
                 let gap = state
                     .committed
                     .or(recovered)
-                    .filter(|committed| *committed < first && has_gaps(chain));
+                    .filter(|committed| (*committed < first || may_be_moved) && has_gaps(chain));
                 let one = Waiting {
                     tp,
                     member_id: chain.member().to_owned(),

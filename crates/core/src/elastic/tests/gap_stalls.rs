@@ -89,6 +89,23 @@ fn a_stall_that_began_before_a_restart_is_noticed() {
 }
 
 #[test]
+fn a_stall_is_noticed_after_a_restart_if_the_broker_has_moved_the_positions_over_deleted_records() {
+    let (mut world, mut readers) = split(100);
+    for reader in &mut readers {
+        reader.fetch(&mut world, 500);
+        reader.commit(&mut world, 1, 10);
+    }
+    world.delete_below(102);
+    world.live(1);
+    world.restart();
+    world.recall(&[(102, 5), (103, 4_000)]);
+    assert_eq!(world.position("b").offset(), 102);
+    world.delete_below(103);
+    world.live(65);
+    assert!(mark(&world).is_some() && world.is_plain());
+}
+
+#[test]
 fn a_group_that_stops_at_the_first_gap_is_named_and_goes_on_unsplit() {
     let (mut world, mut readers) = split(100);
     for reader in &mut readers {
