@@ -7,7 +7,6 @@ from ..clients import named
 from ..context import Consumer, Context, Record
 from ..driver import Driver
 from ..errors import ClientError
-from . import console
 from .registry import check, scenario
 
 # The clients whose drivers have the transactional operations.
@@ -102,9 +101,6 @@ def _pipeline(
         "topic": source,
         "sink": sink,
     }
-
-    if is_split:
-        console.run(context, "group", "config", options["group"], "elastic.split.transactional=true")
 
     def start(name: str) -> Driver:
         driver = context.spawn()

@@ -139,7 +139,7 @@ impl<J: Journal> Engine<J> {
             Err(refused) => return (Err(as_old_epoch(refused)), outcome),
         };
         let (answer, staged) = self.group(now, |coordinator, topics, now| {
-            coordinator.stage_offsets(now, topics, claim.producer.id, groups.iter(), request)
+            coordinator.stage_offsets(now, topics, claim, groups.iter(), request)
         });
         outcome.absorb(staged);
         (Ok(answer), outcome)

@@ -23,9 +23,9 @@ pub const KEYS: &[ConfigKey] = &[
     elastic::SLICES_MAX.group,
     elastic::SPLIT_COOLDOWN.group,
     elastic::SPLIT_MIN_REMAINING.group,
-    ConfigKey::new("elastic.split.transactional", Boolean, Some("false"), Check::Any,
-        "Whether the group may be split although it commits offsets in transactions. Each record's output is then \
-         committed once, unless a split has to end at its lowest position. The group must read one topic."),
+    ConfigKey::new("elastic.split.transactional", Boolean, Some("true"), Check::Any,
+        "Whether the group may be split if it commits offsets in transactions. While this is not set, a group whose \
+         transactional ids end in the names of their partitions is not split."),
     elastic::STEAL_MIN_MS.group,
     elastic::STEAL_MIN_REMAINING.group,
     elastic::WATCHDOG_COMMIT.group,

@@ -4,6 +4,7 @@ use super::Coordinator;
 use crate::group::{CommitAnswer, Effects, FetchAnswer, OffsetCommit, Topics};
 use crate::ids::Now;
 use crate::limits::TRANSACTION_OFFSETS_MAX;
+use crate::txn::Claim;
 
 impl Coordinator {
     /// Handles a TxnOffsetCommit of a producer whose open transaction has the `groups`, this one included. The request's
@@ -12,15 +13,15 @@ impl Coordinator {
         &mut self,
         now: Now,
         topics: &dyn Topics,
-        producer_id: i64,
+        claim: Claim<'_>,
         groups: impl Iterator<Item = &'a String>,
         request: &OffsetCommit,
     ) -> (CommitAnswer, Effects) {
         let staged: usize = groups
-            .map(|group| self.inner.count_pending(group, producer_id))
+            .map(|group| self.inner.count_pending(group, claim.producer.id))
             .sum();
         let room = TRANSACTION_OFFSETS_MAX.saturating_sub(staged);
-        self.inner.stage(now, topics, (producer_id, room), request)
+        self.inner.stage(now, topics, (claim, room), request)
     }
 
     /// Returns whether all offsets that a producer has staged in a group can still be committed: no slot of theirs has moved.

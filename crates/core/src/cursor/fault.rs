@@ -153,5 +153,11 @@ faults! {
         SeekCutShort,
         /// The planner splits a partition although a member has noted its end offset.
         NotedEndIgnored,
+        /// A `read_committed` Fetch goes beyond the last stable offset.
+        OpenTransactionServed,
+        /// A Fetch leaves one transaction out of its list of aborted ones.
+        AbortUnlisted,
+        /// OffsetFetch ignores `require_stable`.
+        PendingOffsetIgnored,
     }
 }

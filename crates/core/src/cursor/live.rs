@@ -140,7 +140,7 @@ impl Live {
     }
 
     /// Whether it is not known what was handed out from a chain.
-    pub(super) fn is_blind(&self, name: SliceId) -> bool {
+    pub(crate) fn is_blind(&self, name: SliceId) -> bool {
         self.chains
             .get(&name)
             .is_none_or(|chain| chain.slices.values().any(|slice| !slice.is_known))

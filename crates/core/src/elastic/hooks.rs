@@ -190,10 +190,19 @@ impl Hooks for Elastic {
         &mut self,
         group: &mut GroupEdit<'_, '_>,
         committer: Committer<'_>,
-        offsets: &BTreeMap<TopicPartition, Plain>,
+        transactional_id: &str,
+        offsets: &mut BTreeMap<TopicPartition, Plain>,
         rebalance: &mut Rebalance,
     ) -> Result<(), ErrorCode> {
-        let result = self.ownership.stage_offsets(group, committer, offsets, rebalance);
+        // An application that never clears its map of offsets repeats those of slices that it has given up.
+        let view = group.view();
+        offsets.retain(|tp, commit| {
+            view.is_committable(*tp, commit.offset)
+                || self.steering.last_commit(view.id, *tp, committer.member_id) != Some(commit.offset)
+        });
+        let result = self
+            .ownership
+            .stage_offsets(group, (committer, transactional_id), offsets, rebalance);
         self.forget_ended_splits();
         result
     }
@@ -208,6 +217,9 @@ impl Hooks for Elastic {
         response: &mut FetchAnswer,
     ) {
         let view = group.view();
+        if view.has_transactional_slices() {
+            self.clients.note_connection(caller.connection);
+        }
         let asker = self.clients.asker(view, caller, request.member_id.as_deref());
         let positions = self.ownership.positions(view);
         for (topic, partitions) in response {

@@ -88,13 +88,14 @@ pub(crate) trait Hooks {
         None
     }
 
-    /// Sees the offsets of a TxnOffsetCommit that passed Kafka's checks, and may reject them all. Sets `rebalance` if the
-    /// group epoch must rise.
+    /// Sees the offsets of a TxnOffsetCommit that passed Kafka's checks, and may reject them all. It may remove those
+    /// that are to have no effect. Sets `rebalance` if the group epoch must rise.
     fn stage_offsets(
         &mut self,
         _group: &mut GroupEdit<'_, '_>,
         _committer: Committer<'_>,
-        _offsets: &BTreeMap<TopicPartition, Plain>,
+        _transactional_id: &str,
+        _offsets: &mut BTreeMap<TopicPartition, Plain>,
         _rebalance: &mut Rebalance,
     ) -> Result<(), ErrorCode> {
         Ok(())

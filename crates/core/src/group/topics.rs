@@ -76,9 +76,9 @@ pub trait Topics {
     }
     /// All that a topic goes by when a group divides it.
     fn elastic(&self, group: &str, topic: TopicId) -> ElasticSettings;
-    /// Returns `elastic.split.transactional` of a group.
-    fn splits_transactional(&self, _group: &str) -> bool {
-        false
+    /// Returns `elastic.split.transactional` of a group, if it is set.
+    fn splits_transactional(&self, _group: &str) -> Option<bool> {
+        None
     }
     /// What a group as a whole goes by.
     fn elastic_group(&self, group: &str) -> GroupElasticSettings;

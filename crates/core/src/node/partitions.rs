@@ -127,12 +127,12 @@ impl Topics for Partitions<'_> {
         own.map_or_else(|| self.settings.elastic.clone(), |keys| keys.all())
     }
 
-    fn splits_transactional(&self, group: &str) -> bool {
+    fn splits_transactional(&self, group: &str) -> Option<bool> {
         let value = self
             .state
             .group_configs(group)
             .and_then(|own| own.get("elastic.split.transactional"));
-        value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+        value.map(|value| value.trim().eq_ignore_ascii_case("true"))
     }
 
     fn elastic_group(&self, group: &str) -> GroupElasticSettings {

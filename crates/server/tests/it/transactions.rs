@@ -332,8 +332,9 @@ async fn slices_have_committed_records_only_and_end_at_the_last_stable_offset() 
 }
 
 #[tokio::test]
-async fn offsets_of_a_split_are_rejected_and_the_split_ends_where_it_began() {
+async fn where_that_is_forbidden_offsets_of_a_split_are_rejected_and_it_ends_where_it_began() {
     let server = TestServer::with_http().await;
+    split::forbid(&server).await;
     let [(mut a, at), (mut b, _)] = divided(&server, LIBRDKAFKA).await;
     assert!(!values(&a.client.fetch("t", 0, at.to_wire(), 0).await).is_empty());
     let mut producer = Producer::start(&server, true, 60_000).await;

@@ -14,6 +14,9 @@
 //!
 //! After a restart of the broker a member is bound by its first heartbeat. Until then, an OffsetFetch that could be
 //! its own has to be retried. A member that is presumed dead (`absence`) makes no other client retry.
+//!
+//! A member of a group that commits in transactions also asks after each abort, often on a new connection. With a log
+//! offset it would repeat committed output. So there a lookalike retries until the member has shown which connection is its own.
 
 use anabranch_wire::ErrorCode;
 
@@ -43,6 +46,8 @@ pub struct Lookalike<'a> {
     member: &'a Member,
     pending: Pending<'a>,
     is_connected: bool,
+    /// It may have moved to this connection, and ask where to go back to after an abort.
+    may_rewind: bool,
 }
 
 /// Who asks for one partition.
@@ -85,6 +90,8 @@ impl Clients {
                 member,
                 pending: self.pending_fetches.of_member(group.id, &member.member_id),
                 is_connected: self.is_connected(group.id, &member.member_id),
+                may_rewind: group.has_transactional_slices()
+                    && !self.has_stayed(group.id, &member.member_id, caller.connection),
             });
         Asker::Unbound(lookalikes.collect())
     }
@@ -100,7 +107,7 @@ impl<'a> Asker<'a> {
             Self::Gone => Identity::NotYet(ErrorCode::UnstableOffsetCommit),
             Self::Unbound(lookalikes) => lookalikes
                 .iter()
-                .find(|one| one.pending.may_include(&(topic, partition)))
+                .find(|one| one.may_rewind || one.pending.may_include(&(topic, partition)))
                 .map_or(Identity::Outsider, |one| {
                     Identity::NotYet(one.member.recognised().habits().not_yet)
                 }),

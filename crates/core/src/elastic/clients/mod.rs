@@ -4,7 +4,8 @@
 //! each library has habits that decide what the broker can do with it.
 //!
 //! - `client_profile`: one row per client library, with the versions that may hold slices, and its habits.
-//! - `eligibility`: whether a group may be split, and if not, why; `stateful_groups`: signs in its id and topics.
+//! - `eligibility`: whether a group may be split, and if not, why; `stateful_groups`: signs in its id and topics;
+//!   `transactional`: signs in a group that commits in transactions.
 //! - `framework`: the frameworks whose default client id tells more than their library does.
 //! - Here: which members use each connection. A connection is *bound* to a member by each group request that the
 //!   coordinator accepts from that member on it.
@@ -26,6 +27,7 @@ mod last_fetch;
 mod numbering;
 mod pending_offset_fetch;
 mod stateful_groups;
+mod transactional;
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -36,6 +38,7 @@ pub use eligibility::{Ineligible, Reason};
 pub(super) use eligibility::{check_rights, member_eligibility};
 pub use numbering::Numbering;
 pub(super) use stateful_groups::check_stateless;
+pub(super) use transactional::Obstacle;
 #[cfg(test)]
 pub(super) use {eligibility::Indistinct, numbering::Space};
 
@@ -60,6 +63,8 @@ type MemberKey = (String, String);
 #[derive(Debug, Default)]
 pub(crate) struct Clients {
     connections: BTreeMap<Connection, ConnectionState>,
+    /// For each member that is bound to one: the newest of these when it last sent a group request.
+    seen_beside: BTreeMap<MemberKey, Connection>,
     /// To how many of these each member is bound.
     connection_counts: BTreeMap<MemberKey, usize>,
     absences: Absences,
@@ -97,6 +102,11 @@ impl Clients {
         if let Some((key, software)) = before {
             self.introductions.parted(key, software.as_ref());
         }
+    }
+
+    /// Notes that a connection is open, although its client may have sent no ApiVersions.
+    pub(super) fn note_connection(&mut self, connection: Connection) {
+        self.connection(connection);
     }
 
     pub(crate) fn connection_closed(&mut self, connection: Connection) {
@@ -249,6 +259,11 @@ impl Clients {
     fn bind(&mut self, caller: &Caller, group: &str, member_id: &str, joins: bool) {
         self.pending_fetches.member_seen(group, member_id);
         self.absences.end(group, member_id);
+        self.note_connection(caller.connection);
+        if let Some((newest, _)) = self.connections.last_key_value() {
+            self.seen_beside
+                .insert((group.to_owned(), member_id.to_owned()), *newest);
+        }
         let bound = &mut self.connection(caller.connection).bound;
         if bound.iter().any(|(g, m)| g == group && m == member_id) {
             return;
@@ -272,7 +287,7 @@ impl Clients {
         if let Entry::Occupied(mut count) = self.connection_counts.entry(member) {
             *count.get_mut() -= 1;
             if *count.get() == 0 {
-                count.remove();
+                self.seen_beside.remove(&count.remove_entry().0);
             }
         }
     }
@@ -282,6 +297,14 @@ impl Clients {
     fn is_connected(&self, group: &str, member_id: &str) -> bool {
         self.connection_counts
             .contains_key(&(group.to_owned(), member_id.to_owned()))
+    }
+
+    /// Returns whether a member has used a connection of its own since this one was opened, and so has not moved to it.
+    fn has_stayed(&self, group: &str, member_id: &str, connection: Connection) -> bool {
+        let key = (group.to_owned(), member_id.to_owned());
+        self.seen_beside
+            .get(&key)
+            .is_some_and(|newest| *newest >= connection)
     }
 
     /// Iterates over the ids of a group's members that are bound to a connection.

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use super::transactional::{Obstacle, transaction_obstacle};
 use super::{Family, Ineligible, Reason};
 use crate::group::Topics;
 use crate::group::model::GroupView;
@@ -63,17 +64,11 @@ fn connect_sink(group: GroupView<'_>) -> Option<String> {
 
 /// Looks for a reason not to split a group that commits in transactions, or to merge it without repeating a record.
 fn transactions(group: GroupView<'_>, topics: &dyn Topics) -> Option<String> {
-    if !topics.splits_transactional(group.id) {
-        let is_split = group.has_transactional_slices() && group.split_cursors().next().is_some();
-        return is_split.then(|| "the group commits offsets in transactions, and its elastic.split.transactional is no longer true".to_owned());
+    if !group.has_transactional_slices() {
+        return None;
     }
-    // Co-partitioned topics are split without a revocation, so that a transaction could have records from before.
-    let shared = group.consumer()?.shared.keys().map(|(topic, _)| topic);
-    let assigned = group.members().flat_map(|state| state.target.keys());
-    let subscribed: BTreeSet<_> = assigned.chain(shared).collect();
-    (subscribed.len() > 1).then(|| {
-        "a group with elastic.split.transactional=true is split only while it reads one topic".to_owned()
-    })
+    let obstacle = || transaction_obstacle(group, topics).map(Obstacle::reason);
+    group.transactional_mark().map(str::to_owned).or_else(obstacle)
 }
 
 /// Looks for a compacted or changelog topic among those that the members subscribe to.

@@ -6,7 +6,7 @@ use crate::cursor::{
     Divided, Found, IdUse, Live, Position, ReadPlan, Recall, Record, Refusal, Reserved, SliceId, SliceOffset,
 };
 use crate::elastic::ownership::Ownership;
-use crate::group::model::{GroupEdit, Model, TopicPartition};
+use crate::group::model::{GroupEdit, GroupView, Model, TopicPartition};
 use crate::ids::Offset;
 
 /// What a Fetch of a slice offset is to do.
@@ -72,7 +72,7 @@ impl Delivery {
             let Found::Read(plan) = split.locate(live, id, at.offset()) else {
                 return SliceFetch::Silent;
             };
-            let (records_max, until, gap_limit) = self.bounds(group.id, tp, (split, live), &plan);
+            let (records_max, until, gap_limit) = self.bounds(group, tp, (split, live), &plan);
             let read = Box::new(SliceRead {
                 group: group.id.to_owned(),
                 plan,
@@ -137,11 +137,13 @@ impl Delivery {
     /// back.
     fn bounds(
         &self,
-        group: &str,
+        group: GroupView<'_>,
         tp: TopicPartition,
         (split, live): (&Divided, &Live),
         plan: &ReadPlan,
     ) -> (u64, Option<Offset>, Option<GapLimit>) {
+        // The limit keeps short what a stall at a gap repeats, and that ends no split with transactions.
+        let (may_stall, group) = (!group.has_transactional_slices(), group.id);
         let member_id = split.chain(plan.chain).map_or("", |chain| chain.member());
         let flow = self.flows.get_or_initial(group, tp, member_id, &self.activities);
         let is_repeated = split.is_repeated(live, plan);
@@ -154,7 +156,7 @@ impl Delivery {
             let is_uncommitted = |offset| !is_repeated && split.is_in_hand(live, plan.chain, offset);
             suspects.portion(plan, flow.pace().commit_interval_ms(), is_uncommitted)
         });
-        let interval_ms = flow.pace().interval_ms.filter(|_| !is_repeated);
+        let interval_ms = flow.pace().interval_ms.filter(|_| may_stall && !is_repeated);
         let gap_limit = self.gaps.limit((group, tp), (split, live), plan, interval_ms);
         match portion {
             _ if gap_limit.is_some_and(|limit| limit.gaps == 0) => (0, None, gap_limit),

@@ -259,7 +259,7 @@ impl Ownership {
         self.grants.cancel_partition(group.id, tp);
         let member = group.view().member(member_id);
         let unfit = member.and_then(|state| Some(state.member.eligibility().err()?.to_string()));
-        match unfit.or_else(|| group.view().never_split().map(str::to_owned)) {
+        match unfit.or_else(|| group.view().must_end_splits().map(str::to_owned)) {
             Some(why) => self.end_split(group, tp, &why),
             None if self.may_unsplit(group.view(), group.topics(), tp) => {
                 self.unsplit_if_exact(group, tp);

@@ -112,6 +112,11 @@ impl<'a> Positions<'a> {
         })
     }
 
+    /// Returns whether a chain has uncommitted records, or has not been recalled since a restart.
+    pub(in crate::elastic) fn may_have_uncommitted(self, tp: TopicPartition, chain: SliceId) -> bool {
+        self.uncommitted(tp, chain) > 0 || self.with_live(tp, |live| live.is_blind(chain))
+    }
+
     /// Counts the records from the committed offset on, durable or not; all records if there is no such offset.
     /// An open transaction counts as at least one.
     pub(crate) fn unread(self, topics: &dyn Topics, tp: TopicPartition) -> u64 {

@@ -2,8 +2,8 @@
 //!
 //! | the group | its TxnOffsetCommit |
 //! |---|---|
-//! | has `elastic.split.transactional=true`, and the request names a member | counts in that member's held chain |
-//! | had it, and is still split | the same, until the planner has merged its partitions exactly |
+//! | shows no [`Obstacle`] | counts in the member's held chain |
+//! | shows one, and is split since before it did | the same. It is marked, and the planner merges its partitions exactly |
 //! | any other | marks the group. No output of a slice is ever committed, so its splits end at the committed offset |
 
 use std::collections::BTreeMap;
@@ -12,15 +12,10 @@ use anabranch_wire::ErrorCode;
 
 use super::Ownership;
 use crate::cursor::{Plain, SliceOffset};
+use crate::elastic::clients::Obstacle;
 use crate::group::GroupChange;
 use crate::group::hooks::{Committer, Rebalance};
 use crate::group::model::{GroupEdit, TopicPartition};
-
-const NOT_ALLOWED: &str =
-    "the group commits offsets in transactions, and its elastic.split.transactional is not true";
-
-/// Such applications often have one transactional id for each partition, so that members would fence each other.
-const NAMELESS: &str = "the group commits offsets in transactions without naming a member";
 
 impl Ownership {
     /// Decides about the offsets of a TxnOffsetCommit.
@@ -30,15 +25,21 @@ impl Ownership {
     pub(in crate::elastic) fn stage_offsets(
         &mut self,
         group: &mut GroupEdit<'_, '_>,
-        committer: Committer<'_>,
+        (committer, transactional_id): (Committer<'_>, &str),
         offsets: &BTreeMap<TopicPartition, Plain>,
         rebalance: &mut Rebalance,
     ) -> Result<(), ErrorCode> {
-        let (view, is_named) = (group.view(), !committer.member_id.is_empty());
-        let is_allowed = is_named && group.topics().splits_transactional(group.id);
+        let (view, member_id) = (group.view(), committer.member_id);
+        let obstacle = Obstacle::of_request((view, group.topics()), (member_id, transactional_id), offsets);
         let was_set = view.has_transactional_slices();
-        let is_set = is_allowed || (was_set && view.split_cursors().next().is_some());
-        if is_allowed && view.never_split() == Some(NOT_ALLOWED) {
+        // Without members it is a consumer with a manual assignment, which reads from the lowest position.
+        let is_set = obstacle.is_none()
+            || (was_set && committer.group_has_members && view.split_cursors().next().is_some());
+        if obstacle.is_none()
+            && view
+                .transactional_mark()
+                .is_some_and(|mark| is_lifted(group, mark))
+        {
             let group_id = group.id.to_owned();
             group.record(GroupChange::NeverSplit {
                 group: group_id,
@@ -52,19 +53,22 @@ impl Ownership {
                 is_set,
             });
         }
-        if !is_set {
-            let reason = if is_named { NOT_ALLOWED } else { NAMELESS };
-            *rebalance |= self.stop_splitting(group, reason);
-            self.end_unowned_splits(group, reason);
+        if let Some(reason) = obstacle.map(Obstacle::reason) {
+            *rebalance |= self.stop_splitting(group, &reason);
+            if !is_set {
+                self.end_unowned_splits(group, &reason);
+            }
         }
         let may_stage = |(tp, commit): (&TopicPartition, &Plain)| match (
             group.view().split_cursor(*tp),
             SliceOffset::from_wire(commit.offset).and_then(SliceOffset::slice),
         ) {
             (None, None) => true,
-            (Some(split), Some(slice)) => {
-                is_set && split.may_stage(committer.member_id, committer.epoch, slice)
+            // Each grant has a new slice id, so that fences a request without a member too.
+            (Some(split), Some(slice)) if member_id.is_empty() => {
+                is_set && split.held_chain_with(slice).is_some()
             }
+            (Some(split), Some(slice)) => is_set && split.may_stage(member_id, committer.epoch, slice),
             (None, Some(_)) | (Some(_), None) => false,
         };
         match offsets.iter().all(may_stage) {
@@ -72,4 +76,11 @@ impl Ownership {
             false => Err(ErrorCode::IllegalGeneration),
         }
     }
+}
+
+/// Returns whether one TxnOffsetCommit without an obstacle shows that the cause of a mark is gone. What a request has shown
+/// may still hold for other members.
+fn is_lifted(group: &GroupEdit<'_, '_>, mark: &str) -> bool {
+    let is_vouched_for = group.topics().splits_transactional(group.id) == Some(true);
+    mark != Obstacle::Nameless.reason() && (is_vouched_for || mark != Obstacle::IdPerPartition.reason())
 }

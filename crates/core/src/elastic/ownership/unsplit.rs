@@ -63,7 +63,7 @@ impl Ownership {
     /// Starts to end each split of a marked group that is not ending yet.
     pub(super) fn end_forbidden_splits(&mut self, group: &mut GroupEdit<'_, '_>) -> Rebalance {
         let view = group.view();
-        if view.never_split().is_none() {
+        if view.must_end_splits().is_none() {
             return Rebalance::NotNeeded;
         }
         let goes_on = |tp: TopicPartition, sharers: &Sharers| {

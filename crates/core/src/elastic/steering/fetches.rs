@@ -109,14 +109,10 @@ impl Steering {
             (watched.end, watched.bystander) = (None, None);
         }
         let is_at_listed_end = watched.end.is_some();
-        // After a reset forward to the log start, some clients fetch there twice. That is no seek.
-        if watched.start == Some(request.offset)
-            && before.is_some_and(|before| before.offset < request.offset)
-        {
-            watched.start = None;
-        }
+        // Another seek to the beginning would look it up again. A later Fetch there is a repetition, or a retry.
+        watched.start.take_if(|start| *start == request.offset);
         let is_reset =
-            is_new && before.is_some_and(|before| is_out_of_range(model, ownership, before, log.0));
+            is_new && before.is_some_and(|before| overtaken_slice(model, ownership, before, log.0).is_some());
         // franz-go resets its offset by a time, which it looks up on another connection.
         watched.has_listed_time |= is_reset && at.slice().is_none();
         self.readers.fetched(connection, request.arrived_ms);
@@ -158,9 +154,19 @@ impl Steering {
         if at.slice() == Some(name) && at.offset() == log.0 && (is_reset || !is_new) {
             return Screened::Serve;
         }
+        // An offset reset leads through all open slices of the chain, and would repeat the output of the older ones.
+        if group.has_transactional_slices()
+            && overtaken_slice(model, ownership, request, log.0).is_some_and(|id| id != chain.front().id)
+            && ownership.positions(group).may_have_uncommitted(tp, name)
+        {
+            return Screened::Withhold;
+        }
         let slice = chain.slices().iter().find(|slice| Some(slice.id) == at.slice());
         let is_below = slice.is_some_and(|slice| at.offset() < slice.start);
-        let kind = match (is_fresh, is_below || (went_to_start && !is_fresh)) {
+        // After an abort a member goes back to its committed offset, and that may be the log start too.
+        let is_rewind = group.has_transactional_slices()
+            && ownership.positions(group).slice_position(tp, chain.member()) == Some(at);
+        let kind = match (is_fresh, is_below || (went_to_start && !is_fresh && !is_rewind)) {
             (true, true) => SteerKind::OnAssignment,
             (false, true) => SteerKind::Seek,
             (true, false) if skips(ownership, group, tp, chain, at, log.0) => SteerKind::Skip,
@@ -413,24 +419,21 @@ pub(super) fn undo_skip(
     ));
 }
 
-/// Returns whether a request would pass over records of its slice that were deleted unread. The request that follows
-/// it is the client's offset reset, not a seek by the application.
-fn is_out_of_range(
+/// Returns the slice in which a request would pass over records that were deleted unread. It is out of range, and the
+/// request that follows it is the client's offset reset, not a seek by the application.
+fn overtaken_slice(
     model: &Model,
     ownership: &Ownership,
     request: PartitionRequest,
     log_start: Offset,
-) -> bool {
-    let is_overtaken = || {
-        let at = SliceOffset::from_wire(request.offset)?;
-        let id = at.slice()?;
-        let (split, live) = ownership.split(model.group_of_slice(request.key, id)?, request.key)?;
-        match split.locate(live, id, at.offset()) {
-            Found::Read(plan) => Some(split.is_overtaken(live, &plan, log_start)),
-            Found::Unknown | Found::Silent => None,
-        }
-    };
-    log_start > 0 && is_overtaken() == Some(true)
+) -> Option<SliceId> {
+    let at = SliceOffset::from_wire(request.offset).filter(|_| log_start > 0)?;
+    let id = at.slice()?;
+    let (split, live) = ownership.split(model.group_of_slice(request.key, id)?, request.key)?;
+    match split.locate(live, id, at.offset()) {
+        Found::Read(plan) => split.is_overtaken(live, &plan, log_start).then_some(plan.slice),
+        Found::Unknown | Found::Silent => None,
+    }
 }
 
 fn held_chain_with(

@@ -67,6 +67,11 @@ impl Steering {
         self.progress.told_start(group, tp, member_id, at);
     }
 
+    /// Returns the offset that a member committed last, if that was since the start of the broker.
+    pub(super) fn last_commit(&self, group: &str, tp: TopicPartition, member_id: &str) -> Option<Offset> {
+        self.progress.get(group, tp, member_id)?.committed
+    }
+
     /// Notes that a Fetch of a log offset waits as if the log ended there.
     pub(crate) fn held_back(&mut self, connection: Connection, tp: TopicPartition) {
         let fetch = self

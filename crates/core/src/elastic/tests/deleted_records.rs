@@ -175,3 +175,20 @@ fn a_range_that_was_deleted_before_its_recall_is_passed_once_the_member_waits_be
         assert_eq!(world.position("a").offset(), 1_000, "{handover:?}");
     }
 }
+
+#[test]
+fn a_retry_of_the_first_record_after_a_reset_is_no_seek_to_the_beginning() {
+    let (mut world, a) = split();
+    world.read(a, &[(700, 5)], 701);
+    world.leave("b");
+    world.live(1);
+    world.delete_below(500);
+    let (start, next) = (moved(a, 500).to_wire(), moved(a, 701).to_wire());
+    world.fetch_at("a", next);
+    world.look_up("a", crate::group::OffsetLookup::Start(start));
+    world.fetch_at("a", start);
+    assert_eq!(world.deleted(moved(a, 500)), DeletedRecords::Skipped);
+    world.fetch_at("a", next);
+    assert!(world.fetch_at("a", start));
+    assert_eq!(world.position("a").slice(), a.slice());
+}

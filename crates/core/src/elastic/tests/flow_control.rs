@@ -13,7 +13,7 @@ use crate::limits::HANDED_OUT_RECORDS_START;
 
 impl World {
     /// A member takes all that it is given from a position on. Where it stands then, and how many records it got.
-    fn take_all(&mut self, mut at: SliceOffset) -> (SliceOffset, usize) {
+    pub(super) fn take_all(&mut self, mut at: SliceOffset) -> (SliceOffset, usize) {
         let mut taken = 0;
         loop {
             let SliceFetch::Read(read) = self.bench.coordinator.locate_slice(self.key(), at) else {
@@ -23,7 +23,10 @@ impl World {
             let all = (read.plan.scan_from..self.end())
                 .map(|offset| (offset, slot_of(offset)))
                 .filter(|(offset, number)| sieve.keeps(slot(*number), *offset));
-            let found: Vec<(Offset, u16)> = all.take(read.records_max).collect();
+            let mut found: Vec<(Offset, u16)> = all.take(read.records_max).collect();
+            if let Some(limit) = read.gap_limit {
+                found.truncate(limit.allows(found.iter().map(|(offset, _)| *offset)));
+            }
             let Some((last, _)) = found.last().copied() else {
                 return (at, taken);
             };

@@ -37,6 +37,7 @@ mod slow_records;
 mod stalls;
 mod stateful_groups;
 mod steering;
+mod transactions;
 
 use super::Change;
 use crate::group::Coordinator;

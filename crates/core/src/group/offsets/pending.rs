@@ -20,6 +20,7 @@ use crate::group::state::PendingOffset;
 use crate::group::step::{Effects, Step};
 use crate::group::topics::Topics;
 use crate::ids::Now;
+use crate::txn::Claim;
 
 impl<H: Hooks> GroupCoordinator<H> {
     /// Handles a TxnOffsetCommit whose producer was checked. The transaction may stage offsets for `room` more partitions.
@@ -27,10 +28,11 @@ impl<H: Hooks> GroupCoordinator<H> {
         &mut self,
         now: Now,
         topics: &dyn Topics,
-        (producer_id, room): (i64, usize),
+        (claim, room): (Claim<'_>, usize),
         request: &OffsetCommit,
     ) -> (CommitAnswer, Effects) {
         let (mut step, group) = (Step::new(now, topics), request.group_id.as_str());
+        let producer_id = claim.producer.id;
         if let Err(error) = self.may_stage(topics, request) {
             return (answer_all(request, error), step.effects);
         }
@@ -88,7 +90,8 @@ impl<H: Hooks> GroupCoordinator<H> {
         let allowed = self.hooks.stage_offsets(
             &mut self.model.edit(&mut step, group),
             committer,
-            &staged,
+            claim.id,
+            &mut staged,
             &mut rebalance,
         );
         match allowed {

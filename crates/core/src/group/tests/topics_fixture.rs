@@ -21,6 +21,8 @@ pub(crate) struct TestTopics {
     pub(crate) compacted: Vec<TopicId>,
     /// Topics with `elastic.mode=off` of their own.
     pub(crate) off: Vec<TopicId>,
+    /// `elastic.split.transactional` of all groups.
+    pub(crate) splits_transactional: Option<bool>,
     made: u8,
 }
 
@@ -95,6 +97,9 @@ impl Topics for TestTopics {
             mode: self.elastic_mode(group, topic),
             ..self.elastic.clone()
         }
+    }
+    fn splits_transactional(&self, _: &str) -> Option<bool> {
+        self.splits_transactional
     }
     fn elastic_group(&self, _: &str) -> crate::elastic::GroupElasticSettings {
         crate::elastic::GroupElasticSettings::default()

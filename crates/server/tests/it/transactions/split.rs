@@ -1,8 +1,9 @@
-//! Groups with `elastic.split.transactional=true`.
+//! Split groups that commit their offsets in transactions.
 
 use super::*;
 
-async fn allow(server: &TestServer, is_allowed: bool) {
+/// Sets `elastic.split.transactional=false`.
+pub(super) async fn forbid(server: &TestServer) {
     let request = IncrementalAlterConfigsRequest {
         resources: vec![incremental_alter_configs::AlterConfigsResource {
             resource_type: 32,
@@ -10,7 +11,7 @@ async fn allow(server: &TestServer, is_allowed: bool) {
             configs: vec![incremental_alter_configs::AlterableConfig {
                 name: "elastic.split.transactional".to_owned(),
                 config_operation: 0,
-                value: Some(is_allowed.to_string()),
+                value: Some("false".to_owned()),
             }],
         }],
         ..Default::default()
@@ -36,7 +37,6 @@ async fn read(member: &mut Member, from: i64) -> i64 {
 #[tokio::test]
 async fn a_member_commits_the_position_of_its_own_slice_only() {
     let server = TestServer::start().await;
-    allow(&server, true).await;
     let [(mut a, at), (b, _)] = divided(&server, LIBRDKAFKA).await;
     let next = read(&mut a, at.to_wire()).await;
     let mut producer = Producer::start(&server, true, 60_000).await;
@@ -54,7 +54,6 @@ async fn a_member_commits_the_position_of_its_own_slice_only() {
 #[tokio::test]
 async fn a_transaction_whose_slots_have_moved_can_only_abort() {
     let server = TestServer::start().await;
-    allow(&server, true).await;
     let [(mut a, at), _b] = divided(&server, LIBRDKAFKA).await;
     let next = read(&mut a, at.to_wire()).await;
     let mut producer = Producer::start(&server, true, 60_000).await;
