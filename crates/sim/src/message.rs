@@ -6,7 +6,8 @@ use anabranch_core::group::{
     JoinAnswer, JoinGroup, LeaveAnswer, LeaveGroup, OffsetCommit, OffsetFetch, SyncAnswer, SyncGroup,
 };
 use anabranch_core::ids::{Offset, TopicId};
-use anabranch_core::node::{CreateTopic, QueueOrder};
+use anabranch_core::node::{CreateTopic, ProducerId, QueueOrder};
+use anabranch_core::txn::Protocol;
 /// How a producer names a topic: by name up to version 12 of Produce, by id later.
 pub use anabranch_engine::fetch::Place;
 use anabranch_wire::ErrorCode;
@@ -63,6 +64,33 @@ pub enum Edge {
     Time(u64),
 }
 
+/// A request of a transactional producer.
+#[derive(Clone, Debug)]
+pub struct TxnRequest {
+    /// The transactional id.
+    pub id: String,
+    /// The producer id and epoch.
+    pub producer: ProducerId,
+    /// The protocol that its version implies.
+    pub protocol: Protocol,
+    /// The number of its connection; a newer one has a larger number.
+    pub connection: u64,
+    /// What it asks for.
+    pub action: TxnAction,
+}
+
+/// What a transactional producer asks for. Partitions are those of the output topic.
+#[derive(Clone, Debug)]
+#[expect(missing_docs, reason = "each is Kafka's request of a like name")]
+pub enum TxnAction {
+    Init { timeout_ms: i32 },
+    AddPartition(i32),
+    AddGroup(String),
+    Produce(i32, Bytes),
+    CommitOffsets(OffsetCommit),
+    End { is_commit: bool },
+}
+
 /// A request.
 #[derive(Clone, Debug)]
 #[expect(
@@ -93,6 +121,15 @@ pub enum Request {
     ConsumerHeartbeat(ConsumerHeartbeat),
     OffsetCommit(OffsetCommit),
     OffsetFetch(OffsetFetch),
+    /// With `require_stable`.
+    StableOffsetFetch(OffsetFetch),
+    Txn(Box<TxnRequest>),
+    /// Of the output topic. The response is the offset to read on from.
+    FetchCommitted {
+        partition: i32,
+        offset: Offset,
+        bytes_max: usize,
+    },
     OffsetDelete {
         group: String,
         topic: String,
@@ -139,6 +176,11 @@ impl Request {
                 )
             }
             Self::Produce { partition, .. } => partition.to_string(),
+            Self::Txn(request) => match &request.action {
+                TxnAction::Produce(partition, _) => format!("{:?} Produce({partition})", request.producer),
+                TxnAction::CommitOffsets(commit) => Self::OffsetCommit(commit.clone()).brief(),
+                action => format!("{:?} {action:?}", request.producer),
+            },
             _ => return self.name().to_owned(),
         };
         format!("{} {what}", self.name())
@@ -150,7 +192,7 @@ impl Request {
             Self::Metadata => "Metadata",
             Self::InitProducerId => "InitProducerId",
             Self::Produce { .. } => "Produce",
-            Self::Fetch { .. } => "Fetch",
+            Self::Fetch { .. } | Self::FetchCommitted { .. } => "Fetch",
             Self::ListOffsets { .. } => "ListOffsets",
             Self::Join(_) => "JoinGroup",
             Self::Sync(_) => "SyncGroup",
@@ -158,7 +200,8 @@ impl Request {
             Self::Leave(_) => "LeaveGroup",
             Self::ConsumerHeartbeat(_) => "ConsumerGroupHeartbeat",
             Self::OffsetCommit(_) => "OffsetCommit",
-            Self::OffsetFetch(_) => "OffsetFetch",
+            Self::OffsetFetch(_) | Self::StableOffsetFetch(_) => "OffsetFetch",
+            Self::Txn(_) => "in a transaction:",
             Self::OffsetDelete { .. } => "OffsetDelete",
             Self::CreateTopic(_) => "CreateTopics",
             Self::DeleteTopic { .. } => "DeleteTopics",

@@ -150,7 +150,11 @@ fn can_show(fault: Fault, plan: &Plan) -> bool {
     if let Some(focus) = focus_for(fault) {
         return plan.broker.focus == Some(focus);
     }
+    let transacts = plan.groups.iter().any(|group| group.transacts);
     let is_of_kind = match fault {
+        Fault::OpenTransactionServed | Fault::AbortUnlisted | Fault::PendingOffsetIgnored => {
+            return transacts;
+        }
         Fault::ReleaseUnderRevoke | Fault::GrantWithoutCallback => !plan.broker.is_seamless(),
         Fault::IdleMembersIgnored | Fault::DrainedMembersIgnored => {
             plan.groups.iter().any(|group| group.backlog_until_ms.is_some())

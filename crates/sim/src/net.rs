@@ -20,6 +20,8 @@ pub enum Line {
     Data,
     /// Groups.
     Group,
+    /// A transactional producer.
+    Producer,
 }
 
 /// A connection: the client's number, and which.

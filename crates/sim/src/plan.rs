@@ -9,6 +9,7 @@ use crate::client::member::cast::{self, Scene};
 use crate::client::outsider::Outsider;
 use crate::client::producer::Producer;
 use crate::client::table::TableUser;
+use crate::client::transaction_user::TransactionUser;
 use crate::client::{Client, Clock, Seat};
 use crate::faults::Faults;
 use crate::focus::Focus;
@@ -26,6 +27,8 @@ pub struct Group {
     pub backlog_until_ms: Option<u64>,
     /// Its topics have equally many partitions, and its members join their records by key.
     pub joins: bool,
+    /// Its members commit their offsets in transactions.
+    pub transacts: bool,
 }
 
 /// All of it.
@@ -40,6 +43,8 @@ pub struct Plan {
     pub faults: Faults,
     /// How long faults happen, milliseconds.
     pub chaos_ms: u64,
+    /// Whether the topic that transactions write to is compacted.
+    pub compacts_output: bool,
 }
 
 impl Plan {
@@ -81,7 +86,7 @@ impl Plan {
             focus,
             partitions: joins.then(|| rng.between(1, 2) as i32).or(is_narrow.then_some(1)),
         };
-        let mut clients: Vec<Box<dyn Client>> = vec![Box::new(Admin::new(0, names.clone(), scope))];
+        let mut clients: Vec<Box<dyn Client>> = vec![Box::new(Admin::new(0, names, scope))];
         draw_producers(rng, scope, &mut clients);
         if has_queues {
             let seat = draw_seat(&mut of_queues, clients.len());
@@ -99,7 +104,20 @@ impl Plan {
             let seat = draw_seat(&mut of_table, clients.len());
             clients.push(Box::new(TableUser::draw(&mut of_table, seat)));
         }
-        let looked_at = names.into_iter().chain([LONELY_GROUP.to_owned()]).collect();
+        let mut of_transactions = Rng::new(of_table.bits());
+        let mut compacts_output = false;
+        if !has_backlog && focus.is_none() && !joins && of_transactions.percent(TRANSACTIONS_PERCENT) {
+            compacts_output = of_transactions.percent(40);
+            broker.compacts |= compacts_output;
+            groups.push(draw_transactions(
+                &mut of_transactions,
+                (&broker, scope),
+                compacts_output,
+                &mut clients,
+            ));
+        }
+        let names = groups.iter().map(|group| group.name.clone());
+        let looked_at = names.chain([LONELY_GROUP.to_owned()]).collect();
         clients.push(Box::new(Outsider::new(clients.len(), looked_at)));
         let mut faults = Faults::draw(rng);
         if has_slow_records {
@@ -116,6 +134,7 @@ impl Plan {
             groups,
             faults,
             chaos_ms,
+            compacts_output,
         }
     }
 }
@@ -130,6 +149,9 @@ const JOINED: [&str; 2] = [STEADY, SHRINKING];
 
 /// How many of a hundred runs without a backlog or a focus have a compacted topic.
 const TABLE_PERCENT: u64 = 25;
+
+/// How many of a hundred runs without a backlog, a focus or a join have transactions.
+const TRANSACTIONS_PERCENT: u64 = 25;
 
 /// How many of a hundred runs whose groups divide partitions change `elastic.handover` on the way.
 const SWITCH_PERCENT: u64 = 15;
@@ -155,12 +177,42 @@ fn draw_producers(rng: &mut Rng, scope: Scope, clients: &mut Vec<Box<dyn Client>
     }
 }
 
+/// Draws the clients that use transactions, and returns their group. The administrator does not set it back.
+fn draw_transactions(
+    rng: &mut Rng,
+    (broker, scope): (&Settings, Scope),
+    is_compacted: bool,
+    clients: &mut Vec<Box<dyn Client>>,
+) -> Group {
+    let topics: &[&str] = if rng.percent(75) {
+        &[STEADY]
+    } else {
+        &[STEADY, SHRINKING]
+    };
+    let group = Group {
+        name: "delta".to_owned(),
+        topics: topics.iter().map(|topic| (*topic).to_owned()).collect(),
+        backlog_until_ms: None,
+        joins: false,
+        transacts: true,
+    };
+    clients.push(Box::new(TransactionUser::draw(rng, clients.len(), is_compacted)));
+    clients.push(Box::new(Producer::new(
+        Seat::new(clients.len()),
+        STEADY,
+        rng.between(30, 300),
+    )));
+    draw_members(rng, &group, broker, scope, clients);
+    group
+}
+
 fn joining_group() -> Group {
     Group {
         name: "alpha".to_owned(),
         topics: JOINED.map(str::to_owned).to_vec(),
         backlog_until_ms: None,
         joins: true,
+        transacts: false,
     }
 }
 
@@ -253,6 +305,7 @@ fn draw_queues(rng: &mut Rng, groups: &mut Vec<Group>) -> Vec<(&'static str, Str
         topics: vec![QUEUED.to_owned()],
         backlog_until_ms: None,
         joins: false,
+        transacts: false,
     });
     draw_numbers(
         rng,
@@ -281,6 +334,7 @@ fn draw_groups(rng: &mut Rng, is_elastic: bool, backlog_until_ms: Option<u64>) -
         topics: topics.iter().map(|topic| (*topic).to_owned()).collect(),
         backlog_until_ms,
         joins: false,
+        transacts: false,
     };
     if backlog_until_ms.is_some() {
         return vec![group("alpha", &[STEADY])];
@@ -317,6 +371,7 @@ fn draw_members(
         commit_means_done: settings.elastic.iter().any(takes_latest),
         backlog_until_ms: group.backlog_until_ms,
         joins: group.joins,
+        transacts: group.transacts,
         focus: scope.focus,
     };
     let members = cast::draw(rng, scene, clients.len());

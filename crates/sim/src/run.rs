@@ -172,6 +172,7 @@ impl Run {
         let mut oracle = Oracles::new(node);
         oracle.callbacks.is_seamless_by_default = plan.broker.is_seamless();
         oracle.callbacks.topics_are_joined = plan.groups.iter().any(|group| group.joins);
+        oracle.replay.transactions.is_compacted = plan.compacts_output;
         if keep == Keep::Whole {
             oracle.story.keep();
         }
@@ -414,8 +415,25 @@ impl Run {
                 about,
                 ..Violation::new(delivery::DRAINED, what)
             }),
-            None => self.oracle.check_replays(),
+            None => self.oracle.check_replays().and_then(|()| self.check_outputs()),
         }
+    }
+
+    /// Checks that the groups that use transactions have committed an output for each record.
+    fn check_outputs(&self) -> Verdict {
+        let transacts = |name: &str| {
+            self.groups
+                .iter()
+                .any(|group| group.transacts && group.name == name)
+        };
+        let logs = self
+            .broker
+            .node()
+            .into_iter()
+            .flat_map(|node| self.read_logs(node));
+        let transactions = &self.oracle.replay.transactions;
+        logs.filter(|(key, _)| transacts(&key.0))
+            .try_for_each(|(key, log)| transactions.check_outputs(&key, log.start(), log.high_watermark()))
     }
 
     /// What is still to be done, if anything, and where.

@@ -13,6 +13,7 @@ use anabranch_wire::ErrorCode;
 use super::Process;
 use crate::focus::Focus;
 use crate::message::{Answer, Edge, Got, Tp};
+use crate::oracle::transactions::OUTPUT;
 use crate::run::Ctx;
 use crate::sights::Sight;
 use crate::world::{Chore, Event};
@@ -325,6 +326,14 @@ impl Process {
         for log in self.node().logs() {
             let (tp, start, high_watermark) =
                 ((log.topic(), log.partition()), log.start(), log.high_watermark());
+            if self
+                .node()
+                .topic_by_id(tp.0)
+                .is_some_and(|topic| topic.name == OUTPUT)
+            {
+                self.audit_output(ctx, tp.1);
+                continue;
+            }
             let mut batches = Vec::new();
             let mut next = start;
             while next < high_watermark {

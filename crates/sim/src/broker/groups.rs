@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use anabranch_core::cursor::Fault;
 use anabranch_core::group::{
     Answer as GroupAnswer, Caller, CommitAnswer, Connection, ConsumerHeartbeat, OffsetCommit, Token, TopicRef,
 };
@@ -117,6 +118,17 @@ impl Process {
             Request::OffsetFetch(request) => {
                 let (answer, outcome) = self.engine.group(now, |groups, topics, now| {
                     groups.fetch(now, topics, &caller, &request)
+                });
+                (answer.map_or_else(Answer::Refused, Answer::Offsets), outcome)
+            }
+            Request::StableOffsetFetch(request) => {
+                let is_heeded = self.fault != Some(Fault::PendingOffsetIgnored);
+                let (answer, outcome) = self.engine.group(now, |groups, topics, now| {
+                    let (mut answer, effects) = groups.fetch(now, topics, &caller, &request);
+                    if let (Ok(response), true) = (&mut answer, is_heeded) {
+                        groups.require_stable(topics, &request.group_id, response);
+                    }
+                    (answer, effects)
                 });
                 (answer.map_or_else(Answer::Refused, Answer::Offsets), outcome)
             }

@@ -4,6 +4,7 @@ use anabranch_core::Refused;
 use anabranch_core::ids::{LogId, Lsn};
 use anabranch_core::meta::{Command, Resource};
 use anabranch_core::node::{AlterConfig, AlterOp, TopicRef};
+use anabranch_core::txn::Protocol;
 use anabranch_engine::produce::{self, Appended};
 use anabranch_engine::tell_store;
 use anabranch_engine::validation::{self, Allowance};
@@ -82,7 +83,19 @@ impl Process {
                 place,
                 partition,
                 batch,
-            } => self.produce(ctx, &place, partition, batch),
+            } => self.produce(ctx, (&place, partition), batch, None),
+            Request::Txn(request) => self.transact(ctx, *request),
+            Request::FetchCommitted {
+                partition,
+                offset,
+                bytes_max,
+            } => {
+                let next = self.fetch_committed(ctx, (partition, offset), bytes_max);
+                ready(
+                    next.map_or_else(Answer::Refused, |offset| Answer::Offset { offset }),
+                    Lsn(0),
+                )
+            }
             Request::Metadata => ready(self.metadata(), self.node().state_lsn()),
             Request::InitProducerId => self.init_producer_id(ctx),
             other => self.administer(ctx, other),
@@ -118,7 +131,13 @@ impl Process {
         }
     }
 
-    fn produce(&mut self, ctx: &mut Ctx<'_>, place: &Place, partition: i32, batch: Bytes) -> Slot {
+    pub(super) fn produce(
+        &mut self,
+        ctx: &mut Ctx<'_>,
+        (place, partition): (&Place, i32),
+        batch: Bytes,
+        transaction: Option<(&str, Protocol)>,
+    ) -> Slot {
         let checked = produce::target(self.node(), place.as_ref(), partition)
             .and_then(|target| validation::check_header(target, batch, true).map_err(|error| error.code()));
         let mut batch = match checked {
@@ -128,6 +147,13 @@ impl Process {
         let now = ctx.world.now();
         let validated = validation::validate(&mut batch, now.wall_ms, Allowance::FULL);
         let (log, header, batch) = (batch.target.log, batch.header, batch.bytes);
+        if let Some((id, protocol)) = transaction {
+            let (enlisted, outcome) = self.engine.enlist(now, (Some(id), protocol), log, &header);
+            self.pass_on(outcome);
+            if let Err(refused) = enlisted {
+                return ready(Answer::Refused(refused.code()), Lsn(0));
+            }
+        }
         // The server looks at the space now and then: it may find some between any two requests.
         let is_refused = self.short_of_space && !ctx.world.rng.percent(LOOKS_PERCENT);
         let appended = if is_refused {
@@ -259,6 +285,6 @@ impl Process {
     }
 }
 
-fn ready(answer: Answer, after: Lsn) -> Slot {
+pub(super) fn ready(answer: Answer, after: Lsn) -> Slot {
     Slot::Ready(Box::new(answer), after)
 }

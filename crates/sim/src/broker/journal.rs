@@ -51,10 +51,28 @@ impl Journal for Watched {
     }
 
     fn append_batch(&self, batch: Batch) -> Lsn {
-        // As recovery will read it: from the header, but for the offset, which is patched on the way to the disk.
-        let header = BatchHeader::parse(&batch.bytes).expect("only checked batches are appended");
-        let facts = BatchFacts::from(&header);
-        let entry = Entry::Batch(batch.log, batch.base_offset, facts, batch.bytes.clone());
+        let entry = entry_of(&batch);
         self.note(self.store.append_batch(batch), entry)
     }
+
+    fn append_bundle(&self, states: Vec<Vec<u8>>, batches: Vec<Batch>) -> Lsn {
+        let entries = states.iter().cloned().map(Entry::State);
+        let entries: Vec<Entry> = entries.chain(batches.iter().map(entry_of)).collect();
+        let last = self.store.append_bundle(states, batches);
+        for (lsn, entry) in (last.0 + 1 - entries.len() as u64..).zip(entries) {
+            self.note(Lsn(lsn), entry);
+        }
+        last
+    }
+}
+
+/// Returns a batch as recovery will read it: from the header, but for the offset, which is patched on the way to the disk.
+fn entry_of(batch: &Batch) -> Entry {
+    let header = BatchHeader::parse(&batch.bytes).expect("only checked batches are appended");
+    Entry::Batch(
+        batch.log,
+        batch.base_offset,
+        BatchFacts::from(&header),
+        batch.bytes.clone(),
+    )
 }

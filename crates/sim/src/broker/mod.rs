@@ -18,6 +18,7 @@ mod life;
 mod operating;
 mod planning;
 mod queueing;
+mod transacting;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;

@@ -6,6 +6,8 @@ pub mod member;
 pub mod outsider;
 pub mod producer;
 pub mod table;
+pub mod transaction_user;
+pub mod transactor;
 
 use anabranch_wire::ErrorCode;
 
@@ -107,7 +109,7 @@ impl Seat {
     /// Begins another life: connections break, timers are void.
     pub fn reborn(&mut self, ctx: &mut Ctx<'_>) {
         self.life += 1;
-        for line in [Line::Data, Line::Group] {
+        for line in [Line::Data, Line::Group, Line::Producer] {
             ctx.cut((self.index, line));
         }
     }

@@ -7,6 +7,7 @@ use super::{Client, Seat};
 use crate::message::{Answer, Edge, Request, Tp, Want};
 use crate::net::{CallId, Line};
 use crate::oracle::commits::NONE;
+use crate::oracle::transactions::OUTPUT;
 use crate::run::Ctx;
 use crate::sights::Sight;
 
@@ -124,7 +125,7 @@ impl Client for Outsider {
         match (stage, answer) {
             (Stage::Topics, Some(Answer::Metadata(mut topics))) => {
                 // The compacted topic has a reader and an oracle of its own.
-                topics.retain(|topic| topic.name != super::table::TABLE);
+                topics.retain(|topic| ![super::table::TABLE, OUTPUT].contains(&topic.name.as_str()));
                 if topics.is_empty() {
                     return self.rest(ctx);
                 }

@@ -14,6 +14,7 @@
 //! | `watermark` | the high watermark never goes back |
 //! | `log_start` | deletion only when asked for, or due |
 //! | `compaction` | the latest value of each key survives |
+//! | `transactions` | whole or not at all; no aborted record is read; each record's output is committed once |
 //! | `commits` | acknowledged commits stay, and go forward |
 //! | `topics` | acknowledged changes of topics stay |
 //! | `ownership` | one owner at a time; nobody else commits what it owns |
@@ -76,6 +77,7 @@ pub mod steering;
 pub mod story;
 pub mod strangers;
 pub mod topics;
+pub mod transactions;
 pub mod truth;
 pub mod watch;
 pub mod watermark;
@@ -126,7 +128,7 @@ impl Violation {
 }
 
 /// Where in the log a position is, whether a client names it plain or in a slice.
-fn log_offset(wire: i64) -> i64 {
+pub(crate) fn log_offset(wire: i64) -> i64 {
     SliceOffset::from_wire(wire).map_or(wire, SliceOffset::offset)
 }
 

@@ -17,6 +17,7 @@ use super::callbacks::HANDOVER;
 use super::compaction::Tables;
 use super::epochs::Epochs;
 use super::ownership::Ownership;
+use super::transactions::{OUTPUT, Transactions};
 use super::truth::Truth;
 use super::watch::Watch;
 use super::{BYTES, Verdict, Violation};
@@ -49,6 +50,8 @@ pub struct Replay {
     truth: Truth,
     /// What the compacted partitions hold; they are not in `truth`.
     pub tables: Tables,
+    /// What transactions have written; it is in neither.
+    pub transactions: Transactions,
     /// Named resets of divided cursors: the group, and the entry by which each is made.
     resets: VecDeque<(u64, String)>,
 }
@@ -62,6 +65,7 @@ impl Replay {
             waiting: VecDeque::new(),
             truth: Truth::default(),
             tables: Tables::default(),
+            transactions: Transactions::default(),
             resets: VecDeque::new(),
         }
     }
@@ -91,7 +95,7 @@ impl Replay {
             }
         }
         self.upto = self.upto.max(upto);
-        Ok(())
+        self.transactions.check_whole()
     }
 
     /// The last durable entry.
@@ -191,7 +195,10 @@ impl Replay {
         let done = match entry {
             Entry::Batch(log, base_offset, facts, batch) => {
                 let found = self.node.log(*log);
-                if let Some(log) = found.filter(|log| log.settings().compact) {
+                let output = self.node.topic_by_name(OUTPUT).map(|topic| topic.id);
+                if let Some(log) = found.filter(|log| Some(log.topic()) == output) {
+                    self.transactions.stored(log.partition(), *base_offset, batch)?;
+                } else if let Some(log) = found.filter(|log| log.settings().compact) {
                     self.tables
                         .stored((log.topic(), log.partition()), *base_offset, batch)?;
                 } else if let Some(tp) = found.map(|log| (log.topic(), log.partition())) {

@@ -39,6 +39,8 @@ pub struct Steering {
     acknowledged: BTreeMap<(String, Tp), i64>,
     /// The members that the broker's last revocation of a partition was for.
     moved_for: BTreeMap<Key, BTreeSet<String>>,
+    /// The members whose latest assignment of a partition came when no such revocation was for them.
+    assigned_anyway: BTreeSet<(Key, String)>,
     /// The partitions that some member has yet to revoke for the broker.
     yielding: BTreeSet<Key>,
 }
@@ -136,10 +138,24 @@ impl Steering {
         }
     }
 
+    /// Notes an assignment. A move that the broker decides afterwards is not its cause.
+    pub fn assigned(&mut self, key: &Key, member: &str) {
+        let entry = (key.clone(), member.to_owned());
+        match self
+            .moved_for
+            .get(key)
+            .is_some_and(|members| members.contains(member))
+        {
+            true => self.assigned_anyway.remove(&entry),
+            false => self.assigned_anyway.insert(entry),
+        };
+    }
+
     /// Returns whether a member's assignment follows from a move of the broker, and from no change of the membership.
     pub fn is_caused_by_broker(&self, key: &Key, member: &str, is_member: impl Fn(&str) -> bool) -> bool {
         let members = self.moved_for.get(key);
         members.is_some_and(|members| members.contains(member) && members.iter().all(|id| is_member(id)))
+            && !self.assigned_anyway.contains(&(key.clone(), member.to_owned()))
     }
 }
 
@@ -171,6 +187,16 @@ mod tests {
         assert!(!oracle.is_caused_by_broker(&key, "b", |id| id == "b"));
         oracle.fenced("a");
         assert!(!oracle.is_caused_by_broker(&key, "a", |_| true));
+    }
+
+    #[test]
+    fn a_move_is_not_the_cause_of_an_earlier_assignment() {
+        let (key, mut oracle) = (("g".to_owned(), Tp::default()), Steering::default());
+        oracle.assigned(&key, "a");
+        oracle.shared(key.clone(), &Sharers::from([("a".to_owned(), Sharing::Yields)]));
+        assert!(!oracle.is_caused_by_broker(&key, "a", |_| true));
+        oracle.assigned(&key, "a");
+        assert!(oracle.is_caused_by_broker(&key, "a", |_| true));
     }
 
     #[test]

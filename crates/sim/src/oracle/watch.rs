@@ -134,6 +134,9 @@ impl Watch<'_> {
                     return Ok(());
                 }
                 self.sights.push(Sight::MarkedNeverSplit);
+                if reason.contains("in transactions, and reads topics that the range assignor") {
+                    return Ok(());
+                }
                 self.steering.marked(group, reason)
             }
             GroupChange::Decided { group, decision } => {

@@ -8,6 +8,7 @@ use super::cast::Scene;
 use super::library::KNOWN;
 use super::{Ahead, Habits, Member, Style, Then, Why, Work};
 use crate::client::admin::QUEUED;
+use crate::client::transactor;
 use crate::message::Tp;
 use crate::oracle::slice_of;
 use crate::rng::Rng;
@@ -34,6 +35,13 @@ pub enum Application {
     Joins,
     /// Notes the end offsets when it starts, and exits when it has come that far.
     StopsAtEnd,
+    /// Commits an output for each record together with its offsets, in transactions.
+    Transacts {
+        /// Its producer.
+        settings: transactor::Settings,
+        /// Whether it asks for its committed offsets after an abort.
+        asks: bool,
+    },
 }
 
 /// Draws an application for a group, and fits its members to it.
@@ -197,6 +205,7 @@ impl Member {
             let offset = stored.entry(work.tp).or_default();
             *offset = (work.offset + 1).max(*offset);
         }
+        self.transform(ctx, work);
         self.stop_at_end(ctx, work);
         if let Some(then) = self.draining.take_if(|_| self.work.is_empty()) {
             self.after_commit(ctx, then);

@@ -1,7 +1,7 @@
 //! Who is in a group: which libraries, how many members, and whether some of them stand in the way of a division.
 
 use super::library::{Ahead, KNOWN, Library, STRANGE, kafkajs};
-use super::{Habits, SlowRecords, Style, Whim, application, plots, roles};
+use super::{Habits, SlowRecords, Style, Whim, application, pipeline, plots, roles};
 use crate::focus::Focus;
 use crate::rng::Rng;
 
@@ -24,6 +24,8 @@ pub struct Scene<'a> {
     pub always_revokes: bool,
     /// Its members join their topics by key.
     pub joins: bool,
+    /// Its members commit their offsets in transactions.
+    pub transacts: bool,
     /// The group has a backlog until then, in milliseconds since the start of the run, and nothing in its members stands in
     /// the way of a split.
     pub backlog_until_ms: Option<u64>,
@@ -101,6 +103,10 @@ pub fn draw(rng: &mut Rng, scene: Scene<'_>, first: usize) -> Vec<Habits> {
     }
     if let Some(until_ms) = scene.backlog_until_ms {
         fall_behind(rng, scene, &mut members, until_ms);
+        return members;
+    }
+    if scene.transacts {
+        pipeline::draw(rng, scene, &mut members, first);
         return members;
     }
     if scene.joins {
@@ -203,6 +209,7 @@ mod tests {
             is_elastic: true,
             always_revokes: true,
             joins: false,
+            transacts: false,
             backlog_until_ms: None,
             focus: None,
         };

@@ -26,11 +26,16 @@ impl Member {
         }
         // Those who commit by hand only make good here what has failed.
         self.commit(ctx, None, Then::Nothing);
-        self.commit_late(ctx);
+        if self.pipeline.is_none() {
+            self.commit_late(ctx);
+        }
     }
 
     /// Commits what is done: of these partitions, or of all. Does what follows at once if there is nothing.
     pub(super) fn commit(&mut self, ctx: &mut Ctx<'_>, only: Option<&BTreeSet<Tp>>, then: Then) {
+        if self.pipeline.is_some() {
+            return self.transact(ctx, then);
+        }
         let chosen = |tp: &Tp| only.is_none_or(|only| only.contains(tp));
         let mut offsets = Vec::new();
         for (tp, part) in self.owned.iter_mut().filter(|(tp, _)| chosen(tp)) {
@@ -62,8 +67,7 @@ impl Member {
         }
     }
 
-    pub(super) fn send_commit(&mut self, ctx: &mut Ctx<'_>, epoch: i32, offsets: Vec<(Tp, i64)>, then: Then) {
-        let step = ctx.world.step();
+    pub(super) fn commit_request(&self, epoch: i32, offsets: &[(Tp, i64)]) -> OffsetCommit {
         let topic = |((id, partition), offset): &(Tp, i64)| {
             let partition = CommitPartition {
                 partition: *partition,
@@ -73,7 +77,7 @@ impl Member {
             };
             (TopicRef::Id(*id), vec![partition])
         };
-        let request = OffsetCommit {
+        OffsetCommit {
             version: BY_ID,
             group_id: self.habits.group.clone(),
             generation_or_epoch: epoch,
@@ -81,7 +85,11 @@ impl Member {
             instance_id: self.habits.instance.clone(),
             retention_ms: -1,
             topics: offsets.iter().map(topic).collect(),
-        };
+        }
+    }
+
+    pub(super) fn send_commit(&mut self, ctx: &mut Ctx<'_>, epoch: i32, offsets: Vec<(Tp, i64)>, then: Then) {
+        let (step, request) = (ctx.world.step(), self.commit_request(epoch, &offsets));
         self.began_commit(ctx, &offsets, step);
         self.call(
             ctx,

@@ -1,8 +1,8 @@
 //! Routes the events of a run to a member: timers, responses and faults.
 
 use super::{
-    BEAT, COME_BACK, COMMIT, Call, HEARTBEAT_MS, JOIN, Member, OVERRUN, POLL, Phase, RESOLVE, TAKE, Then,
-    WHIM, WORK,
+    BEAT, COME_BACK, COMMIT, Call, HEARTBEAT_MS, JOIN, Member, OVERRUN, POLL, Phase, RESOLVE, TAKE, TRANSACT,
+    Then, WHIM, WORK,
 };
 use crate::client::{Client, Seat};
 use crate::message::Answer;
@@ -37,6 +37,7 @@ impl Client for Member {
             OVERRUN => self.overrun(ctx),
             TAKE => self.take_up(ctx),
             RESOLVE => self.resolve(ctx),
+            TRANSACT => self.send_transactional(ctx),
             COME_BACK => self.die(ctx),
             _ => {}
         }
@@ -48,6 +49,7 @@ impl Client for Member {
         };
         match call {
             Call::Join { step } => self.joined(ctx, step, answer),
+            Call::Txn => self.transacted(ctx, answer.as_ref()),
             Call::Sync => self.synced(ctx, answer),
             Call::Beat { step, owned } if self.is_modern() => self.beaten_modern(ctx, step, owned, answer),
             Call::Beat { .. } => self.beaten_classic(ctx, answer.as_ref()),

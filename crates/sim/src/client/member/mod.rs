@@ -8,6 +8,7 @@
 //! habits.rs    one member's habits: those of its library, of its program, and of its clock
 //! application.rs  applications that queue work, store offsets, seek on assignment or commit in their own way
 //! job.rs       an application that stops at an end offset
+//! pipeline.rs  an application that commits in transactions
 //! replaying.rs seeks to a time
 //! events.rs    timers, responses and faults, routed to the files below
 //! classic.rs   JoinGroup, SyncGroup, Heartbeat: eager (gives up all before it joins) and cooperative
@@ -35,6 +36,7 @@ mod leader;
 mod library;
 mod modern;
 mod owning;
+mod pipeline;
 mod plots;
 mod reading;
 mod replaying;
@@ -64,6 +66,7 @@ const WORK: u32 = 6;
 const WHIM: u32 = 7;
 const TAKE: u32 = 8;
 const OVERRUN: u32 = 9;
+const TRANSACT: u32 = 10;
 
 /// Heartbeat interval of classic members, milliseconds.
 const HEARTBEAT_MS: u64 = 1_000;
@@ -136,6 +139,8 @@ enum Call {
     Fetch {
         serials: BTreeMap<Tp, u64>,
     },
+    /// A request of its transactional producer.
+    Txn,
     /// One that was sent a second time: nobody looks at the answer.
     Again,
 }
@@ -171,6 +176,8 @@ enum Then {
 struct Part {
     /// Distinguishes this ownership, and what was read since the last seek, from earlier ones.
     serial: u64,
+    /// The step of the run at which it was assigned.
+    taken_at: u64,
     /// Where to read next; `None` until that is known.
     position: Option<i64>,
     /// It wants to begin at an end of the partition, and asks for that until it is told.
@@ -237,6 +244,7 @@ pub struct Member {
     /// The commits that were sent last: at which epoch, and what.
     sent: VecDeque<(i32, Vec<(Tp, i64)>)>,
     ends: job::Ends,
+    pipeline: Option<pipeline::Pipeline>,
     work: VecDeque<Work>,
     /// So many of these the program has taken.
     taken: usize,
@@ -269,6 +277,7 @@ impl Member {
                 },
             ),
             name: format!("member {index}"),
+            pipeline: pipeline::Pipeline::of(index, &habits),
             habits,
             phase: Phase::Out,
             member_id: String::new(),
@@ -420,6 +429,7 @@ impl Member {
         ctx.oracle.jobs.forget(Some(self.seat.index));
         self.giving_up = false;
         self.draining = None;
+        self.pipeline.iter_mut().for_each(pipeline::Pipeline::expelled);
         self.target = None;
         self.told = None;
         self.full = true;

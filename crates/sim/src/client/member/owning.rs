@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use anabranch_core::group::{OffsetFetch, TopicRef};
 use anabranch_wire::ErrorCode;
 
+use super::pipeline::Pipeline;
 use super::{Call, Member, Part, RESOLVE, Style, Why};
 use crate::message::{Answer, Edge, Request, Tp};
 use crate::net::Line;
@@ -29,6 +30,7 @@ impl Member {
             self.serials += 1;
             let new = Part {
                 serial: self.serials,
+                taken_at: ctx.world.step(),
                 position: None,
                 resets: false,
                 is_stale: false,
@@ -90,6 +92,9 @@ impl Member {
             self.owned.remove(tp);
             ctx.oracle.revoked(&self.worker(), *tp);
         }
+        if let Some(pipeline) = &mut self.pipeline {
+            pipeline.give_up(parts);
+        }
         let kept: BTreeSet<Tp> = self.kept.keys().copied().collect();
         self.drop_work(
             ctx,
@@ -100,6 +105,10 @@ impl Member {
 
     /// Asks for the committed offsets of partitions whose position is not known.
     pub(super) fn resolve(&mut self, ctx: &mut Ctx<'_>) {
+        if self.pipeline.as_ref().is_some_and(Pipeline::is_running) {
+            // Its one thread is in a transaction, and asks when that is over.
+            return;
+        }
         let unknown = self.owned.iter().filter(|(_, part)| part.position.is_none());
         let (resets, others): (Vec<_>, Vec<_>) = unknown.partition(|(_, part)| part.resets);
         let parts: Vec<(Tp, u64)> = others.into_iter().map(|(tp, part)| (*tp, part.serial)).collect();
@@ -133,12 +142,11 @@ impl Member {
             topics: Some(topics.collect()),
         };
         let step = ctx.world.step();
-        self.call(
-            ctx,
-            Line::Group,
-            Request::OffsetFetch(request),
-            Call::Offsets { step, parts },
-        );
+        let request = match self.pipeline {
+            Some(_) => Request::StableOffsetFetch(request),
+            None => Request::OffsetFetch(request),
+        };
+        self.call(ctx, Line::Group, request, Call::Offsets { step, parts });
     }
 
     pub(super) fn resolved(

@@ -313,7 +313,9 @@ impl Member {
                     then: Then::Nothing,
                 }
             }
-            Call::Beat { .. } | Call::Join { .. } | Call::Sync | Call::Leave | Call::Again => return None,
+            Call::Beat { .. } | Call::Join { .. } | Call::Sync | Call::Leave | Call::Txn | Call::Again => {
+                return None;
+            }
         };
         ctx.saw(Sight::RequestDoubled);
         Some((request.clone(), call))
