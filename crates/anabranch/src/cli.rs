@@ -3,7 +3,7 @@
 use clap::builder::styling::{AnsiColor, Style, Styles};
 use clap::{Parser, Subcommand};
 
-use crate::client::{Connection, Early};
+use crate::client::{AdminUrl, ClientFile, Connection, Early};
 use crate::failure::{Failure, Outcome};
 use crate::output::Format;
 use crate::{
@@ -77,6 +77,12 @@ pub(crate) enum Command {
     Group(group::Args),
     /// List, describe and abort transactions.
     Txn(crate::txn::Args),
+    /// List users, set their passwords, and delete them.
+    User(crate::user::Args),
+    /// List, add and delete access rules.
+    Acl(crate::acl::Args),
+    /// List, set and delete client quotas.
+    Quota(crate::quota::Args),
     /// Show what the broker decided about groups, what it refused, and why.
     Decisions(decisions::Args),
     /// Watch who reads what, how far behind, and what is decided, in the terminal.
@@ -120,13 +126,24 @@ impl Cli {
     /// A broker was named for a command that talks to none.
     pub(crate) fn settled(mut self) -> Outcome<Cli> {
         if let Command::Demo(args) = &mut self.command {
-            args.complete(&self.early);
+            args.complete(&self.early)?;
             return Ok(self);
         }
-        let is_over_http = self.command.is_over_http();
-        match (self.command.connection(), self.early.given()) {
+        let file = self.command.file_for_http();
+        let is_over_http = file.is_some();
+        let mut for_http = file
+            .filter(|_| self.early.suits_http())
+            .map(|file| Connection::of(None, Vec::new(), file));
+        match (
+            self.command.connection().or(for_http.as_mut()),
+            self.early.given(),
+        ) {
             (Some(connection), _) => {
-                connection.complete(&self.early, Connection::bootstrap_of_environment());
+                connection.complete(&self.early, &Connection::of_environment())?;
+                let connection = connection.clone();
+                if let Some(admin) = self.command.admin() {
+                    admin.complete(&connection);
+                }
             }
             (None, Some(flag)) if is_over_http => {
                 return Err(Failure::usage(format!(
@@ -147,9 +164,28 @@ impl Cli {
 }
 
 impl Command {
-    /// Whether the command asks nothing but a broker's HTTP listener.
-    fn is_over_http(&self) -> bool {
-        matches!(self, Command::Decisions(_) | Command::Top(_) | Command::Health(_))
+    /// The file flags of a command that asks nothing but a broker's HTTP listener; `None` for the others.
+    fn file_for_http(&self) -> Option<ClientFile> {
+        match self {
+            Command::Decisions(args) => Some(args.file.clone()),
+            Command::Top(args) => Some(args.file.clone()),
+            Command::Health(args) => Some(args.file.clone()),
+            _ => None,
+        }
+    }
+
+    /// Which HTTP listener the command asks, if any.
+    fn admin(&mut self) -> Option<&mut AdminUrl> {
+        match self {
+            Command::Topic(args) => Some(&mut args.admin),
+            Command::Group(args) => Some(&mut args.admin),
+            Command::Decisions(args) => Some(&mut args.admin),
+            Command::Top(args) => Some(&mut args.admin),
+            Command::Health(args) => Some(&mut args.admin),
+            Command::Doctor(args) => Some(&mut args.subject.admin),
+            Command::Bundle(args) => Some(&mut args.subject.admin),
+            _ => None,
+        }
     }
 
     /// Which broker the command talks to; `None` for those that talk to none.
@@ -160,6 +196,9 @@ impl Command {
             Command::Consume(args) => Some(&mut args.connection),
             Command::Group(args) => Some(&mut args.connection),
             Command::Txn(args) => Some(&mut args.connection),
+            Command::User(args) => Some(&mut args.connection),
+            Command::Acl(args) => Some(&mut args.connection),
+            Command::Quota(args) => Some(&mut args.connection),
             Command::Cluster(args) => Some(&mut args.connection),
             Command::Doctor(args) => Some(&mut args.subject.connection),
             Command::Bundle(args) => Some(&mut args.subject.connection),

@@ -29,7 +29,7 @@ use self::layout::Layout;
 use self::position::{From, Plan};
 use self::printed::Printed;
 use self::unreadable::Unreadable;
-use crate::client::{Admin, Connection, DEBUG_FETCH, as_clause, no_answer, setup_error, text_of};
+use crate::client::{Admin, Connection, DEBUG_FETCH, as_clause, no_answer, setup_error, text_of, tunnel};
 use crate::failure::{Failure, Outcome};
 use crate::number::number;
 use crate::output::{self, Format};
@@ -130,7 +130,7 @@ struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     fn start(args: &'a Args, layout: Layout) -> Outcome<Reader<'a>> {
-        let admin = Admin::connect(&args.connection)?;
+        let admin = Admin::open(&args.connection)??;
         let plan = position::plan(&admin, &args.topic, &args.partitions, args.from)?;
         let consumer = connect(args)?;
         let remaining = match &args.group {
@@ -306,7 +306,7 @@ impl<'a> Reader<'a> {
         let waits_for_an_end = self.args.until_end || self.args.count.is_some();
         let timeout = self.args.connection.timeout();
         if waits_for_an_end && since.elapsed() >= timeout {
-            Err(no_answer(broker, timeout, reason))
+            Err(no_answer(broker, timeout, reason.as_deref()))
         } else {
             Ok(())
         }
@@ -351,10 +351,18 @@ fn connect(args: &Args) -> Outcome<BaseConsumer<Printed>> {
         (Some(_), From::End) => "latest",
         (Some(_), _) => "earliest",
     };
-    let own = [
+    // Without a group of its own the consumer neither joins nor commits; the library just wants a name.
+    let group = args.group.as_deref().unwrap_or("anabranch-consume");
+    let needed = [
         ("enable.partition.eof", "true"),
         ("enable.auto.commit", "false"),
         ("auto.offset.reset", reset),
+        ("group.id", group),
+    ];
+    for (name, value) in needed {
+        args.connection.insist(&mut config, name, value);
+    }
+    let own = [
         ("queued.max.messages.kbytes", "65536"),
         // With a full queue librdkafka waits a second before it asks for more, which a queue of small records is in no time.
         ("fetch.queue.backoff.ms", "20"),
@@ -369,11 +377,12 @@ fn connect(args: &Args) -> Outcome<BaseConsumer<Printed>> {
         config.set("isolation.level", isolation);
     }
     config.set_log_level(RDKafkaLogLevel::Debug);
-    // Without a group of its own the consumer neither joins nor commits; the library just wants a name.
-    config.set("group.id", args.group.as_deref().unwrap_or("anabranch-consume"));
-    config
+    config.set("group.id", group);
+    let consumer: BaseConsumer<Printed> = config
         .create_with_context(Printed::new(&args.topic))
-        .map_err(|error| Failure::usage(setup_error(&error)))
+        .map_err(|error| Failure::usage(setup_error(&error)))?;
+    tunnel::attach(consumer.client());
+    Ok(consumer)
 }
 
 fn assignment(args: &Args, plan: &Plan) -> Outcome<TopicPartitionList> {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anabranch_server::admin::model::{Decision, Decisions, Verdict};
 
-use crate::client::{AdminApi, AdminUrl, Wanted};
+use crate::client::{AdminApi, AdminUrl, ClientFile, Wanted};
 use crate::failure::{Failure, Outcome};
 use crate::number::number;
 use crate::output::{self, Format};
@@ -35,7 +35,9 @@ pub(crate) struct Args {
     #[arg(short, long)]
     follow: bool,
     #[command(flatten)]
-    admin: AdminUrl,
+    pub(crate) admin: AdminUrl,
+    #[command(flatten)]
+    pub(crate) file: ClientFile,
 }
 
 pub(crate) fn run(args: &Args, format: Format) -> Outcome {

@@ -42,7 +42,7 @@ use self::play::{Played, Script};
 use self::report::{Facts, Report};
 use self::screen::Screen;
 use self::workload::{KeyOf, Workload};
-use crate::client::{AdminUrl, Connection, Early, property};
+use crate::client::{AdminUrl, ClientFile, Connection, Early, property};
 use crate::failure::{Failure, Outcome};
 use crate::number::number;
 use crate::output::grouped;
@@ -151,6 +151,8 @@ pub(crate) struct Args {
     #[arg(short = 'X', value_name = "KEY=VALUE", value_parser = property)]
     properties: Vec<(String, String)>,
     #[command(flatten)]
+    file: ClientFile,
+    #[command(flatten)]
     admin: AdminUrl,
     /// Made of the flags, see [`Args::complete`].
     #[arg(skip)]
@@ -160,10 +162,12 @@ pub(crate) struct Args {
 impl Args {
     /// Takes in the flags before the command. The environment's broker is left alone: nobody wants a demo there by
     /// accident.
-    pub(crate) fn complete(&mut self, early: &Early) {
+    pub(crate) fn complete(&mut self, early: &Early) -> Outcome {
         let properties = std::mem::take(&mut self.properties);
-        self.connection = Connection::of(self.running_broker.take(), properties);
-        self.connection.complete(early, None);
+        self.connection = Connection::of(self.running_broker.take(), properties, self.file.clone());
+        self.connection.complete(early, &Connection::default())?;
+        self.admin.complete(&self.connection);
+        Ok(())
     }
 
     fn protocol(&self) -> &'static str {
@@ -182,7 +186,7 @@ impl Args {
         let refused = [
             (self.protocol == Some(Protocol::Classic), "--protocol classic"),
             (self.mode == Mode::Queues, "--mode queues"),
-            (self.connection.has_properties(), "-X"),
+            (self.connection.has_properties(), "-X or a file of properties"),
         ];
         match refused.into_iter().find(|(is_asked, _)| *is_asked) {
             None => Ok(()),

@@ -11,8 +11,8 @@ mod reset;
 mod shares;
 mod status;
 
+use anabranch_wire::ErrorCode;
 use clap::Subcommand;
-use rdkafka::error::RDKafkaErrorCode;
 use regex::Regex;
 use serde::Serialize;
 
@@ -40,7 +40,7 @@ pub(crate) struct Args {
     #[command(flatten)]
     pub(crate) connection: Connection,
     #[command(flatten)]
-    admin: AdminUrl,
+    pub(crate) admin: AdminUrl,
     #[command(subcommand)]
     command: GroupCommand,
 }
@@ -211,10 +211,10 @@ fn delete(admin: &Admin, groups: &[String], format: Format) -> Outcome {
 
 /// The failure of a request about one group, with what to do about the usual ones.
 fn group_failure(error: &ApiError, group: &str, verb: &str) -> Failure {
-    if error.is(RDKafkaErrorCode::GroupIdNotFound) {
+    if error.is(ErrorCode::GroupIdNotFound) {
         return no_group(group);
     }
-    if error.is(RDKafkaErrorCode::NonEmptyGroup) || error.is(RDKafkaErrorCode::UnknownMemberId) {
+    if error.is(ErrorCode::NonEmptyGroup) || error.is(ErrorCode::UnknownMemberId) {
         return Failure::failed(format!("cannot {verb} group \"{group}\": it has members")).hint(format!(
             "stop its consumers first; `anabranch group describe {group} --members` shows them"
         ));
@@ -232,7 +232,7 @@ fn find(admin: &Admin, group: &str) -> Outcome<Option<GroupDescription>> {
     let mut described = admin.describe_groups(&[group.to_owned()])?;
     match described.pop() {
         None => Ok(None),
-        Some((_, Err(error))) if error.is(RDKafkaErrorCode::GroupIdNotFound) => Ok(None),
+        Some((_, Err(error))) if error.is(ErrorCode::GroupIdNotFound) => Ok(None),
         Some((_, Err(error))) => Err(group_failure(&error, group, "describe")),
         Some((_, Ok(found))) if found.state == "Dead" && found.members.is_empty() => Ok(None),
         Some((_, Ok(found))) => Ok(Some(found)),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anabranch_server::admin::model::DiskSpace;
 
-use crate::client::AdminUrl;
+use crate::client::{AdminUrl, ClientFile};
 use crate::failure::Outcome;
 use crate::output::{self, Format};
 
@@ -24,11 +24,13 @@ has failed, or nothing can be written), 4 no answer";
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
     #[command(flatten)]
-    admin: AdminUrl,
+    pub(crate) admin: AdminUrl,
+    #[command(flatten)]
+    pub(crate) file: ClientFile,
 }
 
 pub(crate) fn run(args: &Args, format: Format) -> Outcome {
-    let api = args.admin.open()?.with_patience(ANSWER_TIMEOUT);
+    let api = args.admin.open_without_login()?.with_patience(ANSWER_TIMEOUT);
     let disk = api.ready()?;
     match format {
         Format::Text => output::print(&text(disk)),

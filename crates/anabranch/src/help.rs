@@ -14,7 +14,7 @@ use crate::failure::{Failure, Outcome, reason};
 use crate::output;
 
 /// Pages about tasks: name, what it is about, text.
-const TOPICS: [(&str, &str, &str); 7] = [
+const TOPICS: [(&str, &str, &str); 8] = [
     (
         "start",
         "from nothing to a first record, and to a service",
@@ -41,6 +41,11 @@ const TOPICS: [(&str, &str, &str); 7] = [
         include_str!("help/offsets.txt"),
     ),
     (
+        "security",
+        "TLS, logins, profiles, users and their rights",
+        include_str!("help/security.txt"),
+    ),
+    (
         "trouble",
         "something is wrong: where to look",
         include_str!("help/trouble.txt"),
@@ -54,7 +59,7 @@ const TOPICS: [(&str, &str, &str); 7] = [
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// A command, such as `topic create`, or a topic: start, lag, elastic, queues, offsets, trouble, kafka.
+    /// A command, such as `topic create`, or a topic: start, lag, elastic, queues, offsets, security, trouble, kafka.
     #[arg(value_name = "COMMAND or TOPIC")]
     words: Vec<String>,
 }

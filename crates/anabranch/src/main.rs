@@ -4,7 +4,8 @@
 //! cli  ->  serve      settings -> anabranch_server, signals, the lines at the start
 //!      ->  config     the table of settings, explained
 //!      ->  demo       a broker, a backlog, members that come and go, and a check of every record
-//!      ->  topic, group, produce, consume, cluster  ->  client  ->  librdkafka  ->  any Kafka broker
+//!      ->  topic, group, txn, user, acl, quota, cluster  ->  client::Admin  ->  any Kafka broker
+//!      ->  produce, consume       ->  librdkafka  ->  any Kafka broker
 //!      ->  doctor, bundle         what is wrong here, and what to send to somebody who is to help
 //!      ->  verify, backup, accept-loss  ->  the files of a data directory
 //!      ->  help                   pages, completions of shells, manual
@@ -13,8 +14,9 @@
 //! every command -> Outcome<()>: what it prints went to standard output, a Failure goes to standard error
 //! ```
 //!
-//! The client commands use librdkafka and nothing of the server: they are an ordinary client of an ordinary broker.
+//! The client commands use nothing of the server: they are an ordinary client of an ordinary broker.
 
+mod acl;
 mod bundle;
 mod cli;
 mod client;
@@ -37,6 +39,7 @@ mod names;
 mod number;
 mod output;
 mod produce;
+mod quota;
 mod record;
 mod reference;
 mod serve;
@@ -47,6 +50,7 @@ mod top;
 mod topic;
 mod txn;
 mod usage;
+mod user;
 mod version;
 
 use std::process::ExitCode;
@@ -82,6 +86,9 @@ fn run(cli: &Cli) -> Outcome {
         Command::Consume(args) => consume::run(args, cli.format),
         Command::Group(args) => group::run(args, cli.format),
         Command::Txn(args) => txn::run(args, cli.format),
+        Command::User(args) => user::run(args, cli.format),
+        Command::Acl(args) => acl::run(args, cli.format),
+        Command::Quota(args) => quota::run(args, cli.format),
         Command::Demo(args) => demo::run(args, cli.format),
         Command::Decisions(args) => decisions::run(args, cli.format),
         Command::Top(args) => top::run(args, cli.format),

@@ -17,8 +17,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use anabranch_wire::ErrorCode;
 use indicatif::{HumanBytes, HumanCount, ProgressBar, ProgressStyle};
-use rdkafka::bindings as sys;
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::{Header as KafkaHeader, Headers, OwnedHeaders};
@@ -28,7 +28,7 @@ use rdkafka::util::Timeout;
 use self::input::{Input, Reading, Records};
 pub(crate) use self::tally::Tally;
 use self::tally::{Summary, no_topic};
-use crate::client::{Connection, DEBUG_PRODUCE, Silence, metadata, no_broker, setup_error};
+use crate::client::{Admin, Connection, DEBUG_PRODUCE, setup_error, tunnel};
 use crate::failure::{Failure, Outcome, reason};
 use crate::number::number;
 use crate::output::Format;
@@ -116,7 +116,8 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
     let sources = open(&args.files)?;
     let begin = Instant::now();
     let producer: Sender = Arc::new(connect(args)?);
-    refuse_unknown(&producer, args)?;
+    check_broker(args)?;
+    tunnel::attach(producer.client());
     if args.transactional_id.is_some() {
         transaction::begin(&producer, args.connection.timeout())?;
     }
@@ -138,8 +139,17 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
         transaction::end(&producer, sent, DELIVERY_TIMEOUT)?;
         return summary.print(format);
     }
+    let finished = finish(args);
     summary.print(format)?;
-    sent
+    sent.and(finished)
+}
+
+/// With `acks=0` a record counts once librdkafka has written it, and it may still be in the tunnel.
+fn finish(args: &Args) -> Outcome {
+    match args.connection.last_value(&["acks", "request.required.acks"]) == Some("0") || args.acks == "0" {
+        true => tunnel::finish(args.connection.timeout()),
+        false => Ok(()),
+    }
 }
 
 fn reading(args: &Args) -> Outcome<Reading> {
@@ -229,6 +239,19 @@ fn connect(args: &Args) -> Outcome<ThreadedProducer<Tally>> {
     if let Some(id) = &args.transactional_id {
         config.set("transactional.id", id);
     }
+    // A flag at its default leaves the choice to a file.
+    let flags = [
+        ("acks", args.acks.as_str(), args.acks != "all" || is_idempotent),
+        (
+            "compression.type",
+            args.compression.as_str(),
+            args.compression != "none",
+        ),
+        ("enable.idempotence", "true", is_idempotent),
+    ];
+    for (name, value, _) in flags.into_iter().filter(|(.., is_given)| *is_given) {
+        args.connection.insist(&mut config, name, value);
+    }
     let own = [
         ("acks", args.acks.as_str()),
         ("compression.type", args.compression.as_str()),
@@ -257,29 +280,21 @@ fn connect(args: &Args) -> Outcome<ThreadedProducer<Tally>> {
         .map_err(|error| Failure::usage(setup_error(&error)))
 }
 
-/// Ends it before anything is read if the topic is not there and nothing will change that: librdkafka would wait for the news
-/// of it (`topic.metadata.propagation.max.ms`), which only in a cluster of several brokers can be under way.
-fn refuse_unknown(producer: &Sender, args: &Args) -> Outcome {
-    if args.connection.may_create_topics() {
+/// Ends it before anything is read if the listener or the login is wrong, or if the topic is not there and nothing will change
+/// that: librdkafka would wait for the news of it (`topic.metadata.propagation.max.ms`), which only in a cluster of several
+/// brokers can be under way.
+fn check_broker(args: &Args) -> Outcome {
+    // A broker that does not answer is found, and told about, with the first record.
+    let Ok(admin) = Admin::open(&args.connection)? else {
         return Ok(());
-    }
-    let (broker, timeout) = (args.connection.broker(), args.connection.timeout());
-    let reason = || producer.context().last_connection_error();
-    let metadata = match metadata(producer.client(), Some(&args.topic), broker, timeout, reason) {
-        Ok(metadata) => metadata,
-        Err(Silence::Foreign(failure)) => return Err(failure),
-        // A broker that does not answer is found, and told about, with the first record.
-        Err(Silence::Failed(_)) => {
-            let failure = reason().and_then(|reason| no_broker(broker, &reason));
-            return failure.map_or(Ok(()), Err);
-        }
     };
-    let unknown = sys::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_UNKNOWN_TOPIC_OR_PART;
-    let is_unknown = metadata
-        .topics()
-        .iter()
-        .any(|topic| topic.error() == Some(unknown));
-    if is_unknown && metadata.brokers().len() == 1 {
+    let described = admin.describe_topics(std::slice::from_ref(&args.topic));
+    let mut errors = described
+        .into_iter()
+        .flatten()
+        .filter_map(|(_, topic)| topic.err());
+    let is_unknown = errors.any(|error| error.is(ErrorCode::UnknownTopicOrPartition));
+    if is_unknown && !args.connection.may_create_topics() && admin.told_nodes()?.len() == 1 {
         return Err(no_topic(&args.topic));
     }
     Ok(())
@@ -298,6 +313,7 @@ fn finish_on_interrupt(producer: &Sender, args: &Args, begin: Instant, format: F
                 transaction::abort(&producer);
             } else {
                 let _ = producer.flush(Duration::from_secs(5));
+                let _ = tunnel::finish(Duration::from_secs(1));
                 let _ = Summary::new(&topic, producer.context(), begin.elapsed()).print(format);
             }
             std::process::exit(128 + signal);

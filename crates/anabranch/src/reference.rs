@@ -9,7 +9,7 @@ const INTRODUCTION: &str = "\
 
 <!-- Made by `anabranch reference`; a test holds this page against the help texts. -->
 
-`anabranch serve` is the broker. The other commands are clients: they speak to any Kafka broker through librdkafka, so
+`anabranch serve` is the broker. The other commands are clients: they speak to any Kafka broker in its protocol, so
 what they can do, other clients can do as well. Only what the Kafka protocol has no words for, slices and decisions, comes
 from the HTTP listener of an Anabranch broker. So does all that `top` shows.
 
@@ -17,11 +17,15 @@ from the HTTP listener of an Anabranch broker. So does all that `top` shows.
 
 - `--bootstrap HOST:PORT` (`-b`, also `--bootstrap-server` and `--brokers`) names the broker, else the environment
   variable `ANABRANCH_BOOTSTRAP`, else `127.0.0.1:9092`. Without a port, 9092 is meant.
-- `--timeout DURATION` is how long to wait for the broker (10 s), `-X KEY=VALUE` sets a property of librdkafka.
-- These three may stand before the command or behind it: `anabranch -b HOST:PORT topic list`. What stands behind is
+- `--timeout DURATION` is how long to wait for the broker (10 s), `-X KEY=VALUE` sets a client property by librdkafka's name.
+  `produce` and `consume` honour all of librdkafka's; the other commands name those that have no effect on them.
+- `--command-config FILE` or `--profile NAME` names a file of properties for [TLS and logins](security.md#the-command-line).
+  Its `bootstrap.servers` is weaker than `--bootstrap`, and stronger than `ANABRANCH_BOOTSTRAP`.
+- These flags may stand before the command or behind it: `anabranch -b HOST:PORT topic list`. What stands behind is
   stronger.
 - `--admin URL` names the broker's HTTP listener where slices and decisions are asked for, else the environment variable
-  `ANABRANCH_ADMIN`, else `http://127.0.0.1:9099`. `group describe` works without it, and then shows no slices.
+  `ANABRANCH_ADMIN`, else the file's `anabranch.admin.url`, else `http://127.0.0.1:9099`.
+  `group describe` works without it, and then shows no slices.
 - `--format json` prints one JSON document on standard output, and errors as a JSON object on standard error:
   `{\"error\":\"...\",\"hint\":\"...\",\"exit_code\":3}`.
 - Results go to standard output, everything said to a person to standard error. Progress is shown only on a terminal.
@@ -32,8 +36,8 @@ from the HTTP listener of an Anabranch broker. So does all that `top` shows.
 | 0 | done; for `produce`: every record that was read is acknowledged |
 | 1 | the command was understood and did not succeed |
 | 2 | the command line or a setting is wrong |
-| 3 | a topic, group, partition, offset or setting that was named does not exist |
-| 4 | no broker was reached, or it did not answer in time |
+| 3 | a topic, group, partition, offset, setting, user, rule or quota that was named does not exist |
+| 4 | no broker was reached, it did not answer in time, or TLS or the login failed |
 | 128 + n | ended by signal n: a second Ctrl-C, or one during `produce` |
 
 ## Byte for byte
@@ -71,7 +75,15 @@ pub(crate) fn page() -> String {
 }
 
 /// Flags that all commands share, explained once above.
-const SHARED: &[&str] = &["bootstrap", "timeout", "properties", "format", "admin"];
+const SHARED: &[&str] = &[
+    "bootstrap",
+    "timeout",
+    "properties",
+    "command_config",
+    "profile",
+    "format",
+    "admin",
+];
 
 fn section(page: &mut String, path: &str, command: &Command) {
     let shown = SHARED.iter().fold(command.clone(), |command, name| {

@@ -1,7 +1,7 @@
 //! `anabranch group config` and `anabranch cluster config`: show and change the settings that a running broker stores.
 
 use anabranch_core::config::Source;
-use rdkafka::error::RDKafkaErrorCode;
+use anabranch_wire::ErrorCode;
 use serde::Serialize;
 
 use crate::client::{Admin, ApiError, ConfigChange, ConfigEntry, ConfigOwner};
@@ -128,7 +128,7 @@ fn failure(error: &ApiError, owner: ConfigOwner<'_>, verb: &str) -> Failure {
         ConfigOwner::Broker(id) => (format!("broker {id}"), "cluster config".to_owned()),
     };
     let failure = error.failure(&format!("{verb} the settings of {whose}"));
-    if error.is(RDKafkaErrorCode::InvalidConfig) {
+    if error.is(ErrorCode::InvalidConfig) {
         failure.hint(format!("`anabranch {command}` lists them; nothing was changed"))
     } else {
         failure

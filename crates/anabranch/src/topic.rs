@@ -3,8 +3,8 @@
 mod describe;
 mod queues;
 
+use anabranch_wire::ErrorCode;
 use clap::Subcommand;
-use rdkafka::error::RDKafkaErrorCode;
 use regex::Regex;
 use serde::Serialize;
 
@@ -28,7 +28,7 @@ pub(crate) struct Args {
     #[command(flatten)]
     pub(crate) connection: Connection,
     #[command(flatten)]
-    admin: AdminUrl,
+    pub(crate) admin: AdminUrl,
     #[command(subcommand)]
     command: TopicCommand,
 }
@@ -198,15 +198,15 @@ pub(crate) fn check_name(topic: &str) -> Outcome {
 
 /// The failure of a request about one topic, with what to do about the usual ones.
 pub(crate) fn topic_failure(error: &ApiError, topic: &str, verb: &str) -> Failure {
-    if error.is(RDKafkaErrorCode::UnknownTopicOrPartition) || error.is(RDKafkaErrorCode::UnknownTopic) {
+    if error.is(ErrorCode::UnknownTopicOrPartition) {
         return Failure::not_found(format!("there is no topic \"{topic}\""))
             .hint("`anabranch topic list` shows all topics");
     }
-    if error.is(RDKafkaErrorCode::TopicAlreadyExists) {
+    if error.is(ErrorCode::TopicAlreadyExists) {
         return Failure::failed(format!("topic \"{topic}\" already exists"))
             .hint("--if-not-exists lets that pass; `anabranch topic alter` changes it");
     }
-    if error.is(RDKafkaErrorCode::InvalidConfig) {
+    if error.is(ErrorCode::InvalidConfig) {
         return error.failure(&format!("{verb} topic \"{topic}\"")).hint(
             "`anabranch config reference` names the settings of topics, where it says what topics override",
         );
@@ -223,7 +223,7 @@ fn create(admin: &Admin, args: &CreateArgs, format: Format) -> Outcome {
     };
     let topics: Vec<NewTopic> = args.names.iter().map(topic).collect();
     let mut results = admin.create_topics(&topics)?;
-    let exists = |error: &ApiError| error.is(RDKafkaErrorCode::TopicAlreadyExists);
+    let exists = |error: &ApiError| error.is(ErrorCode::TopicAlreadyExists);
     let mut existing = Vec::new();
     if args.if_not_exists {
         let (kept, rest): (Vec<_>, Vec<_>) = results

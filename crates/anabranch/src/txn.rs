@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use clap::Subcommand;
-use rdkafka::producer::{BaseProducer, Producer};
 use serde_json::json;
 
-use crate::client::{Connection, Transaction, Transactions, setup_error};
+use crate::client::{Admin, Connection, Transaction};
 use crate::failure::{Failure, Outcome};
 use crate::output::{self, Format, Table};
 use crate::time::{format_time_ms, now_ms};
@@ -17,9 +16,6 @@ Examples:
   anabranch txn list --all            every transactional id
   anabranch txn describe billing-1
   anabranch txn abort billing-1       its producer is fenced, and must be started again";
-
-/// The shortest transaction timeout that librdkafka accepts, in milliseconds.
-const TIMEOUT_MS_MIN: i32 = 1_000;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES, disable_help_subcommand = true)]
@@ -51,10 +47,10 @@ enum TxnCommand {
 }
 
 pub(crate) fn run(args: &Args, format: Format) -> Outcome {
-    let mut brokers = Transactions::connect(&args.connection)?;
+    let admin = Admin::connect(&args.connection)?;
     match &args.command {
         TxnCommand::List { all } => {
-            let mut found = brokers.list(*all)?;
+            let mut found = admin.list_transactions(*all)?;
             found.sort_by_key(|one| (!one.is_open(), one.start_time_ms.filter(|_| one.is_open())));
             match format {
                 Format::Json => output::print_json(&found),
@@ -70,14 +66,14 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
             }
         }
         TxnCommand::Describe { id } => {
-            let found = brokers.describe(id)?;
+            let found = admin.describe_transaction(id)?;
             match format {
                 Format::Json => output::print_json(&found),
                 Format::Text => output::print(&details(&found)),
             }
         }
         TxnCommand::Abort { id } => {
-            abort(&args.connection, &brokers.describe(id)?)?;
+            abort(&admin, &admin.describe_transaction(id)?)?;
             match format {
                 Format::Json => output::print_json(&json!({ "transactional_id": id, "aborted": true })),
                 Format::Text => output::print(&format!(
@@ -88,8 +84,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
     }
 }
 
-/// Aborts by InitProducerId, as a new producer of that id would.
-fn abort(connection: &Connection, found: &Transaction) -> Outcome {
+fn abort(admin: &Admin, found: &Transaction) -> Outcome {
     let id = &found.transactional_id;
     if !found.is_open() {
         let state = found.state.escape_debug();
@@ -97,18 +92,7 @@ fn abort(connection: &Connection, found: &Transaction) -> Outcome {
             "{id:?} has no open transaction: its state is {state}"
         )));
     }
-    let producer: BaseProducer = connection
-        .config()?
-        .set("transactional.id", id)
-        .set(
-            "transaction.timeout.ms",
-            found.timeout_ms.max(TIMEOUT_MS_MIN).to_string(),
-        )
-        .create()
-        .map_err(|error| Failure::usage(setup_error(&error)))?;
-    producer
-        .init_transactions(connection.timeout())
-        .map_err(|error| Failure::failed(format!("cannot abort the transaction of {id:?}: {error}")))
+    admin.abort_transaction(found)
 }
 
 fn open_for(one: &Transaction) -> String {

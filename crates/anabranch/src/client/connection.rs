@@ -1,23 +1,22 @@
-//! Which broker, how long to wait for it, and whether anybody is there.
+//! Which broker, how long to wait for it, and with which properties.
 
-use std::collections::BTreeMap;
-use std::io;
-use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs};
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
-use anabranch_server::settings::parse_duration_ms;
+use anabranch_client::{Address, Config, Credentials};
+use anabranch_server::settings::{BOOTSTRAP_VARIABLE, parse_duration_ms};
 use rdkafka::ClientConfig;
+use regex::Regex;
 
-use anabranch_server::settings::BOOTSTRAP_VARIABLE;
+use super::properties::{BOOTSTRAP, HIDDEN_TOPICS, Properties, Property};
+use super::{ClientFile, tunnel};
+use crate::failure::{Failure, Outcome};
+use crate::output;
 
-use super::{TopicPartition, log_dirs};
-use crate::failure::{Failure, Outcome, reason};
-
-/// Kafka's port, for a broker named without one.
-const DEFAULT_PORT: u16 = 9092;
-
-/// Longest wait for one address to accept a connection.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// Under librdkafka's own name the broker takes it for JavaScript, and gives it small slice ids only.
+const LIBRDKAFKA_NAME: &str = "anabranch-librdkafka";
 
 /// The broker if nobody names one.
 const BOOTSTRAP_DEFAULT: &str = "127.0.0.1:9092";
@@ -43,9 +42,14 @@ pub(crate) struct Connection {
     /// How long to wait for the broker [default: 10s].
     #[arg(long, global = true, value_name = "DURATION", value_parser = duration)]
     timeout: Option<Duration>,
-    /// Set a property of librdkafka, the Kafka client inside these commands.
+    /// Set a client property, by librdkafka's name. Other users can see it: put passwords in a file.
     #[arg(short = 'X', global = true, value_name = "KEY=VALUE", value_parser = property)]
     properties: Vec<(String, String)>,
+    #[command(flatten)]
+    file: ClientFile,
+    /// The properties of the file and of `-X`, once [`Connection::complete`] has read them.
+    #[arg(skip)]
+    all: Arc<Properties>,
 }
 
 /// The same flags before the command: `anabranch -b HOST:PORT topic list`. They are arguments of their own and not
@@ -66,9 +70,15 @@ pub(crate) struct Early {
     /// How long to wait for the broker.
     #[arg(id = "early-timeout", long = "timeout", value_name = "DURATION", value_parser = duration)]
     timeout: Option<Duration>,
-    /// Set a property of librdkafka.
+    /// Set a client property.
     #[arg(id = "early-properties", short = 'X', value_name = "KEY=VALUE", value_parser = property)]
     properties: Vec<(String, String)>,
+    /// A file with TLS and login properties, for Java or librdkafka.
+    #[arg(id = "early-command-config", long = "command-config", value_name = "FILE")]
+    command_config: Option<PathBuf>,
+    /// Use ~/.config/anabranch/profiles/NAME.properties as that file.
+    #[arg(id = "early-profile", long = "profile", value_name = "NAME")]
+    profile: Option<String>,
 }
 
 impl Early {
@@ -78,9 +88,16 @@ impl Early {
             (self.bootstrap.is_some(), "--bootstrap"),
             (self.timeout.is_some(), "--timeout"),
             (!self.properties.is_empty(), "-X"),
+            (self.command_config.is_some(), "--command-config"),
+            (self.profile.is_some(), "--profile"),
         ]
         .into_iter()
         .find_map(|(given, name)| given.then_some(name))
+    }
+
+    /// Whether no flag was given that only the Kafka protocol has a use for.
+    pub(crate) fn suits_http(&self) -> bool {
+        self.bootstrap.is_none() && self.timeout.is_none() && self.properties.is_empty()
     }
 }
 
@@ -98,28 +115,57 @@ pub(crate) fn property(text: &str) -> Result<(String, String), String> {
 }
 
 impl Connection {
-    /// Fills in what was not said behind the command: from the flags before it, then from the environment's
-    /// `bootstrap`.
-    pub(crate) fn complete(&mut self, early: &Early, bootstrap: Option<String>) {
-        let named = self.bootstrap.take().or_else(|| early.bootstrap.clone());
-        self.bootstrap = named.or(bootstrap);
-        self.timeout = self.timeout.or(early.timeout);
+    /// Fills in what was not said behind the command, from the flags before it and then from `environment`. Reads the file.
+    pub(crate) fn complete(&mut self, early: &Early, environment: &Connection) -> Outcome {
+        let early_file = ClientFile {
+            command_config: early.command_config.clone(),
+            profile: early.profile.clone(),
+        };
+        let files = [&self.file, &early_file, &environment.file];
+        let named = files.into_iter().find(|file| file.is_named());
+        let mut all = named.map_or(Ok(Vec::new()), ClientFile::read)?;
         // The last value of a property counts.
-        self.properties.splice(0..0, early.properties.iter().cloned());
+        all.extend(
+            early
+                .properties
+                .iter()
+                .chain(&self.properties)
+                .map(|(name, value)| Property {
+                    name: name.clone(),
+                    value: value.clone(),
+                    line: None,
+                    directory: PathBuf::new(),
+                }),
+        );
+        self.all = Arc::new(Properties::new(all));
+        self.timeout = self.timeout.or(early.timeout);
+        let flag = self.bootstrap.take().or_else(|| early.bootstrap.clone());
+        // A file's login is not sent to the broker of the environment.
+        self.bootstrap = match self.all.last(&BOOTSTRAP) {
+            Some(listed) if listed.line.is_none() || flag.is_none() => Some(bootstrap_of(listed)?),
+            _ => flag.or_else(|| environment.bootstrap.clone()),
+        };
+        Ok(())
     }
 
-    /// What the environment says about the broker.
-    pub(crate) fn bootstrap_of_environment() -> Option<String> {
-        let value = std::env::var_os(BOOTSTRAP_VARIABLE).filter(|value| !value.is_empty())?;
-        Some(value.to_string_lossy().into_owned())
+    /// What the environment says about the broker and the file.
+    pub(crate) fn of_environment() -> Connection {
+        let bootstrap = std::env::var_os(BOOTSTRAP_VARIABLE).filter(|value| !value.is_empty());
+        let bootstrap = bootstrap.map(|value| value.to_string_lossy().into_owned());
+        Connection::of(bootstrap, Vec::new(), ClientFile::of_environment())
     }
 
     /// Flags that a command defines by itself.
-    pub(crate) fn of(bootstrap: Option<String>, properties: Vec<(String, String)>) -> Connection {
+    pub(crate) fn of(
+        bootstrap: Option<String>,
+        properties: Vec<(String, String)>,
+        file: ClientFile,
+    ) -> Connection {
         Connection {
             bootstrap,
-            timeout: None,
             properties,
+            file,
+            ..Connection::default()
         }
     }
 
@@ -131,9 +177,18 @@ impl Connection {
         }
     }
 
-    /// Whether properties of librdkafka were given.
+    /// Whether client properties were given.
     pub(crate) fn has_properties(&self) -> bool {
-        !self.properties.is_empty()
+        !self.all.is_empty()
+    }
+
+    /// The value of the last property with one of these names.
+    pub(crate) fn last_value(&self, names: &[&str]) -> Option<&str> {
+        Some(&self.all.last(names)?.value)
+    }
+
+    pub(super) fn properties(&self) -> &Arc<Properties> {
+        &self.all
     }
 
     /// Whether somebody named the broker.
@@ -153,191 +208,174 @@ impl Connection {
 
     /// Whether the broker is named by an address of this machine.
     pub(crate) fn is_local(&self) -> bool {
-        let mut servers = self.broker().split(',').map(split_server);
-        servers.all(|server| server.is_ok_and(|(host, _)| is_loopback(&host)))
+        self.servers()
+            .is_ok_and(|servers| servers.iter().all(|server| is_loopback(&server.host)))
     }
 
-    /// The configuration of a librdkafka client, after making sure that somebody listens at the address.
-    ///
-    /// # Errors
-    /// Nobody does, or a name cannot be resolved: librdkafka would go on trying until the time is up and then report
-    /// a timeout, which helps nobody.
+    pub(super) fn servers(&self) -> Outcome<Vec<Address>> {
+        let servers: Result<_, String> = self.broker().split(',').map(str::parse).collect();
+        servers.map_err(|why| {
+            Failure::usage(format!("--bootstrap {}: {why}", self.broker()))
+                .hint("write HOST:PORT, for example 127.0.0.1:9092")
+        })
+    }
+
+    /// The configuration of the project's own client.
+    pub(super) fn own_config(&self) -> Outcome<Config> {
+        let config = self
+            .all
+            .settings_with_password()?
+            .config()
+            .map_err(Failure::usage)?;
+        let timeout = self.timeout();
+        Ok(Config { timeout, ..config })
+    }
+
+    /// The SASL mechanism of the login, if there is one.
+    pub(crate) fn mechanism(&self) -> Outcome<Option<&'static str>> {
+        Ok(self
+            .own_config()?
+            .credentials
+            .as_ref()
+            .map(Credentials::mechanism))
+    }
+
+    pub(super) fn hidden_topics(&self) -> Outcome<Vec<Regex>> {
+        let list = self.all.last(&[HIDDEN_TOPICS]).map_or("", |list| &list.value);
+        list.split(',')
+            .filter(|pattern| !pattern.is_empty())
+            .map(crate::topic::pattern)
+            .collect()
+    }
+
+    /// The configuration of a librdkafka client. Pass the new client to [`tunnel::attach`].
     pub(crate) fn config(&self) -> Outcome<ClientConfig> {
-        let servers = self.reach()?;
+        let servers: Vec<String> = self.servers()?.iter().map(Address::to_string).collect();
+        self.all.note_unused(true)?;
         let mut config = ClientConfig::new();
         config
-            .set("bootstrap.servers", servers)
             .set("client.id", "anabranch")
-            // Under librdkafka's own name the broker takes it for JavaScript, and gives it small slice ids only.
-            .set("client.software.name", "anabranch-librdkafka")
+            .set("client.software.name", LIBRDKAFKA_NAME)
             .set("allow.auto.create.topics", "false")
             .set("log_level", "0");
-        for (name, value) in &self.properties {
-            config.set(name, value);
+        for property in self.all.for_librdkafka()? {
+            config.set(&property.name, &property.value);
         }
+        let mut own = self.own_config()?;
+        if own.tls.is_none() && own.credentials.is_none() {
+            config.set("bootstrap.servers", servers.join(","));
+            return Ok(config);
+        }
+        // The broker is to take the tunnel's connections for librdkafka's.
+        if self.all.last(&["client.software.name"]).is_none() {
+            LIBRDKAFKA_NAME.clone_into(&mut own.software_name);
+        }
+        if self.all.last(&["client.software.version"]).is_none() {
+            own.software_version = rdkafka::util::get_rdkafka_version().1;
+        }
+        tunnel::prepare(own, &servers.join(","))?;
         Ok(config)
+    }
+
+    /// Sets a property that a flag or the command's promise needs, over a file's value. Only `-X` is stronger.
+    pub(crate) fn insist(&self, config: &mut ClientConfig, name: &str, value: &str) {
+        match self.all.last(&[name]) {
+            Some(given) if given.line.is_none() => return,
+            Some(given) if given.value != value => {
+                output::say(&format!(
+                    "note: this command uses {name}={value}, not the file's value"
+                ));
+            }
+            _ => {}
+        }
+        config.set(name, value);
     }
 
     /// Whether somebody wants the broker to create a topic that is asked for.
     pub(crate) fn may_create_topics(&self) -> bool {
-        let mut last_first = self.properties.iter().rev();
-        let found = last_first.find(|(name, _)| name == "allow.auto.create.topics");
-        found.is_some_and(|(_, value)| value != "false")
-    }
-
-    /// Bytes on disk of each partition that the broker named first has; empty if it does not say.
-    pub(crate) fn sizes(&self, partitions: &[TopicPartition]) -> BTreeMap<TopicPartition, i64> {
-        let stream = self.broker().split(',').find_map(|server| {
-            let (host, port) = split_server(server).ok()?;
-            connect(&host, port, self.timeout().min(CONNECT_TIMEOUT)).ok()
-        });
-        stream
-            .and_then(|stream| log_dirs::sizes(stream, self.timeout(), partitions))
-            .unwrap_or_default()
-    }
-
-    /// The broker list with ports, if at least one of its addresses accepts a connection.
-    fn reach(&self) -> Outcome<String> {
-        let servers = servers_of(self.broker()).map_err(|why| {
-            Failure::usage(format!("--bootstrap {}: {why}", self.broker()))
-                .hint("write HOST:PORT, for example 127.0.0.1:9092")
-        })?;
-        let mut refusals = Vec::new();
-        for (host, port) in &servers {
-            match connect(host, *port, self.timeout().min(CONNECT_TIMEOUT)) {
-                Ok(_) => {
-                    let texts: Vec<String> = servers
-                        .iter()
-                        .map(|(host, port)| format!("{host}:{port}"))
-                        .collect();
-                    return Ok(texts.join(","));
-                }
-                Err(why) => refusals.push(format!("cannot reach {host}:{port}: {why}")),
-            }
-        }
-        let hint = if servers.iter().all(|(host, _)| is_loopback(host)) {
-            "is a broker running? start one with `anabranch serve`, or name another with --bootstrap HOST:PORT"
-        } else {
-            "is the address right and reachable from here? --bootstrap HOST:PORT names another"
-        };
-        Err(Failure::unreachable(refusals.join("; ")).hint(hint))
+        self.all
+            .last(&["allow.auto.create.topics"])
+            .is_some_and(|given| given.value != "false")
     }
 }
 
-/// Hosts and ports of a list that is separated by commas.
-pub(super) fn servers_of(broker: &str) -> Result<Vec<(String, u16)>, String> {
-    broker.split(',').map(split_server).collect()
-}
-
-/// Splits `HOST[:PORT]`; an IPv6 address stays in its brackets, as librdkafka wants it.
-fn split_server(text: &str) -> Result<(String, u16), String> {
-    let text = text.trim();
-    if let Some((scheme, rest)) = text.split_once("://") {
-        return Err(format!(
-            "it is an address, not a URL: \"{rest}\" without \"{scheme}://\""
-        ));
+/// Reads `bootstrap.servers`, which may have a protocol before each address.
+fn bootstrap_of(property: &Property) -> Outcome<String> {
+    let servers = property
+        .value
+        .split([',', ' '])
+        .filter(|server| !server.is_empty());
+    let servers: Vec<&str> = servers
+        .map(|server| server.split_once("://").map_or(server, |(_, rest)| rest))
+        .collect();
+    let servers = servers.join(",");
+    match servers
+        .split(',')
+        .find_map(|server| server.parse::<Address>().err())
+    {
+        Some(reason) => Err(property.wrong(&reason)),
+        None => Ok(servers),
     }
-    let (host, port) = match text.rfind(']') {
-        Some(end) => text.split_at(end + 1),
-        None => text.split_at(text.find(':').unwrap_or(text.len())),
-    };
-    if host.is_empty() {
-        return Err("the host is missing".to_owned());
-    }
-    let port = match port.strip_prefix(':') {
-        None => DEFAULT_PORT,
-        Some(port) => port
-            .parse()
-            .map_err(|_| format!("\"{port}\" is not a port, which is a number from 1 to 65535"))?,
-    };
-    Ok((host.to_owned(), port))
 }
 
 /// Whether a host is this machine and nobody else's; an IPv6 address may stand in brackets.
 pub(crate) fn is_loopback(host: &str) -> bool {
-    let bare = bare(host);
+    let bare = host.trim_start_matches('[').trim_end_matches(']');
     bare == "localhost" || bare.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
-}
-
-/// A host without the brackets of an IPv6 address.
-fn bare(host: &str) -> &str {
-    host.trim_start_matches('[').trim_end_matches(']')
-}
-
-/// Opens a connection to the first address of the host that takes one.
-pub(super) fn connect(host: &str, port: u16, timeout: Duration) -> Result<TcpStream, String> {
-    let addresses: Vec<SocketAddr> = (bare(host), port)
-        .to_socket_addrs()
-        .map_err(|_| "the host name cannot be resolved".to_owned())?
-        .collect();
-    let mut why = "the host name has no address".to_owned();
-    for address in addresses {
-        match TcpStream::connect_timeout(&address, timeout) {
-            Ok(stream) => return Ok(stream),
-            Err(error) => why = refusal(&error, timeout),
-        }
-    }
-    Err(why)
-}
-
-/// Why a connection failed.
-fn refusal(error: &io::Error, timeout: Duration) -> String {
-    match error.kind() {
-        io::ErrorKind::TimedOut => format!("no answer within {} s", timeout.as_secs_f32()),
-        _ => reason(error),
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::net::TcpListener;
 
-    fn connection(bootstrap: &str) -> Connection {
-        Connection {
-            bootstrap: Some(bootstrap.to_owned()),
-            timeout: Some(Duration::from_secs(1)),
-            properties: Vec::new(),
-        }
+    fn connection(bootstrap: Option<&str>, properties: &[(&str, &str)]) -> Connection {
+        let properties = properties
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+        Connection::of(
+            bootstrap.map(str::to_owned),
+            properties.collect(),
+            ClientFile::default(),
+        )
+    }
+
+    fn completed(mut connection: Connection, early: &Early, environment: Option<&str>) -> Connection {
+        connection
+            .complete(early, &self::connection(environment, &[]))
+            .unwrap();
+        connection
     }
 
     #[test]
     fn flags_behind_the_command_are_stronger_than_those_before_it() {
-        let property = |name: &str, value: &str| (name.to_owned(), value.to_owned());
         let early = Early {
             bootstrap: Some("early:1".to_owned()),
             timeout: Some(Duration::from_secs(7)),
-            properties: vec![property("a", "early"), property("b", "early")],
+            properties: connection(None, &[("a", "early"), ("b", "early")]).properties,
+            ..Early::default()
         };
-        let environment = Some("environment:1".to_owned());
-        let mut late = Connection {
-            properties: vec![property("a", "late")],
-            ..connection("late:1")
+        let environment = Some("environment:1");
+        let late = Connection {
+            timeout: Some(Duration::from_secs(1)),
+            ..connection(Some("late:1"), &[("a", "late")])
         };
-        late.complete(&early, environment.clone());
+        let late = completed(late, &early, environment);
         assert_eq!(
             (late.broker(), late.timeout()),
             ("late:1", Duration::from_secs(1))
         );
         assert_eq!(
-            late.properties,
-            [
-                property("a", "early"),
-                property("b", "early"),
-                property("a", "late")
-            ]
+            ["a", "b"].map(|name| &*late.all.last(&[name]).unwrap().value),
+            ["late", "early"]
         );
-        let mut silent = Connection::default();
-        silent.complete(&early, environment.clone());
+        let silent = completed(Connection::default(), &early, environment);
         assert_eq!(
             (silent.broker(), silent.timeout()),
             ("early:1", Duration::from_secs(7))
         );
-        let mut silent = Connection::default();
-        silent.complete(&Early::default(), environment);
+        let silent = completed(Connection::default(), &Early::default(), environment);
         assert_eq!(silent.broker(), "environment:1");
-        silent = Connection::default();
-        silent.complete(&Early::default(), None);
+        let silent = completed(Connection::default(), &Early::default(), None);
         assert_eq!(
             (silent.broker(), silent.timeout()),
             (BOOTSTRAP_DEFAULT, TIMEOUT_DEFAULT)
@@ -349,21 +387,22 @@ mod tests {
     }
 
     #[test]
-    fn servers_may_leave_out_the_port() {
-        assert_eq!(split_server(" localhost "), Ok(("localhost".to_owned(), 9092)));
-        assert_eq!(split_server("[::1]:7"), Ok(("[::1]".to_owned(), 7)));
-        assert_eq!(split_server("[::1]"), Ok(("[::1]".to_owned(), 9092)));
-        assert!(
-            split_server("host:kafka")
-                .unwrap_err()
-                .contains("\"kafka\" is not a port")
+    fn a_files_broker_is_weaker_than_the_flag_and_stronger_than_the_environment() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), "bootstrap.servers=SSL://file:1, file:2,").unwrap();
+        let early = Early {
+            command_config: Some(file.path().to_owned()),
+            ..Early::default()
+        };
+        let broker = |flag, properties| {
+            completed(connection(flag, properties), &early, Some("environment:1")).bootstrap
+        };
+        assert_eq!(broker(None, &[]).unwrap(), "file:1,file:2");
+        assert_eq!(broker(Some("flag:1"), &[]).unwrap(), "flag:1");
+        assert_eq!(
+            broker(Some("flag:1"), &[("bootstrap.servers", "x:1")]).unwrap(),
+            "x:1"
         );
-        assert!(
-            split_server("http://h:1")
-                .unwrap_err()
-                .contains("\"h:1\" without")
-        );
-        assert!(split_server(":1").unwrap_err().contains("host is missing"));
     }
 
     #[test]
@@ -374,21 +413,5 @@ mod tests {
         for host in ["10.0.0.1", "127.example.org", "0.0.0.0", "[::]"] {
             assert!(!is_loopback(host), "{host}");
         }
-    }
-
-    #[test]
-    fn one_reachable_server_is_enough() {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let live = listener.local_addr().unwrap();
-        let dead = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        let servers = format!("{dead},{live}");
-        assert_eq!(connection(&servers).reach(), Ok(servers.clone()));
-
-        let failure = connection(&dead.to_string()).reach().unwrap_err();
-        assert_eq!(
-            failure.message,
-            format!("cannot reach {dead}: connection refused")
-        );
-        assert!(failure.hint.unwrap().contains("anabranch serve"));
     }
 }

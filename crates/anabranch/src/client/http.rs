@@ -5,16 +5,16 @@
 
 use std::time::Duration;
 
-use anabranch_server::DEFAULT_HTTP;
+use anabranch_client::{Tls, explain_tls_error};
 use anabranch_server::admin::model::{Decisions, DiskSpace, Group, Order, QueueWish, Queues, Refusal, Skip};
-use anabranch_server::settings::{ADMIN_LOGIN_VARIABLE, ADMIN_VARIABLE};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD as BASE64;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use ureq::http::header::AUTHORIZATION;
 use ureq::http::{HeaderValue, StatusCode};
+use ureq::unversioned::resolver::DefaultResolver;
+use ureq::unversioned::transport::{Connector, TcpConnector};
 
+use super::https::Https;
 use crate::failure::{Failure, Outcome, reason};
 
 /// Longest wait for the listener to accept a connection.
@@ -25,45 +25,11 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 const EXAMPLE_OF_ADDRESS: &str = "write http://HOST:PORT, for example http://127.0.0.1:9099";
 
-const LOGIN_HINT: &str = "if the broker has ACLs, put NAME:PASSWORD into the variable ANABRANCH_ADMIN_LOGIN";
+const LOGIN_HINT: &str = "give a login by --command-config or --profile, which is sent only over https or on this machine, \
+                          or put NAME:PASSWORD into ANABRANCH_ADMIN_LOGIN; see `anabranch help security`";
 
 /// The largest answer that is read: a group of 1,000 divided partitions is about 10 MB.
 const ANSWER_BYTES_MAX: u64 = 64 << 20;
-
-/// The flag that says where the broker's HTTP listener is.
-#[derive(Debug, Clone, clap::Args)]
-#[command(next_help_heading = "Connection")]
-pub(crate) struct AdminUrl {
-    /// The broker's HTTP listener [default: http://127.0.0.1:9099].
-    #[arg(
-        long,
-        global = true,
-        env = ADMIN_VARIABLE,
-        hide_env_values = true,
-        value_name = "URL"
-    )]
-    admin: Option<String>,
-}
-
-impl AdminUrl {
-    /// Whether somebody named the listener, so that not reaching it is worth a word.
-    pub(crate) fn is_given(&self) -> bool {
-        self.named().is_some()
-    }
-
-    /// What somebody named; an empty environment variable names nothing.
-    fn named(&self) -> Option<&str> {
-        self.admin.as_deref().filter(|url| !url.is_empty())
-    }
-
-    /// A client for the listener.
-    ///
-    /// # Errors
-    /// What was given is no `http://` address.
-    pub(crate) fn open(&self) -> Outcome<AdminApi> {
-        AdminApi::at(self.named().unwrap_or(DEFAULT_HTTP))
-    }
-}
 
 /// Which decisions to ask for.
 #[derive(Debug, Clone, Copy, Default)]
@@ -78,36 +44,16 @@ pub(crate) struct Wanted<'a> {
     pub(crate) wait: Duration,
 }
 
-/// Adds the login of the environment to a request.
-fn log_in(
-    mut request: ureq::http::Request<ureq::SendBody<'_>>,
-    next: ureq::middleware::MiddlewareNext<'_>,
-) -> Result<ureq::http::Response<ureq::Body>, ureq::Error> {
-    let login = std::env::var(ADMIN_LOGIN_VARIABLE)
-        .ok()
-        .filter(|login| !login.is_empty());
-    if let Some(Ok(mut value)) =
-        login.map(|login| HeaderValue::try_from(format!("Basic {}", BASE64.encode(login))))
-    {
-        value.set_sensitive(true);
-        request.headers_mut().insert(AUTHORIZATION, value);
-    }
-    next.handle(request)
+/// The address of an HTTP listener.
+pub(super) struct Origin {
+    pub(super) is_https: bool,
+    /// `HOST:PORT`.
+    pub(super) authority: String,
 }
 
-/// A client of the administration API.
-#[derive(Debug, Clone)]
-pub(crate) struct AdminApi {
-    /// `http://HOST:PORT`, without a slash at the end.
-    base: String,
-    agent: ureq::Agent,
-    /// Longest wait for an answer, on top of the time that the broker was asked to wait.
-    patience: Duration,
-}
-
-impl AdminApi {
-    /// A client for `http://HOST:PORT` or `HOST:PORT`. Nothing is sent yet.
-    pub(crate) fn at(address: &str) -> Outcome<AdminApi> {
+impl Origin {
+    /// Reads `http://HOST:PORT`, `https://HOST:PORT` or `HOST:PORT`.
+    pub(super) fn parse(address: &str) -> Outcome<Origin> {
         let address = address.trim().trim_end_matches('/');
         if address.contains('@') {
             // Without the address, which may have a password.
@@ -115,36 +61,71 @@ impl AdminApi {
                 Failure::usage("--admin names a user, which a command line would show").hint(LOGIN_HINT),
             );
         }
-        let rest = match address.split_once("://") {
-            None => address,
-            Some(("http", rest)) => rest,
-            Some((scheme, _)) => {
-                let why = format!("--admin {address}: {scheme} is not spoken there, only http");
-                return Err(
-                    Failure::usage(why).hint("reach a distant broker through a tunnel, for example ssh -L")
-                );
-            }
+        let (scheme, rest) = address.split_once("://").unwrap_or(("http", address));
+        let why = if !matches!(scheme, "http" | "https") {
+            format!("{scheme} is not spoken there, only http and https")
+        } else if rest.is_empty() || rest.contains(['/', ' ', '?', '#']) {
+            "that is not the address of a listener".to_owned()
+        } else {
+            return Ok(Origin {
+                is_https: scheme == "https",
+                authority: rest.to_owned(),
+            });
         };
-        if rest.is_empty() || rest.contains(['/', ' ', '?', '#']) {
-            return Err(Failure::usage(format!(
-                "--admin {address}: that is not the address of a listener"
-            ))
-            .hint(EXAMPLE_OF_ADDRESS));
-        }
+        Err(Failure::usage(format!("--admin {address}: {why}")).hint(EXAMPLE_OF_ADDRESS))
+    }
+}
+
+/// A client of the administration API.
+#[derive(Debug, Clone)]
+pub(crate) struct AdminApi {
+    /// `http://HOST:PORT` or `https://HOST:PORT`, without a slash at the end.
+    base: String,
+    agent: ureq::Agent,
+    /// The value of `Authorization`, marked as sensitive.
+    login: Option<HeaderValue>,
+    /// Longest wait for an answer, on top of the time that the broker was asked to wait.
+    patience: Duration,
+}
+
+impl AdminApi {
+    /// A client for `HOST:PORT`, without TLS and without a login. Nothing is sent yet.
+    pub(crate) fn at(address: &str) -> Outcome<AdminApi> {
+        Ok(AdminApi::new(&Origin::parse(address)?.authority, None, None))
+    }
+
+    pub(super) fn new(authority: &str, tls: Option<Tls>, login: Option<HeaderValue>) -> AdminApi {
         // A broker is not reached through a proxy for the web, whatever the environment says.
         let config = ureq::Agent::config_builder()
             .timeout_connect(Some(CONNECT_TIMEOUT))
             .http_status_as_error(false)
             .max_redirects(0)
             .proxy(None)
-            .middleware(log_in)
             .user_agent(concat!("anabranch/", env!("CARGO_PKG_VERSION")))
             .build();
-        Ok(AdminApi {
-            base: format!("http://{rest}"),
-            agent: config.into(),
+        let (scheme, agent) = match tls {
+            Some(tls) => {
+                let connector = ().chain(TcpConnector::default()).chain(Https(tls));
+                (
+                    "https",
+                    ureq::Agent::with_parts(config, connector, DefaultResolver::default()),
+                )
+            }
+            None => ("http", config.into()),
+        };
+        AdminApi {
+            base: format!("{scheme}://{authority}"),
+            agent,
+            login,
             patience: ANSWER_TIMEOUT,
-        })
+        }
+    }
+
+    fn logged_in<B>(&self, request: ureq::RequestBuilder<B>) -> ureq::RequestBuilder<B> {
+        match &self.login {
+            Some(login) => request.header(AUTHORIZATION, login),
+            None => request,
+        }
     }
 
     /// The same client with another longest wait for an answer.
@@ -248,20 +229,24 @@ impl AdminApi {
 
     /// What stands beside the API: a page of text, whatever its status.
     fn page(&self, name: &str) -> Outcome<(StatusCode, Vec<u8>)> {
-        let request = self.agent.get(format!("{}/{name}", self.base)).config();
+        let request = self
+            .logged_in(self.agent.get(format!("{}/{name}", self.base)))
+            .config();
         self.body(request.timeout_global(Some(self.patience)).build().call())
     }
 
     fn get<T: DeserializeOwned>(&self, path: &str, wait: Duration) -> Outcome<T> {
         let timeout = wait.saturating_add(self.patience);
-        let request = self.agent.get(self.url(path)).config();
+        let request = self.logged_in(self.agent.get(self.url(path))).config();
         self.answer(path, request.timeout_global(Some(timeout)).build().call())
     }
 
     fn post<T: DeserializeOwned>(&self, path: &str, body: &impl Serialize) -> Outcome<T> {
         let body = serde_json::to_vec(body)
             .map_err(|error| Failure::failed(format!("cannot write the request as JSON: {error}")))?;
-        let request = self.agent.post(self.url(path)).content_type("application/json");
+        let request = self
+            .logged_in(self.agent.post(self.url(path)))
+            .content_type("application/json");
         let request = request.config().timeout_global(Some(self.patience)).build();
         self.answer(path, request.send(&body))
     }
@@ -322,12 +307,12 @@ impl AdminApi {
             ureq::Error::Io(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => {
                 "it ends the connection without an answer, as the Kafka listener would".to_owned()
             }
-            ureq::Error::Io(error) => reason(error),
+            ureq::Error::Io(error) => explain_tls_error(error).unwrap_or_else(|| reason(error)),
             ureq::Error::BodyExceedsLimit(limit) => format!("the answer is longer than {limit} bytes"),
             other => other.to_string(),
         };
         Failure::unreachable(format!("cannot reach the broker's HTTP listener at {}: {why}", self.base)).hint(
-            "the broker's setting `http` says where it listens, `none` means nowhere; --admin URL names another",
+            "the broker's setting `http` says where it listens, `none` means nowhere; --admin URL names another, with https:// if it has TLS",
         )
     }
 }
@@ -372,7 +357,7 @@ mod tests {
         );
         assert_eq!(AdminApi::at("http://[::1]:1/").unwrap().base(), "http://[::1]:1");
         for (address, why) in [
-            ("https://host:1", "https is not spoken there"),
+            ("ftp://host:1", "ftp is not spoken there"),
             ("", "not the address of a listener"),
             ("http://host/console", "not the address of a listener"),
             ("http://somebody:sesame@host:1", "names a user"),

@@ -1,72 +1,62 @@
 //! How commands reach a broker.
 //!
 //! ```text
-//! Connection (flags)  ->  reach(): does anybody listen there? a clear answer within milliseconds
-//!                     ->  config(): librdkafka's configuration, for produce and consume
-//!                     ->  native::Admin: administrative requests, typed and safe
-//!                     ->  sizes(): a request that librdkafka lacks; transactions has two more
-//! retried, foreign        what librdkafka tries again without a word; who it is that answers
-//! probe                   asks who that is, once the first attempt has failed
-//! AdminUrl (flag)     ->  http::AdminApi: slices and decisions, from the broker's HTTP listener
+//! Connection (flags), file  ->  Properties  ->  Admin: administrative requests, through anabranch-client
+//!                                           ->  config(): librdkafka, for produce and consume; tunnel gives it TLS and SASL
+//! AdminUrl (flag)           ->  AdminApi: slices and decisions, from the broker's HTTP listener; https gives it TLS
+//! retried, watch                what librdkafka tries again without a word, and what it says of its connections
 //! ```
 
+mod admin;
+mod admin_url;
 mod connection;
-mod foreign;
+mod file;
 mod http;
-mod log_dirs;
+mod https;
 mod message;
-mod native;
-mod probe;
+mod properties;
 mod retried;
-mod transactions;
+pub(crate) mod tunnel;
 mod watch;
 
-pub(crate) use connection::{Connection, Early, is_loopback, property};
-pub(crate) use http::{AdminApi, AdminUrl, Wanted};
-pub(crate) use message::received;
-pub(crate) use native::{
-    Admin, ApiError, ConfigChange, ConfigEntry, ConfigOwner, GroupDescription, GroupMember, NewTopic, Node,
-    OffsetSpec, PartitionDescription, PartitionOffset, TopicDescription, TopicPartition,
+pub(crate) use admin::{
+    Admin, ApiError, ConfigChange, ConfigEntry, ConfigOwner, Entity, GroupDescription, GroupMember, NewTopic,
+    Node, OffsetSpec, PartitionDescription, PartitionOffset, Rule, RuleFilter, TopicDescription,
+    TopicPartition, Transaction,
 };
-pub(crate) use probe::{Silence, metadata};
+pub(crate) use admin_url::AdminUrl;
+pub(crate) use connection::{Connection, Early, is_loopback, property};
+pub(crate) use file::{ClientFile, read_text};
+pub(crate) use http::{AdminApi, Wanted};
+pub(crate) use message::received;
+pub(crate) use properties::ask_secret;
 pub(crate) use retried::{DEBUG_FETCH, DEBUG_PRODUCE, FetchRefusal, produce_refusal};
-pub(crate) use transactions::{Transaction, Transactions};
 pub(crate) use watch::Watch;
 
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
+use tokio::runtime::{Builder, Runtime};
 
-use self::foreign::Foreign;
-use crate::failure::{Failure, uncapitalised};
+use crate::failure::{Failure, Outcome, reason, uncapitalised};
 
-/// The failure of a client that got no answer: with what librdkafka said last, and what may be the matter.
-pub(crate) fn no_answer(broker: &str, timeout: Duration, last_error: Option<String>) -> Failure {
-    let seconds = timeout.as_secs_f32();
-    let Some(reason) = last_error else {
-        return Failure::unreachable(format!("no answer from {broker} within {seconds} s"))
-            .hint("does a Kafka broker listen there, without TLS? --timeout waits longer");
-    };
-    if let Some(failure) = no_broker(broker, &reason) {
-        return failure;
-    }
-    let is_bootstrap = reason.contains("/bootstrap");
-    // What librdkafka knows of its own states is for its developers.
-    let reason = reason.split(" (after ").next().unwrap_or_default();
-    let failure = Failure::unreachable(format!("no answer from {broker} within {seconds} s: {reason}"));
-    if is_bootstrap {
-        failure.hint("does a Kafka broker listen there, without TLS?")
-    } else {
-        failure.hint(
-            "the broker told this client to connect to that address; its setting `advertise` is the cause",
-        )
-    }
+/// Returns the runtime of the project's client. It is never dropped, which would wait for a name lookup that hangs.
+fn runtime() -> Outcome<&'static Runtime> {
+    static RUNTIME: OnceLock<std::io::Result<Runtime>> = OnceLock::new();
+    let built = RUNTIME.get_or_init(|| Builder::new_multi_thread().worker_threads(1).enable_all().build());
+    built
+        .as_ref()
+        .map_err(|error| Failure::failed(format!("cannot start the Kafka client: {}", reason(error))))
 }
 
-/// The failure if it is something else than a Kafka broker that answers, by what was said about a connection last: trying again
-/// is no use.
-pub(crate) fn no_broker(broker: &str, reason: &str) -> Option<Failure> {
-    Some(Foreign::of(reason)?.failure(broker))
+/// The failure of a librdkafka client that has lost its broker, with the last error of a connection.
+pub(crate) fn no_answer(broker: &str, timeout: Duration, last_error: Option<&str>) -> Failure {
+    // What librdkafka knows of its own states is for its developers.
+    let reason = last_error.and_then(|reason| reason.split(" (after ").next());
+    let reason = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
+    Failure::unreachable(format!("no answer from {broker} within {} s{reason}", timeout.as_secs_f32()))
+        .hint("is the broker running, and reachable at the address of its setting `advertise`? --timeout waits longer")
 }
 
 /// What librdkafka says of an error code.
@@ -90,9 +80,6 @@ pub(crate) fn as_clause(text: &str) -> String {
 /// What is wrong with a client's configuration, in a sentence.
 pub(crate) fn setup_error(error: &KafkaError) -> String {
     match error {
-        KafkaError::ClientConfig(_, reason, name, _) if reason.contains("OpenSSL not available") => {
-            format!("-X {name}: this program speaks no TLS; leave it out, and name a listener without TLS")
-        }
         // Without the value, which may be a secret; where it matters, the reason has it.
         KafkaError::ClientConfig(_, reason, name, _) => {
             format!("-X {name}: {}", reason.trim().trim_end_matches('.'))

@@ -16,7 +16,8 @@ pub(crate) struct Watch {
 impl Watch {
     /// The last thing that went wrong with a connection.
     pub(crate) fn last_error(&self) -> Option<String> {
-        self.last.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        super::tunnel::last_error()
+            .or_else(|| self.last.lock().unwrap_or_else(PoisonError::into_inner).clone())
     }
 
     /// Notes an error event. That all brokers are down only sums up the errors before it, and the end of a partition is

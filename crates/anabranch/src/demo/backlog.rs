@@ -27,6 +27,7 @@ pub(crate) fn write(place: &Place, workload: &Workload, interrupted: &Arc<Atomic
     let producer: ThreadedProducer<Tally> = config
         .create_with_context(Tally::default())
         .map_err(|error| Failure::usage(setup_error(&error)))?;
+    crate::client::tunnel::attach(producer.client());
     for record in 0..workload.len() {
         if interrupted.load(Ordering::Relaxed) {
             break;

@@ -1,8 +1,8 @@
 //! Where the demo runs: a broker of its own in a temporary folder, or one that runs already. What was made goes again.
 
 use anabranch_server::{Config, Running, Server, Storage};
+use anabranch_wire::ErrorCode;
 use rdkafka::ClientConfig;
-use rdkafka::error::RDKafkaErrorCode;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
@@ -67,13 +67,13 @@ impl Place {
 
     /// Creates the topic; without its settings where the broker does not know what they are.
     fn create_topic(&self, made: &Made) -> Outcome {
-        let admin = Admin::connect(&self.connection)?;
+        let admin = Admin::open(&self.connection)??;
         let owned = made
             .settings
             .iter()
             .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
         let created = match self.try_topic(&admin, made.partitions, owned.collect())? {
-            Err(error) if error.is(RDKafkaErrorCode::InvalidConfig) => {
+            Err(error) if error.is(ErrorCode::InvalidConfig) => {
                 output::say("this broker has no setting elastic.mode; nothing will be elastic");
                 self.try_topic(&admin, made.partitions, Vec::new())?
             }
@@ -125,7 +125,7 @@ impl Place {
     }
 
     fn clean(&self) -> Outcome {
-        let admin = Admin::connect(&self.connection)?;
+        let admin = Admin::open(&self.connection)??;
         let topics = admin.delete_topics(std::slice::from_ref(&self.topic))?;
         let groups = admin.delete_groups(std::slice::from_ref(&self.group))?;
         for (name, result) in topics.into_iter().chain(groups) {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use rdkafka::error::RDKafkaErrorCode;
+use anabranch_wire::ErrorCode;
 use serde::Serialize;
 
 use super::{find, group_failure};
@@ -88,7 +88,7 @@ pub(crate) fn run(admin: &Admin, args: &Args, format: Format) -> Outcome {
     require_no_members(admin, &args.group)?;
     let committed = match admin.committed(&args.group)? {
         Ok(offsets) => offsets,
-        Err(error) if error.is(RDKafkaErrorCode::GroupIdNotFound) => Vec::new(),
+        Err(error) if error.is(ErrorCode::GroupIdNotFound) => Vec::new(),
         Err(error) => return Err(group_failure(&error, &args.group, "reset")),
     };
     let current: BTreeMap<TopicPartition, i64> = committed

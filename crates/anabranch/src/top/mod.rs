@@ -21,7 +21,7 @@ use std::io::{self, IsTerminal};
 use std::thread;
 use std::time::Duration;
 
-use crate::client::AdminUrl;
+use crate::client::{AdminUrl, ClientFile};
 use crate::failure::{Failure, Outcome};
 use crate::number::number;
 use crate::output::{self, Format};
@@ -61,7 +61,9 @@ pub(crate) struct Args {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
-    admin: AdminUrl,
+    pub(crate) admin: AdminUrl,
+    #[command(flatten)]
+    pub(crate) file: ClientFile,
 }
 
 pub(crate) fn run(args: &Args, format: Format) -> Outcome {

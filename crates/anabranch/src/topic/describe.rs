@@ -72,7 +72,7 @@ pub(crate) fn run(
     let mut topics = if found.is_empty() {
         Vec::new()
     } else {
-        complete(connection, admin, found, args.all_configs)?
+        complete(admin, found, args.all_configs)?
     };
     for topic in topics.iter_mut().filter(|topic| topic.is_queued) {
         topic.queues = queues(connection, url, topic)?;
@@ -88,12 +88,7 @@ pub(crate) fn run(
 }
 
 /// Adds offsets and configuration.
-fn complete(
-    connection: &Connection,
-    admin: &Admin,
-    found: Vec<TopicDescription>,
-    all_configs: bool,
-) -> Outcome<Vec<Topic>> {
+fn complete(admin: &Admin, found: Vec<TopicDescription>, all_configs: bool) -> Outcome<Vec<Topic>> {
     let names: Vec<String> = found.iter().map(|topic| topic.name.clone()).collect();
     let partitions: Vec<TopicPartition> = found
         .iter()
@@ -109,7 +104,7 @@ fn complete(
         admin.list_offsets(&partitions.iter().map(|at| (at.clone(), spec)).collect::<Vec<_>>())
     };
     let (starts, ends) = (ask(OffsetSpec::Earliest)?, ask(OffsetSpec::Latest)?);
-    let sizes = connection.sizes(&partitions);
+    let sizes = admin.sizes(&found);
     let mut configs = admin.topic_configs(&names)?;
     let mut topics = Vec::new();
     for topic in found {

@@ -404,8 +404,8 @@ fn no_api_is_said_with_cause_and_remedy() {
     let newer = Fake::start(|_, _| (200, json!({"decided": []})));
     let failed = newer.run(&["group", "plan", "g"]).expect(1);
     assert!(failed.err.contains("is not understood"), "{}", failed.err);
-    let failed = run(&["decisions", "--admin", "https://broker:9099"]).expect(2);
-    assert!(failed.err.contains("https is not spoken there"), "{}", failed.err);
+    let failed = run(&["decisions", "--admin", "ftp://127.0.0.1:9099"]).expect(2);
+    assert!(failed.err.contains("ftp is not spoken there"), "{}", failed.err);
 }
 
 /// Kafka's columns come first and stay as they are; the offsets of a shared partition stand in its first row alone.

@@ -28,6 +28,8 @@ mod released;
 #[cfg(test)]
 mod running;
 #[cfg(test)]
+mod secured_client;
+#[cfg(test)]
 mod security;
 #[cfg(test)]
 mod serve;

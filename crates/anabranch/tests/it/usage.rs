@@ -292,12 +292,12 @@ fn a_property_that_librdkafka_does_not_know_is_code_2() {
         failed.err
     );
     for args in [&["topic", "list"][..], &["produce", "t"], &["consume", "t"]] {
-        let tls = ["-b", &address, "-X", "security.protocol=ssl"];
+        let tls = ["-b", &address, "-X", "security.protocol=tls"];
         let failed = run(&[args, &tls].concat()).expect(2);
         assert!(
             failed
                 .err
-                .contains("-X security.protocol: this program speaks no TLS"),
+                .contains("-X security.protocol: \"tls\" is not PLAINTEXT, SSL"),
             "{args:?}: {}",
             failed.err
         );

@@ -75,12 +75,24 @@ pub const ADMIN_VARIABLE: &str = "ANABRANCH_ADMIN";
 /// Has `NAME:PASSWORD` for that listener, if the broker has ACLs.
 pub const ADMIN_LOGIN_VARIABLE: &str = "ANABRANCH_ADMIN_LOGIN";
 
+/// Names the file of client properties that the client commands read.
+pub const COMMAND_CONFIG_VARIABLE: &str = "ANABRANCH_COMMAND_CONFIG";
+
+/// Names that file as a profile.
+pub const PROFILE_VARIABLE: &str = "ANABRANCH_PROFILE";
+
+/// Has the client commands' password, if their properties have none.
+pub const PASSWORD_VARIABLE: &str = "ANABRANCH_PASSWORD";
+
 /// The variables that begin like a setting and are none: a broker is started with them as without.
 pub const OTHER_VARIABLES: &[&str] = &[
     CONFIG_VARIABLE,
     BOOTSTRAP_VARIABLE,
     ADMIN_VARIABLE,
     ADMIN_LOGIN_VARIABLE,
+    COMMAND_CONFIG_VARIABLE,
+    PROFILE_VARIABLE,
+    PASSWORD_VARIABLE,
     environment::IMAGE_DATA,
     environment::IMAGE_LISTEN,
     environment::IMAGE_VOLUME,

@@ -49,6 +49,7 @@ pub(super) fn subscribe(
     let consumer: BaseConsumer<Worker> = config
         .create_with_context(worker)
         .map_err(|error| Failure::usage(setup_error(&error)))?;
+    crate::client::tunnel::attach(consumer.client());
     consumer
         .subscribe(&[&place.topic])
         .map_err(|error| Failure::failed(format!("cannot subscribe: {error}")))?;

@@ -34,6 +34,7 @@ impl Feeder {
         let producer: ThreadedProducer<Tally> = config
             .create_with_context(Tally::default())
             .map_err(|error| Failure::usage(setup_error(&error)))?;
+        crate::client::tunnel::attach(producer.client());
         let (producer, stop) = (Arc::new(producer), Arc::new(AtomicBool::new(false)));
         let (sender, told, topic) = (Arc::clone(&producer), Arc::clone(&stop), place.topic.clone());
         let thread = std::thread::Builder::new()

@@ -55,6 +55,7 @@ impl Member {
         let consumer: BaseConsumer<Watch> = config
             .create_with_context(Watch::default())
             .map_err(|error| Failure::usage(setup_error(&error)))?;
+        crate::client::tunnel::attach(consumer.client());
         consumer
             .subscribe(&[&place.topic])
             .map_err(|error| Failure::failed(format!("cannot subscribe: {error}")))?;

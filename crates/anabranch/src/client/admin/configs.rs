@@ -1,0 +1,168 @@
+//! Configuration of topics, groups and brokers.
+
+use anabranch_client::Route;
+use anabranch_wire::msg::describe_configs::{DescribeConfigsResource, DescribeConfigsResourceResult};
+use anabranch_wire::msg::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
+use anabranch_wire::msg::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
+use serde::Serialize;
+
+use super::topics::in_order;
+use super::{Admin, ApiError, PerName, if_all_moved};
+use crate::failure::Outcome;
+
+/// Keeps a response within the memory that the decoder allows.
+const TOPICS_PER_REQUEST: usize = 1_000;
+
+/// Kafka's numbers for the kinds of resource.
+const TOPIC: i8 = 2;
+const BROKER: i8 = 4;
+const GROUP: i8 = 32;
+
+/// Kafka's numbers for two origins of a value: set for this topic, and set nowhere.
+const SOURCE_TOPIC: i8 = 1;
+const SOURCE_DEFAULT: i8 = 5;
+
+/// Kafka's numbers for the operations of IncrementalAlterConfigs.
+const SET: i8 = 0;
+const DELETE: i8 = 1;
+
+/// A group or a broker, as the owner of settings.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum ConfigOwner<'a> {
+    Group(&'a str),
+    /// By its node id.
+    Broker(i32),
+}
+
+impl ConfigOwner<'_> {
+    fn resource(self) -> (Route<'static>, i8, String) {
+        match self {
+            Self::Group(id) => (Route::Controller, GROUP, id.to_owned()),
+            Self::Broker(id) => (Route::Node(id), BROKER, id.to_string()),
+        }
+    }
+}
+
+/// One configuration value.
+#[derive(Debug, Clone, Serialize)]
+pub(crate) struct ConfigEntry {
+    pub(crate) name: String,
+    pub(crate) value: String,
+    /// Whether it was set for this topic, and not for the broker or nowhere.
+    pub(crate) of_topic: bool,
+    /// Whether nobody set it.
+    pub(crate) default: bool,
+    /// Where it was set, by the numbers of DescribeConfigs.
+    #[serde(skip)]
+    pub(crate) source: i32,
+}
+
+/// A change of one configuration value: set, or back to the broker's.
+#[derive(Debug, Clone)]
+pub(crate) struct ConfigChange {
+    pub(crate) name: String,
+    /// `None` removes the resource's own value.
+    pub(crate) value: Option<String>,
+}
+
+impl Admin {
+    /// The configuration of topics; an unknown one is an error of its own.
+    pub(crate) fn topic_configs(&self, names: &[String]) -> Outcome<PerName<Vec<ConfigEntry>>> {
+        let mut described = Vec::new();
+        for some in names.chunks(TOPICS_PER_REQUEST) {
+            described.extend(self.describe_configs(Route::Controller, TOPIC, some)?);
+        }
+        Ok(described)
+    }
+
+    /// One setting of a broker; `None` if the broker has no such setting or does not show it.
+    pub(crate) fn broker_config(&self, id: i32, name: &str) -> Outcome<Option<String>> {
+        let mut entries = self.configs_of(ConfigOwner::Broker(id))?.into_iter().flatten();
+        Ok(entries.find(|entry| entry.name == name).map(|entry| entry.value))
+    }
+
+    /// Returns all settings of a group or a broker.
+    pub(crate) fn configs_of(&self, owner: ConfigOwner<'_>) -> Outcome<Result<Vec<ConfigEntry>, ApiError>> {
+        let (route, kind, name) = owner.resource();
+        let described = self.describe_configs(route, kind, &[name])?.pop();
+        Ok(described.map_or(Ok(Vec::new()), |(_, entries)| entries))
+    }
+
+    fn describe_configs(
+        &self,
+        route: Route<'_>,
+        kind: i8,
+        names: &[String],
+    ) -> Outcome<PerName<Vec<ConfigEntry>>> {
+        let resource = |name: &String| DescribeConfigsResource {
+            resource_type: kind,
+            resource_name: name.clone(),
+            configuration_keys: None,
+        };
+        let request = DescribeConfigsRequest {
+            resources: names.iter().map(resource).collect(),
+            ..Default::default()
+        };
+        let results = self
+            .whole(self.call(route, 1..=4, &request, |_| 0))?
+            .results
+            .into_iter()
+            .map(|one| {
+                let checked = ApiError::check(one.error_code, one.error_message.as_deref());
+                (
+                    one.resource_name,
+                    checked.map(|()| one.configs.into_iter().map(entry).collect()),
+                )
+            });
+        Ok(in_order(names, results))
+    }
+
+    /// Changes settings of one topic, all or none.
+    pub(crate) fn alter_topic(&self, name: &str, changes: &[ConfigChange]) -> Outcome<Result<(), ApiError>> {
+        self.alter((Route::Controller, TOPIC, name.to_owned()), changes)
+    }
+
+    /// Changes settings of a group or a broker, all or none.
+    pub(crate) fn alter_configs_of(
+        &self,
+        owner: ConfigOwner<'_>,
+        changes: &[ConfigChange],
+    ) -> Outcome<Result<(), ApiError>> {
+        self.alter(owner.resource(), changes)
+    }
+
+    fn alter(
+        &self,
+        (route, resource_type, resource_name): (Route<'_>, i8, String),
+        changes: &[ConfigChange],
+    ) -> Outcome<Result<(), ApiError>> {
+        let config = |change: &ConfigChange| AlterableConfig {
+            name: change.name.clone(),
+            config_operation: if change.value.is_some() { SET } else { DELETE },
+            value: change.value.clone(),
+        };
+        let request = IncrementalAlterConfigsRequest {
+            resources: vec![AlterConfigsResource {
+                resource_type,
+                resource_name,
+                configs: changes.iter().map(config).collect(),
+            }],
+            validate_only: false,
+        };
+        let response = self.whole(self.call(route, 0..=1, &request, |response| {
+            if_all_moved(response.responses.iter().map(|one| one.error_code))
+        }))?;
+        let result = response.responses.first().ok_or_else(ApiError::missing);
+        Ok(result.and_then(|one| ApiError::check(one.error_code, one.error_message.as_deref())))
+    }
+}
+
+fn entry(one: DescribeConfigsResourceResult) -> ConfigEntry {
+    ConfigEntry {
+        name: one.name,
+        value: one.value.unwrap_or_default(),
+        of_topic: one.config_source == SOURCE_TOPIC,
+        default: one.config_source == SOURCE_DEFAULT,
+        source: one.config_source.into(),
+    }
+}

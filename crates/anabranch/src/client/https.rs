@@ -1,0 +1,75 @@
+//! TLS for the HTTP client, with the same trust and client certificate as for Kafka's protocol.
+
+use std::io::{Read, Write};
+
+use anabranch_client::Tls;
+use rustls::pki_types::ServerName;
+use rustls::{ClientConnection, StreamOwned};
+use ureq::unversioned::transport::{
+    Buffers, ConnectionDetails, Connector, LazyBuffers, NextTimeout, Transport, TransportAdapter,
+};
+
+/// Wraps each connection in TLS.
+#[derive(Debug)]
+pub(super) struct Https(pub(super) Tls);
+
+impl<In: Transport> Connector<In> for Https {
+    type Out = Encrypted;
+
+    fn connect(
+        &self,
+        details: &ConnectionDetails<'_>,
+        tcp: Option<In>,
+    ) -> Result<Option<Encrypted>, ureq::Error> {
+        let Some(tcp) = tcp else { return Ok(None) };
+        let host = details.uri.host().unwrap_or_default().trim_matches(['[', ']']);
+        let name = ServerName::try_from(host.to_owned()).map_err(|_| ureq::Error::HostNotFound)?;
+        let session = ClientConnection::new(self.0.rustls(), name).map_err(std::io::Error::other)?;
+        let config = details.config;
+        Ok(Some(Encrypted {
+            buffers: LazyBuffers::new(config.input_buffer_size(), config.output_buffer_size()),
+            stream: StreamOwned::new(
+                session,
+                TransportAdapter::new(tcp.boxed(), details.current_time.clone()),
+            ),
+        }))
+    }
+}
+
+pub(super) struct Encrypted {
+    buffers: LazyBuffers,
+    stream: StreamOwned<ClientConnection, TransportAdapter>,
+}
+
+impl std::fmt::Debug for Encrypted {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Encrypted")
+    }
+}
+
+impl Transport for Encrypted {
+    fn buffers(&mut self) -> &mut dyn Buffers {
+        &mut self.buffers
+    }
+
+    fn transmit_output(&mut self, amount: usize, timeout: NextTimeout) -> Result<(), ureq::Error> {
+        self.stream.sock.set_timeout(timeout);
+        self.stream.write_all(&self.buffers.output()[..amount])?;
+        Ok(self.stream.flush()?)
+    }
+
+    fn await_input(&mut self, timeout: NextTimeout) -> Result<bool, ureq::Error> {
+        self.stream.sock.set_timeout(timeout);
+        let amount = self.stream.read(self.buffers.input_append_buf())?;
+        self.buffers.input_appended(amount);
+        Ok(amount > 0)
+    }
+
+    fn is_open(&mut self) -> bool {
+        self.stream.sock.get_mut().is_open()
+    }
+
+    fn is_tls(&self) -> bool {
+        true
+    }
+}

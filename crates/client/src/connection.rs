@@ -1,0 +1,265 @@
+//! One connection to one broker, with one request at a time.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use anabranch_wire::ErrorCode;
+use anabranch_wire::api::ApiKey;
+use anabranch_wire::frame::{decode_response, encode_request};
+use anabranch_wire::msg::{ApiVersionsRequest, ApiVersionsResponse};
+use anabranch_wire::prim::{Message, Request};
+use bytes::Bytes;
+use rustls::pki_types::ServerName;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::{Instant, timeout};
+use tokio_rustls::TlsConnector;
+
+use crate::error::reason;
+use crate::sasl::{self, Login, Step};
+use crate::{Address, Config, Error, ErrorKind, Family, Foreign, probe};
+
+/// The largest response to ApiVersions and to the SASL requests.
+pub(crate) const SETUP_BYTES_MAX: usize = 1 << 20;
+
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
+
+/// A connection that has negotiated versions and has logged in.
+///
+/// It has no timeouts. After an error, or a call that was cancelled, it must be dropped.
+pub struct Connection {
+    pub(crate) stream: Box<dyn Stream>,
+    pub(crate) address: Address,
+    pub(crate) config: Arc<Config>,
+    /// When to log in again; `None` if the session does not end.
+    pub(crate) login_due: Option<Instant>,
+    versions: BTreeMap<i16, RangeInclusive<i16>>,
+    correlation_id: i32,
+}
+
+impl Connection {
+    /// Connects, negotiates versions and logs in.
+    ///
+    /// # Errors
+    /// [`Error`]
+    pub async fn open(address: &Address, config: &Arc<Config>) -> Result<Self, Error> {
+        let open = async {
+            let mut connection = Self::open_without_login(address, config).await?;
+            connection.log_in().await?;
+            Ok(connection)
+        };
+        open.await.map_err(|kind: ErrorKind| kind.at(address))
+    }
+
+    pub(crate) async fn open_without_login(
+        address: &Address,
+        config: &Arc<Config>,
+    ) -> Result<Self, ErrorKind> {
+        let mut connection = Self {
+            stream: secure(dial(address, config).await?, address, config).await?,
+            address: address.clone(),
+            config: Arc::clone(config),
+            login_due: None,
+            versions: BTreeMap::new(),
+            correlation_id: 0,
+        };
+        match connection.negotiate().await {
+            Ok(()) => Ok(connection),
+            Err(ErrorKind::Closed(_)) if config.tls.is_none() && probe::speaks_tls(address, config).await => {
+                Err(ErrorKind::Foreign(Foreign::Tls))
+            }
+            Err(kind) => Err(kind),
+        }
+    }
+
+    /// Sends a request in the newest of `versions` that the broker has, and returns its response.
+    ///
+    /// # Errors
+    /// [`Error`]
+    pub async fn call<R: Request>(
+        &mut self,
+        versions: RangeInclusive<i16>,
+        request: &R,
+    ) -> Result<R::Response, Error> {
+        let call = async {
+            self.renew_login().await?;
+            let version = self.version(R::KEY, &versions)?;
+            let id = self.next_id();
+            let frame = encode(id, &self.config.client_id, request, version)?;
+            decode(
+                self.exchange(id, &frame, self.config.response_bytes_max).await?,
+                version,
+            )
+        };
+        call.await.map_err(|kind| kind.at(&self.address))
+    }
+
+    pub(crate) fn version(&self, key: ApiKey, ours: &RangeInclusive<i16>) -> Result<i16, ErrorKind> {
+        let common = self.versions.get(&key.number()).and_then(|theirs| {
+            let newest = *ours.end().min(theirs.end());
+            (ours.contains(&newest) && theirs.contains(&newest)).then_some(newest)
+        });
+        common.ok_or(ErrorKind::Unsupported(key))
+    }
+
+    pub(crate) fn next_id(&mut self) -> i32 {
+        self.correlation_id = self.correlation_id.checked_add(1).unwrap_or(0);
+        self.correlation_id
+    }
+
+    /// Sends a frame, and returns the response without its length.
+    pub(crate) async fn exchange(&mut self, id: i32, frame: &[u8], limit: usize) -> Result<Bytes, ErrorKind> {
+        self.stream.write_all(frame).await?;
+        self.stream.flush().await?;
+        let claimed = self.stream.read_i32().await?;
+        let is_first = self.versions.is_empty();
+        let length = match usize::try_from(claimed) {
+            Ok(length) if (4..=limit).contains(&length) => length,
+            _ if is_first => return Err(ErrorKind::Foreign(probe::identify(claimed.to_be_bytes()))),
+            _ => {
+                let text = format!("a response claims {claimed} bytes; receive.message.max.bytes is {limit}");
+                return Err(ErrorKind::Protocol(text));
+            }
+        };
+        // The buffer grows with the bytes that arrive, not with the length that is claimed.
+        let mut response = Vec::with_capacity(length.min(64 << 10));
+        if (&mut self.stream)
+            .take(length as u64)
+            .read_to_end(&mut response)
+            .await?
+            < length
+        {
+            return Err(std::io::Error::from(std::io::ErrorKind::UnexpectedEof).into());
+        }
+        match response.starts_with(&id.to_be_bytes()) {
+            true => Ok(response.into()),
+            false if is_first => Err(ErrorKind::Foreign(Foreign::Other)),
+            false => Err(ErrorKind::Protocol(
+                "a response has another request's correlation id".to_owned(),
+            )),
+        }
+    }
+
+    async fn negotiate(&mut self) -> Result<(), ErrorKind> {
+        let request = ApiVersionsRequest {
+            client_software_name: self.config.software_name.clone(),
+            client_software_version: self.config.software_version.clone(),
+        };
+        // A broker before Kafka 2.4 rejects version 3, with a response in version 0.
+        for version in [3, 0] {
+            let id = self.next_id();
+            let frame = encode(id, &self.config.client_id, &request, version)?;
+            let response = self.exchange(id, &frame, SETUP_BYTES_MAX).await?;
+            if response[4..].starts_with(&ErrorCode::UnsupportedVersion.code().to_be_bytes()) {
+                continue;
+            }
+            let response: ApiVersionsResponse = decode(response, version)?;
+            if response.error_code != 0 {
+                let text = format!("ApiVersions was rejected with error {}", response.error_code);
+                return Err(ErrorKind::Protocol(text));
+            }
+            let ranges = response.api_keys.iter();
+            self.versions = ranges
+                .map(|api| (api.api_key, api.min_version..=api.max_version))
+                .collect();
+            return Ok(());
+        }
+        Err(ErrorKind::Unsupported(ApiKey::ApiVersions))
+    }
+
+    /// Logs in again if the session is about to end (KIP-368).
+    pub(crate) async fn renew_login(&mut self) -> Result<(), ErrorKind> {
+        if self.login_due.is_some_and(|due| due <= Instant::now()) {
+            self.log_in().await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn sasl_version(&self) -> Result<i16, ErrorKind> {
+        self.version(ApiKey::SaslAuthenticate, &(0..=2))
+    }
+
+    async fn log_in(&mut self) -> Result<(), ErrorKind> {
+        let config = Arc::clone(&self.config);
+        let Some(credentials) = &config.credentials else {
+            return Ok(());
+        };
+        let (mut login, mut step) = Login::start(credentials, &config.client_id, self.sasl_version()?)?;
+        // A login has at most three round trips.
+        loop {
+            match step {
+                Step::Send(frame) => {
+                    step = login.advance(
+                        self.exchange(sasl::CORRELATION_ID, &frame, SETUP_BYTES_MAX)
+                            .await?,
+                    )?;
+                }
+                Step::Done(renew_after) => {
+                    self.login_due = renew_after.and_then(|time| Instant::now().checked_add(time));
+                    return Ok(());
+                }
+            }
+        }
+    }
+}
+
+/// Connects to the first address of the host that accepts.
+pub(crate) async fn dial(address: &Address, config: &Config) -> Result<TcpStream, ErrorKind> {
+    let found = tokio::net::lookup_host((address.host.as_str(), address.port)).await;
+    let found = found.map_err(|_| ErrorKind::Unreachable("the host name cannot be resolved".to_owned()))?;
+    let is_wanted =
+        |one: &SocketAddr| config.family == Family::Any || one.is_ipv4() == (config.family == Family::V4);
+    let limit = config.connect_timeout.min(config.timeout);
+    let mut why = "the host name has no address of the configured family".to_owned();
+    for one in found.filter(is_wanted).collect::<Vec<_>>() {
+        why = match timeout(limit, TcpStream::connect(one)).await {
+            Ok(Ok(stream)) => {
+                stream.set_nodelay(true)?;
+                return Ok(stream);
+            }
+            Ok(Err(error)) => reason(&error),
+            Err(_) => format!("no answer within {} s", limit.as_secs_f32()),
+        };
+    }
+    Err(ErrorKind::Unreachable(why))
+}
+
+async fn secure(stream: TcpStream, address: &Address, config: &Config) -> Result<Box<dyn Stream>, ErrorKind> {
+    let Some(tls) = &config.tls else {
+        return Ok(Box::new(stream));
+    };
+    let name = ServerName::try_from(address.host.clone())
+        .map_err(|_| ErrorKind::Tls("the host is no name that a certificate can have".to_owned()))?;
+    match TlsConnector::from(tls.rustls()).connect(name, stream).await {
+        Ok(stream) => Ok(Box::new(stream)),
+        Err(error) => Err(match probe::without_tls(&error, address, config).await {
+            Some(foreign) => ErrorKind::Foreign(foreign),
+            None => error.into(),
+        }),
+    }
+}
+
+pub(crate) fn encode<R: Request>(
+    id: i32,
+    client_id: &str,
+    request: &R,
+    version: i16,
+) -> Result<Bytes, ErrorKind> {
+    match encode_request(id, Some(client_id), request, version) {
+        Ok(frame) => Ok(frame.to_bytes()),
+        Err(error) => Err(ErrorKind::Protocol(format!(
+            "the request cannot be sent: {error}"
+        ))),
+    }
+}
+
+pub(crate) fn decode<T: Message>(frame: Bytes, version: i16) -> Result<T, ErrorKind> {
+    match decode_response(frame, version) {
+        Ok((_, response)) => Ok(response),
+        Err(error) => Err(ErrorKind::Protocol(format!("the response is malformed: {error}"))),
+    }
+}

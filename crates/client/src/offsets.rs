@@ -1,0 +1,118 @@
+//! Requests that go to the leaders of partitions.
+
+use std::collections::BTreeMap;
+
+use anabranch_wire::ErrorCode;
+use anabranch_wire::msg::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
+use anabranch_wire::msg::{ListOffsetsRequest, MetadataResponse};
+use tokio::time::Instant;
+
+use crate::cluster::Attempts;
+use crate::{Client, Error, Route, is_moved};
+
+/// A topic's name and a partition's index.
+pub type Partition = (String, i32);
+
+/// An offset or an error code for each partition.
+type Offsets = BTreeMap<Partition, Result<i64, i16>>;
+
+impl Client {
+    /// Asks the leaders for the first offset at or after each time: -2 is the start of the log, -1 its high watermark.
+    ///
+    /// Returns an offset or an error code for each partition. Partitions whose leader moves are asked for again until the timeout.
+    ///
+    /// # Errors
+    /// A leader cannot be reached until the timeout.
+    pub async fn list_offsets(&mut self, times: &BTreeMap<Partition, i64>) -> Result<Offsets, Error> {
+        let mut attempts = Attempts::new(&self.config);
+        let unasked = |at: &Partition| (at.clone(), Err(ErrorCode::LeaderNotAvailable.code()));
+        let mut offsets: Offsets = times.keys().map(unasked).collect();
+        loop {
+            let asked = self.ask_leaders(times, &mut offsets, attempts.deadline).await;
+            let is_final = match &asked {
+                Ok(()) => !offsets.values().any(|offset| offset.is_err_and(is_moved)),
+                Err(error) => !error.kind.is_transient(),
+            };
+            if is_final || !attempts.pause().await {
+                return asked.map(|()| offsets);
+            }
+        }
+    }
+
+    async fn ask_leaders(
+        &mut self,
+        times: &BTreeMap<Partition, i64>,
+        offsets: &mut Offsets,
+        deadline: Instant,
+    ) -> Result<(), Error> {
+        let is_open = |at: &&Partition| offsets[*at].is_err_and(is_moved);
+        let open: Vec<&Partition> = times.keys().filter(is_open).collect();
+        let mut topics: Vec<String> = open.iter().map(|(topic, _)| topic.clone()).collect();
+        topics.dedup();
+        let metadata = self.metadata_once(&topics, deadline).await?;
+        let leaders = leaders(&metadata);
+        let mut requests: BTreeMap<i32, BTreeMap<&str, Vec<ListOffsetsPartition>>> = BTreeMap::new();
+        for at @ (topic, partition) in open {
+            let unknown = ErrorCode::UnknownTopicOrPartition.code();
+            let of_topic = leaders.get(topic.as_str()).ok_or(unknown);
+            let leader = of_topic.and_then(|(code, leaders)| match leaders.get(partition) {
+                _ if *code != 0 => Err(*code),
+                Some(leader) if *leader >= 0 => Ok(*leader),
+                Some(_) => Err(ErrorCode::LeaderNotAvailable.code()),
+                None => Err(unknown),
+            });
+            match leader {
+                Ok(leader) => requests
+                    .entry(leader)
+                    .or_default()
+                    .entry(topic)
+                    .or_default()
+                    .push(ListOffsetsPartition {
+                        partition_index: *partition,
+                        timestamp: times[at],
+                        ..Default::default()
+                    }),
+                Err(code) => drop(offsets.insert(at.clone(), Err(code))),
+            }
+        }
+        for (leader, topics) in requests {
+            let topic = |(name, partitions): (&str, _)| ListOffsetsTopic {
+                name: name.to_owned(),
+                partitions,
+            };
+            let request = ListOffsetsRequest {
+                replica_id: -1,
+                topics: topics.into_iter().map(topic).collect(),
+                ..Default::default()
+            };
+            for topic in self
+                .call_once(Route::Node(leader), 1..=7, &request, deadline)
+                .await?
+                .topics
+            {
+                for one in topic.partitions {
+                    if let Some(offset) = offsets.get_mut(&(topic.name.clone(), one.partition_index)) {
+                        *offset = if one.error_code == 0 {
+                            Ok(one.offset)
+                        } else {
+                            Err(one.error_code)
+                        };
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns each topic's error code and the leader of each of its partitions.
+fn leaders(metadata: &MetadataResponse) -> BTreeMap<&str, (i16, BTreeMap<i32, i32>)> {
+    let named = metadata.topics.iter().filter_map(|topic| {
+        let leaders = topic
+            .partitions
+            .iter()
+            .map(|one| (one.partition_index, one.leader_id));
+        Some((topic.name.as_deref()?, (topic.error_code, leaders.collect())))
+    });
+    named.collect()
+}

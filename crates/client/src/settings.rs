@@ -1,0 +1,432 @@
+//! Turns client properties into a [`Config`]. It knows the names of the Java client and those of librdkafka.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use rustls::version::{TLS12, TLS13};
+
+use crate::tls::{CONVERT, Pem, TlsSettings};
+use crate::{Config, Credentials, Family, Scram, Secret, Tls, Token, jaas};
+
+const MECHANISMS: &str = "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER";
+
+const GIVEN_TOKEN: &str =
+    "tokens are not fetched; write one to a file, and set sasl.oauthbearer.token.endpoint.url=file:///PATH";
+
+/// What a property does to a client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// It sets `security.protocol`.
+    Protocol,
+    /// It applies if the protocol has TLS.
+    Tls,
+    /// It applies if the protocol has SASL.
+    Sasl,
+    /// It is about security, and this client does not need it: a store's password, a time for refreshing tickets.
+    Needless,
+    /// It applies to every connection, and librdkafka has it under the same name.
+    Connection,
+    /// This client does not know it.
+    Unknown,
+}
+
+/// Properties that have been read one by one. Of two that mean the same, the later counts.
+#[derive(Clone, Debug, Default)]
+pub struct Settings {
+    config: Config,
+    has_tls: bool,
+    has_sasl: bool,
+    tls: TlsSettings,
+    mechanism: Option<String>,
+    user: Option<String>,
+    password: Option<Secret>,
+    token: Option<Token>,
+    extensions: Vec<(String, String)>,
+    /// Properties that cannot be honoured, with the reason. They are errors once TLS or SASL is used.
+    unsupported: Vec<(Effect, String, String)>,
+}
+
+impl Settings {
+    /// Reads a property. A relative path in it starts at `directory`.
+    ///
+    /// # Errors
+    /// The value is wrong. The text has no secret.
+    pub fn set(&mut self, name: &str, value: &str, directory: &Path) -> Result<Effect, String> {
+        self.unsupported.retain(|(_, earlier, _)| earlier != name);
+        let number = || {
+            value
+                .parse::<u32>()
+                .map_err(|_| "expected a whole number".to_owned())
+        };
+        let time = || number().map(|ms| Duration::from_millis(ms.into()));
+        match name {
+            "security.protocol" => {
+                (self.has_tls, self.has_sasl) = match value.to_uppercase().as_str() {
+                    "PLAINTEXT" => (false, false),
+                    "SSL" => (true, false),
+                    "SASL_PLAINTEXT" => (false, true),
+                    "SASL_SSL" => (true, true),
+                    _ => {
+                        return Err(format!(
+                            "{value:?} is not PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL"
+                        ));
+                    }
+                };
+                return Ok(Effect::Protocol);
+            }
+            "client.id" => value.clone_into(&mut self.config.client_id),
+            "client.software.name" => self.config.software_name = software(value),
+            "client.software.version" => self.config.software_version = software(value),
+            "socket.connection.setup.timeout.ms" => self.config.connect_timeout = time()?,
+            "retry.backoff.ms" => self.config.retry_backoff = time()?,
+            "receive.message.max.bytes" => self.config.response_bytes_max = number()? as usize,
+            "broker.address.family" => {
+                self.config.family = match value.to_lowercase().as_str() {
+                    "any" => Family::Any,
+                    "v4" => Family::V4,
+                    "v6" => Family::V6,
+                    _ => return Err("expected any, v4 or v6".to_owned()),
+                };
+            }
+            _ if name.starts_with("sasl.") || name.starts_with("enable.sasl.") => {
+                return self.set_sasl(name, value, directory);
+            }
+            _ if name.starts_with("ssl.") || name.starts_with("enable.ssl.") => {
+                return self.set_tls(name, value, directory);
+            }
+            _ => return Ok(Effect::Unknown),
+        }
+        Ok(Effect::Connection)
+    }
+
+    fn set_tls(&mut self, name: &str, value: &str, directory: &Path) -> Result<Effect, String> {
+        let file = (!value.is_empty()).then(|| Pem::File(name.to_owned(), directory.join(value)));
+        let inline = (!value.is_empty()).then(|| Pem::Inline(name.to_owned(), Secret(value.to_owned())));
+        let (tls, lower) = (&mut self.tls, value.to_lowercase());
+        match name {
+            "ssl.ca.location" if value == "probe" => tls.ca = None,
+            "ssl.ca.location" | "ssl.truststore.location" => tls.ca = file,
+            "ssl.ca.pem" | "ssl.truststore.certificates" => tls.ca = inline,
+            "ssl.certificate.location" | "ssl.keystore.location" => tls.certificate = file,
+            "ssl.certificate.pem" | "ssl.keystore.certificate.chain" => tls.certificate = inline,
+            "ssl.key.location" => tls.key = file,
+            "ssl.key.pem" | "ssl.keystore.key" => tls.key = inline,
+            "ssl.keystore.type" | "ssl.truststore.type" if lower == "pem" => {}
+            "ssl.keystore.type" | "ssl.truststore.type" => self.reject(Effect::Tls, name, CONVERT),
+            "ssl.endpoint.identification.algorithm" => {
+                tls.skips_host_name = match lower.as_str() {
+                    "https" => false,
+                    "none" | "" => true,
+                    _ => return Err("expected https, none or nothing".to_owned()),
+                };
+            }
+            "enable.ssl.certificate.verification" => {
+                tls.skips_verification = !lower.parse::<bool>().map_err(|_| "expected true or false")?;
+            }
+            "ssl.protocol" if matches!(lower.as_str(), "tls" | "tlsv1.3") => {}
+            "ssl.protocol" | "ssl.enabled.protocols" => {
+                let is_listed = |version| lower.split(',').any(|one| one.trim() == version);
+                let versions = [("tlsv1.2", &TLS12), ("tlsv1.3", &TLS13)].into_iter();
+                tls.versions = versions
+                    .filter(|(name, _)| is_listed(*name))
+                    .map(|(_, version)| version)
+                    .collect();
+                if tls.versions.is_empty() {
+                    return Err("expected TLSv1.2 or TLSv1.3".to_owned());
+                }
+            }
+            "ssl.cipher.suites"
+            | "ssl.curves.list"
+            | "ssl.sigalgs.list"
+            | "ssl.crl.location"
+            | "ssl.provider"
+            | "ssl.providers"
+            | "ssl.engine.location"
+            | "ssl.engine.factory.class" => {
+                if !value.is_empty() {
+                    self.reject(Effect::Tls, name, "this client cannot honour it; remove it");
+                }
+            }
+            "ssl.key.password"
+            | "ssl.keystore.password"
+            | "ssl.truststore.password"
+            | "ssl.engine.id"
+            | "ssl.keymanager.algorithm"
+            | "ssl.trustmanager.algorithm"
+            | "ssl.ca.certificate.stores"
+            | "ssl.secure.random.implementation" => return Ok(Effect::Needless),
+            _ => return Ok(Effect::Unknown),
+        }
+        Ok(Effect::Tls)
+    }
+
+    fn set_sasl(&mut self, name: &str, value: &str, directory: &Path) -> Result<Effect, String> {
+        let given = Some(value.to_owned()).filter(|value| !value.is_empty());
+        let starts = |prefixes: &[&str]| prefixes.iter().any(|prefix| name.starts_with(prefix));
+        match name {
+            "sasl.mechanism" | "sasl.mechanisms" => self.mechanism = Some(value.to_uppercase()),
+            "sasl.username" => self.user = given,
+            "sasl.password" => self.password = given.map(Secret),
+            "sasl.jaas.config" => self.set_jaas(name, value)?,
+            "sasl.oauthbearer.token" => self.token = given.map(|token| Token::Given(Secret(token))),
+            "sasl.oauthbearer.token.endpoint.url" => match value.strip_prefix("file:") {
+                Some(path) => {
+                    let path: PathBuf = directory.join(path.strip_prefix("//").unwrap_or(path));
+                    self.token = Some(Token::File(path));
+                }
+                None => self.reject(Effect::Sasl, name, GIVEN_TOKEN),
+            },
+            "sasl.oauthbearer.extensions" => {
+                self.extensions.clear();
+                for pair in value.split(',').filter(|pair| !pair.trim().is_empty()) {
+                    let (name, value) = pair.split_once('=').ok_or("expected NAME=VALUE,NAME=VALUE")?;
+                    self.extend(name.trim(), value.trim())?;
+                }
+            }
+            // Kafka's own classes do what this client does: they read the token of a file: address.
+            _ if name.ends_with(".class") && value.starts_with("org.apache.kafka.") => {}
+            _ if name.ends_with(".class") => {
+                self.reject(Effect::Sasl, name, "this client runs no Java classes");
+            }
+            _ if starts(&[
+                "sasl.kerberos.",
+                "sasl.login.",
+                "sasl.oauthbearer.",
+                "enable.sasl.oauthbearer.",
+            ]) =>
+            {
+                return Ok(Effect::Needless);
+            }
+            _ => return Ok(Effect::Unknown),
+        }
+        Ok(Effect::Sasl)
+    }
+
+    fn set_jaas(&mut self, name: &str, value: &str) -> Result<(), String> {
+        let (module, options) = jaas::parse(value)?;
+        if !["PlainLoginModule", "ScramLoginModule", "OAuthBearerLoginModule"].contains(&module.as_str()) {
+            self.reject(
+                Effect::Sasl,
+                name,
+                &format!("only the login modules for {MECHANISMS} are supported"),
+            );
+            return Ok(());
+        }
+        for (option, value) in options {
+            match (option.as_str(), option.strip_prefix("extension_")) {
+                ("username", _) => self.user = Some(value),
+                ("password", _) => self.password = Some(Secret(value)),
+                (_, Some(extension)) => self.extend(extension, &value)?,
+                // Only Kerberos reads it.
+                ("serviceName", _) => {}
+                _ if module == "OAuthBearerLoginModule" => self.reject(Effect::Sasl, name, GIVEN_TOKEN),
+                _ => self.reject(
+                    Effect::Sasl,
+                    name,
+                    "only the options username and password are supported",
+                ),
+            }
+        }
+        Ok(())
+    }
+
+    fn extend(&mut self, name: &str, value: &str) -> Result<(), String> {
+        let is_name = !name.is_empty() && name != "auth" && name.chars().all(|c| c.is_ascii_alphabetic());
+        if !is_name || value.contains(char::is_control) {
+            return Err(
+                "an extension needs a name of letters other than auth, and a printable value".to_owned(),
+            );
+        }
+        self.extensions.push((name.to_owned(), value.to_owned()));
+        Ok(())
+    }
+
+    fn reject(&mut self, effect: Effect, name: &str, reason: &str) {
+        self.unsupported
+            .push((effect, name.to_owned(), reason.to_owned()));
+    }
+
+    fn check_supported(&self, effect: Effect) -> Result<(), String> {
+        let found = self.unsupported.iter().find(|(of, ..)| *of == effect);
+        found.map_or(Ok(()), |(_, name, reason)| Err(format!("{name}: {reason}")))
+    }
+
+    /// Returns whether properties with this effect do anything under the chosen `security.protocol`.
+    pub fn uses(&self, effect: Effect) -> bool {
+        match effect {
+            Effect::Protocol | Effect::Connection => true,
+            Effect::Tls => self.has_tls,
+            Effect::Sasl => self.has_sasl,
+            Effect::Needless | Effect::Unknown => false,
+        }
+    }
+
+    /// Returns whether the login has a user and lacks a password.
+    pub fn lacks_password(&self) -> bool {
+        self.has_sasl
+            && self.user.is_some()
+            && self.password.is_none()
+            && self.mechanism.as_deref() != Some("OAUTHBEARER")
+    }
+
+    /// Sets the password.
+    pub fn set_password(&mut self, password: Secret) {
+        self.password = Some(password);
+    }
+
+    /// Reads the TLS files, whatever the protocol is.
+    ///
+    /// # Errors
+    /// A file cannot be used, or a property cannot be honoured. The text names the property.
+    pub fn tls(&self) -> Result<Tls, String> {
+        self.check_supported(Effect::Tls)?;
+        self.tls.load()
+    }
+
+    /// Returns the login; `None` if the protocol has no SASL.
+    ///
+    /// # Errors
+    /// A property is missing or cannot be honoured. The text names it.
+    pub fn credentials(&self) -> Result<Option<Credentials>, String> {
+        if !self.has_sasl {
+            return Ok(None);
+        }
+        self.check_supported(Effect::Sasl)?;
+        let mechanism = self
+            .mechanism
+            .as_deref()
+            .ok_or(format!("sasl.mechanism is missing: set it to {MECHANISMS}"))?;
+        if mechanism == "OAUTHBEARER" {
+            let token = self
+                .token
+                .clone()
+                .ok_or(format!("OAUTHBEARER has no token: {GIVEN_TOKEN}"))?;
+            token.read()?;
+            let extensions = self.extensions.clone();
+            return Ok(Some(Credentials::Token { token, extensions }));
+        }
+        let scram = Scram::ALL.into_iter().find(|scram| scram.name() == mechanism);
+        if scram.is_none() && mechanism != "PLAIN" {
+            return Err(format!("sasl.mechanism: {mechanism:?} is not {MECHANISMS}"));
+        }
+        let missing = |name| format!("{mechanism} needs {name}, or that option in sasl.jaas.config");
+        Ok(Some(Credentials::Password {
+            scram,
+            user: self.user.clone().ok_or_else(|| missing("sasl.username"))?,
+            password: self.password.clone().ok_or_else(|| missing("sasl.password"))?,
+        }))
+    }
+
+    /// Returns the configuration, with its files read.
+    ///
+    /// # Errors
+    /// As [`Settings::tls`] and [`Settings::credentials`]
+    pub fn config(&self) -> Result<Config, String> {
+        Ok(Config {
+            tls: self.has_tls.then(|| self.tls()).transpose()?,
+            credentials: self.credentials()?,
+            ..self.config.clone()
+        })
+    }
+}
+
+/// Replaces what Kafka rejects in a software's name or version, as librdkafka does.
+fn software(text: &str) -> String {
+    let inner = text.trim_matches(|c: char| !c.is_ascii_alphanumeric());
+    inner.replace(|c: char| !c.is_ascii_alphanumeric() && c != '.', "-")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn config(lines: &str) -> Result<Config, String> {
+        let mut settings = Settings::default();
+        for (name, value) in lines.lines().filter_map(|line| line.split_once('=')) {
+            settings.set(name, value, Path::new(""))?;
+        }
+        settings.config()
+    }
+
+    #[test]
+    fn both_dialects_give_the_same_login_and_hide_it() {
+        let java = config(
+            "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\n\
+             sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=\"ann\" password=\"sesame\";",
+        );
+        let librdkafka = config(
+            "security.protocol=sasl_plaintext\nsasl.mechanisms=SCRAM-SHA-512\nsasl.username=ann\nsasl.password=sesame",
+        );
+        let expected = Some(Credentials::Password {
+            scram: Some(Scram::Sha512),
+            user: "ann".to_owned(),
+            password: Secret("sesame".to_owned()),
+        });
+        assert!(!format!("{java:?}").contains("sesame"));
+        assert_eq!(java.unwrap().credentials, expected);
+        assert_eq!(librdkafka.unwrap().credentials, expected);
+    }
+
+    #[test]
+    fn what_cannot_be_honoured_is_named() {
+        for (lines, reason) in [
+            ("security.protocol=TLS", "is not PLAINTEXT"),
+            (
+                "security.protocol=SSL\nssl.truststore.type=JKS",
+                "ssl.truststore.type: only PEM",
+            ),
+            (
+                "security.protocol=SSL\nssl.crl.location=x",
+                "ssl.crl.location: this client cannot",
+            ),
+            (
+                "security.protocol=SSL\nssl.ca.location=no-such-file",
+                "ssl.ca.location: cannot read no-such-file",
+            ),
+            (
+                "security.protocol=SSL\nssl.ca.pem=sesame",
+                "ssl.ca.pem has no certificate",
+            ),
+            ("ssl.enabled.protocols=TLSv1.1", "expected TLSv1.2"),
+            ("security.protocol=SASL_PLAINTEXT", "sasl.mechanism is missing"),
+            (
+                "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=GSSAPI",
+                "\"GSSAPI\" is not PLAIN",
+            ),
+            (
+                "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=a",
+                "needs sasl.password",
+            ),
+            (
+                "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=OAUTHBEARER",
+                "has no token",
+            ),
+            (
+                "security.protocol=SASL_PLAINTEXT\nsasl.oauthbearer.token.endpoint.url=https://x",
+                "not fetched",
+            ),
+            (
+                "security.protocol=SASL_PLAINTEXT\nsasl.jaas.config=ScramLoginModule required tokenauth=true;",
+                "only the options",
+            ),
+            (
+                "security.protocol=SASL_PLAINTEXT\nsasl.client.callback.handler.class=a.B",
+                "no Java classes",
+            ),
+            (
+                "sasl.jaas.config=ScramLoginModule required password=sesame",
+                "semicolon",
+            ),
+        ] {
+            let error = config(lines).unwrap_err();
+            assert!(
+                error.contains(reason) && !error.contains("sesame"),
+                "{lines}: {error}"
+            );
+        }
+        assert!(
+            config("ssl.truststore.type=JKS").is_ok(),
+            "without TLS nothing needs the store"
+        );
+    }
+}

@@ -1,0 +1,5 @@
+//! The client against scripted brokers on loopback.
+
+mod login;
+mod mock;
+mod routing;
