@@ -91,6 +91,7 @@ def _java(version, part="java"):
 
 _NO_848 = "knows only the classic group protocol"
 _NO_COOPERATIVE = "its assignors are all eager"
+_NO_REAUTHENTICATION = "logs in only once on a connection, which the broker closes when the session ends"
 _NO_STATIC = "has no static members"
 
 CLIENTS_TABLE = [
@@ -158,6 +159,7 @@ CLIENTS_TABLE = [
             "kip848": _NO_848,
             "static": _NO_STATIC,
             "read_committed": "reads whatever is there",
+            "reauthentication": _NO_REAUTHENTICATION,
         },
         title="kafka-python",
     ),
@@ -172,6 +174,7 @@ CLIENTS_TABLE = [
             "no_auto_create": "asks for the creation of topics whenever it looks one up",
             "commit_metadata": "does not hand out the text of a commit",
             "group_admin": "hands out described groups undecoded and deletes none",
+            "reauthentication": _NO_REAUTHENTICATION,
         },
     ),
     Client(
@@ -255,6 +258,7 @@ CLIENTS_TABLE = [
             "max_poll": "has no limit on the time between polls",
             "commit_metadata": "sends no text with a commit",
             "delete_records": "cannot delete records",
+            "reauthentication": _NO_REAUTHENTICATION,
         },
         title="segmentio kafka-go",
     ),

@@ -76,7 +76,7 @@ class Consumer:
         self.assignment = []
         # An answer whose error was raised, and whose records are still to be handed out.
         self._kept = None
-        driver.call("consumer_open", name=name, bootstrap=context.broker.bootstrap, **options)
+        driver.call("consumer_open", name=name, **{"bootstrap": context.broker.bootstrap, **options})
 
     def take(self, wait_ms=50, limit=500):
         """Records that have arrived, waiting up to `wait_ms` for the first; updates `assignment`."""
@@ -209,7 +209,7 @@ class Context:
         driver = driver or self.driver
         name = producer or "p-once"
         if producer is None:
-            driver.call("producer_open", name=name, bootstrap=self.broker.bootstrap, **options)
+            driver.call("producer_open", name=name, **{"bootstrap": self.broker.bootstrap, **options})
         rows = driver.call("produce", name=name, topic=topic, records=[record.to_json() for record in records])["results"]
         if producer is None:
             driver.call("producer_close", name=name)

@@ -14,6 +14,7 @@ import traceback
 from . import scenarios, target
 from .context import Context, Pool
 from .errors import Failure, NotApplicable, is_late
+from .secured import Secured
 from .stalls import Stalls
 from .table import FAILED, NOT_APPLICABLE, PASSED, Result
 
@@ -68,6 +69,8 @@ class Brokers:
         port = self._ports.take()
         if self.kind == "kafka":
             return target.Kafka(folder, port, self._environment.path("tools", "jars"), settings=settings)
+        if settings and settings.get("secured"):
+            return Secured(folder, port, self._environment.binary, settings)
         return target.Anabranch(folder, port, self._environment.binary, settings)
 
 

@@ -46,10 +46,17 @@ func (h *header) UnmarshalJSON(data []byte) error {
 	return json.Unmarshal(parts[1], &h.value)
 }
 
+// security says how to connect: with TLS, and with a client certificate or a login if those fields are set.
+type security struct {
+	CA, Certificate, Key      string
+	Mechanism, User, Password string
+}
+
 // arguments holds every argument of every operation.
 type arguments struct {
 	Name         string            `json:"name"`
 	Bootstrap    string            `json:"bootstrap"`
+	Security     *security         `json:"security"`
 	Compression  string            `json:"compression"`
 	Idempotent   bool              `json:"idempotent"`
 	Retries      *int              `json:"retries"`

@@ -75,11 +75,21 @@ func quick(bootstrap string) []kgo.Opt {
 	}
 }
 
+// secureFranz is set by security.go.
+var secureFranz func(*security) []kgo.Opt
+
+func secured(a arguments) []kgo.Opt {
+	if a.Security == nil {
+		return quick(a.Bootstrap)
+	}
+	return append(quick(a.Bootstrap), secureFranz(a.Security)...)
+}
+
 func (f *franz) producerOpen(a arguments) (answer, error) {
 	codec := map[string]kgo.CompressionCodec{
 		"gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(), "lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
 	}[a.Compression]
-	options := append(quick(a.Bootstrap), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(codec),
+	options := append(secured(a), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(codec),
 		kgo.AllowAutoTopicCreation())
 	if !a.Idempotent {
 		options = append(options, kgo.DisableIdempotentWrite())
@@ -131,7 +141,7 @@ func (f *franz) producerClose(a arguments) (answer, error) {
 func (f *franz) consumerOpen(a arguments) (answer, error) {
 	member := &franzMember{store: newStore(), work: a.Work, group: a.Group, done: make(chan struct{})}
 	ctx := context.Background()
-	options := append(quick(a.Bootstrap), kgo.FetchMaxWait(200*time.Millisecond))
+	options := append(secured(a), kgo.FetchMaxWait(200*time.Millisecond))
 	start := kgo.NewOffset().AtStart()
 	if a.Reset == "latest" {
 		start = kgo.NewOffset().AtEnd()

@@ -60,6 +60,9 @@ func (d *saramaDriver) operations() map[string]func(arguments) (answer, error) {
 	}
 }
 
+// secureSarama is set by security.go.
+var secureSarama func(*security, *sarama.Config)
+
 func saramaConfig() *sarama.Config {
 	config := sarama.NewConfig()
 	config.Version = sarama.DefaultVersion
@@ -75,6 +78,9 @@ func saramaConfig() *sarama.Config {
 
 func (d *saramaDriver) producerOpen(a arguments) (answer, error) {
 	config := saramaConfig()
+	if a.Security != nil {
+		secureSarama(a.Security, config)
+	}
 	config.Producer.Return.Successes = true
 	config.Producer.RequiredAcks = sarama.WaitForAll
 	config.Producer.Partitioner = sarama.NewManualPartitioner
@@ -138,6 +144,9 @@ func (d *saramaDriver) producerClose(a arguments) (answer, error) {
 
 func (d *saramaDriver) consumerOpen(a arguments) (answer, error) {
 	config := saramaConfig()
+	if a.Security != nil {
+		secureSarama(a.Security, config)
+	}
 	config.Consumer.Offsets.Initial = sarama.OffsetOldest
 	if a.Reset == "latest" {
 		config.Consumer.Offsets.Initial = sarama.OffsetNewest

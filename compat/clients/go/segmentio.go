@@ -78,6 +78,21 @@ type request struct {
 	offset    int64
 }
 
+// secureSegmentio is set by security.go.
+var secureSegmentio func(*security, *kafka.Dialer)
+
+// dialer returns nil, the library's default, unless a client id or security is asked for.
+func dialer(clientID string, s *security) *kafka.Dialer {
+	if clientID == "" && s == nil {
+		return nil
+	}
+	made := &kafka.Dialer{ClientID: clientID, Timeout: 10 * time.Second, DualStack: true}
+	if s != nil {
+		secureSegmentio(s, made)
+	}
+	return made
+}
+
 func (s *segmentio) producerOpen(a arguments) (answer, error) {
 	attempts := 100
 	if a.Retries != nil {
@@ -87,8 +102,12 @@ func (s *segmentio) producerOpen(a arguments) (answer, error) {
 	if a.MaxBytes > 0 {
 		size = a.MaxBytes
 	}
+	var transport kafka.RoundTripper
+	if secure := dialer("", a.Security); secure != nil {
+		transport = &kafka.Transport{TLS: secure.TLS, SASL: secure.SASLMechanism}
+	}
 	s.producers[a.Name] = &kafka.Writer{
-		Addr: kafka.TCP(a.Bootstrap), Balancer: kafka.BalancerFunc(asked), MaxAttempts: attempts,
+		Addr: kafka.TCP(a.Bootstrap), Transport: transport, Balancer: kafka.BalancerFunc(asked), MaxAttempts: attempts,
 		WriteBackoffMin: 50 * time.Millisecond, WriteBackoffMax: 300 * time.Millisecond, BatchTimeout: 5 * time.Millisecond,
 		BatchBytes: int64(size), RequiredAcks: kafka.RequireAll, AllowAutoTopicCreation: true,
 		Compression: map[string]kafka.Compression{"gzip": kafka.Gzip, "snappy": kafka.Snappy, "lz4": kafka.Lz4, "zstd": kafka.Zstd}[a.Compression],
@@ -163,7 +182,7 @@ func (s *segmentio) consumerOpen(a arguments) (answer, error) {
 	group, err := kafka.NewConsumerGroup(kafka.ConsumerGroupConfig{
 		ID: a.Group, Brokers: []string{a.Bootstrap}, Topics: a.Topics, GroupBalancers: []kafka.GroupBalancer{balancer},
 		HeartbeatInterval: 500 * time.Millisecond, SessionTimeout: a.sessionTimeout(), RebalanceTimeout: 10 * time.Second,
-		JoinGroupBackoff: 200 * time.Millisecond, StartOffset: start, ErrorLogger: log.Default(),
+		JoinGroupBackoff: 200 * time.Millisecond, StartOffset: start, ErrorLogger: log.Default(), Dialer: dialer("", a.Security),
 	})
 	if err != nil {
 		return nil, err
@@ -237,9 +256,7 @@ func (m *segmentioMember) reader(topic string, partition int32) *kafka.Reader {
 		ReadBackoffMin: 20 * time.Millisecond, ReadBackoffMax: 200 * time.Millisecond, ErrorLogger: log.Default(),
 		OffsetOutOfRangeError: m.options.Reset == "none",
 	}
-	if m.options.ClientID != "" {
-		config.Dialer = &kafka.Dialer{ClientID: m.options.ClientID, Timeout: 10 * time.Second, DualStack: true}
-	}
+	config.Dialer = dialer(m.options.ClientID, m.options.Security)
 	if m.options.FetchBytes > 0 {
 		config.MinBytes, config.MaxBytes = 1, m.options.FetchBytes
 	}

@@ -6,6 +6,13 @@ import { createInterface } from 'node:readline'
 export const pack = data => (data === null || data === undefined ? null : Buffer.from(data).toString('base64'))
 export const unpack = text => (text === null || text === undefined ? null : Buffer.from(text, 'base64'))
 
+// Node's TLS options and a login for a request's `security`; each is undefined where it has none.
+export const tlsOf = security => security && {
+  ca: readFileSync(security.ca),
+  ...(security.certificate && { cert: readFileSync(security.certificate), key: readFileSync(security.key) })
+}
+export const saslOf = security => security?.mechanism && { mechanism: security.mechanism, username: security.user, password: security.password }
+
 // An error with Kafka's number and name, as far as the library tells them.
 export class OperationError extends Error {
   constructor (name, code, message) {

@@ -1,7 +1,7 @@
 // Driver for kafkajs.
 
 import { createRequire } from 'node:module'
-import { Store, OperationError, Work, findInside, pack, serve, unpack, until } from './base.mjs'
+import { Store, OperationError, Work, findInside, pack, saslOf, serve, tlsOf, unpack, until } from './base.mjs'
 
 const require = createRequire(import.meta.url)
 const PACKAGE = process.env.KAFKAJS_PACKAGE ?? 'kafkajs'
@@ -46,10 +46,11 @@ function translate (error) {
   return inner ?? new OperationError(error.name ?? 'Error', null, String(error.message ?? error))
 }
 
-const client = (bootstrap, retries = 30, clientId = 'compat-kafkajs') =>
+const client = (bootstrap, retries = 30, clientId = 'compat-kafkajs', security = undefined) =>
   new Kafka({
     clientId,
     brokers: [bootstrap],
+    ...(security && { ssl: tlsOf(security), sasl: saslOf(security), reauthenticationThreshold: 1000 }),
     logLevel: logLevel.WARN,
     connectionTimeout: 5000,
     retry: { initialRetryTime: 50, maxRetryTime: 500, retries }
@@ -77,8 +78,8 @@ const headersOf = headers =>
   Object.entries(headers ?? {}).flatMap(([name, value]) => (Array.isArray(value) ? value.map(v => [name, pack(v)]) : [[name, pack(value)]]))
 
 const operations = {
-  async producer_open ({ name, bootstrap, idempotent, compression, acks, retries, timeout_ms }) {
-    const library = client(bootstrap, retries ?? 30).producer({
+  async producer_open ({ name, bootstrap, security, idempotent, compression, acks, retries, timeout_ms }) {
+    const library = client(bootstrap, retries ?? 30, undefined, security).producer({
       idempotent: idempotent ?? false,
       maxInFlightRequests: idempotent ? 1 : undefined,
       retry: { initialRetryTime: 50, maxRetryTime: 500, retries: retries ?? 60 }
@@ -117,10 +118,10 @@ const operations = {
     await producer.library.disconnect()
   },
 
-  async consumer_open ({ name, bootstrap, group, topics, reset, session_ms, fetch_bytes, auto_create, refresh_ms, client_id, isolation, work: working }) {
+  async consumer_open ({ name, bootstrap, security, group, topics, reset, session_ms, fetch_bytes, auto_create, refresh_ms, client_id, isolation, work: working }) {
     const store = new Store()
     const work = working ? new Work(working) : null
-    const kafka = client(bootstrap, 30, client_id)
+    const kafka = client(bootstrap, 30, client_id, security)
     const library = kafka.consumer({
       groupId: group,
       sessionTimeout: session_ms ?? 6000,

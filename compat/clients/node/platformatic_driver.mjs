@@ -2,7 +2,7 @@
 
 import { readFileSync } from 'node:fs'
 import { Admin, Consumer, Producer, cooperativeStickyAssigner } from '@platformatic/kafka'
-import { Store, OperationError, Work, findInside, pack, serve, unpack } from './base.mjs'
+import { Store, OperationError, Work, findInside, pack, saslOf, serve, tlsOf, unpack } from './base.mjs'
 
 const version = JSON.parse(readFileSync(new URL('./node_modules/@platformatic/kafka/package.json', import.meta.url))).version
 
@@ -11,9 +11,10 @@ function translate (error) {
   return inner ?? new OperationError(error.code ?? error.name ?? 'Error', null, String(error.message ?? error))
 }
 
-const common = (bootstrap, retries = 60) => ({
+const common = (bootstrap, retries = 60, security = undefined) => ({
   clientId: 'compat-platformatic',
   bootstrapBrokers: [bootstrap],
+  ...(security && { tls: tlsOf(security), sasl: saslOf(security) }),
   retries,
   retryDelay: 100,
   timeout: 10000,
@@ -57,9 +58,9 @@ async function workOn (stream, library, work) {
 }
 
 const operations = {
-  async producer_open ({ name, bootstrap, idempotent, compression, acks, retries }) {
+  async producer_open ({ name, bootstrap, security, idempotent, compression, acks, retries }) {
     const library = new Producer({
-      ...common(bootstrap, retries),
+      ...common(bootstrap, retries, security),
       idempotent: idempotent ?? false,
       compression: compression ?? 'none',
       acks: acks ?? -1,
@@ -94,10 +95,10 @@ const operations = {
     await library.close()
   },
 
-  async consumer_open ({ name, bootstrap, group, topics, reset, protocol, assignor, instance, session_ms, fetch_bytes, auto_create, refresh_ms, isolation, work: working }) {
+  async consumer_open ({ name, bootstrap, security, group, topics, reset, protocol, assignor, instance, session_ms, fetch_bytes, auto_create, refresh_ms, isolation, work: working }) {
     const store = new Store()
     const work = working ? new Work(working) : null
-    const options = { ...common(bootstrap), groupId: group, maxWaitTime: 200, autocreateTopics: auto_create ?? false }
+    const options = { ...common(bootstrap, undefined, security), groupId: group, maxWaitTime: 200, autocreateTopics: auto_create ?? false }
     if (refresh_ms) options.metadataMaxAge = refresh_ms
     if (instance) options.groupInstanceId = instance
     if (protocol === 'consumer') {

@@ -5,6 +5,7 @@ import threading
 
 import aiokafka
 import aiokafka.errors
+import security
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, ConsumerRebalanceListener, TopicPartition
 from aiokafka.admin import AIOKafkaAdminClient
 from aiokafka.structs import OffsetAndMetadata
@@ -86,6 +87,7 @@ class AiokafkaMember(Member):
         options = self.options
         config = {
             "bootstrap_servers": options["bootstrap"],
+            **security.for_python(options),
             "group_id": options.get("group"),
             "enable_auto_commit": False,
             "auto_offset_reset": options.get("reset") or "earliest",
@@ -202,6 +204,7 @@ class AiokafkaDriver(Driver):
         async def start():
             producer = AIOKafkaProducer(
                 bootstrap_servers=bootstrap,
+                **security.for_python(options),
                 compression_type=None if options.get("compression", "none") == "none" else options["compression"],
                 acks={-1: "all"}.get(options.get("acks", -1), options.get("acks")),
                 enable_idempotence=options.get("idempotent", False),

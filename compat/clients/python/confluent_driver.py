@@ -2,6 +2,7 @@
 
 import confluent_kafka
 import confluent_transactions
+import security
 from base import Driver, Member, OperationError, pack, unpack
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigEntry, ConfigResource, NewPartitions, NewTopic
@@ -31,6 +32,7 @@ class ConfluentMember(Member):
         options = self.options
         config = {
             "bootstrap.servers": options["bootstrap"],
+            **security.for_librdkafka(options),
             "group.id": options.get("group") or "compat-no-group",
             "enable.auto.commit": False,
             "auto.offset.reset": {"none": "error"}.get(options.get("reset"), options.get("reset") or "earliest"),
@@ -166,6 +168,7 @@ class ConfluentDriver(Driver):
     def op_producer_open(self, name, bootstrap, **options):
         config = {
             "bootstrap.servers": bootstrap,
+            **security.for_librdkafka(options),
             "compression.type": options.get("compression", "none"),
             "enable.idempotence": options.get("idempotent", False),
             "acks": options.get("acks", -1),

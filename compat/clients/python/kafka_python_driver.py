@@ -2,6 +2,7 @@
 
 import kafka
 import kafka.errors
+import security
 from base import Driver, Member, OperationError, pack, unpack
 from kafka import ConsumerRebalanceListener, KafkaConsumer, KafkaProducer, TopicPartition
 from kafka.admin import ConfigResource, ConfigResourceType, KafkaAdminClient, NewPartitions, NewTopic
@@ -61,6 +62,7 @@ class KafkaPythonMember(Member):
         reset = options.get("reset") or "earliest"
         config = {
             "bootstrap_servers": options["bootstrap"],
+            **security.for_python(options),
             "group_id": options.get("group"),
             "enable_auto_commit": False,
             "auto_offset_reset": reset if reset in ("earliest", "latest") else "none",
@@ -179,6 +181,7 @@ class KafkaPythonDriver(Driver):
     def op_producer_open(self, name, bootstrap, **options):
         config = {
             "bootstrap_servers": bootstrap,
+            **security.for_python(options),
             "compression_type": None if options.get("compression", "none") == "none" else options["compression"],
             "acks": {-1: "all"}.get(options.get("acks", -1), options.get("acks")),
             "linger_ms": 5,

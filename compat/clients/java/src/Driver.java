@@ -142,6 +142,7 @@ public final class Driver {
     private static KafkaProducer<byte[], byte[]> openProducer(JsonNode a) {
         Properties config = new Properties();
         config.put("bootstrap.servers", a.get("bootstrap").asText());
+        Security.configure(config, a.path("security"));
         config.put("compression.type", a.path("compression").asText("none"));
         boolean idempotent = a.path("idempotent").asBoolean(false);
         config.put("enable.idempotence", idempotent);

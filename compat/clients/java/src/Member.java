@@ -75,6 +75,7 @@ final class Member implements ConsumerRebalanceListener {
     private static Properties config(JsonNode a) {
         Properties config = new Properties();
         config.put("bootstrap.servers", a.get("bootstrap").asText());
+        Security.configure(config, a.path("security"));
         config.put("enable.auto.commit", false);
         config.put("auto.offset.reset", a.path("reset").asText("earliest"));
         config.put("fetch.max.wait.ms", 200);
