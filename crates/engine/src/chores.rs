@@ -4,7 +4,7 @@ use anabranch_core::Refused;
 use anabranch_core::ids::{LogId, Lsn, Now, Offset, TopicId};
 use anabranch_core::log::{LogStats, Run};
 use anabranch_core::meta::Command;
-use anabranch_core::node::{LogEffect, QueueOrder, QueuesView};
+use anabranch_core::node::{LogEffect, QueueOrder, QueuesView, SnapshotDraft};
 use anabranch_store::{Store, StoredRange};
 
 use crate::{Engine, Journal, Outcome};
@@ -140,12 +140,23 @@ impl<J: Journal> Engine<J> {
         (self.store().last(), self.node.snapshot())
     }
 
+    /// Returns [`Self::snapshot`] as a draft, to be finished outside the owner's lock.
+    pub fn snapshot_draft(&self) -> (Lsn, SnapshotDraft) {
+        (self.store().last(), self.node.snapshot_draft())
+    }
+
     /// Queues an entry that changes nothing, and returns the state with that entry's LSN. It is also the state at the LSN
     /// before, so it can replace both kept snapshots: see [`Store::is_snapshot_pair_due`].
     pub fn snapshot_pair(&mut self) -> (Lsn, Vec<u8>) {
+        let (lsn, draft) = self.snapshot_pair_draft();
+        (lsn, draft.finish())
+    }
+
+    /// Returns [`Self::snapshot_pair`] as a draft, to be finished outside the owner's lock.
+    pub fn snapshot_pair_draft(&mut self) -> (Lsn, SnapshotDraft) {
         let entry = Command::AllocateProducerIds { upto: 0 }.encode();
         self.state_bytes += entry.len() as u64;
-        (self.journal.append_state(entry), self.node.snapshot())
+        (self.journal.append_state(entry), self.node.snapshot_draft())
     }
 }
 

@@ -32,7 +32,8 @@ impl Stability {
     }
 
     /// Lists the aborted transactions with a batch among `batches`, which have log offsets: the producer id and the offset of
-    /// the first such batch, ascending. Some clients take one entry per record, so no other offset will do.
+    /// the first such batch, ascending. Some clients take one entry per record, so an earlier offset could be taken too early.
+    /// That cannot happen to the transaction of the very first batch, which is listed by its own first offset, as on Kafka.
     pub fn aborted_among(&self, batches: &[Bytes]) -> Vec<(i64, Offset)> {
         if self.aborted.is_empty() {
             return Vec::new();
@@ -42,12 +43,16 @@ impl Stability {
             .flat_map(|slice| BatchIter::new(slice).map_while(Result::ok));
         let mut listed = BTreeSet::new();
         headers
-            .filter(|(_, header)| header.is_transactional())
-            .filter_map(|(_, header)| {
+            .enumerate()
+            .filter(|(_, (_, header))| header.is_transactional())
+            .filter_map(|(index, (_, header))| {
                 let range = self.aborted.find(header.producer_id, header.base_offset)?;
-                listed
-                    .insert(range.marker)
-                    .then_some((header.producer_id, header.base_offset))
+                let first = if index == 0 {
+                    range.first
+                } else {
+                    header.base_offset
+                };
+                listed.insert(range.marker).then_some((header.producer_id, first))
             })
             .collect()
     }

@@ -155,8 +155,8 @@ async fn logs(broker: Arc<Broker>, mut effects: LogEffects, upkeep: Arc<Notify>)
 
 /// Writes the whole state, so that a restart need not replay what came before.
 pub(crate) fn write_snapshot(broker: &Broker) {
-    let (lsn, snapshot) = broker.with(|core| core.engine.snapshot());
-    if let Err(error) = broker.store.write_snapshot(lsn, &snapshot) {
+    let (lsn, draft) = broker.with(|core| core.engine.snapshot_draft());
+    if let Err(error) = broker.store.write_snapshot(lsn, &draft.finish()) {
         tracing::warn!(%error, "no snapshot was written; the next start replays more of the log");
     }
 }

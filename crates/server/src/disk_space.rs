@@ -96,7 +96,8 @@ fn write_due_snapshots(broker: &Broker, since_last: Duration) -> bool {
     let is_due = store.is_snapshot_due(since_last);
     // A busy log soon has its second snapshot anyway.
     if (!is_due || store.space().low) && store.is_snapshot_pair_due(since_last) {
-        let (lsn, snapshot) = broker.with(|core| core.engine.snapshot_pair());
+        let (lsn, draft) = broker.with(|core| core.engine.snapshot_pair_draft());
+        let snapshot = draft.finish();
         let written = store.write_snapshot(lsn, &snapshot);
         if let Err(error) = written.and_then(|()| store.write_snapshot(Lsn(lsn.0 - 1), &snapshot)) {
             tracing::warn!(%error, "no snapshot was written; old segments stay until one is");

@@ -31,6 +31,7 @@ pub use error::{AppendError, ReplayError};
 pub use facts::BatchFacts;
 pub use producers::{ProducerView, SequenceError};
 pub use retention::{LogStats, Run};
+pub(crate) use transactions::TransactionsImage;
 
 use crate::codec::{CodecError, Decoder, Encoder};
 use crate::config::{TimestampType, TopicSettings};

@@ -9,7 +9,7 @@ use super::aborted::{AbortedRange, AbortedRanges};
 use super::skipped::Skipped;
 use super::{BatchFacts, Log};
 use crate::codec::{CodecError, Decoder, Encoder};
-use crate::ids::Offset;
+use crate::ids::{LogId, Offset};
 
 /// The batches of an open transaction in one log.
 #[derive(Clone, Copy, Debug)]
@@ -32,6 +32,15 @@ pub(super) struct LogTransactions {
     /// The end of the last batch that is committed, or outside any transaction.
     settled_end: Offset,
     skipped: Skipped,
+}
+
+/// The transactions of a log at one moment, for a snapshot. It shares the aborted ranges with the log.
+#[derive(Debug)]
+pub(crate) struct TransactionsImage {
+    log: LogId,
+    all: LogTransactions,
+    /// The log's decided start: by the time the snapshot is used, the deletions in it are durable.
+    start: Offset,
 }
 
 impl Log {
@@ -136,34 +145,13 @@ impl Log {
         }
     }
 
-    /// Returns whether [`Self::put_transactions`] has something to write.
-    pub(crate) fn has_had_transactions(&self) -> bool {
-        self.transactions.is_some()
-    }
-
-    pub(crate) fn put_transactions(&self, e: &mut Encoder) {
-        let Some(all) = &self.transactions else { return };
-        e.ivar(all.settled_end);
-        e.list(&all.open, |e, (producer_id, range)| {
-            for number in [*producer_id, range.first, range.end, range.records] {
-                e.ivar(number);
-            }
-        });
-        // By the time the snapshot is used, the deletions in it are durable.
-        let kept = || {
-            all.aborted
-                .iter()
-                .filter(|range| range.marker >= self.decided_start)
-        };
-        e.len(kept().count());
-        let mut before = 0;
-        for range in kept() {
-            e.ivar(range.producer_id);
-            e.ivar(range.marker - before);
-            e.ivar(range.marker - range.first);
-            before = range.marker;
-        }
-        all.skipped.put(e);
+    /// Returns what a snapshot needs; `None` if the log has never had a transactional batch.
+    pub(crate) fn transactions_image(&self) -> Option<TransactionsImage> {
+        Some(TransactionsImage {
+            log: self.id(),
+            all: self.transactions.as_deref()?.clone(),
+            start: self.decided_start,
+        })
     }
 
     pub(crate) fn get_transactions(&mut self, d: &mut Decoder<'_>) -> Result<(), CodecError> {
@@ -198,5 +186,29 @@ impl Log {
         all.skipped = Skipped::get(d)?;
         self.transactions = Some(Box::new(all));
         Ok(())
+    }
+}
+
+impl TransactionsImage {
+    /// Writes the log's id, and then what [`Log::get_transactions`] reads.
+    pub(crate) fn put(&self, e: &mut Encoder) {
+        let all = &self.all;
+        e.uvar(u64::from(self.log.0));
+        e.ivar(all.settled_end);
+        e.list(&all.open, |e, (producer_id, range)| {
+            for number in [*producer_id, range.first, range.end, range.records] {
+                e.ivar(number);
+            }
+        });
+        let kept = || all.aborted.iter().filter(|range| range.marker >= self.start);
+        e.len(kept().count());
+        let mut before = 0;
+        for range in kept() {
+            e.ivar(range.producer_id);
+            e.ivar(range.marker - before);
+            e.ivar(range.marker - range.first);
+            before = range.marker;
+        }
+        all.skipped.put(e);
     }
 }

@@ -44,7 +44,7 @@ pub use offsets_topic::{OFFSETS_TOPIC, is_internal};
 pub use partitions::Partitions;
 pub use queues::{QueueGroup, QueueOrder, QueuesView};
 pub use records::ProducerId;
-pub use recovery::RestoreError;
+pub use recovery::{RestoreError, SnapshotDraft};
 pub use topics::{CreateTopic, TopicRef, check_name, duplicates};
 
 use crate::Refused;

@@ -7,7 +7,7 @@ use anabranch_wire::ErrorCode;
 
 use super::{Node, ProducerId};
 use crate::Refused;
-use crate::codec::{CodecError, Decoder, Encoder};
+use crate::codec::{CodecError, Decoder};
 use crate::group::Connection;
 use crate::ids::{LogId, Now};
 use crate::log::{Append, AppendError, BatchFacts, Log};
@@ -222,24 +222,6 @@ impl Node {
         let all = self.transactions.iter();
         all.filter(move |(_, one)| one.state != TxnState::Ongoing && one.updated_ms <= oldest_ms)
             .map(|(id, _)| Command::Txn(TxnChange::Gone { id: id.to_owned() }))
-    }
-
-    /// Returns whether a snapshot needs [`Self::put_transactions`].
-    pub(super) fn has_transactions(&self) -> bool {
-        self.transactions.iter().len() > 0 || self.logs.values().any(Log::has_had_transactions)
-    }
-
-    pub(super) fn put_transactions(&self, e: &mut Encoder) {
-        self.transactions.put(e);
-        let logs: Vec<&Log> = self
-            .logs
-            .values()
-            .filter(|log| log.has_had_transactions())
-            .collect();
-        e.list(logs, |e, log| {
-            e.uvar(u64::from(log.id().0));
-            log.put_transactions(e);
-        });
     }
 
     pub(super) fn get_transactions(&mut self, d: &mut Decoder<'_>) -> Result<(), CodecError> {

@@ -169,7 +169,9 @@ impl Transactions {
             TxnState::Ended(ending) if (ending == Ending::Committed) == is_commit => {
                 Ok(EndPlan::Repeat(found.producer))
             }
-            TxnState::Ended(Ending::TimedOut) => Err(fenced(claim, found)),
+            TxnState::Ended(Ending::TimedOut) if found.producer != claim.producer => {
+                Err(fenced(claim, found))
+            }
             state => {
                 let verb = if is_commit { "commit" } else { "abort" };
                 let message = format!(

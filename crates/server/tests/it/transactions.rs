@@ -11,6 +11,7 @@ use crate::common::*;
 use crate::divided::{RECORDS, divided, listed};
 
 mod split;
+mod traps;
 
 /// A producer of transactional id `tx` that writes to partition 0 of `t`.
 struct Producer {

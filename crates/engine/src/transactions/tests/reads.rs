@@ -202,3 +202,22 @@ fn from_every_offset_readers_get_the_committed_records_and_no_others() {
         assert_eq!(counts.total(), expected.range(21..end).count() as u64);
     }
 }
+
+#[test]
+fn a_draft_of_a_snapshot_does_not_see_later_aborts() {
+    let (_, mut engine, logs) = start(&[]);
+    let mut producer = Producer::new(&mut engine, "a", V2);
+    let mut abort_many = |engine: &mut Tested| {
+        for _ in 0..300 {
+            producer.send(engine, logs[0], 1, 1);
+            producer.end(engine, false).unwrap();
+        }
+    };
+    abort_many(&mut engine);
+    let (before, (lsn, draft)) = (engine.snapshot(), engine.snapshot_draft());
+    abort_many(&mut engine);
+    commit(&mut engine);
+    let _ = delete_upto(&mut engine, logs[0], 100);
+    commit(&mut engine);
+    assert_eq!((lsn, draft.finish()), before);
+}
