@@ -124,3 +124,95 @@ tests:
               summary: "19 hand-overs of a:9099 were undone within half an hour"
               description: "Members did not commit in time what they had been sent. `anabranch decisions` names them; a longer elastic.fence.timeout.ms, or more frequent commits, help."
               runbook_url: https://github.com/anabranch/anabranch/blob/main/docs/operations.md#alerts
+
+  - name: a transaction that stays open, and short ones
+    interval: 1m
+    input_series:
+      - series: 'anabranch_transaction_oldest_open_seconds{job="anabranch",instance="a:9099"}'
+        values: "0+60x8 0x5"
+      - series: 'anabranch_transaction_oldest_open_seconds{job="anabranch",instance="b:9099"}'
+        values: "30x14"
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: AnabranchTransactionOpenLong
+        exp_alerts: []
+      - eval_time: 6m
+        alertname: AnabranchTransactionOpenLong
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: anabranch
+              instance: a:9099
+            exp_annotations:
+              summary: "A transaction on a:9099 has been open for over five minutes"
+              description: "Consumers of committed records wait for it in its partitions. `anabranch txn list` names it."
+              runbook_url: https://github.com/anabranch/anabranch/blob/main/docs/operations.md#alerts
+      - eval_time: 9m
+        alertname: AnabranchTransactionOpenLong
+        exp_alerts: []
+
+  - name: aborted transactions that stay, and ones that retention deletes
+    interval: 1m
+    input_series:
+      - series: 'anabranch_transaction_aborted_ranges{job="anabranch",instance="a:9099"}'
+        values: "2000000x20"
+      - series: 'anabranch_transaction_aborted_ranges{job="anabranch",instance="b:9099"}'
+        values: "2000000x9 500x10"
+    alert_rule_test:
+      - eval_time: 9m
+        alertname: AnabranchManyAbortedTransactions
+        exp_alerts: []
+      - eval_time: 20m
+        alertname: AnabranchManyAbortedTransactions
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: anabranch
+              instance: a:9099
+            exp_annotations:
+              summary: "a:9099 remembers 2M aborted transactions"
+              description: "They stay in memory and in every snapshot until their records are deleted."
+              runbook_url: https://github.com/anabranch/anabranch/blob/main/docs/operations.md#alerts
+
+  - name: a cleaner that is slow, and one that fails
+    interval: 1m
+    input_series:
+      - series: 'anabranch_compaction_behind_seconds{job="anabranch",instance="a:9099"}'
+        values: "0+60x90"
+      - series: 'anabranch_compaction_behind_seconds{job="anabranch",instance="b:9099"}'
+        values: "0+60x90"
+      - series: 'anabranch_compaction_failing{job="anabranch",instance="b:9099",topic="prices",partition="0"}'
+        values: "1x90"
+      - series: 'anabranch_compaction_failing{job="anabranch",instance="a:9099",topic="prices",partition="0"}'
+        values: "1x3 stale"
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: AnabranchCompactionFails
+        exp_alerts: []
+      - eval_time: 20m
+        alertname: AnabranchCompactionFails
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: anabranch
+              instance: b:9099
+              topic: prices
+              partition: "0"
+            exp_annotations:
+              summary: "Compaction of prices/0 on b:9099 keeps failing"
+              description: "The partition grows meanwhile. The broker's log says why."
+              runbook_url: https://github.com/anabranch/anabranch/blob/main/docs/operations.md#alerts
+      - eval_time: 60m
+        alertname: AnabranchCompactionFallsBehind
+        exp_alerts: []
+      - eval_time: 90m
+        alertname: AnabranchCompactionFallsBehind
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: anabranch
+              instance: a:9099
+            exp_annotations:
+              summary: "Compaction on a:9099 is 1h 30m 0s behind"
+              description: "A partition has been due all that time, and grows meanwhile."
+              runbook_url: https://github.com/anabranch/anabranch/blob/main/docs/operations.md#alerts

@@ -170,3 +170,22 @@ groups:
           summary: "{{ $labels.instance }} remembers {{ $value | humanize }} aborted transactions"
           description: "They stay in memory and in every snapshot until their records are deleted."
           runbook_url: https://github.com/anabranch/anabranch/blob/main/docs/operations.md#alerts
+
+      - alert: AnabranchCompactionFails
+        expr: anabranch_compaction_failing == 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Compaction of {{ $labels.topic }}/{{ $labels.partition }} on {{ $labels.instance }} keeps failing"
+          description: "The partition grows meanwhile. The broker's log says why."
+          runbook_url: https://github.com/anabranch/anabranch/blob/main/docs/operations.md#alerts
+
+      - alert: AnabranchCompactionFallsBehind
+        expr: anabranch_compaction_behind_seconds > 3600 unless on (job, instance) anabranch_compaction_failing == 1
+        labels:
+          severity: warning
+        annotations:
+          summary: "Compaction on {{ $labels.instance }} is {{ $value | humanizeDuration }} behind"
+          description: "A partition has been due all that time, and grows meanwhile."
+          runbook_url: https://github.com/anabranch/anabranch/blob/main/docs/operations.md#alerts

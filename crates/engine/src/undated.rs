@@ -35,12 +35,15 @@ pub(crate) fn read_timed(
     range: Range<Offset>,
     bytes_max: usize,
 ) -> Result<impl Iterator<Item = TimedBatch> + use<>, ReadError> {
+    Ok(timed(store.read(log, range.start, range.end, bytes_max, true)?))
+}
+
+/// Iterates over the batches that the store has read.
+pub(crate) fn timed(slices: Vec<Bytes>) -> impl Iterator<Item = TimedBatch> {
     let limits = DecompressLimits::of_size(DECOMPRESSED_BATCH_BYTES_MAX);
-    let mut slices = store
-        .read(log, range.start, range.end, bytes_max, true)?
-        .into_iter();
+    let mut slices = slices.into_iter();
     let mut rest = Bytes::new();
-    Ok(std::iter::from_fn(move || {
+    std::iter::from_fn(move || {
         while rest.is_empty() {
             rest = slices.next()?;
         }
@@ -52,7 +55,7 @@ pub(crate) fn read_timed(
             bytes,
             max_timestamp,
         })
-    }))
+    })
 }
 
 /// Offsets from one batch without a max timestamp to another, and the largest timestamp in such batches.

@@ -1,6 +1,7 @@
 //! The cleaner's task: runs one pass at a time, within `log.cleaner.io.max.bytes.per.second`.
 //!
-//! Each step borrows a blocking thread of its own, so snapshots and packing never wait for a pass.
+//! Each step borrows a blocking thread of its own, so snapshots and packing never wait for a pass. It yields the CPU
+//! often, and keeps its priority: a starved thread that holds the lock of the store's index would stop the commits.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -37,6 +38,18 @@ pub(crate) struct Totals {
     pub(crate) work: Work,
     /// The logs whose last pass failed.
     pub(crate) failing: Vec<LogId>,
+    /// The logs that are due, and since when no pass has taken all that was cleanable in them.
+    pub(crate) due_since: BTreeMap<LogId, Instant>,
+}
+
+impl Totals {
+    /// Notes which logs are due now.
+    fn note_due(&mut self, due: &[LogId]) {
+        let (before, now) = (std::mem::take(&mut self.due_since), Instant::now());
+        let since = |log: &LogId| (*log, before.get(log).copied().unwrap_or(now));
+        self.due_since = due.iter().map(since).collect();
+        self.failing.retain(|log| self.due_since.contains_key(log));
+    }
 }
 
 /// [`Totals`] under a lock of their own.
@@ -85,7 +98,7 @@ pub(crate) async fn run(broker: Arc<Broker>, upkeep: Arc<Notify>) {
             cleaner.due_logs(&broker.store, now.mono_ms, &candidates)
         });
         let due = due.await.unwrap_or_default();
-        broker.cleaner.lock().failing.retain(|log| due.contains(log));
+        broker.cleaner.lock().note_due(&due);
         resting.retain(|_, until| *until > Instant::now());
         let mut has_cleaned = false;
         for log in due {
@@ -153,7 +166,11 @@ async fn compact(
             cleaner.begin(&broker.store, now.mono_ms, candidate, limits)
         })
     });
-    let mut pass = begun.await.transpose()?.flatten();
+    let mut pass = begun
+        .await
+        .transpose()?
+        .flatten()
+        .map(|pass| pass.yielding(std::thread::yield_now));
     while let Some(current) = pass.take() {
         let (began, worker) = (Instant::now(), Arc::clone(broker));
         let Some((current, progress, bytes)) = on_thread(move || step(&worker, current)).await else {
@@ -207,6 +224,16 @@ fn report(broker: &Broker, log: LogId, result: &Result<Option<Finished>, PassErr
     let mut totals = broker.cleaner.lock();
     let was_failing = totals.failing.contains(&log);
     totals.failing.retain(|other| *other != log);
+    if matches!(
+        result,
+        Ok(None
+            | Some(Finished {
+                is_map_full: false,
+                ..
+            }))
+    ) {
+        totals.due_since.remove(&log);
+    }
     match result {
         Ok(Some(finished)) => {
             totals.passes += 1;

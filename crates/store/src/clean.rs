@@ -25,6 +25,7 @@ use crate::format::header::SegmentKind;
 use crate::index::{CleanEntry, Run};
 use crate::layout::CleanName;
 use crate::options::Durability;
+use crate::read::{self, Urgency};
 use crate::shared::Shared;
 use crate::space::packer::Packer;
 use crate::store::{Store, lock};
@@ -183,6 +184,26 @@ impl Store {
     /// The batches after the clean point cannot be read.
     pub fn surviving_max_timestamp(&self, log: LogId) -> Result<Option<i64>, ReadError> {
         self.shared.surviving_max_timestamp(log)
+    }
+
+    /// Reads at least one batch, as [`Self::read`] does, but makes way for producers and consumers: in small requests to the
+    /// disk, without reading ahead, and mostly past the read cache.
+    ///
+    /// # Errors
+    /// Those of [`Self::read`].
+    pub fn read_in_background(
+        &self,
+        log: LogId,
+        offsets: Range<Offset>,
+        max_bytes: usize,
+    ) -> Result<Vec<Bytes>, ReadError> {
+        let range = read::Range {
+            from: offsets.start,
+            upto: offsets.end,
+            max_bytes,
+            at_least_one: true,
+        };
+        self.shared.read_as(Urgency::Background, log, range)
     }
 
     /// Begins a clean file for the offsets from `from` on: the start of a clean file of the log, or its clean point. Only

@@ -38,6 +38,19 @@ pub use time::MaxTimestamp;
 /// How often a read starts again because segments were freed under it. More means that something else is wrong.
 const RETRIES_MAX: usize = 16;
 
+/// Most bytes of one request to the disk by work that nobody waits for, unless a single run is larger. A sync of the log
+/// queues behind such a request, and on a virtual disk waits for all of it.
+pub(crate) const BACKGROUND_IO_BYTES_MAX: usize = 256 << 10;
+
+/// Whom a read is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Urgency {
+    /// Somebody waits: large requests, kept in the read cache, and read ahead.
+    Waiting,
+    /// One small request at a time.
+    Background,
+}
+
 /// What a reader wants of a log.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Range {
@@ -138,6 +151,28 @@ impl Shared {
 
     /// Reads a range, from disk where needed. Of sparse runs it reads about one window.
     pub(crate) fn read(&self, log: LogId, range: Range) -> Result<Vec<Bytes>, ReadError> {
+        self.read_as(Urgency::Waiting, log, range)
+    }
+
+    pub(crate) fn read_as(
+        &self,
+        urgency: Urgency,
+        log: LogId,
+        range: Range,
+    ) -> Result<Vec<Bytes>, ReadError> {
+        let load = |runs: &[(Arc<Segment>, Run)]| match urgency {
+            Urgency::Waiting => self.load(log, runs, READ_BYTES_MAX, false),
+            // Such a reader comes back for the rest of a run.
+            Urgency::Background if range.max_bytes <= 2 * BACKGROUND_IO_BYTES_MAX => {
+                self.load(log, runs, BACKGROUND_IO_BYTES_MAX, false)
+            }
+            Urgency::Background => Stretch::of(runs, BACKGROUND_IO_BYTES_MAX)
+                .map_or(Ok(Vec::new()), |stretch| self.files.payloads(log, &stretch, None)),
+        };
+        let finish = |reading: Reading| match urgency {
+            Urgency::Waiting => self.served(log, reading),
+            Urgency::Background => reading.collector.finish(),
+        };
         self.retrying(|| {
             let (runs, range) = self.plan_loaded(log, range)?;
             let mut reading = Reading::new(range);
@@ -152,9 +187,7 @@ impl Shared {
                         }
                         Ok((vec![payload], origin))
                     }
-                    None if !is_sparse(left) => self
-                        .load(log, left, READ_BYTES_MAX, false)
-                        .map(|payloads| (payloads, Origin::Stretch)),
+                    None if !is_sparse(left) => load(left).map(|payloads| (payloads, Origin::Stretch)),
                     None if passed_bytes >= self.window_bytes() => break,
                     None => self.load_sparse(log, left).map(|(payloads, passed)| {
                         passed_bytes += passed;
@@ -169,12 +202,12 @@ impl Shared {
                 };
                 for ((_, run), payload) in left.iter().zip(&payloads) {
                     if !reading.add(run, payload, origin) {
-                        return Ok(self.served(log, reading));
+                        return Ok(finish(reading));
                     }
                 }
                 left = left.get(payloads.len().max(1)..).unwrap_or(&[]);
             }
-            Ok(self.served(log, reading))
+            Ok(finish(reading))
         })
     }
 

@@ -10,6 +10,9 @@ use siphasher::sip128::SipHasher13;
 /// At most so many tenths of the slots are used.
 const LOAD_TENTHS: usize = 9;
 
+/// So many slots are cleared at a time: each page of them is a page fault.
+const TURN_SLOTS: usize = 8 << 10;
+
 /// Four words of hash, then the offset above the base plus one; 0 there marks a free slot.
 type Slot = [u32; 5];
 
@@ -29,11 +32,14 @@ impl KeyMap {
     }
 
     /// Makes a map for `keys_max` keys at offsets from `base` on. Returns `None` if the memory cannot be had.
-    pub(super) fn new(secret: &[u8; 16], base: Offset, keys_max: usize) -> Option<Self> {
+    pub(super) fn new(secret: &[u8; 16], base: Offset, keys_max: usize, make_way: fn()) -> Option<Self> {
         let count = keys_max.checked_add(keys_max / LOAD_TENTHS + 1)?;
         let mut slots = Vec::new();
         slots.try_reserve_exact(count).ok()?;
-        slots.resize(count, [0; 5]);
+        while slots.len() < count {
+            slots.resize(count.min(slots.len() + TURN_SLOTS), [0; 5]);
+            make_way();
+        }
         Some(Self {
             hasher: SipHasher13::new_with_key(secret),
             base,
@@ -83,7 +89,7 @@ mod tests {
     #[test]
     fn a_full_map_stays_within_its_memory_and_still_updates_its_keys() {
         let keys = KeyMap::keys_in(20_020);
-        let mut map = KeyMap::new(&[1; 16], 100, keys).unwrap();
+        let mut map = KeyMap::new(&[1; 16], 100, keys, || {}).unwrap();
         assert_eq!((keys, size_of_val(map.slots.as_slice())), (900, 20_020));
         assert!((0..900_i64).all(|key| map.insert(&key.to_le_bytes(), 100 + key)));
         assert!(!map.insert(b"one more", 1_000));

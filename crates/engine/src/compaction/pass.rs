@@ -17,10 +17,13 @@ use anabranch_wire::batch::{BatchError, Retained};
 use super::filter::Filter;
 use super::key_map::KeyMap;
 use super::{PassLimits, extent_of};
-use crate::undated::{TimedBatch, read_timed};
+use crate::undated::{TimedBatch, timed};
 
 /// A clean file is closed once its batches have so many bytes.
 const FILE_BYTES_MAX: u64 = 64 << 20;
+
+/// A step makes way for other threads each time it has filtered so many bytes of batches.
+const TURN_BYTES: usize = 64 << 10;
 
 /// Why a pass ended early. The log is valid, and a later pass goes on from there.
 #[derive(Debug, thiserror::Error)]
@@ -128,6 +131,7 @@ pub struct Pass {
     at: Offset,
     /// The open file, and the offset up to which it stands for the log.
     output: Option<(CleanWriter, Offset)>,
+    make_way: fn(),
 }
 
 impl Pass {
@@ -154,8 +158,15 @@ impl Pass {
             phase: Phase::Map,
             at: clean_point.max(candidate.start),
             output: None,
+            make_way: || {},
             filter: Filter::new(candidate, clean_point),
         }
+    }
+
+    /// Has steps call `make_way` between short stretches of work, for the owner to yield the CPU.
+    #[must_use]
+    pub fn yielding(self, make_way: fn()) -> Self {
+        Self { make_way, ..self }
     }
 
     /// Returns the log that the pass works on.
@@ -178,9 +189,22 @@ impl Pass {
     }
 
     fn read(&self, store: &Store, upto: Offset, work: &mut Work) -> Result<Vec<TimedBatch>, PassError> {
-        let batches: Vec<_> = read_timed(store, self.log, self.at..upto, self.limits.step_bytes)?.collect();
+        let batches: Vec<_> =
+            timed(store.read_in_background(self.log, self.at..upto, self.limits.step_bytes)?).collect();
         work.read_bytes += batches.iter().map(|batch| batch.bytes.len() as u64).sum::<u64>();
         Ok(batches)
+    }
+
+    /// Iterates over batches, and makes way between them.
+    fn in_turns(&self, batches: Vec<TimedBatch>) -> impl Iterator<Item = TimedBatch> + use<> {
+        let (make_way, mut bytes) = (self.make_way, 0);
+        batches.into_iter().inspect(move |batch| {
+            if bytes >= TURN_BYTES {
+                make_way();
+                bytes = 0;
+            }
+            bytes += batch.bytes.len();
+        })
     }
 
     /// Reads on in an input. A file must never stand for batches that were not read.
@@ -189,18 +213,18 @@ impl Pass {
         store: &Store,
         input: &CleanFile,
         work: &mut Work,
-    ) -> Result<Vec<TimedBatch>, PassError> {
+    ) -> Result<impl Iterator<Item = TimedBatch> + use<>, PassError> {
         let batches = self.read(store, input.batches_end, work)?;
         match batches.is_empty() && self.at < input.batches_end {
             true => Err(PassError::Overtaken),
-            false => Ok(batches),
+            false => Ok(self.in_turns(batches)),
         }
     }
 
     fn map(&mut self, store: &Store, work: &mut Work) -> Result<Progress, PassError> {
         let batches = self.read(store, self.bound, work)?;
         let mut is_over = batches.is_empty();
-        for batch in batches {
+        for batch in self.in_turns(batches) {
             if !self.due.cleanable.admit(&extent_of(&batch)) {
                 is_over = true;
                 break;
@@ -240,7 +264,7 @@ impl Pass {
         let records = usize::try_from(first.header.record_count).unwrap_or(0);
         let keys =
             offsets.min(KeyMap::keys_in(self.limits.map_bytes_max).max(records.min(super::BATCH_KEYS_MAX)));
-        let map = KeyMap::new(&self.secret, base, keys).ok_or(PassError::NoMemory(keys))?;
+        let map = KeyMap::new(&self.secret, base, keys, self.make_way).ok_or(PassError::NoMemory(keys))?;
         self.filter.set_map(map);
         Ok(())
     }

@@ -7,6 +7,7 @@ rows! {
     PASSES: Counter "anabranch_compaction_passes_total" [] "Compaction passes over a partition that were completed";
     FULL_MAPS: Counter "anabranch_compaction_full_maps_total" [] "Of them, those that ended early because `log.cleaner.dedupe.buffer.size` held no more keys";
     FAILURES: Counter "anabranch_compaction_failures_total" [] "Compaction passes that failed";
+    BEHIND: Gauge "anabranch_compaction_behind_seconds" [] "The longest time that a partition has been due for compaction without a pass that took all it could; 0 if none is due";
     READ: Counter "anabranch_compaction_read_bytes_total" [] "Bytes of batches that compaction read";
     WRITTEN: Counter "anabranch_compaction_written_bytes_total" [] "Bytes of batches that compaction wrote";
     REMOVED: Counter "anabranch_compaction_removed_records_total" [] "Records that compaction left out of the files that it wrote";
@@ -19,6 +20,7 @@ rows! {
 
 pub(super) fn families(broker: &Broker) -> Vec<Family> {
     let totals = broker.cleaner.lock().clone();
+    let behind = totals.due_since.values().min().map(tokio::time::Instant::elapsed);
     let usage = broker.store.clean_usage();
     let (failing, held) = broker.with(|core| {
         let node = core.node();
@@ -36,6 +38,7 @@ pub(super) fn families(broker: &Broker) -> Vec<Family> {
         PASSES.alone(totals.passes),
         FULL_MAPS.alone(totals.full_maps),
         FAILURES.alone(totals.failures),
+        BEHIND.alone(behind.unwrap_or_default().as_secs_f64()),
         READ.alone(totals.work.read_bytes),
         WRITTEN.alone(totals.work.written_bytes),
         REMOVED.alone(totals.work.removed_records),

@@ -53,7 +53,8 @@ mod tests {
     use super::*;
 
     /// Gauges in seconds.
-    const TIMES: [&str; 7] = [
+    const TIMES: [&str; 8] = [
+        "anabranch_compaction_behind_seconds",
         "process_start_time_seconds",
         "anabranch_tls_certificate_expiry_timestamp_seconds",
         "anabranch_group_lag_seconds",

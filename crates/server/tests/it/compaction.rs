@@ -4,6 +4,8 @@ use std::time::{Duration, Instant};
 
 use anabranch_server::Config;
 use anabranch_wire::batch::{BatchBuilder, BatchIter};
+use anabranch_wire::msg::IncrementalAlterConfigsRequest;
+use anabranch_wire::msg::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 
 use crate::common::*;
 
@@ -49,6 +51,10 @@ async fn count(client: &mut Client, topic: &str) -> i32 {
 }
 
 async fn metric(server: &TestServer, name: &str) -> u64 {
+    metric_as(server, name).await
+}
+
+async fn metric_as<T: std::str::FromStr<Err: std::fmt::Debug>>(server: &TestServer, name: &str) -> T {
     let text = http_get(server.http(), "/metrics").await;
     let value = text
         .lines()
@@ -104,4 +110,35 @@ async fn the_cleaner_keeps_to_its_rate() {
         "{:?}",
         began.elapsed()
     );
+}
+
+#[tokio::test]
+async fn a_cleaner_that_is_too_slow_shows_as_behind_until_it_has_caught_up() {
+    const RATE: &str = "log.cleaner.io.max.bytes.per.second";
+    let server = TestServer::with(|config| {
+        often(config);
+        config.broker.insert(RATE.to_owned(), "100".to_owned());
+    })
+    .await;
+    let behind = async || metric_as::<f64>(&server, "anabranch_compaction_behind_seconds").await;
+    let mut client = server.client().await;
+    client.create_topic("table", 1, EAGER).await;
+    assert!(behind().await <= 0.0);
+    write(&mut client, "table", &[("a", Some(&"x".repeat(100_000)))]).await;
+    until(async || behind().await > 0.1).await;
+    let faster = IncrementalAlterConfigsRequest {
+        resources: vec![AlterConfigsResource {
+            resource_type: 4,
+            resource_name: String::new(),
+            configs: vec![AlterableConfig {
+                name: RATE.to_owned(),
+                config_operation: 0,
+                value: Some("1000000000".to_owned()),
+            }],
+        }],
+        validate_only: false,
+    };
+    assert_eq!(client.call(1, &faster).await.responses[0].error_code, 0);
+    until(async || behind().await <= 0.0).await;
+    assert_eq!(metric(&server, "anabranch_compaction_passes_total").await, 1);
 }

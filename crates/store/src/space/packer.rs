@@ -14,11 +14,15 @@ use crate::format::group::{GROUP_HEADER_BYTES, GroupHeader};
 use crate::format::header::{SegmentHeader, SegmentKind};
 use crate::format::{BLOCK_BYTES, ClusterId, seed, whole_blocks};
 use crate::index::Run;
+use crate::read::BACKGROUND_IO_BYTES_MAX;
 use crate::segment::Segment;
 use crate::shared::Shared;
 use crate::wal::committer::write_footer;
 use crate::wal::prepare::write_header;
 use crate::wal::writer::GroupWriter;
+
+/// Most bytes that wait in the page cache. Written all at once by the final sync, they would hold up the syncs of the log.
+const UNSYNCED_BYTES_MAX: u64 = 4 << 20;
 
 /// A frame of the packed segment.
 struct PackedFrame {
@@ -37,6 +41,8 @@ pub(crate) struct Packer {
     epoch: u64,
     seed: u32,
     position: u64,
+    /// The position at the last sync; `None` with direct IO, which leaves nothing in the page cache.
+    synced: Option<u64>,
     frames: Vec<PackedFrame>,
     bytes: usize,
     group_seq: u64,
@@ -53,12 +59,16 @@ impl Packer {
         Packer {
             pool: Arc::clone(&shared.pool),
             cluster: shared.cluster,
-            group_bytes_max: shared.options.group_bytes_max(),
+            group_bytes_max: match kind {
+                SegmentKind::Clean => shared.options.group_bytes_max().min(BACKGROUND_IO_BYTES_MAX),
+                _ => shared.options.group_bytes_max(),
+            },
             file,
             kind,
             epoch,
             seed,
             position: BLOCK_BYTES as u64,
+            synced: (!shared.options.direct_io).then_some(0),
             frames: Vec::new(),
             bytes: 0,
             group_seq: 0,
@@ -137,6 +147,13 @@ impl Packer {
         self.position += group.buffer.as_slice().len() as u64;
         self.group_crc = group.crc;
         self.bytes = 0;
+        if self
+            .synced
+            .is_some_and(|synced| self.position - synced >= UNSYNCED_BYTES_MAX)
+        {
+            self.file.sync_data()?;
+            self.synced = Some(self.position);
+        }
         Ok(())
     }
 

@@ -131,3 +131,28 @@ fn what_lies_before_damage_can_be_read_and_the_damage_is_named_to_who_gets_there
         assert!(joined(&behind).starts_with(&all[3]));
     }
 }
+
+#[test]
+fn a_background_reader_leaves_the_read_cache_to_others() {
+    let disk = Arc::new(SimDisk::new(9));
+    let (store, _) = open_manual(Path::new(FOLDER), disk, options(8 << 20)).unwrap();
+    let mut all = Vec::new();
+    for n in 0..40 {
+        // Large enough to lie densely, unlike those of `folder`.
+        let entry = batch(LOG.0, n, 1, n, &vec![n as u8; 3 * BODY_BYTES]);
+        all.push(stored(&entry));
+        store.append_batch(entry);
+        while store.commit_once() == Step::Committed {}
+    }
+    let mut at = 0;
+    while at < 40 {
+        let read = joined(&store.read_in_background(LOG, at as i64..40, 1 << 20).unwrap());
+        let count = read.len() / all[0].len();
+        assert!(count > 0 && read == all[at..at + count].concat(), "from {at}");
+        at += count;
+    }
+    let is_in_memory = |offset| store.try_read(LOG, offset, 40, 1, true).is_some();
+    assert!(!(0..30).any(is_in_memory));
+    assert!(!one(&store, 0).is_empty() && is_in_memory(0));
+    assert!(store.close());
+}
