@@ -67,6 +67,8 @@ export function tiles(names) {
       const tile = by.get(name);
       text(tile.value, value);
       text(tile.small, small);
+      // A long line is cut.
+      tile.small.title = small;
     },
     add: (name, child) => by.get(name).tile.append(child),
   };
