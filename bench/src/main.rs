@@ -8,7 +8,7 @@
 //! ```
 //!
 //! The load is a raw driver over prepared bytes (`drive`), since ordinary clients are slower than the brokers; they
-//! are a case of their own (`case::clients`). Elastic groups (E1–E11) are measured with ordinary clients: `elastic`.
+//! are a case of their own (`case::clients`). Elastic groups (E1–E12) are measured with ordinary clients: `elastic`.
 
 mod broker;
 mod case;
@@ -59,7 +59,7 @@ struct RunArgs {
     /// One short round: rougher numbers in about ten minutes, without elastic groups unless --only names them
     #[arg(long)]
     quick: bool,
-    /// Only these ids, such as P1,P5; a letter stands for those that begin with it: E for E1 to E11
+    /// Only these ids, such as P1,P5; a letter stands for those that begin with it: E for E1 to E12
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// Only these contenders: durable, relaxed, K0, K1

@@ -6,6 +6,7 @@ pub(crate) mod compaction;
 pub(crate) mod latency;
 pub(crate) mod life;
 pub(crate) mod throughput;
+pub(crate) mod transactions;
 
 use anyhow::Result;
 use std::collections::BTreeMap;

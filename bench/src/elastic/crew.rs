@@ -259,7 +259,7 @@ impl Drop for Crew {
 }
 
 /// What all have in common beside librdkafka's own defaults: the classic protocol beats as often as the other.
-fn config(job: &Job, number: u32) -> ClientConfig {
+pub(super) fn config(job: &Job, number: u32) -> ClientConfig {
     let mut config = ClientConfig::new();
     let commits = job.commit_interval.is_some();
     let interval_ms = job

@@ -1,4 +1,4 @@
-//! E1–E11: how a backlog divides itself among members, what that costs, and what Kafka does in the same place. Q1, Q2: queue
+//! E1–E12: how a backlog divides itself among members, what that costs, and what Kafka does in the same place. Q1, Q2: queue
 //! mode.
 //!
 //! | file | ids |
@@ -13,6 +13,7 @@
 //! | `merge` | E8: from leaving to the first record elsewhere; how long lineage grows |
 //! | `flapping` | E9: splits and merges while members come and go at random |
 //! | `load` | E10: a producer at full speed while shares are divided |
+//! | `exactly_once` | E12: a backlog copied in transactions by 1 and 8 members |
 //! | `queues` | Q1: what queue mode costs a producer; Q2: whether one notices that the write queue count changes |
 //!
 //! E4, E9 and the lineage of E8 are pure functions of the core, measured without a clock. All else runs against brokers:
@@ -27,6 +28,7 @@ mod churn;
 mod crew;
 mod drain;
 mod evenness;
+mod exactly_once;
 mod flapping;
 mod join;
 mod load;
@@ -49,8 +51,8 @@ use backlog::Backlog;
 use std::time::Instant;
 
 /// All ids, in order.
-pub(crate) const IDS: [&str; 13] = [
-    "E1", "E2", "E3", "E4", "E5", "E6", "E7", "E8", "E9", "E10", "E11", "Q1", "Q2",
+pub(crate) const IDS: [&str; 14] = [
+    "E1", "E2", "E3", "E4", "E5", "E6", "E7", "E8", "E9", "E10", "E11", "E12", "Q1", "Q2",
 ];
 
 /// A value of `elastic.handover`.
@@ -110,6 +112,7 @@ fn measure(id: &str, stage: Stage<'_>, numbers: &mut Numbers, cpu: &mut f64) -> 
         "E1" => join::run(stage, numbers, cpu),
         "E2" => drain::run(stage, numbers, cpu),
         "E5" => churn::gaps(stage, numbers, cpu),
+        "E12" => exactly_once::run(stage, numbers, cpu),
         _ if kafka => Ok(()),
         "E3" => split::run(stage, numbers, cpu),
         "E4" => evenness::run(numbers),

@@ -1,4 +1,4 @@
-//! The rows of E1–E11, Q1 and Q2 in the table of results.
+//! The rows of E1–E12, Q1 and Q2 in the table of results.
 
 use crate::broker::Contender::{Durable, KafkaStock};
 use crate::table::{Against, Row, row};
@@ -254,6 +254,18 @@ pub(crate) const ROWS: &[Row] = &[
         "delivered again, a commit after each piece of work",
         "e11_manual.again",
         0.0,
+    ),
+    least(
+        "E12",
+        "exactly once, 8 members on one partition, times one member",
+        "e12.speed_up",
+        6.0,
+    ),
+    to_kafka(
+        "E12",
+        "exactly once, 8 members on one partition, records/s",
+        "e12.records_s",
+        6.0,
     ),
     least(
         "Q1",
