@@ -57,15 +57,13 @@ def _pinned(path: str, before: str) -> str:
     return found.group(1)
 
 
-def _spring(major: int) -> Framework:
-    part = f"spring-{major}"
-
+def _java(part: str, title: str, version: str, processes: int) -> Framework:
     def command(environment: Environment) -> list[str]:
         quick = ["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
         classpath = f"{environment.path(part, 'classes')}:{environment.path(part, 'jars', '*')}"
         return ["java", *quick, "-cp", classpath, "Application"]
 
-    return Framework(part, "Spring Kafka", SPRING_VERSIONS[major], part, command, processes=1)
+    return Framework(part, title, version, part, command, processes)
 
 
 def _python(name: str, title: str, package: str, *arguments: str) -> Framework:
@@ -83,8 +81,8 @@ def _watermill(name: str, module_file: str) -> Framework:
 
 
 FRAMEWORKS = (
-    _spring(3),
-    _spring(4),
+    *(_java(f"spring-{major}", "Spring Kafka", version, 1) for major, version in SPRING_VERSIONS.items()),
+    _java("streams", "Kafka Streams", _pinned("streams/pom.xml", "streams</artifactId><version>"), MEMBERS),
     _python("quix", "Quix Streams", "quixstreams"),
     _python("faststream", "FastStream on aiokafka", "faststream"),
     _python("faust", "Faust", "faust-streaming", "worker", "--without-web"),
@@ -105,6 +103,7 @@ ROWS = (
     Row(
         "spring-3", "async-acks", splits=True, reason="gap", remark="then merged: it stalls on a slice's gaps"
     ),
+    Row("spring-3", "transactions", splits=True, remark="exactly once"),
     Row("spring-4", "listener", splits=True),
     Row(
         "spring-4",
@@ -114,6 +113,8 @@ ROWS = (
         remark="its seek ends the first split",
     ),
     Row("spring-4", "seek-to-end", splits=True),
+    Row("spring-4", "transactions", splits=True, remark="exactly once"),
+    Row("streams", "word-count", splits=False, remark="it keeps state by partition"),
     Row("quix", "listener", splits=True),
     Row("quix", "state", splits=False, reason="changelog", remark="it keeps state by partition"),
     Row("faststream", "listener", splits=True),

@@ -242,18 +242,18 @@ def _fresh_copy(environment, part, name):
     return home
 
 
-def _spring(version):
+def _maven_application(name, *properties):
     def install(environment, part):
-        _need("javac", "a Java development kit is needed for the Spring application")
-        _need("mvn", "Maven is needed for the Spring application")
-        home = _fresh_copy(environment, part, "spring")
-        arguments = [f"-Dspring-kafka.version={version}", "-DoutputDirectory=jars"]
+        _need("javac", "a Java development kit is needed for Java frameworks")
+        _need("mvn", "Maven is needed for Java frameworks")
+        home = _fresh_copy(environment, part, name)
+        arguments = [*properties, "-DoutputDirectory=jars"]
         _run(environment, part, ["mvn", "-q", "-B", "dependency:copy-dependencies", *arguments], cwd=home)
         sources = [name for name in os.listdir(home) if name.endswith(".java")]
         _run(environment, part, ["javac", "-nowarn", "-proc:none", "-d", "classes", "-cp", "jars/*", *sources], cwd=home)
 
-    # This file has the version.
-    return install, lambda: [*_framework_files("spring"), os.path.abspath(__file__)]
+    # This file has Spring's version.
+    return install, lambda: [*_framework_files(name), os.path.abspath(__file__)]
 
 
 def _nestjs(environment, part):
@@ -288,7 +288,8 @@ PARTS = {
     "guide-python": _guide("python"),
     "guide-go": _guide("go"),
     "guide-node": _guide("node"),
-    **{f"spring-{major}": _spring(version) for major, version in SPRING_VERSIONS.items()},
+    **{f"spring-{major}": _maven_application("spring", f"-Dspring-kafka.version={version}") for major, version in SPRING_VERSIONS.items()},
+    "streams": _maven_application("streams"),
     **{name: _python("requirements.txt", os.path.join(FRAMEWORKS_DIRECTORY, name)) for name in ("quix", "faststream", "faust")},
     "nestjs": (_nestjs, lambda: _framework_files("nestjs")),
     "watermill": _watermill("go.mod"),

@@ -1,25 +1,33 @@
 import java.util.Collection;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.stream.Stream;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.StringDeserializer;
+import org.apache.kafka.common.serialization.StringSerializer;
 import org.springframework.context.annotation.AnnotationConfigApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.kafka.annotation.EnableKafka;
 import org.springframework.kafka.annotation.KafkaListener;
 import org.springframework.kafka.config.ConcurrentKafkaListenerContainerFactory;
 import org.springframework.kafka.core.DefaultKafkaConsumerFactory;
+import org.springframework.kafka.core.DefaultKafkaProducerFactory;
+import org.springframework.kafka.core.KafkaTemplate;
 import org.springframework.kafka.listener.ConsumerSeekAware;
 import org.springframework.kafka.listener.ContainerProperties.AckMode;
+import org.springframework.kafka.listener.DefaultAfterRollbackProcessor;
 import org.springframework.kafka.support.Acknowledgment;
+import org.springframework.kafka.transaction.KafkaTransactionManager;
+import org.springframework.util.backoff.FixedBackOff;
 
-/** Spring Kafka with one of four listeners, and all members in one process. compat/README.md describes its environment. */
+/** Spring Kafka with one of five listeners. compat/README.md describes its environment. */
 @EnableKafka
 public class Application {
     private static final String NAME = System.getenv("APPLICATION");
@@ -79,15 +87,44 @@ public class Application {
         }
     }
 
+    /** Copies each record in the container's transaction, and fails now and then after the copy is written. */
+    static class Transactions {
+        private static final int FAIL_EVERY = 50;
+        static final DefaultKafkaProducerFactory<String, String> PRODUCERS = new DefaultKafkaProducerFactory<>(Map.of(
+                "bootstrap.servers", System.getenv("BOOTSTRAP"),
+                "transactional.id", System.getenv("GROUP") + "-" + System.getenv("PROCESS") + "-",
+                "key.serializer", StringSerializer.class,
+                "value.serializer", StringSerializer.class));
+        private final KafkaTemplate<String, String> template = new KafkaTemplate<>(PRODUCERS);
+        private final AtomicInteger calls = new AtomicInteger();
+
+        @KafkaListener(topics = "${TOPIC}")
+        void work(ConsumerRecord<String, String> record) {
+            template.send(System.getenv("SINK"), record.key(), record.value());
+            template.flush();
+            Work.on(Work.member(), record);
+            if (calls.incrementAndGet() % FAIL_EVERY == 0) {
+                throw new IllegalStateException("this transaction is to be aborted");
+            }
+        }
+    }
+
     @Bean
     ConcurrentKafkaListenerContainerFactory<String, String> kafkaListenerContainerFactory() {
-        Map<String, Object> settings = Map.of(
+        Map<String, Object> settings = new HashMap<>(Map.of(
                 "bootstrap.servers", System.getenv("BOOTSTRAP"),
                 "group.id", System.getenv("GROUP"),
                 "auto.offset.reset", "earliest",
                 "key.deserializer", StringDeserializer.class,
-                "value.deserializer", StringDeserializer.class);
+                "value.deserializer", StringDeserializer.class));
         var factory = new ConcurrentKafkaListenerContainerFactory<String, String>();
+        if (NAME.equals("transactions")) {
+            // A killed member is missed sooner, and a slow one polls often enough to follow rebalances.
+            settings.putAll(Map.of("isolation.level", "read_committed", "session.timeout.ms", 10_000, "max.poll.records", 50));
+            factory.getContainerProperties().setKafkaAwareTransactionManager(new KafkaTransactionManager<>(Transactions.PRODUCERS));
+            // By default a record is skipped after ten failures.
+            factory.setAfterRollbackProcessor(new DefaultAfterRollbackProcessor<>(new FixedBackOff(0, FixedBackOff.UNLIMITED_ATTEMPTS)));
+        }
         factory.setConsumerFactory(new DefaultKafkaConsumerFactory<>(settings));
         factory.setConcurrency(Integer.valueOf(System.getenv("MEMBERS")));
         if (NAME.equals("async-acks")) {
@@ -103,6 +140,7 @@ public class Application {
             case "async-acks" -> AsyncAcks.class;
             case "stored-offsets" -> StoredOffsets.class;
             case "seek-to-end" -> SeekToEnd.class;
+            case "transactions" -> Transactions.class;
             default -> throw new IllegalArgumentException("no application is named " + NAME);
         };
         new AnnotationConfigApplicationContext(Application.class, listener).registerShutdownHook();

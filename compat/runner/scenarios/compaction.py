@@ -87,6 +87,9 @@ def ends_in_tombstone(context: Context) -> None:
     written = _write(context, topic, [(b"a", b"1"), (b"b", b"1"), (b"c", b"1"), (b"b", None), (b"c", None)])
     context.until(30, "the first tombstone has expired", lambda: _stored(context, topic) == 2)
     _check_read(context, topic, "earliest", [written[0], written[-1]])
+    if context.client.can("assign") and not context.short:
+        for start in range(1, len(written)):
+            _check_read(context, topic, start, [written[-1]])
 
 
 @scenario(
@@ -105,6 +108,10 @@ def transactions(context: Context) -> None:
     context.until(30, "one value and the last marker are left", lambda: _stored(context, topic) == 2)
     reader = context.reader("all", topic, isolation="read_committed")
     check([record.value for record in reader.take_exactly(1)] == [b"kept"], "not the committed value")
+    # After the value come its marker, an aborted record and that one's marker.
+    starts = (5, 6, 7) if context.client.can("assign") and not context.short else ()
+    late = [context.reader(f"from-{at}", topic, start=at, isolation="read_committed") for at in starts]
     writer.write(topic, "later")
     writer.end(True)
-    check([record.value for record in reader.take_exactly(1)] == [b"later"], "not the next committed value")
+    for one in [reader, *late]:
+        check([record.value for record in one.take_exactly(1)] == [b"later"], "not the next committed value")

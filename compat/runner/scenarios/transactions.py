@@ -7,6 +7,7 @@ from ..clients import named
 from ..context import Consumer, Context, Record
 from ..driver import Driver
 from ..errors import ClientError
+from ..shown import Shown
 from .registry import check, scenario
 
 # The clients whose drivers have the transactional operations.
@@ -85,7 +86,12 @@ def read(context: Context) -> None:
     committed = ("one-1", "one-1", "two-2", "one-3", "one-3", "two-3")
     _expect(context.reader("all", topic, isolation="read_committed"), *committed)
     if context.client.can("assign"):
-        _expect(context.reader("late", topic, start=1, isolation="read_committed"), *committed)
+        # Each turn takes five offsets: three records and two markers.
+        places = list(zip((5, 6, 12, 15, 16, 17), committed, strict=True))
+        for start in (1, 2) if context.short else range(1, 18):
+            reader = context.reader(f"from-{start}", topic, start=start, isolation="read_committed")
+            _expect(reader, *(value for offset, value in places if offset >= start))
+            reader.close()
 
 
 def _pipeline(
@@ -132,6 +138,9 @@ def _pipeline(
     start("b")
     start("c")
     reach(count // 3)
+    if is_split:
+        shown = Shown(context, source, options["group"])
+        context.until(30, "the partition is split before the kill", lambda: shown.holders() >= 2)
     if kills_broker:
         context.broker.kill()
         context.broker.start()
@@ -177,7 +186,7 @@ def pipeline_restart(context: Context) -> None:
 
 @scenario("transactions-split", who=WRITERS, short=False, beyond_kafka=PLAIN)
 def split(context: Context) -> None:
-    """Members that share one partition copy each record exactly once, while they abort and are killed."""
+    """Members that share one partition copy each record exactly once, while they join, abort and die."""
     _pipeline(context, 1, "classic", False, is_split=True)
 
 
