@@ -151,7 +151,8 @@ impl Steering {
         if let Some(watched) = self.readers.get_mut(connection, tp) {
             (watched.holder, watched.stray_since_ms) = (Some(holder.clone()), None);
         }
-        if at.slice() == Some(name) && at.offset() == log.0 && (is_reset || !is_new) {
+        // The log start may have moved on since the client looked it up.
+        if at.slice() == Some(name) && at.offset() <= log.0 && (is_reset || !is_new) {
             return Screened::Serve;
         }
         // An offset reset leads through all open slices of the chain, and would repeat the output of the older ones.

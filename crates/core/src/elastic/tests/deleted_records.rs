@@ -192,3 +192,18 @@ fn a_retry_of_the_first_record_after_a_reset_is_no_seek_to_the_beginning() {
     assert!(world.fetch_at("a", start));
     assert_eq!(world.position("a").slice(), a.slice());
 }
+
+#[test]
+fn a_reset_is_no_seek_if_the_log_start_moves_on_meanwhile() {
+    let (mut world, a) = split();
+    world.read(a, &[(700, 5)], 701);
+    world.leave("b");
+    world.live(1);
+    world.delete_below(500);
+    let start = moved(a, 500).to_wire();
+    world.fetch_at("a", moved(a, 701).to_wire());
+    world.look_up("a", crate::group::OffsetLookup::Start(start));
+    world.delete_below(600);
+    assert!(world.fetch_at("a", start));
+    assert_eq!(world.position("a").slice(), a.slice());
+}

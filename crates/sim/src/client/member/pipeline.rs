@@ -35,6 +35,8 @@ pub(super) struct Pipeline {
     running: Option<(Vec<(Tp, i64)>, u64)>,
     /// What waits for its end.
     thens: Vec<Then>,
+    /// Until when its process is frozen, unless faults heal before, in milliseconds since the start of the run.
+    frozen_until_ms: u64,
 }
 
 impl Pipeline {
@@ -49,6 +51,7 @@ impl Pipeline {
             outputs: Vec::new(),
             running: None,
             thens: Vec::new(),
+            frozen_until_ms: 0,
         })
     }
 
@@ -133,8 +136,10 @@ impl Member {
     }
 
     pub(super) fn send_transactional(&mut self, ctx: &mut Ctx<'_>) {
-        let pipeline = self.pipeline.as_ref();
-        if let Some(request) = pipeline.and_then(|pipeline| pipeline.transactor.request(ctx)) {
+        let Some(pipeline) = &self.pipeline else { return };
+        if !self.settled && ctx.world.elapsed_ms() < pipeline.frozen_until_ms {
+            self.seat.wake_in(ctx, 250, TRANSACT);
+        } else if let Some(request) = pipeline.transactor.request(ctx) {
             self.call(ctx, Line::Producer, request, Call::Txn);
         }
     }
@@ -145,9 +150,9 @@ impl Member {
         };
         let outcome = match pipeline.transactor.answered(ctx, answer) {
             Progress::Next if !self.settled && ctx.world.rng.below(FREEZE_ONE_IN) == 0 => {
-                let frozen_ms = ctx.world.rng.between(500, 11_000);
-                self.deaf_until_ms = ctx.world.elapsed_ms() + frozen_ms;
-                return self.seat.wake_in(ctx, frozen_ms, TRANSACT);
+                pipeline.frozen_until_ms = ctx.world.elapsed_ms() + ctx.world.rng.between(500, 11_000);
+                self.deaf_until_ms = pipeline.frozen_until_ms;
+                return self.send_transactional(ctx);
             }
             Progress::Next => return self.send_transactional(ctx),
             Progress::Retry => return self.seat.wake_in(ctx, 100, TRANSACT),
