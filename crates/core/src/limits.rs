@@ -404,6 +404,18 @@ limits! {
             "Length of the resource name or the principal of an ACL.";
         ACL_FILTERS_MAX: usize = 1_000, "acl.filters.max", "filters",
             "Filters in one DeleteAcls request. Each is compared with every rule.";
+        QUOTA_ENTITIES_MAX: usize = 10_000, "quota.entities.max", "entities",
+            "Users, client ids and pairs of them that have quotas.";
+        QUOTA_NAME_BYTES_MAX: usize = 1_024, "quota.name.bytes.max", "bytes",
+            "Length of a user or a client id in a quota. Client ids that agree in so many bytes share a default quota.";
+        QUOTA_BUCKETS_MAX: usize = 10_000, "quota.buckets.max", "buckets",
+            "Quotas in use that are counted by client id. Further client ids of a user share one.";
+        QUOTA_BURST_MS: u64 = 11_000, "quota.burst.ms", "milliseconds",
+            "How much of its rate an idle client may use at once. Kafka measures over the same time.";
+        QUOTA_DEBT_MS_MAX: u64 = 60_000, "quota.debt.ms.max", "milliseconds",
+            "Longest time that a client waits for what it has used.";
+        QUOTA_SHORT_DELAY_MS_MAX: u64 = 1_000, "quota.short.delay.ms.max", "milliseconds",
+            "Longest single delay for consumer_byte_rate and request_percentage. Some clients send heartbeats and commits on the same connection.";
         TLS_SEND_BUFFER_BYTES_MAX: usize = 32 * KIB, "tls.send.buffer.bytes.max", "bytes",
             "Encrypted bytes that a connection holds while its socket is full, besides the memory for responses.";
         TLS_FILE_BYTES_MAX: usize = 16 * MIB, "tls.file.bytes.max", "bytes",

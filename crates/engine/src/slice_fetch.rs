@@ -341,6 +341,12 @@ impl<J: Journal> Engine<J> {
         }
     }
 
+    /// Notes that a quota keeps a client from fetching for `delay_ms`. Its member has neither paused nor stalled.
+    pub fn fetch_throttled(&mut self, now: Now, caller: &Caller, look: &Look, delay_ms: u64) {
+        self.slices_fetched(now, caller.connection, look, delay_ms);
+        self.node.groups_mut().0.fetch_throttled(now, caller);
+    }
+
     /// Notes what was searched in vain. Says whether looking again at once may find more: a slice was over, or a search
     /// ended because of its budget, or of a portion whose records were deleted.
     pub fn note_searches(&mut self, now: Now, look: &Look, reads: &Reads) -> bool {

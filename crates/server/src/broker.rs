@@ -47,6 +47,7 @@ use crate::log_limit::LogLimit;
 use crate::security::Rights;
 use crate::security::certificates::Certificates;
 use crate::security::logins::Logins;
+use crate::throttle::Throttle;
 
 /// Requests that are worked on by threads of their own at a time. Each may hold one batch, decompressed.
 const TURNS: usize = 4;
@@ -72,6 +73,7 @@ pub(crate) struct Broker {
     pub(crate) validation: ValidationTurns,
     pub(crate) logins: Logins,
     pub(crate) rights: Rights,
+    pub(crate) throttle: Throttle,
     pub(crate) certificates: Arc<Certificates>,
     pub(crate) clock: Clock,
     pub(crate) cluster_id: String,
@@ -148,6 +150,7 @@ impl Broker {
         let at_start = engine.node().settings().clone();
         let node_id = engine.node().node_id();
         let rights = Rights::new(engine.node().state().security().authorizer());
+        let throttle = Throttle::new(engine.node().state().security().quotas());
         let (waits, replies) = (FetchWaits::default(), GroupReplies::default());
         Self {
             core: Mutex::new(Core {
@@ -168,6 +171,7 @@ impl Broker {
             validation: ValidationTurns::default(),
             logins: Logins::default(),
             rights,
+            throttle,
             certificates: Arc::new(certificates),
             clock,
             cluster_id,

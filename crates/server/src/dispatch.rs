@@ -11,14 +11,16 @@
 //! A request that cannot be decoded ends the connection, as in Kafka: what follows it cannot be trusted.
 
 use std::any::Any;
+use std::cell::Cell;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use anabranch_core::group::Connection;
 use anabranch_core::ids::Lsn;
+use anabranch_core::security::QuotaKind;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::api::ApiKey;
 use anabranch_wire::frame::{FrameError, Incoming, RequestHeader, encode_response};
-use anabranch_wire::prim::Message;
 use anabranch_wire::unserved;
 use bytes::Bytes;
 
@@ -29,6 +31,7 @@ use crate::budget::Permit;
 use crate::connection::{Close, Peer, Pending, Reply, Service};
 use crate::security::Access;
 use crate::shutdown::Phase;
+use crate::throttle::{Meter, Response};
 
 /// So much of a client id is shown in a line of the log.
 const CLIENT_ID_SHOWN_MAX: usize = 100;
@@ -40,6 +43,9 @@ pub(crate) struct Call<'a> {
     pub(crate) header: &'a RequestHeader,
     /// What the client may do; `None` if ACLs are off.
     pub(crate) access: Option<Access>,
+    /// The client's quotas; `None` if the broker has none.
+    pub(crate) meter: Option<Arc<Meter>>,
+    delay: Cell<Duration>,
     amendment: Option<Amendment>,
 }
 
@@ -51,12 +57,26 @@ type Amendment = Arc<dyn Fn(&dyn Any, Lsn) -> Result<Reply, Close> + Send + Sync
 pub(crate) struct ReplyTo {
     correlation_id: i32,
     version: i16,
+    /// How long the client must wait after the response, by its quotas.
+    pub(crate) delay: Duration,
     amendment: Option<Amendment>,
 }
 
 impl ReplyTo {
     /// Makes the frame.
-    pub(crate) fn encode<R: Message + 'static>(&self, response: &R, after: Lsn) -> Result<Reply, Close> {
+    pub(crate) fn encode<R: Response>(&self, response: &R, after: Lsn) -> Result<Reply, Close> {
+        if self.delay.is_zero() {
+            return self.encode_as_it_is(response, after);
+        }
+        let mut response = response.clone();
+        response.set_throttle_time(i32::try_from(self.delay.as_millis()).unwrap_or(i32::MAX));
+        Ok(Reply {
+            mute: self.delay,
+            ..self.encode_as_it_is(&response, after)?
+        })
+    }
+
+    fn encode_as_it_is<R: Response>(&self, response: &R, after: Lsn) -> Result<Reply, Close> {
         if let Some(amendment) = &self.amendment {
             return amendment(response, after);
         }
@@ -64,7 +84,7 @@ impl ReplyTo {
             Ok(chunks) => Ok(Reply {
                 chunks,
                 after,
-                permit: None,
+                ..Reply::default()
             }),
             Err(error) => {
                 tracing::error!(api = R::NAME, version = self.version, %error, "an answer cannot be encoded");
@@ -85,8 +105,14 @@ impl Call<'_> {
         ReplyTo {
             correlation_id: self.header.correlation_id,
             version: self.header.api_version,
+            delay: self.delay.get(),
             amendment: self.amendment.clone(),
         }
+    }
+
+    /// Has the client wait at least so long after the response.
+    pub(crate) fn delay_by(&self, delay: Duration) {
+        self.delay.set(self.delay.get().max(delay));
     }
 
     /// Whether the server ends, so that nothing new is begun.
@@ -100,19 +126,19 @@ impl Call<'_> {
     }
 
     /// Answers with what depends on nothing.
-    pub(crate) fn now<R: Message + 'static>(&self, response: &R) -> Result<Pending, Close> {
+    pub(crate) fn now<R: Response>(&self, response: &R) -> Result<Pending, Close> {
         self.after(response, Lsn(0))
     }
 
     /// Answers once the entry `after` is durable.
-    pub(crate) fn after<R: Message + 'static>(&self, response: &R, after: Lsn) -> Result<Pending, Close> {
+    pub(crate) fn after<R: Response>(&self, response: &R, after: Lsn) -> Result<Pending, Close> {
         self.reply_to().encode(response, after).map(Pending::Ready)
     }
 
     /// Answers when the future has come to an end, with the memory that the answer holds.
     pub(crate) fn later<R, F>(&self, future: F) -> Result<Pending, Close>
     where
-        R: Message + 'static,
+        R: Response,
         F: Future<Output = (R, Lsn, Option<Permit>)> + Send + 'static,
     {
         let to = self.reply_to();
@@ -125,7 +151,7 @@ impl Call<'_> {
 
     /// Answers with what `work` makes on a thread that may wait for the disk, or take its time otherwise. Few run at
     /// once, so that what they hold in memory is bounded, too; the others wait for their turn.
-    pub(crate) fn on_thread<R: Message + Send + 'static>(
+    pub(crate) fn on_thread<R: Response + Send>(
         &self,
         work: impl FnOnce() -> R + Send + 'static,
     ) -> Result<Pending, Close> {
@@ -200,16 +226,34 @@ impl Service for Dispatch {
         let header = &incoming.header;
         self.broker.shared.metrics.request(header.api_key.number());
         tracing::trace!(peer = %peer.addr, api = ?header.api_key, version = header.api_version, "request");
-        route(
-            Call {
-                broker: &self.broker,
-                access: self.broker.rights.of(&peer.principal, peer.addr),
-                amendment: None,
-                peer,
-                header,
-            },
-            &incoming,
-        )
+        // Before its login a connection has no principal, and a delayed re-authentication could come too late.
+        let meter = match header.api_key {
+            ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate => None,
+            _ => self
+                .broker
+                .throttle
+                .meter(peer, header.client_id.as_deref().unwrap_or_default()),
+        };
+        let call = Call {
+            broker: &self.broker,
+            access: self.broker.rights.of(&peer.principal, peer.addr),
+            meter: meter.clone(),
+            delay: Cell::default(),
+            amendment: None,
+            peer,
+            header,
+        };
+        let Some(meter) = meter else {
+            return route(call, &incoming);
+        };
+        call.delay_by(meter.delay(QuotaKind::RequestTime, 0));
+        if header.api_key == ApiKey::Produce {
+            call.delay_by(meter.delay(QuotaKind::ProducerBytes, frame.len()));
+        }
+        let begun = Instant::now();
+        let pending = route(call, &incoming);
+        meter.charge_time(begun);
+        pending
     }
 
     fn closed(&self, connection: Connection) {
@@ -234,7 +278,7 @@ fn refused(peer: &Peer, error: &FrameError) -> Close {
 }
 
 /// Applies the API's rule if ACLs are on, and has the handler serve what is allowed.
-fn authorized<R: Rule<Response: Clone + 'static> + 'static>(
+fn authorized<R: Rule<Response: Response> + 'static>(
     mut call: Call<'_>,
     mut request: R,
     handle: fn(Call<'_>, R) -> Result<Pending, Close>,
@@ -257,14 +301,14 @@ fn authorized<R: Rule<Response: Clone + 'static> + 'static>(
                 let response = response.downcast_ref::<R::Response>();
                 let mut response = response.ok_or(Close::Unanswerable)?.clone();
                 amend(&mut response);
-                to.encode(&response, after)
+                to.encode_as_it_is(&response, after)
             }));
         }
     }
     handle(call, request)
 }
 
-fn run<R: Rule<Response: Clone + 'static> + 'static>(
+fn run<R: Rule<Response: Response> + 'static>(
     call: Call<'_>,
     incoming: &Incoming,
     handle: fn(Call<'_>, R) -> Result<Pending, Close>,
@@ -289,8 +333,8 @@ fn run<R: Rule<Response: Clone + 'static> + 'static>(
 fn route(call: Call<'_>, incoming: &Incoming) -> Result<Pending, Close> {
     use ApiKey as Key;
     use api::{
-        absent, acls, api_versions, cluster, configs, consumer_groups, fetch, groups, list_offsets, log_dirs,
-        metadata, offsets, partitions, produce, producers, quorum, sasl, topics, transaction_admin,
+        acls, api_versions, cluster, configs, consumer_groups, fetch, groups, list_offsets, log_dirs,
+        metadata, offsets, partitions, produce, producers, quorum, quotas, sasl, topics, transaction_admin,
         transactions, users,
     };
     match call.header.api_key {
@@ -334,8 +378,8 @@ fn route(call: Call<'_>, incoming: &Incoming) -> Result<Pending, Close> {
         Key::DescribeAcls => run(call, incoming, acls::describe),
         Key::CreateAcls => run(call, incoming, acls::create),
         Key::DeleteAcls => run(call, incoming, acls::delete),
-        Key::DescribeClientQuotas => run(call, incoming, absent::describe_client_quotas),
-        Key::AlterClientQuotas => run(call, incoming, absent::alter_client_quotas),
+        Key::DescribeClientQuotas => run(call, incoming, quotas::describe),
+        Key::AlterClientQuotas => run(call, incoming, quotas::alter),
         Key::DescribeUserScramCredentials => run(call, incoming, users::describe),
         Key::AlterUserScramCredentials => run(call, incoming, users::alter),
         Key::SaslHandshake => run(call, incoming, sasl::handshake),

@@ -15,11 +15,13 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anabranch_core::group::Caller;
 use anabranch_core::ids::LogId;
 use anabranch_core::ids::{Lsn, Offset};
 use anabranch_core::log::FetchBounds;
+use anabranch_core::security::QuotaKind;
 use anabranch_engine::fetch::{Fetch, FetchError, Look, Read, Reads, Source, size};
 use anabranch_engine::slice_fetch::{Part, bounds_seen};
 use anabranch_wire::ErrorCode;
@@ -32,6 +34,15 @@ use crate::fetch_wait::Parked;
 use crate::security::Principal;
 use crate::security::fetch_access::Denied;
 use crate::shutdown::Phase;
+use crate::throttle::Meter;
+
+/// Who sent a fetch.
+pub(crate) struct Client {
+    pub(crate) caller: Caller,
+    pub(crate) principal: Principal,
+    pub(crate) address: SocketAddr,
+    pub(crate) meter: Option<Arc<Meter>>,
+}
 
 /// What became of it.
 #[derive(Debug)]
@@ -51,19 +62,19 @@ pub(crate) struct Done {
     /// The entry that it waits for.
     pub(crate) after: Lsn,
     pub(crate) permit: Option<Permit>,
+    /// How long the client must wait, by its `consumer_byte_rate`.
+    pub(crate) delay: Duration,
 }
 
 /// Does it. At `deadline`, or when one of its slices is revoked, it is answered with what there is.
 pub(crate) async fn run(
     broker: &Arc<Broker>,
-    caller: Caller,
-    client: (Principal, SocketAddr),
+    client: Client,
     fetch: Arc<Fetch>,
     mut deadline: Instant,
     read_committed: bool,
 ) -> Done {
     let mut sender = Sender {
-        caller,
         read_committed,
         client,
         wait_ms: ms_until(deadline),
@@ -80,15 +91,26 @@ pub(crate) async fn run(
         if Fetch::has_slices(&look) {
             before.clone_from(&look);
         }
-        broker.slices_fetched(sender.caller.connection, &look, ms_until(deadline));
+        broker.slices_fetched(sender.client.caller.connection, &look, ms_until(deadline));
         let ticket = match ticket {
             Some(ticket) => ticket,
             None => {
-                let (reads, permit) = read(broker, &fetch, &look).await;
+                // Before the read: records that are reserved and not sent would count as delivered.
+                let meter = sender.client.meter.as_ref();
+                let allowed = meter.map_or(usize::MAX, |meter| meter.fetch_bytes_max());
+                let fetch = limited(&fetch, allowed);
+                let (reads, permit) = match allowed {
+                    0 => (fetch.nothing(&look), None),
+                    _ => read(broker, &fetch, &look, meter).await,
+                };
                 let is_searched = Fetch::has_slices(&look) && broker.note_searches(&look, &reads);
-                if final_look || fetch.is_enough(&reads) || fetch.is_cut_short(&look, &reads) {
+                if final_look || allowed == 0 || fetch.is_enough(&reads) || fetch.is_cut_short(&look, &reads)
+                {
                     match broker.reserve(&look, &reads) {
-                        Some(after) => return finish(broker, &fetch, look, reads, (after, permit)),
+                        Some(after) => {
+                            let delay = charge(broker, &sender.client, &look, &reads);
+                            return finish(broker, &fetch, look, reads, (after, permit, delay));
+                        }
                         None => continue,
                     }
                 }
@@ -114,12 +136,38 @@ pub(crate) async fn run(
 
 /// The client of a fetch, and when the fetch waits.
 struct Sender {
-    caller: Caller,
+    client: Client,
     read_committed: bool,
-    client: (Principal, SocketAddr),
     wait_ms: u64,
     /// The time of the first look, on the groups' clock.
     arrived_ms: Option<u64>,
+}
+
+/// Returns `fetch` with a response of at most `bytes_max`.
+fn limited(fetch: &Arc<Fetch>, bytes_max: usize) -> Arc<Fetch> {
+    match bytes_max < fetch.bytes_max {
+        true => Arc::new(Fetch {
+            bytes_max,
+            ..Fetch::clone(fetch)
+        }),
+        false => Arc::clone(fetch),
+    }
+}
+
+/// Charges a response to the client's quota, and returns how long the client must wait.
+fn charge(broker: &Broker, client: &Client, look: &Look, reads: &Reads) -> Duration {
+    let Some(meter) = &client.meter else {
+        return Duration::ZERO;
+    };
+    let delay = meter.delay(QuotaKind::ConsumerBytes, size(reads));
+    if !delay.is_zero() {
+        let delay_ms = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
+        broker.with(|core| {
+            let now = core.group_clock.now(broker.clock.now());
+            core.engine.fetch_throttled(now, &client.caller, look, delay_ms);
+        });
+    }
+    delay
 }
 
 fn ms_until(deadline: Instant) -> u64 {
@@ -140,10 +188,12 @@ fn look(
         let now = core.group_clock.now(broker.clock.now());
         let arrived_ms = *sender.arrived_ms.get_or_insert(now.mono_ms);
         let waits = (arrived_ms, arrived_ms.saturating_add(sender.wait_ms));
-        let access = broker.rights.of(&sender.client.0, sender.client.1);
+        let access = broker.rights.of(&sender.client.principal, sender.client.address);
         let denied = access.and_then(|access| Denied::find(&access, core.node(), fetch));
         let allowed = denied.as_ref().map_or(fetch, |denied| &denied.rest);
-        let (mut look, outcome) = core.engine.screen_fetch(now, &sender.caller, allowed, waits);
+        let (mut look, outcome) = core
+            .engine
+            .screen_fetch(now, &sender.client.caller, allowed, waits);
         if let Some(denied) = denied {
             denied.mark(&mut look);
         }
@@ -171,7 +221,12 @@ fn look(
 }
 
 /// Reads what was seen: from memory at once, or else on a thread that may wait for the disk.
-async fn read(broker: &Arc<Broker>, fetch: &Arc<Fetch>, look: &Look) -> (Reads, Option<Permit>) {
+async fn read(
+    broker: &Arc<Broker>,
+    fetch: &Arc<Fetch>,
+    look: &Look,
+    meter: Option<&Arc<Meter>>,
+) -> (Reads, Option<Permit>) {
     let Some(expected) = fetch.bytes_expected(look) else {
         return (fetch.nothing(look), None);
     };
@@ -179,21 +234,42 @@ async fn read(broker: &Arc<Broker>, fetch: &Arc<Fetch>, look: &Look) -> (Reads, 
         Some(permit) => permit,
         None => broker.responses.take(expected).await,
     };
-    let reads = match fetch.read(&broker.store, &broker.scans, look, Source::Memory) {
+    let reads = match timed_read(broker, fetch, look, Source::Memory, meter) {
         Some(reads) => reads,
         None => {
             broker.shared.metrics.fetches_from_disk.inc();
-            read_from_disk(broker, fetch, look).await
+            read_from_disk(broker, fetch, look, meter.cloned()).await
         }
     };
     let size = size(&reads);
     (reads, permit.shrink_to(size))
 }
 
-async fn read_from_disk(broker: &Arc<Broker>, fetch: &Arc<Fetch>, look: &Look) -> Reads {
+/// Reads, and charges the time to the client's quota: a thin slice costs its scan, not its bytes.
+fn timed_read(
+    broker: &Broker,
+    fetch: &Fetch,
+    look: &Look,
+    source: Source,
+    meter: Option<&Arc<Meter>>,
+) -> Option<Reads> {
+    let timer = meter.map(|meter| (meter, std::time::Instant::now()));
+    let reads = fetch.read(&broker.store, &broker.scans, look, source);
+    if let Some((meter, begun)) = timer {
+        meter.charge_time(begun);
+    }
+    reads
+}
+
+async fn read_from_disk(
+    broker: &Arc<Broker>,
+    fetch: &Arc<Fetch>,
+    look: &Look,
+    meter: Option<Arc<Meter>>,
+) -> Reads {
     let count = look.len();
     let (broker, fetch, look) = (Arc::clone(broker), Arc::clone(fetch), look.clone());
-    let read = move || fetch.read(&broker.store, &broker.scans, &look, Source::Disk);
+    let read = move || timed_read(&broker, &fetch, &look, Source::Disk, meter.as_ref());
     match tokio::task::spawn_blocking(read).await {
         Ok(Some(reads)) => reads,
         // The thread panicked, or the runtime ends.
@@ -208,7 +284,7 @@ fn finish(
     fetch: &Fetch,
     look: Look,
     reads: Reads,
-    (after, permit): (Lsn, Option<Permit>),
+    (after, permit, delay): (Lsn, Option<Permit>, Duration),
 ) -> Done {
     broker.shared.metrics.fetched_bytes.add(size(&reads) as u64);
     let found = look
@@ -252,6 +328,7 @@ fn finish(
         found: found.collect(),
         after,
         permit,
+        delay,
     }
 }
 

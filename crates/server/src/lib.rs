@@ -58,6 +58,7 @@ pub mod security;
 mod server;
 pub mod settings;
 mod shutdown;
+mod throttle;
 mod timed_disk;
 mod undated;
 

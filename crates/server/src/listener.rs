@@ -142,6 +142,7 @@ fn admit<S: Service>(bound: &Bound, stream: TcpStream, addr: SocketAddr, service
         return;
     };
     let mut peer = Peer {
+        meter: None,
         connection: door.next_connection(),
         addr,
         advertised: bound.advertised(local),

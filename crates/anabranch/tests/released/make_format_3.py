@@ -9,11 +9,13 @@ NAME-new is only in the log.
     payments   a topic with a committed, an aborted and an open transaction
     payer      their transactional id
     reader     a group with a committed offset, and a later one that is pending in the open transaction
-    user       a user with a SCRAM credential and ACLs; one of user-old's is deleted in the log
+    user       a user with a SCRAM credential, a quota and ACLs; one of user-old's is deleted in the log
 """
 
 import json
 import os
+import socket
+import struct
 import sys
 import tarfile
 import tempfile
@@ -91,6 +93,23 @@ def add_acl(scenario: Scenario, fields: tuple[object, ...]) -> None:
     created.result(30)
 
 
+def add_quota(broker: Broker, age: str, rate: float) -> None:
+    """Sends AlterClientQuotas version 0, which the client library lacks."""
+
+    def string(text: str) -> bytes:
+        return struct.pack(">h", len(text)) + text.encode()
+
+    one = struct.pack(">i", 1)
+    entity = one + string("user") + string(f"user-{age}")
+    operations = one + string("consumer_byte_rate") + struct.pack(">d?", rate, False)
+    request = struct.pack(">hhi", 49, 0, 1) + string("fixture") + one + entity + operations + b"\0"
+    host, port = broker.address.rsplit(":", 1)
+    with socket.create_connection((host, int(port)), 30) as connection:
+        connection.sendall(struct.pack(">i", len(request)) + request)
+        *_, error_code = struct.unpack(">iiiih", connection.makefile("rb").read(18))
+    assert error_code == 0
+
+
 def fill(binary: Path, data: Path) -> Json:
     """Writes the directory, and returns what a broker must find in it."""
     first = Scenario(Broker(binary, data, AUTHORIZER, "super.users=User:ANONYMOUS"), data)
@@ -102,6 +121,7 @@ def fill(binary: Path, data: Path) -> Json:
         add_user(first, "old", ScramMechanism.SCRAM_SHA_256)
         add_acl(first, rule("old", AclPermissionType.ALLOW, "prices-old"))
         add_acl(first, revoked)
+        add_quota(first.broker, "old", 1_000)
         # A graceful shutdown writes a snapshot.
         first.broker.process.terminate()
         first.broker.process.wait(60)
@@ -115,6 +135,7 @@ def fill(binary: Path, data: Path) -> Json:
         add_user(second, "new", ScramMechanism.SCRAM_SHA_512)
         add_acl(second, rule("new", AclPermissionType.ALLOW, "p*"))
         add_acl(second, rule("new", AclPermissionType.DENY, "prices-old"))
+        add_quota(second.broker, "new", 2_000)
         (deleted,) = second.admin.delete_acls([AclBindingFilter(*revoked)]).values()
         assert len(deleted.result(30)) == 1
         records = {topic: second.broker.records(topic, 0) for topic in ["prices-old", "prices-new"]}

@@ -21,6 +21,16 @@ impl Coordinator {
         self.inner.parts_mut().1.clients.introduced(caller);
     }
 
+    /// Notes that a quota delays a client's fetches, so that its member is not taken for a stalled one.
+    pub fn fetch_throttled(&mut self, now: Now, caller: &Caller) {
+        self.inner
+            .parts_mut()
+            .1
+            .clients
+            .throttled
+            .note(now.mono_ms, caller);
+    }
+
     /// Forgets a connection. Call it for every one that closes.
     pub fn connection_closed(&mut self, connection: Connection) {
         let (model, elastic) = self.inner.parts_mut();

@@ -1,11 +1,15 @@
-//! The durable state of security: users and ACLs. No cryptography: the server derives and checks the keys that are stored here.
+//! The durable state of security: users, ACLs and quotas. No cryptography: the server derives and checks the keys that are stored here.
 
 mod acl;
 mod authorizer;
+mod buckets;
+mod quotas;
 mod users;
 
 pub use acl::{Acl, AclFields, CLUSTER_NAME, Operation, PatternType, Permission, ResourceType};
 pub use authorizer::{ANONYMOUS, Authorizer, AuthorizerSettings, Subject, host_of_origin};
+pub use buckets::{Buckets, ClientQuota};
+pub use quotas::{EntityName, QuotaEntity, QuotaFilter, QuotaKind, QuotaRate, Quotas};
 pub use users::{ScramCredential, ScramMechanism, Secret, UserAlteration, Users};
 
 use std::sync::Arc;
@@ -35,6 +39,15 @@ pub enum SecurityChange {
     RemoveAcl(Acl),
     /// Turns ACLs on with these settings, or off. The rules are kept either way.
     SetAuthorizer(Option<AuthorizerSettings>),
+    /// Sets or removes one quota of an entity.
+    SetQuota {
+        /// The clients that it is for.
+        entity: QuotaEntity,
+        /// What it limits.
+        kind: QuotaKind,
+        /// Its value from now on; `None` removes it.
+        rate: Option<QuotaRate>,
+    },
 }
 
 impl SecurityChange {
@@ -62,6 +75,12 @@ impl SecurityChange {
             Self::RemoveAcl(acl) => {
                 e.u8(67);
                 acl.put(e);
+            }
+            Self::SetQuota { entity, kind, rate } => {
+                e.u8(69);
+                entity.put(e);
+                e.u8(*kind as u8);
+                e.opt(*rate, |e, rate| e.raw(&rate.value().to_le_bytes()));
             }
             Self::SetAuthorizer(settings) => {
                 e.u8(68);
@@ -95,6 +114,11 @@ impl SecurityChange {
                     allow_without_acl: d.bool()?,
                 })
             })?),
+            69 => Self::SetQuota {
+                entity: QuotaEntity::get(d)?,
+                kind: QuotaKind::get(d)?,
+                rate: d.opt(QuotaRate::get)?,
+            },
             _ => {
                 return Err(CodecError::UnknownTag {
                     at,
@@ -113,6 +137,8 @@ pub struct SecurityState {
     decoy_key: Option<Secret>,
     /// Shared, so that the server can decide without its lock; copied on a change.
     authorizer: Arc<Authorizer>,
+    /// Shared likewise.
+    quotas: Arc<Quotas>,
 }
 
 impl SecurityState {
@@ -124,6 +150,11 @@ impl SecurityState {
     /// Returns the ACLs.
     pub fn authorizer(&self) -> &Arc<Authorizer> {
         &self.authorizer
+    }
+
+    /// Returns the client quotas.
+    pub fn quotas(&self) -> &Arc<Quotas> {
+        &self.quotas
     }
 
     /// Returns the key for the salts of unknown users; `None` before the first start with SASL.
@@ -141,6 +172,9 @@ impl SecurityState {
             SecurityChange::SetDecoyKey(key) => self.decoy_key = Some(key.clone()),
             SecurityChange::AddAcl(acl) => Arc::make_mut(&mut self.authorizer).insert(acl),
             SecurityChange::RemoveAcl(acl) => Arc::make_mut(&mut self.authorizer).remove(acl),
+            SecurityChange::SetQuota { entity, kind, rate } => {
+                Arc::make_mut(&mut self.quotas).set(entity, *kind, *rate)
+            }
             SecurityChange::SetAuthorizer(settings) => {
                 Arc::make_mut(&mut self.authorizer).settings.clone_from(settings)
             }
@@ -154,6 +188,7 @@ impl SecurityState {
         changes.extend(self.authorizer.acls().cloned().map(SecurityChange::AddAcl));
         let settings = self.authorizer.settings().cloned();
         changes.extend(settings.map(|settings| SecurityChange::SetAuthorizer(Some(settings))));
+        changes.extend(self.quotas.changes());
         changes
     }
 
@@ -184,5 +219,7 @@ impl SecurityState {
 
 #[cfg(test)]
 mod authorizer_test;
+#[cfg(test)]
+mod quotas_test;
 #[cfg(test)]
 mod tests;

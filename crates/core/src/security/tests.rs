@@ -44,6 +44,17 @@ fn every_kind() -> Vec<(&'static str, SecurityChange)> {
         ("RemoveAcl", SecurityChange::RemoveAcl(acl.clone())),
         ("AddAcl", SecurityChange::AddAcl(acl)),
         ("SetAuthorizer", SecurityChange::SetAuthorizer(Some(settings))),
+        (
+            "SetQuota",
+            SecurityChange::SetQuota {
+                entity: QuotaEntity {
+                    user: EntityName::Named("a".to_owned()),
+                    client_id: EntityName::Default,
+                },
+                kind: QuotaKind::ConsumerBytes,
+                rate: QuotaRate::new(1_024.0),
+            },
+        ),
         ("SetCredential", set("a", Some(4_096))),
         ("SetCredential, a deletion", set("b", None)),
         (

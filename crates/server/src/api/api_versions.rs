@@ -5,7 +5,6 @@
 use std::sync::Arc;
 
 use anabranch_core::group::elastic::ClientSoftware;
-use anabranch_core::ids::Lsn;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::api;
 use anabranch_wire::frame::encode_response;
@@ -56,8 +55,7 @@ pub(crate) fn unsupported(broker: &Arc<Broker>, correlation_id: i32) -> Result<P
     match encode_response(correlation_id, &response, 0) {
         Ok(chunks) => Ok(Pending::Ready(Reply {
             chunks,
-            after: Lsn(0),
-            permit: None,
+            ..Reply::default()
         })),
         Err(_) => Err(Close::Unanswerable),
     }

@@ -20,9 +20,9 @@ use anabranch_wire::prim::{Records, Uuid};
 
 use crate::broker::Broker;
 use crate::clock::fresh_id;
-use crate::connection::{Close, Pending};
+use crate::connection::{Close, Pending, Reply};
 use crate::dispatch::Call;
-use crate::fetching::Found;
+use crate::fetching::{Client, Found};
 
 /// First version with topic ids in the place of names.
 const BY_ID: i16 = 13;
@@ -44,33 +44,34 @@ pub(crate) fn handle(call: Call<'_>, request: FetchRequest) -> Result<Pending, C
     let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0);
     let read_committed = request.isolation_level == READ_COMMITTED;
     let broker = Arc::clone(call.broker);
-    let caller = super::groups::caller(&call);
-    let client = (call.peer.principal.clone(), call.peer.addr);
-    let request = session_request(request, version, caller.connection);
-    call.later(async move {
+    let client = Client {
+        caller: super::groups::caller(&call),
+        principal: call.peer.principal.clone(),
+        address: call.peer.addr,
+        meter: call.meter.clone(),
+    };
+    let request = session_request(request, version, client.caller.connection);
+    let mut to = call.reply_to();
+    Ok(Pending::Later(Box::pin(async move {
         // Not on arrival: an earlier request of the session may still be waiting on this connection.
         let (topics, session) = match begin(&broker, request) {
             Ok(begun) => begun,
-            Err(error) => return (whole_error(&broker, error), Lsn(0), None),
+            Err(error) => return to.encode(&whole_error(&broker, error), Lsn(0)),
         };
         let fetch = Arc::new(Fetch {
             bytes_min,
             bytes_max: bytes_max.min(broker.at_start.fetch_bytes_max),
             topics,
         });
-        let done = crate::fetching::run(
-            &broker,
-            caller,
-            client,
-            Arc::clone(&fetch),
-            deadline,
-            read_committed,
-        )
-        .await;
+        let done = crate::fetching::run(&broker, client, Arc::clone(&fetch), deadline, read_committed).await;
         let response = response(&broker, &fetch, session, done.found, read_committed);
         let response = response.unwrap_or_else(|error| whole_error(&broker, error));
-        (response, done.after, done.permit)
-    })
+        to.delay = to.delay.max(done.delay);
+        Ok(Reply {
+            permit: done.permit,
+            ..to.encode(&response, done.after)?
+        })
+    })))
 }
 
 /// Returns all partitions that a request stands for, and its session if it has one.

@@ -21,14 +21,13 @@ use anabranch_wire::msg::{
     LeaveGroupResponse, ListGroupsRequest, ListGroupsResponse, SyncGroupRequest, SyncGroupResponse,
 };
 
-use anabranch_wire::prim::Message;
-
 use super::{GROUP_OPERATIONS, OPERATIONS_NOT_ASKED, check_names, each_once, operations};
 use crate::broker::Broker;
 use crate::clock::fresh_id;
 use crate::connection::{Close, Pending};
 use crate::dispatch::Call;
 use crate::group_replies::{Due, Waiting};
+use crate::throttle::Response;
 
 /// First version of LeaveGroup that names several members.
 const LEAVE_SEVERAL: i16 = 3;
@@ -123,7 +122,7 @@ pub(crate) fn sync(call: Call<'_>, request: SyncGroupRequest) -> Result<Pending,
 
 /// Answers at once if the reply is there, else when it comes. `make` gets the reply with the number of its error, or
 /// nothing and the number to refuse with, if the server ends before there is a reply.
-fn reply<R: Message + 'static>(
+fn reply<R: Response>(
     call: &Call<'_>,
     due: Waiting,
     make: impl FnOnce(Option<Due>, i16) -> (R, Lsn) + Send + 'static,

@@ -21,7 +21,7 @@ use anabranch_wire::msg::{MetadataRequest, MetadataResponse};
 use anabranch_wire::prim::Uuid;
 
 use super::{CLUSTER_OPERATIONS, TOPIC_OPERATIONS, operations};
-use crate::broker::{Broker, Update};
+use crate::broker::Update;
 use crate::clock::fresh_id;
 use crate::connection::{Close, Pending};
 use crate::dispatch::Call;
@@ -135,9 +135,7 @@ fn some(
             continue;
         }
         let found = match one.name {
-            Some(name) => {
-                named(call.broker, update, &name, may_create, shape).map_err(|error| (error, Some(name)))
-            }
+            Some(name) => named(call, update, &name, may_create, shape).map_err(|error| (error, Some(name))),
             None if by_id => match update.node().topic_by_id(TopicId(one.topic_id)) {
                 Some(topic) if shape.shows(topic) => Ok(shape.topic(topic)),
                 Some(_) => Err((ErrorCode::TopicAuthorizationFailed, None)),
@@ -157,7 +155,7 @@ fn some(
 }
 
 fn named(
-    broker: &Broker,
+    call: &Call<'_>,
     update: &mut Update<'_>,
     name: &str,
     may_create: bool,
@@ -176,8 +174,11 @@ fn named(
             }
             let was_deleted = update.node().state().deleted_ms(name).is_some();
             let commands = update.node_mut().auto_create_topic(now, name, fresh_id());
-            update.run(commands.map_err(|refused| refused.code())?);
-            broker.auto_created(name);
+            let commands = commands.map_err(|refused| refused.code())?;
+            // Clients ask again after this error.
+            super::quotas::run_mutation(call, update, commands)
+                .map_err(|_| ErrorCode::UnknownTopicOrPartition)?;
+            call.broker.auto_created(name);
             if !is_internal(name) {
                 super::topics::warn_of_replicas(update.node(), name, -1);
             }

@@ -16,6 +16,7 @@ pub(crate) mod partitions;
 pub(crate) mod produce;
 pub(crate) mod producers;
 pub(crate) mod quorum;
+pub(crate) mod quotas;
 pub(crate) mod rules;
 pub(crate) mod sasl;
 pub(crate) mod topics;

@@ -192,6 +192,7 @@ fn append_all(broker: &Broker, envelope: Envelope, verdicts: Vec<Verdict>) -> Re
         // Nothing is sent, but the request's memory is held until its batches are durable.
         (0, None) => Ok(Reply {
             after: latest,
+            mute: to.delay,
             ..Reply::default()
         }),
         _ => to.encode(

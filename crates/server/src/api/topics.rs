@@ -18,6 +18,7 @@ use anabranch_wire::msg::{
 };
 use anabranch_wire::prim::Uuid;
 
+use super::quotas::run_mutation;
 use super::{check_names, check_partitions};
 use crate::broker::Update;
 use crate::clock::fresh_id;
@@ -58,7 +59,7 @@ pub(crate) fn create(call: Call<'_>, request: CreateTopicsRequest) -> Result<Pen
             let name = topic.name.clone();
             let made = check_running(&call).and_then(|()| match repeated.contains(&name) {
                 true => Err(twice(&name)),
-                false => create_one(update, topic, request.validate_only),
+                false => create_one(&call, update, topic, request.validate_only),
             });
             made.unwrap_or_else(|refused| CreatableTopicResult {
                 name,
@@ -80,6 +81,7 @@ pub(crate) fn create(call: Call<'_>, request: CreateTopicsRequest) -> Result<Pen
 }
 
 fn create_one(
+    call: &Call<'_>,
     update: &mut Update<'_>,
     topic: CreatableTopic,
     validate_only: bool,
@@ -114,7 +116,7 @@ fn create_one(
     if validate_only {
         return Ok(result);
     }
-    update.run(commands);
+    run_mutation(call, update, commands)?;
     if wish.assignments.is_empty() {
         warn_of_replicas(update.node(), &result.name, wish.replication_factor);
     }
@@ -176,7 +178,7 @@ pub(crate) fn delete(call: Call<'_>, request: DeleteTopicsRequest) -> Result<Pen
                 topic_id: topic.topic_id,
                 ..Default::default()
             };
-            let done = check_running(&call).and_then(|()| delete_one(update, &mut result));
+            let done = check_running(&call).and_then(|()| delete_one(&call, update, &mut result));
             if let Err(refused) = done {
                 result.error_code = call.code(refused.code());
                 result.error_message = Some(refused.message().to_owned());
@@ -195,7 +197,11 @@ pub(crate) fn delete(call: Call<'_>, request: DeleteTopicsRequest) -> Result<Pen
 }
 
 /// Deletes what `result` names, and completes its name or id.
-fn delete_one(update: &mut Update<'_>, result: &mut DeletableTopicResult) -> Result<(), Refused> {
+fn delete_one(
+    call: &Call<'_>,
+    update: &mut Update<'_>,
+    result: &mut DeletableTopicResult,
+) -> Result<(), Refused> {
     let has_id = result.topic_id != Uuid::default();
     let commands = match (&result.name, has_id) {
         (Some(name), false) => update.node().delete_topic(update.now, TopicRef::Name(name))?,
@@ -213,8 +219,7 @@ fn delete_one(update: &mut Update<'_>, result: &mut DeletableTopicResult) -> Res
             result.name = update.node().topic_by_id(*id).map(|topic| topic.name.clone());
         }
     }
-    update.run(commands);
-    Ok(())
+    run_mutation(call, update, commands)
 }
 
 pub(crate) fn create_partitions(call: Call<'_>, request: CreatePartitionsRequest) -> Result<Pending, Close> {
@@ -225,7 +230,7 @@ pub(crate) fn create_partitions(call: Call<'_>, request: CreatePartitionsRequest
         let grow = |topic: CreatePartitionsTopic| {
             let done = check_running(&call).and_then(|()| match repeated.contains(&topic.name) {
                 true => Err(twice(&topic.name)),
-                false => grow_one(update, &topic, request.validate_only),
+                false => grow_one(&call, update, &topic, request.validate_only),
             });
             let (error_code, error_message) = match done {
                 Ok(()) => (0, None),
@@ -249,6 +254,7 @@ pub(crate) fn create_partitions(call: Call<'_>, request: CreatePartitionsRequest
 }
 
 fn grow_one(
+    call: &Call<'_>,
     update: &mut Update<'_>,
     topic: &CreatePartitionsTopic,
     validate_only: bool,
@@ -261,7 +267,7 @@ fn grow_one(
         .node()
         .create_partitions(&topic.name, topic.count, assignments.as_deref())?;
     if !validate_only {
-        update.run(commands);
+        run_mutation(call, update, commands)?;
     }
     Ok(())
 }

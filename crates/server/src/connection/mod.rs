@@ -9,7 +9,7 @@
 //! All four are polled by one hand-written future, so that nothing on the way of a request crosses a thread except the
 //! commit itself. The request's decision is taken the moment it arrives; only its answer waits. The exception is a
 //! Produce whose validation takes long ([`Pending::Undecided`]). Back pressure is always the same: while the pipeline
-//! is full, memory is short, or the client does not read its answers, the socket is not read.
+//! is full, memory is short, or the client is throttled or does not read its answers, the socket is not read.
 //!
 //! | what | bound by |
 //! |---|---|
@@ -46,6 +46,7 @@ use crate::metrics::Metrics;
 use crate::security::Principal;
 use crate::security::session::Session;
 use crate::shutdown::{Phase, Shutdown, Sleeper};
+use crate::throttle::Meter;
 
 pub(crate) use close::Close;
 use pipeline::{Asked, Pipeline};
@@ -69,6 +70,8 @@ pub(crate) struct Peer {
     pub(crate) principal: Principal,
     /// Its SASL state; `None` on a listener without SASL.
     pub(crate) session: Option<Box<Session>>,
+    /// The quotas of its last request.
+    pub(crate) meter: Option<Arc<Meter>>,
 }
 
 /// What a connection hands its requests to.
@@ -188,6 +191,7 @@ impl<S: Service> Connection<S> {
     /// Reads and hands over requests while there is room for them.
     fn poll_requests(&mut self, cx: &mut Context<'_>) -> Result<bool, Close> {
         let mut progress = false;
+        self.pipeline.poll_mute(cx);
         while !self.ended && self.has_room() && !self.is_past_grace() {
             if std::mem::take(&mut self.paused) {
                 self.reader.excuse();

@@ -8,10 +8,11 @@
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::task::{Context, Poll};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anabranch_core::ids::Lsn;
 use anabranch_wire::chunks::Chunks;
+use tokio::time::Sleep;
 
 use super::writer::QUEUED_BYTES_MAX;
 use super::{Close, Shared};
@@ -28,6 +29,8 @@ pub(crate) struct Reply {
     pub(crate) after: Lsn,
     /// Memory that is held until it has left.
     pub(crate) permit: Option<Permit>,
+    /// No request is read for so long from the moment when this is known: the client has exceeded a quota.
+    pub(crate) mute: Duration,
 }
 
 /// An answer that takes its time. `Err`: the connection is to be closed.
@@ -83,16 +86,41 @@ pub(crate) struct Pipeline {
     /// Of answers that wait to be written: small requests can have large ones, and a client need not read them.
     answer_bytes: usize,
     gate: Gate,
+    mute: Mute,
+}
+
+/// The time for which a throttled client's requests are not read.
+#[derive(Default)]
+struct Mute(Option<Pin<Box<Sleep>>>);
+
+impl Mute {
+    fn extend(&mut self, reply: &Reply) {
+        if reply.mute.is_zero() {
+            return;
+        }
+        let until = tokio::time::Instant::now() + reply.mute;
+        if self.0.as_ref().is_none_or(|timer| timer.deadline() < until) {
+            self.0 = Some(Box::pin(tokio::time::sleep_until(until)));
+        }
+    }
 }
 
 impl Pipeline {
     /// Whether another request may come in.
     pub(crate) fn has_room(&self, limits: &Limits) -> bool {
+        if self.mute.0.is_some() {
+            return false;
+        }
         self.queue.is_empty()
             || (!self.is_undecided()
                 && self.queue.len() < limits.in_flight_requests_max
                 && self.bytes < limits.in_flight_bytes_max
                 && self.answer_bytes < QUEUED_BYTES_MAX)
+    }
+
+    /// Ends a mute that is over, or has the task woken then.
+    pub(crate) fn poll_mute(&mut self, cx: &mut Context<'_>) {
+        self.mute.0.take_if(|timer| timer.as_mut().poll(cx).is_ready());
     }
 
     fn is_undecided(&self) -> bool {
@@ -108,6 +136,7 @@ impl Pipeline {
             && let Poll::Ready(reply) = decision.as_mut().poll(cx)
         {
             let reply = reply?;
+            self.mute.extend(&reply);
             back.answer_bytes = reply.chunks.len();
             self.answer_bytes += back.answer_bytes;
             back.pending = Pending::Ready(reply);
@@ -133,7 +162,10 @@ impl Pipeline {
     /// Adds a request.
     pub(crate) fn push(&mut self, pending: Pending, asked: Asked, permit: Permit) {
         let answer_bytes = match &pending {
-            Pending::Ready(reply) => reply.chunks.len(),
+            Pending::Ready(reply) => {
+                self.mute.extend(reply);
+                reply.chunks.len()
+            }
             // It is made when it is in front.
             Pending::Later(_) => 0,
             // It is counted when it is decided.
@@ -163,7 +195,11 @@ impl Pipeline {
         }
         if let Pending::Later(later) = &mut front.pending {
             match later.as_mut().poll(cx) {
-                Poll::Ready(reply) => front.pending = Pending::Ready(reply?),
+                Poll::Ready(reply) => {
+                    let reply = reply?;
+                    self.mute.extend(&reply);
+                    front.pending = Pending::Ready(reply);
+                }
                 Poll::Pending => return Ok(Poll::Pending),
             }
         }

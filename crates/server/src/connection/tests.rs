@@ -91,6 +91,7 @@ async fn world(limits: Limits) -> World {
     };
     let toy = Arc::new(Toy::default());
     let peer = Peer {
+        meter: None,
         connection: ConnectionId(1),
         addr,
         advertised,

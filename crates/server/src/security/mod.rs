@@ -53,6 +53,11 @@ impl Principal {
         Self(ANONYMOUS.into())
     }
 
+    /// Returns the name after `User:`.
+    pub(crate) fn name(&self) -> &str {
+        self.0.strip_prefix("User:").unwrap_or(&self.0)
+    }
+
     /// Returns this principal as a client at `peer`.
     pub(crate) fn at(&self, peer: SocketAddr) -> Subject<'_> {
         Subject {

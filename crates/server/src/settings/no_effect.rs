@@ -31,7 +31,7 @@ const REASONS: &[(&str, &[&str])] = &[
         &["transaction.", "transactional.", "add.partitions.to.txn."]),
     ("there is no tiered storage", &["remote.", "log.local.retention."]),
     ("the cleaner has one thread, and buffers of a fixed size", &["log.cleaner."]),
-    ("there are no quotas", &["quota.", "client.quota."]),
+    ("quotas allow a burst of 11 s, and are set by kafka-configs.sh alone", &["quota.", "client.quota."]),
     ("max.connections and max.connections.per.ip are the only limits on connections",
         &["max.connection.creation.rate", "max.connections.per.ip.overrides"]),
     ("record batches always have format 2", &["log.message.format.version", "log.message.downconversion.enable"]),

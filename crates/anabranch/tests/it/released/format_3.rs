@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use anabranch_wire::msg::{DescribeTransactionsRequest, EndTxnRequest};
+use anabranch_wire::msg::{DescribeClientQuotasRequest, DescribeTransactionsRequest, EndTxnRequest};
 use serde_json::Value;
 
 use super::compaction::{offsets, wait_until};
@@ -140,4 +140,19 @@ fn the_directory_remembers_that_acls_are_on() {
     let fixture = unpack();
     let launcher = crate::support::launcher(&fixture.path("data")).set("wal.segment.bytes", "1MiB");
     assert!(format!("{:#}", launcher.start().err().unwrap()).contains("has ACLs on"));
+}
+
+#[test]
+fn quotas_are_kept() {
+    let fixture = unpack();
+    let server = serve(&fixture, &[]);
+    let described = server.connect().call(1, &DescribeClientQuotasRequest::default());
+    let entries = described.unwrap().entries.unwrap();
+    let rates = entries
+        .iter()
+        .map(|one| (one.entity[0].entity_name.as_deref(), one.values[0].value));
+    assert_eq!(
+        Vec::from_iter(rates),
+        [(Some("user-new"), 2_000.0), (Some("user-old"), 1_000.0)]
+    );
 }

@@ -11,6 +11,7 @@
 //!   coordinator accepts from that member on it.
 //! - `absence`: the members that have been without a connection for so long that they are presumed dead.
 //! - `introductions`: the software that clients reported, for those of their connections on which they report none.
+//! - `throttled`: the clients whose fetches a quota has delayed.
 //! - `asker`: which member sent an OffsetFetch; `pending_offset_fetch`: which ones the broker still expects.
 //! - `numbering`: the offsets in a response to ListOffsets; `last_fetch`: the slices that a connection has fetched.
 //!
@@ -27,6 +28,7 @@ mod last_fetch;
 mod numbering;
 mod pending_offset_fetch;
 mod stateful_groups;
+mod throttled;
 mod transactional;
 
 use std::collections::BTreeMap;
@@ -70,6 +72,7 @@ pub(crate) struct Clients {
     absences: Absences,
     introductions: Introductions,
     pending_fetches: PendingOffsetFetches,
+    pub(crate) throttled: throttled::Throttled,
 }
 
 #[derive(Debug, Default)]

@@ -79,6 +79,9 @@ impl Control {
                 state,
                 (load.remaining, load.uncommitted),
             );
+            let (host, client_id) = (&member.member.client_host, &member.member.client_id);
+            let has_unsplit_work =
+                load.has_unsplit_work && !clients.throttled.includes(now.mono_ms, host, client_id);
             let member = MemberView {
                 state: activity.state,
                 since_ms: activity.since_ms,
@@ -91,7 +94,7 @@ impl Control {
                 rate: activity.rate,
                 commits: activity.commits,
                 uncommitted_ms: activity.uncommitted_ms,
-                progress: activity.progress(now.mono_ms, load.has_unsplit_work),
+                progress: activity.progress(now.mono_ms, has_unsplit_work),
             };
             snapshot.members.insert(id, member);
         }

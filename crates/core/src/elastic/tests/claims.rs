@@ -11,7 +11,7 @@ use crate::ids::TopicId;
 use crate::slots::SlotSet;
 
 /// The metadata of the group, as the planner sees it.
-fn metadata(world: &mut World) -> Snapshot {
+pub(super) fn metadata(world: &mut World) -> Snapshot {
     let (now, topics, log) = (
         world.bench.now,
         world.bench.topics.clone(),

@@ -2,6 +2,7 @@
 
 use super::moves::World;
 use crate::elastic::Handover;
+use crate::group::tests::fixture::Bench;
 
 /// Two members share a backlog and commit every second. Then "a", which has more left, stalls with records in work.
 fn with_a_stalled(handover: Handover) -> World {
@@ -57,4 +58,20 @@ fn a_stall_that_shows_only_after_the_decision_holds_up_only_its_own_slots() {
         assert!(!world.slots("c").is_disjoint(&of_a), "{handover:?}");
         assert_eq!(world.kinds(), ["split", "split", "split"], "{handover:?}");
     }
+}
+
+#[test]
+fn an_owner_that_commits_nothing_is_not_stalled_while_a_quota_delays_its_fetches() {
+    let mut world = World::with_backlog(&["a"], 60_000);
+    let is_stalled = |world: &mut World| super::claims::metadata(world).members["a"].progress.is_stalled;
+    for _ in 0..30 {
+        world
+            .bench
+            .coordinator
+            .fetch_throttled(world.bench.now, &Bench::caller());
+        world.live(1);
+        assert!(!is_stalled(&mut world));
+    }
+    world.live(10);
+    assert!(is_stalled(&mut world));
 }

@@ -1,4 +1,4 @@
-//! TLS, SASL and ACLs through the sockets.
+//! TLS, SASL, ACLs and quotas through the sockets.
 
 mod acls;
 mod http;
@@ -6,6 +6,7 @@ mod login;
 mod matrix;
 mod matrix_cases;
 mod pki;
+mod quotas;
 mod sasl;
 mod secured;
 mod slices;
