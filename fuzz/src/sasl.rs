@@ -2,7 +2,7 @@
 //!
 //! Input: one message. It is parsed as each kind; the parts of what parses must make up the message again.
 
-use anabranch_wire::sasl::{ClientFinal, ClientFirst, Plain};
+use anabranch_wire::sasl::{Bearer, ClientFinal, ClientFirst, Plain};
 
 use crate::seeds::Seed;
 
@@ -19,6 +19,12 @@ pub fn run(data: &[u8]) {
         assert!(first.bare.starts_with(&format!("n={name},r={}", first.nonce)));
         assert!([",,".to_owned(), format!(",a={name},")].contains(&first.header[1..].to_owned()));
         assert!(!first.nonce.is_empty() && !first.nonce.contains(','));
+    }
+    if let Ok(Bearer { acts_as, token }) = Bearer::parse(data) {
+        let message = String::from_utf8_lossy(data);
+        assert!(!token.is_empty() && message.contains(&format!(" {token}\x01")));
+        let name = acts_as.map(|name| name.replace('=', "=3D").replace(',', "=2C"));
+        assert!(name.is_none_or(|name| message[1..].starts_with(&format!(",a={name},\x01"))));
     }
     if let Ok(last) = ClientFinal::parse(data) {
         assert_eq!([last.without_proof, ",p=", last.proof].concat().as_bytes(), data);
@@ -37,6 +43,11 @@ pub(crate) fn seeds() -> Vec<Seed> {
         ("first-binding", "p=tls-unique,,n=ann,r=abcdef"),
         ("first-mandatory", "n,,m=x,n=ann,r=abcdef"),
         ("first-token", "n,,n=ann,r=abcdef,tokenauth=true"),
+        ("bearer", "n,,\x01auth=Bearer a.b.c\x01\x01"),
+        (
+            "bearer-extension",
+            "n,a=a=2Cb,\x01auth=Bearer a.b.c\x01k=v\x01\x01",
+        ),
         ("final", "c=biws,r=abcdefghi,p=AAAA"),
         ("final-extension", "c=biws,r=abcdefghi,x=y,p=AA=="),
     ]

@@ -388,6 +388,18 @@ limits! {
             "Passwords of PLAIN that are checked at one time. Each check takes milliseconds of CPU.";
         PASSWORD_CACHE_MS: u64 = 60_000, "password.cache.ms", "milliseconds",
             "How long a password that passed is recognized without such a check, unless its credential changes.";
+        JWKS_BYTES_MAX: usize = MIB, "jwks.bytes.max", "bytes",
+            "Size of the key set of OAUTHBEARER.";
+        JWKS_TIMEOUT_MS: u64 = 5_000, "jwks.timeout.ms", "milliseconds",
+            "Time to download the key set, and the longest that a login waits for it.";
+        JWKS_RETRY_MS: u64 = 10_000, "jwks.retry.ms", "milliseconds",
+            "Least time until the key set is read again, after a failure or for a token with an unknown key.";
+        JWKS_GRACE_MS: u64 = 86_400_000, "jwks.grace.ms", "milliseconds",
+            "How long keys that are due for a refresh stay in use while their source fails.";
+        CONSOLE_SESSION_MS: u64 = 28_800_000, "console.session.ms", "milliseconds",
+            "How long a login to the console lasts.";
+        CONSOLE_SESSIONS_MAX: usize = 32, "console.sessions.max", "sessions",
+            "Logins of one user to the console. A further one ends the oldest.";
         USERS_MAX: usize = 10_000, "users.max", "users",
             "SCRAM users. All are in memory and in every snapshot.";
         USER_NAME_BYTES_MAX: usize = 255, "user.name.bytes.max", "bytes",

@@ -175,6 +175,7 @@ impl Server {
         }));
         // Only set once: this is the one broker of this server.
         let _ = door.set(Arc::downgrade(&broker));
+        broker.logins.issuers.start(&config.security);
         let upkeep = Arc::new(Notify::new());
         listen_to_store(&broker, &upkeep);
         broker.chore(Engine::note_retention_clock);
@@ -245,6 +246,7 @@ fn guard(config: &Config) -> Result<Guard, StartError> {
     Ok(Guard {
         hosts: config.admin_hosts.clone(),
         has_acls: config.security.authorizer.is_some(),
+        has_tls: config.security.http_tls.is_some(),
         token: config.admin_token_file.as_ref().map(read).transpose()?,
     })
 }

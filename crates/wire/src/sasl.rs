@@ -1,4 +1,4 @@
-//! The messages that a client sends in a SASL exchange: PLAIN (RFC 4616) and SCRAM (RFC 5802).
+//! The messages that a client sends in a SASL exchange: PLAIN (RFC 4616), SCRAM (RFC 5802) and OAUTHBEARER (RFC 7628).
 //!
 //! Parsing only; the server does the cryptography. No error and no `Debug` output contains a part of a message.
 
@@ -121,6 +121,45 @@ impl<'a> ClientFinal<'a> {
     }
 }
 
+/// The first message of OAUTHBEARER.
+pub struct Bearer<'a> {
+    /// The user that the client wants to act as, unescaped, if it names one.
+    pub acts_as: Option<String>,
+    /// The token: printable ASCII without spaces; not empty.
+    pub token: &'a str,
+}
+
+impl<'a> Bearer<'a> {
+    /// Parses the message. Extensions are ignored, as Kafka does without a handler for them.
+    ///
+    /// # Errors
+    /// [`SaslError`]
+    pub fn parse(message: &'a [u8]) -> Result<Self, SaslError> {
+        let body = text(message)?.strip_suffix("\x01\x01");
+        let (header, pairs) = body
+            .and_then(|body| body.split_once(",\x01"))
+            .ok_or(SaslError::Malformed)?;
+        let acts_as = match header.split_once(',') {
+            // Some clients send an empty name.
+            Some(("n" | "y", "" | "a=")) => None,
+            Some(("n" | "y", name)) if !name.contains(',') => Some(unescape(value(Some(name), "a=")?)?),
+            Some((binding, _)) if binding.starts_with("p=") => return Err(SaslError::Unsupported),
+            _ => return Err(SaslError::Malformed),
+        };
+        let mut credentials = pairs.split('\x01').filter_map(|pair| pair.strip_prefix("auth="));
+        let (Some(given), None) = (credentials.next(), credentials.next()) else {
+            return Err(SaslError::Malformed);
+        };
+        let (scheme, token) = given.split_once(' ').ok_or(SaslError::Malformed)?;
+        let token = token.trim_start_matches(' ');
+        let is_token = !token.is_empty() && token.bytes().all(|byte| byte.is_ascii_graphic());
+        match is_token && scheme.eq_ignore_ascii_case("bearer") {
+            true => Ok(Self { acts_as, token }),
+            false => Err(SaslError::Malformed),
+        }
+    }
+}
+
 fn text(message: &[u8]) -> Result<&str, SaslError> {
     std::str::from_utf8(message).map_err(|_| SaslError::Malformed)
 }
@@ -169,6 +208,29 @@ fn unescape(name: &str) -> Result<String, SaslError> {
 mod tests {
     use super::SaslError::{AuthorizationId, Malformed, Unsupported};
     use super::*;
+
+    #[test]
+    fn a_bearer_message_has_one_token() {
+        let parse = |message: &str| {
+            let message = message.replace('|', "\x01");
+            Bearer::parse(message.as_bytes()).map(|m| format!("{:?} {}", m.acts_as, m.token))
+        };
+        assert_eq!(parse("n,,|auth=Bearer a.b.c||").as_deref(), Ok("None a.b.c"));
+        assert_eq!(
+            parse("n,a=x=2C,|host=h|auth=bearer  t|k=v||").as_deref(),
+            Ok("Some(\"x,\") t")
+        );
+        assert_eq!(parse("p=x,,|auth=Bearer t||"), Err(Unsupported));
+        for wrong in [
+            "|",
+            "n,,|auth=Bearer t|",
+            "n,,|auth=Basic t||",
+            "n,,|auth=Bearer ||",
+            "n,,|auth=Bearer t|auth=Bearer u||",
+        ] {
+            assert_eq!(parse(wrong), Err(Malformed), "{wrong}");
+        }
+    }
 
     #[test]
     fn plain_has_three_parts_and_one_user() {

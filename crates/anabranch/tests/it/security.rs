@@ -18,6 +18,24 @@ fn write_keystore(path: &Path) -> String {
     key.lines().nth(2).unwrap().to_owned()
 }
 
+/// Logs in by OAUTHBEARER, and waits until the broker has closed the connection.
+fn present_token(address: &str, token: &str) {
+    use anabranch_wire::frame::encode_request;
+    use anabranch_wire::msg::{SaslAuthenticateRequest, SaslHandshakeRequest};
+    let mechanism = "OAUTHBEARER".to_owned();
+    let auth_bytes = format!("n,,\x01auth=Bearer {token}\x01\x01").into();
+    let mut socket = std::net::TcpStream::connect(address).unwrap();
+    for frame in [
+        encode_request(1, None, &SaslHandshakeRequest { mechanism }, 1),
+        encode_request(2, None, &SaslAuthenticateRequest { auth_bytes }, 1),
+    ] {
+        std::io::copy(&mut bytes::Buf::reader(frame.unwrap()), &mut socket).unwrap();
+    }
+    let mut responses = Vec::new();
+    socket.read_to_end(&mut responses).unwrap();
+    assert!(String::from_utf8_lossy(&responses).contains("invalid token"));
+}
+
 fn files_below(directory: &Path, contents: &mut Vec<u8>) {
     for entry in std::fs::read_dir(directory).unwrap() {
         match entry.unwrap().path() {
@@ -41,7 +59,9 @@ fn no_output_and_no_stored_file_has_a_password_or_a_key() {
     std::fs::write(path("users"), format!("ann={PASSWORD}\n")).unwrap();
     let settings = format!(
         "listen = ['SASL_PLAINTEXT://127.0.0.1:0', 'SSL://127.0.0.1:0']\nhttp = '127.0.0.1:0'\ndata = '{}'\n\
-         log.level = 'trace'\nsasl.enabled.mechanisms = 'PLAIN'\nsasl.initial.users.file = '{}'\n\
+         log.level = 'trace'\nsasl.enabled.mechanisms = 'PLAIN,OAUTHBEARER'\n\
+         sasl.oauthbearer.jwks.endpoint.url = 'file:/none'\nsasl.oauthbearer.expected.issuer = 'i'\n\
+         sasl.oauthbearer.expected.audience = 'a'\nsasl.initial.users.file = '{}'\n\
          ssl.keystore.location = '{}'\n\
          'listener.name.ssl.scram-sha-256.sasl.jaas.config' = 'ScramLoginModule required password=\"{PASSWORD}\";'\n",
         path("data"),
@@ -60,6 +80,10 @@ fn no_output_and_no_stored_file_has_a_password_or_a_key() {
         started["kafka"][0]["address"].as_str().unwrap(),
         started["http"].as_str().unwrap(),
     );
+
+    // The header is that of a JWT, so that the broker goes on to look for its key.
+    let token = format!("eyJhbGciOiJFUzI1NiJ9.{WRONG_PASSWORD}.{WRONG_PASSWORD}");
+    present_token(kafka, &token);
 
     let mut output = String::new();
     let mut client = |args: &[&str], user: &str, password: &str| {
@@ -121,6 +145,7 @@ fn no_output_and_no_stored_file_has_a_password_or_a_key() {
 
     for expected in [
         "wrong password for the user",
+        "cannot read the keys of OAUTHBEARER",
         "anabranch_login_failures_total",
         "the HTTP port has no login",
         "the TLS files of SSL://",

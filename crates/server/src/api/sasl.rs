@@ -18,6 +18,7 @@ use crate::security::session::{Session, Step};
 
 /// The one text of every failure, so that it does not show whether the user exists.
 const FAILED: &str = "Authentication failed: invalid user name or password";
+const TOKEN_FAILED: &str = "Authentication failed: invalid token; the log of the broker has the reason";
 
 pub(crate) fn handshake(call: Call<'_>, request: SaslHandshakeRequest) -> Result<Pending, Close> {
     let version = call.version();
@@ -56,20 +57,24 @@ pub(crate) fn authenticate(call: Call<'_>, request: SaslAuthenticateRequest) -> 
             ..Default::default()
         });
     };
-    let lifetime_ms = i64::try_from(session.config().session_lifetime.as_millis()).unwrap_or(i64::MAX);
+    let configured = session.config().session_lifetime;
+    let failed = if session.uses_tokens() {
+        TOKEN_FAILED
+    } else {
+        FAILED
+    };
     let step = session.step(call.broker, &request.auth_bytes);
-    let is_last = !matches!(step, Step::Challenge(_));
     let broker = Arc::clone(call.broker);
     Ok(Pending::Undecided(Box::pin(async move {
-        let response = match finish(&broker, step).await {
-            Some(auth_bytes) => SaslAuthenticateResponse {
+        let response = match finish(&broker, step, configured).await {
+            Some((auth_bytes, lifetime)) => SaslAuthenticateResponse {
                 auth_bytes,
-                session_lifetime_ms: if is_last { lifetime_ms } else { 0 },
+                session_lifetime_ms: i64::try_from(lifetime.as_millis()).unwrap_or(i64::MAX),
                 ..Default::default()
             },
             None => SaslAuthenticateResponse {
                 error_code: broker.code(ErrorCode::SaslAuthenticationFailed),
-                error_message: Some(FAILED.to_owned()),
+                error_message: Some(failed.to_owned()),
                 ..Default::default()
             },
         };
@@ -83,7 +88,7 @@ pub(crate) fn bare_token(broker: &Arc<Broker>, session: &mut Session, message: &
     let broker = Arc::clone(broker);
     Pending::Undecided(Box::pin(async move {
         let mut reply = Reply::default();
-        if let Some(message) = finish(&broker, step).await {
+        if let Some((message, _)) = finish(&broker, step, Duration::ZERO).await {
             let mut frame = Vec::new();
             frame.put_u32(u32::try_from(message.len()).map_err(|_| Close::Unanswerable)?);
             frame.put(message);
@@ -93,12 +98,12 @@ pub(crate) fn bare_token(broker: &Arc<Broker>, session: &mut Session, message: &
     }))
 }
 
-/// Returns the broker's message, or `None` after a delay if the login has failed.
-async fn finish(broker: &Broker, step: Step) -> Option<Bytes> {
+/// Returns the broker's message and the lifetime of a login, or `None` after a delay if the login has failed.
+async fn finish(broker: &Broker, step: Step, configured: Duration) -> Option<(Bytes, Duration)> {
     let message = match step {
-        Step::Challenge(message) => return Some(message.into()),
-        Step::Success(message) => Some(message.into()),
-        Step::Check(check) => check.await.then(Bytes::new),
+        Step::Challenge(message) => return Some((message.into(), Duration::ZERO)),
+        Step::Success(message) => Some((message.into(), configured)),
+        Step::Check(check) => check.await.map(|lifetime| (Bytes::new(), lifetime)),
         Step::Failure => None,
     };
     let metrics = &broker.shared.metrics;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anabranch_core::security::{AuthorizerSettings, ScramMechanism};
 
-use super::PrincipalRules;
+use super::{JwksUrl, PrincipalRules};
 
 /// How listeners are secured. The default secures nothing.
 #[derive(Clone, Debug, Default)]
@@ -84,6 +84,44 @@ pub struct SaslConfig {
     pub mechanisms: Vec<SaslMechanism>,
     /// How long a login lasts (KIP-368); zero: as long as the connection.
     pub session_lifetime: Duration,
+    /// For OAUTHBEARER.
+    pub oauth: OAuthConfig,
+}
+
+/// Which tokens OAUTHBEARER accepts. Without keys, an issuer and an audience it accepts none.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OAuthConfig {
+    /// Where the issuer's public keys are.
+    pub keys: Option<JwksUrl>,
+    /// A PEM file with the CAs of that server; `None`: those of the operating system.
+    pub truststore: Option<PathBuf>,
+    /// How old the keys may be before they are read again.
+    pub refresh: Duration,
+    /// The claim `iss`.
+    pub issuer: Option<String>,
+    /// The claim `aud` must have one of these.
+    pub audiences: Vec<String>,
+    /// The claim with the user name.
+    pub user_claim: String,
+    /// Put before that name.
+    pub user_prefix: String,
+    /// How many seconds the issuer's clock may differ.
+    pub clock_skew_s: u64,
+}
+
+impl Default for OAuthConfig {
+    fn default() -> Self {
+        Self {
+            keys: None,
+            truststore: None,
+            refresh: Duration::from_secs(3_600),
+            issuer: None,
+            audiences: Vec::new(),
+            user_claim: "sub".to_owned(),
+            user_prefix: String::new(),
+            clock_skew_s: 30,
+        }
+    }
 }
 
 impl Default for SaslConfig {
@@ -91,6 +129,7 @@ impl Default for SaslConfig {
         Self {
             mechanisms: ScramMechanism::ALL.map(SaslMechanism::Scram).into(),
             session_lifetime: Duration::ZERO,
+            oauth: OAuthConfig::default(),
         }
     }
 }
@@ -102,20 +141,24 @@ pub enum SaslMechanism {
     Plain,
     /// The client proves that it knows the password.
     Scram(ScramMechanism),
+    /// The client sends a signed token.
+    OAuthBearer,
 }
 
 impl SaslMechanism {
     /// All mechanisms that the broker has.
-    pub const ALL: [Self; 3] = [
+    pub const ALL: [Self; 4] = [
         Self::Scram(ScramMechanism::Sha256),
         Self::Scram(ScramMechanism::Sha512),
         Self::Plain,
+        Self::OAuthBearer,
     ];
 
     /// Returns the mechanism's name in SASL.
     pub fn name(self) -> &'static str {
         match self {
             Self::Plain => "PLAIN",
+            Self::OAuthBearer => "OAUTHBEARER",
             Self::Scram(mechanism) => mechanism.name(),
         }
     }

@@ -10,6 +10,7 @@ use anabranch_core::security::{ScramCredential, ScramMechanism};
 use subtle::ConstantTimeEq;
 use tokio::sync::Semaphore;
 
+use super::oauth::Issuers;
 use super::{Principal, scram};
 use crate::broker::Broker;
 use crate::clock::fresh_id;
@@ -19,9 +20,27 @@ use crate::clock::fresh_id;
 pub(crate) struct Login {
     pub(crate) principal: Principal,
     revoked: Arc<AtomicBool>,
+    /// How long its token was still valid; `None` for a password.
+    valid_for: Option<Duration>,
 }
 
 impl Login {
+    pub(super) fn by_token(user: &str, valid_for: Duration) -> Self {
+        Self {
+            principal: Principal::user(user),
+            revoked: Arc::default(),
+            valid_for: Some(valid_for),
+        }
+    }
+
+    /// Returns how long the login lasts on a listener with this `connections.max.reauth.ms`; zero is unlimited.
+    pub(super) fn lifetime(&self, configured: Duration) -> Duration {
+        match self.valid_for {
+            Some(valid_for) if configured.is_zero() || valid_for < configured => valid_for,
+            _ => configured,
+        }
+    }
+
     /// Returns whether the credential has been deleted since, even if the user exists again.
     pub(crate) fn is_revoked(&self) -> bool {
         self.revoked.load(Ordering::Relaxed)
@@ -35,6 +54,7 @@ pub(crate) struct Logins {
     /// Turns to derive a key from a password.
     turns: Arc<Semaphore>,
     cache_key: [u8; 16],
+    pub(crate) issuers: Issuers,
 }
 
 #[derive(Default)]
@@ -50,6 +70,7 @@ impl Default for Logins {
             used: Mutex::default(),
             turns: Arc::new(Semaphore::new(PASSWORD_CHECKS_MAX)),
             cache_key: fresh_id(),
+            issuers: Issuers::default(),
         }
     }
 }
@@ -97,6 +118,7 @@ pub(super) fn admit(
             Login {
                 principal: Principal::user(user),
                 revoked: Arc::clone(&used.revoked),
+                valid_for: None,
             }
         })
     })

@@ -12,6 +12,7 @@
 //! | `certificate`, `principal_rules` | from a client certificate to a principal |
 //! | `session` | the SASL state of one connection |
 //! | `scram`, `logins` | the cryptography; which logins rest on which credential |
+//! | `oauth`, `jwks`, `jwt` | OAUTHBEARER: the keys in use; reading them; checking a token |
 //! | `first_users` | the users of a new data directory; turning ACLs on and off |
 //! | `access`, `fetch_access` | what a client may do; the rule of each API is in `api::rules` |
 
@@ -21,7 +22,10 @@ pub(crate) mod certificates;
 mod config;
 pub(crate) mod fetch_access;
 pub(crate) mod first_users;
+mod jwks;
+mod jwt;
 pub(crate) mod logins;
+pub(crate) mod oauth;
 mod principal_rules;
 pub(crate) mod scram;
 pub(crate) mod session;
@@ -34,7 +38,10 @@ use std::sync::Arc;
 use anabranch_core::security::{ANONYMOUS, Subject};
 
 pub(crate) use access::{Access, Rights};
-pub use config::{ClientAuth, ListenerSecurity, SaslConfig, SaslMechanism, SecurityConfig, TlsConfig};
+pub use config::{
+    ClientAuth, ListenerSecurity, OAuthConfig, SaslConfig, SaslMechanism, SecurityConfig, TlsConfig,
+};
+pub use jwks::JwksUrl;
 pub use principal_rules::PrincipalRules;
 pub use scram::salted_password;
 pub(crate) use tls::Tls;

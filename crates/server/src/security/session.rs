@@ -3,7 +3,7 @@
 //! ```text
 //!            SaslHandshake            first message             final message
 //! Handshake --------------> Token -----------------> Proof -----------------> Done --+
-//!                             ^  \---- PLAIN ---> Checking ------------------/       |
+//!                             ^  \-- PLAIN, OAUTHBEARER --> Checking --------/       |
 //!                             +------------------ SaslHandshake ---------------------+
 //! ```
 //!
@@ -16,7 +16,7 @@ use anabranch_core::group::Caller;
 use anabranch_core::security::ScramMechanism;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::api::ApiKey;
-use anabranch_wire::sasl::{ClientFinal, ClientFirst, Plain};
+use anabranch_wire::sasl::{Bearer, ClientFinal, ClientFirst, Plain};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
@@ -61,8 +61,8 @@ pub(crate) enum Step {
     Challenge(String),
     /// Send this; the client is logged in.
     Success(String),
-    /// The future says whether the client is logged in. No request may be read before it has.
-    Check(std::pin::Pin<Box<dyn Future<Output = bool> + Send>>),
+    /// The future returns the lifetime of the login, if the client is logged in. No request may be read before it has.
+    Check(std::pin::Pin<Box<dyn Future<Output = Option<Duration>> + Send>>),
     Failure,
 }
 
@@ -87,6 +87,19 @@ impl Session {
 
     pub(crate) fn config(&self) -> &SaslConfig {
         &self.config
+    }
+
+    /// Returns whether the client has chosen OAUTHBEARER.
+    pub(crate) fn uses_tokens(&self) -> bool {
+        self.mechanism == Some(SaslMechanism::OAuthBearer)
+    }
+
+    /// Returns how long the last login lasts; zero is unlimited.
+    fn lifetime(&self) -> Duration {
+        let configured = self.config.session_lifetime;
+        self.login
+            .as_ref()
+            .map_or(configured, |(login, _)| login.lifetime(configured))
     }
 
     /// Returns whether the next frame is a message of the mechanism without a request header.
@@ -125,7 +138,7 @@ impl Session {
     /// Checks that a request of the API with number `key` may be served now.
     pub(crate) fn admit(&mut self, key: Option<ApiKey>) -> Result<(), Close> {
         self.principal()?;
-        let lifetime = self.config.session_lifetime;
+        let lifetime = self.lifetime();
         let why = match (&self.state, key) {
             (State::Handshake, Some(ApiKey::ApiVersions | ApiKey::SaslHandshake))
             | (State::Token(_) | State::Proof(_), Some(ApiKey::SaslAuthenticate))
@@ -149,7 +162,7 @@ impl Session {
             let is_early = self
                 .reauthenticated
                 .is_some_and(|at| at.elapsed() < REAUTHENTICATION_PAUSE);
-            if self.config.session_lifetime.is_zero() || version == 0 || is_early {
+            if self.lifetime().is_zero() || version == 0 || is_early {
                 return ErrorCode::IllegalSaslState;
             }
             self.reauthenticated = Some(Instant::now());
@@ -177,6 +190,7 @@ impl Session {
     pub(crate) fn step(&mut self, broker: &Arc<Broker>, message: &[u8]) -> Step {
         let stepped = match std::mem::replace(&mut self.state, State::Handshake) {
             State::Token(SaslMechanism::Plain) => self.check_password(broker, message),
+            State::Token(SaslMechanism::OAuthBearer) => self.check_token(broker, message),
             State::Token(SaslMechanism::Scram(mechanism)) => self.challenge(broker, mechanism, message),
             State::Proof(exchange) => self.check_proof(broker, &exchange, message),
             _ => Err("no SASL message was expected".to_owned()),
@@ -201,14 +215,37 @@ impl Session {
         let plain = Plain::parse(message).map_err(|error| error.to_string())?;
         self.check_same_user(plain.user)?;
         let (user, password) = (plain.user.to_owned(), plain.password.to_owned());
-        let (broker, verdict) = (Arc::clone(broker), Arc::new(OnceLock::new()));
+        let broker = Arc::clone(broker);
+        Ok(self.check(async move { logins::check_password(&broker, &user, &password).await }))
+    }
+
+    /// A bad token fails at once, without the extra round of RFC 7628, which some clients take for a success.
+    fn check_token(&mut self, broker: &Broker, message: &[u8]) -> Result<Step, String> {
+        let Bearer { acts_as, token } = Bearer::parse(message).map_err(|error| error.to_string())?;
+        let (issuer, token) = (broker.logins.issuers.of(&self.config.oauth), token.to_owned());
+        let before = self.login.as_ref().map(|(login, _)| login.principal.clone());
+        let prefix = self.config.oauth.user_prefix.clone();
+        Ok(self.check(async move {
+            let (user, valid_for) = issuer.check(&token).await?;
+            if acts_as.is_some_and(|name| prefix + &name != user) {
+                return Err("the authorization id differs from the user of the token".to_owned());
+            }
+            let login = Login::by_token(&user, valid_for);
+            match before.filter(|before| *before != login.principal) {
+                Some(before) => Err(format!("{before} tried to re-authenticate as another user")),
+                None => Ok(login),
+            }
+        }))
+    }
+
+    fn check(&mut self, checked: impl Future<Output = Result<Login, String>> + Send + 'static) -> Step {
+        let (verdict, configured) = (Arc::new(OnceLock::new()), self.config.session_lifetime);
         self.state = State::Checking(Arc::clone(&verdict));
-        Ok(Step::Check(Box::pin(async move {
-            let checked = logins::check_password(&broker, &user, &password).await;
-            verdict
-                .get_or_init(|| checked.map(|login| (login, Instant::now())))
-                .is_ok()
-        })))
+        Step::Check(Box::pin(async move {
+            let checked = checked.await;
+            let verdict = verdict.get_or_init(|| checked.map(|login| (login, Instant::now())));
+            verdict.as_ref().ok().map(|(login, _)| login.lifetime(configured))
+        }))
     }
 
     fn challenge(

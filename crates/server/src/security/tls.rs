@@ -239,11 +239,16 @@ impl Loaded {
     }
 }
 
+/// Reads the certificates of a PEM file that `setting` names.
+pub(super) fn read_certificates(path: &Path, setting: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+    File::read(path, setting)?.sections("certificate", "")
+}
+
 fn is_allowed(names: &[String], name: &str) -> bool {
     names.is_empty() || names.iter().any(|one| one.eq_ignore_ascii_case(name))
 }
 
-fn provider(cipher_suites: &[String]) -> CryptoProvider {
+pub(super) fn provider(cipher_suites: &[String]) -> CryptoProvider {
     #[expect(
         deprecated,
         reason = "ring has no post-quantum key exchange; the ADR on TLS accepts that"

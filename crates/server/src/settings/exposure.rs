@@ -28,10 +28,11 @@ impl Settings {
         for (index, listener) in self.listen.iter().enumerate() {
             let address = &listener.address;
             let security = secured.get(&index).cloned().unwrap_or_default();
-            let has_plain = security
-                .sasl
-                .iter()
-                .any(|sasl| sasl.mechanisms.contains(&SaslMechanism::Plain));
+            let has_plain = security.sasl.iter().any(|sasl| {
+                sasl.mechanisms
+                    .iter()
+                    .any(|one| !matches!(one, SaslMechanism::Scram(_)))
+            });
             if is_loopback(address) || security.tls.is_some() {
                 continue;
             }

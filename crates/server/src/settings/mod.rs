@@ -25,6 +25,7 @@ mod kafka_value;
 mod limits;
 mod listeners;
 mod no_effect;
+mod oauth_items;
 mod protocols;
 mod reference;
 mod resolve;

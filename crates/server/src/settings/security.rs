@@ -8,10 +8,13 @@ use std::collections::BTreeMap;
 use super::protocols::{PROTOCOL_MAP, Protocol, Protocols, mentions_security, suggests_security};
 use super::source::{Dialect, Entry, Origin, Reading};
 use super::{ITEMS, Item, Settings, security_items as items};
-use crate::security::{ClientAuth, ListenerSecurity};
+use crate::security::{ClientAuth, ListenerSecurity, SaslMechanism};
 
 /// Stands for `ALLOW_PLAINTEXT_LISTENER=no`, with which Bitnami's image refuses to serve plaintext.
 pub(super) const ALLOW_PLAINTEXT: &str = "allow.plaintext.listener";
+
+/// What the settings of OAUTHBEARER begin with.
+const OAUTH: &str = "sasl.oauthbearer.";
 
 const TLS: Protocol = Protocol {
     tls: true,
@@ -184,7 +187,16 @@ fn listener(
         .iter()
         .filter(|item| needs(item).is_some_and(|needed| protocol.covers(needed)))
     {
-        let key = prefix(name) + item.name;
+        // The mechanisms are earlier in the table.
+        if item.name.starts_with(OAUTH) && !has_tokens(&own) {
+            continue;
+        }
+        // Kafka's manual puts the mechanism before these settings too.
+        let of_mechanism = format!("{}oauthbearer.{}", prefix(name), item.name);
+        let key = match item.name.starts_with(OAUTH) && given.contains_key(&of_mechanism) {
+            true => of_mechanism,
+            false => prefix(name) + item.name,
+        };
         let is_inherited = !(protocol.sasl && item.name == items::CLIENT_AUTH.name);
         match given.get(&key).filter(|_| item.name != items::INITIAL_USERS.name) {
             Some(given) => {
@@ -207,7 +219,13 @@ fn listener(
         }
         _ => None,
     };
-    if let Some(missing) = missing.filter(|_| protocol.tls) {
+    let oauth = &own.sasl.oauth;
+    let is_incomplete = oauth.keys.is_none() || oauth.issuer.is_none() || oauth.audiences.is_empty();
+    let of_tokens = (protocol.sasl && has_tokens(&own) && is_incomplete).then_some(
+        "has OAUTHBEARER, which needs sasl.oauthbearer.jwks.endpoint.url, sasl.oauthbearer.expected.issuer and \
+         sasl.oauthbearer.expected.audience; unsigned tokens are never accepted",
+    );
+    for missing in missing.filter(|_| protocol.tls).into_iter().chain(of_tokens) {
         report.errors.push(super::SettingError {
             origin: Origin::Default,
             message: format!("the listener {name} {missing}"),
@@ -217,6 +235,10 @@ fn listener(
         tls: protocol.tls.then_some(own.tls),
         sasl: protocol.sasl.then_some(own.sasl),
     }
+}
+
+fn has_tokens(settings: &Settings) -> bool {
+    settings.sasl.mechanisms.contains(&SaslMechanism::OAuthBearer)
 }
 
 impl Given {
@@ -262,7 +284,11 @@ impl Given {
                     "but they are off; set authorizer.class.name=StandardAuthorizer, or remove the setting",
                 )
             }
-            Demand::Item(item) if is_no(text.trim()) || text.trim() == item.default => return,
+            Demand::Item(item) if is_no(text.trim()) || text.replace(' ', "") == item.default => return,
+            Demand::Item(item) if item.name.starts_with(OAUTH) && is_client_variable(&self.entry) => {
+                return self.warn(report, "no listener has OAUTHBEARER");
+            }
+            Demand::Item(item) if item.name.starts_with(OAUTH) => ("OAUTHBEARER", NO_LISTENER),
             Demand::Item(item) => {
                 let needed = needs(item).unwrap_or_default();
                 let is_lifetime = item.name == items::SESSION_LIFETIME.name;
@@ -396,6 +422,15 @@ fn demand(name: &str, text: &str) -> Option<Demand> {
         }
         // Kafka needs this line for SCRAM; it has no users but the broker's own, for connections to other brokers.
         _ if is(&["sasl.jaas.config"]) && text.contains("ScramLoginModule") && !text.contains("user_") => {
+            Demand::Listener(SASL)
+        }
+        // And these two for OAUTHBEARER.
+        _ if is(&["sasl.jaas.config"]) && text.ends_with(".OAuthBearerLoginModule required;") => {
+            Demand::Listener(SASL)
+        }
+        _ if is(&["sasl.server.callback.handler.class"])
+            && text.ends_with(".OAuthBearerValidatorCallbackHandler") =>
+        {
             Demand::Listener(SASL)
         }
         _ if is(&["sasl.jaas.config"]) => Demand::Missing("a JAAS login module", USERS),

@@ -11,17 +11,17 @@ const PROTOCOLS: [&str; 2] = ["TLSv1.2", "TLSv1.3"];
 const UNKNOWN_AUTHORIZER: &str =
     "it asks for ACLs by a Java class, and the broker loads none; write StandardAuthorizer";
 
-fn path(item: &Item, texts: &[String]) -> Result<Option<PathBuf>, String> {
+pub(super) fn path(item: &Item, texts: &[String]) -> Result<Option<PathBuf>, String> {
     let text = item.one(texts)?;
     Ok((text != "none").then(|| text.into()))
 }
 
-fn path_text(path: Option<&PathBuf>) -> String {
+pub(super) fn path_text(path: Option<&PathBuf>) -> String {
     path.map_or_else(|| "none".to_owned(), |path| path.display().to_string())
 }
 
 /// Splits lists at their commas.
-fn words(texts: &[String]) -> Vec<String> {
+pub(super) fn words(texts: &[String]) -> Vec<String> {
     let words = texts.iter().flat_map(|text| text.split(',')).map(str::trim);
     words.filter(|word| !word.is_empty()).map(str::to_owned).collect()
 }
@@ -42,7 +42,7 @@ pub(super) const KEYSTORE: Item = Item {
     default: "none",
     summary: "PEM file with the certificate chain and private key of SSL and SASL_SSL listeners",
     details: "The broker's certificate comes first, and the key is not encrypted. All TLS files are read again every 30 s \
-              and on SIGHUP. Every ssl.* and sasl.enabled.mechanisms setting can be given for one listener, after \
+              and on SIGHUP. Every ssl.*, sasl.oauthbearer.* and sasl.enabled.mechanisms setting can be given for one listener, after \
               listener.name.NAME.",
     set: |settings, item, texts| path(item, texts).map(|path| settings.tls.keystore = path),
     get: |settings| path_text(settings.tls.keystore.as_ref()),
@@ -156,7 +156,7 @@ pub(super) const MECHANISMS: Item = Item {
     kind: Kind::Text,
     default: "SCRAM-SHA-256,SCRAM-SHA-512",
     summary: "mechanisms of SASL_SSL and SASL_PLAINTEXT listeners",
-    details: "SCRAM-SHA-256, SCRAM-SHA-512 and PLAIN. PLAIN checks the password against the user's SCRAM credential; on \
+    details: "SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER and PLAIN. PLAIN checks the password against the user's SCRAM credential; on \
               SASL_PLAINTEXT it sends the password unencrypted.",
     set: |settings, _, texts| {
         let find = |word: String| {
@@ -164,7 +164,7 @@ pub(super) const MECHANISMS: Item = Item {
                 .into_iter()
                 .find(|one| one.name().eq_ignore_ascii_case(&word));
             found.ok_or(format!(
-                "{word:?} is not supported; there are SCRAM-SHA-256, SCRAM-SHA-512 and PLAIN"
+                "{word:?} is not supported; there are SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER and PLAIN"
             ))
         };
         settings.sasl.mechanisms = words(texts).into_iter().map(find).collect::<Result<_, _>>()?;

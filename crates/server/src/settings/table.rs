@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::item::{Flag, Item, Kind};
 use super::value::{self, HostPort};
-use super::{LogFormat, LogLevel, durability_name, security_items as security};
+use super::{LogFormat, LogLevel, durability_name, oauth_items as oauth, security_items as security};
 use crate::config::Durability;
 
 const MIB: u64 = 1 << 20;
@@ -463,6 +463,14 @@ pub static ITEMS: &[Item] = &[
     security::MECHANISMS,
     security::INITIAL_USERS,
     security::SESSION_LIFETIME,
+    oauth::KEYS,
+    oauth::TRUSTSTORE,
+    oauth::REFRESH,
+    oauth::ISSUER,
+    oauth::AUDIENCE,
+    oauth::USER_CLAIM,
+    oauth::USER_PREFIX,
+    oauth::CLOCK_SKEW,
     security::AUTHORIZER,
     security::SUPER_USERS,
     security::ALLOW_WITHOUT_ACL,

@@ -336,3 +336,31 @@ fn only_a_stronger_source_withdraws_a_demand_and_only_by_name() {
     ];
     assert_rejected(&sources("", &both), "asks for ACLs");
 }
+
+#[test]
+fn oauthbearer_takes_kafkas_settings_and_needs_keys_an_issuer_and_an_audience() {
+    let lines = [
+        "listeners=SASL_PLAINTEXT://127.0.0.1:1",
+        "sasl.enabled.mechanisms=OAUTHBEARER",
+        "listener.name.sasl_plaintext.oauthbearer.sasl.oauthbearer.jwks.endpoint.url=file:/keys.json",
+        "listener.name.sasl_plaintext.sasl.oauthbearer.expected.issuer=issuer",
+        "sasl.oauthbearer.expected.audience=a,b",
+        "listener.name.sasl_plaintext.oauthbearer.sasl.jaas.config=\
+         org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;",
+        "listener.name.sasl_plaintext.oauthbearer.sasl.server.callback.handler.class=\
+         org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler",
+    ];
+    let without = |left_out: &str| {
+        let lines = Vec::from_iter(lines.into_iter().filter(|line| *line != left_out));
+        resolve(&sources(&lines.join("\n"), &[])).map_err(|errors| format!("{errors:?}"))
+    };
+    let config = without("").unwrap().settings.config();
+    let oauth = &config.security.listeners[&0].sasl.as_ref().unwrap().oauth;
+    assert_eq!(
+        (oauth.issuer.as_deref(), oauth.audiences.len()),
+        (Some("issuer"), 2)
+    );
+    for line in &lines[1..5] {
+        assert!(without(line).err().unwrap().contains("OAUTHBEARER"), "{line}");
+    }
+}

@@ -5,6 +5,7 @@ mod http;
 mod login;
 mod matrix;
 mod matrix_cases;
+mod oauth;
 mod pki;
 mod quotas;
 mod sasl;

@@ -22,6 +22,7 @@ fn secure(config: &mut Config, users: &NamedTempFile, session_lifetime: Duration
     let sasl = SaslConfig {
         mechanisms: SaslMechanism::ALL.into(),
         session_lifetime,
+        ..SaslConfig::default()
     };
     config.security.listeners.insert(
         0,
@@ -73,7 +74,7 @@ async fn each_mechanism_admits_the_right_password_only_and_all_failures_look_ali
         config.security.listeners.get_mut(&0).unwrap().tls = Some(ca.listener());
     })
     .await;
-    for mechanism in SaslMechanism::ALL.map(SaslMechanism::name) {
+    for mechanism in [SHA_256, "SCRAM-SHA-512", "PLAIN"] {
         let mut client = ca.client(server.address(), None).await;
         client.call(0, &ApiVersionsRequest::default()).await;
         let response = log_in(&mut client, mechanism, "ann", "pässword").await;
@@ -117,7 +118,7 @@ async fn no_request_is_served_before_in_or_after_a_failed_login() {
             let response = handshake(&mut client, 1, mechanism).await;
             assert_eq!(
                 (response.error_code == 0, response.mechanisms.len()),
-                (mechanism != "GSSAPI", 3)
+                (mechanism != "GSSAPI", 4)
             );
         }
         client
