@@ -14,7 +14,7 @@ export class Broker {
   #children = new Set();
 
   /** Starts it; resolves once it serves. */
-  static async start(program) {
+  static async start(program, settings = []) {
     const broker = new Broker();
     const [kafka, http] = [await freePort(), await freePort()];
     broker.program = program;
@@ -22,6 +22,7 @@ export class Broker {
     broker.url = `http://127.0.0.1:${http}`;
     broker.#folder = await mkdtemp(join(tmpdir(), "anabranch-console-"));
     const args = ["serve", "--data", broker.#folder, "--listen", broker.bootstrap, "--http", `127.0.0.1:${http}`];
+    args.push(...settings.flatMap((setting) => ["--set", setting]));
     broker.#process = spawn(program, args, { stdio: ["ignore", "ignore", "inherit"] });
     await until(async () => (await fetch(`${broker.url}/readyz`).catch(() => null))?.ok, "the broker to be ready", READY_MS);
     return broker;

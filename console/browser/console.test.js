@@ -1,6 +1,9 @@
 // The console in a real browser, before a broker with real members: what it shows, what it does, and what it must not do.
 
 import assert from "node:assert/strict";
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { Broker, until } from "./broker.js";
 import { launch, longestTaskMs, nameless, open, shots } from "./page.js";
@@ -262,5 +265,37 @@ test("a page that lost its broker says so, and finds it again", { timeout: 60_00
   await page.unroute("**/api/**");
   await page.context().setOffline(false);
   await page.getByText("live", { exact: true }).waitFor();
+  await close();
+});
+
+test("with ACLs the console asks for a login, keeps the link, and says which right is missing", async (context) => {
+  const directory = await mkdtemp(join(tmpdir(), "anabranch-users-"));
+  context.after(() => rm(directory, { recursive: true }));
+  await writeFile(join(directory, "users"), "root=secret\nann=secret\n");
+  const secured = await Broker.start(PROGRAM, [
+    "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT",
+    `sasl.initial.users.file=${join(directory, "users")}`,
+    "authorizer.class.name=StandardAuthorizer",
+    "super.users=User:root",
+  ]);
+  context.after(() => secured.stop());
+  const { page, close } = await open(browser, `${secured.url}/#/decisions`);
+  const logIn = async (user, password) => {
+    await page.getByLabel("User name").fill(user);
+    await page.getByLabel("Password").fill(password);
+    await page.getByRole("button", { name: "Log in" }).click();
+  };
+  await logIn("root", "wrong");
+  await page.getByText("invalid user name or password").waitFor();
+  await shots(page, "login");
+  await logIn("root", "secret");
+  await page.getByText("live", { exact: true }).waitFor();
+  assert.equal(page.url(), `${secured.url}/#/decisions`);
+  await page.getByRole("button", { name: "Log out root" }).click();
+  await logIn("ann", "secret");
+  await page.getByText(/User:ann may not Describe the Cluster/).waitFor();
+  // The session ends elsewhere.
+  await page.request.post(`${secured.url}/console/logout`);
+  await page.getByLabel("User name").waitFor();
   await close();
 });

@@ -1,6 +1,6 @@
 // The page: what is known of the broker, which view shows it, and the keys that lead there.
 
-import { get } from "./lib/api.js";
+import { get, session } from "./lib/api.js";
 import { merge } from "./lib/decisions.js";
 import { attribute, children, h, text as put } from "./lib/dom.js";
 import { Live } from "./lib/live.js";
@@ -26,6 +26,7 @@ let ahead = 0;
 let view = null;
 let drawing = false;
 let searching = null;
+let explained = false;
 
 const app = {
   /** The time by the broker's clock. */
@@ -38,6 +39,8 @@ const live = new Live({
     const words = { open: "live", waiting: "connecting", lost: "no connection" }[now];
     put(status, words);
     attribute(status, "class", `live ${now === "open" ? "" : now}`);
+    if (now === "open") explained = false;
+    if (now === "lost") get(["counters"]).catch(explain);
   },
   overview(news) {
     ahead = news.time_ms - Date.now();
@@ -65,6 +68,13 @@ const live = new Live({
     draw();
   },
 });
+
+/** A stream does not say why it was rejected; another request does, and leads to the login page if the session is over. */
+function explain(error) {
+  if (error.status !== 403 || explained) return;
+  explained = true;
+  toast(error.message, "bad");
+}
 
 /** Draws once for all that came meanwhile. */
 function draw() {
@@ -186,3 +196,6 @@ document.getElementById("top").append(
 setTheme(currentTheme());
 window.addEventListener("hashchange", go);
 go();
+
+const user = await session.user();
+if (user) theme.before(h("button", { class: "action small", type: "button", on: { click: () => session.logOut() } }, `Log out ${user}`));

@@ -22,6 +22,25 @@ export async function get(parts, query) {
   return answer(await reach(path(parts, query), {}));
 }
 
+/** The login to a broker with ACLs. */
+export const session = {
+  /** The name of the user; null without a login. */
+  async user() {
+    return (await answer(await reach("/console/session", {}))).user;
+  },
+  async logIn(user, password) {
+    await answer(await reach("/console/login", { method: "POST", body: JSON.stringify({ user, password }) }));
+  },
+  async logOut() {
+    await answer(await reach("/console/logout", { method: "POST" }));
+    showLogin();
+  },
+};
+
+function showLogin() {
+  location.assign(`/console/login.html${location.hash}`);
+}
+
 /** Gives an order. `askToken` is called if the broker wants a token and this page has none that is right. */
 export async function post(parts, body, askToken) {
   const order = () => {
@@ -31,7 +50,7 @@ export async function post(parts, body, askToken) {
     return reach(path(parts), { method: "POST", headers, body: JSON.stringify(body ?? {}) });
   };
   let response = await order();
-  while (response.status === 401) {
+  while (response.status === 401 && response.headers.has("www-authenticate")) {
     const token = await askToken();
     if (!token) break;
     sessionStorage.setItem(TOKEN, token);
@@ -52,5 +71,6 @@ async function answer(response) {
   const body = await response.json().catch(() => null);
   if (response.ok && body) return body;
   const error = body?.error ?? { code: "unknown", message: `the broker answered with status ${response.status}` };
+  if (error.code === "no-session") showLogin();
   throw new Refused(response.status, error.code, error.message);
 }

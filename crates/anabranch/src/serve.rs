@@ -18,7 +18,9 @@ use anabranch_server::{Config, Durability, Running, Server};
 use sd_notify::NotifyState;
 use serde::Serialize;
 use tokio::signal::unix::{Signal, SignalKind, signal};
-use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::Layer;
+use tracing_subscriber::filter::{LevelFilter, Targets};
+use tracing_subscriber::layer::SubscriberExt;
 
 use crate::descriptors;
 use crate::failure::{Failure, Outcome, reason};
@@ -180,14 +182,25 @@ fn start_logging(level: LogLevel, format: LogFormat) {
         LogLevel::Debug => LevelFilter::DEBUG,
         LogLevel::Trace => LevelFilter::TRACE,
     };
-    let builder = tracing_subscriber::fmt()
-        .with_max_level(level)
-        .with_ansi(io::stderr().is_terminal())
-        .with_writer(io::stderr);
-    match format {
-        LogFormat::Text => builder.with_target(false).init(),
-        LogFormat::Json => builder.json().init(),
-    }
+    // The audit log is written at every level, and its lines name their target in text too.
+    let layer = |is_audit: bool| {
+        let layer = tracing_subscriber::fmt::layer()
+            .with_ansi(io::stderr().is_terminal())
+            .with_writer(io::stderr);
+        let layer = match format {
+            LogFormat::Text => layer.with_target(is_audit).boxed(),
+            LogFormat::Json => layer.json().boxed(),
+        };
+        layer.with_filter(match is_audit {
+            true => Targets::new().with_target("audit", LevelFilter::INFO),
+            false => Targets::new()
+                .with_default(level)
+                .with_target("audit", LevelFilter::OFF),
+        })
+    };
+    // Without the records of the `log` crate: at trace level an HTTP client dumps what it sends.
+    let subscriber = tracing_subscriber::registry().with(vec![layer(false), layer(true)]);
+    let _ = tracing::subscriber::set_global_default(subscriber);
 }
 
 /// The signals that end the process.

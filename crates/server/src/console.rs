@@ -44,6 +44,8 @@ static FILES: &[File] = files! {
     "/console/app.js" SCRIPT "app.js";
     "/console/base.css" STYLE "base.css";
     "/console/icon.svg" IMAGE "icon.svg";
+    "/console/login.html" HTML "login.html";
+    "/console/login.js" SCRIPT "login.js";
     "/console/parts.css" STYLE "parts.css";
     "/console/picture.css" STYLE "picture.css";
     "/console/lib/api.js" SCRIPT "lib/api.js";

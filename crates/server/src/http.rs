@@ -59,6 +59,7 @@ fn routes(shared: Arc<Shared>, door: Door, guard: Guard) -> Router {
     let authorize = middleware::from_fn_with_state(admin.clone(), admin::access::authorize);
     let pages = Router::new()
         .merge(console::routes())
+        .merge(admin::sessions::routes(admin.clone()))
         .merge(admin::routes::routes(admin))
         .route_layer(authorize.clone())
         .layer(known_host);

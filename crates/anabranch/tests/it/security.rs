@@ -1,6 +1,6 @@
 //! A secured broker as a process: its start, SIGHUP, and that no output has a secret.
 
-use std::io::Read;
+use std::io::{Read, Write};
 use std::path::Path;
 
 use tempfile::TempDir;
@@ -29,7 +29,7 @@ fn present_token(address: &str, token: &str) {
         encode_request(1, None, &SaslHandshakeRequest { mechanism }, 1),
         encode_request(2, None, &SaslAuthenticateRequest { auth_bytes }, 1),
     ] {
-        std::io::copy(&mut bytes::Buf::reader(frame.unwrap()), &mut socket).unwrap();
+        socket.write_all(&frame.unwrap().to_bytes()).unwrap();
     }
     let mut responses = Vec::new();
     socket.read_to_end(&mut responses).unwrap();
@@ -81,10 +81,6 @@ fn no_output_and_no_stored_file_has_a_password_or_a_key() {
         started["http"].as_str().unwrap(),
     );
 
-    // The header is that of a JWT, so that the broker goes on to look for its key.
-    let token = format!("eyJhbGciOiJFUzI1NiJ9.{WRONG_PASSWORD}.{WRONG_PASSWORD}");
-    present_token(kafka, &token);
-
     let mut output = String::new();
     let mut client = |args: &[&str], user: &str, password: &str| {
         let (user, password) = (
@@ -115,6 +111,9 @@ fn no_output_and_no_stored_file_has_a_password_or_a_key() {
         client(&["topic", "list", "--timeout", "2s"], PASSWORD, "swapped"),
         0
     );
+    // The header is that of a JWT, so that the broker goes on to look for its key.
+    let token = format!("eyJhbGciOiJFUzI1NiJ9.{WRONG_PASSWORD}.{WRONG_PASSWORD}");
+    present_token(kafka, &token);
     assert_eq!(client(&["cluster", "config"], "ann", PASSWORD), 0);
     client(&["doctor", "--config", &config, "--admin", http], "ann", PASSWORD);
     let archive = path("bundle.tar.gz");
@@ -197,6 +196,8 @@ fn init_writes_private_files_from_which_a_broker_with_acls_starts() {
         "SASL_SSL://127.0.0.1:0",
         "--http",
         "127.0.0.1:0",
+        "--log-level",
+        "error",
     ]);
     command.arg("--config").arg(directory.join("anabranch.toml"));
     let mut broker = anabranch_testkit::Process::spawn_logged("the broker", &mut command, None).unwrap();
@@ -210,5 +211,37 @@ fn init_writes_private_files_from_which_a_broker_with_acls_starts() {
         .args(decisions)
         .env("ANABRANCH_ADMIN_LOGIN", format!("admin:{password}"));
     crate::support::finish(&mut command, b"").expect(0);
-    assert!(!broker.output().unwrap().contains(password));
+
+    // The audit log is written at every level, and has no password, wrong or right, and no cookie.
+    let agent = ureq::Agent::new_with_config(ureq::Agent::config_builder().proxy(None).build());
+    let url = format!(
+        "http://{}/console/login",
+        started["http"].as_str().unwrap().trim_start_matches("http://")
+    );
+    let log_in = |password: &str| {
+        agent
+            .post(&url)
+            .send(format!(r#"{{"user":"admin","password":"{password}"}}"#))
+    };
+    assert!(log_in(WRONG_PASSWORD).is_err());
+    let response = log_in(password).unwrap();
+    let cookie = response.headers()["set-cookie"]
+        .to_str()
+        .unwrap()
+        .split(['=', ';'])
+        .nth(1)
+        .unwrap();
+    assert!(broker.stop().unwrap().success());
+    let output = broker.output().unwrap();
+    for expected in [
+        "audit: an HTTP login failed",
+        "audit: logged in to the console principal=User:admin",
+    ] {
+        assert!(output.contains(expected), "{output}");
+    }
+    assert!(
+        [password, WRONG_PASSWORD, cookie]
+            .iter()
+            .all(|secret| !output.contains(secret))
+    );
 }

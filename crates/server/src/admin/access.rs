@@ -1,7 +1,7 @@
 //! Logins and rights on the HTTP port, if ACLs are on. Then loopback is no privilege: a proxy makes every client local.
 //!
-//! A request logs in by Basic, checked as PLAIN is, or by the token of `admin.token.file`, as `User:admin-token`. Browsers
-//! ask for name and password themselves, when the console's page is challenged.
+//! A request logs in by Basic, checked as PLAIN is, or by the token of `admin.token.file`, as `User:admin-token`. The
+//! console's requests have the cookie of [`super::sessions`].
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -13,23 +13,26 @@ use axum::extract::{ConnectInfo, RawPathParams, Request, State};
 use axum::http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, Method, StatusCode};
 use axum::middleware::Next;
-use axum::response::Response;
+use axum::response::{IntoResponse, Redirect, Response};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
 use super::routes::{broker, refused};
+use super::sessions::secret_of;
 use super::state::Admin;
 use crate::broker::Broker;
 use crate::security::Principal;
 use crate::security::logins::{Login, check_password};
 
 /// Who sent a request. Handlers find it among the request's extensions if ACLs are on.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(super) struct Identity {
     principal: Principal,
     peer: SocketAddr,
     /// `None` without a user.
     login: Option<Login>,
+    /// The sessions and the secret of its own, for a request of the console.
+    session: Option<(Admin, String)>,
 }
 
 /// An operation on a resource.
@@ -42,7 +45,10 @@ impl Identity {
     pub(super) fn require(&self, broker: &Broker, right: Right<'_>) -> Result<(), Box<Response>> {
         let (operation, resource_type, name) = right;
         let access = broker.rights.of(&self.principal, self.peer);
-        let is_valid = !self.login.as_ref().is_some_and(Login::is_revoked);
+        let is_live =
+            |(admin, secret): &(Admin, String)| admin.sessions().find(secret, Instant::now()).is_some();
+        let is_valid =
+            !self.login.as_ref().is_some_and(Login::is_revoked) && self.session.as_ref().is_none_or(is_live);
         if is_valid && access.is_none_or(|access| access.check(operation, resource_type, name)) {
             return Ok(());
         }
@@ -93,19 +99,45 @@ pub(crate) async fn authorize(
         return next.run(request).await;
     }
     let credentials = request.headers().get(AUTHORIZATION).cloned();
+    let secret = broker(admin.door())
+        .ok()
+        .and_then(|broker| secret_of(&broker, request.headers()));
+    let session = secret
+        .as_ref()
+        .and_then(|secret| admin.sessions().find(secret, Instant::now()));
+    let is_anonymous = credentials.is_none() && session.is_none();
+    let is_browser = secret.is_some() || request.headers().contains_key("sec-fetch-site");
     let identity = async {
         let broker = broker(admin.door())?;
-        let identity = match &credentials {
+        let identity = match (&credentials, session) {
+            (Some(credentials), _) => log_in(&admin, &broker, credentials, peer)
+                .await
+                .ok_or_else(challenge)?,
+            (None, Some(login)) => Identity {
+                principal: login.principal,
+                peer,
+                login: None,
+                session: secret.map(|secret| (admin.clone(), secret)),
+            },
             // A scraper without a login has the rights of `User:ANONYMOUS`.
-            None if path == "/metrics" => Identity {
+            (None, None) if path == "/metrics" => Identity {
                 principal: Principal::anonymous(),
                 peer,
                 login: None,
+                session: None,
             },
-            None => return Err(challenge()),
-            Some(credentials) => log_in(&admin, &broker, credentials, peer)
-                .await
-                .ok_or_else(challenge)?,
+            (None, None) if path == "/" => {
+                return Err(Box::new(Redirect::to("/console/login.html").into_response()));
+            }
+            // Without a challenge, for which the browser would show a dialog of its own.
+            (None, None) if is_browser => {
+                return Err(Box::new(refused(
+                    StatusCode::UNAUTHORIZED,
+                    "no-session",
+                    "log in to the console again",
+                )));
+            }
+            (None, None) => return Err(challenge()),
         };
         let name = parameters.iter().next().map_or("", |(_, name)| name);
         let unknown = || {
@@ -117,11 +149,7 @@ pub(crate) async fn authorize(
         };
         for right in rights(&path, name).ok_or_else(unknown)? {
             let denied = |response| {
-                if credentials.is_none() {
-                    challenge()
-                } else {
-                    response
-                }
+                if is_anonymous { challenge() } else { response }
             };
             identity.require(&broker, right).map_err(denied)?;
         }
@@ -131,8 +159,9 @@ pub(crate) async fn authorize(
         Ok(identity) => identity,
         Err(response) => return *response,
     };
-    if request.method() == Method::POST {
-        tracing::info!(target: "audit", principal = %identity.principal, %peer, ?path, "admin request");
+    // Before the handler, which a client that disconnects would cancel after its change.
+    if request.method() == Method::POST || path.ends_with("/messages") {
+        tracing::info!(target: "audit", principal = %identity.principal, %peer, ?path, "allowed an HTTP request");
     }
     request.extensions_mut().insert(identity);
     next.run(request).await
@@ -167,16 +196,22 @@ async fn log_in(
             principal,
             peer,
             login,
+            session: None,
         }),
         Err(why) => {
-            broker.shared.metrics.logins_failed.inc();
-            if let Some(suppressed) = admin.failed_logins().admit(peer.ip(), Instant::now()) {
-                tracing::warn!(target: "audit", %peer, suppressed, "an HTTP login failed: {why}");
-            }
-            tokio::time::sleep(Duration::from_millis(LOGIN_FAILURE_DELAY_MS)).await;
+            note_failure(admin, broker, peer, &why).await;
             None
         }
     }
+}
+
+/// Logs, counts and delays a failed login.
+pub(super) async fn note_failure(admin: &Admin, broker: &Broker, peer: SocketAddr, why: &str) {
+    broker.shared.metrics.logins_failed.inc();
+    if let Some(suppressed) = admin.failed_logins().admit(peer.ip(), Instant::now()) {
+        tracing::warn!(target: "audit", %peer, suppressed, "an HTTP login failed: {why}");
+    }
+    tokio::time::sleep(Duration::from_millis(LOGIN_FAILURE_DELAY_MS)).await;
 }
 
 fn challenge() -> Box<Response> {

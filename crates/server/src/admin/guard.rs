@@ -40,6 +40,8 @@ pub(crate) struct Guard {
     pub(crate) token: Option<String>,
     /// ACLs are on, and decide instead of the client's address and the token.
     pub(crate) has_acls: bool,
+    /// The port speaks HTTPS.
+    pub(crate) has_tls: bool,
 }
 
 /// Checks a token from a file: one line of visible ASCII.
@@ -211,7 +213,7 @@ mod tests {
         Guard {
             hosts: vec!["broker.example".to_owned()],
             token: token.map(str::to_owned),
-            has_acls: false,
+            ..Guard::default()
         }
     }
 
@@ -255,9 +257,8 @@ mod tests {
             assert!(!guard.is_known(host), "{host}");
         }
         let open = Guard {
-            has_acls: false,
             hosts: vec!["*".to_owned()],
-            token: None,
+            ..Guard::default()
         };
         assert!(open.is_known("evil.example"));
     }

@@ -40,6 +40,7 @@ mod openapi;
 mod overview;
 mod rates;
 pub(crate) mod routes;
+pub(crate) mod sessions;
 mod skip;
 pub(crate) mod state;
 mod topics;

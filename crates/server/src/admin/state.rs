@@ -12,6 +12,7 @@ use super::model::{Group, Overview};
 use super::overview;
 use super::rates::Rates;
 use super::routes::Door;
+use super::sessions::Sessions;
 use crate::broker::Broker;
 use crate::log_limit::LogLimit;
 
@@ -40,6 +41,7 @@ struct Inner {
     groups: Mutex<Vec<(Instant, Wish, Arc<Group>)>>,
     streams: Arc<Semaphore>,
     failed_logins: LogLimit,
+    sessions: Sessions,
 }
 
 impl Admin {
@@ -51,6 +53,7 @@ impl Admin {
             overview: Mutex::default(),
             groups: Mutex::default(),
             failed_logins: LogLimit::default(),
+            sessions: Sessions::default(),
             streams: Arc::new(Semaphore::new(ADMIN_STREAMS_MAX)),
         }))
     }
@@ -61,6 +64,10 @@ impl Admin {
 
     pub(super) fn failed_logins(&self) -> &LogLimit {
         &self.0.failed_logins
+    }
+
+    pub(super) fn sessions(&self) -> &Sessions {
+        &self.0.sessions
     }
 
     pub(super) fn door(&self) -> &Door {

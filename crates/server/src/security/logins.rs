@@ -25,7 +25,7 @@ pub(crate) struct Login {
 }
 
 impl Login {
-    pub(super) fn by_token(user: &str, valid_for: Duration) -> Self {
+    pub(crate) fn by_token(user: &str, valid_for: Duration) -> Self {
         Self {
             principal: Principal::user(user),
             revoked: Arc::default(),

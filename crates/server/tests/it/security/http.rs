@@ -136,9 +136,10 @@ async fn every_route_needs_its_rights() {
         }
     }
     for (method, path, _) in ROUTES {
-        assert_eq!(open(&server, method, path, "").await.0, 401, "{path}");
+        let expected = if *path == "/" { 303 } else { 401 };
+        assert_eq!(open(&server, method, path, "").await.0, expected, "{path}");
     }
-    for path in ["/healthz", "/readyz", "/console/app.js"] {
+    for path in ["/healthz", "/readyz", "/console/app.js", "/console/login.html"] {
         assert_eq!(open(&server, "GET", path, "").await.0, 200);
     }
 }
@@ -219,4 +220,50 @@ async fn the_port_can_have_tls_and_a_silent_client_holds_up_no_other() {
     let mut response = String::new();
     soon(tls.read_to_string(&mut response)).await.unwrap();
     assert_eq!(parts(&response).0, 200);
+}
+
+#[tokio::test]
+async fn a_session_has_its_users_rights_until_its_logout_or_the_users_deletion() {
+    let (server, mut admin) = start_with_admin(|_| {}).await;
+    grant(&mut admin, &[CLUSTER]).await;
+    let post = async |path: &str, headers: &str, password: &str| {
+        let head = format!("Host: localhost\r\n{headers}");
+        let body = format!(r#"{{"user":"ann","password":"{password}"}}"#);
+        http_with(server.http(), &format!("POST /console/{path}"), &head, &body).await
+    };
+    for (headers, password) in [("", "wrong"), ("Origin: http://other.example\r\n", PASSWORD)] {
+        let response = post("login", headers, password).await;
+        assert!(
+            parts(&response).0 == 403 && !response.contains("set-cookie"),
+            "{response}"
+        );
+    }
+    for deletes_user in [false, true] {
+        let response = post("login", "Origin: https://localhost\r\n", PASSWORD).await;
+        let set = response
+            .lines()
+            .find_map(|line| line.strip_prefix("set-cookie: "))
+            .unwrap();
+        let (cookie, attributes) = set.split_once("; ").unwrap();
+        assert_eq!(attributes, "Path=/; HttpOnly; SameSite=Strict; Secure");
+        let (guessed, cookie) = (
+            format!("Cookie: {cookie}x\r\n"),
+            format!("Cookie: other=1; {cookie}\r\n"),
+        );
+        assert_eq!(open(&server, "GET", "/api/v1/overview", &guessed).await.0, 401);
+        assert_eq!(
+            open(&server, "GET", "/api/v1/topics/t/messages", &cookie).await.0,
+            403
+        );
+        let (status, mut events) = open(&server, "GET", "/api/v1/events", &cookie).await;
+        assert_eq!(status, 200);
+        let mut deletion = alter_user("ann", None);
+        deletion.deletions[0].mechanism = 2;
+        match deletes_user {
+            true => assert_eq!(admin.call(0, &deletion).await.results[0].error_code, 0),
+            false => assert_eq!(parts(&post("logout", &cookie, "").await).0, 200),
+        }
+        soon(events.read_to_end(&mut Vec::new())).await.unwrap();
+        assert_eq!(open(&server, "GET", "/api/v1/overview", &cookie).await.0, 401);
+    }
 }
