@@ -90,6 +90,11 @@ type running struct {
 // started runs the container's command with ports that are free and a volume as storage drivers make it.
 func started(t *testing.T, release rendered, further ...string) running {
 	t.Helper()
+	return startedAt(t, release, "127.0.0.1:0", further...)
+}
+
+func startedAt(t *testing.T, release rendered, listen string, further ...string) running {
+	t.Helper()
 	volume := t.TempDir()
 	// At the root of a formatted volume, and nobody's but root's.
 	if err := os.Mkdir(filepath.Join(volume, "lost+found"), 0); err != nil {
@@ -100,7 +105,7 @@ func started(t *testing.T, release rendered, further ...string) running {
 		t.Fatalf("the container runs %v", command)
 	}
 	config := settings(t, release)
-	broker := exec.Command(binary(t), "serve", "--config", config, "--data", volume, "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0")
+	broker := exec.Command(binary(t), "serve", "--config", config, "--data", volume, "--listen", listen, "--http", "127.0.0.1:0")
 	broker.Args = append(broker.Args, further...)
 	if os.Geteuid() == 0 {
 		asInThePod(t, broker, volume, config)

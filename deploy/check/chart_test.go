@@ -51,12 +51,18 @@ func loadChart(t *testing.T) *chart.Chart {
 
 // render does what `helm template` does.
 func render(found *chart.Chart, release string, values map[string]any) (rendered, error) {
+	return renderBy((engine.Engine{Strict: true}).Render, found, release, values)
+}
+
+type renderer func(*chart.Chart, chartutil.Values) (map[string]string, error)
+
+func renderBy(by renderer, found *chart.Chart, release string, values map[string]any) (rendered, error) {
 	options := chartutil.ReleaseOptions{Name: release, Namespace: "streams", Revision: 1, IsInstall: true}
 	all, err := chartutil.ToRenderValues(found, values, options, chartutil.DefaultCapabilities)
 	if err != nil {
 		return rendered{}, err
 	}
-	files, err := (engine.Engine{Strict: true}).Render(found, all)
+	files, err := by(found, all)
 	if err != nil {
 		return rendered{}, err
 	}
@@ -142,6 +148,7 @@ func TestSwitchesSwitch(t *testing.T) {
 	for name, kinds := range map[string]string{
 		"default": "ConfigMap Pod Service Service Service ServiceAccount StatefulSet",
 		"small":   "ConfigMap NetworkPolicy Pod Service Service Service ServiceMonitor StatefulSet",
+		"secure":  "ConfigMap Pod Secret Secret Service Service Service Service ServiceAccount ServiceMonitor StatefulSet",
 		"claim":   "ConfigMap Pod PrometheusRule Service Service Service Service ServiceAccount StatefulSet",
 		"full": "ConfigMap ConfigMap Ingress NetworkPolicy Pod PrometheusRule ScaledObject ScaledObject Service Service Service Service " +
 			"ServiceAccount ServiceMonitor StatefulSet",
@@ -172,6 +179,7 @@ func TestMistakesAreRefused(t *testing.T) {
 		"{http: {ingress: {enabled: true}}}":  "which name does the console have",
 		"{settings: {listen: 'a:1'}}":         "the chart sets it from its own values",
 		"{settings: {log: {level: debug}}}":   "log",
+		"{security: {tlsSecret: own}}":        "secure nothing without",
 		"{persistence: {size: a lot}}":        "size",
 		"{keda: {consumers: [{group: a}]}}":   "deployment",
 		"{persistence: {whenDeleted: Maybe}}": "whenDeleted",

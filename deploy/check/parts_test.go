@@ -68,6 +68,10 @@ type podSpec struct {
 	Volumes    []struct {
 		Name      string
 		ConfigMap struct{ Name string }
+		Secret    struct {
+			SecretName string
+			Items      []struct{ Key, Path string }
+		}
 	}
 }
 

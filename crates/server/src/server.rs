@@ -246,6 +246,7 @@ fn guard(config: &Config) -> Result<Guard, StartError> {
     Ok(Guard {
         hosts: config.admin_hosts.clone(),
         has_acls: config.security.authorizer.is_some(),
+        opens_metrics: config.security.opens_metrics,
         has_tls: config.security.http_tls.is_some(),
         token: config.admin_token_file.as_ref().map(read).transpose()?,
     })

@@ -37,7 +37,16 @@ external:
   annotations: {}
   loadBalancerSourceRanges: []
 
-# Console, API, metrics and health. Who reaches this port can read everything, messages included.
+# SASL_SSL on every listener, ACLs, and a login for the console. The chart makes a CA, a certificate and the super user `admin`.
+security:
+  enabled: false
+  # Your own Secrets instead. Tools that only render the chart, such as Argo CD, need both: they would make new ones each time.
+  # With tls.crt, tls.key and ca.crt, as cert-manager writes them.
+  tlsSecret: ""
+  # With the key `users`: lines of NAME=PASSWORD, one of them for `admin`.
+  usersSecret: ""
+
+# Console, API, metrics and health. Without `security`, who reaches this port can read everything, messages included.
 http:
   port: 9099
   annotations: {}
@@ -108,7 +117,7 @@ affinity: {}
 topologySpreadConstraints: []
 extraEnv: []
 
-# Kafka's port has no authentication. With this, only the peers named here reach it; empty lists: everybody in the namespace.
+# With this, only the peers named here reach the broker; empty lists: everybody in the namespace.
 networkPolicy:
   enabled: false
   kafkaFrom: []

@@ -95,7 +95,10 @@ pub(crate) async fn authorize(
     next: Next,
 ) -> Response {
     let path = request.uri().path().to_owned();
-    if !admin.guard().has_acls || path.starts_with("/console/") {
+    if !admin.guard().has_acls
+        || path.starts_with("/console/")
+        || (path == "/metrics" && admin.guard().opens_metrics)
+    {
         return next.run(request).await;
     }
     let credentials = request.headers().get(AUTHORIZATION).cloned();

@@ -40,6 +40,8 @@ pub(crate) struct Guard {
     pub(crate) token: Option<String>,
     /// ACLs are on, and decide instead of the client's address and the token.
     pub(crate) has_acls: bool,
+    /// `/metrics` is exempt from them.
+    pub(crate) opens_metrics: bool,
     /// The port speaks HTTPS.
     pub(crate) has_tls: bool,
 }

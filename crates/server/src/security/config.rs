@@ -21,6 +21,8 @@ pub struct SecurityConfig {
     pub may_disable_acls: bool,
     /// TLS for the HTTP port.
     pub http_tls: Option<TlsConfig>,
+    /// Serves `/metrics` without a login although ACLs are on.
+    pub opens_metrics: bool,
 }
 
 /// The security protocol of one listener, with its settings.

@@ -307,3 +307,15 @@ pub(super) const HTTP_TLS: Item = Item {
     get: |settings| settings.http_tls.to_string(),
     ..DISABLE_ACLS
 };
+
+pub(super) const OPEN_METRICS: Item = Item {
+    name: "admin.metrics.open",
+    summary: "whether /metrics needs no login although ACLs are on",
+    details: "The metrics have the names of topics, groups and members, and no records.",
+    set: |settings, item, texts| {
+        item.boolean(texts)
+            .map(|is_open| settings.server.security.opens_metrics = is_open)
+    },
+    get: |settings| settings.server.security.opens_metrics.to_string(),
+    ..DISABLE_ACLS
+};

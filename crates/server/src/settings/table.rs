@@ -476,4 +476,5 @@ pub static ITEMS: &[Item] = &[
     security::ALLOW_WITHOUT_ACL,
     security::DISABLE_ACLS,
     security::HTTP_TLS,
+    security::OPEN_METRICS,
 ];

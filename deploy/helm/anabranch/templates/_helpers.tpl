@@ -59,14 +59,40 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- concat $hosts .Values.http.hosts | uniq | toJson -}}
 {{- end -}}
 
+{{- define "anabranch.tlsSecret" -}}
+{{- .Values.security.tlsSecret | default (printf "%s-tls" (include "anabranch.fullname" .)) -}}
+{{- end -}}
+
+{{- define "anabranch.usersSecret" -}}
+{{- .Values.security.usersSecret | default (printf "%s-admin" (include "anabranch.fullname" .)) -}}
+{{- end -}}
+
 {{/* The file of settings. JSON's numbers, strings and lists are TOML's as well. */}}
 {{- define "anabranch.toml" -}}
 {{- $own := list "data" "listen" "advertise" "http" "admin.hosts" "admin.token.file" -}}
 data = "/var/lib/anabranch"
+{{- if .Values.security.enabled }}
+{{- $own = concat $own (list "listener.security.protocol.map" "ssl.keystore.location" "ssl.keystore.key.location" "sasl.initial.users.file" "authorizer.class.name") }}
+listener.security.protocol.map = "{{ ternary "CLUSTER:SASL_SSL,EXTERNAL:SASL_SSL" "CLUSTER:SASL_SSL" .Values.external.enabled }}"
+ssl.keystore.location = "/etc/anabranch-tls/tls.crt"
+ssl.keystore.key.location = "/etc/anabranch-tls/tls.key"
+sasl.initial.users.file = "/etc/anabranch-users/users"
+authorizer.class.name = "StandardAuthorizer"
+{{- range $key, $value := dict "super.users" "User:admin" "sasl.enabled.mechanisms" "SCRAM-SHA-512,SCRAM-SHA-256,PLAIN" "admin.metrics.open" .Values.metrics.serviceMonitor.enabled }}
+{{- if not (hasKey $.Values.settings $key) }}
+{{ $key }} = {{ toJson $value }}
+{{- end }}
+{{- end }}
+{{- else if or .Values.security.tlsSecret .Values.security.usersSecret }}
+{{- fail "security.tlsSecret and security.usersSecret secure nothing without security.enabled" }}
+{{- end }}
 {{- if .Values.external.enabled }}
 {{- $outside := required "external.advertise: under which HOST:PORT do clients outside reach the broker? They connect to what it tells them" .Values.external.advertise }}
 listen = ["CLUSTER://0.0.0.0:{{ .Values.kafka.port }}", "EXTERNAL://0.0.0.0:{{ .Values.external.port }}"]
 advertise = ["CLUSTER://{{ include "anabranch.advertise" . }}", "EXTERNAL://{{ $outside }}"]
+{{- else if .Values.security.enabled }}
+listen = "CLUSTER://0.0.0.0:{{ .Values.kafka.port }}"
+advertise = "CLUSTER://{{ include "anabranch.advertise" . }}"
 {{- else }}
 listen = "0.0.0.0:{{ .Values.kafka.port }}"
 advertise = "{{ include "anabranch.advertise" . }}"
@@ -78,7 +104,7 @@ admin.token.file = "/etc/anabranch-token/{{ .Values.http.tokenSecret.key }}"
 {{- end }}
 {{- range $key, $value := .Values.settings }}
 {{- if has $key $own }}
-{{- fail (printf "settings.%s: the chart sets it from its own values (kafka, external, http)" $key) }}
+{{- fail (printf "settings.%s: the chart sets it from its own values (kafka, external, http, security)" $key) }}
 {{- end }}
 {{ $key }} = {{ toJson $value }}
 {{- end }}

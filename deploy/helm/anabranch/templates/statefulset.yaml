@@ -89,6 +89,10 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /var/lib/anabranch}
             - {name: config, mountPath: /etc/anabranch, readOnly: true}
+            {{- if .Values.security.enabled }}
+            - {name: tls, mountPath: /etc/anabranch-tls, readOnly: true}
+            - {name: users, mountPath: /etc/anabranch-users, readOnly: true}
+            {{- end }}
             {{- if .Values.http.tokenSecret.name }}
             - {name: token, mountPath: /etc/anabranch-token, readOnly: true}
             {{- end }}
@@ -96,6 +100,16 @@ spec:
         - name: config
           configMap:
             name: {{ include "anabranch.fullname" . }}
+        {{- if .Values.security.enabled }}
+        - name: tls
+          secret:
+            secretName: {{ include "anabranch.tlsSecret" . }}
+            items: [{key: tls.crt, path: tls.crt}, {key: tls.key, path: tls.key}]
+        - name: users
+          secret:
+            secretName: {{ include "anabranch.usersSecret" . }}
+            items: [{key: users, path: users}]
+        {{- end }}
         {{- if .Values.http.tokenSecret.name }}
         - name: token
           secret:

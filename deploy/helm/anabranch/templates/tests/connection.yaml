@@ -23,8 +23,15 @@ spec:
       image: {{ include "anabranch.image" . | quote }}
       command:
         - anabranch
+        {{- if .Values.security.enabled }}
+        # It has no password, so it only asks whether the broker is ready.
+        - health
+        - --admin
+        - {{ printf "%s-http:%v" (include "anabranch.fullname" .) .Values.http.port | quote }}
+        {{- else }}
         - topic
         - list
         - --bootstrap
         - {{ printf "%s:%v" (include "anabranch.fullname" .) .Values.kafka.port | quote }}
+        {{- end }}
       securityContext: {{- toYaml .Values.securityContext | nindent 8 }}
