@@ -173,10 +173,10 @@ impl SecurityState {
             SecurityChange::AddAcl(acl) => Arc::make_mut(&mut self.authorizer).insert(acl),
             SecurityChange::RemoveAcl(acl) => Arc::make_mut(&mut self.authorizer).remove(acl),
             SecurityChange::SetQuota { entity, kind, rate } => {
-                Arc::make_mut(&mut self.quotas).set(entity, *kind, *rate)
+                Arc::make_mut(&mut self.quotas).set(entity, *kind, *rate);
             }
             SecurityChange::SetAuthorizer(settings) => {
-                Arc::make_mut(&mut self.authorizer).settings.clone_from(settings)
+                Arc::make_mut(&mut self.authorizer).settings.clone_from(settings);
             }
         }
     }

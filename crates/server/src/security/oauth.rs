@@ -122,7 +122,7 @@ impl Issuer {
         let read = read.await.unwrap_or_else(|error| Err(error.to_string()));
         match &read {
             Ok(keys) if keys.is_empty() => {
-                tracing::error!("{url} has no RSA, P-256 or P-384 key for signatures")
+                tracing::error!("{url} has no RSA, P-256 or P-384 key for signatures");
             }
             Ok(keys) => tracing::debug!(keys = keys.len(), "read the keys of OAUTHBEARER from {url}"),
             Err(why) => tracing::error!("cannot read the keys of OAUTHBEARER from {url}: {why}"),

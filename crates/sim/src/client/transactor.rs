@@ -206,7 +206,7 @@ impl Transactor {
             Answer::Refused(ErrorCode::TransactionAbortable) => self.abort(ctx, Sight::CommitRefusedForMove),
             Answer::Refused(_) => self.start_anew(ctx),
             _ if of_offsets.any(|(_, error)| !error.is_ok()) => {
-                self.abort(ctx, Sight::OffsetsRefusedInTransaction)
+                self.abort(ctx, Sight::OffsetsRefusedInTransaction);
             }
             _ => self.succeeded(answer),
         }

@@ -147,7 +147,7 @@ impl Rule for ConsumerGroupDescribeRequest {
                 match is_visible {
                     true => {
                         group.authorized_operations =
-                            access.narrow(group.authorized_operations, Group, &group.group_id)
+                            access.narrow(group.authorized_operations, Group, &group.group_id);
                     }
                     false => *group = rejected(&group.group_id, ErrorCode::TopicAuthorizationFailed.code()),
                 }
