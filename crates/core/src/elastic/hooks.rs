@@ -222,11 +222,16 @@ impl Hooks for Elastic {
         }
         let asker = self.clients.asker(view, caller, request.member_id.as_deref());
         let positions = self.ownership.positions(view);
+        let known = response
+            .iter()
+            .filter_map(|(topic, all)| Some((find(group.topics(), topic)?.id, all)));
+        let asked = known.flat_map(|(topic, all)| all.iter().map(move |one| (topic, one.partition)));
+        let likely = asker.likely_member_id(&asked.collect::<Vec<_>>());
         for (topic, partitions) in response {
             let Some(topic) = find(group.topics(), topic) else {
                 continue;
             };
-            if let Some(member_id) = asker.likely_member_id() {
+            if let Some(member_id) = likely {
                 for fetched in partitions.iter() {
                     let tp = (topic.id, fetched.partition);
                     if !view.is_split(tp) && self.clients.has_not_asked(view.id, member_id, tp) {
@@ -261,7 +266,7 @@ impl Hooks for Elastic {
                 }
             }
         }
-        if let Some(member_id) = asker.likely_member_id().map(str::to_owned) {
+        if let Some(member_id) = likely.map(str::to_owned) {
             self.clients.offsets_fetched(group, &member_id, request);
         }
     }

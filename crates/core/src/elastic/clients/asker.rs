@@ -23,7 +23,7 @@ use anabranch_wire::ErrorCode;
 use super::pending_offset_fetch::Pending;
 use super::{Clients, is_same_client};
 use crate::group::Caller;
-use crate::group::model::GroupView;
+use crate::group::model::{GroupView, TopicPartition};
 use crate::group::state::{Held, Member, MemberState};
 use crate::ids::TopicId;
 
@@ -44,6 +44,7 @@ pub enum Asker<'a> {
 #[derive(Debug)]
 pub struct Lookalike<'a> {
     member: &'a Member,
+    assigned: &'a Held,
     pending: Pending<'a>,
     is_connected: bool,
     /// It may have moved to this connection, and ask where to go back to after an abort.
@@ -82,12 +83,16 @@ impl Clients {
             [state] => return Asker::Member(state),
             _ => return Asker::Several(bound),
         }
-        let members = consumer.members.values().map(|state| &state.member);
+        let members = consumer
+            .members
+            .values()
+            .map(|state| (&state.member, &state.current.assigned));
         let lookalikes = members
-            .filter(|member| is_same_client(member, caller) && !member.recognised().names_itself())
-            .filter(|member| !self.absences.is_presumed_dead(group.id, &member.member_id))
-            .map(|member| Lookalike {
+            .filter(|(member, _)| is_same_client(member, caller) && !member.recognised().names_itself())
+            .filter(|(member, _)| !self.absences.is_presumed_dead(group.id, &member.member_id))
+            .map(|(member, assigned)| Lookalike {
                 member,
+                assigned,
                 pending: self.pending_fetches.of_member(group.id, &member.member_id),
                 is_connected: self.is_connected(group.id, &member.member_id),
                 may_rewind: group.has_transactional_slices()
@@ -114,14 +119,25 @@ impl<'a> Asker<'a> {
         }
     }
 
-    /// Returns the id of the member, or of the only lookalike if that has lost its connection. Such a member asks on
-    /// one that it is not bound to yet, and does not ask again.
-    pub(in crate::elastic) fn likely_member_id(&self) -> Option<&'a str> {
+    /// Returns the id of the member, or of a lookalike that has lost its connection: the only one, or the only one that is
+    /// assigned any of the partitions `asked`. Such a member asks on one that it is not bound to yet, and does not ask again.
+    pub(in crate::elastic) fn likely_member_id(&self, asked: &[TopicPartition]) -> Option<&'a str> {
         let member = match self {
-            Self::Unbound(lookalikes) => match &lookalikes[..] {
-                [one] if !one.is_connected => one.member,
-                _ => return None,
-            },
+            Self::Unbound(lookalikes) => {
+                let owns = |one: &&Lookalike<'a>| {
+                    let is_own = |tp: &TopicPartition| {
+                        one.assigned
+                            .get(&tp.0)
+                            .is_some_and(|held| held.contains_key(&tp.1))
+                    };
+                    lookalikes.len() == 1 || asked.iter().any(is_own)
+                };
+                let mut owners = lookalikes.iter().filter(owns);
+                match (owners.next(), owners.next()) {
+                    (Some(one), None) if !one.is_connected => one.member,
+                    _ => return None,
+                }
+            }
             _ => &self.member()?.member,
         };
         Some(&member.member_id)

@@ -54,6 +54,19 @@ fn after_a_reconnect_a_member_asks_again_until_its_heartbeat_has_come() {
 }
 
 #[test]
+fn of_several_lookalikes_without_a_connection_the_owner_of_a_partition_has_asked_for_it() {
+    let mut room = Room::new();
+    let client = Client::new("", "aiokafka-0.14.0", 10);
+    let [owner, other] = [0, 1].map(|number| room.enter(&client.on(number), range()));
+    let held = room.state(&owner).current.partitions();
+    let held: Vec<i32> = held.into_iter().map(|(_, partition)| partition).collect();
+    room.restart();
+    room.fetch(&client.on(2), None, &held);
+    assert!(room.member(&owner).client.asks_position);
+    assert!(!room.member(&other).client.asks_position);
+}
+
+#[test]
 fn once_the_member_has_asked_its_look_alike_is_an_outsider() {
     let mut room = Room::new();
     let client = Client::new("librdkafka 2.16.0", "rdkafka", 10);
