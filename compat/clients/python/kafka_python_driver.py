@@ -90,6 +90,10 @@ class KafkaPythonMember(Member):
             # 3.0.0's default is less than the fetch size that it asks for.
             config["receive_message_max_bytes"] = 100_000_000
         self._consumer = KafkaConsumer(**config)
+        coordinator = self._consumer._coordinator
+        if join := getattr(coordinator, "join_group_async", None):
+            # Version 3 hangs, on Kafka too, if a join outlasts one poll and ends before the next. Version 2 waits for it.
+            coordinator.join_group_async = lambda timeout_ms=None: join(timeout_ms=20_000)
         if options.get("assign"):
             rows = {TopicPartition(t, p): o for t, p, o in options["assign"]}
             self._consumer.assign(list(rows))

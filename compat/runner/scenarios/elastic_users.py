@@ -3,7 +3,7 @@ long, a record that cannot be worked on."""
 
 import time
 
-from ..errors import Late
+from ..errors import Failure, Late
 from ..workers import FENCED_SECONDS, SOON_SECONDS, Workers, now_us
 from . import console
 from .elastic import PLAIN, RECORDS, SESSION, SESSION_MS, elastic
@@ -192,7 +192,18 @@ def poison(context):
     crew.until(10, "the group is seen to stand at that record", lambda: committed() == at)
     check(crew.moves() <= 8, lambda: f"{crew.moves()} moves: {crew.story()}")
     admin = f"http://{context.broker.host}:{context.broker.port + 1}"
-    console.run(context, "group", "skip", crew.group, crew.topic, str(at), "--admin", admin)
+
+    def skip():
+        try:
+            console.run(context, "group", "skip", crew.group, crew.topic, str(at), "--admin", admin)
+        except Failure as failure:
+            # Its member was just removed. The manual says to ask again when the next one stalls at it.
+            if "nobody has a record of it in hand" in str(failure):
+                return False
+            raise
+        return True
+
+    crew.until(FENCED_SECONDS, "the record is skipped", skip)
     crew.until(FENCED_SECONDS, "all but that record is done", lambda: crew.judge().missing() == [(0, at)])
     del crew.written[0, at]
     crew.check()
