@@ -41,6 +41,8 @@ pub struct Steering {
     moved_for: BTreeMap<Key, BTreeSet<String>>,
     /// The members whose latest assignment of a partition came when no such revocation was for them.
     assigned_anyway: BTreeSet<(Key, String)>,
+    /// The sharers of each partition, each with whether it has dropped its slice of its own accord since it was listed.
+    sharers: BTreeMap<Key, BTreeMap<String, bool>>,
     /// The partitions that some member has yet to revoke for the broker.
     yielding: BTreeSet<Key>,
 }
@@ -119,6 +121,11 @@ impl Steering {
 
     /// Notes a durable list of sharers.
     pub fn shared(&mut self, key: Key, sharers: &Sharers) {
+        let listed = self.sharers.entry(key.clone()).or_default();
+        listed.retain(|member, _| sharers.contains_key(member));
+        for member in sharers.keys() {
+            listed.entry(member.clone()).or_default();
+        }
         if !sharers.values().any(|sharing| *sharing == Sharing::Yields) {
             self.yielding.remove(&key);
             return;
@@ -136,16 +143,28 @@ impl Steering {
         for members in self.moved_for.values_mut() {
             members.remove(member);
         }
+        for has_dropped in self
+            .sharers
+            .values_mut()
+            .filter_map(|listed| listed.get_mut(member))
+        {
+            *has_dropped = true;
+        }
     }
 
     /// Notes an assignment. A move that the broker decides afterwards is not its cause.
     pub fn assigned(&mut self, key: &Key, member: &str) {
         let entry = (key.clone(), member.to_owned());
-        match self
+        let listed = self
+            .sharers
+            .get_mut(key)
+            .and_then(|listed| listed.get_mut(member));
+        let has_dropped = listed.is_some_and(std::mem::take);
+        let is_moved = self
             .moved_for
             .get(key)
-            .is_some_and(|members| members.contains(member))
-        {
+            .is_some_and(|members| members.contains(member));
+        match is_moved && !has_dropped {
             true => self.assigned_anyway.remove(&entry),
             false => self.assigned_anyway.insert(entry),
         };
@@ -194,6 +213,19 @@ mod tests {
         let (key, mut oracle) = (("g".to_owned(), Tp::default()), Steering::default());
         oracle.assigned(&key, "a");
         oracle.shared(key.clone(), &Sharers::from([("a".to_owned(), Sharing::Yields)]));
+        assert!(!oracle.is_caused_by_broker(&key, "a", |_| true));
+        oracle.assigned(&key, "a");
+        assert!(oracle.is_caused_by_broker(&key, "a", |_| true));
+    }
+
+    #[test]
+    fn a_move_is_not_the_cause_of_the_assignment_of_a_sharer_that_has_resubscribed() {
+        let (key, mut oracle) = (("g".to_owned(), Tp::default()), Steering::default());
+        let sharers = |other| Sharers::from([("a".to_owned(), Sharing::Holds), ("b".to_owned(), other)]);
+        oracle.shared(key.clone(), &sharers(Sharing::Holds));
+        oracle.fenced("a");
+        oracle.shared(key.clone(), &sharers(Sharing::Yields));
+        oracle.assigned(&key, "a");
         assert!(!oracle.is_caused_by_broker(&key, "a", |_| true));
         oracle.assigned(&key, "a");
         assert!(oracle.is_caused_by_broker(&key, "a", |_| true));
