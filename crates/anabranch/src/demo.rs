@@ -56,6 +56,7 @@ Examples:
   anabranch demo --client own                          the same with another client
   anabranch demo --members 8 --zipf 1.0 --keys 10000   an uneven backlog
   anabranch demo --input access.log --key-column 1 --delimiter ' '
+  anabranch demo --upstream kafka1:9092                a backlog in your own Kafka
   anabranch demo -b 127.0.0.1:9092 --protocol consumer with a broker that runs already
 
 Exits with an error if a record is lost or a key is out of order.";
@@ -147,6 +148,12 @@ pub(crate) struct Args {
         value_name = "HOST:PORT"
     )]
     running_broker: Option<String>,
+    /// Start a node in front of this Kafka cluster; the topics and groups that it makes there are deleted again.
+    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', conflicts_with_all = ["running_broker", "mode"])]
+    upstream: Vec<anabranch_client::Address>,
+    /// The client properties with which that node connects to Kafka.
+    #[arg(long, value_name = "FILE", requires = "upstream")]
+    upstream_config: Option<PathBuf>,
     /// Set a property of librdkafka, for producer and members.
     #[arg(short = 'X', value_name = "KEY=VALUE", value_parser = property)]
     properties: Vec<(String, String)>,
@@ -228,7 +235,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
         settings: &[("elastic.mode", "slices")],
         partitions: Some(1),
     };
-    let place = Place::open(&args.connection, &args.admin, &made)?;
+    let place = Place::open(args, &made)?;
     let played = perform(args, &place, &workload, format, &interrupted);
     let closed = match &played {
         Ok(_) => place.close(),
@@ -301,14 +308,7 @@ fn perform(
 
 /// What is about to happen, and how to look at it from elsewhere.
 fn introduction(place: &Place, workload: &Workload) -> String {
-    let (whose, address) = (
-        if place.is_own() {
-            "A broker of its own"
-        } else {
-            "The broker"
-        },
-        place.address(),
-    );
+    let (whose, address) = (place.title(), place.address());
     let (records, keys) = (
         grouped(u64::from(workload.len())),
         grouped(u64::from(workload.key_count())),

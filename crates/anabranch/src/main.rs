@@ -42,6 +42,7 @@ mod produce;
 mod quota;
 mod record;
 mod reference;
+mod running;
 mod serve;
 mod sourcing;
 mod stored_config;

@@ -14,7 +14,7 @@ use std::io::{self, IsTerminal};
 use anabranch_core::elastic::{Mode, UNDETECTABLE_HABITS, split_warning};
 use anabranch_server::security::ListenerSecurity;
 use anabranch_server::settings::{LogFormat, LogLevel, NamedAddress, Origin, Resolved, Settings};
-use anabranch_server::{Config, Durability, Running, Server};
+use anabranch_server::{Config, Durability};
 use sd_notify::NotifyState;
 use serde::Serialize;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -25,6 +25,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use crate::descriptors;
 use crate::failure::{Failure, Outcome, reason};
 use crate::output::{self, Format};
+use crate::running::Running;
 use crate::sourcing::{SettingFlags, Sourcing};
 
 const EXAMPLES: &str = "\
@@ -33,6 +34,7 @@ Examples:
   anabranch serve --listen 0.0.0.0:9092 --data /srv/kafka    for clients on the network
   anabranch serve --config /etc/anabranch.toml --set num.partitions=3
   anabranch serve --config config/server.properties          with Kafka's own file
+  anabranch serve --upstream kafka1:9092,kafka2:9092         in front of a Kafka cluster
 
 All settings: `anabranch config list`. Stop with Ctrl-C or SIGTERM; a second one ends it at once.";
 
@@ -88,9 +90,11 @@ async fn serve(resolved: &Resolved, format: Format) -> Outcome {
         config.security.listeners.values().any(|one| one.tls.is_some()) || config.security.http_tls.is_some();
     let hangup = has_tls.then(|| signal(SignalKind::hangup())).transpose();
     let hangup = hangup.map_err(|error| Failure::failed(format!("cannot handle signals: {error}")))?;
-    let running = Server::start(config)
-        .await
-        .map_err(|error| Failure::failed(error.to_string()))?;
+    let running = tokio::select! {
+        running = Running::start(config, &settings.upstream) => running.map_err(Failure::failed)?,
+        // Kafka can take long, and a node has nothing to lose.
+        _ = signals.next(), if settings.upstream.is_on() => return Ok(()),
+    };
     let started = Started::new(settings, &running);
     match format {
         Format::Text => output::print(&started.text(settings))?,
@@ -101,13 +105,13 @@ async fn serve(resolved: &Resolved, format: Format) -> Outcome {
     let signal = tokio::select! {
         signal = signals.next() => signal,
         never = reload_on(hangup, &running) => match never {},
-        failure = running.failed() => return Err(Failure::failed(failure.to_string())),
+        failure = running.failed() => return Err(Failure::failed(failure)),
     };
     tell_manager(&[NotifyState::Stopping]);
     tracing::info!("{} received: shutting down; once more ends at once", signal.name);
     tokio::select! {
         ended = running.shutdown() => {
-            ended.map_err(|failure| Failure::failed(failure.to_string()))?;
+            ended.map_err(Failure::failed)?;
             tracing::info!("shut down in good order");
             Ok(())
         }
@@ -246,6 +250,9 @@ struct Started {
     /// What a split can break, and the cure; absent if the mode is `off`.
     #[serde(skip_serializing_if = "Option::is_none")]
     warning: Option<String>,
+    /// In upstream mode, the shards that this node owns.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    owned_shards: Option<Vec<u16>>,
 }
 
 #[derive(Debug, Serialize)]
@@ -292,6 +299,7 @@ impl Started {
                 Durability::Relaxed => "relaxed",
             },
             pid: std::process::id(),
+            owned_shards: running.owned_shards(),
             elastic_mode: match mode {
                 Mode::Slices => "slices",
                 Mode::Queues => "queues",
@@ -333,6 +341,37 @@ impl Started {
         lines.join("\n              ")
     }
 
+    /// Returns the lines about where records and state are kept.
+    fn storage(&self, settings: &Settings) -> String {
+        let Some(owned) = &self.owned_shards else {
+            let meaning = match settings.server.durability {
+                Durability::Durable => "acknowledged messages are on disk and survive a power cut",
+                Durability::Relaxed => {
+                    "acknowledged messages survive a crash of the process, not a power cut"
+                }
+            };
+            return format!(
+                "  data        {}\n  durability  {}: {meaning}\n",
+                self.data, self.durability
+            );
+        };
+        let upstream = &settings.upstream;
+        let servers: Vec<String> = upstream.bootstrap.iter().map(ToString::to_string).collect();
+        let role = match (upstream.shards, owned.len()) {
+            (1, 0) => "standby".to_owned(),
+            (1, _) => "owner".to_owned(),
+            (shards, count) => {
+                format!("owner of {count} of {shards} shards; shard N is each port above plus N")
+            }
+        };
+        format!(
+            "  upstream    {}   has the records, and the state in {}\n  role        {role}\n  data        {}   only a cache\n",
+            servers.join(","),
+            upstream.state_topic(),
+            self.data
+        )
+    }
+
     fn text(&self, settings: &Settings) -> String {
         let mut text = format!("anabranch {} is ready (pid {})\n", self.version, self.pid);
         for listening in &self.kafka {
@@ -354,12 +393,7 @@ impl Started {
                 "  http        {address}   the console; /api/v1 /metrics /healthz /readyz\n"
             ));
         }
-        text.push_str(&format!("  data        {}\n", self.data));
-        let meaning = match settings.server.durability {
-            Durability::Durable => "acknowledged messages are on disk and survive a power cut",
-            Durability::Relaxed => "acknowledged messages survive a crash of the process, not a power cut",
-        };
-        text.push_str(&format!("  durability  {}: {meaning}\n", self.durability));
+        text.push_str(&self.storage(settings));
         text.push_str(&self.splitting());
         text.push_str("  stop        Ctrl-C or SIGTERM; a second one ends it at once\n");
         text

@@ -55,10 +55,11 @@ impl Connection {
         open.await.map_err(|kind: ErrorKind| kind.at(address))
     }
 
-    pub(crate) async fn open_without_login(
-        address: &Address,
-        config: &Arc<Config>,
-    ) -> Result<Self, ErrorKind> {
+    /// Connects and negotiates versions, for a caller that sends the SASL requests itself.
+    ///
+    /// # Errors
+    /// [`ErrorKind`]
+    pub async fn open_without_login(address: &Address, config: &Arc<Config>) -> Result<Self, ErrorKind> {
         let mut connection = Self {
             stream: secure(dial(address, config).await?, address, config).await?,
             address: address.clone(),
@@ -98,7 +99,11 @@ impl Connection {
         call.await.map_err(|kind| kind.at(&self.address))
     }
 
-    pub(crate) fn version(&self, key: ApiKey, ours: &RangeInclusive<i16>) -> Result<i16, ErrorKind> {
+    /// Returns the newest of the versions `ours` of an API that the broker has.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Unsupported`] if there is none.
+    pub fn version(&self, key: ApiKey, ours: &RangeInclusive<i16>) -> Result<i16, ErrorKind> {
         let common = self.versions.get(&key.number()).and_then(|theirs| {
             let newest = *ours.end().min(theirs.end());
             (ours.contains(&newest) && theirs.contains(&newest)).then_some(newest)

@@ -128,6 +128,24 @@ impl Counting {
         scans: &ScanCache,
         tasks: &[CountTask],
     ) -> Result<Counted, (LogId, SourceError)> {
+        self.count_from(&FromDisk(store), scans, tasks)
+    }
+
+    /// Forgets what was counted of a log that was truncated.
+    pub fn forget(&mut self, log: LogId) {
+        self.tallies.retain(|(counted, _), _| *counted != log);
+    }
+
+    /// Counts as [`Self::count`] does, from a source that may wait.
+    ///
+    /// # Errors
+    /// As [`Self::count`].
+    pub fn count_from(
+        &mut self,
+        source: &dyn slices::Source,
+        scans: &ScanCache,
+        tasks: &[CountTask],
+    ) -> Result<Counted, (LogId, SourceError)> {
         let mut counted = Counted::default();
         let mut lowest: BTreeMap<(LogId, SlotRule), Offset> = BTreeMap::new();
         for task in tasks {
@@ -137,7 +155,7 @@ impl Counting {
         for task in tasks {
             let low = lowest.get(&task.tally_key()).copied().unwrap_or(task.wanted.from);
             let counts = self
-                .count_one(store, scans, task, low)
+                .count_one(source, scans, task, low)
                 .map_err(|error| (task.log, error))?;
             let key = ((task.wanted.topic, task.wanted.partition), task.wanted.rule);
             let value = (task.high_watermark, counts);
@@ -152,7 +170,7 @@ impl Counting {
 
     fn count_one(
         &mut self,
-        store: &Store,
+        source: &dyn slices::Source,
         scans: &ScanCache,
         task: &CountTask,
         lowest: Offset,
@@ -162,7 +180,7 @@ impl Counting {
             return Ok(SlotCounts::none());
         }
         let aborted = self.aborted.get(&task.log).cloned().unwrap_or_default();
-        let source = CommittedOnly(FromDisk(store), &aborted);
+        let source = CommittedOnly(source, &aborted);
         let tally = self.tally(task.tally_key(), lowest.max(task.log_start));
         scans.note(tally.advance(&source, task.high_watermark, TALLY_STEP_BYTES)?);
         let mut sieve = Sieve::empty(Offset::MAX).with_rule(task.wanted.rule);

@@ -21,7 +21,7 @@ use bytes::Bytes;
 
 use crate::isolation::Stability;
 use crate::slice_fetch::{OfSlice, Part, see_slice};
-use crate::slices::{ScanCache, SourceError};
+use crate::slices::{self, ScanCache, SourceError};
 
 /// What is asked for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -148,6 +148,21 @@ pub enum Source {
     Disk,
 }
 
+/// The back end that has the batches.
+#[derive(Clone, Copy)]
+pub(crate) enum Batches<'a> {
+    /// The embedded log.
+    Stored(&'a Store, Source),
+    /// A cache of another cluster's logs. It knows by itself which batches are aborted.
+    Cached(&'a dyn slices::Source),
+}
+
+impl Batches<'_> {
+    pub(crate) fn may_wait(self) -> bool {
+        matches!(self, Self::Stored(_, Source::Disk))
+    }
+}
+
 impl Fetch {
     /// All partitions in order.
     pub fn wants(&self) -> impl Iterator<Item = &Want> {
@@ -169,6 +184,14 @@ impl Fetch {
     /// Whether a slice is among what was seen.
     pub fn has_slices(look: &Look) -> bool {
         look.iter().flatten().any(|seen| seen.part != Part::Whole)
+    }
+
+    /// Iterates over the logs in which the request has reached the end.
+    pub fn logs_at_end<'a>(&'a self, look: &'a Look) -> impl Iterator<Item = LogId> + 'a {
+        let at_end = self.pairs(look).filter(|pair| is_at_end(*pair));
+        let seen = at_end.filter_map(|(seen, _)| seen.as_ref().ok());
+        seen.filter(|seen| !matches!(seen.part, Part::Later(_) | Part::Nothing))
+            .map(|seen| seen.log)
     }
 
     /// Returns whether a slice was revoked between two looks. Its client cannot fetch the next one before this
@@ -210,6 +233,28 @@ impl Fetch {
 
     /// Reads all partitions within the limits; `None` if the disk is needed and must not be used.
     pub fn read(&self, store: &Store, scans: &ScanCache, look: &Look, source: Source) -> Option<Reads> {
+        self.read_each(Batches::Stored(store, source), scans, look, &mut || None)
+    }
+
+    /// Reads all partitions from a cache of another cluster's logs, which must not wait. A partition whose batches it
+    /// lacks is empty. Also returns whether there was such a partition.
+    pub fn read_cached(&self, cache: &dyn slices::Source, scans: &ScanCache, look: &Look) -> (Reads, bool) {
+        let mut has_missed = false;
+        let reads = self.read_each(Batches::Cached(cache), scans, look, &mut || {
+            has_missed = true;
+            Some(Ok(Read::default()))
+        });
+        (reads.unwrap_or_default(), has_missed)
+    }
+
+    /// `missed` gives the result of a partition whose batches are not in memory; `None` ends the read.
+    fn read_each(
+        &self,
+        from: Batches<'_>,
+        scans: &ScanCache,
+        look: &Look,
+        missed: &mut dyn FnMut() -> Option<Result<Read, FetchError>>,
+    ) -> Option<Reads> {
         let mut left = self.bytes_max;
         let mut is_first = true;
         let mut all = Vec::with_capacity(look.len());
@@ -220,17 +265,13 @@ impl Fetch {
                 Ok(_) if is_at_end((seen, want)) => Ok(Read::default()),
                 Ok(_) if !is_first && bytes_max == 0 => Ok(Read::default()),
                 Ok(seen) => match &seen.part {
-                    Part::Slice(slice) => slice.read(store, scans, (seen, bytes_max), source)?,
-                    Part::First(_) => crate::first_record::read(store, scans, (seen, want.offset), source)?,
-                    Part::Whole | Part::Later(_) | Part::Nothing => read_one(
-                        store,
-                        seen,
-                        (want.offset, seen.end()),
-                        bytes_max,
-                        is_first,
-                        source,
-                    )?,
-                },
+                    Part::Slice(slice) => slice.read(from, scans, (seen, bytes_max)),
+                    Part::First(_) => crate::first_record::read(from, scans, (seen, want.offset)),
+                    Part::Whole | Part::Later(_) | Part::Nothing => {
+                        read_one(from, seen, (want.offset, seen.end()), bytes_max, is_first)
+                    }
+                }
+                .or_else(&mut *missed)?,
             };
             if let Ok(read) = &read {
                 let bytes: usize = read.batches.iter().map(Bytes::len).sum();
@@ -287,6 +328,7 @@ pub fn size(reads: &Reads) -> usize {
 pub fn check_leader_epoch(log: &Log, epoch: i32) -> Result<(), ErrorCode> {
     match epoch {
         ..0 => Ok(()),
+        _ if log.leader_epoch() < 0 => Ok(()),
         epoch if epoch < log.leader_epoch() => Err(ErrorCode::FencedLeaderEpoch),
         epoch if epoch > log.leader_epoch() => Err(ErrorCode::UnknownLeaderEpoch),
         _ => Ok(()),
@@ -324,16 +366,28 @@ fn see<'a>(node: &'a Node, wanted: &'a WantTopic) -> impl Iterator<Item = Result
 }
 
 pub(crate) fn read_one(
-    store: &Store,
+    from: Batches<'_>,
     seen: &Seen,
     (offset, upto): (Offset, Offset),
     bytes_max: usize,
     at_least_one: bool,
-    source: Source,
 ) -> Option<Result<Read, FetchError>> {
     let whole = |batches| Read {
         batches,
         of_slice: None,
+    };
+    let (store, source) = match from {
+        Batches::Stored(store, source) => (store, source),
+        Batches::Cached(cache) => {
+            return match cache.read(seen.log, offset, upto, bytes_max) {
+                Ok(batches) if !at_least_one && batches.iter().map(Bytes::len).sum::<usize>() > bytes_max => {
+                    Some(Ok(Read::default()))
+                }
+                Ok(batches) => Some(Ok(whole(batches))),
+                Err(SourceError::NeedsDisk) => None,
+                Err(error) => Some(Err(error.into())),
+            };
+        }
     };
     if let Some(batches) = store.try_read(seen.log, offset, upto, bytes_max, at_least_one) {
         return Some(Ok(whole(batches)));

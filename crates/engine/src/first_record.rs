@@ -6,18 +6,16 @@ use anabranch_core::cursor::Sieve;
 use anabranch_core::ids::Offset;
 use anabranch_core::limits::{SLICE_ANSWER_BYTES_MAX, SLICE_SCAN_BYTES_MAX};
 use anabranch_core::slots::SlotSet;
-use anabranch_store::Store;
 use anabranch_wire::slot::SlotRule;
 
-use crate::fetch::{FetchError, Read, Seen, Source, read_one};
+use crate::fetch::{Batches, FetchError, Read, Seen, read_one};
 use crate::slices::{ReadLimits, ScanCache, SliceQuery};
 
 /// Reads the first committed record from an offset on. Returns `None` if the disk is needed and must not be used.
 pub(crate) fn read(
-    store: &Store,
+    from: Batches<'_>,
     scans: &ScanCache,
     (seen, offset): (&Seen, Offset),
-    source: Source,
 ) -> Option<Result<Read, FetchError>> {
     let mut sieve = Sieve::empty(Offset::MAX).with_rule(SlotRule::CURRENT);
     sieve.add(&SlotSet::all(), offset);
@@ -33,20 +31,19 @@ pub(crate) fn read(
         records_max: 1,
         scan_bytes_max: SLICE_SCAN_BYTES_MAX,
     };
-    let read = crate::slice_fetch::read_from(store, scans, (seen, source), &query, &limits);
+    let read = crate::slice_fetch::read_from(from, scans, seen, &query, &limits);
     // Markers and aborted records are not held back: the client must pass them to reach the end.
     if let Ok(read) = &read
         && read.records.is_empty()
         && read.scanned_to > offset
     {
         return read_one(
-            store,
+            from,
             seen,
             (offset, read.scanned_to),
             SLICE_ANSWER_BYTES_MAX,
             true,
-            source,
         );
     }
-    crate::slice_fetch::into_read(read, source)
+    crate::slice_fetch::into_read(read, from)
 }

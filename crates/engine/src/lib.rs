@@ -23,6 +23,7 @@
 //! | `fetch` | what a reader may see, and reading it; the reading without the lock |
 //! | `transactions` | transactional requests, and the bundle that ends a transaction |
 //! | `isolation` | what a Fetch shows of transactions |
+//! | `observed` | the bounds of logs that another cluster stores |
 //! | `slice_fetch` | the part of a Fetch that reads slices |
 //! | `slices` | what members that share a partition read of it, and what is left for them |
 //! | `counting` | records by slot, for the planner of elastic groups |
@@ -44,6 +45,7 @@ pub mod fetch;
 pub mod fetch_sessions;
 mod first_record;
 pub mod isolation;
+mod observed;
 pub mod produce;
 pub mod recalling;
 mod recovery;

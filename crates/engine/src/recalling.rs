@@ -10,7 +10,7 @@ use anabranch_core::limits::SLICE_SCAN_BYTES_MAX;
 use anabranch_core::log::AbortedRanges;
 use anabranch_store::Store;
 
-use crate::slices::{CommittedOnly, FromDisk, ScanCache, SliceQuery, SourceError, Stop, recall};
+use crate::slices::{CommittedOnly, FromDisk, ScanCache, SliceQuery, Source, SourceError, Stop, recall};
 use crate::{Engine, Journal, Outcome};
 
 /// A range of a slice to be read again.
@@ -34,6 +34,14 @@ impl RecallTask {
     /// # Errors
     /// Those of reading the log. The member's slots then stay where they are.
     pub fn read(&self, store: &Store, scans: &ScanCache) -> Result<Vec<Record>, SourceError> {
+        self.read_from(&FromDisk(store), scans)
+    }
+
+    /// Reads the range from a source that may wait.
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    pub fn read_from(&self, source: &dyn Source, scans: &ScanCache) -> Result<Vec<Record>, SourceError> {
         let range = &self.wanted.recall;
         let id_bits = SliceOffset::new(Some(range.slice), 0).map_or(0, SliceOffset::to_wire);
         let upto = range.to.min(self.high_watermark);
@@ -49,7 +57,7 @@ impl RecallTask {
                 upto,
             };
             let found = recall(
-                &CommittedOnly(FromDisk(store), &self.aborted),
+                &CommittedOnly(source, &self.aborted),
                 scans,
                 &query,
                 self.high_watermark,

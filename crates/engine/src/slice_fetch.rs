@@ -15,10 +15,9 @@ use anabranch_core::ids::{Now, Offset, TopicId};
 use anabranch_core::limits::{SLICE_ANSWER_BYTES_MAX, SLICE_SCAN_BYTES_MAX};
 use anabranch_core::log::{FetchBounds, Log};
 use anabranch_core::node::Node;
-use anabranch_store::Store;
 use anabranch_wire::ErrorCode;
 
-use crate::fetch::{Fetch, FetchError, Look, Read, Reads, Seen, Source};
+use crate::fetch::{Batches, Fetch, FetchError, Look, Read, Reads, Seen, Source};
 use crate::isolation::Stability;
 use crate::slices::{
     CommittedOnly, FromDisk, InMemory, ReadLimits, ScanCache, SliceQuery, SourceError, Stop, read_slice,
@@ -156,10 +155,9 @@ impl SliceSeen {
     /// Reads it; `None` if the disk is needed and must not be used.
     pub(crate) fn read(
         &self,
-        store: &Store,
+        from: Batches<'_>,
         scans: &ScanCache,
         (seen, bytes_max): (&Seen, usize),
-        source: Source,
     ) -> Option<Result<Read, FetchError>> {
         let (log, bounds) = (seen.log, seen.bounds);
         // Not an error of the look: the connection must be known to fetch this slice when its client asks ListOffsets.
@@ -181,7 +179,7 @@ impl SliceSeen {
                 records_max,
                 scan_bytes_max: SLICE_SCAN_BYTES_MAX,
             };
-            read_from(store, scans, (seen, source), &query, &limits)
+            read_from(from, scans, seen, &query, &limits)
         };
         let read = read_up_to(self.records_max).and_then(|read| {
             // Where the gaps are is known only after reading.
@@ -191,36 +189,41 @@ impl SliceSeen {
                 Some(_) | None => Ok(read),
             }
         });
-        into_read(read, source)
+        into_read(read, from)
     }
 }
 
 /// Reads the committed records of a query.
 pub(crate) fn read_from(
-    store: &Store,
+    from: Batches<'_>,
     scans: &ScanCache,
-    (seen, source): (&Seen, Source),
+    seen: &Seen,
     query: &SliceQuery<'_>,
     limits: &ReadLimits,
 ) -> Result<crate::slices::SliceRead, SourceError> {
     let aborted = &seen.stability.aborted;
-    match source {
-        Source::Memory => read_slice(&CommittedOnly(InMemory(store), aborted), scans, query, limits),
-        Source::Disk => read_slice(&CommittedOnly(FromDisk(store), aborted), scans, query, limits),
+    match from {
+        Batches::Stored(store, Source::Memory) => {
+            read_slice(&CommittedOnly(InMemory(store), aborted), scans, query, limits)
+        }
+        Batches::Stored(store, Source::Disk) => {
+            read_slice(&CommittedOnly(FromDisk(store), aborted), scans, query, limits)
+        }
+        Batches::Cached(cache) => read_slice(cache, scans, query, limits),
     }
 }
 
 /// Converts the result of [`read_slice`]. Returns `None` if the disk is needed and must not be used.
 pub(crate) fn into_read(
     read: Result<crate::slices::SliceRead, SourceError>,
-    source: Source,
+    from: Batches<'_>,
 ) -> Option<Result<Read, FetchError>> {
     let read = match read {
         Ok(read) => read,
-        Err(SourceError::NeedsDisk) if source == Source::Memory => return None,
+        Err(SourceError::NeedsDisk) if !from.may_wait() => return None,
         Err(error) => return Some(Err(FetchError::Slice(error))),
     };
-    if source == Source::Memory && read.records.is_empty() && read.stop == Stop::NeedsDisk {
+    if !from.may_wait() && read.records.is_empty() && read.stop == Stop::NeedsDisk {
         return None;
     }
     let record = |(offset, slot)| Record { offset, slot };

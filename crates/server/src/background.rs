@@ -67,6 +67,15 @@ pub(crate) fn spawn(broker: &Arc<Broker>, effects: LogEffects, upkeep: Arc<Notif
     ]
 }
 
+/// Starts the tasks that a broker without a log of its own needs.
+pub(crate) fn spawn_for_groups(broker: &Arc<Broker>) -> [JoinHandle<()>; 3] {
+    [
+        until_drained(broker, deadlines(Arc::clone(broker))),
+        until_drained(broker, planning(Arc::clone(broker))),
+        until_drained(broker, retention::expire_offsets(Arc::clone(broker))),
+    ]
+}
+
 fn until_drained(broker: &Arc<Broker>, task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
     let shutdown = Arc::clone(&broker.shared.shutdown);
     tokio::spawn(async move {
@@ -94,7 +103,10 @@ async fn recall(broker: &Arc<Broker>) {
     for task in broker.with(|core| core.engine.recalls()) {
         let (reader, log) = (Arc::clone(broker), task.log());
         let read = move || {
-            let records = task.read(&reader.store, &reader.scans)?;
+            let records = match &reader.upstream {
+                Some(shard) => task.read_from(&shard.logs.waiting(), &reader.scans)?,
+                None => task.read(&reader.store, &reader.scans)?,
+            };
             reader.recalled(&task, &records);
             Ok::<_, SourceError>(())
         };

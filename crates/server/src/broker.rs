@@ -43,11 +43,13 @@ use crate::exposition::Insight;
 use crate::fetch_wait::FetchWaits;
 use crate::group_clock::GroupClock;
 use crate::group_replies::{GroupReplies, Waiting};
+use crate::journal::BrokerJournal;
 use crate::log_limit::LogLimit;
 use crate::security::Rights;
 use crate::security::certificates::Certificates;
 use crate::security::logins::Logins;
 use crate::throttle::Throttle;
+use crate::upstream::Shard;
 
 /// Requests that are worked on by threads of their own at a time. Each may hold one batch, decompressed.
 const TURNS: usize = 4;
@@ -57,6 +59,8 @@ pub(crate) struct Broker {
     core: Mutex<Core>,
     /// To read from without the lock; appends go through the engine.
     pub(crate) store: Arc<Store>,
+    /// Only in upstream mode, in which the store is empty.
+    pub(crate) upstream: Option<Shard>,
     /// Batches with their records found, for readers of slices.
     pub(crate) scans: ScanCache,
     /// Under a lock of its own, which is never held together with another.
@@ -103,7 +107,7 @@ pub(crate) struct Broker {
 
 /// What the lock guards.
 pub(crate) struct Core {
-    pub(crate) engine: Engine<Arc<Store>>,
+    pub(crate) engine: Engine<BrokerJournal>,
     pub(crate) waits: FetchWaits,
     replies: GroupReplies,
     /// The time that sessions of members go by.
@@ -120,12 +124,13 @@ impl Core {
 }
 
 /// One change of the state under way, under the lock.
-pub(crate) type Update<'a> = anabranch_engine::Update<'a, Arc<Store>>;
+pub(crate) type Update<'a> = anabranch_engine::Update<'a, BrokerJournal>;
 
 /// What a broker is made of.
 pub(crate) struct Parts {
-    pub(crate) certificates: Certificates,
-    pub(crate) engine: Engine<Arc<Store>>,
+    pub(crate) certificates: Arc<Certificates>,
+    pub(crate) upstream: Option<Shard>,
+    pub(crate) engine: Engine<BrokerJournal>,
     pub(crate) shared: Arc<Shared>,
     pub(crate) clock: Clock,
     pub(crate) cluster_id: String,
@@ -137,6 +142,7 @@ impl Broker {
     pub(crate) fn new(parts: Parts) -> Self {
         let Parts {
             certificates,
+            upstream,
             engine,
             shared,
             clock,
@@ -144,12 +150,12 @@ impl Broker {
             data_dir,
             log_effects,
         } = parts;
-        let store = Arc::clone(engine.journal());
+        let store = Arc::clone(&engine.journal().store);
         let group_clock = GroupClock::starting_at(store.last());
         let responses = Budget::new(shared.limits.response_budget_bytes);
         let at_start = engine.node().settings().clone();
         let node_id = engine.node().node_id();
-        let rights = Rights::new(engine.node().state().security().authorizer());
+        let rights = Rights::new(engine.node().state().security().authorizer(), upstream.is_some());
         let throttle = Throttle::new(engine.node().state().security().quotas());
         let (waits, replies) = (FetchWaits::default(), GroupReplies::default());
         Self {
@@ -161,6 +167,7 @@ impl Broker {
                 armed: None,
             }),
             store,
+            upstream,
             scans: ScanCache::new(SCAN_CACHE_BYTES_MAX),
             fetch_sessions: Mutex::new(FetchSessions::new(at_start.fetch_sessions_max)),
             undated: UndatedBatches::default(),
@@ -172,7 +179,7 @@ impl Broker {
             logins: Logins::default(),
             rights,
             throttle,
-            certificates: Arc::new(certificates),
+            certificates,
             clock,
             cluster_id,
             node_id,
@@ -309,7 +316,7 @@ impl Broker {
     }
 
     /// Does a chore of the engine.
-    pub(crate) fn chore(&self, work: impl FnOnce(&mut Engine<Arc<Store>>, Now) -> Outcome) {
+    pub(crate) fn chore(&self, work: impl FnOnce(&mut Engine<BrokerJournal>, Now) -> Outcome) {
         let now = self.clock.now();
         let mut core = self.lock();
         let outcome = work(&mut core.engine, now);

@@ -10,8 +10,11 @@
 //!
 //! A request that cannot be decoded ends the connection, as in Kafka: what follows it cannot be trusted.
 
+mod owned;
+
 use std::any::Any;
 use std::cell::Cell;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -32,6 +35,9 @@ use crate::connection::{Close, Peer, Pending, Reply, Service};
 use crate::security::Access;
 use crate::shutdown::Phase;
 use crate::throttle::{Meter, Response};
+use crate::upstream::{self, Relay};
+
+pub(crate) use owned::OwnedCall;
 
 /// So much of a client id is shown in a line of the log.
 const CLIENT_ID_SHOWN_MAX: usize = 100;
@@ -43,6 +49,8 @@ pub(crate) struct Call<'a> {
     pub(crate) header: &'a RequestHeader,
     /// What the client may do; `None` if ACLs are off.
     pub(crate) access: Option<Access>,
+    /// The client's own connection to Kafka, if its login was relayed.
+    pub(crate) relay: Option<Arc<Relay>>,
     /// The client's quotas; `None` if the broker has none.
     pub(crate) meter: Option<Arc<Meter>>,
     delay: Cell<Duration>,
@@ -108,6 +116,16 @@ impl Call<'_> {
             delay: self.delay.get(),
             amendment: self.amendment.clone(),
         }
+    }
+
+    /// Changes the handler's response, before the changes that were added earlier.
+    pub(crate) fn amend<R: Response>(&mut self, change: impl Fn(&mut R) + Send + Sync + 'static) {
+        let to = self.reply_to();
+        self.amendment = Some(Arc::new(move |response: &dyn Any, after: Lsn| {
+            let mut response = response.downcast_ref::<R>().ok_or(Close::Unanswerable)?.clone();
+            change(&mut response);
+            to.encode_as_it_is(&response, after)
+        }));
     }
 
     /// Has the client wait at least so long after the response.
@@ -234,9 +252,14 @@ impl Service for Dispatch {
                 .throttle
                 .meter(peer, header.client_id.as_deref().unwrap_or_default()),
         };
+        let relay = peer.session.as_ref().and_then(|session| session.relay.clone());
         let call = Call {
             broker: &self.broker,
-            access: self.broker.rights.of(&peer.principal, peer.addr),
+            access: self
+                .broker
+                .rights
+                .of_client(&peer.principal, peer.addr, relay.as_ref()),
+            relay,
             meter: meter.clone(),
             delay: Cell::default(),
             amendment: None,
@@ -278,7 +301,7 @@ fn refused(peer: &Peer, error: &FrameError) -> Close {
 }
 
 /// Applies the API's rule if ACLs are on, and has the handler serve what is allowed.
-fn authorized<R: Rule<Response: Response> + 'static>(
+pub(crate) fn authorized<R: Rule<Response: Response> + 'static>(
     mut call: Call<'_>,
     mut request: R,
     handle: fn(Call<'_>, R) -> Result<Pending, Close>,
@@ -295,15 +318,7 @@ fn authorized<R: Rule<Response: Response> + 'static>(
         Verdict::Allow => {}
         Verdict::Reject(response) => return call.now(&response),
         Verdict::Close(close) => return Err(close),
-        Verdict::Amend(amend) => {
-            let to = call.reply_to();
-            call.amendment = Some(Arc::new(move |response: &dyn Any, after: Lsn| {
-                let response = response.downcast_ref::<R::Response>();
-                let mut response = response.ok_or(Close::Unanswerable)?.clone();
-                amend(&mut response);
-                to.encode_as_it_is(&response, after)
-            }));
-        }
+        Verdict::Amend(amend) => call.amend(amend),
     }
     handle(call, request)
 }
@@ -313,30 +328,33 @@ fn run<R: Rule<Response: Response> + 'static>(
     incoming: &Incoming,
     handle: fn(Call<'_>, R) -> Result<Pending, Close>,
 ) -> Result<Pending, Close> {
-    match incoming.decode::<R>() {
-        Ok(request) => authorized(call, request, handle),
-        Err(error) => {
-            let RequestHeader {
-                api_version,
-                client_id,
-                ..
-            } = call.header;
-            let client = client_id.as_deref().unwrap_or("unnamed");
-            let name = R::NAME;
-            Err(Close::Hostile(format!(
-                "malformed {name} version {api_version} of client {client:?}: {error}"
-            )))
-        }
-    }
+    let request = decode(&call, incoming)?;
+    authorized(call, request, handle)
 }
 
-fn route(call: Call<'_>, incoming: &Incoming) -> Result<Pending, Close> {
+pub(crate) fn decode<R: Rule>(call: &Call<'_>, incoming: &Incoming) -> Result<R, Close> {
+    incoming.decode().map_err(|error| {
+        let (name, version) = (R::NAME, call.version());
+        let client = call.header.client_id.as_deref().unwrap_or("unnamed");
+        Close::Hostile(format!(
+            "malformed {name} version {version} of client {client:?}: {error}"
+        ))
+    })
+}
+
+fn route(mut call: Call<'_>, incoming: &Incoming) -> Result<Pending, Close> {
     use ApiKey as Key;
     use api::{
         acls, api_versions, cluster, configs, consumer_groups, fetch, groups, list_offsets, log_dirs,
         metadata, offsets, partitions, produce, producers, quorum, quotas, sasl, topics, transaction_admin,
         transactions, users,
     };
+    if call.broker.upstream.is_some() {
+        call = match upstream::api::route(call, incoming) {
+            ControlFlow::Break(handled) => return handled,
+            ControlFlow::Continue(call) => call,
+        };
+    }
     match call.header.api_key {
         Key::Produce => run(call, incoming, produce::handle),
         Key::Fetch => run(call, incoming, fetch::handle),

@@ -13,6 +13,7 @@ use std::collections::BinaryHeap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::task::{Context, Poll, Waker};
+use std::time::{Instant, SystemTime};
 
 use anabranch_core::ids::Lsn;
 
@@ -37,6 +38,8 @@ pub(crate) struct Durable {
     /// How often the waiters have been expired.
     expiries: AtomicU64,
     waiters: Mutex<BinaryHeap<Reverse<Waiter>>>,
+    /// In upstream mode, until when responses may leave. By both clocks, since the monotonic one stops during a suspend.
+    lease: Option<Mutex<(Instant, SystemTime)>>,
 }
 
 #[derive(Debug)]
@@ -72,6 +75,30 @@ impl Durable {
             committed: AtomicU64::new(committed.0),
             ..Self::default()
         }
+    }
+
+    /// Starts with nothing durable, and lets nothing pass without a lease.
+    pub(crate) fn leased() -> Self {
+        Self {
+            lease: Some(Mutex::new((Instant::now(), SystemTime::UNIX_EPOCH))),
+            ..Self::default()
+        }
+    }
+
+    /// Extends the lease. Waiters see it at the next [`Self::advance`].
+    pub(crate) fn renew(&self, until: Instant, until_wall: SystemTime) {
+        if let Some(lease) = &self.lease {
+            *lease.lock().unwrap_or_else(PoisonError::into_inner) = (until, until_wall);
+        }
+    }
+
+    /// Returns whether what depends on this entry may be shown now.
+    fn lets_pass(&self, lsn: Lsn) -> bool {
+        self.committed() >= lsn
+            && self.lease.as_ref().is_none_or(|lease| {
+                let (until, until_wall) = *lease.lock().unwrap_or_else(PoisonError::into_inner);
+                !self.has_failed() && Instant::now() < until && SystemTime::now() < until_wall
+            })
     }
 
     /// The last durable entry.
@@ -140,17 +167,18 @@ pub(crate) struct Gate {
 impl Gate {
     /// Ready once `lsn` is durable.
     pub(crate) fn poll(&mut self, durable: &Durable, lsn: Lsn, cx: &Context<'_>) -> Poll<Result<(), Failed>> {
-        if durable.committed() >= lsn {
+        if durable.lets_pass(lsn) {
             return Poll::Ready(Ok(()));
         }
-        if self.registered == Some(lsn) && !durable.has_failed() {
+        // With a lease a waiter can be woken and still have to wait.
+        if self.registered == Some(lsn) && !durable.has_failed() && durable.lease.is_none() {
             if durable.expiries.load(Ordering::Acquire) != self.expiries {
                 return Poll::Ready(Err(Failed::DiskFull));
             }
             return Poll::Pending;
         }
         let mut waiters = durable.waiters.lock().unwrap_or_else(PoisonError::into_inner);
-        if durable.committed() >= lsn {
+        if durable.lets_pass(lsn) {
             return Poll::Ready(Ok(()));
         }
         if durable.has_failed() {
@@ -198,6 +226,25 @@ mod tests {
         assert_eq!(count.0.load(Ordering::SeqCst), 3);
         assert_eq!(gates[2].poll(&durable, Lsn(13), &cx), Poll::Ready(Ok(())));
         assert_eq!(gates[3].poll(&durable, Lsn(20), &cx), Poll::Pending);
+    }
+
+    #[test]
+    fn nothing_passes_without_a_lease_and_a_renewal_wakes_the_waiters() {
+        let (durable, count) = (Durable::leased(), Arc::new(Count::default()));
+        let waker = Waker::from(Arc::clone(&count));
+        let (cx, mut gate) = (Context::from_waker(&waker), Gate::default());
+        let hour = std::time::Duration::from_secs(3_600);
+        let (now, wall) = (Instant::now(), SystemTime::now());
+        // A write that took longer than the lease; one before a suspend; a timely one.
+        for (lsn, lease) in (1..).zip([(now, wall + hour), (now + hour, wall), (now + hour, wall + hour)]) {
+            assert_eq!(gate.poll(&durable, Lsn(0), &cx), Poll::Pending);
+            durable.renew(lease.0, lease.1);
+            durable.advance(Lsn(lsn));
+            assert_eq!(count.0.load(Ordering::SeqCst) as u64, lsn);
+        }
+        assert_eq!(gate.poll(&durable, Lsn(0), &cx), Poll::Ready(Ok(())));
+        durable.fail();
+        assert_eq!(gate.poll(&durable, Lsn(0), &cx), Poll::Ready(Err(Failed::Store)));
     }
 
     #[tokio::test]

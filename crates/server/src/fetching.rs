@@ -24,17 +24,23 @@ use anabranch_core::log::FetchBounds;
 use anabranch_core::security::QuotaKind;
 use anabranch_engine::fetch::{Fetch, FetchError, Look, Read, Reads, Source, size};
 use anabranch_engine::slice_fetch::{Part, bounds_seen};
+use anabranch_upstream::logs::unmark;
 use anabranch_wire::ErrorCode;
 use bytes::Bytes;
 use tokio::time::Instant;
 
 use crate::broker::Broker;
 use crate::budget::Permit;
+use crate::connection::Close;
 use crate::fetch_wait::Parked;
 use crate::security::Principal;
 use crate::security::fetch_access::Denied;
 use crate::shutdown::Phase;
 use crate::throttle::Meter;
+use crate::upstream::{self, Relay};
+
+/// In upstream mode, the first and the longest wait for batches that the cache lacks. Their arrival ends it early.
+const MISS_WAIT: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(100));
 
 /// Who sent a fetch.
 pub(crate) struct Client {
@@ -42,6 +48,7 @@ pub(crate) struct Client {
     pub(crate) principal: Principal,
     pub(crate) address: SocketAddr,
     pub(crate) meter: Option<Arc<Meter>>,
+    pub(crate) relay: Option<Arc<Relay>>,
 }
 
 /// What became of it.
@@ -73,8 +80,14 @@ pub(crate) async fn run(
     fetch: Arc<Fetch>,
     mut deadline: Instant,
     read_committed: bool,
-) -> Done {
+) -> Result<Done, Close> {
+    let withheld = match broker.upstream {
+        Some(_) => upstream::fetch::prepare(broker, &fetch, client.relay.as_deref()).await?,
+        None => None,
+    };
+    let mut miss_wait = MISS_WAIT.0;
     let mut sender = Sender {
+        withheld,
         read_committed,
         client,
         wait_ms: ms_until(deadline),
@@ -92,6 +105,10 @@ pub(crate) async fn run(
             before.clone_from(&look);
         }
         broker.slices_fetched(sender.client.caller.connection, &look, ms_until(deadline));
+        if let Some(shard) = &broker.upstream {
+            shard.logs.follow(fetch.logs_at_end(&look), deadline);
+        }
+        let mut wake_at = deadline;
         let ticket = match ticket {
             Some(ticket) => ticket,
             None => {
@@ -99,8 +116,8 @@ pub(crate) async fn run(
                 let meter = sender.client.meter.as_ref();
                 let allowed = meter.map_or(usize::MAX, |meter| meter.fetch_bytes_max());
                 let fetch = limited(&fetch, allowed);
-                let (reads, permit) = match allowed {
-                    0 => (fetch.nothing(&look), None),
+                let ((reads, has_missed), permit) = match allowed {
+                    0 => ((fetch.nothing(&look), false), None),
                     _ => read(broker, &fetch, &look, meter).await,
                 };
                 let is_searched = Fetch::has_slices(&look) && broker.note_searches(&look, &reads);
@@ -109,7 +126,7 @@ pub(crate) async fn run(
                     match broker.reserve(&look, &reads) {
                         Some(after) => {
                             let delay = charge(broker, &sender.client, &look, &reads);
-                            return finish(broker, &fetch, look, reads, (after, permit, delay));
+                            return Ok(finish(broker, &fetch, look, reads, (after, permit, delay)));
                         }
                         None => continue,
                     }
@@ -118,6 +135,10 @@ pub(crate) async fn run(
                 drop(permit);
                 if is_searched {
                     continue;
+                }
+                if has_missed {
+                    wake_at = deadline.min(Instant::now() + miss_wait);
+                    miss_wait = MISS_WAIT.1.min(2 * miss_wait);
                 }
                 // Parks only if nothing has moved since; else there is something to read.
                 match self::look(broker, &fetch, &mut sender, Some(&look), false).1 {
@@ -129,7 +150,7 @@ pub(crate) async fn run(
         broker.shared.metrics.fetches_parked.inc();
         tokio::select! {
             () = ticket.parked.woken() => {}
-            () = tokio::time::sleep_until(deadline) => {}
+            () = tokio::time::sleep_until(wake_at) => {}
         }
     }
 }
@@ -137,6 +158,8 @@ pub(crate) async fn run(
 /// The client of a fetch, and when the fetch waits.
 struct Sender {
     client: Client,
+    /// In upstream mode, the partitions that Kafka cannot serve now.
+    withheld: Option<Denied>,
     read_committed: bool,
     wait_ms: u64,
     /// The time of the first look, on the groups' clock.
@@ -188,13 +211,20 @@ fn look(
         let now = core.group_clock.now(broker.clock.now());
         let arrived_ms = *sender.arrived_ms.get_or_insert(now.mono_ms);
         let waits = (arrived_ms, arrived_ms.saturating_add(sender.wait_ms));
-        let access = broker.rights.of(&sender.client.principal, sender.client.address);
-        let denied = access.and_then(|access| Denied::find(&access, core.node(), fetch));
-        let allowed = denied.as_ref().map_or(fetch, |denied| &denied.rest);
+        let Client {
+            principal,
+            address,
+            relay,
+            ..
+        } = &sender.client;
+        let access = broker.rights.of_client(principal, *address, relay.as_ref());
+        let available = sender.withheld.as_ref().map_or(fetch, |withheld| &withheld.rest);
+        let denied = access.and_then(|access| Denied::find(&access, core.node(), available));
+        let allowed = denied.as_ref().map_or(available, |denied| &denied.rest);
         let (mut look, outcome) = core
             .engine
             .screen_fetch(now, &sender.client.caller, allowed, waits);
-        if let Some(denied) = denied {
+        for denied in sender.withheld.iter().chain(&denied) {
             denied.mark(&mut look);
         }
         if sender.read_committed {
@@ -220,29 +250,30 @@ fn look(
     })
 }
 
-/// Reads what was seen: from memory at once, or else on a thread that may wait for the disk.
+/// Reads what was seen: from memory at once, or else on a thread that may wait for the disk. Also returns whether the
+/// cache of upstream mode lacked batches.
 async fn read(
     broker: &Arc<Broker>,
     fetch: &Arc<Fetch>,
     look: &Look,
     meter: Option<&Arc<Meter>>,
-) -> (Reads, Option<Permit>) {
+) -> ((Reads, bool), Option<Permit>) {
     let Some(expected) = fetch.bytes_expected(look) else {
-        return (fetch.nothing(look), None);
+        return ((fetch.nothing(look), false), None);
     };
     let permit = match broker.responses.try_take(expected) {
         Some(permit) => permit,
         None => broker.responses.take(expected).await,
     };
-    let reads = match timed_read(broker, fetch, look, Source::Memory, meter) {
+    let (reads, has_missed) = match timed_read(broker, fetch, look, Source::Memory, meter) {
         Some(reads) => reads,
         None => {
             broker.shared.metrics.fetches_from_disk.inc();
-            read_from_disk(broker, fetch, look, meter.cloned()).await
+            (read_from_disk(broker, fetch, look, meter.cloned()).await, false)
         }
     };
     let size = size(&reads);
-    (reads, permit.shrink_to(size))
+    ((reads, has_missed), permit.shrink_to(size))
 }
 
 /// Reads, and charges the time to the client's quota: a thin slice costs its scan, not its bytes.
@@ -252,9 +283,14 @@ fn timed_read(
     look: &Look,
     source: Source,
     meter: Option<&Arc<Meter>>,
-) -> Option<Reads> {
+) -> Option<(Reads, bool)> {
     let timer = meter.map(|meter| (meter, std::time::Instant::now()));
-    let reads = fetch.read(&broker.store, &broker.scans, look, source);
+    let reads = match &broker.upstream {
+        Some(shard) => Some(fetch.read_cached(&shard.logs.in_memory(), &broker.scans, look)),
+        None => fetch
+            .read(&broker.store, &broker.scans, look, source)
+            .map(|reads| (reads, false)),
+    };
     if let Some((meter, begun)) = timer {
         meter.charge_time(begun);
     }
@@ -271,7 +307,7 @@ async fn read_from_disk(
     let (broker, fetch, look) = (Arc::clone(broker), Arc::clone(fetch), look.clone());
     let read = move || timed_read(&broker, &fetch, &look, Source::Disk, meter.as_ref());
     match tokio::task::spawn_blocking(read).await {
-        Ok(Some(reads)) => reads,
+        Ok(Some((reads, _))) => reads,
         // The thread panicked, or the runtime ends.
         _ => (0..count)
             .map(|_| Err(FetchError::Refused(ErrorCode::KafkaStorageError)))
@@ -297,7 +333,7 @@ fn finish(
                 .ok()
                 .filter(|seen| matches!(seen.part, Part::Whole | Part::First(_)));
             let stability = of_log.map(|seen| seen.stability.clone());
-            let (bounds, batches) = match (seen, read) {
+            let (bounds, mut batches) = match (seen, read) {
                 (Ok(seen), Ok(Read { batches, .. })) => {
                     (Ok(bounds_seen(&seen, want.offset, batches.is_empty())), batches)
                 }
@@ -310,6 +346,7 @@ fn finish(
                 }
                 (Err(error), _) => (Err(error), Vec::new()),
             };
+            let marked = (broker.upstream.is_some() && stability.is_some()).then(|| unmark(&mut batches));
             let slice_end = bounds.map_or(-1, |bounds| bounds.high_watermark);
             Found {
                 partition: want.partition,
@@ -317,7 +354,9 @@ fn finish(
                     .as_ref()
                     .map_or(slice_end, |found| found.last_stable_offset),
                 aborted: match stability {
-                    Some(stability) if stability.is_read_committed => stability.aborted_among(&batches),
+                    Some(stability) if stability.is_read_committed => {
+                        marked.unwrap_or_else(|| stability.aborted_among(&batches))
+                    }
                     _ => Vec::new(),
                 },
                 bounds,

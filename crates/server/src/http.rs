@@ -3,8 +3,6 @@
 
 mod connections;
 
-use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::Router;
@@ -23,18 +21,16 @@ use crate::shutdown::Phase;
 use crate::{admin, console, disk_space, exposition};
 use connections::{BoundedListener, HttpPeer};
 
-/// Binds `HOST:PORT` and serves until the server has shut down.
-pub(crate) async fn spawn(
-    bind: &str,
+/// Serves until the server has shut down.
+pub(crate) fn spawn(
+    socket: TcpListener,
     shared: Arc<Shared>,
     door: Door,
     guard: Guard,
     tls: Option<Arc<Tls>>,
-) -> io::Result<(SocketAddr, JoinHandle<()>)> {
-    let socket = TcpListener::bind(bind).await?;
-    let address = socket.local_addr()?;
+) -> JoinHandle<()> {
     let socket = BoundedListener::new(socket, &shared.limits, tls);
-    let task = tokio::spawn(async move {
+    tokio::spawn(async move {
         let ended = Arc::clone(&shared.shutdown);
         let end = async move { ended.reached(Phase::Cut).await };
         let service = routes(shared, door, guard)
@@ -43,8 +39,7 @@ pub(crate) async fn spawn(
         if let Err(error) = axum::serve(socket, service).with_graceful_shutdown(end).await {
             tracing::error!(%error, "the HTTP server has failed");
         }
-    });
-    Ok((address, task))
+    })
 }
 
 fn routes(shared: Arc<Shared>, door: Door, guard: Guard) -> Router {
@@ -54,6 +49,7 @@ fn routes(shared: Arc<Shared>, door: Door, guard: Guard) -> Router {
         async move { ready }
     };
     let metrics = get(exposition::handle).with_state(Arc::clone(&door));
+    let restrict = middleware::from_fn_with_state(Arc::clone(&door), crate::upstream::http::restrict);
     let admin = Admin::new(door, guard);
     let known_host = middleware::from_fn_with_state(admin.guard(), known_host);
     let authorize = middleware::from_fn_with_state(admin.clone(), admin::access::authorize);
@@ -61,6 +57,7 @@ fn routes(shared: Arc<Shared>, door: Door, guard: Guard) -> Router {
         .merge(console::routes())
         .merge(admin::sessions::routes(admin.clone()))
         .merge(admin::routes::routes(admin))
+        .route_layer(restrict)
         .route_layer(authorize.clone())
         .layer(known_host);
     Router::new()

@@ -16,6 +16,7 @@
 //! | `broker` | the lock around the engine, and who is told what comes out of it |
 //! | `durable`, `fetch_wait`, `group_replies` | who waits for what: the disk, records, other members |
 //! | `fetching` | a fetch that may wait: memory, threads, parking |
+//! | `upstream`, `journal` | the broker in front of a Kafka cluster; where its entries go |
 //! | `queues` | the counts of topics in queue mode, for tasks and operators |
 //! | `background` | when what happens by itself is due |
 //! | `metrics`, `timed_disk`, `http`, `admin`, `console`, `exposition`, `log_limit` | what is told to operators |
@@ -47,6 +48,7 @@ mod fetching;
 mod group_clock;
 mod group_replies;
 mod http;
+mod journal;
 mod listener;
 mod log_limit;
 pub mod metrics;
@@ -61,6 +63,7 @@ mod shutdown;
 mod throttle;
 mod timed_disk;
 mod undated;
+pub mod upstream;
 
 pub use config::{Advertised, Config, DEFAULT_HTTP, DEFAULT_LISTEN, Durability, Limits, Listener, Storage};
 pub use exposition::metrics_page;

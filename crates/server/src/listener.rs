@@ -26,6 +26,8 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// A bound socket.
 pub(crate) struct Bound {
+    /// Its position among the listeners.
+    index: usize,
     socket: TcpListener,
     advertise: Option<Advertised>,
     tls: Option<Arc<Tls>>,
@@ -35,12 +37,13 @@ pub(crate) struct Bound {
 impl Bound {
     /// Binds `listener`.
     pub(crate) async fn bind(
-        listener: &Listener,
+        (index, listener): (usize, &Listener),
         tls: Option<Arc<Tls>>,
         sasl: Option<SaslConfig>,
     ) -> io::Result<Self> {
         let socket = TcpListener::bind(listener.bind.as_str()).await?;
         Ok(Self {
+            index,
             socket,
             advertise: listener.advertise.clone(),
             tls,
@@ -67,7 +70,7 @@ impl Bound {
 pub(crate) async fn bind_all(
     config: &Config,
     certificates: &mut Certificates,
-) -> Result<Vec<(Bound, SocketAddr)>, StartError> {
+) -> Result<Vec<(Arc<Bound>, SocketAddr)>, StartError> {
     let secured = &config.security.listeners;
     if let Some(index) = secured.keys().find(|index| **index >= config.listeners.len()) {
         let why = format!("security is configured for listener {index}, which does not exist");
@@ -83,7 +86,7 @@ pub(crate) async fn bind_all(
             address: listener.bind.clone(),
             error,
         };
-        let bound = Bound::bind(listener, tls.clone(), security.sasl)
+        let bound = Bound::bind((index, listener), tls.clone(), security.sasl)
             .await
             .map_err(failed)?;
         let address = bound.address().map_err(failed)?;
@@ -97,13 +100,13 @@ pub(crate) async fn bind_all(
             }
             certificates.add(address, tls);
         }
-        sockets.push((bound, address));
+        sockets.push((Arc::new(bound), address));
     }
     Ok(sockets)
 }
 
 /// Accepts until the server drains.
-pub(crate) fn spawn<S: Service>(bound: Bound, service: Arc<S>, door: Arc<Door>) -> JoinHandle<()> {
+pub(crate) fn spawn<S: Service>(bound: Arc<Bound>, service: Arc<S>, door: Arc<Door>) -> JoinHandle<()> {
     tokio::spawn(async move {
         let shutdown = Arc::clone(&door.shared.shutdown);
         tokio::select! {
@@ -145,6 +148,7 @@ fn admit<S: Service>(bound: &Bound, stream: TcpStream, addr: SocketAddr, service
         meter: None,
         connection: door.next_connection(),
         addr,
+        listener: bound.index,
         advertised: bound.advertised(local),
         software: None,
         principal: Principal::anonymous(),

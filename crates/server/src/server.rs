@@ -31,6 +31,7 @@ use crate::connection::Shared;
 use crate::dispatch::Dispatch;
 use crate::durable::Durable;
 use crate::http;
+use crate::journal::BrokerJournal;
 use crate::listener::{self, Door};
 use crate::metrics::Metrics;
 use crate::security::certificates::Certificates;
@@ -159,9 +160,19 @@ impl Server {
         let mut http_address = None;
         let mut tasks = Vec::new();
         let door = crate::admin::routes::Door::default();
-        if let Some((address, task)) = serve_http(&config, &shared, &door, &mut certificates).await? {
-            http_address = Some(address);
-            tasks.push(task);
+        if let Some((socket, guard, tls)) = bind_http(&config, &mut certificates).await? {
+            let socket = tokio::net::TcpListener::from_std(socket).map_err(|error| StartError::Listen {
+                address: config.http.clone().unwrap_or_default(),
+                error,
+            })?;
+            http_address = socket.local_addr().ok();
+            tasks.push(http::spawn(
+                socket,
+                Arc::clone(&shared),
+                Arc::clone(&door),
+                guard,
+                tls,
+            ));
         }
         let (log_effects, effects) = mpsc::unbounded_channel();
         let broker = Arc::new(Broker::new(Parts {
@@ -171,7 +182,8 @@ impl Server {
             clock,
             data_dir: config.data_dir.clone(),
             log_effects,
-            certificates,
+            certificates: Arc::new(certificates),
+            upstream: None,
         }));
         // Only set once: this is the one broker of this server.
         let _ = door.set(Arc::downgrade(&broker));
@@ -200,13 +212,11 @@ impl Server {
     }
 }
 
-/// Starts to serve HTTP, if that is wanted and, where it is only the default, possible.
-async fn serve_http(
+/// Binds the HTTP port, if that is wanted and, where it is only the default, possible.
+pub(crate) async fn bind_http(
     config: &Config,
-    shared: &Arc<Shared>,
-    door: &crate::admin::routes::Door,
     certificates: &mut Certificates,
-) -> Result<Option<(SocketAddr, JoinHandle<()>)>, StartError> {
+) -> Result<Option<(std::net::TcpListener, Guard, Option<Arc<Tls>>)>, StartError> {
     let Some(bind) = &config.http else {
         return Ok(None);
     };
@@ -215,10 +225,12 @@ async fn serve_http(
     let tls = tls
         .map_err(|why| StartError::Security(format!("no TLS on {bind}: {why}")))?
         .map(Arc::new);
-    match http::spawn(bind, Arc::clone(shared), Arc::clone(door), guard, tls.clone()).await {
-        Ok(serving) => {
-            tls.into_iter().for_each(|tls| certificates.add(serving.0, tls));
-            Ok(Some(serving))
+    let bound = tokio::net::TcpListener::bind(bind).await;
+    match bound.and_then(|socket| Ok((socket.local_addr()?, socket.into_std()?))) {
+        Ok((address, socket)) => {
+            tls.iter()
+                .for_each(|tls| certificates.add(address, Arc::clone(tls)));
+            Ok(Some((socket, guard, tls)))
         }
         Err(error) if error.kind() == std::io::ErrorKind::AddrInUse && !config.http_required => {
             tracing::warn!(
@@ -257,7 +269,7 @@ async fn open(
     config: &Config,
     disk: Arc<dyn Disk>,
     started: anabranch_core::ids::Now,
-) -> Result<Engine<Arc<Store>>, StartError> {
+) -> Result<Engine<BrokerJournal>, StartError> {
     let mut configs = config.broker.clone();
     configs
         .entry("log.retention.check.interval.ms".to_owned())
@@ -272,7 +284,7 @@ async fn open(
     let folder = config.data_dir.clone();
     let opened = tokio::task::spawn_blocking(move || {
         let store = Store::open(&folder, disk, options, &mut recovery)?;
-        Ok::<_, OpenError>(recovery.finish(started, Arc::new(store)))
+        Ok::<_, OpenError>(recovery.finish(started, BrokerJournal::embedded(store)))
     });
     let engine = opened.await??;
     tracing::debug!(recovered = ?engine.store().recovered(), "data folder opened");
@@ -328,7 +340,7 @@ fn listen_to_store(broker: &Arc<Broker>, upkeep: &Arc<Notify>) {
     }));
 }
 
-fn shared(config: &Config, committed: Lsn, metrics: Arc<Metrics>) -> Shared {
+pub(crate) fn shared(config: &Config, committed: Lsn, metrics: Arc<Metrics>) -> Shared {
     let limits = config.limits.clone();
     Shared {
         requests: RequestBudget::new(limits.request_budget_bytes),

@@ -1,14 +1,16 @@
 //! Where the demo runs: a broker of its own in a temporary folder, or one that runs already. What was made goes again.
 
-use anabranch_server::{Config, Running, Server, Storage};
+use anabranch_server::upstream::{UpstreamConfig, remove_deployment};
+use anabranch_server::{Config, Storage};
 use anabranch_wire::ErrorCode;
 use rdkafka::ClientConfig;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
-use crate::client::{Admin, AdminApi, AdminUrl, ApiError, Connection, NewTopic};
+use crate::client::{Admin, AdminApi, ApiError, Connection, NewTopic};
 use crate::failure::{Failure, Outcome};
 use crate::output;
+use crate::running::Running;
 use crate::time::now_ms;
 
 /// Segment size of the demo's own broker: its data is small, and the folder may lie in memory.
@@ -36,24 +38,34 @@ pub(crate) struct Place {
 
 impl Place {
     /// Starts a broker, or takes the one that `connection` names, and creates the topic there.
-    pub(crate) fn open(connection: &Connection, admin: &AdminUrl, made: &Made) -> Outcome<Place> {
+    pub(crate) fn open(args: &super::Args, made: &Made) -> Outcome<Place> {
+        let (connection, admin) = (&args.connection, &args.admin);
+        // Nothing that exists is touched.
+        let unique = format!("demo-{}-{}", std::process::id(), now_ms());
+        let mut upstream = UpstreamConfig::default();
+        if !args.upstream.is_empty() {
+            upstream.bootstrap.clone_from(&args.upstream);
+            upstream.properties.clone_from(&args.upstream_config);
+            upstream.name.clone_from(&unique);
+        }
+        let is_private = !connection.is_named() && !upstream.is_on();
         let (connection, api, own) = if connection.is_named() {
             let told = admin.is_given() || connection.is_local();
             (connection.clone(), told.then(|| admin.open()).transpose()?, None)
         } else {
-            let own = Own::start()?;
+            let own = Own::start(upstream)?;
             let api = own.http.as_deref().map(AdminApi::at).transpose()?;
             (connection.at(own.kafka.clone()), api, Some(own))
         };
-        let name = match own {
-            Some(_) => "orders".to_owned(),
-            // Nothing that exists is touched.
-            None => format!("anabranch-demo-{}-{}", std::process::id(), now_ms()),
+        let name = if is_private {
+            "orders".to_owned()
+        } else {
+            format!("anabranch-{unique}")
         };
         let place = Place {
             api,
             connection,
-            group: if own.is_some() {
+            group: if is_private {
                 "billing".to_owned()
             } else {
                 name.clone()
@@ -106,9 +118,13 @@ impl Place {
         self.connection.broker()
     }
 
-    /// Whether the broker is the demo's own.
-    pub(crate) fn is_own(&self) -> bool {
-        self.own.is_some()
+    /// Says whose the broker is, at the start of a sentence.
+    pub(crate) fn title(&self) -> &'static str {
+        match &self.own {
+            Some(own) if own.upstream.is_on() => "A node of its own in front of Kafka",
+            Some(_) => "A broker of its own",
+            None => "The broker",
+        }
     }
 
     /// What a client of this broker starts from.
@@ -119,6 +135,10 @@ impl Place {
     /// Ends the demo's own broker, or deletes topic and group of one that goes on.
     pub(crate) fn close(mut self) -> Outcome {
         match self.own.take() {
+            Some(own) if own.upstream.is_on() => {
+                let cleaned = self.clean();
+                own.stop().and(cleaned)
+            }
             Some(own) => own.stop(),
             None => self.clean(),
         }
@@ -143,11 +163,12 @@ struct Own {
     runtime: Runtime,
     kafka: String,
     http: Option<String>,
+    upstream: UpstreamConfig,
     _folder: TempDir,
 }
 
 impl Own {
-    fn start() -> Outcome<Own> {
+    fn start(upstream: UpstreamConfig) -> Outcome<Own> {
         let folder = tempfile::Builder::new()
             .prefix("anabranch-demo-")
             .tempdir()
@@ -168,8 +189,11 @@ impl Own {
             .build()
             .map_err(|error| Failure::failed(format!("cannot start threads: {error}")))?;
         let running = runtime
-            .block_on(Server::start(config.listen("127.0.0.1:0")))
+            .block_on(Running::start(config.listen("127.0.0.1:0"), &upstream))
             .map_err(|error| {
+                if upstream.is_on() {
+                    return Failure::failed(error);
+                }
                 Failure::failed(format!(
                     "cannot start a broker in {}: {error}",
                     folder.path().display()
@@ -183,6 +207,7 @@ impl Own {
             kafka,
             running: Some(running),
             runtime,
+            upstream,
             _folder: folder,
         })
     }
@@ -196,6 +221,11 @@ impl Own {
             return Ok(());
         };
         let ended = self.runtime.block_on(running.shutdown());
+        if self.upstream.is_on()
+            && let Err(error) = self.runtime.block_on(remove_deployment(&self.upstream))
+        {
+            output::say(&error.to_string());
+        }
         ended.map_err(|failure| Failure::failed(format!("the broker did not end in good order: {failure}")))
     }
 }

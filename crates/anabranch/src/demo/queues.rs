@@ -86,7 +86,7 @@ pub(super) fn run(args: &Args, format: Format) -> Outcome {
         settings: SETTINGS,
         partitions: None,
     };
-    let place = Place::open(&args.connection, &args.admin, &made)?;
+    let place = Place::open(args, &made)?;
     let played = play(args, &place, format, &interrupted);
     let closed = place.close();
     let report = played?;

@@ -20,6 +20,7 @@ mod finding;
 mod machine;
 mod network;
 mod security;
+mod upstream;
 
 use anabranch_server::settings::Resolved;
 use serde::Serialize;
@@ -35,6 +36,7 @@ const EXAMPLES: &str = "\
 Examples:
   anabranch doctor                                   this machine, and the broker on it with its usual settings
   anabranch doctor --config /etc/anabranch.toml      with the settings of a service
+  anabranch doctor --upstream kafka1:9092            whether a node could run in front of that cluster
   anabranch doctor -b broker.example:9092 --admin broker.example:9099
 
 Exit codes: 0 nothing is wrong, 1 something is, 2 the settings are wrong. Warnings alone are 0; with --strict 1.";
@@ -107,10 +109,10 @@ pub(crate) fn examine(resolved: &Resolved, subject: &Subject) -> Report {
         )
     }));
     findings.extend(machine::examine(settings.server.limits.connections_max as u64));
-    findings.extend(disk::examine(
-        &settings.server.data_dir,
-        settings.server.storage.free_bytes_min,
-    ));
+    findings.extend(match settings.upstream.is_on() {
+        true => upstream::examine(settings),
+        false => disk::examine(&settings.server.data_dir, settings.server.storage.free_bytes_min),
+    });
     findings.extend(network::examine(settings, &subject.connection));
     findings.extend(security::examine(settings));
     findings.extend(broker::examine(settings, &subject.admin));

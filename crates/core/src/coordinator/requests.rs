@@ -6,8 +6,8 @@ use super::Coordinator;
 use crate::Refused;
 use crate::group::{
     Caller, CommitAnswer, ConsumerDescribed, ConsumerHeartbeat, ConsumerHeartbeatAnswer, Described, Effects,
-    FetchAnswer, Heartbeat, JoinGroup, LeaveAnswer, LeaveGroup, Listed, MemberView, OffsetCommit,
-    OffsetDeleteAnswer, OffsetFetch, QueueReaders, SyncGroup, Token, Topics,
+    FetchAnswer, Heartbeat, InheritedOffsets, JoinGroup, LeaveAnswer, LeaveGroup, Listed, MemberView,
+    OffsetCommit, OffsetDeleteAnswer, OffsetFetch, QueueReaders, SyncGroup, Token, Topics,
 };
 use crate::ids::{Now, TopicId};
 
@@ -88,6 +88,25 @@ impl Coordinator {
         request: &OffsetFetch,
     ) -> (Result<FetchAnswer, ErrorCode>, Effects) {
         self.inner.fetch(now, topics, caller, request)
+    }
+
+    /// Handles one group of an OffsetFetch, in which a partition that the group has not committed here has its offset
+    /// from `inherited`. That makes no cursor, so the partition is not split before the group's first commit here.
+    pub fn fetch_inheriting(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        caller: &Caller,
+        request: &OffsetFetch,
+        inherited: &InheritedOffsets,
+    ) -> (Result<FetchAnswer, ErrorCode>, Effects) {
+        self.inner
+            .fetch_inheriting(now, topics, caller, request, inherited)
+    }
+
+    /// Returns whether a group has members, including those that wait for their first generation.
+    pub fn has_members(&self, group: &str) -> bool {
+        self.inner.has_members(group)
     }
 
     /// Handles OffsetDelete. Offsets of a topic that a member subscribes to cannot be deleted.

@@ -288,3 +288,7 @@ pub struct FetchedOffset {
 
 /// Answer to OffsetDelete: per topic name, per partition its error.
 pub type OffsetDeleteAnswer = Vec<(String, Vec<(i32, ErrorCode)>)>;
+
+/// The offsets that a group has committed in another cluster, by topic name and partition.
+pub type InheritedOffsets =
+    std::collections::BTreeMap<String, std::collections::BTreeMap<i32, FetchedOffset>>;

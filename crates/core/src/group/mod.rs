@@ -58,8 +58,9 @@ pub use self::elastic::{
 };
 pub use api::{
     Answer, Caller, CommitAnswer, CommitPartition, Connection, ConsumerHeartbeat, ConsumerHeartbeatAnswer,
-    FetchAnswer, FetchedOffset, Heartbeat, JoinAnswer, JoinGroup, JoinedMember, LeaveAnswer, LeaveGroup,
-    Leaver, OffsetCommit, OffsetDeleteAnswer, OffsetFetch, Reply, SyncAnswer, SyncGroup, Token, TopicRef,
+    FetchAnswer, FetchedOffset, Heartbeat, InheritedOffsets, JoinAnswer, JoinGroup, JoinedMember,
+    LeaveAnswer, LeaveGroup, Leaver, OffsetCommit, OffsetDeleteAnswer, OffsetFetch, Reply, SyncAnswer,
+    SyncGroup, Token, TopicRef,
 };
 pub use assign::Assignor;
 pub(crate) use broker_assigned::{LEAVE_FOR_A_WHILE, Subscriptions};

@@ -21,6 +21,7 @@
 mod aborted;
 mod error;
 mod facts;
+mod observed;
 pub mod producers;
 pub mod retention;
 mod skipped;
@@ -29,6 +30,7 @@ mod transactions;
 pub use aborted::{AbortedRange, AbortedRanges};
 pub use error::{AppendError, ReplayError};
 pub use facts::BatchFacts;
+pub use observed::ObservedBounds;
 pub use producers::{ProducerView, SequenceError};
 pub use retention::{LogStats, Run};
 pub(crate) use transactions::TransactionsImage;
@@ -102,6 +104,8 @@ pub struct Log {
     sightings: retention::Sightings,
     /// `None` until the first transactional batch.
     transactions: Option<Box<transactions::LogTransactions>>,
+    /// The last stable offset of a log that another cluster stores; volatile.
+    observed_stable: Option<Offset>,
 }
 
 impl Log {
@@ -122,6 +126,7 @@ impl Log {
             home: None,
             sightings: retention::Sightings::default(),
             transactions: None,
+            observed_stable: None,
         }
     }
 
@@ -172,7 +177,7 @@ impl Log {
         }
     }
 
-    /// The epoch of the leader. A single node never changes it.
+    /// The epoch of the leader. A single node never changes it. It is -1 if another cluster stores the log.
     pub fn leader_epoch(&self) -> i32 {
         self.leader_epoch
     }

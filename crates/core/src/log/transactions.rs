@@ -48,7 +48,7 @@ impl Log {
     pub fn last_stable_offset(&self) -> Offset {
         match self.transactions.as_ref().and_then(|all| all.unstable.first()) {
             Some(first) => (*first).max(self.start).min(self.high_watermark),
-            None => self.high_watermark,
+            None => self.observed_stable.unwrap_or(self.high_watermark),
         }
     }
 

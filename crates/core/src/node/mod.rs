@@ -30,6 +30,7 @@
 mod appending;
 mod compaction;
 mod configs;
+mod observed;
 mod offsets_topic;
 mod partitions;
 mod queues;

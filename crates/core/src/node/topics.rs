@@ -315,7 +315,7 @@ impl Node {
     }
 
     /// Ids for `count` further logs of a topic that has `current`.
-    fn fresh_logs(&self, count: usize, current: usize) -> Result<Vec<LogId>, Refused> {
+    pub(super) fn fresh_logs(&self, count: usize, current: usize) -> Result<Vec<LogId>, Refused> {
         let per_topic = limits::PARTITIONS_PER_TOPIC_MAX;
         if current.saturating_add(count) > per_topic {
             let message = format!("a topic can have {per_topic} partitions at most");

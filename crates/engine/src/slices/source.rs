@@ -78,7 +78,32 @@ impl<S: Source> Source for CommittedOnly<'_, S> {
     }
 
     fn is_aborted(&self, header: &BatchHeader) -> bool {
-        header.is_transactional() && self.1.is_aborted(header.producer_id, header.base_offset)
+        header.is_transactional()
+            && (self.0.is_aborted(header) || self.1.is_aborted(header.producer_id, header.base_offset))
+    }
+}
+
+impl<S: Source + ?Sized> Source for &S {
+    fn read(
+        &self,
+        log: LogId,
+        from: Offset,
+        upto: Offset,
+        bytes_max: usize,
+    ) -> Result<Vec<Bytes>, SourceError> {
+        (**self).read(log, from, upto, bytes_max)
+    }
+
+    fn bytes_between(&self, log: LogId, from: Offset, upto: Offset) -> u64 {
+        (**self).bytes_between(log, from, upto)
+    }
+
+    fn may_wait(&self) -> bool {
+        (**self).may_wait()
+    }
+
+    fn is_aborted(&self, header: &BatchHeader) -> bool {
+        (**self).is_aborted(header)
     }
 }
 

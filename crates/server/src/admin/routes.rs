@@ -108,7 +108,7 @@ async fn in_our_words(response: Response) -> Response {
     )
 }
 
-pub(super) fn refused(status: StatusCode, code: &str, message: &str) -> Response {
+pub(crate) fn refused(status: StatusCode, code: &str, message: &str) -> Response {
     let error = RefusalDetail {
         code: code.to_owned(),
         message: message.to_owned(),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use anabranch_core::group::elastic::ClientSoftware;
 use anabranch_wire::ErrorCode;
-use anabranch_wire::api;
+use anabranch_wire::api::{self, ApiKey};
 use anabranch_wire::frame::encode_response;
 use anabranch_wire::msg::api_versions::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use anabranch_wire::msg::{ApiVersionsRequest, ApiVersionsResponse};
@@ -15,6 +15,7 @@ use super::groups::caller;
 use crate::broker::Broker;
 use crate::connection::{Close, Pending, Reply};
 use crate::dispatch::Call;
+use crate::upstream;
 
 /// Features: name, lowest and highest level known, level in force.
 const FEATURES: [(&str, i16, i16, i16); 3] = [
@@ -45,13 +46,13 @@ pub(crate) fn handle(call: Call<'_>, request: ApiVersionsRequest) -> Result<Pend
         Some(session) => session.introduction = Some(caller),
         None => call.broker.introduced(&caller),
     }
-    call.now(&answer(ErrorCode::None, call.version()))
+    call.now(&answer_of(call.broker, ErrorCode::None, call.version()))
 }
 
 /// The answer to a version that we do not know: in version 0, with the list, so that the client can try again.
 pub(crate) fn unsupported(broker: &Arc<Broker>, correlation_id: i32) -> Result<Pending, Close> {
     broker.code(ErrorCode::UnsupportedVersion);
-    let response = answer(ErrorCode::UnsupportedVersion, 0);
+    let response = answer_of(broker, ErrorCode::UnsupportedVersion, 0);
     match encode_response(correlation_id, &response, 0) {
         Ok(chunks) => Ok(Pending::Ready(Reply {
             chunks,
@@ -59,6 +60,26 @@ pub(crate) fn unsupported(broker: &Arc<Broker>, correlation_id: i32) -> Result<P
         })),
         Err(_) => Err(Close::Unanswerable),
     }
+}
+
+fn answer_of(broker: &Broker, error: ErrorCode, version: i16) -> ApiVersionsResponse {
+    let mut response = answer(error, version);
+    if let Some(shard) = &broker.upstream {
+        response.api_keys.retain_mut(|api| {
+            let newest =
+                ApiKey::from_i16(api.api_key).and_then(|key| upstream::api::newest_version(shard, key));
+            api.max_version = api.max_version.min(newest.unwrap_or_default());
+            newest.is_some()
+        });
+        // Producers then use the first protocol of transactions, which every Kafka has.
+        response
+            .supported_features
+            .retain(|feature| feature.name != "transaction.version");
+        response
+            .finalized_features
+            .retain(|feature| feature.name != "transaction.version");
+    }
+    response
 }
 
 fn answer(error: ErrorCode, version: i16) -> ApiVersionsResponse {

@@ -49,6 +49,7 @@ pub(crate) fn handle(call: Call<'_>, request: FetchRequest) -> Result<Pending, C
         principal: call.peer.principal.clone(),
         address: call.peer.addr,
         meter: call.meter.clone(),
+        relay: call.relay.clone(),
     };
     let request = session_request(request, version, client.caller.connection);
     let mut to = call.reply_to();
@@ -63,7 +64,8 @@ pub(crate) fn handle(call: Call<'_>, request: FetchRequest) -> Result<Pending, C
             bytes_max: bytes_max.min(broker.at_start.fetch_bytes_max),
             topics,
         });
-        let done = crate::fetching::run(&broker, client, Arc::clone(&fetch), deadline, read_committed).await;
+        let done =
+            crate::fetching::run(&broker, client, Arc::clone(&fetch), deadline, read_committed).await?;
         let response = response(&broker, &fetch, session, done.found, read_committed);
         let response = response.unwrap_or_else(|error| whole_error(&broker, error));
         to.delay = to.delay.max(done.delay);

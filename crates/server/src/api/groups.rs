@@ -193,7 +193,7 @@ fn protocol_name(name: Option<String>, version: i16) -> Option<String> {
     }
 }
 
-fn refused_join(error_code: i16, member_id: String) -> JoinGroupResponse {
+pub(crate) fn refused_join(error_code: i16, member_id: String) -> JoinGroupResponse {
     JoinGroupResponse {
         error_code,
         member_id,

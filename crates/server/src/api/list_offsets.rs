@@ -14,6 +14,7 @@ use anabranch_core::ids::{LogId, Offset, TopicId};
 use anabranch_core::limits::DECOMPRESSED_BATCH_BYTES_MAX;
 use anabranch_core::log::Log;
 use anabranch_engine::fetch::check_leader_epoch;
+use anabranch_upstream::topics::Listed;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::batch::{BatchHeader, DecompressLimits, records};
 use anabranch_wire::msg::list_offsets::{
@@ -85,6 +86,15 @@ const NOWHERE: Spot = Spot {
 };
 
 pub(crate) fn handle(call: Call<'_>, request: ListOffsetsRequest) -> Result<Pending, Close> {
+    serve(call, request, None)
+}
+
+/// In upstream mode `listed` has what Kafka found for each time, and the partitions whose bounds it did not report.
+pub(crate) fn serve(
+    call: Call<'_>,
+    request: ListOffsetsRequest,
+    listed: Option<&Listed>,
+) -> Result<Pending, Close> {
     check_partitions(request.topics.iter().map(|topic| topic.partitions.len()))?;
     let version = call.version();
     let caller = caller(&call);
@@ -95,10 +105,28 @@ pub(crate) fn handle(call: Call<'_>, request: ListOffsetsRequest) -> Result<Pend
                 .partitions
                 .iter()
                 .map(|one| {
-                    (
-                        one.partition_index,
-                        place(core, &caller, &topic.name, one, (version, read_committed)),
-                    )
+                    let found = listed.and_then(|all| all.get(&(topic.name.clone(), one.partition_index)));
+                    let place = match found {
+                        Some(Err(failure)) => {
+                            Place::Known(Err(failure.code_or(ErrorCode::LeaderNotAvailable)))
+                        }
+                        _ => place(core, &caller, &topic.name, one, (version, read_committed)),
+                    };
+                    let place = match (place, found) {
+                        (Place::Time(..) | Place::Newest(_), Some(&Ok((offset, timestamp)))) => {
+                            Place::Known(Ok(Spot {
+                                offset,
+                                timestamp,
+                                ..NOWHERE
+                            }))
+                        }
+                        // The request names the partition twice.
+                        (Place::Time(..) | Place::Newest(_), _) if listed.is_some() => {
+                            Place::Known(Err(ErrorCode::InvalidRequest))
+                        }
+                        (place, _) => place,
+                    };
+                    (one.partition_index, place)
                 })
                 .collect()
         };

@@ -3,7 +3,7 @@
 //! Topics are named by id from version 10 of the first two on, by name before; the core takes both.
 
 use anabranch_core::group::{
-    CommitPartition, FetchAnswer, FetchedOffset, OffsetCommit, OffsetFetch, TopicRef,
+    CommitPartition, FetchAnswer, FetchedOffset, InheritedOffsets, OffsetCommit, OffsetFetch, TopicRef,
 };
 use anabranch_core::ids::{Lsn, TopicId};
 use anabranch_wire::ErrorCode;
@@ -105,7 +105,20 @@ pub(crate) fn commit(call: Call<'_>, request: OffsetCommitRequest) -> Result<Pen
     call.after(&response, after)
 }
 
+/// Looks up the offsets of one group, given `require_stable`.
+type Lookup<'a> = dyn Fn(&Call<'_>, &OffsetFetch, bool) -> (Result<FetchAnswer, ErrorCode>, Lsn) + 'a;
+
 pub(crate) fn fetch(call: Call<'_>, request: OffsetFetchRequest) -> Result<Pending, Close> {
+    fetch_with(&call, request, &|call, asked, require_stable| {
+        fetch_one(call, asked, require_stable, &InheritedOffsets::new())
+    })
+}
+
+pub(crate) fn fetch_with(
+    call: &Call<'_>,
+    request: OffsetFetchRequest,
+    look_up: &Lookup<'_>,
+) -> Result<Pending, Close> {
     let version = call.version();
     let one = request
         .topics
@@ -119,7 +132,7 @@ pub(crate) fn fetch(call: Call<'_>, request: OffsetFetchRequest) -> Result<Pendi
     check_partitions(one.chain(many.map(|topic| topic.partition_indexes.len())))?;
     check_names(request.groups.len())?;
     if version >= MANY_GROUPS {
-        return fetch_many(&call, version, request);
+        return fetch_many(call, request, look_up);
     }
     let topics = request.topics.map(|topics| {
         topics
@@ -133,23 +146,24 @@ pub(crate) fn fetch(call: Call<'_>, request: OffsetFetchRequest) -> Result<Pendi
         member_epoch: -1,
         topics,
     };
-    let (answer, after) = fetch_one(&call, &asked, request.require_stable);
+    let (answer, after) = look_up(call, &asked, request.require_stable);
     let response = match answer {
         Ok(topics) => OffsetFetchResponse {
-            topics: old_topics(&call, topics),
+            topics: old_topics(call, topics),
             ..Default::default()
         },
         // Version 1 has no place for the error but the partitions.
         Err(error) => OffsetFetchResponse {
             error_code: call.code(error),
-            topics: old_topics(&call, all_refused(&asked, error)),
+            topics: old_topics(call, all_refused(&asked, error)),
             ..Default::default()
         },
     };
     call.after(&response, after)
 }
 
-fn fetch_many(call: &Call<'_>, version: i16, request: OffsetFetchRequest) -> Result<Pending, Close> {
+fn fetch_many(call: &Call<'_>, request: OffsetFetchRequest, look_up: &Lookup<'_>) -> Result<Pending, Close> {
+    let version = call.version();
     let mut response = OffsetFetchResponse::default();
     let mut latest = Lsn(0);
     for group in request.groups {
@@ -165,7 +179,7 @@ fn fetch_many(call: &Call<'_>, version: i16, request: OffsetFetchRequest) -> Res
             member_epoch: group.member_epoch,
             topics,
         };
-        let (answer, after) = fetch_one(call, &asked, request.require_stable);
+        let (answer, after) = look_up(call, &asked, request.require_stable);
         latest = latest.max(after);
         let (topics, error) = match answer {
             Ok(topics) => (topics, ErrorCode::None),
@@ -180,17 +194,18 @@ fn fetch_many(call: &Call<'_>, version: i16, request: OffsetFetchRequest) -> Res
     call.after(&response, latest)
 }
 
-fn fetch_one(
+pub(crate) fn fetch_one(
     call: &Call<'_>,
     asked: &OffsetFetch,
     require_stable: bool,
+    inherited: &InheritedOffsets,
 ) -> (Result<FetchAnswer, ErrorCode>, Lsn) {
     if call.is_draining() {
         return (Err(ErrorCode::NotCoordinator), Lsn(0));
     }
     let caller = caller(call);
     call.broker.group(|coordinator, topics, now| {
-        let (mut answer, effects) = coordinator.fetch(now, topics, &caller, asked);
+        let (mut answer, effects) = coordinator.fetch_inheriting(now, topics, &caller, asked, inherited);
         if let (Ok(response), true) = (&mut answer, require_stable) {
             coordinator.require_stable(topics, &asked.group_id, response);
         }

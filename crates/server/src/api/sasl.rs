@@ -14,7 +14,7 @@ use bytes::{BufMut, Bytes};
 use crate::broker::Broker;
 use crate::connection::{Close, Pending, Reply};
 use crate::dispatch::Call;
-use crate::security::session::{Session, Step};
+use crate::security::session::{Relaying, Session, Step};
 
 /// The one text of every failure, so that it does not show whether the user exists.
 const FAILED: &str = "Authentication failed: invalid user name or password";
@@ -66,7 +66,7 @@ pub(crate) fn authenticate(call: Call<'_>, request: SaslAuthenticateRequest) -> 
     let step = session.step(call.broker, &request.auth_bytes);
     let broker = Arc::clone(call.broker);
     Ok(Pending::Undecided(Box::pin(async move {
-        let response = match finish(&broker, step, configured).await {
+        let response = match finish(&broker, step, configured).await? {
             Some((auth_bytes, lifetime)) => SaslAuthenticateResponse {
                 auth_bytes,
                 session_lifetime_ms: i64::try_from(lifetime.as_millis()).unwrap_or(i64::MAX),
@@ -88,7 +88,7 @@ pub(crate) fn bare_token(broker: &Arc<Broker>, session: &mut Session, message: &
     let broker = Arc::clone(broker);
     Pending::Undecided(Box::pin(async move {
         let mut reply = Reply::default();
-        if let Some((message, _)) = finish(&broker, step, Duration::ZERO).await {
+        if let Some((message, _)) = finish(&broker, step, Duration::ZERO).await? {
             let mut frame = Vec::new();
             frame.put_u32(u32::try_from(message.len()).map_err(|_| Close::Unanswerable)?);
             frame.put(message);
@@ -99,11 +99,20 @@ pub(crate) fn bare_token(broker: &Arc<Broker>, session: &mut Session, message: &
 }
 
 /// Returns the broker's message and the lifetime of a login, or `None` after a delay if the login has failed.
-async fn finish(broker: &Broker, step: Step, configured: Duration) -> Option<(Bytes, Duration)> {
+async fn finish(
+    broker: &Broker,
+    step: Step,
+    configured: Duration,
+) -> Result<Option<(Bytes, Duration)>, Close> {
     let message = match step {
-        Step::Challenge(message) => return Some((message.into(), Duration::ZERO)),
+        Step::Challenge(message) => return Ok(Some((message.into(), Duration::ZERO))),
         Step::Success(message) => Some((message.into(), configured)),
         Step::Check(check) => check.await.map(|lifetime| (Bytes::new(), lifetime)),
+        Step::Relay(relaying) => match relaying.await? {
+            Relaying::Challenge(message) => return Ok(Some((message, Duration::ZERO))),
+            Relaying::Success(message, lifetime) => Some((message, lifetime)),
+            Relaying::Failure => None,
+        },
         Step::Failure => None,
     };
     let metrics = &broker.shared.metrics;
@@ -113,5 +122,5 @@ async fn finish(broker: &Broker, step: Step, configured: Duration) -> Option<(By
         metrics.logins_failed.inc();
         tokio::time::sleep(Duration::from_millis(LOGIN_FAILURE_DELAY_MS)).await;
     }
-    message
+    Ok(message)
 }

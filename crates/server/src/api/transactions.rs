@@ -1,7 +1,6 @@
 //! The requests of transactional producers: AddPartitionsToTxn, AddOffsetsToTxn, TxnOffsetCommit, EndTxn, and InitProducerId
 //! with a transactional id.
 
-use std::sync::Arc;
 use std::time::Instant;
 
 use anabranch_core::Refused;
@@ -10,7 +9,6 @@ use anabranch_core::ids::{Lsn, Now};
 use anabranch_core::node::{ProducerId, is_internal};
 use anabranch_core::txn::{Claim, GuardedApi, Protocol};
 use anabranch_engine::{Engine, Outcome};
-use anabranch_store::Store;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::add_partitions_to_txn::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnTopicResult,
@@ -28,6 +26,7 @@ use super::check_partitions;
 use super::groups::caller;
 use crate::connection::{Close, Pending};
 use crate::dispatch::Call;
+use crate::journal::BrokerJournal;
 
 /// First version of EndTxn and TxnOffsetCommit in the second protocol (KIP-890).
 const SECOND_PROTOCOL: i16 = 5;
@@ -230,7 +229,7 @@ type Handled<T> = (Result<T, ErrorCode>, Lsn);
 fn run<T>(
     call: &Call<'_>,
     knows_fenced: i16,
-    work: impl FnOnce(&mut Engine<Arc<Store>>, Now) -> (Result<T, Refused>, Outcome),
+    work: impl FnOnce(&mut Engine<BrokerJournal>, Now) -> (Result<T, Refused>, Outcome),
 ) -> Handled<T> {
     let handled = call.broker.with(|core| {
         let now = core.group_clock.now(call.broker.clock.now());
@@ -247,7 +246,7 @@ fn run_guarded<T>(
     call: &Call<'_>,
     claim: Claim<'_>,
     api: GuardedApi,
-    work: impl FnOnce(&mut Engine<Arc<Store>>, Now, Protocol) -> (Result<T, Refused>, Outcome),
+    work: impl FnOnce(&mut Engine<BrokerJournal>, Now, Protocol) -> (Result<T, Refused>, Outcome),
 ) -> Result<Handled<T>, Close> {
     let protocol = match call.version() {
         SECOND_PROTOCOL.. => Protocol::V2,

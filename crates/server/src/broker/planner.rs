@@ -28,7 +28,18 @@ impl Broker {
         let aborted = self.lock().engine.aborted_of(tasks);
         let mut counting = self.counting.lock().unwrap_or_else(PoisonError::into_inner);
         counting.leave_out(aborted);
-        counting.count(&self.store, &self.scans, tasks)
+        match &self.upstream {
+            Some(shard) => counting.count_from(&shard.logs.waiting(), &self.scans, tasks),
+            None => counting.count(&self.store, &self.scans, tasks),
+        }
+    }
+
+    /// Forgets what was counted of a truncated log. Waits for a count in progress.
+    pub(crate) fn forget_counts(&self, log: LogId) {
+        self.counting
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .forget(log);
     }
 
     /// Gives the planner an operator's order. With what came of it: what it wants counted first, and the entry that the answer

@@ -53,6 +53,12 @@ pub(crate) enum Close {
     /// An answer could not be encoded; a fault of ours, and logged as such where it happened.
     #[error("the answer cannot be sent")]
     Unanswerable,
+    /// Kafka did not respond to a request that was made for the client.
+    #[error("Kafka did not respond: {0}")]
+    Upstream(String),
+    /// The request is for the owner of the shard.
+    #[error("this node is a standby")]
+    Standby,
     /// The store failed, or has no space for what the response depends on.
     #[error(transparent)]
     Failed(#[from] Failed),

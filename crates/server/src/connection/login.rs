@@ -66,6 +66,8 @@ pub(crate) async fn log_in<S: Service>(
         let mut reply = match service.call(peer, frame)? {
             Pending::Ready(reply) => reply,
             Pending::Later(later) | Pending::Undecided(later) => later.await?,
+            // No request before a login needs that.
+            Pending::Preparing(_) => return Err(Close::Unanswerable),
         };
         shared.metrics.sent_bytes.add(reply.chunks.len() as u64);
         stream.write_all_buf(&mut reply.chunks).await?;

@@ -62,6 +62,8 @@ pub(crate) struct Peer {
     pub(crate) connection: ConnectionId,
     /// Its address.
     pub(crate) addr: SocketAddr,
+    /// The position of its listener in the configuration.
+    pub(crate) listener: usize,
     /// What it is to be told to connect to.
     pub(crate) advertised: Advertised,
     /// Name and version of its software, from ApiVersions v3 and later.

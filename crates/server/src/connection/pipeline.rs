@@ -45,6 +45,8 @@ pub(crate) enum Pending {
     /// The request is still being decided. It is driven at once, and the connection takes no further request until it is
     /// done, so that requests take effect in the order in which they came.
     Undecided(Later),
+    /// The same, for a request that asks another cluster first and then goes on as any of these.
+    Preparing(Pin<Box<dyn Future<Output = Result<Pending, Close>> + Send>>),
 }
 
 /// A request, as far as the queue cares.
@@ -126,20 +128,24 @@ impl Pipeline {
     fn is_undecided(&self) -> bool {
         self.queue
             .back()
-            .is_some_and(|back| matches!(back.pending, Pending::Undecided(_)))
+            .is_some_and(|back| matches!(back.pending, Pending::Undecided(_) | Pending::Preparing(_)))
     }
 
     /// Drives the last request, if it is still being decided.
     pub(crate) fn poll_decision(&mut self, cx: &mut Context<'_>) -> Result<(), Close> {
-        if let Some(back) = self.queue.back_mut()
-            && let Pending::Undecided(decision) = &mut back.pending
-            && let Poll::Ready(reply) = decision.as_mut().poll(cx)
-        {
-            let reply = reply?;
-            self.mute.extend(&reply);
-            back.answer_bytes = reply.chunks.len();
-            self.answer_bytes += back.answer_bytes;
-            back.pending = Pending::Ready(reply);
+        while let Some(back) = self.queue.back_mut() {
+            let decided = match &mut back.pending {
+                Pending::Undecided(decision) => decision.as_mut().poll(cx).map_ok(Pending::Ready),
+                Pending::Preparing(preparation) => preparation.as_mut().poll(cx),
+                Pending::Ready(_) | Pending::Later(_) => break,
+            };
+            let Poll::Ready(decided) = decided else { break };
+            back.pending = decided?;
+            if let Pending::Ready(reply) = &back.pending {
+                self.mute.extend(reply);
+                back.answer_bytes = reply.chunks.len();
+                self.answer_bytes += back.answer_bytes;
+            }
         }
         Ok(())
     }
@@ -169,7 +175,7 @@ impl Pipeline {
             // It is made when it is in front.
             Pending::Later(_) => 0,
             // It is counted when it is decided.
-            Pending::Undecided(_) => 0,
+            Pending::Undecided(_) | Pending::Preparing(_) => 0,
         };
         self.bytes += asked.bytes;
         self.answer_bytes += answer_bytes;
@@ -190,7 +196,7 @@ impl Pipeline {
         let Some(front) = self.queue.front_mut() else {
             return Ok(Poll::Ready(None));
         };
-        if matches!(front.pending, Pending::Undecided(_)) {
+        if matches!(front.pending, Pending::Undecided(_) | Pending::Preparing(_)) {
             return Ok(Poll::Pending);
         }
         if let Pending::Later(later) = &mut front.pending {

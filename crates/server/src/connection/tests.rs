@@ -94,6 +94,7 @@ async fn world(limits: Limits) -> World {
         meter: None,
         connection: ConnectionId(1),
         addr,
+        listener: 0,
         advertised,
         software: None,
         principal: Principal::anonymous(),

@@ -34,6 +34,7 @@ mod text;
 mod topics;
 mod transactions;
 mod trend;
+mod upstream;
 
 pub(crate) use insight::Insight;
 pub use reference::metrics_page;
@@ -52,7 +53,7 @@ use text::Format;
 use trend::Outlook;
 
 /// All rows, in the order in which they are shown.
-const ROWS: [&[Row]; 9] = [
+const ROWS: [&[Row]; 10] = [
     process::ROWS,
     clients::ROWS,
     security::ROWS,
@@ -62,6 +63,7 @@ const ROWS: [&[Row]; 9] = [
     groups::ROWS,
     elastic::ROWS,
     transactions::ROWS,
+    upstream::ROWS,
 ];
 
 /// Answers a scrape.
@@ -93,6 +95,10 @@ fn families(broker: &Arc<Broker>, scrape: &Scrape, outlook: &Outlook) -> Vec<Fam
     let sessions = broker.fetch_sessions().stats();
     families.extend(clients::families(&broker.shared.metrics, sessions));
     families.extend(security::families(broker));
+    families.extend(broker.upstream.iter().flat_map(upstream::families));
+    if broker.upstream.as_ref().is_some_and(|shard| !shard.is_owner) {
+        return families;
+    }
     families.extend(storage::families(broker, scrape));
     families.extend(compaction::families(broker));
     families.extend(topics::families(scrape));

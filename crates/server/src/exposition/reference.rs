@@ -24,6 +24,7 @@ const HEADINGS: [&str; ROWS.len()] = [
     "Groups",
     "Elastic groups",
     "Transactions",
+    "Upstream mode",
 ];
 
 /// The page, in Markdown.

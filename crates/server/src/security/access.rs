@@ -8,6 +8,7 @@ use anabranch_core::security::{Authorizer, CLUSTER_NAME, Operation, ResourceType
 
 use super::Principal;
 use crate::log_limit::LogLimit;
+use crate::upstream::{RESERVED_PREFIX, Relay};
 
 /// So many characters of a resource name are logged.
 const NAME_SHOWN_MAX: usize = 255;
@@ -18,11 +19,14 @@ pub(crate) struct Rights {
     /// `None` if ACLs are off, which does not change while the broker runs.
     current: Option<RwLock<Arc<Authorizer>>>,
     denials: Arc<LogLimit>,
+    /// In upstream mode no rule opens the state topics, which clients would reach as the service account.
+    hides_state: bool,
 }
 
 impl Rights {
-    pub(crate) fn new(authorizer: &Arc<Authorizer>) -> Self {
+    pub(crate) fn new(authorizer: &Arc<Authorizer>, hides_state: bool) -> Self {
         Self {
+            hides_state,
             current: authorizer.settings().map(|_| RwLock::new(Arc::clone(authorizer))),
             denials: Arc::default(),
         }
@@ -43,7 +47,25 @@ impl Rights {
             .read()
             .unwrap_or_else(PoisonError::into_inner);
         Some(Access {
-            authorizer: Arc::clone(&authorizer),
+            authority: Authority::Own(Arc::clone(&authorizer), self.hides_state),
+            principal: principal.clone(),
+            peer,
+            denials: Arc::clone(&self.denials),
+        })
+    }
+
+    /// Returns what a client of the Kafka protocol may do now. If its login was relayed, Kafka decides.
+    pub(crate) fn of_client(
+        &self,
+        principal: &Principal,
+        peer: SocketAddr,
+        relay: Option<&Arc<Relay>>,
+    ) -> Option<Access> {
+        let Some(relay) = relay else {
+            return self.of(principal, peer);
+        };
+        Some(Access {
+            authority: Authority::Kafka(Arc::clone(relay)),
             principal: principal.clone(),
             peer,
             denials: Arc::clone(&self.denials),
@@ -51,10 +73,18 @@ impl Rights {
     }
 }
 
+/// Who decides about a client's rights.
+#[derive(Clone)]
+enum Authority {
+    /// With [`Rights::hides_state`].
+    Own(Arc<Authorizer>, bool),
+    Kafka(Arc<Relay>),
+}
+
 /// The rights of one client at one moment.
 #[derive(Clone)]
 pub(crate) struct Access {
-    authorizer: Arc<Authorizer>,
+    authority: Authority,
     pub(crate) principal: Principal,
     peer: SocketAddr,
     denials: Arc<LogLimit>,
@@ -67,8 +97,13 @@ impl Access {
 
     /// Returns whether the operation is allowed. For filtering lists: a denial is not logged.
     pub(crate) fn allows(&self, operation: Operation, resource_type: ResourceType, name: &str) -> bool {
-        self.authorizer
-            .allows(self.subject(), operation, resource_type, name)
+        match &self.authority {
+            Authority::Own(_, true) if name.starts_with(RESERVED_PREFIX) => false,
+            Authority::Own(authorizer, _) => {
+                authorizer.allows(self.subject(), operation, resource_type, name)
+            }
+            Authority::Kafka(relay) => relay.allows(operation, resource_type, name),
+        }
     }
 
     pub(crate) fn allows_on_cluster(&self, operation: Operation) -> bool {
@@ -76,8 +111,8 @@ impl Access {
     }
 
     pub(crate) fn writes_any_topic(&self) -> bool {
-        self.authorizer
-            .allows_any(self.subject(), Operation::Write, ResourceType::Topic)
+        matches!(&self.authority, Authority::Own(authorizer, _)
+            if authorizer.allows_any(self.subject(), Operation::Write, ResourceType::Topic))
     }
 
     /// Returns whether the operation is allowed, and logs that if it is administrative. Logs a denial, at most one a minute

@@ -14,8 +14,8 @@ use super::Access;
 pub(crate) struct Denied {
     /// The fetch, with each of them replaced by a partition that no topic has, so that the coordinator never sees them.
     pub(crate) rest: Fetch,
-    /// Their positions in the fetch.
-    positions: Vec<usize>,
+    /// Their positions in the fetch, ascending, and their errors.
+    errors: Vec<(usize, ErrorCode)>,
 }
 
 impl Denied {
@@ -35,30 +35,37 @@ impl Denied {
                     node.groups().group_of_slice((topic.id, want.partition), slice)
                 });
                 if !reads_topic || group.is_some_and(|group| !access.group(Read, group)) {
-                    positions.push(position);
+                    positions.push((position, ErrorCode::TopicAuthorizationFailed));
                 }
                 position += 1;
             }
         }
-        if positions.is_empty() {
+        Self::with_errors(fetch, positions)
+    }
+
+    /// Denies the partitions at these positions, each with its error. Returns `None` if there are none.
+    pub(crate) fn with_errors(fetch: &Fetch, mut errors: Vec<(usize, ErrorCode)>) -> Option<Self> {
+        if errors.is_empty() {
             return None;
         }
+        errors.sort_unstable_by_key(|(position, _)| *position);
         let mut rest = fetch.clone();
         let wants = rest.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
-        for (_, want) in wants
-            .enumerate()
-            .filter(|(position, _)| positions.binary_search(position).is_ok())
-        {
+        for (_, want) in wants.enumerate().filter(|(position, _)| {
+            errors
+                .binary_search_by_key(position, |(denied, _)| *denied)
+                .is_ok()
+        }) {
             want.partition = -1;
         }
-        Some(Self { rest, positions })
+        Some(Self { rest, errors })
     }
 
     /// Puts the errors into a look at [`Self::rest`]. OFFSET_OUT_OF_RANGE would hide that a slice exists, but a member
     /// that has just lost its rights would then reset its position.
     pub(crate) fn mark(&self, look: &mut Look) {
-        for position in &self.positions {
-            look[*position] = Err(ErrorCode::TopicAuthorizationFailed);
+        for (position, error) in &self.errors {
+            look[*position] = Err(*error);
         }
     }
 }

@@ -26,10 +26,15 @@ pub(crate) struct Login {
 
 impl Login {
     pub(crate) fn by_token(user: &str, valid_for: Duration) -> Self {
+        Self::vouched_for(user, Some(valid_for))
+    }
+
+    /// Returns a login that another server has checked.
+    pub(crate) fn vouched_for(user: &str, valid_for: Option<Duration>) -> Self {
         Self {
             principal: Principal::user(user),
             revoked: Arc::default(),
-            valid_for: Some(valid_for),
+            valid_for,
         }
     }
 

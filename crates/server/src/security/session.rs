@@ -9,7 +9,7 @@
 //!
 //! Any step can end in `Failed`. Only `Done` lets other requests through.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use anabranch_core::group::Caller;
@@ -20,12 +20,16 @@ use anabranch_wire::sasl::{Bearer, ClientFinal, ClientFirst, Plain};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
+use bytes::Bytes;
+
 use super::logins::{self, Login};
 use super::scram::Exchange;
 use super::{Principal, SaslConfig, SaslMechanism};
 use crate::broker::Broker;
 use crate::clock::fresh_id;
 use crate::connection::Close;
+use crate::upstream::relay::{self, Relayed};
+use crate::upstream::{Auth, Context, Relay};
 
 /// The least time between two re-authentications, as in Kafka.
 const REAUTHENTICATION_PAUSE: Duration = Duration::from_secs(1);
@@ -43,6 +47,8 @@ pub(crate) struct Session {
     reauthenticated: Option<Instant>,
     /// What the client said of itself before it logged in. The coordinator hears it afterwards.
     pub(crate) introduction: Option<Caller>,
+    /// In upstream mode, the connection to Kafka on which the last login was accepted.
+    pub(crate) relay: Option<Arc<Relay>>,
 }
 
 enum State {
@@ -50,6 +56,8 @@ enum State {
     Token(SaslMechanism),
     Proof(Box<Exchange>),
     Checking(Arc<OnceLock<Result<(Login, Instant), String>>>),
+    /// Kafka has the client's message. The slot gets its verdict, and keeps a challenged exchange for the next message.
+    Relayed(Arc<Mutex<Option<Relayed>>>),
     Done,
     /// With the reason, for the log.
     Failed(String),
@@ -63,6 +71,15 @@ pub(crate) enum Step {
     Success(String),
     /// The future returns the lifetime of the login, if the client is logged in. No request may be read before it has.
     Check(std::pin::Pin<Box<dyn Future<Output = Option<Duration>> + Send>>),
+    /// The same for a relayed login, with the message to send. The connection ends if Kafka cannot be reached.
+    Relay(std::pin::Pin<Box<dyn Future<Output = Result<Relaying, Close>> + Send>>),
+    Failure,
+}
+
+/// What the client is told of a relayed message.
+pub(crate) enum Relaying {
+    Challenge(Bytes),
+    Success(Bytes, Duration),
     Failure,
 }
 
@@ -82,6 +99,7 @@ impl Session {
             login: None,
             reauthenticated: None,
             introduction: None,
+            relay: None,
         }
     }
 
@@ -104,12 +122,12 @@ impl Session {
 
     /// Returns whether the next frame is a message of the mechanism without a request header.
     pub(crate) fn expects_bare_token(&self) -> bool {
-        self.is_bare && matches!(self.state, State::Token(_) | State::Proof(_))
+        self.is_bare && self.expects_token()
     }
 
     /// Returns whether the client is in the middle of an exchange.
     pub(crate) fn expects_token(&self) -> bool {
-        matches!(self.state, State::Token(_) | State::Proof(_))
+        matches!(self.state, State::Token(_) | State::Proof(_) | State::Relayed(_))
     }
 
     /// Returns the principal once the client has logged in, and `None` while an exchange is open.
@@ -122,6 +140,24 @@ impl Session {
                 Some(Ok(login)) => (self.login, self.state) = (Some(login), State::Done),
                 Some(Err(why)) => self.state = State::Failed(why),
                 None => {}
+            }
+        }
+        if let State::Relayed(slot) = &self.state {
+            let is_final = |relayed: &mut Relayed| !matches!(relayed, Relayed::Challenged(_));
+            let verdict = slot
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .take_if(is_final);
+            match verdict {
+                Some(Relayed::Accepted(user, lifetime, relay)) => {
+                    self.state = self
+                        .check_same_user(&user)
+                        .map_or_else(State::Failed, |()| State::Done);
+                    self.login = Some((Login::vouched_for(&user, lifetime), Instant::now()));
+                    self.relay = Some(relay);
+                }
+                Some(Relayed::Rejected(why)) => self.state = State::Failed(why),
+                Some(Relayed::Challenged(_)) | None => {}
             }
         }
         match (&self.state, &self.login) {
@@ -141,7 +177,7 @@ impl Session {
         let lifetime = self.lifetime();
         let why = match (&self.state, key) {
             (State::Handshake, Some(ApiKey::ApiVersions | ApiKey::SaslHandshake))
-            | (State::Token(_) | State::Proof(_), Some(ApiKey::SaslAuthenticate))
+            | (State::Token(_) | State::Proof(_) | State::Relayed(_), Some(ApiKey::SaslAuthenticate))
             | (State::Done, Some(ApiKey::SaslHandshake)) => return Ok(()),
             (State::Done, _) => match &self.login {
                 Some((_, since)) if lifetime.is_zero() || since.elapsed() < lifetime => return Ok(()),
@@ -188,6 +224,17 @@ impl Session {
 
     /// Handles a message of the mechanism.
     pub(crate) fn step(&mut self, broker: &Arc<Broker>, message: &[u8]) -> Step {
+        let relaying = broker
+            .upstream
+            .as_ref()
+            .filter(|shard| shard.node.config.auth == Auth::Relay);
+        if let Some((shard, mechanism)) = relaying.zip(self.mechanism) {
+            return self.relay_step(
+                Arc::clone(&shard.node),
+                mechanism,
+                Bytes::copy_from_slice(message),
+            );
+        }
         let stepped = match std::mem::replace(&mut self.state, State::Handshake) {
             State::Token(SaslMechanism::Plain) => self.check_password(broker, message),
             State::Token(SaslMechanism::OAuthBearer) => self.check_token(broker, message),
@@ -199,6 +246,29 @@ impl Session {
             self.state = State::Failed(why);
             Step::Failure
         })
+    }
+
+    fn relay_step(&mut self, node: Arc<Context>, mechanism: SaslMechanism, message: Bytes) -> Step {
+        let (slot, configured) = (Arc::<Mutex<_>>::default(), self.config.session_lifetime);
+        let exchange = match std::mem::replace(&mut self.state, State::Relayed(Arc::clone(&slot))) {
+            State::Relayed(before) => match before.lock().unwrap_or_else(PoisonError::into_inner).take() {
+                Some(Relayed::Challenged(exchange)) => Some(exchange),
+                _ => None,
+            },
+            _ => None,
+        };
+        Step::Relay(Box::pin(async move {
+            let (relayed, message) = relay::log_in(&node, mechanism, exchange, message).await?;
+            let told = match &relayed {
+                Relayed::Challenged(_) => Relaying::Challenge(message),
+                Relayed::Accepted(user, lifetime, _) => {
+                    Relaying::Success(message, Login::vouched_for(user, *lifetime).lifetime(configured))
+                }
+                Relayed::Rejected(_) => Relaying::Failure,
+            };
+            *slot.lock().unwrap_or_else(PoisonError::into_inner) = Some(relayed);
+            Ok(told)
+        }))
     }
 
     fn check_same_user(&self, user: &str) -> Result<(), String> {

@@ -36,6 +36,7 @@ mod suggest;
 mod table;
 #[cfg(test)]
 mod tests;
+mod upstream_items;
 mod value;
 
 use std::fmt;
@@ -120,6 +121,8 @@ pub struct Settings {
     pub authorizer: AuthorizerSettings,
     /// Whether the HTTP port has TLS.
     pub http_tls: bool,
+    /// The Kafka cluster to run in front of, if any.
+    pub upstream: crate::upstream::UpstreamConfig,
 }
 
 impl Settings {

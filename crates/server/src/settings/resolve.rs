@@ -86,6 +86,7 @@ impl<'a> Building<'a> {
             sasl: SaslConfig::default(),
             authorizer: Default::default(),
             http_tls: false,
+            upstream: Default::default(),
         };
         let mut building = Building {
             host_name: &sources.host_name,

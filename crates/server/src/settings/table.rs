@@ -7,7 +7,10 @@ use std::time::Duration;
 
 use super::item::{Flag, Item, Kind};
 use super::value::{self, HostPort};
-use super::{LogFormat, LogLevel, durability_name, oauth_items as oauth, security_items as security};
+use super::{
+    LogFormat, LogLevel, durability_name, oauth_items as oauth, security_items as security,
+    upstream_items as upstream,
+};
 use crate::config::Durability;
 
 const MIB: u64 = 1 << 20;
@@ -477,4 +480,12 @@ pub static ITEMS: &[Item] = &[
     security::DISABLE_ACLS,
     security::HTTP_TLS,
     security::OPEN_METRICS,
+    upstream::BOOTSTRAP,
+    upstream::NAME,
+    upstream::PROPERTIES,
+    upstream::AUTH,
+    upstream::SHARDS,
+    upstream::CACHE,
+    upstream::DISK,
+    upstream::RATE,
 ];

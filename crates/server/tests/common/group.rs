@@ -5,7 +5,7 @@ use anabranch_wire::batch::BatchBuilder;
 use anabranch_wire::msg::*;
 use bytes::Bytes;
 
-use super::{Client, TestServer};
+use super::{Client, Endpoint};
 
 /// ConsumerProtocolSubscription version 0 for one topic.
 pub fn subscription(topic: &str) -> Bytes {
@@ -75,8 +75,8 @@ pub const KAFKA_GO: Library = Library {
 
 impl Library {
     /// A new connection of one of its clients.
-    pub async fn connect(self, server: &TestServer) -> Client {
-        let mut client = server.client().await;
+    pub async fn connect(self, server: &impl Endpoint) -> Client {
+        let mut client = Client::connect(server.endpoint()).await;
         client.client_id = self.client_id.to_owned();
         if let Some((name, version)) = self.software {
             let request = ApiVersionsRequest {
@@ -97,7 +97,7 @@ pub struct Member {
 }
 
 impl Member {
-    pub async fn enter(server: &TestServer, library: Library) -> Self {
+    pub async fn enter(server: &impl Endpoint, library: Library) -> Self {
         let mut member = Self {
             client: library.connect(server).await,
             library,
@@ -108,7 +108,7 @@ impl Member {
     }
 
     /// Lets a second member enter, which takes this one's part in the rebalance.
-    pub async fn admit(&mut self, server: &TestServer) -> Self {
+    pub async fn admit(&mut self, server: &impl Endpoint) -> Self {
         let (library, has_entered) = (self.library, std::cell::Cell::new(false));
         let entering = async {
             let member = Self::enter(server, library).await;

@@ -50,6 +50,29 @@ pub struct TestServer {
     pub folder: TempDir,
 }
 
+/// Where clients connect: a broker, or a node in front of one.
+pub trait Endpoint {
+    fn endpoint(&self) -> SocketAddr;
+}
+
+impl Endpoint for TestServer {
+    fn endpoint(&self) -> SocketAddr {
+        self.address()
+    }
+}
+
+impl Endpoint for anabranch_server::upstream::Node {
+    fn endpoint(&self) -> SocketAddr {
+        self.addresses()[0]
+    }
+}
+
+impl<T: Endpoint> Endpoint for &T {
+    fn endpoint(&self) -> SocketAddr {
+        T::endpoint(self)
+    }
+}
+
 impl TestServer {
     pub async fn start() -> Self {
         Self::with(|_| {}).await

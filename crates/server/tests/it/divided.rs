@@ -11,17 +11,17 @@ use anabranch_wire::msg::*;
 pub(crate) const RECORDS: i64 = 4_000;
 
 /// A partition with a backlog, divided by the planner among two members; with where each begins.
-pub(crate) async fn divided(server: &TestServer, library: Library) -> [(Member, SliceOffset); 2] {
+pub(crate) async fn divided(server: &impl Endpoint, library: Library) -> [(Member, SliceOffset); 2] {
     divided_with(server, library, &[]).await
 }
 
 /// The same with other settings of the topic.
 async fn divided_with(
-    server: &TestServer,
+    server: &impl Endpoint,
     library: Library,
     settings: &[(&str, &str)],
 ) -> [(Member, SliceOffset); 2] {
-    let mut admin = server.client().await;
+    let mut admin = Client::connect(server.endpoint()).await;
     admin.create_topic("t", 1, settings).await;
     for start in (0..RECORDS).step_by(500) {
         assert_eq!(
@@ -32,6 +32,11 @@ async fn divided_with(
             0
         );
     }
+    split_backlog(server, library).await
+}
+
+/// Lets two members split the backlog of topic `t`.
+pub(crate) async fn split_backlog(server: &impl Endpoint, library: Library) -> [(Member, SliceOffset); 2] {
     let mut a = Member::enter(server, library).await;
     assert_eq!(a.position().await, Some(-1));
     a.commit(0).await;

@@ -33,4 +33,5 @@ mod slice_bounds;
 mod slice_long_polls;
 mod transactions;
 mod upkeep;
+mod upstream;
 mod validation;

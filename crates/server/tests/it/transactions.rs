@@ -14,7 +14,7 @@ mod split;
 mod traps;
 
 /// A producer of transactional id `tx` that writes to partition 0 of `t`.
-struct Producer {
+pub(crate) struct Producer {
     client: Client,
     id: i64,
     epoch: i16,
@@ -24,8 +24,8 @@ struct Producer {
 }
 
 impl Producer {
-    async fn start(server: &TestServer, is_new: bool, transaction_timeout_ms: i32) -> Self {
-        let mut client = server.client().await;
+    pub(crate) async fn start(server: &impl Endpoint, is_new: bool, transaction_timeout_ms: i32) -> Self {
+        let mut client = Client::connect(server.endpoint()).await;
         let request = InitProducerIdRequest {
             transactional_id: Some("tx".to_owned()),
             transaction_timeout_ms,
@@ -61,7 +61,7 @@ impl Producer {
     }
 
     /// Sends `count` records with different keys and this value.
-    async fn send(&mut self, value: &str, count: i32) {
+    pub(crate) async fn send(&mut self, value: &str, count: i32) {
         if !self.is_new {
             assert_eq!(self.add(3, &[0]).await, [0]);
         }
@@ -113,7 +113,7 @@ impl Producer {
         }
     }
 
-    async fn end(&mut self, committed: bool) {
+    pub(crate) async fn end(&mut self, committed: bool) {
         let request = self.end_request(committed);
         let response = self.client.call(if self.is_new { 5 } else { 3 }, &request).await;
         assert_eq!(response.error_code, 0);
@@ -124,7 +124,7 @@ impl Producer {
     }
 }
 
-fn fetch_committed(offset: i64, wait_ms: i32) -> FetchRequest {
+pub(crate) fn fetch_committed(offset: i64, wait_ms: i32) -> FetchRequest {
     FetchRequest {
         isolation_level: 1,
         ..fetch("t", 0, offset, wait_ms)

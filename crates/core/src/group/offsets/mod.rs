@@ -8,7 +8,9 @@ use std::collections::BTreeSet;
 use anabranch_wire::ErrorCode;
 
 use crate::cursor::Cursor;
-use crate::group::api::{Caller, FetchAnswer, FetchedOffset, OffsetDeleteAnswer, OffsetFetch, TopicRef};
+use crate::group::api::{
+    Caller, FetchAnswer, FetchedOffset, InheritedOffsets, OffsetDeleteAnswer, OffsetFetch, TopicRef,
+};
 use crate::group::coordinator::GroupCoordinator;
 use crate::group::hooks::{Event, Hooks};
 use crate::group::join::CONSUMER;
@@ -27,13 +29,67 @@ impl<H: Hooks> GroupCoordinator<H> {
         caller: &Caller,
         request: &OffsetFetch,
     ) -> (Result<FetchAnswer, ErrorCode>, Effects) {
+        self.fetch_inheriting(now, topics, caller, request, &InheritedOffsets::new())
+    }
+
+    /// Handles an OffsetFetch in which a partition without a cursor has its offset from `inherited`.
+    pub(crate) fn fetch_inheriting(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        caller: &Caller,
+        request: &OffsetFetch,
+        inherited: &InheritedOffsets,
+    ) -> (Result<FetchAnswer, ErrorCode>, Effects) {
         let mut step = Step::new(now, topics);
         let mut answer = self.look_up(topics, request);
         if let Ok(response) = &mut answer {
+            self.inherit(topics, request, inherited, response);
             let mut group = self.model.edit(&mut step, &request.group_id);
             self.hooks.fetch_offsets(&mut group, caller, request, response);
         }
         (answer, step.effects)
+    }
+
+    fn inherit(
+        &self,
+        topics: &dyn Topics,
+        request: &OffsetFetch,
+        inherited: &InheritedOffsets,
+        response: &mut FetchAnswer,
+    ) {
+        let cursors = self
+            .model
+            .groups()
+            .get(&request.group_id)
+            .map(|group| &group.cursors);
+        for (name, offsets) in inherited {
+            let id = topics.by_name(name).map(|topic| topic.id);
+            let has_cursor = |partition| {
+                id.zip(cursors)
+                    .is_some_and(|(id, all)| all.contains_key(&(id, partition)))
+            };
+            let is_topic = |topic: &TopicRef| match topic {
+                TopicRef::Name(other) => other == name,
+                TopicRef::Id(other) => id == Some(*other),
+            };
+            let lists_all = request.topics.is_none();
+            if lists_all && !response.iter().any(|(topic, _)| is_topic(topic)) {
+                response.push((TopicRef::Name(name.clone()), Vec::new()));
+            }
+            for (_, listed) in response.iter_mut().filter(|(topic, _)| is_topic(topic)) {
+                let missing = |one: &&FetchedOffset| !has_cursor(one.partition);
+                if lists_all {
+                    listed.extend(offsets.values().filter(missing).cloned());
+                    continue;
+                }
+                for fetched in listed {
+                    if let Some(found) = offsets.get(&fetched.partition).filter(missing) {
+                        *fetched = found.clone();
+                    }
+                }
+            }
+        }
     }
 
     fn look_up(&self, topics: &dyn Topics, request: &OffsetFetch) -> Result<FetchAnswer, ErrorCode> {
@@ -207,7 +263,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         (error, step.effects)
     }
 
-    pub(in crate::group) fn has_members(&self, group: &str) -> bool {
+    pub(crate) fn has_members(&self, group: &str) -> bool {
         self.is_barrier_occupied(group)
             || self
                 .consumer(group)

@@ -88,8 +88,14 @@ fn read_as_slice(engine: &Tested, from: Offset) -> Vec<Offset> {
         scan_bytes_max: usize::MAX,
     };
     let scans = ScanCache::new(1 << 24);
-    let read = crate::slice_fetch::read_from(engine.store(), &scans, (&seen, Source::Disk), &query, &limits)
-        .unwrap();
+    let read = crate::slice_fetch::read_from(
+        crate::fetch::Batches::Stored(engine.store(), Source::Disk),
+        &scans,
+        &seen,
+        &query,
+        &limits,
+    )
+    .unwrap();
     assert!(BatchIter::new(&read.batches.concat()).all(|found| !found.unwrap().1.is_control()));
     read.records.iter().map(|(offset, _)| *offset).collect()
 }

@@ -8,6 +8,7 @@ mod matrix_cases;
 mod oauth;
 mod pki;
 mod quotas;
+mod relayed;
 mod sasl;
 mod secured;
 mod slices;

@@ -1,0 +1,218 @@
+//! The settings of upstream mode, and the rules across them.
+
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+
+use anabranch_client::{Address, Effect, Settings};
+
+use super::RESERVED_PREFIX;
+use crate::Config;
+
+/// Who decides what a client may do.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Auth {
+    /// Kafka: a client's SASL login is relayed to it.
+    #[default]
+    Relay,
+    /// This deployment's own users and ACLs, within the rights of the service account.
+    Service,
+}
+
+/// The Kafka cluster behind a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UpstreamConfig {
+    /// Its bootstrap servers. Without any, the broker uses its embedded log.
+    pub bootstrap: Vec<Address>,
+    /// Nodes with one name form one deployment.
+    pub name: String,
+    /// The client properties of the service account.
+    pub properties: Option<PathBuf>,
+    /// Who decides what a client may do.
+    pub auth: Auth,
+    /// How many shards there are.
+    pub shards: u16,
+    /// Memory for upstream's batches, over all shards, in bytes.
+    pub cache_bytes: usize,
+    /// Disk space for those of split partitions, over all shards, in bytes.
+    pub disk_bytes: u64,
+    /// Bytes that a shard reads from Kafka per second at most; 0 is no limit.
+    pub bytes_per_second: u64,
+}
+
+impl Default for UpstreamConfig {
+    fn default() -> Self {
+        Self {
+            bootstrap: Vec::new(),
+            name: "default".to_owned(),
+            properties: None,
+            auth: Auth::Relay,
+            shards: 1,
+            cache_bytes: 1 << 30,
+            disk_bytes: 8 << 30,
+            bytes_per_second: 0,
+        }
+    }
+}
+
+impl UpstreamConfig {
+    /// Returns whether a cluster is named.
+    pub fn is_on(&self) -> bool {
+        !self.bootstrap.is_empty()
+    }
+
+    /// Returns the name of the topic that has the deployment's state.
+    pub fn state_topic(&self) -> String {
+        format!("{RESERVED_PREFIX}{}.state", self.name)
+    }
+
+    /// Returns the id of the nodes' group.
+    pub fn nodes_group(&self) -> String {
+        format!("{RESERVED_PREFIX}{}.nodes", self.name)
+    }
+
+    /// Reads the properties of the service account, and checks that `server` opens nothing that Kafka protects.
+    pub(super) fn client_config(&self, server: &Config) -> Result<anabranch_client::Config, String> {
+        let mut client = match &self.properties {
+            Some(path) => {
+                read_properties(path).map_err(|why| format!("{} (upstream.config): {why}", path.display()))?
+            }
+            None => anabranch_client::Config::default(),
+        };
+        client.client_id.push_str(&format!("-{}", self.name));
+        if server
+            .broker
+            .get("elastic.mode")
+            .is_some_and(|mode| super::api::is_queue_mode(mode))
+        {
+            return Err(super::api::NO_QUEUES.to_owned());
+        }
+        self.check_listeners(server, &client)?;
+        Ok(client)
+    }
+
+    fn check_listeners(&self, server: &Config, client: &anabranch_client::Config) -> Result<(), String> {
+        let security = &server.security;
+        if self.auth == Auth::Service {
+            return match security.authorizer {
+                Some(_) => Ok(()),
+                None => Err(
+                    "upstream.auth=service needs ACLs, or every client would have the rights of the service \
+                             account; set authorizer.class.name"
+                        .to_owned(),
+                ),
+            };
+        }
+        if security.authorizer.is_some() || security.initial_users_file.is_some() {
+            return Err(
+                "with upstream.auth=relay Kafka has the users and ACLs; remove authorizer.class.name and \
+                        sasl.initial.users.file, or set upstream.auth=service"
+                    .to_owned(),
+            );
+        }
+        let has_identity = client.credentials.is_some()
+            || client
+                .tls
+                .as_ref()
+                .is_some_and(|tls| tls.rustls().client_auth_cert_resolver.has_certs());
+        for (index, listener) in server.listeners.iter().enumerate() {
+            let has_sasl = security
+                .listeners
+                .get(&index)
+                .is_some_and(|listener| listener.sasl.is_some());
+            let bind = &listener.bind;
+            if has_sasl && client.credentials.is_none() {
+                return Err(format!(
+                    "the logins at {bind} cannot be relayed, since upstream.config has no SASL; set upstream.auth=service"
+                ));
+            }
+            if !has_sasl && has_identity && !is_loopback(bind) {
+                return Err(format!(
+                    "every client that reaches {bind} would have the rights of the service account; give the listener \
+                     SASL, let it listen on 127.0.0.1, or set upstream.auth=service"
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn is_loopback(bind: &str) -> bool {
+    let is_local =
+        |host: &str| host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
+    bind.parse::<Address>()
+        .is_ok_and(|address| is_local(&address.host))
+}
+
+fn read_properties(path: &Path) -> Result<anabranch_client::Config, String> {
+    let bytes = std::fs::read(path).map_err(|error| format!("cannot read it: {error}"))?;
+    let text = crate::settings::decode_file(&bytes)?;
+    let mut pairs = Vec::new();
+    java_properties::PropertiesIter::new_with_encoding(text.as_bytes(), encoding_rs::UTF_8)
+        .read_into(|name, value| pairs.push((name, value)))
+        // The error could quote a password.
+        .map_err(|error| format!("line {} is not NAME=VALUE", error.line_number().unwrap_or(0)))?;
+    let (mut settings, mut effects) = (Settings::default(), Vec::new());
+    for (name, value) in pairs {
+        let effect = settings.set(&name, value.trim(), path.parent().unwrap_or(Path::new("")));
+        effects.push((effect.map_err(|why| format!("{name}: {why}"))?, name));
+    }
+    for (effect, name) in effects {
+        match effect {
+            Effect::Tls | Effect::Sasl if !settings.uses(effect) => {
+                return Err(format!("{name} has no effect with this security.protocol"));
+            }
+            Effect::Unknown => tracing::warn!("{name:?} in upstream.config has no effect"),
+            _ => {}
+        }
+    }
+    settings.config()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::security::{ListenerSecurity, SaslConfig};
+
+    #[test]
+    fn a_listener_never_opens_what_kafka_protects() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let login =
+            "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=a\nsasl.password=sesame";
+        std::fs::write(&file, login).unwrap();
+        let secured = UpstreamConfig {
+            properties: Some(file.path().to_owned()),
+            ..Default::default()
+        };
+        let service = UpstreamConfig {
+            auth: Auth::Service,
+            ..secured.clone()
+        };
+        let open = UpstreamConfig::default();
+        let plain = |bind| Config::default().listen(bind);
+        let sasl = Config::default().listen_secured(
+            "0.0.0.0:1",
+            ListenerSecurity {
+                tls: None,
+                sasl: Some(SaslConfig::default()),
+            },
+        );
+        for (upstream, server, error) in [
+            (&open, plain("0.0.0.0:1"), None),
+            (&secured, plain("127.0.0.1:1"), None),
+            (&secured, sasl.clone(), None),
+            (
+                &secured,
+                plain("0.0.0.0:1"),
+                Some("rights of the service account"),
+            ),
+            (&open, sasl.clone(), Some("cannot be relayed")),
+            (&service, sasl, Some("needs ACLs")),
+        ] {
+            match (upstream.client_config(&server), error) {
+                (Ok(_), None) => {}
+                (Err(text), Some(error)) => assert!(text.contains(error), "{text}"),
+                (found, _) => panic!("{found:?}, expected {error:?}"),
+            }
+        }
+    }
+}

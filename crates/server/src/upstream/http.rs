@@ -1,0 +1,58 @@
+//! Which routes of the HTTP API a node serves. It has no records to show, and a standby has no state.
+
+use axum::extract::{Request, State};
+use axum::http::{Method, StatusCode};
+use axum::middleware::Next;
+use axum::response::Response;
+
+use super::Shard;
+use crate::admin::routes::{Door, broker, refused};
+
+/// Returns whether a route below `/api/v1/` is served. A new one is not, until it is listed here.
+fn is_served(method: &Method, route: &str) -> bool {
+    let parts: Vec<&str> = route.split('/').collect();
+    match parts[..] {
+        ["groups", _, "split" | "merge" | "pause" | "resume" | "skip"] => true,
+        ["overview" | "events" | "counters" | "decisions" | "broker"]
+        | ["groups" | "topics", _]
+        | ["groups", _, "offsets" | "plan"] => method == Method::GET || method == Method::HEAD,
+        _ => false,
+    }
+}
+
+fn owner_of(shard: &Shard) -> String {
+    let view = shard.node.view.borrow();
+    match view
+        .placement
+        .owner(shard.index)
+        .filter(|owner| owner.id != shard.node.id)
+        .map(|owner| &owner.http)
+    {
+        Some(Some((host, port))) => {
+            let address = anabranch_client::Address {
+                host: host.clone(),
+                port: port.saturating_add(shard.index),
+            };
+            format!("the owner's HTTP port is {address}")
+        }
+        Some(None) => "the owner has no HTTP port".to_owned(),
+        None => "the shard has no owner at the moment".to_owned(),
+    }
+}
+
+pub(crate) async fn restrict(State(door): State<Door>, request: Request, next: Next) -> Response {
+    let refusal = broker(&door).ok().and_then(|broker| {
+        let (shard, route) = (broker.upstream.as_ref()?, request.uri().path().strip_prefix("/api/v1/")?);
+        if !shard.is_owner {
+            let text = format!("this node is a standby; {}", owner_of(shard));
+            return Some(refused(StatusCode::SERVICE_UNAVAILABLE, "standby", &text));
+        }
+        let text = "not available in upstream mode: read records, change topics and reset offsets with a Kafka client \
+                    or the anabranch CLI, so that Kafka's rights apply";
+        (!is_served(request.method(), route)).then(|| refused(StatusCode::NOT_IMPLEMENTED, "upstream-mode", text))
+    });
+    match refusal {
+        Some(refusal) => refusal,
+        None => next.run(request).await,
+    }
+}

@@ -1,0 +1,304 @@
+//! A node in upstream mode, from its start to its end.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anabranch_client::Address;
+use anabranch_upstream::Failure;
+use anabranch_upstream::cluster::{Cluster, TIMEOUT, Target};
+use anabranch_upstream::nodes::{self, Membership};
+use anabranch_wire::msg::{DeleteGroupsRequest, DeleteTopicsRequest};
+use tokio::sync::{oneshot, watch};
+use tokio::task::JoinHandle;
+
+use super::instance::Sockets;
+use super::roles::Supervisor;
+use super::{Context, UpstreamConfig};
+use crate::security::certificates::Certificates;
+use crate::{Config, StartError};
+
+/// Requests of clients that are in flight to Kafka at most.
+const FORWARDS_MAX: usize = 256;
+
+/// How long a start waits for each shard's role. After that the node goes on trying.
+const SETTLE_TIME: Duration = Duration::from_secs(30);
+
+/// Why a node did not start, or cannot go on. The message says what to do.
+#[derive(Debug, thiserror::Error)]
+pub enum NodeError {
+    /// A socket or a certificate cannot be had.
+    #[error(transparent)]
+    Start(#[from] StartError),
+    /// The settings cannot work, or Kafka cannot be used.
+    #[error("{0}")]
+    Upstream(String),
+}
+
+/// A running node in front of a Kafka cluster. Dropping it stops the node without waiting.
+pub struct Node {
+    context: Arc<Context>,
+    addresses: Vec<SocketAddr>,
+    http_address: Option<SocketAddr>,
+    certificates: Vec<Arc<Certificates>>,
+    /// Whether this node serves each shard as its owner.
+    owned: Vec<watch::Receiver<bool>>,
+    shards: Vec<JoinHandle<()>>,
+    membership: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
+}
+
+impl Node {
+    /// Starts a node within the current tokio runtime. When this returns, each shard has an owner, unless Kafka is slow.
+    ///
+    /// # Errors
+    /// [`NodeError`]; nothing runs then.
+    pub async fn start(config: Config, upstream: UpstreamConfig) -> Result<Self, NodeError> {
+        if config.listeners.is_empty() {
+            return Err(StartError::NoListener.into());
+        }
+        if !upstream.is_on() {
+            return Err(NodeError::Upstream("no Kafka cluster is named".to_owned()));
+        }
+        let client = upstream.client_config(&config).map_err(NodeError::Upstream)?;
+        let mut sockets = vec![Sockets::bind(config.clone()).await?];
+        for index in 1..upstream.shards {
+            let shifted = shifted(&config, &sockets[0], index).map_err(NodeError::Upstream)?;
+            sockets.push(Sockets::bind(shifted).await?);
+        }
+        let cluster = Cluster::new(&upstream.bootstrap, client, FORWARDS_MAX);
+        let described = cluster.describe(&[]).await.map_err(|failure| {
+            NodeError::Upstream(format!(
+                "cannot use Kafka: {failure}; `anabranch doctor` with the same flags checks it"
+            ))
+        })?;
+        let (instance, node) = announcement(&config, &sockets[0], upstream.shards);
+        let mut membership = Membership::new(
+            cluster.separate(2),
+            &upstream.nodes_group(),
+            &instance,
+            node.clone(),
+        );
+        let context = Arc::new(Context {
+            config: upstream,
+            id: node.id,
+            upstream_cluster_id: described.cluster_id.unwrap_or_default(),
+            cluster,
+            view: membership.view(),
+            stop: watch::Sender::new(false),
+            fatal: watch::Sender::new(None),
+        });
+        let (leave, left) = oneshot::channel();
+        let shared = Arc::clone(&context);
+        let member = tokio::spawn(async move {
+            tokio::select! {
+                why = membership.run() => drop(shared.fatal.send_replace(Some(why))),
+                _ = left => {}
+            }
+            membership.leave().await;
+        });
+        let mut node = Self {
+            addresses: sockets[0].addresses().collect(),
+            http_address: sockets[0].http_address(),
+            certificates: sockets.iter().map(|one| Arc::clone(&one.certificates)).collect(),
+            owned: Vec::new(),
+            shards: Vec::new(),
+            membership: Some((leave, member)),
+            context,
+        };
+        for (index, sockets) in (0..).zip(sockets) {
+            let (owns, owned) = watch::channel(false);
+            node.owned.push(owned);
+            node.shards.push(tokio::spawn(
+                Supervisor::new(Arc::clone(&node.context), index, sockets, owns).run(),
+            ));
+        }
+        tokio::select! {
+            why = node.failed() => {
+                node.shutdown().await;
+                return Err(why);
+            }
+            settled = tokio::time::timeout(SETTLE_TIME, node.settled()) => if settled.is_err() {
+                tracing::warn!("not every shard has an owner yet; its clients wait");
+            },
+        }
+        Ok(node)
+    }
+
+    async fn settled(&self) {
+        let is_settled = |(index, owned): (u16, &watch::Receiver<bool>)| {
+            let view = self.context.view.borrow();
+            *owned.borrow()
+                || view
+                    .placement
+                    .owner(index)
+                    .is_some_and(|owner| owner.id != self.context.id)
+        };
+        while !(0..).zip(&self.owned).all(is_settled) {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    }
+
+    /// Returns where the clients of shard 0 connect, in the order of the configured listeners.
+    pub fn addresses(&self) -> &[SocketAddr] {
+        &self.addresses
+    }
+
+    /// Returns the HTTP address of shard 0.
+    pub fn http_address(&self) -> Option<SocketAddr> {
+        self.http_address
+    }
+
+    /// Returns the shards that this node serves as their owner now.
+    pub fn owned_shards(&self) -> Vec<u16> {
+        let all = (0..).zip(&self.owned);
+        all.filter(|(_, owned)| *owned.borrow())
+            .map(|(index, _)| index)
+            .collect()
+    }
+
+    /// Reads the TLS files of the listeners again now.
+    pub async fn reload_certificates(&self) {
+        for certificates in &self.certificates {
+            Arc::clone(certificates).reload_now().await;
+        }
+    }
+
+    /// Resolves if the node cannot go on without an operator. An outage of Kafka is no such case.
+    pub async fn failed(&self) -> NodeError {
+        let mut fatal = self.context.fatal.subscribe();
+        let why = fatal
+            .wait_for(Option::is_some)
+            .await
+            .ok()
+            .and_then(|why| why.clone());
+        NodeError::Upstream(why.unwrap_or_default())
+    }
+
+    /// Hands the shards over and leaves the nodes' group. Groups stay locked in Kafka for the next owner.
+    pub async fn shutdown(mut self) {
+        self.context.stop.send_replace(true);
+        for shard in self.shards.drain(..) {
+            let _ = shard.await;
+        }
+        if let Some((leave, member)) = self.membership.take() {
+            drop(leave);
+            let _ = tokio::time::timeout(Duration::from_secs(3), member).await;
+        }
+    }
+}
+
+/// Deletes the state topic and the nodes' group of a deployment whose nodes have all stopped.
+///
+/// # Errors
+/// [`NodeError`] if either may still exist.
+pub async fn remove_deployment(upstream: &UpstreamConfig) -> Result<(), NodeError> {
+    let client = upstream
+        .client_config(&Config::default())
+        .map_err(NodeError::Upstream)?;
+    let (cluster, name, group) = (
+        Cluster::new(&upstream.bootstrap, client, 1),
+        upstream.state_topic(),
+        upstream.nodes_group(),
+    );
+    let removed = async {
+        let request = DeleteTopicsRequest {
+            topic_names: vec![name.clone()],
+            timeout_ms: 4_000,
+            ..Default::default()
+        };
+        cluster.describe(&[]).await?;
+        let deleted = cluster.call(Target::Controller, 1..=5, &request, TIMEOUT).await?;
+        deleted
+            .responses
+            .iter()
+            .try_for_each(|one| Failure::check(one.error_code))?;
+        // Kafka forgets an empty group without offsets by itself.
+        let request = DeleteGroupsRequest {
+            groups_names: vec![group.clone()],
+        };
+        cluster
+            .call(Target::Group(&group), 0..=2, &request, TIMEOUT)
+            .await
+            .map(drop)
+    };
+    removed
+        .await
+        .map_err(|failure| NodeError::Upstream(format!("cannot delete the topic {name}: {failure}")))
+}
+
+impl Drop for Node {
+    fn drop(&mut self) {
+        self.context.stop.send_replace(true);
+    }
+}
+
+/// Returns the configuration of a further shard: every port of shard 0, plus its index.
+fn shifted(config: &Config, first: &Sockets, index: u16) -> Result<Config, String> {
+    let add = |port: u16| {
+        port.checked_add(index)
+            .ok_or(format!("port {port} leaves no room for upstream.shards"))
+    };
+    let moved = |address: SocketAddr| {
+        Ok::<_, String>(SocketAddr::new(address.ip(), add(address.port())?).to_string())
+    };
+    let mut config = config.clone();
+    for (listener, address) in config.listeners.iter_mut().zip(first.addresses()) {
+        listener.bind = moved(address)?;
+        if let Some(advertised) = &mut listener.advertise {
+            advertised.port = add(advertised.port)?;
+        }
+    }
+    config.http = first.http_address().map(moved).transpose()?;
+    Ok(config)
+}
+
+/// Returns this node's instance id in the nodes' group, and what it tells the others.
+fn announcement(config: &Config, sockets: &Sockets, shards: u16) -> (String, nodes::Node) {
+    let host_name = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    let reachable = |address: SocketAddr| match address.ip().is_unspecified() {
+        true => (host_name.clone(), address.port()),
+        false => (address.ip().to_string(), address.port()),
+    };
+    let listeners = config
+        .listeners
+        .iter()
+        .zip(sockets.addresses())
+        .map(|(listener, address)| {
+            let advertised = listener.advertise.as_ref();
+            advertised.map_or_else(|| reachable(address), |told| (told.host.clone(), told.port))
+        });
+    let listeners: Vec<(String, u16)> = listeners.collect();
+    let (instance, id) = if config.node_id == Config::default().node_id {
+        let first = Address {
+            host: listeners[0].0.clone(),
+            port: listeners[0].1,
+        };
+        // Kafka allows the characters of a topic name.
+        let instance = format!("{host_name}_{first}")
+            .replace(|c: char| !c.is_ascii_alphanumeric() && !"._-".contains(c), "-");
+        let digest = ring::digest::digest(&ring::digest::SHA256, instance.as_bytes());
+        // Below 2^29: Java numbers its connections to coordinators downwards from the largest id.
+        let id = digest
+            .as_ref()
+            .first_chunk()
+            .map_or(0, |bytes| u32::from_be_bytes(*bytes) >> 3);
+        (instance, id as i32)
+    } else {
+        (format!("node-{}", config.node_id), config.node_id)
+    };
+    let http = sockets
+        .http_address()
+        .map(|address| match address.ip().is_unspecified() {
+            true => (listeners[0].0.clone(), address.port()),
+            false => reachable(address),
+        });
+    (
+        instance,
+        nodes::Node {
+            id,
+            listeners,
+            http,
+            shards,
+        },
+    )
+}

@@ -1,0 +1,363 @@
+//! Keeps the topics in the shard's state, and the bounds of their logs, in step with Kafka.
+//!
+//! A topic is adopted, with Kafka's id, when a client first names it. It counts as deleted when its name has another id,
+//! or has been unknown for a minute; never because one broker's Metadata lacks it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use anabranch_core::config::Values;
+use anabranch_core::group::Kind;
+use anabranch_core::ids::{LogId, Offset, TopicId};
+use anabranch_core::log::ObservedBounds;
+use anabranch_core::meta::{Command, Resource, Topic};
+use anabranch_upstream::cluster::metadata_request;
+use anabranch_upstream::logs::{self, Logs};
+use anabranch_upstream::{Failure, topics};
+use anabranch_wire::ErrorCode;
+use anabranch_wire::msg::MetadataRequest;
+use anabranch_wire::msg::metadata::MetadataResponseTopic;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep};
+
+use super::{RESERVED_PREFIX, lock, shard};
+use crate::broker::{Broker, Core, Update};
+
+const POLICY: &str = "cleanup.policy";
+
+/// For so long a topic must be unknown to count as deleted, and the id of a deleted one is not adopted again.
+const DELETED_AFTER: Duration = Duration::from_secs(60);
+
+/// What groups see of a log until its leader has reported. It must not look empty, or a split could skip it.
+pub(super) const UNKNOWN_BOUNDS: ObservedBounds = ObservedBounds {
+    start: 0,
+    last_stable: 1,
+    high_watermark: 1,
+    end: 1,
+};
+
+/// What is not known for sure yet.
+#[derive(Default)]
+pub(super) struct Directory {
+    missing_since: Mutex<BTreeMap<TopicId, Instant>>,
+    deleted_at: Mutex<BTreeMap<TopicId, Instant>>,
+    doubted: Notify,
+    /// When the cached batches of compacted topics were last dropped.
+    flushed_at: Mutex<Option<Instant>>,
+}
+
+/// Adds a topic's partitions from index `first` on to the upstream logs.
+pub(super) fn register(
+    logs: &Logs,
+    topic: &Topic,
+    first: usize,
+    bounds: impl Fn(i32) -> Option<ObservedBounds>,
+) {
+    let name = topic.name.as_str().into();
+    for (index, log) in (0..).zip(&topic.logs).skip(first) {
+        logs.add(*log, (&name, topic.id.0), index, bounds(index));
+    }
+}
+
+/// Gives the state the latest bounds of these logs, and wakes the fetches that wait on them.
+pub(super) fn publish(broker: &Broker, core: &mut Core, logs: &[LogId]) {
+    let now = core.group_clock.now(broker.clock.now());
+    for log in logs {
+        if let Some(bounds) = shard(broker).logs.bounds(*log) {
+            let outcome = core.engine.observe(now, *log, bounds);
+            broker.pass_on(core, outcome);
+        }
+    }
+}
+
+/// Passes what happens to the upstream logs on to a broker.
+pub(super) struct Observer(pub(super) Weak<Broker>);
+
+impl logs::Observer for Observer {
+    fn changed(&self, logs: &[LogId]) {
+        if let Some(broker) = self.0.upgrade() {
+            broker.with(|core| publish(&broker, core, logs));
+        }
+    }
+
+    fn truncated(&self, log: LogId, offset: Offset) {
+        if let Some(broker) = self.0.upgrade() {
+            broker.scans.forget(log);
+            super::mirror::end_splits(&broker, log, offset, "Kafka has lost records of it");
+            self.changed(&[log]);
+            tokio::task::spawn_blocking(move || broker.forget_counts(log));
+        }
+    }
+
+    fn topic_missing(&self) {
+        if let Some(broker) = self.0.upgrade() {
+            shard(&broker).topics.doubted.notify_one();
+        }
+    }
+}
+
+/// Returns those of these names that the state has no topic for.
+pub(super) fn missing<'a>(broker: &Broker, names: impl IntoIterator<Item = &'a str>) -> Vec<String> {
+    let names: BTreeSet<&str> = names.into_iter().collect();
+    broker.with(|core| {
+        let missing = names
+            .into_iter()
+            .filter(|name| core.node().topic_by_name(name).is_none());
+        missing.map(str::to_owned).collect()
+    })
+}
+
+/// Adopts these topics, as far as they exist.
+pub(super) async fn adopt(broker: &Broker, names: &[String]) -> Result<(), Failure> {
+    match names {
+        [] => Ok(()),
+        _ => adopt_requested(broker, &metadata_request(names)).await,
+    }
+}
+
+/// Adopts the topics that a Metadata request names; all if it names none.
+pub(super) async fn adopt_requested(broker: &Broker, request: &MetadataRequest) -> Result<(), Failure> {
+    let described = shard(broker).node.cluster.metadata(request).await?;
+    take(broker, &described.topics).await
+}
+
+/// Brings the state up to what Kafka has said of these topics.
+pub(super) async fn take(broker: &Broker, described: &[MetadataResponseTopic]) -> Result<(), Failure> {
+    let (shard, cluster) = (shard(broker), &shard(broker).node.cluster);
+    let news: Vec<(String, TopicId, usize)> = broker.with(|core| {
+        let deleted = lock(&shard.topics.deleted_at);
+        let exist = described
+            .iter()
+            .filter(|topic| topic.error_code == 0 && !topic.partitions.is_empty());
+        let named = exist.filter_map(|topic| {
+            Some((
+                topic.name.as_ref()?,
+                TopicId(topic.topic_id),
+                topic.partitions.len(),
+            ))
+        });
+        let news = named.filter(|(name, id, count)| {
+            let known = core.node().topic_by_name(name);
+            known.is_none_or(|known| known.id != *id || known.logs.len() < *count)
+                && *id != TopicId::default()
+                && !deleted.contains_key(id)
+                && !name.starts_with(RESERVED_PREFIX)
+        });
+        news.map(|(name, id, count)| (name.clone(), id, count)).collect()
+    });
+    if news.is_empty() {
+        return Ok(());
+    }
+    let names: Vec<String> = news.iter().map(|(name, ..)| name.clone()).collect();
+    let partitions = news
+        .iter()
+        .flat_map(|(name, _, count)| (0..*count as i32).map(|index| (name.clone(), index)));
+    let partitions: Vec<_> = partitions.collect();
+    let (policies, bounds) = tokio::join!(
+        topics::configs(cluster, &names, &[POLICY]),
+        topics::bounds(cluster, &partitions)
+    );
+    let mut policies = policies?;
+    broker.update(|update| {
+        for (name, id, count) in news {
+            let configs = match policies.remove(&name) {
+                Some(Ok(configs)) => configs,
+                // It is looked at again, and until then not split.
+                found => {
+                    if let Some(Err(failure)) = found.filter(|found| found.as_ref().is_err_and(|why| !why.is_transient())) {
+                        tracing::warn!("topic {name:?} is taken for compacted and is not split, since its {POLICY} is unknown: {failure}");
+                    }
+                    Values::from([(POLICY.to_owned(), "compact".to_owned())])
+                }
+            };
+            let Some(first) = add(broker, update, (&name, id, count), configs) else { continue };
+            let Some(topic) = update.node().topic_by_id(id).cloned() else { continue };
+            let known = |index| bounds.get(&(name.clone(), index)).and_then(|found| found.clone().ok());
+            register(&shard.logs, &topic, first, known);
+            for (index, log) in (0..).zip(&topic.logs).skip(first) {
+                update.node_mut().observe(*log, known(index).unwrap_or(UNKNOWN_BOUNDS));
+            }
+        }
+    });
+    Ok(())
+}
+
+/// Creates or grows a topic. Returns the index of its first new partition.
+fn add(
+    broker: &Broker,
+    update: &mut Update<'_>,
+    (name, id, count): (&str, TopicId, usize),
+    configs: Values,
+) -> Option<usize> {
+    if lock(&shard(broker).topics.deleted_at).contains_key(&id) {
+        return None;
+    }
+    let known = update
+        .node()
+        .topic_by_name(name)
+        .map(|topic| (topic.id, topic.logs.len()));
+    let (first, commands) = match known {
+        Some((known, before)) if known == id && before >= count => return None,
+        Some((known, before)) if known == id => {
+            (before, update.node().create_partitions(name, count as i32, None))
+        }
+        _ => {
+            if let Some((known, _)) = known {
+                tracing::warn!(
+                    "topic {name:?} was deleted and created again in Kafka; its groups start anew"
+                );
+                delete(broker, update, known);
+            }
+            (
+                0,
+                update
+                    .node()
+                    .adopt_topic(update.now, (name, id), count, configs)
+                    .map(|command| vec![command]),
+            )
+        }
+    };
+    let commands =
+        commands.inspect_err(|refused| tracing::error!("topic {name:?} cannot be served: {refused}"));
+    update.run(commands.ok()?);
+    Some(first)
+}
+
+/// Removes a topic that Kafka has deleted.
+pub(super) fn delete(broker: &Broker, update: &mut Update<'_>, id: TopicId) {
+    let Some(topic) = update.node().topic_by_id(id) else {
+        return;
+    };
+    for log in &topic.logs {
+        shard(broker).logs.remove(*log);
+        broker.scans.forget(*log);
+    }
+    lock(&shard(broker).topics.deleted_at).insert(id, Instant::now());
+    update.run(vec![Command::DeleteTopic {
+        id,
+        deleted_ms: update.now.wall_ms,
+    }]);
+}
+
+/// Asks for the bounds of the logs that are read each second, and of the others every 15 s.
+pub(super) async fn watch_bounds(broker: Arc<Broker>) {
+    let logs = &shard(&broker).logs;
+    for second in (1..=15).cycle() {
+        sleep(Duration::from_secs(1)).await;
+        logs.refresh(&logs.list(second != 15)).await;
+        logs.relax();
+    }
+}
+
+/// Looks for new partitions, for deleted topics and for those that members wait for, every 5 s.
+pub(super) async fn watch_topics(broker: Arc<Broker>) {
+    let shard = shard(&broker);
+    loop {
+        let _ = tokio::time::timeout(Duration::from_secs(4), shard.topics.doubted.notified()).await;
+        if let Err(failure) = look_at_topics(&broker).await {
+            tracing::debug!(%failure, "the topics were not looked at");
+        }
+        lock(&shard.topics.deleted_at).retain(|_, at| at.elapsed() < DELETED_AFTER);
+        shard.locks.sweep();
+        sleep(Duration::from_secs(1)).await;
+    }
+}
+
+async fn look_at_topics(broker: &Broker) -> Result<(), Failure> {
+    let shard = shard(broker);
+    let (adopted, mut names, has_pattern) = broker.with(|core| {
+        let adopted: BTreeMap<String, TopicId> = core
+            .node()
+            .topics()
+            .map(|topic| (topic.name.clone(), topic.id))
+            .collect();
+        let (mut names, mut has_pattern) = (BTreeSet::new(), false);
+        for group in core.node().groups().groups().values() {
+            let Kind::Consumer(group) = &group.kind else {
+                continue;
+            };
+            for state in group.members.values() {
+                names.extend(
+                    state
+                        .member
+                        .topics
+                        .iter()
+                        .filter(|name| !adopted.contains_key(*name))
+                        .cloned(),
+                );
+                has_pattern |= state.member.regex.is_some();
+            }
+        }
+        (adopted, Vec::from_iter(names), has_pattern)
+    });
+    names.extend(adopted.keys().cloned());
+    if has_pattern {
+        adopt_requested(
+            broker,
+            &MetadataRequest {
+                topics: None,
+                ..metadata_request(&[])
+            },
+        )
+        .await?;
+    }
+    if names.is_empty() {
+        return Ok(());
+    }
+    let described = shard.node.cluster.describe(&names).await?.topics;
+    take(broker, &described).await?;
+    let unknown = described
+        .iter()
+        .filter(|topic| topic.error_code == ErrorCode::UnknownTopicOrPartition.code());
+    let unknown = unknown.filter_map(|topic| adopted.get(topic.name.as_ref()?));
+    let deleted: Vec<TopicId> = {
+        let mut missing = lock(&shard.topics.missing_since);
+        *missing = unknown
+            .map(|id| (*id, missing.get(id).copied().unwrap_or_else(Instant::now)))
+            .collect();
+        missing
+            .iter()
+            .filter(|(_, since)| since.elapsed() >= DELETED_AFTER)
+            .map(|(id, _)| *id)
+            .collect()
+    };
+    broker.update(|update| deleted.into_iter().for_each(|id| delete(broker, update, id)));
+    look_at_policies(broker, &Vec::from_iter(adopted.into_keys())).await
+}
+
+/// Follows the `cleanup.policy` of these topics, and drops what is cached of compacted ones: it may be compacted since.
+pub(super) async fn look_at_policies(broker: &Broker, names: &[String]) -> Result<(), Failure> {
+    let policies = topics::configs(&shard(broker).node.cluster, names, &[POLICY]).await?;
+    let (compacted, _) = broker.update(|update| {
+        let mut compacted = Vec::new();
+        for (name, found) in policies {
+            let (Ok(found), Some(topic)) = (found, update.node().topic_by_name(&name)) else {
+                continue;
+            };
+            if found.get(POLICY).is_some_and(|policy| policy.contains("compact")) {
+                compacted.extend_from_slice(&topic.logs);
+            }
+            let mut configs = topic.configs.clone();
+            configs.extend(found);
+            if configs != topic.configs {
+                update.run(vec![Command::SetConfigs {
+                    resource: Resource::Topic(name),
+                    configs,
+                }]);
+            }
+        }
+        compacted
+    });
+    let now = Instant::now();
+    if lock(&shard(broker).topics.flushed_at)
+        .take_if(|at| at.elapsed() >= DELETED_AFTER)
+        .is_some()
+    {
+        compacted
+            .into_iter()
+            .for_each(|log| shard(broker).logs.forget_batches(log));
+    }
+    lock(&shard(broker).topics.flushed_at).get_or_insert(now);
+    Ok(())
+}

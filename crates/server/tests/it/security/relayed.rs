@@ -1,0 +1,198 @@
+//! Upstream mode in front of a secured cluster: a client can do no more through the node than it could directly.
+
+use std::io::Write;
+
+use anabranch_core::security::Operation::{self, Describe, Read};
+use anabranch_core::security::ResourceType::{Group, Topic};
+use anabranch_core::security::{AuthorizerSettings, ScramMechanism};
+use anabranch_server::security::{ListenerSecurity, SaslConfig, SaslMechanism};
+use anabranch_server::upstream::{Auth, Node, UpstreamConfig};
+use anabranch_wire::msg::*;
+
+use super::login::log_in;
+use super::secured::{self, PASSWORD, ann, ann_at, grant};
+use crate::common::group::{join, subscription};
+use crate::common::*;
+use crate::upstream::{in_front_of, kafka, node_config};
+
+const SCRAM: SaslMechanism = SaslMechanism::Scram(ScramMechanism::Sha256);
+
+fn file(text: &str) -> tempfile::NamedTempFile {
+    let mut file = tempfile::NamedTempFile::new().unwrap();
+    writeln!(file, "{text}").unwrap();
+    file
+}
+
+fn with_sasl() -> ListenerSecurity {
+    let sasl = SaslConfig {
+        mechanisms: vec![SaslMechanism::Plain, SCRAM],
+        ..SaslConfig::default()
+    };
+    ListenerSecurity {
+        tls: None,
+        sasl: Some(sasl),
+    }
+}
+
+/// Returns a cluster with the topic `t`, and a node whose second listener relays logins to it.
+async fn relaying() -> (TestServer, Node) {
+    let users = file(&format!("ann={PASSWORD}\nnode=node-secret"));
+    let kafka = secured::start(|config| {
+        config.security.initial_users_file = Some(users.path().to_owned());
+        config.security.listeners.insert(1, with_sasl());
+        config
+            .security
+            .authorizer
+            .as_mut()
+            .unwrap()
+            .super_users
+            .insert("User:node".to_owned());
+    })
+    .await;
+    kafka.client().await.create_topic("t", 1, &[]).await;
+    kafka.client().await.produce("t", 0, batch(&["secret"])).await;
+    let account = file(
+        "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=node\nsasl.password=node-secret",
+    );
+    let upstream = UpstreamConfig {
+        properties: Some(account.path().to_owned()),
+        ..in_front_of(kafka.running.addresses()[1])
+    };
+    let node = Node::start(node_config().listen_secured("127.0.0.1:0", with_sasl()), upstream).await;
+    (kafka, node.unwrap())
+}
+
+/// Returns the error codes of one request of each kind.
+async fn errors(client: &mut Client) -> [i16; 9] {
+    let metadata = MetadataRequest {
+        topics: Some(vec![topic("t")]),
+        ..Default::default()
+    };
+    let offsets = OffsetFetchRequest {
+        group_id: "g".to_owned(),
+        topics: None,
+        ..Default::default()
+    };
+    let partitions = vec![offset_commit::OffsetCommitRequestPartition::default()];
+    let topics = vec![offset_commit::OffsetCommitRequestTopic {
+        name: "t".to_owned(),
+        partitions,
+        ..Default::default()
+    }];
+    let commit = OffsetCommitRequest {
+        group_id: "g-tool".to_owned(),
+        topics,
+        ..Default::default()
+    };
+    let creation = CreateTopicsRequest {
+        validate_only: true,
+        ..create_topic("t2", 1, &[])
+    };
+    [
+        client.call(12, &metadata).await.topics[0].error_code,
+        client.fetch("t", 0, 0, 15_000).await.error_code,
+        crate::divided::listed(client, -1, -1).await.0,
+        client.produce("t", 0, batch(&["more"])).await.error_code,
+        client.call(7, &offsets).await.error_code,
+        client.call(7, &commit).await.topics[0].partitions[0].error_code,
+        client
+            .call(5, &join("g", "", "range", subscription("t")))
+            .await
+            .error_code,
+        client.call(7, &creation).await.topics[0].error_code,
+        client
+            .call(
+                0,
+                &FindCoordinatorRequest {
+                    key: "g".to_owned(),
+                    ..Default::default()
+                },
+            )
+            .await
+            .error_code,
+    ]
+}
+
+#[tokio::test]
+async fn a_relayed_client_gets_the_errors_that_it_gets_from_kafka() {
+    let (kafka, node) = relaying().await;
+    let mut admin = kafka.client().await;
+    let single = [
+        (Topic, Read),
+        (Topic, Describe),
+        (Topic, Operation::Write),
+        (Topic, Operation::Create),
+        (Group, Describe),
+        (Group, Read),
+    ];
+    for rights in single.chunks(1).chain([&[][..], &single[..]]) {
+        grant(&mut admin, rights).await;
+        let direct = errors(&mut ann(&kafka).await).await;
+        // The node may hold the group for a moment, for the client that it has given a member id.
+        let direct = direct.map(|code| if code == 23 { 79 } else { code });
+        assert_eq!(
+            errors(&mut ann_at(node.addresses()[1]).await).await,
+            direct,
+            "{rights:?}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn kafka_judges_each_login_and_a_scram_login_can_only_read() {
+    let (kafka, node) = relaying().await;
+    grant(
+        &mut kafka.client().await,
+        &[(Topic, Read), (Topic, Operation::Write)],
+    )
+    .await;
+    let mut stranger = Client::connect(node.addresses()[1]).await;
+    assert_eq!(
+        log_in(&mut stranger, "PLAIN", "ann", "wrong").await.error_code,
+        58
+    );
+    stranger.expect_end().await;
+    let mut client = Client::connect(node.addresses()[1]).await;
+    assert_eq!(
+        log_in(&mut client, SCRAM.name(), "ann", PASSWORD)
+            .await
+            .error_code,
+        0
+    );
+    assert_eq!(values(&client.fetch("t", 0, 0, 15_000).await), ["secret"]);
+    assert_eq!(client.produce("t", 0, batch(&["more"])).await.error_code, 29);
+}
+
+#[tokio::test]
+async fn own_rules_narrow_the_service_account_and_never_open_the_state() {
+    let (kafka, users) = (kafka().await, file(&format!("ann={PASSWORD}")));
+    let mut config = node_config().listen_secured("127.0.0.1:0", with_sasl());
+    config.security.initial_users_file = Some(users.path().to_owned());
+    config.security.authorizer = Some(AuthorizerSettings {
+        super_users: ["User:ANONYMOUS".to_owned()].into(),
+        allow_without_acl: false,
+    });
+    let node = Node::start(
+        config,
+        UpstreamConfig {
+            auth: Auth::Service,
+            ..in_front_of(kafka.address())
+        },
+    )
+    .await
+    .unwrap();
+    let mut admin = Client::connect(node.endpoint()).await;
+    admin.create_topic("t", 1, &[]).await;
+    admin.produce("t", 0, batch(&["secret"])).await;
+    assert_eq!(
+        admin
+            .produce("_anabranch.default.state", 0, batch(&["forged"]))
+            .await
+            .error_code,
+        29
+    );
+    let mut client = ann_at(node.addresses()[1]).await;
+    assert_eq!(errors(&mut client).await, [29, 29, 29, 29, 30, 30, 30, 29, 30]);
+    grant(&mut admin, &[(Topic, Read)]).await;
+    assert_eq!(values(&client.fetch("t", 0, 0, 15_000).await), ["secret"]);
+}

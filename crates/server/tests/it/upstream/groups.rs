@@ -1,0 +1,167 @@
+//! Taking a group over from Kafka, and giving it back.
+
+use anabranch_core::cursor::SliceOffset;
+use anabranch_wire::ErrorCode;
+use anabranch_wire::msg::*;
+
+use super::*;
+use crate::common::group::*;
+use crate::divided::divided;
+
+/// Returns the offset and metadata that group `g` has in `t-0`, for a tool.
+pub(super) async fn committed(at: &impl Endpoint) -> (i64, String) {
+    let topics = vec![offset_fetch::OffsetFetchRequestTopic {
+        name: "t".to_owned(),
+        partition_indexes: vec![0],
+    }];
+    let request = OffsetFetchRequest {
+        group_id: "g".to_owned(),
+        topics: Some(topics),
+        ..Default::default()
+    };
+    let one = Client::connect(at.endpoint())
+        .await
+        .call(7, &request)
+        .await
+        .topics
+        .remove(0)
+        .partitions
+        .remove(0);
+    assert_eq!(one.error_code, 0);
+    (one.committed_offset, one.metadata.unwrap_or_default())
+}
+
+async fn leave(mut member: Member) {
+    let request = LeaveGroupRequest {
+        group_id: "g".to_owned(),
+        member_id: member.joined.member_id,
+        ..Default::default()
+    };
+    assert_eq!(member.client.call(1, &request).await.error_code, 0);
+}
+
+async fn join_error(at: &impl Endpoint) -> Option<ErrorCode> {
+    let joined = Client::connect(at.endpoint())
+        .await
+        .call(3, &join("g", "", "range", subscription("t")))
+        .await;
+    ErrorCode::from_i16(joined.error_code)
+}
+
+async fn members_in(kafka: &TestServer) -> Vec<describe_groups::DescribedGroupMember> {
+    let request = DescribeGroupsRequest {
+        groups: vec!["g".to_owned()],
+        ..Default::default()
+    };
+    kafka
+        .client()
+        .await
+        .call(5, &request)
+        .await
+        .groups
+        .remove(0)
+        .members
+}
+
+#[tokio::test]
+async fn a_group_moves_in_and_out_and_never_works_on_both_sides() {
+    let kafka = kafka().await;
+    let node = node(&kafka).await;
+    kafka.client().await.create_topic("t", 1, &[]).await;
+    kafka.client().await.produce("t", 0, numbered(0..100)).await;
+    let mut direct = Member::enter(&kafka, LIBRDKAFKA).await;
+    direct.commit(10).await;
+    assert_eq!(
+        join_error(&node).await,
+        Some(ErrorCode::CoordinatorLoadInProgress)
+    );
+    assert_eq!(
+        metric(&node, "anabranch_upstream_groups{state=\"waiting\"}").await,
+        1.0
+    );
+    direct.commit(20).await;
+    leave(direct).await;
+
+    let mut member = Member::enter(&node, LIBRDKAFKA).await;
+    assert_eq!(member.position().await, Some(20));
+    assert_eq!(
+        join_error(&kafka).await,
+        Some(ErrorCode::InconsistentGroupProtocol)
+    );
+    member.commit(30).await;
+    until(async || committed(&kafka).await.0 == 30).await;
+    member.commit(40).await;
+    leave(member).await;
+
+    until(async || members_in(&kafka).await.is_empty()).await;
+    let mut direct = Member::enter(&kafka, LIBRDKAFKA).await;
+    assert_eq!(direct.position().await, Some(40));
+    direct.commit(50).await;
+    assert_eq!(committed(&node).await.0, 50);
+}
+
+#[tokio::test]
+async fn a_split_outlives_its_members_unless_an_offset_is_committed_in_kafka() {
+    let kafka = kafka().await;
+    let node = node(&kafka).await;
+    for (member, _) in divided(&node, LIBRDKAFKA).await {
+        leave(member).await;
+    }
+    assert_eq!(committed(&node).await, (0, "anabranch:default:0".to_owned()));
+    let mut member = Member::enter(&node, LIBRDKAFKA).await;
+    let position = soon(async {
+        loop {
+            member.follow().await;
+            if let Some(position) = member.position().await {
+                return position;
+            }
+        }
+    });
+    assert_eq!(SliceOffset::from_wire(position.await).unwrap().offset(), 0);
+    leave(member).await;
+
+    until(async || members_in(&kafka).await.is_empty()).await;
+    let mut direct = Member::enter(&kafka, LIBRDKAFKA).await;
+    direct.commit(3_000).await;
+    leave(direct).await;
+    assert_eq!(
+        Member::enter(&node, LIBRDKAFKA).await.position().await,
+        Some(3_000)
+    );
+}
+
+#[tokio::test]
+async fn members_are_removed_when_an_operator_removes_the_placeholder() {
+    let kafka = kafka().await;
+    let node = node(&kafka).await;
+    kafka.client().await.create_topic("t", 1, &[]).await;
+    let member = Member::enter(&node, LIBRDKAFKA).await;
+    let instance = members_in(&kafka).await.remove(0).group_instance_id;
+    assert_eq!(instance.as_deref(), Some("anabranch-default-0"));
+    let members = vec![leave_group::MemberIdentity {
+        group_instance_id: instance,
+        ..Default::default()
+    }];
+    kafka
+        .client()
+        .await
+        .call(
+            4,
+            &LeaveGroupRequest {
+                group_id: "g".to_owned(),
+                members,
+                ..Default::default()
+            },
+        )
+        .await;
+    let heartbeat = HeartbeatRequest {
+        group_id: "g".to_owned(),
+        generation_id: member.joined.generation_id,
+        member_id: member.joined.member_id,
+        ..Default::default()
+    };
+    until(async || {
+        client(&node).await.call(3, &heartbeat).await.error_code == ErrorCode::UnknownMemberId.code()
+    })
+    .await;
+}

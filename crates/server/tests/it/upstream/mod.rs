@@ -1,0 +1,61 @@
+//! Upstream mode. A broker on its embedded log stands in for Kafka here; `compat` runs the same in front of Kafka itself.
+
+mod groups;
+mod journal;
+mod owners;
+mod records;
+
+use std::net::SocketAddr;
+
+use anabranch_server::Config;
+use anabranch_server::upstream::{Node, UpstreamConfig};
+
+use crate::common::*;
+
+pub(crate) async fn kafka() -> TestServer {
+    TestServer::with(|config| {
+        config
+            .broker
+            .extend([("elastic.mode".to_owned(), "off".to_owned())])
+    })
+    .await
+}
+
+pub(crate) fn in_front_of(kafka: SocketAddr) -> UpstreamConfig {
+    UpstreamConfig {
+        bootstrap: vec![kafka.to_string().parse().unwrap()],
+        disk_bytes: 0,
+        ..Default::default()
+    }
+}
+
+pub(crate) fn node_config() -> Config {
+    let mut config = Config {
+        data_dir: std::env::temp_dir(),
+        ..Config::default()
+    }
+    .listen("127.0.0.1:0");
+    http_too(&mut config);
+    config
+}
+
+pub(crate) async fn node(kafka: &TestServer) -> Node {
+    Node::start(node_config(), in_front_of(kafka.address()))
+        .await
+        .unwrap()
+}
+
+pub(crate) async fn client(node: &Node) -> Client {
+    Client::connect(node.endpoint()).await
+}
+
+async fn metric(node: &Node, name: &str) -> f64 {
+    let page = http_get(node.http_address().unwrap(), "/metrics").await;
+    let value = page
+        .lines()
+        .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+    value
+        .unwrap_or_else(|| panic!("no {name} in {page}"))
+        .parse()
+        .unwrap()
+}

@@ -1,0 +1,144 @@
+//! Several nodes: the standby, the hand-over, and shards.
+
+use anabranch_wire::msg::*;
+
+use super::groups::committed;
+use super::*;
+use crate::common::group::*;
+use crate::divided::divided;
+
+/// Returns the ports of all nodes, the owner's first.
+async fn ports_at(node: &Node) -> Vec<i32> {
+    let described = client(node)
+        .await
+        .call(
+            12,
+            &MetadataRequest {
+                topics: Some(Vec::new()),
+                ..Default::default()
+            },
+        )
+        .await;
+    assert_eq!(described.brokers[0].node_id, described.controller_id);
+    described.brokers.iter().map(|broker| broker.port).collect()
+}
+
+#[tokio::test]
+async fn the_standby_names_the_owner_and_goes_on_with_its_split() {
+    let kafka = kafka().await;
+    let first = node(&kafka).await;
+    let mut members = divided(&first, LIBRDKAFKA).await;
+    let second = node(&kafka).await;
+    let ports = [&first, &second].map(|node| i32::from(node.endpoint().port()));
+    assert_eq!(
+        (second.owned_shards(), ports_at(&second).await),
+        (vec![], ports.to_vec())
+    );
+    let mut misled = client(&second).await;
+    misled.send(12, &fetch("t", 0, 0, 0)).await;
+    misled.expect_end().await;
+    assert_eq!(
+        parts(&http_get(second.http_address().unwrap(), "/api/v1/overview").await).0,
+        503
+    );
+
+    let mut before = Vec::new();
+    for (member, at) in &mut members {
+        member.follow().await;
+        let read = values(&member.client.fetch("t", 0, at.to_wire(), 15_000).await);
+        // Each record's value is its offset.
+        let position = at.to_wire() - at.offset() + read[0].parse::<i64>().unwrap() + 1;
+        member.commit(position).await;
+        before.push((position, read[1].clone()));
+    }
+    first.shutdown().await;
+    until(async || second.owned_shards() == [0]).await;
+    for ((member, _), (position, next)) in members.iter_mut().zip(before) {
+        member.client = LIBRDKAFKA.connect(&second).await;
+        member.follow().await;
+        assert_eq!(
+            values(&member.client.fetch("t", 0, position, 15_000).await)[0],
+            next
+        );
+    }
+    until(async || committed(&kafka).await.0 > 0).await;
+}
+
+#[tokio::test]
+async fn a_shard_moves_to_a_new_node_and_a_group_belongs_to_one_shard() {
+    let kafka = kafka().await;
+    let upstream = UpstreamConfig {
+        shards: 2,
+        ..in_front_of(kafka.address())
+    };
+    let start = async || {
+        // The port after a free one may be taken.
+        for _ in 0..20 {
+            if let Ok(node) = Node::start(
+                Config {
+                    http: None,
+                    ..node_config()
+                },
+                upstream.clone(),
+            )
+            .await
+            {
+                return node;
+            }
+        }
+        panic!("no two free ports");
+    };
+    let first = start().await;
+    assert_eq!(first.owned_shards(), [0, 1]);
+    kafka.client().await.create_topic("t", 1, &[]).await;
+    let _member = Member::enter(&first, LIBRDKAFKA).await;
+    let mut other_shard = Client::connect((first.endpoint().ip(), first.endpoint().port() + 1).into()).await;
+    let joined = other_shard
+        .call(3, &join("g", "", "range", subscription("t")))
+        .await;
+    assert_eq!(
+        joined.error_code,
+        anabranch_wire::ErrorCode::CoordinatorLoadInProgress.code()
+    );
+
+    let second = start().await;
+    until(async || first.owned_shards().len() == 1 && second.owned_shards().len() == 1).await;
+    assert_ne!(first.owned_shards(), second.owned_shards());
+}
+
+#[tokio::test]
+async fn a_state_topic_that_could_lose_state_is_rejected() {
+    let kafka = kafka().await;
+    kafka
+        .client()
+        .await
+        .create_topic("_anabranch.default.state", 1, &[("retention.ms", "1000000")])
+        .await;
+    let error = Node::start(node_config(), in_front_of(kafka.address()))
+        .await
+        .err()
+        .unwrap();
+    assert!(error.to_string().contains("set retention.ms=-1"), "{error}");
+}
+
+#[tokio::test]
+async fn a_split_of_a_deleted_topic_does_not_hold_up_a_takeover() {
+    let kafka = kafka().await;
+    let first = node(&kafka).await;
+    let [(member, _), _] = divided(&first, LIBRDKAFKA).await;
+    first.shutdown().await;
+    let deletion = DeleteTopicsRequest {
+        topic_names: vec!["t".to_owned()],
+        ..Default::default()
+    };
+    kafka.client().await.call(5, &deletion).await;
+    let second = node(&kafka).await;
+    let heartbeat = HeartbeatRequest {
+        group_id: "g".to_owned(),
+        generation_id: member.joined.generation_id,
+        member_id: member.joined.member_id,
+        ..Default::default()
+    };
+    let error_code = client(&second).await.call(3, &heartbeat).await.error_code;
+    assert_eq!(error_code, anabranch_wire::ErrorCode::UnknownMemberId.code());
+}

@@ -1,0 +1,261 @@
+//! The journal of a shard, in one partition of a Kafka topic.
+//!
+//! ```text
+//! Follower --claim--> Writer --append--> durable, or deposed
+//! ```
+//!
+//! A claim always wins. The writer learns of one from the offset of its own record: if that is not the next offset,
+//! it reads what lies between before it acknowledges anything. No clock and no transaction is involved.
+//!
+//! Responses that write nothing are bounded by a lease instead: see [`LEASE`].
+
+mod record;
+mod sequence;
+mod topic;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::time::Instant;
+
+pub use record::{Kind, put_entry};
+use record::{Part, Record};
+pub use sequence::Contents;
+use sequence::Sequence;
+use topic::Partition;
+pub use topic::StateTopic;
+
+use crate::Failure;
+use crate::cluster::Cluster;
+
+/// An owner responds to clients for so long after it *sent* its last record that counts.
+pub const LEASE: Duration = Duration::from_secs(5);
+
+/// A successor waits for so long after it *saw* that record. The rest is for clocks that run at different rates.
+const LEASE_WAIT: Duration = Duration::from_millis(5_500);
+
+/// An owner that is told to hand over has done so by this time after its last record.
+const RELEASE_WAIT: Duration = Duration::from_secs(3);
+
+/// What Kafka stores for a record beside its payload, about.
+pub const RECORD_OVERHEAD_BYTES: usize = 100;
+
+/// Bytes of payload in one record.
+const PART_BYTES_MAX: usize = 512 << 10;
+
+/// The pause before a failed request is repeated.
+const RETRY: Duration = Duration::from_millis(100);
+
+/// Why the journal cannot be read or written.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// A request failed.
+    #[error(transparent)]
+    Request(#[from] Failure),
+    /// Another node has claimed the shard.
+    #[error("another node has taken the shard over")]
+    Deposed,
+    /// The topic is corrupt or wrongly configured. The text says what to do.
+    #[error("{0}")]
+    Unusable(String),
+}
+
+impl Error {
+    /// Returns whether another attempt can succeed without an operator.
+    pub fn is_transient(&self) -> bool {
+        match self {
+            // The owner has trimmed what a follower had not read yet.
+            Self::Request(Failure::Rejected(anabranch_wire::ErrorCode::OffsetOutOfRange)) => true,
+            Self::Request(failure) => failure.is_transient(),
+            Self::Deposed => true,
+            Self::Unusable(_) => false,
+        }
+    }
+}
+
+/// Reads a journal, so that it can take over soon.
+pub struct Follower {
+    partition: Partition,
+    sequence: Sequence,
+    contents: Contents,
+    /// When the last record of an owner arrived.
+    seen_at: Instant,
+}
+
+impl Follower {
+    /// Reads a shard's journal up to its end.
+    ///
+    /// # Errors
+    /// [`Error`]
+    pub async fn open(cluster: Arc<Cluster>, topic: StateTopic, shard: u16) -> Result<Self, Error> {
+        let partition = Partition {
+            cluster,
+            topic,
+            index: shard.into(),
+        };
+        let (start, end) = partition.bounds().await?;
+        if start > 0 && start == end {
+            return Err(partition.corrupt("all its records were deleted"));
+        }
+        let mut follower = Self {
+            partition,
+            sequence: Sequence::starting_at(start),
+            contents: Contents::default(),
+            seen_at: Instant::now(),
+        };
+        while follower.sequence.next_offset < end {
+            follower.read(100).await?;
+        }
+        Ok(follower)
+    }
+
+    /// Returns the state so far.
+    pub fn contents(&self) -> &Contents {
+        &self.contents
+    }
+
+    /// Reads further records, and waits up to `wait_ms` for them. Cancelling it loses none.
+    ///
+    /// # Errors
+    /// [`Error`]. After OFFSET_OUT_OF_RANGE the owner has trimmed what was not read yet: open the journal again.
+    pub async fn read(&mut self, wait_ms: i32) -> Result<(), Error> {
+        for (offset, value) in self.partition.read(self.sequence.next_offset, wait_ms).await? {
+            let counted = Record::decode(&value).and_then(|record| self.sequence.take(offset, record));
+            let Some(record) = counted.map_err(|why| self.partition.corrupt(&why))? else {
+                continue;
+            };
+            if matches!(record, Record::Part(_)) {
+                self.seen_at = Instant::now();
+            }
+            self.contents
+                .take(offset, record)
+                .map_err(|why| self.partition.corrupt(&why))?;
+        }
+        Ok(())
+    }
+
+    /// Gives an owner that is alive a moment to hand over, which saves the wait for its lease.
+    pub async fn await_release(&mut self) {
+        let deadline = self.seen_at + RELEASE_WAIT;
+        let released = async { while self.contents.is_leased && self.read(100).await.is_ok() {} };
+        let _ = tokio::time::timeout_at(deadline, released).await;
+    }
+
+    /// Fences the former owner, reads all that it has written, and waits until its lease is over.
+    ///
+    /// # Errors
+    /// [`Error`]. The follower can go on, or claim again.
+    pub async fn claim(&mut self, node: i32) -> Result<Writer, Error> {
+        let term = self.partition.append(&Record::Claim(node).encode()).await?;
+        while self.sequence.next_offset <= term {
+            self.read(100).await?;
+        }
+        if self.sequence.term != Some(term) {
+            return Err(Error::Deposed);
+        }
+        if self.contents.is_leased {
+            tokio::time::sleep_until(self.seen_at + LEASE_WAIT).await;
+        }
+        Ok(Writer {
+            partition: self.partition.clone(),
+            sequence: self.sequence.clone(),
+            term,
+            snapshot_offset: self.contents.snapshot_offset,
+        })
+    }
+}
+
+/// Writes the journal of a shard that this node has claimed.
+pub struct Writer {
+    partition: Partition,
+    sequence: Sequence,
+    term: i64,
+    /// The offset at which the latest snapshot begins.
+    snapshot_offset: Option<i64>,
+}
+
+impl Writer {
+    /// Returns once the write is in every later replay. Repeats requests for as long as Kafka may recover.
+    ///
+    /// # Errors
+    /// [`Error`]. The write may or may not count, and the writer must be dropped, as after a cancellation.
+    pub async fn append(&mut self, kind: Kind, payload: Bytes) -> Result<(), Error> {
+        let (mut rest, mut first) = (payload, None);
+        while first.is_none() || !rest.is_empty() {
+            let payload = rest.split_to(rest.len().min(PART_BYTES_MAX));
+            let part = Part {
+                kind,
+                term: self.term,
+                sequence: self.sequence.next_sequence,
+                is_first: first.is_none(),
+                is_last: rest.is_empty(),
+                payload,
+            };
+            first.get_or_insert(self.append_part(Record::Part(part)).await?);
+        }
+        if kind == Kind::Snapshot
+            && let Some(before) = std::mem::replace(&mut self.snapshot_offset, first)
+        {
+            let partition = self.partition.clone();
+            tokio::spawn(async move {
+                if let Err(failure) = partition.trim(before).await {
+                    let name = &partition.topic.name;
+                    tracing::warn!(
+                        "old records of {name} were not deleted, and stay until the next snapshot: {failure}"
+                    );
+                }
+            });
+        }
+        Ok(())
+    }
+
+    /// Returns the offset of the copy that counts.
+    async fn append_part(&mut self, record: Record) -> Result<i64, Error> {
+        let value = record.encode();
+        let offset = loop {
+            match self.partition.append(&value).await {
+                Err(failure) if failure.is_transient() => tracing::debug!(%failure, "a journal write failed"),
+                done => break done?,
+            }
+            tokio::time::sleep(RETRY).await;
+        };
+        if offset < self.sequence.next_offset {
+            let expected = self.sequence.next_offset;
+            return Err(self
+                .partition
+                .corrupt(&format!("a record got offset {offset} after {expected} records")));
+        }
+        let mut counted = None;
+        while self.sequence.next_offset < offset {
+            let gap = match self.partition.read(self.sequence.next_offset, 100).await {
+                // A successor may have trimmed the gap.
+                Err(Error::Request(Failure::Rejected(anabranch_wire::ErrorCode::OffsetOutOfRange))) => {
+                    return Err(Error::Deposed);
+                }
+                Err(error) if error.is_transient() => {
+                    tokio::time::sleep(RETRY).await;
+                    continue;
+                }
+                read => read?,
+            };
+            for (at, value) in gap.into_iter().filter(|(at, _)| *at < offset) {
+                let record = Record::decode(&value).map_err(|why| self.partition.corrupt(&why))?;
+                counted = counted.or(self.take(at, record)?);
+            }
+        }
+        counted.or(self.take(offset, Some(record))?).ok_or(Error::Deposed)
+    }
+
+    /// Takes the next record. Returns its offset if it is this writer's and counts.
+    fn take(&mut self, offset: i64, record: Option<Record>) -> Result<Option<i64>, Error> {
+        match self
+            .sequence
+            .take(offset, record)
+            .map_err(|why| self.partition.corrupt(&why))?
+        {
+            Some(Record::Claim(_)) => Err(Error::Deposed),
+            counted => Ok(counted.map(|_| offset)),
+        }
+    }
+}

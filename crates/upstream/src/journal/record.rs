@@ -1,0 +1,112 @@
+//! The records of a state topic. Their bytes are described in `docs/format/state-topic.md`.
+
+use bytes::{Buf, BufMut, Bytes};
+
+const MAGIC: &[u8; 4] = b"anbr";
+const VERSION: u8 = 1;
+
+const CLAIM: u8 = 0;
+const FIRST: u8 = 1;
+const LAST: u8 = 2;
+
+/// What a write holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// State entries; none if it only renews the lease.
+    Entries = 1,
+    /// The whole state.
+    Snapshot = 2,
+    /// Nothing: the owner has stopped responding to clients, and its lease is over.
+    Release = 3,
+}
+
+/// One record of a write. A write takes effect only with all its parts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Part {
+    pub(super) kind: Kind,
+    /// The offset of the writer's claim.
+    pub(super) term: i64,
+    /// Counts the records of a term, from 0.
+    pub(super) sequence: u64,
+    pub(super) is_first: bool,
+    pub(super) is_last: bool,
+    pub(super) payload: Bytes,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Record {
+    /// Starts a term. Has the id of the node.
+    Claim(i32),
+    Part(Part),
+}
+
+impl Record {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let mut bytes = [&MAGIC[..], &[VERSION]].concat();
+        match self {
+            Self::Claim(node) => {
+                bytes.put_u8(CLAIM);
+                bytes.put_i32(*node);
+            }
+            Self::Part(part) => {
+                bytes.put_u8(part.kind as u8);
+                bytes.put_u8((u8::from(part.is_first) * FIRST) | (u8::from(part.is_last) * LAST));
+                bytes.put_i64(part.term);
+                bytes.put_u64(part.sequence);
+                bytes.put_slice(&part.payload);
+            }
+        }
+        bytes
+    }
+
+    /// Returns `None` for a record that no node has written.
+    ///
+    /// # Errors
+    /// The record is a node's, and this version cannot read it.
+    pub(super) fn decode(value: &[u8]) -> Result<Option<Self>, String> {
+        let Some(mut rest) = value.strip_prefix(MAGIC) else {
+            return Ok(None);
+        };
+        let short = |_| "a record is cut short".to_owned();
+        let version = rest.try_get_u8().map_err(short)?;
+        if version != VERSION {
+            return Err(format!(
+                "a record has format {version}, and this version reads {VERSION}: upgrade this node"
+            ));
+        }
+        let kind = match rest.try_get_u8().map_err(short)? {
+            CLAIM => return Ok(Some(Self::Claim(rest.try_get_i32().map_err(short)?))),
+            1 => Kind::Entries,
+            2 => Kind::Snapshot,
+            3 => Kind::Release,
+            kind => return Err(format!("a record is of the unknown kind {kind}")),
+        };
+        let flags = rest.try_get_u8().map_err(short)?;
+        Ok(Some(Self::Part(Part {
+            kind,
+            term: rest.try_get_i64().map_err(short)?,
+            sequence: rest.try_get_u64().map_err(short)?,
+            is_first: flags & FIRST != 0,
+            is_last: flags & LAST != 0,
+            payload: Bytes::copy_from_slice(rest),
+        })))
+    }
+}
+
+/// Appends a state entry to the payload of a write.
+pub fn put_entry(payload: &mut Vec<u8>, entry: &[u8]) {
+    payload.put_u32(entry.len() as u32);
+    payload.put_slice(entry);
+}
+
+/// Splits the payload of a write into its state entries.
+pub(super) fn entries(mut payload: Bytes) -> Result<Vec<Bytes>, String> {
+    let mut entries = Vec::new();
+    while !payload.is_empty() {
+        match payload.try_get_u32().map(|length| length as usize) {
+            Ok(length) if length <= payload.len() => entries.push(payload.split_to(length)),
+            _ => return Err("a state entry is cut short".to_owned()),
+        }
+    }
+    Ok(entries)
+}

@@ -1,0 +1,232 @@
+//! Decides which records of a state partition count. Readers and the writer apply the same rule.
+//!
+//! A record counts if its term is the latest claim before it and its sequence number is the next one. So a write that
+//! Kafka stored twice counts once, and whatever a former owner writes after a claim is void.
+
+use bytes::Bytes;
+
+use super::record::{Kind, Part, Record, entries};
+
+/// The position in a state partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Sequence {
+    pub(super) next_offset: i64,
+    /// The offset of the latest claim; `None` before the first.
+    pub(super) term: Option<i64>,
+    pub(super) next_sequence: u64,
+    /// The partition was trimmed, and its first record is not read yet.
+    needs_snapshot: bool,
+}
+
+impl Sequence {
+    pub(super) fn starting_at(offset: i64) -> Self {
+        Self {
+            next_offset: offset,
+            term: None,
+            next_sequence: 0,
+            needs_snapshot: offset > 0,
+        }
+    }
+
+    /// Takes the next record, and returns it if it counts.
+    ///
+    /// # Errors
+    /// Records are missing.
+    pub(super) fn take(&mut self, offset: i64, record: Option<Record>) -> Result<Option<Record>, String> {
+        if offset != self.next_offset {
+            return Err(format!(
+                "offset {offset} follows where {} was due",
+                self.next_offset
+            ));
+        }
+        self.next_offset += 1;
+        if std::mem::take(&mut self.needs_snapshot) {
+            match &record {
+                Some(Record::Part(part)) if part.kind == Kind::Snapshot && part.is_first => {
+                    (self.term, self.next_sequence) = (Some(part.term), part.sequence);
+                }
+                _ => {
+                    return Err(format!(
+                        "it begins at offset {offset} without a snapshot, so records were deleted"
+                    ));
+                }
+            }
+        }
+        match &record {
+            Some(Record::Claim(_)) => (self.term, self.next_sequence) = (Some(offset), 0),
+            Some(Record::Part(part))
+                if self.term == Some(part.term) && self.next_sequence == part.sequence =>
+            {
+                self.next_sequence += 1;
+            }
+            _ => return Ok(None),
+        }
+        Ok(record)
+    }
+}
+
+/// The state that the records lead to, still encoded.
+#[derive(Clone, Debug, Default)]
+pub struct Contents {
+    /// The latest snapshot.
+    pub snapshot: Option<Bytes>,
+    /// The state entries after it.
+    pub entries: Vec<Bytes>,
+    /// About how many bytes Kafka stores after it.
+    pub stored_bytes: usize,
+    /// The node that claimed last, if the claim is not trimmed.
+    pub claimant: Option<i32>,
+    /// Whether the node that wrote last may still respond to clients.
+    pub is_leased: bool,
+    /// The offset at which the latest snapshot begins.
+    pub(super) snapshot_offset: Option<i64>,
+    /// The first offset and the payload of a write whose last part has not come.
+    open: Option<(i64, Vec<u8>)>,
+}
+
+impl Contents {
+    /// Takes a record that counts.
+    pub(super) fn take(&mut self, offset: i64, record: Record) -> Result<(), String> {
+        let Part {
+            kind,
+            is_first,
+            is_last,
+            payload,
+            ..
+        } = match record {
+            Record::Claim(node) => {
+                (self.claimant, self.open) = (Some(node), None);
+                return Ok(());
+            }
+            Record::Part(part) => part,
+        };
+        self.is_leased = kind != Kind::Release;
+        self.stored_bytes += payload.len() + super::RECORD_OVERHEAD_BYTES;
+        if is_first {
+            self.open = Some((offset, Vec::new()));
+        }
+        let (_, whole) = self.open.as_mut().ok_or("a write lacks its first record")?;
+        whole.extend_from_slice(&payload);
+        match (self.open.take_if(|_| is_last), kind) {
+            (Some((_, whole)), Kind::Entries) => self.entries.extend(entries(whole.into())?),
+            (Some((first, whole)), Kind::Snapshot) => {
+                (self.snapshot, self.snapshot_offset) = (Some(whole.into()), Some(first));
+                (self.entries, self.stored_bytes) = (Vec::new(), 0);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::record::put_entry;
+    use super::*;
+
+    fn part(
+        kind: Kind,
+        (term, sequence): (i64, u64),
+        (is_first, is_last): (bool, bool),
+        payload: &[u8],
+    ) -> Vec<u8> {
+        let payload = Bytes::copy_from_slice(payload);
+        Record::Part(Part {
+            kind,
+            term,
+            sequence,
+            is_first,
+            is_last,
+            payload,
+        })
+        .encode()
+    }
+
+    fn write(at: (i64, u64), entry: &str) -> Vec<u8> {
+        let mut payload = Vec::new();
+        put_entry(&mut payload, entry.as_bytes());
+        part(Kind::Entries, at, (true, true), &payload)
+    }
+
+    fn replay(start: i64, values: &[Vec<u8>]) -> Result<Contents, String> {
+        let (mut sequence, mut contents) = (Sequence::starting_at(start), Contents::default());
+        for (offset, value) in (start..).zip(values) {
+            if let Some(record) = sequence.take(offset, Record::decode(value)?)? {
+                contents.take(offset, record)?;
+            }
+        }
+        Ok(contents)
+    }
+
+    #[test]
+    fn repeats_foreign_records_and_the_writes_of_a_former_owner_are_void() {
+        let claim = |node| Record::Claim(node).encode();
+        let values = [
+            claim(1),
+            write((0, 0), "a"),
+            write((0, 0), "a"),
+            b"typed into a console producer".to_vec(),
+            write((0, 1), "b"),
+            part(Kind::Snapshot, (0, 2), (true, false), b"half"),
+            claim(2),
+            part(Kind::Snapshot, (0, 3), (false, true), b"too late"),
+            write((6, 0), "c"),
+            write((0, 4), "deposed"),
+        ];
+        let contents = replay(0, &values).unwrap();
+        assert_eq!(contents.entries, ["a", "b", "c"]);
+        assert_eq!(
+            (contents.snapshot, contents.claimant, contents.is_leased),
+            (None, Some(2), true)
+        );
+    }
+
+    #[test]
+    fn a_claim_does_not_end_the_lease_before_it_but_a_release_does() {
+        let mut values = vec![
+            Record::Claim(1).encode(),
+            write((0, 0), "a"),
+            Record::Claim(2).encode(),
+        ];
+        assert!(replay(0, &values).unwrap().is_leased);
+        values.insert(2, part(Kind::Release, (0, 1), (true, true), b""));
+        assert!(!replay(0, &values).unwrap().is_leased);
+    }
+
+    #[test]
+    fn a_trimmed_partition_must_begin_with_a_snapshot() {
+        let values = [
+            part(Kind::Snapshot, (3, 40), (true, false), b"sta"),
+            part(Kind::Snapshot, (3, 41), (false, true), b"te"),
+            write((3, 42), "a"),
+        ];
+        let contents = replay(50, &values).unwrap();
+        assert_eq!(
+            (contents.snapshot.unwrap(), contents.entries),
+            ("state".into(), vec!["a".into()])
+        );
+        for start in 1..3 {
+            assert!(
+                replay(50, &values[start..])
+                    .unwrap_err()
+                    .contains("without a snapshot")
+            );
+        }
+    }
+
+    #[test]
+    fn the_bytes_of_format_1_are_read_and_a_newer_format_is_rejected() {
+        let stored = b"anbr\x01\x01\x03\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x01a".to_vec();
+        assert_eq!(
+            replay(0, &[b"anbr\x01\0\0\0\0\x07".to_vec(), stored])
+                .unwrap()
+                .entries,
+            ["a"]
+        );
+        assert!(
+            replay(0, &[b"anbr\x02".to_vec()])
+                .unwrap_err()
+                .contains("upgrade this node")
+        );
+    }
+}

@@ -1,0 +1,315 @@
+//! The state topic: creating and checking it, and reading and writing one of its partitions.
+
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use anabranch_wire::ErrorCode;
+use anabranch_wire::batch::{BatchBuilder, BatchError, BatchIter, DecompressLimits, records};
+use anabranch_wire::msg::create_topics::{CreatableTopic, CreatableTopicConfig};
+use anabranch_wire::msg::delete_records::{DeleteRecordsPartition, DeleteRecordsTopic};
+use anabranch_wire::msg::fetch::{FetchPartition, FetchTopic};
+use anabranch_wire::msg::produce::{PartitionProduceData, TopicProduceData};
+use anabranch_wire::msg::{CreateTopicsRequest, DeleteRecordsRequest, FetchRequest, ProduceRequest};
+use anabranch_wire::prim::{Records, Request, Uuid};
+
+use super::Error;
+use crate::cluster::{Cluster, TIMEOUT, Target};
+use crate::{Failure, topics};
+
+/// The settings without which Kafka could delete or reorder state.
+const REQUIRED: [(&str, &str); 4] = [
+    ("cleanup.policy", "delete"),
+    ("retention.ms", "-1"),
+    ("retention.bytes", "-1"),
+    ("unclean.leader.election.enable", "false"),
+];
+
+const MIN_ISR: &str = "min.insync.replicas";
+const MESSAGE_BYTES: &str = "max.message.bytes";
+
+/// Bytes that one read asks for, and the most that a batch may have decompressed.
+const READ_BYTES: usize = 4 << 20;
+
+/// The topic that has the journals of all shards, one in each partition.
+#[derive(Clone, Debug)]
+pub struct StateTopic {
+    /// Its name.
+    pub name: String,
+    /// Its id.
+    pub id: Uuid,
+    /// The fewest replicas that a partition has.
+    pub replicas: usize,
+}
+
+impl StateTopic {
+    /// Looks the topic up and checks its settings. Returns `None` if it does not exist.
+    ///
+    /// # Errors
+    /// [`Error`]
+    pub async fn find(cluster: &Cluster, name: &str, shards: u16) -> Result<Option<Self>, Error> {
+        let names = [name.to_owned()];
+        let found = cluster.describe(&names).await?.topics.pop().unwrap_or_default();
+        if found.error_code == ErrorCode::UnknownTopicOrPartition.code() {
+            return Ok(None);
+        }
+        Failure::check(found.error_code)?;
+        if found.partitions.len() < usize::from(shards) {
+            return Err(Error::Unusable(format!(
+                "upstream.shards is {shards}, and the topic {name} has {} partitions; add partitions to it",
+                found.partitions.len()
+            )));
+        }
+        let replicas = found
+            .partitions
+            .iter()
+            .map(|one| one.replica_nodes.len())
+            .min()
+            .unwrap_or(0);
+        let keys: Vec<&str> = REQUIRED
+            .iter()
+            .map(|(key, _)| *key)
+            .chain([MIN_ISR, MESSAGE_BYTES])
+            .collect();
+        let configs = topics::configs(cluster, &names, &keys).await?.remove(name);
+        let configs = configs.unwrap_or(Err(Failure::Rejected(ErrorCode::UnknownTopicOrPartition)))?;
+        let wrong = REQUIRED
+            .iter()
+            .filter(|(key, value)| configs.get(*key).is_some_and(|found| found != value));
+        let mut wrong: Vec<String> = wrong.map(|(key, value)| format!("{key}={value}")).collect();
+        for (key, least) in [
+            (MIN_ISR, if replicas > 2 { 2 } else { 1 }),
+            (MESSAGE_BYTES, 1_000_000),
+        ] {
+            if configs
+                .get(key)
+                .and_then(|value| value.parse::<i64>().ok())
+                .is_some_and(|value| value < least)
+            {
+                wrong.push(format!("{key}={least}"));
+            }
+        }
+        if !wrong.is_empty() {
+            return Err(Error::Unusable(format!(
+                "the topic {name} could lose state; set {} on it",
+                wrong.join(",")
+            )));
+        }
+        Ok(Some(Self {
+            name: name.to_owned(),
+            id: found.topic_id,
+            replicas,
+        }))
+    }
+
+    /// Looks the topic up, and creates it with up to three replicas if it does not exist.
+    ///
+    /// # Errors
+    /// [`Error`]. It is transient while the brokers have not heard of the new topic.
+    pub async fn find_or_create(cluster: &Cluster, name: &str, shards: u16) -> Result<Self, Error> {
+        if let Some(found) = Self::find(cluster, name, shards).await? {
+            return Ok(found);
+        }
+        let replicas = cluster.describe(&[]).await?.brokers.len().clamp(1, 3);
+        let own = [
+            (MIN_ISR, if replicas > 2 { "2" } else { "1" }),
+            (MESSAGE_BYTES, "1048588"),
+            ("segment.bytes", "67108864"),
+        ];
+        let configs = REQUIRED
+            .iter()
+            .chain(&own)
+            .map(|(name, value)| CreatableTopicConfig {
+                name: (*name).to_owned(),
+                value: Some((*value).to_owned()),
+            });
+        let request = CreateTopicsRequest {
+            topics: vec![CreatableTopic {
+                name: name.to_owned(),
+                num_partitions: shards.into(),
+                replication_factor: replicas as i16,
+                configs: configs.collect(),
+                ..Default::default()
+            }],
+            timeout_ms: TIMEOUT.as_millis() as i32,
+            ..Default::default()
+        };
+        let result = cluster
+            .call(Target::Controller, 2..=7, &request, 2 * TIMEOUT)
+            .await?
+            .topics
+            .pop()
+            .unwrap_or_default();
+        match cluster.check(Target::Controller, result.error_code) {
+            Ok(()) => tracing::info!("created the topic {name} in Kafka, with replication factor {replicas}"),
+            Err(Failure::Rejected(ErrorCode::TopicAlreadyExists)) => {}
+            Err(failure) if failure.is_transient() => return Err(failure.into()),
+            Err(failure) => {
+                let settings: Vec<String> = REQUIRED
+                    .iter()
+                    .map(|(key, value)| format!("{key}={value}"))
+                    .collect();
+                let why = result
+                    .error_message
+                    .map_or(failure.to_string(), |text| anabranch_client::printable(&text));
+                return Err(Error::Unusable(format!(
+                    "cannot create the topic {name}: {why}; create it with {shards} partitions and {}",
+                    settings.join(",")
+                )));
+            }
+        }
+        let found = Self::find(cluster, name, shards).await?;
+        found.ok_or(Failure::Rejected(ErrorCode::UnknownTopicOrPartition).into())
+    }
+}
+
+/// The partition of one shard.
+#[derive(Clone)]
+pub(super) struct Partition {
+    pub(super) cluster: Arc<Cluster>,
+    pub(super) topic: StateTopic,
+    pub(super) index: i32,
+}
+
+impl Partition {
+    async fn call<R: Request>(
+        &self,
+        versions: std::ops::RangeInclusive<i16>,
+        request: &R,
+    ) -> Result<R::Response, Failure> {
+        let leader = self
+            .cluster
+            .leaders(&[(&self.topic.name, self.index)])
+            .await
+            .pop();
+        let leader = leader.unwrap_or(Err(Failure::Rejected(ErrorCode::LeaderNotAvailable)))?;
+        self.cluster
+            .call(Target::Broker(leader), versions, request, TIMEOUT)
+            .await
+    }
+
+    fn check(&self, code: Option<i16>) -> Result<(), Failure> {
+        // A throttled response has no partitions.
+        let checked = Failure::check(code.unwrap_or(ErrorCode::RequestTimedOut.code()));
+        checked.inspect_err(|_| self.cluster.forget_leaders(&self.topic.name))
+    }
+
+    /// Returns the log start offset and the high watermark.
+    pub(super) async fn bounds(&self) -> Result<(i64, i64), Failure> {
+        let found = topics::bounds(&self.cluster, &[(self.topic.name.clone(), self.index)])
+            .await
+            .pop_first();
+        let found = found.map_or(
+            Err(Failure::Rejected(ErrorCode::LeaderNotAvailable)),
+            |(_, found)| found,
+        )?;
+        Ok((found.start, found.high_watermark))
+    }
+
+    /// Sends one record, once, with `acks=all`. Returns its offset.
+    pub(super) async fn append(&self, value: &[u8]) -> Result<i64, Failure> {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let mut batch = BatchBuilder::new();
+        batch.append(now.as_millis() as i64, None, Some(value), &[]);
+        let batch = batch
+            .finish()
+            .map_err(|_| Failure::Rejected(ErrorCode::MessageTooLarge))?;
+        let request = ProduceRequest {
+            transactional_id: None,
+            acks: -1,
+            timeout_ms: TIMEOUT.as_millis() as i32 - 500,
+            topic_data: vec![TopicProduceData {
+                name: self.topic.name.clone(),
+                topic_id: self.topic.id,
+                partition_data: vec![PartitionProduceData {
+                    index: self.index,
+                    records: Some(Records::new(vec![batch])),
+                }],
+            }],
+        };
+        let response = self.call(7..=13, &request).await?;
+        let result = response
+            .responses
+            .first()
+            .and_then(|topic| topic.partition_responses.first());
+        self.check(result.map(|result| result.error_code))?;
+        Ok(result.map_or(-1, |result| result.base_offset))
+    }
+
+    /// Reads the offsets and values of the records from `offset` on, and waits up to `wait_ms` if there are none.
+    pub(super) async fn read(&self, offset: i64, wait_ms: i32) -> Result<Vec<(i64, Vec<u8>)>, Error> {
+        let request = FetchRequest {
+            max_wait_ms: wait_ms,
+            min_bytes: 1,
+            topics: vec![FetchTopic {
+                topic_id: self.topic.id,
+                partitions: vec![FetchPartition {
+                    partition: self.index,
+                    fetch_offset: offset,
+                    partition_max_bytes: READ_BYTES as i32,
+                    ..Default::default()
+                }],
+                ..Default::default()
+            }],
+            ..Default::default()
+        };
+        let mut response = self.call(13..=15, &request).await?;
+        Failure::check(response.error_code)?;
+        let data = response
+            .responses
+            .pop()
+            .and_then(|mut topic| topic.partitions.pop());
+        self.check(data.as_ref().map(|data| data.error_code))?;
+        let bytes = data
+            .and_then(|data| data.records)
+            .unwrap_or_default()
+            .into_bytes();
+        let corrupt = |error: BatchError| {
+            self.corrupt(&format!("a batch after offset {offset} cannot be read: {error}"))
+        };
+        let mut values = Vec::new();
+        for found in BatchIter::new(&bytes) {
+            let (at, header) = match found {
+                Err(BatchError::Truncated { .. }) => break,
+                found => found.map_err(corrupt)?,
+            };
+            let batch = &bytes[at..at + header.size()];
+            if !crate::logs::has_valid_checksum(batch, &header) {
+                return Err(self.corrupt(&format!(
+                    "the batch at offset {} fails its checksum",
+                    header.base_offset
+                )));
+            }
+            let set = records(batch, &DecompressLimits::of_size(READ_BYTES)).map_err(corrupt)?;
+            for record in &set {
+                let record = record.map_err(corrupt)?;
+                values.push((set.offset_of(&record), record.value.unwrap_or_default().to_vec()));
+            }
+        }
+        values.retain(|(at, _)| *at >= offset);
+        Ok(values)
+    }
+
+    /// Deletes the records below `offset`.
+    pub(super) async fn trim(&self, offset: i64) -> Result<(), Failure> {
+        let request = DeleteRecordsRequest {
+            topics: vec![DeleteRecordsTopic {
+                name: self.topic.name.clone(),
+                partitions: vec![DeleteRecordsPartition {
+                    partition_index: self.index,
+                    offset,
+                }],
+            }],
+            timeout_ms: TIMEOUT.as_millis() as i32 - 500,
+        };
+        let response = self.call(0..=2, &request).await?;
+        let result = response.topics.first().and_then(|topic| topic.partitions.first());
+        self.check(result.map(|result| result.error_code))
+    }
+
+    pub(super) fn corrupt(&self, why: &str) -> Error {
+        Error::Unusable(format!(
+            "the state in {}-{} cannot be used: {why}. If the topic is deleted, groups go on from their offsets in Kafka",
+            self.topic.name, self.index
+        ))
+    }
+}

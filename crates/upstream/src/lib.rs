@@ -1,0 +1,31 @@
+//! The back end of upstream mode: everything that a node asks of the Kafka cluster behind it.
+//!
+//! | module | what it owns |
+//! |---|---|
+//! | [`cluster`] | connections, and which broker leads or coordinates what |
+//! | [`logs`] | the bounds of partitions, the cache of their batches, and the fetches that fill it |
+//! | [`journal`] | a shard's state in one Kafka partition, with the fence against a former owner |
+//! | [`placeholder`] | the member that locks a group in Kafka and commits its offsets there |
+//! | [`nodes`] | the group of nodes, and which node owns which shard |
+//! | [`topics`] | the descriptions and offsets of topics |
+//!
+//! The rules are in types without IO or clock: `journal::Sequence`, `nodes::place`, and the cache and batch parser
+//! in `logs`. The server joins the parts to a broker.
+
+pub mod cluster;
+mod failure;
+pub mod journal;
+pub mod logs;
+mod member;
+pub mod nodes;
+pub mod placeholder;
+pub mod topics;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+pub use failure::{Failure, error_code};
+
+/// Locks a mutex. A panic under one of them leaves at worst a cache entry missing.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,248 @@
+//! The task that turns demands into loads, and keeps one long poll per broker going.
+//!
+//! Loads never wait at the broker, and have connections of their own: behind a long poll a read takes as long as that.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anabranch_core::ids::LogId;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use super::Logs;
+use super::ranges::Lane;
+use super::responses::{FETCH_VERSIONS, Sent, fetch_request};
+use super::table::Table;
+use crate::Failure;
+use crate::cluster::{TIMEOUT, Target};
+
+/// Loads in flight per broker, and from the disk tier.
+const LOADS_MAX: usize = 2;
+
+/// How soon a partition is looked at again whose fetch has failed.
+const TICK: Duration = Duration::from_millis(100);
+
+/// The pause after a load that brought nothing.
+const EMPTY_PAUSE: Duration = Duration::from_millis(20);
+
+/// Something that is in flight.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Job {
+    FindLeaders,
+    Tail(i32),
+    /// From this broker; `None` is the disk tier.
+    Load(Option<i32>),
+}
+
+impl Logs {
+    /// Sends fetches for as long as it is polled.
+    pub async fn run(self: Arc<Self>) {
+        let (mut jobs, mut running) = (JoinSet::new(), BTreeMap::<Job, usize>::new());
+        loop {
+            let is_busy = self.start_jobs(&mut jobs, &mut running);
+            tokio::select! {
+                () = self.news.notified() => {}
+                () = tokio::time::sleep(TICK), if is_busy => {}
+                Some(done) = jobs.join_next() => match done {
+                    Ok(job) => *running.entry(job).or_insert(1) -= 1,
+                    // A job has panicked. The caller ends the shard.
+                    Err(_) => return,
+                },
+            }
+        }
+    }
+
+    /// Starts what can be started. Returns whether any partition has a reader.
+    fn start_jobs(self: &Arc<Self>, jobs: &mut JoinSet<Job>, running: &mut BTreeMap<Job, usize>) -> bool {
+        let (now, mut table) = (Instant::now(), self.table());
+        table.expire_tails(now);
+        let mut admit = |job, most| {
+            let count = running.entry(job).or_default();
+            let has_room = *count < most;
+            *count += usize::from(has_room);
+            has_room
+        };
+        let (mut leaderless, mut tails) = (Vec::new(), BTreeSet::new());
+        for log in table.followed.union(&table.demanded) {
+            let Some(partition) = table.partitions.get(log).filter(|one| one.may_fetch(now)) else {
+                continue;
+            };
+            match partition.leader {
+                None => leaderless.push(*log),
+                Some(leader) => tails.extend(partition.tail.map(|_| leader)),
+            }
+        }
+        if !leaderless.is_empty() && admit(Job::FindLeaders, 1) {
+            let logs = Arc::clone(self);
+            jobs.spawn(async move {
+                logs.find_leaders(&leaderless).await;
+                Job::FindLeaders
+            });
+        }
+        for leader in tails.into_iter().filter(|leader| admit(Job::Tail(*leader), 1)) {
+            let logs = Arc::clone(self);
+            jobs.spawn(async move {
+                logs.poll_tails(leader).await;
+                Job::Tail(leader)
+            });
+        }
+        for ((from, _), mut sent) in self.due_loads(&mut table, now) {
+            if !admit(Job::Load(from), LOADS_MAX) {
+                continue;
+            }
+            // Only the first partition gets a batch that is larger than what was asked for.
+            sent.sort_by_key(|one| {
+                table
+                    .partitions
+                    .get(&one.lane.log)
+                    .map(|partition| partition.served)
+            });
+            for one in &sent {
+                if let Some(partition) = table.partitions.get_mut(&one.lane.log) {
+                    partition.is_loading = true;
+                }
+            }
+            let logs = Arc::clone(self);
+            jobs.spawn(async move {
+                logs.load(from, sent).await;
+                Job::Load(from)
+            });
+        }
+        !(table.demanded.is_empty() && table.followed.is_empty())
+    }
+
+    /// Returns the first open demand of each partition, by where it is loaded from and whether it is unstable. One load
+    /// of a partition is in flight at a time, since it most likely brings what its other readers want too.
+    fn due_loads(&self, table: &mut Table, now: Instant) -> BTreeMap<(Option<i32>, bool), Vec<Sent>> {
+        let Table {
+            partitions,
+            demanded,
+            cache,
+            ..
+        } = table;
+        let mut loads: BTreeMap<_, Vec<Sent>> = BTreeMap::new();
+        demanded.retain(|log| {
+            let Some(partition) = partitions.get_mut(log) else {
+                return false;
+            };
+            if partition.is_loading {
+                return true;
+            }
+            let start = partition.bounds.map_or(0, |bounds| bounds.start);
+            partition
+                .demands
+                .retain(|demand| demand.offset >= start && !cache.covers(demand.lane, demand.offset));
+            let Some(demand) = partition.demands.front() else {
+                return false;
+            };
+            let is_on_disk = self
+                .spill
+                .as_ref()
+                .is_some_and(|spill| spill.covers(demand.lane, demand.offset));
+            let from = match is_on_disk {
+                true => Some(None),
+                false => partition.leader.filter(|_| partition.may_fetch(now)).map(Some),
+            };
+            if let Some(from) = from {
+                let sent = Sent::new(
+                    demand.lane,
+                    partition,
+                    demand.offset,
+                    partition.whole_batches(demand.bytes),
+                );
+                loads
+                    .entry((from, demand.lane.is_unstable))
+                    .or_default()
+                    .push(sent);
+            }
+            true
+        });
+        loads
+    }
+
+    async fn load(self: &Arc<Self>, from: Option<i32>, all: Vec<Sent>) {
+        match from {
+            Some(leader) => self.load_from_broker(leader, &all).await,
+            None => {
+                for sent in all.iter().copied() {
+                    let logs = Arc::clone(self);
+                    let read = move || Some(logs.spill.as_ref()?.read(sent.lane, sent.offset, sent.bytes));
+                    let chunks = tokio::task::spawn_blocking(read).await.ok().flatten();
+                    self.restore(&sent, chunks.unwrap_or_default()).await;
+                }
+            }
+        }
+        let mut table = self.table();
+        for sent in &all {
+            let is_met = table.cache.covers(sent.lane, sent.offset);
+            let Some(partition) = table.partitions.get_mut(&sent.lane.log) else {
+                continue;
+            };
+            partition.is_loading = false;
+            // One that a full response left out stays. One that failed is repeated by its reader, if that is still there.
+            let is_read = partition.read_at.is_some_and(|at| at.elapsed() < TIMEOUT);
+            if is_met || partition.leader.is_none() || !is_read {
+                partition.demands.pop_front();
+            }
+        }
+    }
+
+    async fn load_from_broker(self: &Arc<Self>, leader: i32, all: &[Sent]) {
+        let request = fetch_request(all.iter(), all.iter().any(|sent| sent.lane.is_unstable));
+        let response = self
+            .cluster
+            .call(Target::Broker(leader), FETCH_VERSIONS, &request, 2 * TIMEOUT)
+            .await;
+        match response.and_then(|response| Failure::check(response.error_code).map(|()| response)) {
+            Ok(response) => {
+                let sent = all.iter().map(|sent| (sent.key, *sent)).collect();
+                if self.take(&sent, response).await == 0 {
+                    tokio::time::sleep(EMPTY_PAUSE).await;
+                }
+            }
+            Err(failure) => all.iter().for_each(|sent| self.failed(sent, &failure)),
+        }
+    }
+
+    async fn find_leaders(&self, logs: &[LogId]) {
+        let asked: Vec<(Arc<str>, Sent)> = {
+            let table = self.table();
+            let found = logs
+                .iter()
+                .filter_map(|log| Some((*log, table.partitions.get(log)?)));
+            let sent = |log, one| {
+                Sent::new(
+                    Lane {
+                        log,
+                        is_unstable: false,
+                    },
+                    one,
+                    0,
+                    0,
+                )
+            };
+            found
+                .map(|(log, one)| (Arc::clone(&one.topic), sent(log, one)))
+                .collect()
+        };
+        let names: Vec<(&str, i32)> = asked.iter().map(|(topic, sent)| (&**topic, sent.key.1)).collect();
+        for ((_, sent), leader) in asked.iter().zip(self.cluster.leaders(&names).await) {
+            match leader {
+                Ok(leader) => {
+                    if let Some(partition) = self.table().partitions.get_mut(&sent.lane.log) {
+                        partition.leader = Some(leader);
+                    }
+                }
+                Err(failure) => self.failed(sent, &failure),
+            }
+        }
+    }
+
+    /// Lets the size of loads grow again after many partitions were read at once. Call it every few seconds.
+    pub fn relax(&self) {
+        let read = self.list(true).len();
+        let mut table = self.table();
+        table.breadth = table.breadth.min(read).max(1);
+    }
+}

@@ -1,0 +1,229 @@
+//! What is known of each upstream partition, and what its readers want next.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anabranch_core::ids::{LogId, Offset};
+use anabranch_core::log::ObservedBounds;
+use anabranch_wire::ErrorCode;
+use anabranch_wire::prim::Uuid;
+use bytes::Bytes;
+use tokio::time::Instant;
+
+use super::cache::Cache;
+use super::ranges::Lane;
+
+/// The end of a log is followed for so long after a reader was there.
+const FOLLOW_FOR: Duration = Duration::from_secs(5);
+
+/// A partition counts as read, or as split, for so long after such a fetch.
+pub(super) const ACTIVE_FOR: Duration = Duration::from_secs(60);
+
+/// Bytes that one load asks for of one partition, at least and at most.
+const PORTION_BYTES: (usize, usize) = (32 << 10, 4 << 20);
+
+/// Demands that wait for one partition. A reader repeats its demand until it is met.
+const DEMANDS_MAX: usize = 64;
+
+/// Batches that a reader lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Demand {
+    pub(super) lane: Lane,
+    pub(super) offset: Offset,
+    pub(super) bytes: usize,
+}
+
+/// The long poll at the end of a log.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Tail {
+    pub(super) offset: Offset,
+    /// The leader epoch of the batch before `offset`, or -1.
+    pub(super) epoch: i32,
+    pub(super) until: Instant,
+    /// Whether its last poll succeeded.
+    pub(super) is_live: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct Partition {
+    pub(super) topic: Arc<str>,
+    pub(super) topic_id: Uuid,
+    pub(super) index: i32,
+    pub(super) bounds: Option<ObservedBounds>,
+    /// Counts truncations. A response to a request from before one is dropped.
+    pub(super) generation: u64,
+    pub(super) leader: Option<i32>,
+    /// No fetch is sent before this moment, after one that failed.
+    pub(super) retry_at: Option<Instant>,
+    /// The error of the last fetch, if waiting does not cure it.
+    pub(super) error: Option<ErrorCode>,
+    pub(super) read_at: Option<Instant>,
+    pub(super) split_at: Option<Instant>,
+    pub(super) tail: Option<Tail>,
+    pub(super) demands: VecDeque<Demand>,
+    pub(super) is_loading: bool,
+    /// When a load last brought batches, as a count of loads.
+    pub(super) served: u64,
+    /// Means of the last load; 0 before it.
+    pub(super) batch_bytes: usize,
+    pub(super) offset_bytes: f64,
+}
+
+impl Partition {
+    pub(super) fn new(topic: Arc<str>, topic_id: Uuid, index: i32, bounds: Option<ObservedBounds>) -> Self {
+        Self {
+            topic,
+            topic_id,
+            index,
+            bounds,
+            generation: 0,
+            leader: None,
+            retry_at: None,
+            error: None,
+            read_at: None,
+            split_at: None,
+            tail: None,
+            demands: VecDeque::new(),
+            is_loading: false,
+            served: 0,
+            batch_bytes: 0,
+            offset_bytes: 0.0,
+        }
+    }
+
+    pub(super) fn may_fetch(&self, now: Instant) -> bool {
+        self.retry_at.is_none_or(|at| at <= now)
+    }
+
+    /// Rounds a size to whole batches, since Kafka fills the rest with a partial batch that is read again.
+    pub(super) fn whole_batches(&self, bytes: usize) -> usize {
+        match self.batch_bytes {
+            0 => bytes,
+            batch => (bytes / batch).max(1) * batch + batch / 32,
+        }
+    }
+
+    /// Takes bounds that Kafka has reported. Returns whether they are news.
+    pub(super) fn observe(&mut self, reported: ObservedBounds) -> bool {
+        let merged = self.bounds.unwrap_or_default().merged(reported);
+        self.bounds.replace(merged) != Some(merged)
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Table {
+    pub(super) partitions: BTreeMap<LogId, Partition>,
+    pub(super) cache: Cache,
+    /// Those with a demand or a load in flight.
+    pub(super) demanded: BTreeSet<LogId>,
+    /// Those with a tail.
+    pub(super) followed: BTreeSet<LogId>,
+    pub(super) loads: u64,
+    /// Whether there is something to do for the task that sends fetches.
+    pub(super) has_news: bool,
+    /// The most partitions that had demands at once, recently.
+    pub(super) breadth: usize,
+}
+
+impl Table {
+    pub(super) fn new(cache_bytes: usize) -> Self {
+        Self {
+            partitions: BTreeMap::new(),
+            cache: Cache::new(cache_bytes),
+            demanded: BTreeSet::new(),
+            followed: BTreeSet::new(),
+            loads: 0,
+            has_news: false,
+            breadth: 1,
+        }
+    }
+
+    /// Returns the bytes to load of one partition, such that what is loaded ahead for all fits into the cache.
+    pub(super) fn portion(&self) -> usize {
+        let readers = self.breadth.max(self.demanded.len()).max(1);
+        (self.cache.bytes_max() / 8 / readers).clamp(PORTION_BYTES.0, PORTION_BYTES.1)
+    }
+
+    /// Reads from memory, and demands what is missing. A reader that `goes_on` has the next batches loaded ahead.
+    pub(super) fn read(
+        &mut self,
+        now: Instant,
+        log: LogId,
+        offsets: std::ops::Range<Offset>,
+        (bytes_max, goes_on): (usize, bool),
+    ) -> Option<Vec<Bytes>> {
+        let bounds = self.partitions.get(&log)?.bounds?;
+        let lane = Lane {
+            log,
+            is_unstable: offsets.start >= bounds.last_stable,
+        };
+        let portion = self.portion();
+        let Some((slices, reached)) = self.cache.read(lane, offsets.clone(), bytes_max) else {
+            let bytes = if goes_on { portion } else { bytes_max.min(portion) };
+            self.demand(Demand {
+                lane,
+                offset: offsets.start,
+                bytes,
+            });
+            return None;
+        };
+        if goes_on && reached >= bounds.last_stable {
+            self.follow(log, now);
+        } else if goes_on
+            && let Some(offset) = self.cache.gap_within(lane, reached, 2 * portion)
+            && offset < bounds.last_stable
+        {
+            self.demand(Demand {
+                lane,
+                offset,
+                bytes: portion,
+            });
+        }
+        Some(slices)
+    }
+
+    fn demand(&mut self, demand: Demand) {
+        let Some(partition) = self.partitions.get_mut(&demand.lane.log) else {
+            return;
+        };
+        let is_same = |other: &Demand| (other.lane, other.offset) == (demand.lane, demand.offset);
+        let is_at_tail = partition.tail.is_some_and(|tail| tail.offset == demand.offset);
+        if (is_at_tail && !demand.lane.is_unstable)
+            || partition.demands.len() >= DEMANDS_MAX
+            || partition.demands.iter().any(is_same)
+        {
+            return;
+        }
+        partition.demands.push_back(demand);
+        self.demanded.insert(demand.lane.log);
+        self.breadth = self.breadth.max(self.demanded.len());
+        self.has_news = true;
+    }
+
+    /// Keeps a long poll at the end of a log, for a reader that waits there until `until`.
+    pub(super) fn follow(&mut self, log: LogId, until: Instant) {
+        let Some(partition) = self.partitions.get_mut(&log) else {
+            return;
+        };
+        let Some(bounds) = partition.bounds else { return };
+        let tail = partition.tail.get_or_insert(Tail {
+            offset: bounds.last_stable,
+            epoch: -1,
+            until,
+            is_live: false,
+        });
+        tail.until = tail.until.max(until + FOLLOW_FOR);
+        self.has_news |= self.followed.insert(log);
+    }
+
+    /// Stops following the logs that have no reader at their end.
+    pub(super) fn expire_tails(&mut self, now: Instant) {
+        self.followed.retain(|log| {
+            self.partitions.get_mut(log).is_some_and(|partition| {
+                partition.tail.take_if(|tail| tail.until <= now);
+                partition.tail.is_some()
+            })
+        });
+    }
+}

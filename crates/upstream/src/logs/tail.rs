@@ -1,0 +1,133 @@
+//! The long poll at the ends of the logs that one broker leads, in a fetch session (KIP-227).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use anabranch_wire::ErrorCode;
+use anabranch_wire::msg::fetch::ForgottenTopic;
+use anabranch_wire::prim::Uuid;
+use tokio::time::Instant;
+
+use super::Logs;
+use super::ranges::Lane;
+use super::responses::{FETCH_VERSIONS, Sent, fetch_request};
+use crate::cluster::{TIMEOUT, Target};
+use crate::{Failure, error_code};
+
+/// How long the broker holds a poll back. A log that gets its first reader waits so long for the next one.
+const WAIT_MS: i32 = 100;
+
+/// Bytes of one partition in one response.
+const PARTITION_BYTES: usize = 1 << 20;
+
+impl Logs {
+    /// Polls until the broker leads no followed log.
+    pub(super) async fn poll_tails(self: &Arc<Self>, leader: i32) {
+        let (mut session_id, mut epoch) = (0, 0);
+        let mut in_session = BTreeMap::<(Uuid, i32), Sent>::new();
+        loop {
+            let wanted = self.tails_of(leader);
+            if wanted.is_empty() {
+                break;
+            }
+            if epoch == 0 {
+                in_session.clear();
+            }
+            let mut changed: Vec<&Sent> = wanted
+                .values()
+                .filter(|sent| in_session.get(&sent.key) != Some(sent))
+                .collect();
+            // Without a session Kafka does not rotate the partitions, and the first could fill every response.
+            if epoch == 0 {
+                let table = self.table();
+                changed.sort_by_key(|sent| table.partitions.get(&sent.lane.log).map(|one| one.served));
+            }
+            let mut request = fetch_request(changed.into_iter(), false);
+            (request.max_wait_ms, request.min_bytes) = (WAIT_MS, 1);
+            (request.session_id, request.session_epoch) = (session_id, epoch);
+            let forgotten = in_session.keys().filter(|key| !wanted.contains_key(key));
+            request.forgotten_topics_data =
+                Vec::from_iter(forgotten.map(|(topic_id, index)| ForgottenTopic {
+                    topic_id: *topic_id,
+                    partitions: vec![*index],
+                    ..Default::default()
+                }));
+            let response = self
+                .cluster
+                .call(Target::Broker(leader), FETCH_VERSIONS, &request, TIMEOUT)
+                .await;
+            let failure = match response {
+                Ok(response) if response.error_code == 0 => {
+                    session_id = response.session_id;
+                    epoch = if session_id == 0 { 0 } else { epoch % i32::MAX + 1 };
+                    self.take(&wanted, response).await;
+                    self.note_polled(&wanted, leader);
+                    in_session = wanted;
+                    continue;
+                }
+                Ok(response) => Failure::Rejected(error_code(response.error_code)),
+                Err(failure) => failure,
+            };
+            use ErrorCode::{FetchSessionIdNotFound, FetchSessionTopicIdError, InvalidFetchSessionEpoch};
+            let is_of_session = matches!(
+                failure,
+                Failure::Rejected(
+                    FetchSessionIdNotFound | InvalidFetchSessionEpoch | FetchSessionTopicIdError
+                )
+            );
+            if !is_of_session || epoch == 0 {
+                wanted.values().for_each(|sent| self.failed(sent, &failure));
+                return;
+            }
+            epoch = 0;
+        }
+        if session_id != 0 {
+            let mut close = fetch_request([].iter(), false);
+            close.session_id = session_id;
+            // Kafka evicts the session later if this fails.
+            let _ = self
+                .cluster
+                .call(Target::Broker(leader), FETCH_VERSIONS, &close, TIMEOUT)
+                .await;
+        }
+    }
+
+    fn note_polled(&self, polled: &BTreeMap<(Uuid, i32), Sent>, leader: i32) {
+        let mut table = self.table();
+        for sent in polled.values() {
+            if let Some(partition) = table.partitions.get_mut(&sent.lane.log)
+                && let Some(tail) = &mut partition.tail
+            {
+                tail.is_live = partition.leader == Some(leader);
+            }
+        }
+    }
+
+    fn tails_of(&self, leader: i32) -> BTreeMap<(Uuid, i32), Sent> {
+        let (now, table) = (Instant::now(), self.table());
+        let tails = table.followed.iter().filter_map(|log| {
+            let partition = table.partitions.get(log)?;
+            let tail = partition
+                .tail
+                .filter(|_| partition.leader == Some(leader) && partition.may_fetch(now))?;
+            let lane = Lane {
+                log: *log,
+                is_unstable: false,
+            };
+            let sent = Sent::new(
+                lane,
+                partition,
+                tail.offset,
+                PARTITION_BYTES.max(partition.whole_batches(0)),
+            );
+            Some((
+                sent.key,
+                Sent {
+                    last_epoch: tail.epoch,
+                    ..sent
+                },
+            ))
+        });
+        tails.collect()
+    }
+}

@@ -1,0 +1,344 @@
+//! The nodes' own group in Kafka. It says which nodes live, and which should own which shard.
+//!
+//! It only says who *should* claim a shard. Safety rests on the journal's claims, not on this.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anabranch_wire::ErrorCode;
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use crate::Failure;
+use crate::cluster::Cluster;
+use crate::member::Member;
+
+/// Kafka's default for `group.min.session.timeout.ms`. A dead node is noticed after this time.
+pub const SESSION: Duration = Duration::from_secs(6);
+
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Short enough to find a new coordinator within a session.
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// What a node announces.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Node {
+    /// Its broker id in Metadata.
+    pub id: i32,
+    /// The host and port of each listener, for shard 0. Shard `s` has each port plus `s`.
+    pub listeners: Vec<(String, u16)>,
+    /// The same for its HTTP port.
+    pub http: Option<(String, u16)>,
+    /// How many shards it is configured with.
+    pub shards: u16,
+}
+
+/// The live nodes, and the owner of each shard.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Placement {
+    /// In the order of their ids.
+    pub nodes: Vec<Node>,
+    /// Node ids, by shard.
+    pub owners: Vec<i32>,
+}
+
+impl Placement {
+    /// Returns the node that should own a shard.
+    pub fn owner(&self, shard: u16) -> Option<&Node> {
+        let id = self.owners.get(usize::from(shard))?;
+        self.nodes.iter().find(|node| node.id == *id)
+    }
+}
+
+/// The metadata of a member.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Announcement {
+    node: Node,
+    /// The shards that it was given last, and in which generation.
+    owned: Vec<u16>,
+    generation: i32,
+}
+
+/// Spreads the shards evenly, and moves as few as that allows.
+fn place(mut members: Vec<Announcement>) -> Placement {
+    // Of two that name a shard, the one with the later assignment is right.
+    members.sort_by_key(|member| (std::cmp::Reverse(member.generation), member.node.id));
+    let shards = members.iter().map(|member| member.node.shards).max().unwrap_or(0);
+    let serves = |member: &Announcement, shard: u16| shard < member.node.shards;
+    let mut owners: Vec<Option<usize>> = (0..shards)
+        .map(|shard| {
+            members
+                .iter()
+                .position(|member| serves(member, shard) && member.owned.contains(&shard))
+        })
+        .collect();
+    let mut loads = vec![0; members.len()];
+    owners.iter().flatten().for_each(|owner| loads[*owner] += 1);
+    // First the shards without an owner, then those of nodes with at least two more than another.
+    for only_orphans in [true, false, false] {
+        for (shard, owner) in (0..shards).zip(&mut owners) {
+            let able = (0..members.len()).filter(|index| serves(&members[*index], shard));
+            let Some(least) = able.min_by_key(|index| loads[*index]) else {
+                continue;
+            };
+            let busiest = loads.iter().copied().max().unwrap_or(0);
+            match *owner {
+                Some(current) if only_orphans || loads[current] < busiest.max(loads[least] + 2) => continue,
+                Some(current) => loads[current] -= 1,
+                None => {}
+            }
+            loads[least] += 1;
+            *owner = Some(least);
+        }
+    }
+    let owners = owners
+        .iter()
+        .map(|owner| owner.map_or(-1, |index| members[index].node.id))
+        .collect();
+    let nodes: BTreeMap<i32, Node> = members
+        .into_iter()
+        .map(|member| (member.node.id, member.node))
+        .collect();
+    Placement {
+        nodes: nodes.into_values().collect(),
+        owners,
+    }
+}
+
+/// The placement as this node knows it.
+#[derive(Clone, Debug, Default)]
+pub struct View {
+    /// Empty before the first assignment.
+    pub placement: Placement,
+    /// When the last request was sent whose response showed that the placement is current.
+    pub confirmed_at: Option<Instant>,
+}
+
+/// This node's membership.
+pub struct Membership {
+    member: Member,
+    node: Node,
+    view: watch::Sender<View>,
+}
+
+impl Membership {
+    /// Creates a member that has not joined. A node that restarts under the same `instance` takes its former place at once.
+    pub fn new(cluster: Arc<Cluster>, group: &str, instance: &str, node: Node) -> Self {
+        let member = Member {
+            cluster,
+            group: group.to_owned(),
+            instance: instance.to_owned(),
+            protocol_type: "anabranch",
+            protocol: "shards-1".to_owned(),
+            session: SESSION,
+            id: String::new(),
+            generation: -1,
+        };
+        Self {
+            member,
+            node,
+            view: watch::Sender::default(),
+        }
+    }
+
+    /// Returns the view, which changes with every heartbeat.
+    pub fn view(&self) -> watch::Receiver<View> {
+        self.view.subscribe()
+    }
+
+    /// Stays in the group. Returns the reason if only an operator can get it back in.
+    pub async fn run(&mut self) -> String {
+        let (mut is_assigned, mut generation, mut failing_since) = (false, -1, None::<Instant>);
+        loop {
+            let sent_at = Instant::now();
+            let result = match is_assigned {
+                true => self.member.heartbeat(HEARTBEAT_TIMEOUT).await.map(|()| None),
+                false => self.join(generation).await.map(Some),
+            };
+            match result {
+                // Kafka gives a restarted node its former assignment, which may have its former addresses.
+                Ok(Some(placement)) if !placement.nodes.contains(&self.node) => {
+                    generation = generation.saturating_sub(1)
+                }
+                Ok(placement) => {
+                    (is_assigned, generation, failing_since) = (true, self.member.generation, None);
+                    self.view.send_modify(|view| {
+                        view.placement = placement.unwrap_or_else(|| std::mem::take(&mut view.placement));
+                        view.confirmed_at = Some(sent_at);
+                    });
+                }
+                Err(Failure::Rejected(
+                    ErrorCode::RebalanceInProgress
+                    | ErrorCode::IllegalGeneration
+                    | ErrorCode::UnknownMemberId,
+                )) => {
+                    if std::mem::take(&mut is_assigned) {
+                        continue;
+                    }
+                }
+                Err(Failure::Rejected(ErrorCode::InvalidSessionTimeout))
+                    if self.member.session < 8 * SESSION =>
+                {
+                    self.member.session += SESSION;
+                }
+                Err(Failure::Rejected(ErrorCode::FencedInstanceId)) if is_assigned => {
+                    return format!(
+                        "another process has joined the group {} as {}; give each node its own address or node.id",
+                        self.member.group, self.member.instance
+                    );
+                }
+                Err(failure)
+                    if generation < 0
+                        && !failure.is_transient()
+                        && self.view.borrow().confirmed_at.is_none() =>
+                {
+                    return format!("cannot join the group {} in Kafka: {failure}", self.member.group);
+                }
+                Err(failure) => {
+                    if failing_since.get_or_insert(sent_at).elapsed() > 5 * SESSION {
+                        tracing::warn!(
+                            "this node cannot reach its group {} in Kafka: {failure}",
+                            self.member.group
+                        );
+                        failing_since = None;
+                    }
+                }
+            }
+            tokio::time::sleep(HEARTBEAT_INTERVAL).await;
+        }
+    }
+
+    async fn join(&mut self, generation: i32) -> Result<Placement, Failure> {
+        let owned = {
+            let view = self.view.borrow();
+            let is_own = |shard: &u16| {
+                view.placement
+                    .owner(*shard)
+                    .is_some_and(|node| node.id == self.node.id)
+            };
+            (0..self.node.shards).filter(is_own).collect()
+        };
+        let announcement = Announcement {
+            node: self.node.clone(),
+            owned,
+            generation,
+        };
+        let joined = self.member.join(json(&announcement)).await?;
+        let mut assignments = Vec::new();
+        if joined.leader == joined.member_id && !joined.skip_assignment {
+            let members = joined
+                .members
+                .iter()
+                .filter_map(|member| serde_json::from_slice(&member.metadata).ok());
+            let placement = json(&place(members.collect()));
+            assignments.extend(
+                joined
+                    .members
+                    .into_iter()
+                    .map(|member| (member.member_id, placement.clone())),
+            );
+        }
+        let assignment = self.member.sync(assignments).await?;
+        Ok(serde_json::from_slice(&assignment).unwrap_or_default())
+    }
+
+    /// Leaves, so that the other nodes take over without waiting for the session to end.
+    pub async fn leave(&mut self) {
+        if let Err(failure) = self.member.leave().await {
+            tracing::warn!(
+                "the other nodes take over only after {} s: {failure}",
+                self.member.session.as_secs()
+            );
+        }
+    }
+}
+
+fn json(value: &impl Serialize) -> Bytes {
+    serde_json::to_vec(value).unwrap_or_default().into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn member(id: i32, shards: u16, owned: &[u16], generation: i32) -> Announcement {
+        let node = Node {
+            id,
+            listeners: Vec::new(),
+            http: None,
+            shards,
+        };
+        Announcement {
+            node,
+            owned: owned.to_vec(),
+            generation,
+        }
+    }
+
+    #[test]
+    fn a_newcomer_is_the_standby_of_a_single_shard() {
+        assert_eq!(
+            place(vec![member(1, 1, &[], -1), member(2, 1, &[0], 4)]).owners,
+            [2]
+        );
+    }
+
+    #[test]
+    fn a_node_that_was_away_does_not_get_its_shard_back() {
+        assert_eq!(
+            place(vec![member(1, 1, &[0], 3), member(2, 1, &[0], 4)]).owners,
+            [2]
+        );
+    }
+
+    #[test]
+    fn nodes_come_and_go_and_only_the_shards_move_that_must() {
+        for shards in 1..20 {
+            let mut owners: Vec<i32> = Vec::new();
+            for ids in [
+                &[1][..],
+                &[1, 2],
+                &[1, 2, 3],
+                &[1, 2, 3, 4, 5],
+                &[2, 3, 4, 5],
+                &[5],
+            ] {
+                let owned = |id| {
+                    Vec::from_iter((0..shards).filter(|shard| owners.get(usize::from(*shard)) == Some(id)))
+                };
+                let before: Vec<usize> = ids.iter().map(|id| owned(id).len()).collect();
+                let placed = place(ids.iter().map(|id| member(*id, shards, &owned(id), 1)).collect()).owners;
+                let loads: Vec<usize> = ids
+                    .iter()
+                    .map(|id| placed.iter().filter(|owner| *owner == id).count())
+                    .collect();
+                assert!(
+                    loads.iter().max().unwrap() - loads.iter().min().unwrap() <= 1,
+                    "{placed:?}"
+                );
+                let moved = (0..placed.len())
+                    .filter(|shard| owners.get(*shard) != Some(&placed[*shard]))
+                    .count();
+                let gained: usize = loads
+                    .iter()
+                    .zip(before)
+                    .map(|(load, before)| load.saturating_sub(before))
+                    .sum();
+                assert_eq!(moved, gained, "{owners:?} to {placed:?}");
+                owners = placed;
+            }
+        }
+    }
+
+    #[test]
+    fn a_shard_goes_only_to_a_node_that_is_configured_with_it() {
+        assert_eq!(
+            place(vec![member(1, 1, &[], 1), member(2, 3, &[], 1)]).owners,
+            [1, 2, 2]
+        );
+    }
+}
