@@ -22,6 +22,8 @@ use crate::broker::Broker;
 
 const MIRROR_INTERVAL: Duration = Duration::from_secs(1);
 
+const GIVEN_BACK_INTERVAL: Duration = Duration::from_secs(15);
+
 /// Without a commit, the placeholder sends a heartbeat after this time.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
 
@@ -33,7 +35,6 @@ pub(super) struct Mirror {
     group: String,
     lock: Arc<Lock>,
     placeholder: Placeholder,
-    /// The commit metadata by which Kafka's offset is known to be that of a split cursor of this shard.
     mark: String,
     mirrored: Offsets,
     confirmed_at: Instant,
@@ -48,7 +49,7 @@ impl Mirror {
             group: group.to_owned(),
             lock: Arc::clone(lock),
             placeholder: Placeholder::new(Arc::clone(&shard.locks.cluster), group, &shard.placeholder_name()),
-            mark: format!("anabranch:{}:{}", shard.node.config.name, shard.index),
+            mark: shard.split_mark(),
             mirrored: Offsets::new(),
             confirmed_at: Instant::now(),
             warned_at: None,
@@ -115,10 +116,7 @@ impl Mirror {
 
     async fn import(&self) -> Result<(), Failure> {
         let upstream = self.committed().await?;
-        let after = drop_cursors(&self.broker, &self.group, |topic, partition, cursor| {
-            let found = upstream.get(topic).and_then(|offsets| offsets.get(&partition));
-            matches!(cursor, Cursor::Plain(_)) || found.is_none_or(|found| found.metadata != self.mark)
-        });
+        let after = drop_outdated(&self.broker, &self.group, &upstream);
         // Direct consumers may have read beyond the bounds that are known here.
         let logs: Vec<LogId> = self.broker.with(|core| {
             let topics = upstream.keys().filter_map(|name| core.node().topic_by_name(name));
@@ -255,8 +253,43 @@ impl Mirror {
     }
 }
 
+/// Drops the cursors of a group without members, but for the split ones whose mark Kafka still has.
+fn drop_outdated(broker: &Broker, group: &str, upstream: &InheritedOffsets) -> Lsn {
+    let mark = shard(broker).split_mark();
+    drop_cursors(broker, group, |topic, partition, cursor| {
+        let found = upstream.get(topic).and_then(|offsets| offsets.get(&partition));
+        matches!(cursor, Cursor::Plain(_)) || found.is_none_or(|found| found.metadata != mark)
+    })
+}
+
+/// Forgets the splits of groups that were given back and have committed in Kafka since. Their lag would grow for ever.
+pub(super) async fn watch_given_back(broker: Arc<Broker>) {
+    loop {
+        sleep(GIVEN_BACK_INTERVAL).await;
+        let (groups, _) = broker.group_read(|groups, _| {
+            let idle = groups
+                .groups()
+                .iter()
+                .filter(|(id, group)| !group.cursors.is_empty() && !groups.has_members(id));
+            Vec::from_iter(idle.map(|(id, _)| id.clone()))
+        });
+        let shard = shard(&broker);
+        for group in groups {
+            if let Some(_entered) = shard.locks.try_enter(&group).filter(|entered| !entered.is_held())
+                && let Ok(upstream) = placeholder::committed(&shard.locks.cluster, &group, None, false).await
+            {
+                drop_outdated(&broker, &group, &upstream);
+            }
+        }
+    }
+}
+
 /// Drops the cursors of a group without members that `is_dropped` selects by topic name and partition.
-fn drop_cursors(broker: &Broker, group: &str, is_dropped: impl Fn(&str, i32, &Cursor) -> bool) -> Lsn {
+pub(super) fn drop_cursors(
+    broker: &Broker,
+    group: &str,
+    is_dropped: impl Fn(&str, i32, &Cursor) -> bool,
+) -> Lsn {
     let dropping = broker.group(|groups, topics, now| {
         let cursors = groups
             .groups()

@@ -78,6 +78,11 @@ impl Shard {
     fn placeholder_name(&self) -> String {
         format!("anabranch-{}-{}", self.node.config.name, self.index)
     }
+
+    /// Returns the commit metadata by which an offset in Kafka is known to be that of a split cursor of this shard.
+    fn split_mark(&self) -> String {
+        format!("anabranch:{}:{}", self.node.config.name, self.index)
+    }
 }
 
 /// Returns the shard of a broker in upstream mode.

@@ -284,6 +284,7 @@ impl Supervisor {
             }),
             tokio::spawn(topics::watch_bounds(Arc::clone(&broker))),
             tokio::spawn(topics::watch_topics(Arc::clone(&broker))),
+            tokio::spawn(mirror::watch_given_back(Arc::clone(&broker))),
         ]);
         owner.instance.tasks.extend(background::spawn_for_groups(&broker));
         Ok(owner)

@@ -10,7 +10,7 @@ use std::time::Duration;
 use anabranch_core::config::Values;
 use anabranch_core::group::Kind;
 use anabranch_core::ids::{LogId, Offset, TopicId};
-use anabranch_core::log::ObservedBounds;
+use anabranch_core::log::{Log, ObservedBounds};
 use anabranch_core::meta::{Command, Resource, Topic};
 use anabranch_upstream::cluster::metadata_request;
 use anabranch_upstream::logs::{self, Logs};
@@ -43,8 +43,6 @@ pub(super) struct Directory {
     missing_since: Mutex<BTreeMap<TopicId, Instant>>,
     deleted_at: Mutex<BTreeMap<TopicId, Instant>>,
     doubted: Notify,
-    /// When the cached batches of compacted topics were last dropped.
-    flushed_at: Mutex<Option<Instant>>,
 }
 
 /// Adds a topic's partitions from index `first` on to the upstream logs.
@@ -260,6 +258,7 @@ pub(super) async fn watch_topics(broker: Arc<Broker>) {
         }
         lock(&shard.topics.deleted_at).retain(|_, at| at.elapsed() < DELETED_AFTER);
         shard.locks.sweep();
+        forget_compacted(&broker);
         sleep(Duration::from_secs(1)).await;
     }
 }
@@ -326,18 +325,14 @@ async fn look_at_topics(broker: &Broker) -> Result<(), Failure> {
     look_at_policies(broker, &Vec::from_iter(adopted.into_keys())).await
 }
 
-/// Follows the `cleanup.policy` of these topics, and drops what is cached of compacted ones: it may be compacted since.
-pub(super) async fn look_at_policies(broker: &Broker, names: &[String]) -> Result<(), Failure> {
+/// Follows the `cleanup.policy` of these topics.
+async fn look_at_policies(broker: &Broker, names: &[String]) -> Result<(), Failure> {
     let policies = topics::configs(&shard(broker).node.cluster, names, &[POLICY]).await?;
-    let (compacted, _) = broker.update(|update| {
-        let mut compacted = Vec::new();
+    broker.update(|update| {
         for (name, found) in policies {
             let (Ok(found), Some(topic)) = (found, update.node().topic_by_name(&name)) else {
                 continue;
             };
-            if found.get(POLICY).is_some_and(|policy| policy.contains("compact")) {
-                compacted.extend_from_slice(&topic.logs);
-            }
             let mut configs = topic.configs.clone();
             configs.extend(found);
             if configs != topic.configs {
@@ -347,17 +342,17 @@ pub(super) async fn look_at_policies(broker: &Broker, names: &[String]) -> Resul
                 }]);
             }
         }
-        compacted
     });
-    let now = Instant::now();
-    if lock(&shard(broker).topics.flushed_at)
-        .take_if(|at| at.elapsed() >= DELETED_AFTER)
-        .is_some()
-    {
-        compacted
-            .into_iter()
-            .for_each(|log| shard(broker).logs.forget_batches(log));
-    }
-    lock(&shard(broker).topics.flushed_at).get_or_insert(now);
     Ok(())
+}
+
+/// Drops what is cached of compacted topics. A cached value must not outlive the tombstone that deletes it.
+fn forget_compacted(broker: &Broker) {
+    let compacted: Vec<LogId> = broker.with(|core| {
+        let logs = core.node().logs().filter(|log| log.settings().compact);
+        logs.map(Log::id).collect()
+    });
+    compacted
+        .into_iter()
+        .for_each(|log| shard(broker).logs.forget_batches(log));
 }

@@ -22,7 +22,7 @@ use crate::broker::Broker;
 use crate::connection::{Close, Pending};
 use crate::dispatch::{Call, OwnedCall};
 use crate::upstream::locks::Entered;
-use crate::upstream::topics;
+use crate::upstream::{mirror, topics};
 
 /// What clients retry after they have looked the coordinator up again.
 const UNAVAILABLE: ErrorCode = ErrorCode::CoordinatorNotAvailable;
@@ -55,7 +55,14 @@ pub(super) fn commit(call: Call<'_>, request: OffsetCommitRequest) -> Result<Pen
                 Err(_) => UNAVAILABLE,
             },
             Ok(_) => match commit_in_kafka(&call, &request).await {
-                Ok(response) => return call.now(&response),
+                Ok(response) => {
+                    let after = mirror::drop_cursors(&broker, &request.group_id, |name, index, _| {
+                        let of_topic = response.topics.iter().filter(|topic| topic.name == name);
+                        let mut results = of_topic.flat_map(|topic| &topic.partitions);
+                        results.any(|one| one.partition_index == index && one.error_code == 0)
+                    });
+                    return call.call().after(&response, after);
+                }
                 Err(failure) => failure.code_or(UNAVAILABLE),
             },
             Err(error) => *error,

@@ -165,3 +165,33 @@ async fn members_are_removed_when_an_operator_removes_the_placeholder() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn a_reset_through_the_node_goes_to_kafka_and_ends_the_split() {
+    let kafka = kafka().await;
+    let node = node(&kafka).await;
+    for (member, _) in divided(&node, LIBRDKAFKA).await {
+        leave(member).await;
+    }
+    let partitions = vec![offset_commit::OffsetCommitRequestPartition {
+        committed_offset: 7,
+        ..Default::default()
+    }];
+    let topics = vec![offset_commit::OffsetCommitRequestTopic {
+        name: "t".to_owned(),
+        partitions,
+        ..Default::default()
+    }];
+    let reset = OffsetCommitRequest {
+        group_id: "g".to_owned(),
+        topics,
+        ..Default::default()
+    };
+    assert_eq!(
+        client(&node).await.call(7, &reset).await.topics[0].partitions[0].error_code,
+        0
+    );
+    assert_eq!(committed(&kafka).await.0, 7);
+    let page = http_get(node.http_address().unwrap(), "/api/v1/groups/g/offsets").await;
+    assert!(page.contains("\"places\":[]"), "{page}");
+}
