@@ -5,15 +5,16 @@ import argparse
 import os
 import sys
 
-from runner import clients, sample, scenarios, setup, table, target
+from runner import clients, sample, scenarios, setup, table, target, upstream
 from runner.jobs import Brokers, Run
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 # Where the results go, by the broker under test, and what such a page says of itself.
-RESULTS = {"anabranch": "RESULTS.md", "kafka": "RESULTS-kafka.md"}
+RESULTS = {"anabranch": "RESULTS.md", "kafka": "RESULTS-kafka.md", "upstream": "RESULTS-upstream.md"}
 ABOUT = {
     "anabranch": "",
     "kafka": "The expectations of [RESULTS.md](RESULTS.md), held against Apache Kafka itself: what passes here is how Kafka behaves, too.",
+    "upstream": "The expectations of [RESULTS.md](RESULTS.md), held against `anabranch serve --upstream` in front of Apache Kafka.",
 }
 
 
@@ -24,7 +25,8 @@ def arguments():
     parser.add_argument("--sample", action="store_true", help="the loads of --short; every client with the core scenarios, every scenario with at least one client")
     parser.add_argument("--client", action="append", default=[], metavar="NAME", help="only this client (repeatable)")
     parser.add_argument("--scenario", action="append", default=[], metavar="TEXT", help="only names that contain this (repeatable)")
-    parser.add_argument("--target", choices=["anabranch", "kafka"], default="anabranch", help="the broker under test")
+    parser.add_argument("--target", choices=list(RESULTS), default="anabranch", help="the broker under test; upstream is a node in front of a real Kafka")
+    parser.add_argument("--brokers", type=int, choices=range(1, 10), metavar="N", help="Kafka brokers of --target upstream (default 1)")
     parser.add_argument("--binary", default=os.path.join(ROOT, "target", "fast", "anabranch"), help="the anabranch binary")
     parser.add_argument("--cache", default=os.path.join(ROOT, ".cache", "compat"), help="where clients are installed")
     parser.add_argument("--lanes", type=int, default=3, help="clients run side by side (default 3)")
@@ -36,6 +38,8 @@ def arguments():
     options = parser.parse_args()
     if options.sample and options.write_results:
         parser.error("--write-results records the whole matrix; leave out --sample")
+    if options.brokers and options.target != "upstream":
+        parser.error("--brokers is for --target upstream")
     return options
 
 
@@ -46,10 +50,14 @@ def selected(options):
         known = ", ".join(client.name for client in clients.CLIENTS_TABLE)
         sys.exit(f"no client named {unknown[0]}; there are: {known}")
     pairs = [(client, scenario) for client in clients.CLIENTS_TABLE for scenario in scenarios.ALL if scenario.concerns(client)]
+    if options.target != "upstream":
+        pairs = [(client, scenario) for client, scenario in pairs if not scenario.name.startswith(upstream.PREFIX)]
     if options.sample or (options.short and not options.client):
         # The oldest versions are for full runs.
         pairs = [(client, scenario) for client, scenario in pairs if client.only is None]
-    if options.sample:
+    if options.sample and options.target == "upstream":
+        pairs = [(client, scenario) for client, scenario in pairs if (client.name, scenario.name) in upstream.SAMPLE]
+    elif options.sample:
         pairs = sample.of(pairs)
     elif options.short:
         pairs = [(client, scenario) for client, scenario in pairs if scenario.is_short(client)]
@@ -71,16 +79,18 @@ def main():
             print(f"{client.name:<14} {scenario.name:<24} {scenario.purpose}")
         return 0
     earlier = before(options)
-    environment = setup.Environment(options.cache, os.path.abspath(options.binary))
+    # `cargo xtask test` may run two targets at once, and the names of a scenario's files are unique only within a run.
+    logs = "logs-upstream" if options.target == "upstream" else "logs"
+    environment = setup.Environment(options.cache, os.path.abspath(options.binary), logs)
     used = []
     for client, scenario in pairs:
         for one in [client, *map(clients.named, scenario.others)]:
             if one not in used:
                 used.append(one)
     parts = {client.part for client in used if client.part}
-    if options.target == "kafka":
+    if options.target != "anabranch":
         parts.add("tools")
-    wants_binary = options.target == "anabranch" or any(client.name == "anabranch-cli" for client in used)
+    wants_binary = options.target != "kafka" or any(client.name == "anabranch-cli" for client in used)
     if wants_binary and not options.install_only and not os.access(environment.binary, os.X_OK):
         sys.exit(f"{environment.binary} is not there: build it (cargo build --profile fast -p anabranch) or name it with --binary")
     try:
@@ -90,7 +100,7 @@ def main():
     if options.install_only:
         return 0
     results = table.Table(clients.CLIENTS_TABLE, [scenario.name for scenario in scenarios.ALL])
-    brokers = Brokers(options.target, environment)
+    brokers = upstream.Nodes(environment, options.brokers or 1) if options.target == "upstream" else Brokers(options.target, environment)
     try:
         Run(environment, brokers, options.short or options.sample, results).work(pairs * options.repeat, options.lanes)
     finally:

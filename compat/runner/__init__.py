@@ -10,6 +10,8 @@ How the parts play together, from the command line inwards:
   setup.py       installs what the clients need into the cache folder, from the ordinary package clients
   stalls.py      notices when the machine itself stands still, and failures prove nothing
   target.py      the broker under test: the real binary, or a real Kafka, in a fresh data folder
+  upstream.py    the target `upstream`: nodes (node.py) in front of a real Kafka (cluster.py, secured_cluster.py)
+  rounds.py      a round of ../faults.py; outages.py has its faults, link.py a network that can be cut
   context.py     what a scenario sees: the broker, the client's drivers, deadlines, its log
   driver.py      one client program: JSON lines on its standard input and output
   wire.py, messages.py, batch.py   a small raw client, for the odd versions that no library sends any more

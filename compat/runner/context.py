@@ -156,6 +156,11 @@ class Context:
         """Whether the broker is Anabranch and not a real Kafka."""
         return self.broker.kind == "anabranch"
 
+    @property
+    def our_log(self):
+        """Whether Anabranch stores the records too, and not a Kafka behind it."""
+        return self.ours and self.broker.has_log
+
     def name(self, what):
         """A name that no other scenario uses."""
         return f"compat-{os.getpid()}-{self.run_id}-{what}"
@@ -171,7 +176,7 @@ class Context:
         name = self.name(what)
         configs = {key.replace("_", "."): str(value) for key, value in configs.items()}
         with Wire(self.broker.host, self.broker.port) as wire:
-            error, text = messages.create_topic(wire, name, partitions, configs)
+            error, text = messages.create_topic(wire, name, partitions, configs, replicas=self.broker.replicas)
             if error:
                 raise Failure(f"creating topic {name}: error {error} ({text})")
             # A real Kafka's own metadata follows the controller's answer by a moment.
@@ -224,7 +229,7 @@ class Context:
             nonlocal answer
             answer = messages.produce(wire, topic, partition, data)
             # A real Kafka names a leader a moment before that leader knows it.
-            return self.ours or answer[0] not in (3, 6)
+            return self.our_log or answer[0] not in (3, 6)
 
         self.until(10, f"{topic} takes a batch", write)
         if answer[0]:

@@ -29,6 +29,10 @@ class Brokers:
         # One Kafka beside the shared one at a time: they are large.
         self._own_kafka = threading.Lock()
 
+    def why_not(self, scenario):
+        """Why a scenario does not apply to these brokers; None if it does."""
+        return scenario.beyond_kafka if self.kind == "kafka" else None
+
     def lend(self, scenario, label):
         """A running broker for a scenario."""
         if self.kind == "kafka" and not scenario.own_broker:
@@ -137,8 +141,8 @@ class Run:
         for capability in scenario.needs:
             if not client.can(capability):
                 return Result(client.name, "", scenario.name, NOT_APPLICABLE, 0.0, client.lacks[capability])
-        if self._brokers.kind == "kafka" and scenario.beyond_kafka:
-            return Result(client.name, "", scenario.name, NOT_APPLICABLE, 0.0, scenario.beyond_kafka)
+        if reason := self._brokers.why_not(scenario):
+            return Result(client.name, "", scenario.name, NOT_APPLICABLE, 0.0, reason)
         begun = time.monotonic()
         context = broker = None
         outcome, detail, version, late = PASSED, "", "", False

@@ -59,9 +59,9 @@ def metadata(wire, topics=None, version=1, allow_auto_creation=None):
     return {"brokers": brokers, "topics": dict(answer.array(topic))}
 
 
-def create_topic(wire, name, partitions=1, configs=None, validate_only=False):
+def create_topic(wire, name, partitions=1, configs=None, validate_only=False, replicas=1):
     """(error, message) of CreateTopics version 2."""
-    body = Out().pack("i", 1).text(name).pack("ihi", partitions, 1, 0)
+    body = Out().pack("i", 1).text(name).pack("ihi", partitions, replicas, 0)
     body.array(sorted((configs or {}).items()), lambda out, item: out.text(item[0]).text(item[1]))
     answer = wire.call(CREATE_TOPICS, 2, body.pack("i?", 15000, validate_only).data())
     answer.unpack("ii")

@@ -42,9 +42,9 @@ class SetupError(Exception):
 class Environment:
     """Where things lie: the cache, the logs, the broker binary."""
 
-    def __init__(self, cache, binary):
+    def __init__(self, cache, binary, logs="logs"):
         self.cache, self.binary = cache, binary
-        self.logs = os.path.join(cache, "logs")
+        self.logs = os.path.join(cache, logs)
         os.makedirs(self.logs, exist_ok=True)
 
     def path(self, *names):

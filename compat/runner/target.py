@@ -73,6 +73,11 @@ class Broker:
 
     # "anabranch" or "kafka".
     kind = None
+    # Whether it has its own log, and is no node in front of a Kafka.
+    has_log = True
+    # The replication factor of a scenario's topics.
+    replicas = 1
+    ready_seconds = READY_SECONDS
 
     def __init__(self, folder, port):
         self.folder, self.port, self.host = folder, port, "127.0.0.1"
@@ -93,13 +98,13 @@ class Broker:
             self._process = subprocess.Popen(
                 self._command(), stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
             )
-        deadline = time.monotonic() + READY_SECONDS
+        deadline = time.monotonic() + self.ready_seconds
         # A process that has ended did not answer: somebody else's has its port.
         while not (self._answers() and self.alive()):
             if self._process.poll() is not None:
                 raise Failure(f"the broker ended with {self._process.returncode} at its start; its log: {self.log_path}")
             if time.monotonic() > deadline:
-                raise Late(f"the broker did not answer within {READY_SECONDS} s; its log: {self.log_path}")
+                raise Late(f"the broker did not answer within {self.ready_seconds} s; its log: {self.log_path}")
             time.sleep(0.02)
         return self
 
@@ -111,6 +116,19 @@ class Broker:
         """SIGKILL: no goodbye, no flush."""
         self._process.send_signal(signal.SIGKILL)
         self._process.wait(timeout=20)
+
+    @property
+    def pid(self):
+        """Process id."""
+        return self._process.pid
+
+    def pause(self):
+        """SIGSTOP: its connections stay open, and nothing answers."""
+        self._process.send_signal(signal.SIGSTOP)
+
+    def resume(self):
+        """SIGCONT."""
+        self._process.send_signal(signal.SIGCONT)
 
     def stop(self):
         """SIGTERM, then SIGKILL if it lingers."""
@@ -146,6 +164,7 @@ class Anabranch(Broker):
     """`anabranch serve`."""
 
     kind = "anabranch"
+    common = COMMON
 
     def __init__(self, folder, port, binary, settings=None):
         super().__init__(folder, port)
@@ -155,7 +174,7 @@ class Anabranch(Broker):
         self._hosts = [self.host, *settings.pop("listen", [])]
         self._config = os.path.join(folder, "anabranch.toml")
         with open(self._config, "w", encoding="utf-8") as out:
-            for key, value in {**COMMON, **settings}.items():
+            for key, value in {**self.common, **settings}.items():
                 out.write(f"{json.dumps(key)} = {json.dumps(value)}\n")
 
     def _command(self):
@@ -177,7 +196,7 @@ class Kafka(Broker):
 
     kind = "kafka"
 
-    def __init__(self, folder, port, jars, heap="512m", settings=None):
+    def __init__(self, folder, port, jars, heap="512m", settings=None, format_options=()):
         super().__init__(folder, port)
         self._jars, self._heap = jars, heap
         self._properties = os.path.join(folder, "server.properties")
@@ -209,10 +228,10 @@ class Kafka(Broker):
         with open(self._properties, "w", encoding="utf-8") as out:
             out.writelines(f"{key}={value}\n" for key, value in lines.items())
         subprocess.run(
-            self._java("kafka.tools.StorageTool", "format", "-t", "MkU3OEVBNTcwNTJENDM2Qg", "-c", self._properties),
+            self._java("kafka.tools.StorageTool", "format", "-t", "MkU3OEVBNTcwNTJENDM2Qg", "-c", self._properties, *format_options),
             check=True,
             capture_output=True,
-            timeout=60,
+            timeout=self.ready_seconds,
         )
 
     def _java(self, name, *arguments):

@@ -39,6 +39,8 @@ class Workers(Shown):
         self.seamless = seamless
         super().__init__(context, topic, context.name("group"))
         self.options = options
+        # The context whose broker `write` and `writing` send to.
+        self.writer = context
         self._pace, self._draining_us = context.file("pace"), record_us or DRAINING_US
         _set_pace(self._pace, record_us or ARRANGING_US)
         # Whose members these are, if no other client is named; another one than the scenario's works in one process of its own.
@@ -65,11 +67,11 @@ class Workers(Shown):
         arguments = ["--input", "json", "--partition", "0", "--compression", codec]
         if batch:
             arguments += ["-X", f"batch.num.messages={batch}"]
-        console.run(self.context, "produce", self.topic, *arguments, data="".join(lines).encode())
+        console.run(self.writer, "produce", self.topic, *arguments, data="".join(lines).encode())
 
     def writing(self, rate, keys=64, size=120):
         """While this lasts, `rate` records a second are appended to partition 0, keys in turn."""
-        return Stream(self.context, self.topic, lambda number: self._line(f"k{number % keys}", size), rate)
+        return Stream(self.writer, self.topic, lambda number: self._line(f"k{number % keys}", size), rate)
 
     def _line(self, key, size):
         """The next record of partition 0, as `anabranch produce` reads it; without a value if `size` is 0."""

@@ -33,7 +33,15 @@ class Sample(unittest.TestCase):
 
     def test_every_scenario_runs_with_a_client(self):
         left_out = self.scenarios - {scenario for _, scenario in self.sample}
-        self.assertEqual([name for name in left_out if not name.startswith("framework-")], [])
+        self.assertEqual([name for name in left_out if not name.startswith(("framework-", "upstream-"))], [])
+
+    def test_only_the_target_upstream_has_its_scenarios_and_all_pairs_of_its_sample_exist(self):
+        from runner import upstream
+
+        own = {name for name in self.scenarios if name.startswith(upstream.PREFIX)}
+        self.assertEqual(own, {name for _, name in set(listed("--target", "upstream")) - set(self.matrix)})
+        self.assertFalse(own & {name for _, name in self.matrix})
+        self.assertCountEqual(listed("--target", "upstream", "--sample"), upstream.SAMPLE)
 
     def test_every_client_runs(self):
         left_out = {client.name for client in self.clients} - {client for client, _ in self.sample}

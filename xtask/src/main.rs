@@ -1,4 +1,4 @@
-//! The one entry point for developers: `cargo xtask test | compat | guides | console | crash | sim | explore | bench | docs`.
+//! The one entry point for developers: `cargo xtask test | compat | guides | console | crash | faults | kafka | sim | explore | bench | docs`.
 //!
 //! Every command prints its verdict as the last line and exits non-zero when it fails. `test` runs all checks
 //! (docs/testing.md); the others run one part of it, usually longer.
@@ -32,6 +32,8 @@ usage: cargo xtask COMMAND [ARGS]
   compat   real clients against the real binary            (ARGS go to compat/run.py; try --help)
   guides   the programs of docs/first-split.md, done        (part of compat)
   crash    kill -9 under load, then verify                 (--cycles N, default 100; --seed S)
+  faults   the same for upstream mode: nodes, Kafka, network (--rounds N, default 12; try --help)
+  kafka    a real Kafka on loopback, until Ctrl-C           (--brokers N, default 1; --port P, default 19092)
   sim      brokers, clients and faults from seeds           (--seeds N, --first S; --mutants; --tuned for long runs)
   console  the console in a browser                        (--shots FOLDER: pictures of it)
   explore  every order of events of the divided cursor      (--only NAME, --bound STATES, --walks N)
@@ -51,6 +53,8 @@ fn main() -> ExitCode {
         "compat" => tasks::compat(&rest),
         "guides" => tasks::guides(&rest),
         "crash" => tasks::crash(&rest),
+        "faults" => tasks::faults(&rest),
+        "kafka" => tasks::kafka(&rest),
         "sim" => tasks::sim(&rest),
         "console" => tasks::console(&rest),
         "explore" => tasks::explore(&rest),

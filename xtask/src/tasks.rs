@@ -6,6 +6,7 @@ use crate::step::{cargo, command, finish, root, run, run_in, target};
 use crate::tuned;
 use anyhow::{Context, Result, bail, ensure};
 use std::ffi::OsStr;
+use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -54,6 +55,32 @@ pub(crate) fn run_crash<S: AsRef<OsStr>>(build: Build, args: &[S]) -> Result<()>
             .args(["--binary", &build.path("anabranch")])
             .args(args),
     )
+}
+
+/// Faults of two nodes, three Kafka brokers and the network between them, during splits.
+pub(crate) fn faults(args: &[String]) -> Result<String> {
+    programs::build(Build::Fast)?;
+    run_faults(Build::Fast, args)?;
+    Ok("no record was lost, and no key out of order".into())
+}
+
+/// Runs `compat/faults.py` against programs that are already built.
+pub(crate) fn run_faults<S: AsRef<OsStr>>(build: Build, args: &[S]) -> Result<()> {
+    finish(
+        command("python3")
+            .args(["compat/faults.py", "--binary", &build.path("anabranch")])
+            .args(args),
+    )
+}
+
+/// A real Kafka cluster in the foreground. Returns only if it cannot be started.
+pub(crate) fn kafka(args: &[String]) -> Result<String> {
+    // The script takes this process's place, so that after Ctrl-C the shell waits until Kafka has stopped.
+    let error = command("python3")
+        .arg("compat/kafka_cluster.py")
+        .args(args)
+        .exec();
+    Err(error).context("cannot start python3; is it installed?")
 }
 
 /// The console in headless Chromium, before the real binary with real members. With `--shots FOLDER` it leaves pictures of

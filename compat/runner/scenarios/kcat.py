@@ -101,7 +101,7 @@ def small_fetch(context):
 def auto_create(context):
     """A first write makes the topic; a reader's does not."""
     topic = context.name("kcat-auto")
-    retries = ["-X", "message.send.max.retries=0"] if context.ours else []
+    retries = ["-X", "message.send.max.retries=0"] if context.our_log else []
     run(context, "-P", "-t", topic, *retries, data=b"hello\n")
     check(run(context, "-C", "-t", topic, "-e", "-q") == b"hello\n", "the record is not there")
 

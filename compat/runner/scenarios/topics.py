@@ -9,10 +9,10 @@ from .registry import check, scenario
 @scenario("auto-create")
 def auto_create(context):
     """The first write to topics that do not exist yet: they appear and the record is there."""
-    if not context.ours and not context.client.can("patient_create"):
+    if not context.our_log and not context.client.can("patient_create"):
         raise NotApplicable(f"{context.client.lacks['patient_create']}, as a Kafka does in the background")
     # A real Kafka creates in the background and answers the first try with an error; we create within the lookup.
-    options = {"retries": 0} if context.ours and context.client.can("no_retries") else {}
+    options = {"retries": 0} if context.our_log and context.client.can("no_retries") else {}
     count = 5 if context.short else 50
     context.driver.call("producer_open", name="p", bootstrap=context.broker.bootstrap, **options)
     for number in range(count):
@@ -24,7 +24,7 @@ def auto_create(context):
 @scenario("create-then-produce", needs=("admin",))
 def create_then_produce(context):
     """A topic created by the library takes a write at once; a validate-only request leaves none behind."""
-    options = {"retries": 0} if context.ours and context.client.can("no_retries") else {}
+    options = {"retries": 0} if context.our_log and context.client.can("no_retries") else {}
     address = context.broker.bootstrap
     for number in range(3 if context.short else 20):
         topic = context.name(f"made-{number}")
@@ -57,7 +57,7 @@ def lookup_after_delete(context):
 @scenario("delete-while-consuming", settings={"auto.create.topics.delay.after.delete.ms": "60000"})
 def delete_while_consuming(context):
     """A topic deleted under a consumer stays deleted, and can be made again and used."""
-    if not context.ours and not context.client.can("no_auto_create"):
+    if not context.our_log and not context.client.can("no_auto_create"):
         raise NotApplicable(f"{context.client.lacks['no_auto_create']}, and a Kafka obeys")
     topic = context.topic(partitions=2)
     context.produce(topic, [Record(b"%d" % i, partition=i % 2) for i in range(10)])

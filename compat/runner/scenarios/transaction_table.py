@@ -104,7 +104,7 @@ class Id:
 @scenario("transactions-table", who=("raw",))
 def table(context: Context) -> None:
     """Each request gets its response in each state, with the current epoch and with the one before."""
-    wire, expected = context.wire(), TABLE if context.ours else TABLE | ON_KAFKA
+    wire, expected = context.wire(), TABLE if context.our_log else TABLE | ON_KAFKA
     ids: dict[tuple[int, str, tuple[str, int]], Id] = {}
     for (version, state), column in itertools.product(TABLE, COLUMNS):
         one = ids[version, state, column] = Id(context, wire, context.name(f"id-{len(ids)}"), version)

@@ -140,6 +140,14 @@ pub(super) const STEPS: &[Step] = &[
         tasks::run_compat(depth.build(), depth.pick(&["--sample"], &[]))
     })
     .needs(&["build", "clients"]),
+    step("upstream", Timed, |depth| {
+        let args = depth.pick(
+            "--target upstream --sample",
+            "--target upstream --brokers 3 --scenario elastic- --scenario framework- --scenario upstream-",
+        );
+        tasks::run_compat(depth.build(), &Vec::from_iter(args.split(' ')))
+    })
+    .needs(&["build", "clients"]),
     step("readme", Timed, |depth| {
         readme::run(&depth.build().path("anabranch"))
     })
@@ -162,7 +170,7 @@ pub(super) const STEPS: &[Step] = &[
     // unlocks its directory before it runs them, so Clippy and rustdoc can use the time in which they wait.
     step("unit", Timed, |_| cargo("test --workspace --locked --quiet"))
         .needs(&["unit-build"])
-        .after(&["compat"])
+        .after(&["compat", "upstream"])
         .tools(&[KILL, DPKG]),
     step("sim", Background, |depth| {
         run(
@@ -172,6 +180,12 @@ pub(super) const STEPS: &[Step] = &[
     })
     .needs(&["build"])
     .after(&["unit-build"]),
+    step("faults", Timed, |depth| {
+        tasks::run_faults(depth.build(), &["--rounds", "12"])
+    })
+    .needs(&["build", "clients"])
+    .after(&["upstream"])
+    .full_only(),
     step("lint-self-test", Compute, |_| lint::self_test())
         .after(&["clients", "lint"])
         .tools(LINTERS)

@@ -1,0 +1,312 @@
+#!/usr/bin/env python3
+"""Measures reading through a node against reading the same Kafka directly, in one run, and prints ratios."""
+
+import argparse
+import contextlib
+import os
+import random
+import shutil
+import signal
+import statistics
+import struct
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+ROOT = Path(__file__).resolve().parent.parent
+sys.path.insert(0, str(ROOT / "compat"))
+
+# ruff: noqa: E402
+from runner import batch, clients, direct, messages, setup
+from runner.cluster import Cluster, OptimisedServer
+from runner.context import Context, Pool
+from runner.errors import Failure
+from runner.node import PORTS, Node
+from runner.outages import Site
+from runner.rounds import Round
+from runner.scenarios import console
+from runner.scenarios.registry import check
+from runner.wire import Out, Wire
+from runner.workers import Workers, now_us
+
+CLIENT = clients.named("librdkafka")
+MEMBERS = [f"m{number}" for number in range(8)]
+GB, MB = 10**9, 10**6
+LARGE_RECORD_BYTES = 10_000
+CACHE_BYTES = 128 << 20
+SLOW_SECONDS = 900
+
+
+class Figure(NamedTuple):
+    """A row of the table. Its value must be at least, or at most, the target."""
+
+    name: str
+    measured: str
+    value: float
+    bound: str
+    target: float
+
+    def is_met(self) -> bool:
+        """Returns whether it reaches its target."""
+        return self.value >= self.target if self.bound == "at least" else self.value <= self.target
+
+
+class Bench:
+    """One Kafka broker, and a new node for each measurement. `scale` shrinks sizes and times."""
+
+    def __init__(self, environment: setup.Environment, scale: float, stack: contextlib.ExitStack) -> None:
+        self.environment, self.scale, self._nodes = environment, scale, 0
+        self.pool = Pool(environment, environment.logs)
+        directory, jars = os.path.join(environment.logs, "one"), environment.path("tools", "jars")
+        self.cluster = Cluster(directory, jars, [PORTS.take()], server=OptimisedServer, heap="1g")
+        stack.callback(self.cluster.close)
+        stack.callback(self.pool.close)
+        self.cluster.start()
+
+    @contextlib.contextmanager
+    def node(self, **settings: str) -> Iterator[Context]:
+        """Runs a node with an empty cache."""
+        self._nodes += 1
+        environment, name = self.environment, f"bench{self._nodes}"
+        own = {"upstream.name": name, "group.consumer.session.timeout.ms": "45000", **settings}
+        node = Node(os.path.join(environment.logs, name), PORTS.take(), environment.binary, own, self.cluster)
+        context = Context(CLIENT, node, False, self.pool, environment.logs, environment)
+        try:
+            node.start()
+            yield context
+        finally:
+            context.close()
+            node.stop()
+            node.remove()
+
+
+def cpu_seconds(node: Node) -> float:
+    """Returns the user and system time of a node's process."""
+    fields = Path(f"/proc/{node.pid}/stat").read_text().rsplit(")", 1)[1].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
+def traffic(node: Node) -> tuple[float, float]:
+    """Returns the bytes that a node has read from Kafka, and those that it has delivered."""
+    return node.metric("anabranch_upstream_read_bytes_total"), node.metric("anabranch_fetched_bytes_total")
+
+
+def fill(kafka: Context, topic: str, size: float) -> int:
+    """Writes so many bytes in records of 1 KB with 10,000 keys. Returns the number of records."""
+    count = max(round(size / (10 * MB)), 1)
+    lines = "".join(f'{{"key": "{key}", "value": "{"x" * 1000}"}}\n' for key in range(10_000)).encode()
+    for first in range(0, count, 10):
+        console.run(kafka, "produce", topic, "--input", "json", data=lines * min(10, count - first))
+    return count * 10_000
+
+
+def split_rate(bench: Bench) -> Iterator[Figure]:
+    """8 members on 1 partition, 1 ms a record: the rate once all that can work do."""
+    seconds = 20 * bench.scale
+
+    def rate(context: Context, **options: str) -> float:
+        crew = direct.workers(context, record_us=1000, session_ms=45_000, **options)
+        for _ in range(int(seconds / 5) + 3):
+            crew.write(50_000, keys=1_000)
+        for name in MEMBERS:
+            crew.join(name)
+        workers = 1 if options else len(MEMBERS)
+        context.until(120, "members work", lambda: sum(crew.done_by(name) > 0 for name in MEMBERS) >= workers)
+        time.sleep(2)
+        begun = now_us()
+        time.sleep(seconds)
+        ended = now_us()
+        for name in MEMBERS:
+            crew.leave(name)
+        check(len(crew.done()) < len(crew.written), "the backlog has ended within the measurement")
+        done = {one.place for one in crew.judge().deliveries if begun <= one.ended < ended}
+        return len(done) / (ended - begun) * 1e6
+
+    with bench.node() as context:
+        theirs = rate(context, bootstrap=bench.cluster.bootstrap)
+    with bench.node() as context:
+        ours = rate(context)
+    measured = f"{ours:.0f} against {theirs:.0f} records/s"
+    yield Figure("8 members, 1 partition, 1 ms a record: rate", measured, ours / theirs, "at least", 6.3)
+
+
+def read_all(wire: Wire, topic: str, end: int) -> tuple[int, float]:
+    """Fetches partition 0 by 1 MiB, as the libraries do by default. Returns the bytes and the seconds."""
+    offset, size, begun = 0, 0, time.perf_counter()
+    while offset < end:
+        error, _, data = messages.fetch(wire, topic, 0, offset, version=10)
+        check(not error and time.perf_counter() - begun < SLOW_SECONDS, f"at {offset}: error {error}")
+        at = 0
+        while at + 61 <= len(data):
+            base, length = struct.unpack_from(">qi", data, at)
+            if at + 12 + length > len(data):
+                break
+            offset = base + struct.unpack_from(">i", data, at + 23)[0] + 1
+            at += 12 + length
+        size += at
+    return size, time.perf_counter() - begun
+
+
+def catch_up(bench: Bench) -> Iterator[Figure]:
+    """One raw reader on 2 GB, three times on each side in turn, through a new node each time."""
+    with bench.node() as context:
+        kafka = direct.directly(context)
+        topic = kafka.topic()
+        end = fill(kafka, topic, 2 * GB * bench.scale)
+        # Warms up Kafka.
+        read_all(kafka.wire(), topic, end)
+    runs = []
+    for _ in range(3):
+        with bench.node() as context:
+            _, theirs = read_all(direct.directly(context).wire(), topic, end)
+            before = cpu_seconds(context.broker)
+            size, ours = read_all(context.wire(), topic, end)
+            runs.append((theirs / ours, size / ours, size / theirs, cpu_seconds(context.broker) - before))
+    bench.cluster.delete_topic(topic)
+    ratio, ours, theirs, cpu = sorted(runs)[1]
+    measured = f"{ours / MB:.0f} against {theirs / MB:.0f} MB/s"
+    yield Figure("unsplit catch-up: rate", measured, ratio, "at least", 0.6)
+    measured = f"{cpu:.2f} s for {size / GB:.2f} GB"
+    yield Figure("unsplit catch-up: CPU-seconds per GB", measured, cpu / size * GB, "at most", 1)
+
+
+def latency(bench: Bench) -> Iterator[Figure]:
+    """From a write to Kafka until a waiting fetch has the record; both sides in turn, a topic for each."""
+    record = batch.build([(b"key", b"x" * 100)])
+
+    def one(reader: Wire, writer: Wire, topic: str, offset: int) -> float:
+        fetch = Out().pack("iiiibi", -1, 10_000, 1, 1 << 20, 0, 1).text(topic)
+        waiting = reader.send(messages.FETCH, 4, fetch.pack("iiqi", 1, 0, offset, 1 << 20).data())
+        write = Out().text(None).pack("hii", -1, 15_000, 1).text(topic).pack("ii", 1, 0).blob(record)
+        time.sleep(random.uniform(0.005, 0.015))
+        begun = time.perf_counter()
+        writing = writer.send(messages.PRODUCE, 3, write.data())
+        answer = reader.receive(waiting)
+        seconds = time.perf_counter() - begun
+        writer.receive(writing)
+        check(answer.raw(answer.left()).endswith(record[21:]), f"the fetch at {offset} lacks the record")
+        return seconds * 1000
+
+    with bench.node() as context:
+        kafka, count = direct.directly(context), int(2_000 * bench.scale)
+        sides = [(context.wire(), kafka.topic("ours")), (kafka.wire(), kafka.topic("theirs"))]
+        for reader, topic in sides:
+            kafka.raw_write(topic, record)
+            read_all(reader, topic, 1)
+        writer = kafka.wire()
+        times = [[one(reader, writer, topic, n) for reader, topic in sides] for n in range(1, count)]
+    # The first half warms up Kafka.
+    ours, theirs = map(statistics.median, zip(*times[count // 2 :], strict=True))
+    measured = f"{ours:.2f} against {theirs:.2f} ms"
+    yield Figure("end-to-end latency, median", measured, ours / theirs, "at most", 2)
+
+
+def _amplification(name: str, target: float, crew: Workers, work: Callable[[], None]) -> Figure:
+    before = traffic(crew.context.broker)
+    work()
+    crew.drain(SLOW_SECONDS)
+    read, delivered = (now - then for now, then in zip(traffic(crew.context.broker), before, strict=True))
+    crew.check()
+    measured = f"{read / MB:.0f} MB for {delivered / MB:.0f} MB"
+    return Figure(f"bytes read per byte delivered: {name}", measured, read / delivered, "at most", target)
+
+
+def amplification(bench: Bench) -> Iterator[Figure]:
+    """8 members, of which the slowest takes 8 times as long as the fastest: 2 GB, then a stream."""
+    with bench.node(**{"upstream.cache.bytes": str(int((1 << 30) * bench.scale))}) as context:
+        crew = direct.workers(context, session_ms=45_000)
+        for _ in range(max(int(2 * GB * bench.scale / LARGE_RECORD_BYTES / 5_000), 1)):
+            crew.write(5_000, keys=1_000, size=LARGE_RECORD_BYTES)
+
+        def backlog() -> None:
+            for number, name in enumerate(MEMBERS, 1):
+                crew.join(name, record_us=500 * number)
+
+        def stream() -> None:
+            with crew.writing(1_000, keys=1_000, size=1_000):
+                time.sleep(20 * bench.scale)
+
+        yield _amplification("8 unequal members", 1.5, crew, backlog)
+        check(crew.decisions("split", done=True), "the backlog was not split")
+        yield _amplification("at the end of the log", 1.1, crew, stream)
+    bench.cluster.delete_topic(crew.topic)
+
+
+def fail_over(bench: Bench) -> Iterator[Figure]:
+    """Rounds of `cargo xtask faults` in front of one broker: the median of the longest pauses."""
+    environment = bench.environment
+    with contextlib.ExitStack() as stack:
+        site = Site(environment, os.path.join(environment.logs, "pair"), 1, stack)
+        for fault, name, target in (("owner-kill", "kill -9", 10), ("owner-term", "an orderly hand-over", 2)):
+            pauses = []
+            for seed in range(max(int(5 * bench.scale), 1)):
+                context = Context(CLIENT, site.owner(), False, bench.pool, environment.logs, environment)
+                with contextlib.closing(context):
+                    pause = Round(context, site, random.Random(seed), protocol="consumer").run(fault, 60)
+                pauses.append(max(pause.split, pause.tail))
+            measured, median = ", ".join(f"{one:.1f}" for one in pauses), statistics.median(pauses)
+            yield Figure(f"seconds until reading again after {name}", measured, median, "at most", target)
+
+
+def memory(bench: Bench) -> Iterator[Figure]:
+    """The peak resident memory of a node through which a reader has taken several times its cache."""
+    for partitions in (10, 1_000):
+        with bench.node(**{"upstream.cache.bytes": str(CACHE_BYTES)}) as context:
+            kafka = direct.directly(context)
+            topic = kafka.topic(partitions=partitions)
+            size = max(GB * bench.scale, 2 * CACHE_BYTES)
+            fill(kafka, topic, size)
+            command = console.command(context, "consume", topic, "--until-end")
+            subprocess.run(command, stdout=subprocess.DEVNULL, check=True, timeout=SLOW_SECONDS)
+            check(traffic(context.broker)[1] > 0.9 * size, "the reader has not read the topic")
+            status = Path(f"/proc/{context.broker.pid}/status").read_text()
+        bench.cluster.delete_topic(topic)
+        peak = int(status.split("VmHWM:")[1].split()[0]) * 1024
+        name = f"MB of memory beyond the cache, {partitions:,} partitions"
+        measured = f"{peak / MB:.0f} MB with a cache of {CACHE_BYTES / MB:.0f} MB"
+        yield Figure(name, measured, (peak - CACHE_BYTES) / MB, "at most", 100)
+
+
+CASES = {
+    case.__name__.replace("_", "-"): case
+    for case in (split_rate, catch_up, latency, amplification, fail_over, memory)
+}
+
+
+def main() -> int:
+    """Runs the cases and prints the table. The exit code is 0 only if every target is met."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--binary", default=str(ROOT / "target" / "dist" / "anabranch"))
+    parser.add_argument(
+        "--cache", default=str(ROOT / ".cache" / "compat"), help="where clients are installed"
+    )
+    parser.add_argument("--only", action="append", choices=list(CASES), help="only this case (repeatable)")
+    parser.add_argument("--quick", action="store_true", help="a tenth of the sizes, to see that it runs")
+    options = parser.parse_args()
+    if not os.access(options.binary, os.X_OK):
+        parser.error(f"{options.binary} is no program: run `cargo build --profile dist -p anabranch`")
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    shutil.rmtree(os.path.join(options.cache, "bench"), ignore_errors=True)
+    environment = setup.Environment(options.cache, os.path.abspath(options.binary), "bench")
+    setup.ensure(environment, {"tools", CLIENT.part})
+    is_met = True
+    with contextlib.ExitStack() as stack:
+        bench = Bench(environment, 0.1 if options.quick else 1, stack)
+        print("| figure | measured | value | target | |\n|---|---|---|---|---|", flush=True)
+        for name in options.only or CASES:
+            try:
+                for row in CASES[name](bench):
+                    is_met &= row.is_met()
+                    cells = (row.name, row.measured, f"{row.value:.2f}", f"{row.bound} {row.target}")
+                    print("|", " | ".join(cells), "| met |" if row.is_met() else "| MISSED |", flush=True)
+            except (Failure, subprocess.SubprocessError) as error:
+                is_met = False
+                print(f"| {name} | {error}; logs in {environment.logs} | | | FAILED |", flush=True)
+    return 0 if is_met else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,62 @@
+"""A network between one node and Kafka that can be cut: TCP forwarders on loopback."""
+
+import contextlib
+import socket
+import threading
+from collections.abc import Sequence
+
+from .cluster import HOST
+
+
+class Link:
+    """Forwards each of `ports` to its `targets`.
+
+    While it is cut, nothing passes and nothing is closed. What was sent meanwhile arrives afterwards, as
+    TCP's retransmissions do, so Kafka gets the late writes of a former owner.
+    """
+
+    def __init__(self, ports: Sequence[int], targets: Sequence[int]) -> None:
+        self._is_open = threading.Event()
+        self._is_open.set()
+        self._listeners = [socket.create_server((HOST, port)) for port in ports]
+        for listener, target in zip(self._listeners, targets, strict=True):
+            threading.Thread(target=self._accept, args=(listener, target), daemon=True).start()
+
+    def cut(self) -> None:
+        """Holds back all bytes, in both directions."""
+        self._is_open.clear()
+
+    def mend(self) -> None:
+        """Lets them pass."""
+        self._is_open.set()
+
+    def close(self) -> None:
+        """Stops listening. A connection ends with either of its sides."""
+        self.mend()
+        for listener in self._listeners:
+            # Wakes the thread in `accept`.
+            listener.shutdown(socket.SHUT_RDWR)
+            listener.close()
+
+    def _accept(self, listener: socket.socket, target: int) -> None:
+        with contextlib.suppress(OSError):
+            while True:
+                threading.Thread(target=self._serve, args=(listener.accept()[0], target), daemon=True).start()
+
+    def _serve(self, near: socket.socket, target: int) -> None:
+        self._is_open.wait()
+        with contextlib.suppress(OSError), near, socket.create_connection((HOST, target)) as far:
+            back = threading.Thread(target=self._copy, args=(far, near), daemon=True)
+            back.start()
+            self._copy(near, far)
+            back.join()
+
+    def _copy(self, source: socket.socket, sink: socket.socket) -> None:
+        with contextlib.suppress(OSError):
+            sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            while data := source.recv(1 << 18):
+                self._is_open.wait()
+                sink.sendall(data)
+        self._is_open.wait()
+        with contextlib.suppress(OSError):
+            sink.shutdown(socket.SHUT_WR)

@@ -1,0 +1,91 @@
+"""Two nodes in front of a Kafka, and the faults that can be done to them."""
+
+import contextlib
+import os
+import time
+from collections.abc import Callable
+from typing import NamedTuple
+
+from .cluster import Cluster, Listener
+from .errors import Late
+from .link import Link
+from .node import PORTS, Node
+from .setup import Environment
+from .target import Kafka
+
+NODE_FAULTS = ("owner-kill", "owner-stop", "owner-term", "partition")
+KAFKA_FAULTS = ("kafka-kill", "kafka-stop")
+SETTLE_SECONDS = 120
+# The nodes' own default. A test's short session would expel members during a fail-over.
+SETTINGS = {"upstream.name": "faults", "group.consumer.session.timeout.ms": "45000"}
+
+
+class Outage(NamedTuple):
+    """How a fault begins and ends."""
+
+    begin: Callable[[], object]
+    end: Callable[[], object]
+
+
+class Site:
+    """A cluster and two nodes. Each node reaches it through a link, and a listener, of its own."""
+
+    def __init__(
+        self, environment: Environment, directory: str, brokers: int, stack: contextlib.ExitStack
+    ) -> None:
+        """Starts them. `stack` ends them."""
+
+        def ports() -> list[int]:
+            return [PORTS.take() for _ in range(brokers)]
+
+        listeners = [Listener(name, "PLAINTEXT", ports(), ports()) for name in ("FIRST", "SECOND")]
+        self._links = [Link(listener.advertised, listener.ports) for listener in listeners]
+        for link in self._links:
+            stack.callback(link.close)
+        self.cluster = Cluster(directory, environment.path("tools", "jars"), ports(), listeners)
+        stack.callback(self.cluster.close)
+        self.cluster.start()
+        home, through = os.path.join(directory, "node"), listeners[0].bootstrap
+        first = Node(home, PORTS.take(), environment.binary, SETTINGS, self.cluster, through)
+        self.nodes = [first, first.peer(PORTS.take(), listeners[1].bootstrap)]
+        self.bootstrap = ",".join(node.bootstrap for node in self.nodes)
+        stack.callback(self._end_nodes)
+        for node in self.nodes:
+            node.start()
+
+    def _end_nodes(self) -> None:
+        for node in self.nodes:
+            if node.alive():
+                node.kill()
+            node.remove()
+
+    def owner(self) -> Node:
+        """Waits until exactly one node says that it owns the shard, and returns it."""
+        deadline = time.monotonic() + SETTLE_SECONDS
+        while len(owners := [node for node in self.nodes if node.is_owner()]) != 1:
+            if time.monotonic() > deadline:
+                raise Late(f"for {SETTLE_SECONDS} s, {len(owners)} nodes have owned the shard")
+            time.sleep(0.1)
+        return owners[0]
+
+    def other(self, node: Node) -> Node:
+        """Returns the other node."""
+        return self.nodes[1 - self.nodes.index(node)]
+
+    def of_node(self, fault: str, node: Node) -> Outage:
+        """Returns one of `NODE_FAULTS`."""
+        link = self._links[self.nodes.index(node)]
+        return {
+            "owner-kill": Outage(node.kill, node.start),
+            "owner-stop": Outage(node.pause, node.resume),
+            "owner-term": Outage(node.stop, node.start),
+            "partition": Outage(link.cut, link.mend),
+        }[fault]
+
+    @staticmethod
+    def of_broker(fault: str, broker: Kafka) -> Outage:
+        """Returns one of `KAFKA_FAULTS`."""
+        return {
+            "kafka-kill": Outage(broker.kill, broker.start),
+            "kafka-stop": Outage(broker.pause, broker.resume),
+        }[fault]

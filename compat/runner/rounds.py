@@ -1,0 +1,153 @@
+"""One round of a fault run: a split, a fault in the middle of it, and the check of every record."""
+
+import contextlib
+import random
+import time
+from collections.abc import Iterable
+from itertools import pairwise
+from typing import Any, NamedTuple
+
+from . import direct
+from .context import Context
+from .errors import Failure, Late
+from .outages import NODE_FAULTS, Outage, Site
+from .scenarios.registry import check
+from .workers import BATCH, FENCED_SECONDS, Workers, now_us
+from .worklog import Judge, WorkLog
+
+# Three members need 20 s for these at the slow pace.
+BACKLOG = 30_000
+RECORDS_PER_SECOND = 200
+# The default of the libraries.
+SESSION_MS = 45_000
+RECOVERY_SECONDS = 180
+
+
+class Pauses(NamedTuple):
+    """The longest times, in seconds, without an answered commit."""
+
+    # Of the group that splits the backlog.
+    split: float
+    # Of a group of one member at the end of the log. It includes the producer's own pause.
+    tail: float
+    # Whether both went on while the fault still lasted.
+    is_bridged: bool
+
+
+def longest_pause(commits: Iterable[int], since: int) -> float:
+    """Returns the longest interval in seconds between `since` and the later commits, which are in µs."""
+    moments = sorted({since, *(moment for moment in commits if moment > since)})
+    return max(later - earlier for earlier, later in pairwise(moments)) / 1e6
+
+
+def _commits(logs: Iterable[WorkLog]) -> set[int]:
+    return {one.committed for log in logs for one in log.deliveries if one.committed}
+
+
+class Round:
+    """A new topic with a backlog and a producer, a group that splits it, and a group at its end."""
+
+    def __init__(self, context: Context, site: Site, chance: random.Random, **options: Any) -> None:
+        self._context, self._site, self._chance = context, site, chance
+        self._options = {"bootstrap": site.bootstrap, "session_ms": SESSION_MS, **options}
+        self.crew: Workers = direct.workers(context, **self._options)
+        self._tail = WorkLog("tail", context.file("work-tail.log"))
+        self._tail_group = context.name("tail")
+        self.victim = "the owner"
+
+    def run(self, fault: str, outage_seconds: float) -> Pauses:
+        """Does the fault, which ends when reading has gone on or after `outage_seconds`. Checks all."""
+        crew = self.crew
+        crew.write(BACKLOG)
+        self._start_tail()
+        with crew.writing(RECORDS_PER_SECOND):
+            crew.join("first")
+            crew.until_committed("first", FENCED_SECONDS)
+            crew.join("second")
+            crew.until_begun("second", seconds=FENCED_SECONDS)
+            crew.until(FENCED_SECONDS, "the tail is read", lambda: self._tail_is_past(BACKLOG))
+            check(crew.decisions("split", done=True), "no split before the fault")
+            outage = self._choose(fault)
+            # The fault meets some phase of the handover to the third member.
+            crew.join("third")
+            time.sleep(self._chance.uniform(0, 2))
+            pauses = self._suffer(outage, fault in NODE_FAULTS, outage_seconds)
+        crew.drain(RECOVERY_SECONDS)
+        self._check()
+        for name in list(crew.members):
+            crew.leave(name)
+        return pauses
+
+    def _start_tail(self) -> None:
+        context, topic = self._context, self.crew.topic
+        pace = context.file("pace-tail")
+        with open(pace, "w", encoding="ascii") as out:
+            out.write("0")
+        self._site.cluster.commit(self._tail_group, topic, BACKLOG)
+        work = {"log": self._tail.path, "batch": BATCH, "pace": pace}
+        context.consumer("tail", group=self._tail_group, topics=[topic], work=work, **self._options)
+
+    def _tail_is_past(self, offset: int) -> bool:
+        self._tail.read()
+        return any(one.committed and one.offset >= offset for one in self._tail.deliveries[-2 * BATCH :])
+
+    def _choose(self, fault: str) -> Outage:
+        cluster, owner = self._site.cluster, self._context.broker
+        if fault in NODE_FAULTS:
+            return self._site.of_node(fault, owner)
+        brokers = {
+            "the records' leader": cluster.leader(self.crew.topic),
+            "the state's leader": cluster.leader(owner.state_topic),
+            "the nodes' coordinator": cluster.coordinator(owner.nodes_group),
+            "the group's coordinator": cluster.coordinator(self.crew.group),
+        }
+        broker = self._chance.choice(list(brokers.values()))
+        self.victim = ", ".join(role for role, one in brokers.items() if one is broker)
+        return self._site.of_broker(fault, broker)
+
+    def _await_reading(self, seconds: float) -> None:
+        """Waits until both groups commit, and the tail has a record that is written from now on."""
+        crew, since, offset = self.crew, now_us(), len(self.crew.written)
+
+        def has_gone_on() -> bool:
+            crew.read()
+            return any((log.last_commit or 0) > since for log in crew.logs) and self._tail_is_past(offset)
+
+        self._context.until(seconds, "reading goes on", has_gone_on)
+
+    def _suffer(self, outage: Outage, moves_shard: bool, seconds: float) -> Pauses:
+        context, site = self._context, self._site
+        since, deadline, is_bridged = now_us(), time.monotonic() + seconds, False
+        outage.begin()
+        try:
+            with contextlib.suppress(Late):
+                if moves_shard:
+                    context.until(seconds, "the standby owns the shard", site.other(context.broker).is_owner)
+                else:
+                    # What the broker had answered before is used up by then.
+                    time.sleep(1)
+                self._await_reading(deadline - time.monotonic())
+                is_bridged = True
+        finally:
+            outage.end()
+        context.broker = site.owner()
+        self.crew.forget_committed()
+        self._await_reading(RECOVERY_SECONDS)
+        split, tail = (longest_pause(_commits(logs), since) for logs in (self.crew.logs, [self._tail]))
+        return Pauses(split, tail, is_bridged)
+
+    def _check(self) -> None:
+        crew, cluster, end = self.crew, self._site.cluster, len(self.crew.written)
+        crew.check()
+        for group in (crew.group, self._tail_group):
+            crew.until(
+                RECOVERY_SECONDS,
+                f"Kafka has the offset {end} of {group}",
+                lambda group=group: cluster.committed(group, crew.topic) == end,
+            )
+        self._tail.read()
+        streamed = {place: one for place, one in crew.written.items() if place[1] >= BACKLOG}
+        Judge(streamed, [self._tail]).check()
+        for process in (*self._site.nodes, *cluster.servers):
+            if not process.alive():
+                raise Failure(f"a process has ended by itself; its log: {process.log_path}")

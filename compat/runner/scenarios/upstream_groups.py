@@ -1,0 +1,182 @@
+"""Groups at a node: the way in from Kafka and back, fail-over, and what is refused."""
+
+from typing import Any
+
+from .. import direct, messages
+from ..context import Context
+from ..node import PORTS
+from ..wire import Out
+from ..workers import FENCED_SECONDS, Workers, now_us
+from ..worklog import Judge
+from .registry import check, scenario
+
+# At the slow pace, one member needs two minutes for these.
+RECORDS = 60_000
+# How long a member that must be kept out is watched.
+KEPT_OUT_SECONDS = 3
+ADD_OFFSETS_TO_TXN, INIT_PRODUCER_ID = 25, 22
+# The errors after which a client asks again.
+RETRIABLE = (7, 14, 15, 16, 51)
+
+
+def _family(context: Context) -> dict[str, Any]:
+    return {"assignor": context.client.eager} if context.client.eager else {}
+
+
+def _mirrored(crew: Workers) -> int:
+    """Returns the group's offset in Kafka, which must not pass a record that nobody has worked on."""
+    offset = crew.context.broker.cluster.committed(crew.group, crew.topic)
+    done = crew.done()
+    passed = next((at for at in range(offset) if (0, at) not in done), None)
+    check(passed is None, f"Kafka has the offset {offset}, but nobody has worked on {passed}")
+    return offset
+
+
+def _move_in(crew: Workers, in_kafka: str) -> int:
+    """Replaces a member in Kafka by one at the node. Returns the offset at which that began."""
+    crew.join("old", bootstrap=in_kafka)
+    crew.until_committed("old", FENCED_SECONDS)
+    crew.join("first")
+    crew.context.stays(KEPT_OUT_SECONDS, "no work at the node yet", lambda: crew.done_by("first") == 0)
+    crew.leave("old")
+    crew.until_begun("first", seconds=FENCED_SECONDS)
+    old, first = crew.log_of("old").deliveries, crew.log_of("first").deliveries[0]
+    check(first.begun >= old[-1].ended, f"both sides were at work: {old[-1]}, and {first}")
+    # Whether a committed record came again is for the judge.
+    check(0 < first.offset <= old[-1].offset + 1, f"after {old[-1]} came {first}")
+    return first.offset
+
+
+def _split(crew: Workers, in_kafka: str, begun_at: int) -> None:
+    """Splits the group, while Kafka shows its progress and admits no member."""
+    cluster = crew.context.broker.cluster
+    crew.join("second")
+    crew.spread(2)
+    crew.until_committed("second", FENCED_SECONDS)
+    members = cluster.members(crew.group)
+    check([held for _, held in members.values()] == [[(crew.topic, 0)]], f"Kafka shows the members {members}")
+    before = max(_mirrored(crew), begun_at)
+    # Some libraries give up when they are refused, so this one has a process of its own.
+    outsider = crew.context.spawn()
+    crew.join("early", driver=outsider, bootstrap=in_kafka)
+    crew.context.stays(KEPT_OUT_SECONDS, "no work in Kafka", lambda: crew.done_by("early") == 0)
+    crew.until(FENCED_SECONDS, "the offset in Kafka advances", lambda: _mirrored(crew) > before)
+    outsider.kill()
+    crew.lose("early")
+    check(crew.done_by("early") == 0, "a member in Kafka has worked beside those at the node")
+
+
+def _move_out(crew: Workers, in_kafka: str) -> None:
+    """Replaces the members at the node, in mid-split, by one in Kafka."""
+    context, cluster = crew.context, crew.context.broker.cluster
+    crew.leave("second")
+    crew.leave("first")
+    crew.until(FENCED_SECONDS, "the placeholder has left", lambda: not cluster.members(crew.group))
+    Judge({place: crew.written[place] for place in crew.done()}, crew.logs).check()
+    offset, shown = _mirrored(crew), crew.shown()["partitions"][0]["committed"]
+    check(offset == shown, f"Kafka has the offset {offset}, and the node {shown}")
+    check(offset < RECORDS, "the backlog has ended before the group left")
+    crew.hurry()
+    crew.join("back", bootstrap=in_kafka)
+    context.until(120, "all is worked on in Kafka", lambda: crew.done_by("back") >= RECORDS - offset)
+    # What faster members had done above the offset comes again, so this is a history of its own.
+    rest = {place: identity for place, identity in crew.written.items() if place[1] >= offset}
+    Judge(rest, [crew.log_of("back")]).check()
+
+
+def _move(context: Context, **options: Any) -> None:
+    crew = direct.workers(context, **options)
+    crew.write(RECORDS)
+    # Not every driver takes a list of addresses.
+    in_kafka = context.broker.cluster.servers[0].bootstrap
+    _split(crew, in_kafka, _move_in(crew, in_kafka))
+    _move_out(crew, in_kafka)
+
+
+@scenario("upstream-move", needs=("shares",))
+def move(context: Context) -> None:
+    """A group moves to a node, is split, and moves back: its offsets follow, and only one side works."""
+    _move(context, **_family(context))
+
+
+@scenario("upstream-move-kip848", needs=("shares", "kip848"))
+def move_kip848(context: Context) -> None:
+    """The same by KIP-848."""
+    _move(context, protocol="consumer")
+
+
+def _await_commits(crew: Workers, *names: str) -> None:
+    since = now_us()
+    crew.context.until(
+        120,
+        f"{' and '.join(names)} commit again",
+        lambda: all((crew.log_of(name).last_commit or 0) > since for name in names),
+    )
+
+
+def _fail_over(context: Context, **options: Any) -> None:
+    first = context.broker
+    second = first.peer(PORTS.take())
+    try:
+        second.start()
+        check(first.is_owner() and not second.is_owner(), "the second node is no standby")
+        context.until(30, "two nodes", lambda: len(messages.metadata(context.wire(), [])["brokers"]) == 2)
+        crew = direct.workers(context, bootstrap=f"{first.bootstrap},{second.bootstrap}", **options)
+        crew.write(RECORDS)
+        crew.gather("first", "second")
+        crew.spread(2)
+        for owner, standby, end in ((first, second, first.kill), (second, first, second.stop)):
+            end()
+            context.broker = standby
+            crew.forget_committed()
+            context.until(60, "the standby owns the shard", standby.is_owner)
+            _await_commits(crew, "first", "second")
+            crew.spread(2)
+            owner.start()
+            check(standby.is_owner() and not owner.is_owner(), "a node that came back has taken the shard")
+        crew.drain()
+        crew.check()
+        crew.until(FENCED_SECONDS, "Kafka has the last offset", lambda: _mirrored(crew) == RECORDS)
+    finally:
+        context.log(f"the second node's log: {second.log_path}")
+        second.stop()
+        second.remove()
+        PORTS.give_back(second.port)
+
+
+FAIL_OVER: dict[str, Any] = {
+    "who": ("librdkafka", "java-4.3"),
+    "settings": {"group.consumer.session.timeout.ms": "45000"},
+}
+
+
+@scenario("upstream-fail-over", **FAIL_OVER)
+def fail_over(context: Context) -> None:
+    """A split goes on at the standby after a kill of the owner, and again after an orderly stop."""
+    _fail_over(context, session_ms=45_000)
+
+
+@scenario("upstream-fail-over-kip848", **FAIL_OVER)
+def fail_over_kip848(context: Context) -> None:
+    """The same by KIP-848."""
+    _fail_over(context, protocol="consumer")
+
+
+@scenario("upstream-refusals", who=("raw",))
+def refusals(context: Context) -> None:
+    """Queue mode and offsets in a transaction are refused with final errors, and leave nothing in Kafka."""
+    wire, topic, own_id = context.wire(), context.name("queues"), context.name("id")
+    error, text = messages.create_topic(wire, topic, 4, {"elastic.mode": "queues"})
+    check(error == 40 and "queue" in text, f"a topic in queue mode: error {error} ({text})")
+    in_kafka = messages.metadata(direct.directly(context).wire(), [topic], 4, False)["topics"]
+    check(in_kafka[topic][0] == 3, "the refused topic was created in Kafka")
+
+    def producer() -> tuple[int, int] | None:
+        answer = wire.call(INIT_PRODUCER_ID, 0, Out().text(own_id).pack("i", 60_000).data())
+        _, error, number, epoch = answer.unpack("ihqh")
+        check(error == 0 or error in RETRIABLE, f"InitProducerId: error {error}")
+        return None if error else (number, epoch)
+
+    body = Out().text(own_id).pack("qh", *context.until(60, "a producer id", producer))
+    _, error = wire.call(ADD_OFFSETS_TO_TXN, 0, body.text(context.name("group")).data()).unpack("ih")
+    check(error != 0 and error not in RETRIABLE, f"AddOffsetsToTxn: error {error}")
