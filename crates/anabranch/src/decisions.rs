@@ -117,7 +117,10 @@ pub(crate) fn lines(decisions: &[Decision]) -> String {
 
 /// Where a decision applies: ` orders/0`, ` orders` if to the queues of a topic, nothing if to the whole group.
 fn place(decision: &Decision) -> String {
-    if decision.topic.is_empty() {
+    let is_in_sentence = decision
+        .text
+        .contains(&format!(" {}-{}", decision.topic, decision.partition));
+    if decision.topic.is_empty() || is_in_sentence {
         String::new()
     } else if decision.partition < 0 {
         format!(" {}", decision.topic)
@@ -129,13 +132,15 @@ fn place(decision: &Decision) -> String {
 /// What was decided and why, in one line.
 pub(crate) fn sentence(decision: &Decision) -> String {
     let mut line = match decision.outcome {
+        Verdict::Decided if decision.text.starts_with(&decision.kind) => decision.text.clone(),
         Verdict::Decided => format!("{}: {}", decision.kind, decision.text),
         // What was not done need not have a kind: nothing helped.
         Verdict::Refused if decision.kind == "none" => format!("refused: {}", decision.text),
         Verdict::Refused => format!("no {}: {}", decision.kind, decision.text),
     };
+    // The planner repeats a refusal in every round, so the count only measures time.
     if decision.count > 1 {
-        line.push_str(&format!(" ({} times)", decision.count));
+        line.push_str(" (repeated)");
     }
     match (&decision.result, decision.handover_ms) {
         (Some(result), Some(ms)) => line.push_str(&format!("; {result} after {ms} ms")),

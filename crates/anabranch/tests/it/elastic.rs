@@ -148,7 +148,7 @@ fn decisions_are_told_with_their_reasons() {
         text,
         "2026-01-31T12:00:00.000Z  billing orders/0  split: worker-2 was idle for 0.9 s, worker-1 held 900 records; \
          done after 12 ms\n\
-         2026-01-31T12:00:00.000Z  billing orders/0  no split: one key has 93 % of what remains (3 times)\n"
+         2026-01-31T12:00:00.000Z  billing orders/0  no split: one key has 93 % of what remains (repeated)\n"
     );
     let asked = fake.asked();
     assert_eq!(asked.len(), 1);
@@ -326,7 +326,7 @@ fn a_group_is_explained() {
         "Group billing (Stable, 2 members, protocol classic), elastic.mode=slices.\n",
         "Its partitions may be divided.\n",
         "orders/0 is divided among 1 member, 700 records to do, 2000 slots on their way.\n",
-        "no split: one key has 93 % of what worker-1 holds (3 times)\n",
+        "no split: one key has 93 % of what worker-1 holds (repeated)\n",
     ] {
         assert!(text.contains(line), "{line}: {text}");
     }

@@ -209,7 +209,7 @@ fn queues_follow_the_consumers_and_nothing_is_lost() {
         .expect(0)
         .text();
     assert!(
-        explained.contains("the largest group, g, has 3 instances"),
+        explained.contains("the largest group, g, has 3 consumers"),
         "{explained}"
     );
     let decided = finish(
@@ -218,7 +218,7 @@ fn queues_follow_the_consumers_and_nothing_is_lost() {
     );
     let text = decided.expect(0).text();
     assert!(
-        text.contains("g orders  read-up: 3 queues are read after"),
+        text.contains("g orders  read-up: raised read queues from"),
         "{text}"
     );
     members.into_iter().for_each(interrupt);

@@ -151,79 +151,74 @@ impl Decision {
     /// What was done, and why, in one sentence.
     pub fn sentence(&self) -> String {
         let (write, read) = self.after;
-        let what = match self.kind {
-            Kind::Start => format!("{} read and {write} written from now on", queues_are(read)),
-            Kind::ReadUp => format!(
-                "{} read after {}; {write} {} written, and {} will be in {}",
-                queues_are(read),
-                self.before.1,
-                are(write),
-                self.goal,
-                seconds(self.wait_ms)
+        let (write_before, read_before) = self.before;
+        let wait = seconds(self.wait_ms);
+        let (what, next) = match self.kind {
+            Kind::Start => (
+                "started queue mode".to_owned(),
+                format!("; {write} written, {read} read"),
             ),
-            Kind::WriteUp => format!("{} written after {}", queues_are(write), self.before.0),
-            Kind::WriteDown => format!(
-                "{} written after {}; {read} {} read, and {} will be in {} if nothing is unread then",
-                queues_are(write),
-                self.before.0,
-                are(read),
-                self.goal,
-                seconds(self.wait_ms)
+            Kind::ReadUp => (
+                format!("raised read queues from {read_before} to {read}"),
+                format!("; write queues follow in {wait}"),
             ),
-            Kind::ReadDown => format!("{} read after {}", queues_are(read), self.before.1),
-            Kind::Postpone => format!(
-                "{read} queues stay assigned, though {write} {} written",
-                are(write)
+            Kind::WriteUp => (
+                format!("raised write queues from {write_before} to {write}"),
+                String::new(),
             ),
-            Kind::Turn => format!(
-                "{} wanted now; {write} {} written, {read} read",
-                queues_are(self.goal),
-                are(write)
+            Kind::WriteDown => (
+                format!("lowered write queues from {write_before} to {write}"),
+                format!("; read queues follow in {wait} if they are drained"),
+            ),
+            Kind::ReadDown => (
+                format!("lowered read queues from {read_before} to {read}"),
+                String::new(),
+            ),
+            Kind::Postpone => (
+                format!("postponed lowering read queues from {read} to {write}"),
+                String::new(),
+            ),
+            Kind::Turn => (
+                format!("changed the target queue count to {}", self.goal),
+                format!("; {write} written, {read} read"),
             ),
             Kind::Wish => match self.why {
-                Why::Operator { wish: None } => "the number of queues follows the instances".to_owned(),
-                _ => "the number of queues is an operator's".to_owned(),
+                Why::Operator { wish: None } => (
+                    "the queue count follows the groups again".to_owned(),
+                    String::new(),
+                ),
+                _ => ("the queue count is fixed".to_owned(), String::new()),
             },
-            Kind::End => format!("all {read} partitions are read and written from now on"),
+            Kind::End => (
+                "ended queue mode".to_owned(),
+                format!("; all partitions ({read}) are read and written"),
+            ),
         };
-        format!("{what}, since {}", self.why.sentence())
+        format!("{what} because {}{next}", self.why.sentence())
     }
 }
 
-fn are(count: u32) -> &'static str {
-    if count == 1 { "is" } else { "are" }
-}
-
-fn queues_are(count: u32) -> String {
-    let noun = if count == 1 { "queue" } else { "queues" };
-    format!("{count} {noun} {}", are(count))
-}
-
 impl Why {
-    /// The reason, to stand behind "since".
+    /// Returns the reason as a clause, to follow "because".
     fn sentence(&self) -> String {
         match self {
             Self::SwitchedOn => "elastic.mode is queues".to_owned(),
-            Self::SwitchedOff => "the topic is not in queue mode any more".to_owned(),
+            Self::SwitchedOff => "the topic's settings changed".to_owned(),
             Self::LargestGroup { group, instances } => {
-                let noun = if *instances == 1 { "instance" } else { "instances" };
+                let noun = if *instances == 1 { "consumer" } else { "consumers" };
                 format!("the largest group, {group}, has {instances} {noun}")
             }
             Self::Bounds => {
-                "elastic.queues.min, elastic.queues.max and the partitions allow no other number".to_owned()
+                "elastic.queues.min, elastic.queues.max and the partition count allow no other count"
+                    .to_owned()
             }
-            Self::Operator { wish: Some(wish) } => format!("an operator wants {wish}"),
-            Self::Operator { wish: None } => "an operator wants no number of their own any more".to_owned(),
-            Self::DelayOver => "the consumers have had time to come".to_owned(),
-            Self::Drained => "everything in the queues that go has been read".to_owned(),
+            Self::Operator { wish: Some(wish) } => format!("an operator set the count to {wish}"),
+            Self::Operator { wish: None } => "an operator removed the override".to_owned(),
+            Self::DelayOver => "the consumers have had time to join".to_owned(),
+            Self::Drained => "the removed queues are drained".to_owned(),
             Self::Unread(blocked) => blocked.sentence(),
-            Self::Forced(None) => "an operator did not want to wait".to_owned(),
-            Self::Forced(Some(blocked)) => {
-                format!(
-                    "an operator did not want to wait, although {}",
-                    blocked.sentence()
-                )
-            }
+            Self::Forced(None) => "an operator forced it".to_owned(),
+            Self::Forced(Some(blocked)) => format!("an operator forced it, although {}", blocked.sentence()),
         }
     }
 }
@@ -233,7 +228,7 @@ impl Blocked {
     pub fn sentence(&self) -> String {
         let noun = if self.unread == 1 { "record" } else { "records" };
         format!(
-            "group {} has {} {noun} of queue {} to read",
+            "group {} has {} unread {noun} in queue {}",
             self.group, self.unread, self.queue
         )
     }

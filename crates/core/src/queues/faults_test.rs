@@ -146,7 +146,7 @@ fn fault_3_no_silent_give_up_it_is_told_once_checked_ever_more_rarely_and_can_be
     let told = world.told.last().unwrap().sentence();
     assert_eq!(
         told,
-        "4 queues stay assigned, though 2 are written, since group g has 1 record of queue 3 to read"
+        "postponed lowering read queues from 4 to 2 because group g has 1 unread record in queue 3"
     );
     assert_eq!(world.kinds(), [Kind::WriteDown, Kind::Postpone]);
     world.force();
@@ -154,7 +154,7 @@ fn fault_3_no_silent_give_up_it_is_told_once_checked_ever_more_rarely_and_can_be
     assert!(
         world.told[0]
             .sentence()
-            .contains("although group g has 1 record of queue 3")
+            .contains("although group g has 1 unread record in queue 3")
     );
 }
 
@@ -335,7 +335,7 @@ fn an_operators_wish_goes_before_the_instances_and_needs_no_grace() {
         .sentence();
     assert_eq!(
         sentence,
-        "9 queues are read after 2; 2 are written, and 9 will be in 10 s, since the largest group, g, has 9 instances"
+        "raised read queues from 2 to 9 because the largest group, g, has 9 consumers; write queues follow in 10 s"
     );
 }
 
@@ -351,8 +351,8 @@ fn a_single_queue_is_told_as_one() {
     assert_eq!(
         told,
         [
-            "1 queue is read and 1 written from now on, since elastic.mode is queues",
-            "2 queues are read after 1; 1 is written, and 2 will be in 10 s, since the largest group, g, has 2 instances"
+            "started queue mode because elastic.mode is queues; 1 written, 1 read",
+            "raised read queues from 1 to 2 because the largest group, g, has 2 consumers; write queues follow in 10 s"
         ]
     );
 }

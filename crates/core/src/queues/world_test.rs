@@ -116,7 +116,7 @@ proptest! {
     fn every_decision_has_a_sentence((_, decisions) in any_queues()) {
         for decision in decisions {
             let sentence = decision.sentence();
-            prop_assert!(sentence.contains("since") && !sentence.contains("  "), "{sentence}");
+            prop_assert!(sentence.contains("because") && !sentence.contains("  "), "{sentence}");
         }
     }
 }

@@ -277,14 +277,13 @@ impl Clients {
             Mode::Slices => {}
             Mode::Off => return Err(Ineligible::new(Reason::Mode, "elastic.mode is off")),
             Mode::Queues => {
-                let text =
-                    "elastic.mode is queues: the number of queues follows the group, and none is divided";
+                let text = "elastic.mode is queues: the queue count follows the group instead";
                 return Err(Ineligible::new(Reason::Mode, text));
             }
         }
         super::check_stateless(group, topics)?;
         if let Some(text) = topics.excluded_from_division(topic) {
-            let text = format!("the topic is not divided: {text}");
+            let text = format!("the topic is excluded: {text}");
             return Err(Ineligible::new(Reason::Topic, text));
         }
         let Some(found) = group.state else {

@@ -19,35 +19,31 @@ impl Decision {
         let to = first.map_or("", |moved| &moved.to);
         match change.kind {
             Kind::Split | Kind::Steal => format!(
-                "the {} records of {owner} in {of} are divided: {}; {}{}",
-                number(before(change)),
-                list(&change.shares, |share| format!(
-                    "{} for {}",
-                    number(share.after),
-                    share.member
-                )),
+                "split {of} because {}: of {} remaining records, {}{}",
                 why(change),
-                means(change),
+                number(before(change)),
+                list(&change.shares, |share| {
+                    let verb = if share.member == owner { "keeps" } else { "gets" };
+                    format!("{} {verb} {}", share.member, number(share.after))
+                }),
+                means(change, &owner),
             ),
             Kind::Isolate => format!(
-                "one slot has most of the {} records of {owner} in {of}: it stays alone, and {} the rest; {}{}",
-                number(before(change)),
-                takers(change, "takes", "take"),
+                "split {of} around a hot key because {}: {owner} keeps the slot with most of the {} remaining records, \
+                 and {} the rest{}",
                 why(change),
-                means(change),
+                number(before(change)),
+                takers(change),
+                means(change, &owner),
             ),
-            Kind::Merge => format!(
-                "{} {} of {of} that nobody had",
-                takers(change, "gets", "get"),
-                slots(change)
-            ),
+            Kind::Merge => format!("{} {} of {of} that had no owner", takers(change), slots(change)),
             Kind::Balance => balance(change),
             Kind::Return => format!(
-                "{to} gets {} of {of} back: its commits did not prove in time that what it was handed is done",
+                "returned {} of {of} to {to}, which did not commit their delivered records in time",
                 slots(change),
             ),
-            Kind::Fold => format!("the shares of {of} flow together at {to}, since {}", calm(change)),
-            Kind::Plain => format!("{of} becomes plain again at {owner}, since {}", calm(change)),
+            Kind::Fold => format!("merged the slices of {of} at {to}{}", calm(self)),
+            Kind::Plain => format!("ended the split of {of} at {owner}{}", calm(self)),
         }
     }
 }
@@ -55,81 +51,72 @@ impl Decision {
 impl Refusal {
     /// What was not done, and why, in one sentence.
     pub fn sentence(&self) -> String {
-        let asked = match &self.inputs {
-            Inputs::Divide(inputs) => {
-                let names = list(&inputs.needy, |needy| needy.id.clone());
-                format!("no work for {names}")
+        let what = match (&self.inputs, &self.about) {
+            (Inputs::Slow(inputs), _) => return still_slow(inputs),
+            (Inputs::Divide(inputs), about) => {
+                let idle = list(&inputs.needy, |needy| needy.id.clone());
+                match about {
+                    Some((of, owner)) => format!("cannot split {of} (owner {owner}) for {idle}"),
+                    None => format!("no work for {idle}"),
+                }
             }
-            Inputs::Grant(inputs) => format!(
-                "{} slots of {} stay without a holder",
-                inputs.slots.len(),
-                inputs.of
-            ),
-            Inputs::Slow(inputs) => return still_slow(inputs),
-            _ => "nothing is done".to_owned(),
+            (Inputs::Grant(inputs), _) => {
+                format!("cannot grant {} of {}", slot_count(inputs.slots.len()), inputs.of)
+            }
+            _ => "no change".to_owned(),
         };
-        match &self.about {
-            Some((of, owner)) => format!(
-                "{asked}: the largest share, {owner}'s of {of}, {}",
-                self.why_not.sentence()
-            ),
-            None => format!("{asked}: {}", self.why_not.sentence()),
-        }
+        format!("{what}: {}", self.why_not.sentence())
     }
 }
 
 impl WhyNot {
-    /// What stands in the way. Where it is about a share, that is the subject and is not named.
+    /// Returns the obstacle as a clause. It names neither the partition nor its owner.
     pub fn sentence(&self) -> String {
         match self {
-            Self::Paused => "changes are paused by the operator".to_owned(),
-            Self::NothingToServe => "no topic that they subscribe to has a share to divide".to_owned(),
-            Self::NoReceiver => "no member is there that may take them".to_owned(),
-            Self::Waiting { left_ms } => format!("it is not time yet, for another {left_ms} ms"),
-            Self::NotQuiet => "there are records to read".to_owned(),
-            Self::EvenEnough => "no move would make the loads more equal by enough".to_owned(),
-            Self::Off => "is of a topic with elastic.mode=off".to_owned(),
-            Self::Queues => "is of a topic with elastic.mode=queues".to_owned(),
-            Self::Excluded { text } => format!("is of a topic that is not divided: {text}"),
-            Self::Ineligible { member, text } => {
-                format!("cannot be divided while {member} is in the group: {text}")
-            }
+            Self::Paused => "an operator has paused the planner".to_owned(),
+            Self::NothingToServe => "no subscribed topic has a backlog to split".to_owned(),
+            Self::NoReceiver => "no member is eligible".to_owned(),
+            Self::Waiting { left_ms } => format!("the planner waits for another {left_ms} ms"),
+            Self::NotQuiet => "the partition has unread records".to_owned(),
+            Self::EvenEnough => "no move would even out the load enough".to_owned(),
+            Self::Off => "elastic.mode is off".to_owned(),
+            Self::Queues => "elastic.mode is queues".to_owned(),
+            Self::Excluded { text } => text.clone(),
+            Self::Ineligible { member, text } => format!("member {member} prevents it: {text}"),
             Self::BelowThreshold { remaining, needed } => format!(
-                "has parts of {} records, and dividing begins at {}",
+                "{} records are left to split, and the minimum is {}",
                 number(*remaining),
                 number(*needed)
             ),
-            Self::FinishingSoon { left_ms, needed_ms } => {
-                format!("will be done in {left_ms} ms, and is left alone below {needed_ms} ms")
-            }
+            Self::FinishingSoon { left_ms, needed_ms } => format!(
+                "{} ms of work are left to split, and the minimum is {} ms",
+                number(*left_ms),
+                number(*needed_ms)
+            ),
             Self::Cooldown { left_ms } => {
-                format!("is of a topic that was just divided; it may be again in {left_ms} ms")
+                format!("the topic was just split; the cooldown ends in {left_ms} ms")
             }
-            Self::SlicesMax { max } => {
-                format!("is of a partition that {max} members share, the most that may")
-            }
+            Self::SlicesMax { max } => format!("it already has {max} owners (elastic.slices.max)"),
             Self::IdsExhausted => {
-                "is of a partition without slice ids left; an id is free again a week after its slice has ended. A \
-                 group with a client that may be JavaScript has only 127: if the application uses librdkafka and is \
-                 not JavaScript, set client.software.name=app-librdkafka in every member"
+                "it has no free slice id; an id is reusable a week after its slice ends. A group with a client \
+                 that may be JavaScript has only 127: if the application uses librdkafka and is not JavaScript, \
+                 set client.software.name=app-librdkafka in every member"
                     .to_owned()
             }
             // A share of one slot is not counted, and its estimate is far off just when the key is hot.
             Self::HotKey { slot, .. } => format!(
-                "has all its records in slot {} alone, which one member must process in order",
+                "all the owner's records are in slot {} (a hot key), which one member must process in order",
                 slot.get()
             ),
-            Self::Rewound => {
-                "is held by a member that reads again what it had before, until it has committed that".to_owned()
-            }
-            Self::Blind => "is not known well enough since the restart".to_owned(),
-            Self::ChainFull => "has as many slices as may be until its owner commits".to_owned(),
+            Self::Rewound => "the owner went back to earlier records, and has not committed them again".to_owned(),
+            Self::Blind => "after the restart, the broker does not know yet which records were delivered".to_owned(),
+            Self::ChainFull => "the owner has the maximum number of slices until it commits".to_owned(),
             Self::NeverCommits => {
-                "is held by a member that takes records and does not commit; look whether it is stuck".to_owned()
-            },
-            Self::SlowRecord { offset } => format!("is held up by the record at offset {offset}"),
-            Self::InTransit => "is of a partition of which slots are on their way already".to_owned(),
-            Self::OwnerAbsent => "is held by a member that is leaving, or away for a moment".to_owned(),
+                "the owner fetches records but does not commit; check whether it is stalled".to_owned()
+            }
+            Self::SlowRecord { offset } => format!("the owner is stalled at offset {offset}"),
+            Self::InTransit => "some of its slots are already in transit".to_owned(),
+            Self::OwnerAbsent => "the owner is leaving or temporarily away".to_owned(),
         }
     }
 }
@@ -138,19 +125,19 @@ fn slow(inputs: &SlowInputs, change: &Change) -> String {
     let record = slow_record(inputs);
     match &inputs.holder {
         Some(holder) => format!(
-            "{holder} stands at {record}: {} the {} that it is not at work on",
-            takers(change, "takes", "take"),
+            "{holder} is stalled at {record}: {} {} that it is not processing",
+            takers(change),
             slots(change)
         ),
-        None => format!("{} the slot of {record}", takers(change, "gets", "get")),
+        None => format!("{} the slot of {record}", takers(change)),
     }
 }
 
 fn still_slow(inputs: &SlowInputs) -> String {
     let record = slow_record(inputs);
     let state = match &inputs.holder {
-        Some(holder) => format!("{holder} stands at {record}, and nothing more can be moved away from it"),
-        None => format!("{record} waits for a member that has nothing else of the partition"),
+        Some(holder) => format!("{holder} is stalled at {record}, and no more of its slots can be moved"),
+        None => format!("{record} waits for a member without other slots of the partition"),
     };
     match inputs.record.suspects {
         1 => format!("{state}; raise max.poll.interval.ms, or see `anabranch group skip`"),
@@ -170,42 +157,49 @@ fn slow_record(inputs: &SlowInputs) -> String {
 }
 
 fn balance(change: &Change) -> String {
-    let count = change.moves.len();
-    let partitions = if count == 1 {
-        "partition is"
-    } else {
-        "partitions are"
+    let partitions = match &change.moves[..] {
+        [one] => one.of.to_string(),
+        many => format!("{} partitions", many.len()),
     };
     let loads = list(&change.shares, |share: &ShareChange| {
         format!(
-            "{} {} after {}",
+            "{} {} (was {})",
             share.member,
             number(share.after),
             number(share.before)
         )
     });
     let why = match change.why {
-        Why::NoHolder => "some had no holder",
-        Why::MemberIdle => "a member had nothing",
-        _ => "the loads differed",
+        Why::NoHolder => "a partition had no owner",
+        Why::MemberIdle => "a member was idle",
+        _ => "the load was uneven",
     };
-    format!("{count} {partitions} placed, since {why}; records to process: {loads}")
+    format!("assigned {partitions} because {why}; remaining records: {loads}")
 }
 
-fn takers(change: &Change, one: &str, many: &str) -> String {
-    let moved: Vec<&Move> = change
-        .moves
-        .iter()
+/// Returns the moves that give slots to another member.
+fn grants(change: &Change) -> Vec<&Move> {
+    let moves = change.moves.iter();
+    moves
         .filter(|moved| moved.from.as_ref() != Some(&moved.to))
-        .collect();
-    let names = list(&moved, |moved| moved.to.clone());
-    format!("{names} {}", if moved.len() == 1 { one } else { many })
+        .collect()
+}
+
+/// Returns "a gets", or "a and b get".
+fn takers(change: &Change) -> String {
+    let grants = grants(change);
+    let names = list(&grants, |moved| moved.to.clone());
+    format!("{names} {}", if grants.len() == 1 { "gets" } else { "get" })
 }
 
 fn slots(change: &Change) -> String {
-    match change.moves.iter().map(|moved| moved.slots.len()).sum::<usize>() {
+    slot_count(change.moves.iter().map(|moved| moved.slots.len()).sum())
+}
+
+fn slot_count(count: usize) -> String {
+    match count {
         1 => "1 slot".to_owned(),
-        many => format!("{many} slots"),
+        many => format!("{} slots", number(many as u64)),
     }
 }
 
@@ -213,25 +207,36 @@ fn before(change: &Change) -> u64 {
     change.shares.first().map_or(0, |share| share.before)
 }
 
-fn why(change: &Change) -> &'static str {
+fn why(change: &Change) -> String {
+    let (who, was) = match grants(change)[..] {
+        [one] => (one.to.clone(), "was"),
+        ref many => (format!("{} members", many.len()), "were"),
+    };
     match change.why {
-        Why::MemberDrained => "the others had processed everything of theirs",
-        _ => "the others had nothing",
+        Why::MemberDrained => format!("{who} had caught up"),
+        _ => format!("{who} {was} idle"),
     }
 }
 
-fn means(change: &Change) -> &'static str {
+fn means(change: &Change, owner: &str) -> String {
     match change.moves.first().map(|moved| moved.how) {
-        Some(How::Regrant) => " (the partition is revoked from its owner and assigned again)",
-        Some(How::Divide) => " (its owner gives the partition up once, this first time)",
-        _ => "",
+        Some(How::Regrant) => " (the partition is revoked from its owner and assigned again)".to_owned(),
+        Some(How::Divide) => format!(" (first split: the partition is revoked from {owner} once)"),
+        _ => String::new(),
     }
 }
 
-fn calm(change: &Change) -> &'static str {
-    match change.why {
-        Why::SwitchedOff => "the topic is not to be divided any more",
-        _ => "there has been nothing to read for long",
+/// Returns the reason for a merge. An operator's merge is planned with a delay of 0, whatever the backlog, and gets none.
+fn calm(decision: &Decision) -> String {
+    let delay_ms = match &decision.inputs {
+        Inputs::Fold(inputs) => inputs.merge_delay_ms,
+        Inputs::Plain(inputs) => inputs.merge_delay_ms,
+        _ => 0,
+    };
+    match (decision.change.why, delay_ms) {
+        (Why::SwitchedOff, _) => " because it may no longer be split".to_owned(),
+        (_, 0) => String::new(),
+        _ => format!(" because it had no backlog for {} ms", number(delay_ms)),
     }
 }
 
@@ -240,7 +245,7 @@ fn list<T>(values: &[T], text: impl Fn(&T) -> String) -> String {
     let shown: Vec<String> = values.iter().take(NAMES_MAX).map(text).collect();
     let more = values.len().saturating_sub(shown.len());
     match (shown.split_last(), more) {
-        (None, _) => "nobody".to_owned(),
+        (None, _) => "no member".to_owned(),
         (Some(_), 1..) => format!("{} and {more} more", shown.join(", ")),
         (Some((last, [])), 0) => last.clone(),
         (Some((last, first)), 0) => format!("{} and {last}", first.join(", ")),

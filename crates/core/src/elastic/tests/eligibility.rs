@@ -43,7 +43,7 @@ fn the_topic_must_want_it_and_suit_it() {
     room.bench.topics.excluded = Some("it is compacted".to_owned());
     let refused = room.verdict().unwrap_err();
     assert_eq!(refused.reason, Reason::Topic);
-    assert_eq!(refused.to_string(), "the topic is not divided: it is compacted");
+    assert_eq!(refused.to_string(), "the topic is excluded: it is compacted");
 }
 
 #[test]

@@ -218,7 +218,7 @@ fn the_second_member_at_a_slow_record_has_that_alone_and_its_other_slots_go_on_e
     let said = crew.said();
     assert!(
         said[0].starts_with(&format!(
-            "{second} stands at the slow record at offset 3000 of t-0:"
+            "{second} is stalled at the slow record at offset 3000 of t-0:"
         )),
         "{said:?}"
     );

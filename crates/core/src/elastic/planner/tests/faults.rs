@@ -135,8 +135,7 @@ fn pitfall_6_a_refusal_names_who_and_what_is_in_the_way() {
     let sentence = refusal.sentence();
     assert_eq!(
         sentence,
-        "no work for idle: the largest share, old's of orders-0, cannot be divided while old is in the group: \
-         its client is not known"
+        "cannot split orders-0 (owner old) for idle: member old prevents it: its client is not known"
     );
 }
 
