@@ -1,10 +1,11 @@
 // A broker for the tests, with members that work as fast as they are let: the real program, on ports of its own.
 
-import { spawn } from "node:child_process";
+import { execFile, spawn } from "node:child_process";
 import { mkdtemp, rm } from "node:fs/promises";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
+import { promisify } from "node:util";
 
 const READY_MS = 20_000;
 
@@ -42,6 +43,12 @@ export class Broker {
     const code = await new Promise((resolve) => child.on("close", resolve));
     if (code !== 0) throw new Error(`anabranch ${args.join(" ")} ended with ${code}: ${await err}`);
     return out;
+  }
+
+  /** Runs a command line in a shell whose environment names no broker; what it printed. */
+  async shell(line) {
+    const { stdout } = await promisify(execFile)("bash", ["--norc", "-c", line], { env: { PATH: `${dirname(this.program)}:${process.env.PATH}` } });
+    return stdout;
   }
 
   /** Starts a command that goes on; it is ended with the broker. */

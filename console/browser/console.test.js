@@ -10,13 +10,17 @@ import { launch, longestTaskMs, nameless, open, shots } from "./page.js";
 
 const PROGRAM = process.env.ANABRANCH;
 const RECORDS = 20_000;
+const TOKEN = "0123456789abcdef";
 
 let broker;
 let browser;
 
 before(async () => {
   assert.ok(PROGRAM, "ANABRANCH names the program to test");
-  [broker, browser] = await Promise.all([Broker.start(PROGRAM), launch()]);
+  const directory = await mkdtemp(join(tmpdir(), "anabranch-token-"));
+  await writeFile(join(directory, "token"), TOKEN);
+  [broker, browser] = await Promise.all([Broker.start(PROGRAM, [`admin.token.file=${join(directory, "token")}`]), launch()]);
+  await rm(directory, { recursive: true });
 });
 
 after(async () => {
@@ -46,10 +50,12 @@ test("a backlog divides itself on the screen while members join", { timeout: 120
   await page.getByRole("table", { name: /^Groups/ }).getByRole("link", { name: /anabranch-demo/ }).click();
   await says(page, /([A-D] member-\d has [\d,]+ slots with [\d,]+ unread.*){2}/);
   await says(page, /(member-\d has .*){4}/, 60_000);
-  await page.getByText("shared by 4").waitFor();
+  await page.getByText("split among 4").waitFor();
   assert.equal(await page.getByRole("table", { name: "Members of the group" }).getByRole("row").count(), 5);
-  await page.getByText(/records of . member-\d in .* are divided/).first().waitFor();
-  assert.match(await page.getByRole("img", { name: /^Time line/ }).getAttribute("aria-label"), /[1-9]\d* decisions?/);
+  await page.getByText(/^split .*-0 because . member-\d was idle/).first().waitFor();
+  assert.match(await page.getByRole("img", { name: /^Timeline/ }).getAttribute("aria-label"), /[1-9]\d* decisions?/);
+  await page.getByText(/^Lag can be higher than unread/).waitFor();
+  await page.getByRole("table", { name: "Offsets of the group" }).getByRole("cell", { name: "60,000", exact: true }).waitFor();
   await shots(page, "group");
   // Back to when nobody shared anything: worked out from the decisions, or seen.
   await page.getByRole("slider", { name: "Time" }).focus();
@@ -59,8 +65,8 @@ test("a backlog divides itself on the screen while members join", { timeout: 120
   assert.deepEqual(await nameless(page), []);
   assert.equal(await ended, 0, "the demo checks order and loss, watched or not");
   // The demo leaves nothing; whoever watched it still has the picture, and nothing to press that would lead nowhere.
-  await page.getByText("The group is gone").waitFor();
-  await page.getByText(/records of . member-\d in .* are divided/).first().waitFor();
+  await page.getByText("The group no longer exists").waitFor();
+  await page.getByText(/^split .*-0 because . member-\d was idle/).first().waitFor();
   await shots(page, "gone");
   assert.equal(await page.getByRole("region", { name: "Who reads what" }).isVisible(), true);
   assert.equal(await page.getByRole("button", { name: "Split…" }).isVisible(), false);
@@ -92,12 +98,12 @@ test("an operator pauses, splits after a rehearsal, and sees it", { timeout: 120
     await page.getByRole("button", { name: "Cancel" }).click();
     return false;
   }, "a split that is possible");
-  await page.getByRole("dialog").getByText(/records of .* are divided/).waitFor();
+  await page.getByRole("dialog").getByText(/^split orders-0 because/).waitFor();
   await page.getByRole("dialog").getByText("anabranch group split billing orders:0").waitFor();
   assert.equal((await broker.api("groups/billing")).partitions[0].form, "plain", "a rehearsal changes nothing");
   await shots(page, "split");
   await page.getByRole("button", { name: "Split", exact: true }).click();
-  await page.getByText("shared by 2").waitFor();
+  await page.getByText("split among 2").waitFor();
   await says(page, /(has [\d,]+ slots.*){2}/);
   await Promise.all(members.map((member) => member.leave()));
   await close();
@@ -110,13 +116,15 @@ test("offsets are reset after it was shown what that does", { timeout: 60_000 },
   await page.getByRole("button", { name: "Reset offsets…" }).click();
   const act = page.getByRole("button", { name: /^Reset( 1 partition)?$/ });
   assert.equal(await act.isDisabled(), true);
-  await page.getByRole("button", { name: "Show what would happen" }).click();
-  await page.getByRole("table", { name: "What the reset does" }).waitFor();
+  await page.getByRole("button", { name: "Dry run" }).click();
+  await page.getByRole("table", { name: "Dry run of the reset" }).waitFor();
   assert.notEqual((await broker.api("groups/billing/offsets")).places[0].committed, 0);
   await page.getByText("anabranch group reset billing --topic orders --to-earliest").waitFor();
   await act.click();
-  await page.getByText("Offsets of 1 partition of orders were reset for billing.").waitFor();
+  await page.getByText("Reset the offsets of billing in 1 partition of orders.").waitFor();
   assert.equal((await broker.api("groups/billing/offsets")).places[0].committed, 0);
+  await page.getByRole("row", { name: "orders 0 0 20,000 20,000 20,000" }).waitFor();
+  await shots(page, "empty-group");
   await close();
   assert.deepEqual(faults, []);
 });
@@ -128,27 +136,27 @@ test("a topic in queue mode says which queues are written and read, what comes n
   await broker.run(["topic", "create", "tasks", "-p", "16", "-c", "elastic.mode=queues", ...quick]);
   const { page, faults, close } = await open(browser, `${broker.url}/#/topics/tasks`);
   const queues = page.getByRole("region", { name: "Queues", exact: true });
-  await queues.getByText("No group with members reads it").waitFor();
+  await queues.getByText("No group with members reads this topic").waitFor();
   await queues.getByRole("img", { name: /^queue 0 is written and read; clients see 16$/ }).waitFor();
   await queues.getByText("1 written · 1 read · 16 seen by clients").waitFor();
 
   const members = [1, 2, 3].map(() => broker.member("tasks", long, 4_000));
-  await queues.getByText(/Consumers have queues 1 to 2 already; producers write to them in \d/).waitFor();
+  await queues.getByText(/Consumers are assigned queues 1 to 2; producers write to them in \d/).waitFor();
   await queues.getByText("3 written · 3 read · 16 seen by clients").waitFor();
   await queues.getByText("3 consumers").waitFor();
   members.push(broker.member("tasks", "slow", 1));
   await broker.run(["produce", "tasks", "--input", "kv"], records(RECORDS));
   await queues.getByRole("img", { name: /^the-group-of-.* has [\d,]+ unread: [\d,]+ in queue 0, [\d,]+ in queue 1, [\d,]+ in queue 2$/ }).waitFor();
   await Promise.all(members.splice(0, 2).map((member) => member.leave()));
-  await queues.getByText(/Nothing is written to queues 1 to 2 any more; they go in \d+ min if every group has read them/).waitFor();
-  await queues.getByText(/[1-9][\d,]* of them in queues that go/).first().waitFor();
+  await queues.getByText(/Producers no longer write to queues 1 to 2; they are removed in \d+ min if every group has read them/).waitFor();
+  await queues.getByText(/[1-9][\d,]* of them in draining queues/).first().waitFor();
   await queues.getByText(/Group .* has [\d,]+ unread records in queue 1\./).waitFor();
-  await queues.getByRole("img", { name: /queues 1 to 2: not written any more/ }).waitFor();
+  await queues.getByRole("img", { name: /queues 1 to 2: no longer written/ }).waitFor();
   assert.match(await page.getByRole("term").filter({ hasText: "Partitions" }).locator("..").textContent(), /16.*1 written, 3 read/);
 
   // Names of that length leave room for what is said of them; whole they are in the text.
-  const decided = page.getByRole("region", { name: "Decisions about the queues" });
-  const sentence = decided.locator(".words", { hasText: `since the largest group, ${long}, has 3 instances` });
+  const decided = page.getByRole("region", { name: "Queue decisions" });
+  const sentence = decided.locator(".words", { hasText: `because the largest group, ${long}, has 3 consumers` });
   await sentence.first().waitFor();
   const { height } = await sentence.first().boundingBox();
   assert.ok(height < 70, `a decision takes ${height} pixels`);
@@ -197,27 +205,129 @@ test("no column of the overview is cut off", { timeout: 60_000 }, async () => {
   assert.deepEqual(faults, []);
 });
 
-test("messages are found by key and offset", { timeout: 60_000 }, async () => {
-  const { page, faults, close } = await open(browser, `${broker.url}/#/topics/orders`);
-  const table = page.getByRole("table", { name: "Messages" });
-  await page.getByLabel("Key").fill("k42");
-  await page.getByLabel("From").selectOption("start");
-  await page.getByRole("button", { name: "Show" }).click();
-  await page.getByText(/^21 messages, searched to the end/).waitFor();
-  assert.equal(await table.getByRole("row").count(), 22);
-  await page.getByLabel("Key").fill("");
-  await page.getByLabel("From").selectOption("offset");
-  await page.getByLabel("Value").fill("100");
-  await page.getByLabel("At most").selectOption("20");
-  await page.getByRole("button", { name: "Show" }).click();
-  await page.getByText(/^20 messages, searched up to offset 120/).waitFor();
-  await page.getByRole("button", { name: "Go on" }).click();
-  await page.getByText(/^40 messages/).waitFor();
-  await page.getByRole("cell", { name: "elastic.split.min.remaining" }).waitFor();
+test("records are searched in all partitions, opened, sent and followed", { timeout: 60_000 }, async () => {
+  await broker.run(["topic", "create", "events", "-p", "3"]);
+  await broker.run(["produce", "events", "--input", "kv"], records(3000));
+  const { page, faults, close } = await open(browser, `${broker.url}/#/topics/events`);
+  const box = page.getByRole("region", { name: "Messages" });
+  const rows = box.locator("tbody");
+  const search = async (fields, expected) => {
+    for (const label of ["Key contains", "Value contains", "Header"]) await box.getByLabel(label).fill(fields[label] ?? "");
+    await box.getByRole("button", { name: "Search" }).click();
+    await box.getByText(expected).waitFor();
+  };
+  await box.getByText(/^50 records, newest first\. Searched 50 of 3,000 offsets in 3 partitions/).waitFor();
+  await box.getByRole("button", { name: "Load more" }).click();
+  await box.getByText(/^100 records/).waitFor();
+  await search({ "Key contains": "K42" }, /^33 records, newest first\. Searched all 3,000/);
+  await box.getByLabel("whole key").check();
+  await search({ "Key contains": "k42" }, /^3 records/);
+
+  await box.getByRole("button", { name: "Send a record…" }).click();
+  const dialog = page.getByRole("dialog");
+  await dialog.getByLabel("Key").fill("<b>k</b>");
+  await dialog.getByLabel("Value", { exact: true }).fill('{"id":12345678901234567890,"items":[{"sku":"Bolt"}]}');
+  await dialog.getByLabel("Headers").fill("trace");
+  await dialog.getByRole("button", { name: "Send" }).click();
+  await dialog.getByText("line 1 is not NAME=VALUE").waitFor();
+  await dialog.getByLabel("Headers").fill("trace=abc=1");
+  await shots(page, "send");
+  await dialog.getByRole("button", { name: "Send" }).click();
+  await page.getByText(/^Sent to events-\d at offset/).waitFor();
+  await search({ Header: "trace=xyz" }, /^0 records/);
+  await search({ "Value contains": "bolt", Header: "trace=c=1" }, /^1 record,/);
+  await search({}, /^50 records/);
+  await rows.first().getByRole("button", { name: /^Details/ }).click();
+  assert.deepEqual(await rows.first().locator("pre").allTextContents(), [
+    "<b>k</b>",
+    '{\n  "id": 12345678901234567890,\n  "items": [\n    {\n      "sku": "Bolt"\n    }\n  ]\n}',
+  ]);
+  assert.deepEqual(await nameless(page), []);
   await shots(page, "topic");
+
+  await box.getByLabel("Value contains").fill("fresh");
+  await box.getByLabel("Live tail").check();
+  await box.getByText(/^Live tail: 0 records/).waitFor();
+  await broker.run(["produce", "events", "--input", "kv"], "a:fresh 1\nb:stale\nc:fresh 2\n");
+  await box.getByText(/^Live tail: 2 records/).waitFor();
+  await box.getByLabel("Live tail").uncheck();
+
+  // The second step of this search is held back, as if the topic were large.
+  let steps = 0;
+  await page.route("**/search", (route) => {
+    if (++steps !== 2) route.continue({ postData: { ...route.request().postDataJSON(), limit: 10 } });
+  });
+  await search({}, /^Searching: 10 records so far\. Searched 10 of 3,004/);
+  assert.ok((await box.getByRole("progressbar").evaluate((bar) => bar.value)) > 0);
+  await shots(page, "searching");
+  await box.getByRole("button", { name: "Stop" }).click();
+  await box.getByText(/^10 records, newest first/).waitFor();
+  await box.getByRole("button", { name: "Load more" }).click();
+  await box.getByText(/^60 records, newest first\. Searched 60 of/).waitFor();
+  await broker.run(["topic", "delete", "events"]);
+  await close();
+  assert.deepEqual(faults.filter((one) => !one.includes("404")), []);
+});
+
+test("a topic is created, configured and deleted, and copied commands run as they are", { timeout: 60_000 }, async () => {
+  const { page, faults, close } = await open(browser, `${broker.url}/`);
+  await page.context().grantPermissions(["clipboard-read", "clipboard-write"]);
+  const dialog = page.getByRole("dialog");
+  const click = (name, within = page) => within.getByRole("button", { name, exact: true }).click();
+  await click("Create topic…");
+  await dialog.getByLabel("Name", { exact: true }).fill("-p");
+  await dialog.getByLabel("Partitions").fill("2");
+  await dialog.getByLabel("Settings").fill("retention.ms=soon");
+  await click("Create", dialog);
+  await dialog.getByRole("alert").getByText(/retention\.ms/).waitFor();
+  await shots(page, "create");
+  await dialog.getByLabel("Settings").fill("retention.ms=86400000");
+  await click("Create", dialog);
+  await page.getByRole("cell", { name: "86400000 (24.0 h)" }).waitFor();
+
+  await click("retention.ms");
+  await dialog.getByLabel("Value", { exact: true }).fill("3600000");
+  await shots(page, "setting");
+  await click("Save", dialog);
+  await page.getByRole("cell", { name: "3600000 (60 min)" }).waitFor();
+  await click("Add partitions…");
+  await click("Add", dialog);
+  await page.getByText("-p now has 3 partitions.").waitFor();
+  await click("Copy as CLI", page.getByRole("region", { name: "Partitions" }));
+  await page.getByText(/^Copied: .* -- -p$/).waitFor();
+  assert.match(await broker.shell(await page.evaluate(() => navigator.clipboard.readText())), /retention\.ms.*3600000/);
+
+  await click("Delete…");
+  assert.equal(await dialog.getByRole("button", { name: "Delete" }).isDisabled(), true);
+  await dialog.getByLabel("Type the topic's name").fill("-p");
+  await shots(page, "delete");
+  await click("Delete", dialog);
+  await page.getByText("Deleted topic -p.").waitFor();
+  assert.equal((await broker.api("topics/-p")).error.code, "not-found");
+
+  await page.getByRole("link", { name: "Broker" }).click();
+  await page.getByRole("row", { name: `${broker.bootstrap} the address dialled PLAINTEXT` }).waitFor();
+  await page.getByText("accepting records").waitFor();
+  await shots(page, "broker");
+  await page.getByLabel("Filter settings").fill("num.part");
+  await page.getByRole("row", { name: "num.partitions 1 default" }).waitFor();
   assert.deepEqual(await nameless(page), []);
   await close();
-  assert.deepEqual(faults, []);
+  assert.deepEqual(faults.filter((one) => !/status of 40[04]/.test(one)), []);
+});
+
+test("a change from another machine needs the token, and a search does not", { timeout: 60_000 }, async () => {
+  const { page, close } = await open(browser, `${broker.url}/#/decisions`);
+  await page.setExtraHTTPHeaders({ "x-forwarded-for": "192.0.2.7" });
+  await page.goto(`${broker.url}/#/topics/orders`);
+  await page.getByText(/^50 records/).waitFor();
+  await page.getByRole("button", { name: "Send a record…" }).click();
+  await page.getByRole("button", { name: "Send", exact: true }).click();
+  await page.getByLabel("Token", { exact: true }).fill(TOKEN);
+  assert.equal((await broker.api("topics/orders")).partitions[0].log_end, RECORDS);
+  await page.getByRole("button", { name: "Use token" }).click();
+  await page.getByText("Sent to orders-0 at offset 20,000.").waitFor();
+  await close();
 });
 
 test("two hundred groups and a thousand partitions do not hold the page up", { timeout: 180_000 }, async () => {
@@ -239,7 +349,7 @@ test("two hundred groups and a thousand partitions do not hold the page up", { t
   await page.getByRole("columnheader", { name: "Group" }).waitFor();
   assert.equal(await page.getByRole("columnheader", { name: "Group" }).getAttribute("aria-sort"), "ascending");
   await page.keyboard.press("?");
-  await page.getByRole("dialog", { name: "Reading the picture" }).waitFor();
+  await page.getByRole("dialog", { name: "Legend" }).waitFor();
   await page.keyboard.press("Escape");
   await page.getByRole("dialog").waitFor({ state: "detached" });
   await shots(page, "overview");
@@ -294,6 +404,11 @@ test("with ACLs the console asks for a login, keeps the link, and says which rig
   await page.getByRole("button", { name: "Log out root" }).click();
   await logIn("ann", "secret");
   await page.getByText(/User:ann may not Describe the Cluster/).waitFor();
+  await page.getByRole("link", { name: "Overview" }).click();
+  await page.getByRole("button", { name: "Create topic…" }).click();
+  await page.getByLabel("Name", { exact: true }).fill("mine");
+  await page.getByRole("button", { name: "Create", exact: true }).click();
+  await page.getByRole("dialog").getByText('User:ann may not Create the Topic "mine"').waitFor();
   // The session ends elsewhere.
   await page.request.post(`${secured.url}/console/logout`);
   await page.getByLabel("User name").waitFor();

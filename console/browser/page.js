@@ -51,6 +51,7 @@ export async function longestTaskMs(browser, page, ms) {
 async function fromFolder(page) {
   const folder = new URL("../page/", import.meta.url).pathname;
   await page.route(/\/console\//, (route) => {
+    if (!/\.\w+$/.test(route.request().url())) return route.fallback();
     return route.fulfill({ path: join(folder, new URL(route.request().url()).pathname.slice("/console/".length)) });
   });
 }
@@ -79,7 +80,7 @@ export function nameless(page) {
       const label = element.labels?.[0]?.textContent ?? "";
       return (element.getAttribute("aria-label") ?? label) || element.textContent.trim() || element.title;
     };
-    const all = [...document.querySelectorAll("button, a, input, select, [role=img]")];
+    const all = [...document.querySelectorAll("button, a, input, select, textarea, progress, [role=img]")];
     return all.filter((element) => !named(element)).map((element) => element.outerHTML.slice(0, 120));
   });
 }

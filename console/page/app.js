@@ -1,10 +1,12 @@
 // The page: what is known of the broker, which view shows it, and the keys that lead there.
 
 import { get, session } from "./lib/api.js";
+import { bootstrapOf, target } from "./lib/cli.js";
 import { merge } from "./lib/decisions.js";
 import { attribute, children, h, text as put } from "./lib/dom.js";
 import { Live } from "./lib/live.js";
 import { toast } from "./lib/parts.js";
+import { brokerView } from "./views/broker.js";
 import { decisionsView } from "./views/decisions.js";
 import { groupView } from "./views/group.js";
 import { help } from "./views/help.js";
@@ -40,6 +42,7 @@ const live = new Live({
     put(status, words);
     attribute(status, "class", `live ${now === "open" ? "" : now}`);
     if (now === "open") explained = false;
+    if (now === "open" && !target.bootstrap) findBootstrap();
     if (now === "lost") get(["counters"]).catch(explain);
   },
   overview(news) {
@@ -69,6 +72,12 @@ const live = new Live({
   },
 });
 
+/** Learns the Kafka listener that copied commands name. If that fails, the next stream that opens tries again. */
+async function findBootstrap() {
+  const broker = await get(["broker"]).catch(() => null);
+  target.bootstrap = bootstrapOf(broker?.listeners ?? [], location.hostname);
+}
+
 /** A stream does not say why it was rejected; another request does, and leads to the login page if the session is over. */
 function explain(error) {
   if (error.status !== 403 || explained) return;
@@ -91,6 +100,7 @@ function route() {
   const known = decodeURIComponent(name ?? "");
   if (kind === "groups" && known) return groupView(app, known);
   if (kind === "topics" && known) return topicView(app, known);
+  if (kind === "broker") return brokerView();
   return kind === "decisions" ? decisionsView() : overview(app);
 }
 
@@ -107,7 +117,7 @@ function go() {
   view.update(state);
 }
 
-const links = [["", "Overview"], ["decisions", "Decisions"]].map(([hash, words]) => {
+const links = [["", "Overview"], ["decisions", "Decisions"], ["broker", "Broker"]].map(([hash, words]) => {
   return [hash, h("a", { href: `#/${hash}` }, words)];
 });
 const status = h("span", { class: "live waiting", role: "status" }, "connecting");
@@ -163,6 +173,7 @@ const keys = {
   "/": () => search.focus(),
   o: () => (location.hash = "#/"),
   d: () => (location.hash = "#/decisions"),
+  b: () => (location.hash = "#/broker"),
   t: () => nextTheme(),
   "?": () => help(),
 };
@@ -193,6 +204,7 @@ document.getElementById("top").append(
   theme,
   h("button", { class: "action small", type: "button", "aria-label": "Help", on: { click: () => help() } }, "?"),
 );
+target.admin = location.origin;
 setTheme(currentTheme());
 window.addEventListener("hashchange", go);
 go();

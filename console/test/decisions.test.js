@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { label, marks, merge, sentence, tone } from "../page/lib/decisions.js";
+import { label, marks, merge, place, sentence, tone } from "../page/lib/decisions.js";
 import * as text from "../page/lib/format.js";
 
 const one = (seq, more = {}) => ({
@@ -30,16 +30,22 @@ test("a refusal that is repeated stays one", () => {
   const refusal = (seq, count) => one(seq, { outcome: "refused", kind: "none", reason: "cooldown", count });
   const known = merge(merge([], [refusal(1, 1)]), [refusal(5, 4), one(3)]);
   assert.deepEqual(known.map((entry) => [entry.seq, entry.count]), [[3, 1], [5, 4]]);
-  assert.equal(label(known[1], text), "refused 4 times");
+  assert.equal(label(known[1], text), "refused");
 });
 
 test("a label says what became of it", () => {
   assert.equal(label(one(1), text), "split in 0.4 s");
-  assert.equal(label(one(1, { result: null }), text), "split, under way");
+  assert.equal(label(one(1, { result: null }), text), "split, in progress");
   assert.equal(label(one(1, { result: "undone" }), text), "split, undone");
   assert.equal(label(one(1, { result: null, partition: -1, kind: "read-up" }), text), "read-up");
   assert.equal(tone(one(1, { kind: "merge" })), "joins");
   assert.equal(tone(one(1, { result: "undone" })), "undone");
+});
+
+test("a partition is named once", () => {
+  assert.equal(place(one(1, { text: "split t-0 because b was idle" })), "");
+  assert.equal(place(one(1, { text: "no work for b" })), "t-0");
+  assert.equal(place(one(1, { text: "raised read queues", partition: -1 })), "t");
 });
 
 test("marks that would cover each other are one", () => {

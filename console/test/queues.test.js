@@ -27,17 +27,17 @@ test("what a queue is used for follows from the counts and the phase", () => {
 });
 
 test("the sentences say what changes, and when, seen from now", () => {
-  assert.equal(said(topic()), "No change is under way.");
+  assert.equal(said(topic()), "No change is in progress.");
   const growing = topic({ read: 5, goal: 5, phase: "reading-ahead", next_in_ms: 8_000 });
-  assert.equal(said(growing, 3_000), "Consumers have queues 3 to 4 already; producers write to them in 5.0 s. 5 queues are wanted.");
+  assert.equal(said(growing, 3_000), "Consumers are assigned queues 3 to 4; producers write to them in 5.0 s. The target is 5 queues.");
   const shrinking = topic({ write: 2, goal: 2, phase: "draining", next_in_ms: 240_000 });
-  assert.equal(said(shrinking), "Nothing is written to queue 2 any more; it goes in 4 min if every group has read it.");
+  assert.equal(said(shrinking), "Producers no longer write to queue 2; it is removed in 4 min if every group has read it.");
   const waiting = topic({ write: 1, read: 3, goal: 1, phase: "postponed", next_in_ms: 30_000 });
-  assert.match(said(waiting), /^Nothing is written to queues 1 to 2 any more; they go when every group has read them\. That is looked at again in 30 s\.$/);
+  assert.match(said(waiting), /^Producers no longer write to queues 1 to 2; they are removed when every group has read them\. The broker checks again in 30 s\.$/);
   const fewer = topic({ fewer_for_ms: 10_000, wish: 3 });
   assert.equal(
     said(fewer, 2_000),
-    "There have been fewer consumers than queues for 12 s; after 60 s queues go. An operator wants 3, whatever the number of consumers.",
+    "There have been fewer consumers than queues for 12 s; queues are removed after 60 s. An operator has set the queue count to 3.",
   );
   assert.equal(said(topic({ read: 5, goal: 5, phase: "reading-ahead", next_in_ms: 1_000 }), 5_000).includes("-"), false, "time that is over is 0");
 });

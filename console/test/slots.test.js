@@ -95,6 +95,13 @@ test("the picture can be read out", () => {
   assert.equal(
     slots.sentence(divided, owners, text),
     "t partition 0: 1,205 unread. A app-1 has 2,048 slots with 1,200 unread; " +
-      "128 slots on their way from A app-1 to B app-2; 1 slot without a holder; 9 slots on their way to B app-2.",
+      "128 slots in transit from A app-1 to B app-2; 1 slot without an owner; 9 slots in transit to B app-2.",
   );
+});
+
+test("proportional bands add up to the slots of interleaved owners", () => {
+  const every = (first, last) => Array.from({ length: 1024 }, (_, n) => [n * 4 + first, n * 4 + last]);
+  const shares = [{ member: "a", slot_runs: every(0, 2) }, { member: "b", slot_runs: every(3, 3) }];
+  const owners = slots.bandOwners({ shares, transits: [], loose: [] }, 128, true);
+  assert.equal(owners.filter((owner) => owner === "b").length, 32);
 });

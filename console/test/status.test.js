@@ -15,7 +15,7 @@ test("with the mode off, the gain follows the reason", () => {
   const gain = { text: "3 idle members beside 56,400 records: 14 s instead of 56 s" };
   assert.equal(
     textOf({ mode: "off", eligible: false, reason: "elastic.mode is off", gain }),
-    `Its partitions stay whole: elastic.mode is off. What splitting would gain now: ${gain.text}.`,
+    `Not split: elastic.mode is off. What splitting would gain now: ${gain.text}.`,
   );
 });
 

@@ -198,7 +198,7 @@ def poison(context):
             console.run(context, "group", "skip", crew.group, crew.topic, str(at), "--admin", admin)
         except Failure as failure:
             # Its member was just removed. The manual says to ask again when the next one stalls at it.
-            if "nobody has a record of it in hand" in str(failure):
+            if "no member has an uncommitted record of it" in str(failure):
                 return False
             raise
         return True

@@ -18,7 +18,7 @@ export function path(parts, query = {}) {
   return `/api/v1/${parts.map(encodeURIComponent).join("/")}${tail}`;
 }
 
-export async function get(parts, query) {
+export async function get(parts, query = {}) {
   return answer(await reach(path(parts, query), {}));
 }
 
@@ -51,7 +51,7 @@ export async function post(parts, body, askToken) {
   };
   let response = await order();
   while (response.status === 401 && response.headers.has("www-authenticate")) {
-    const token = await askToken();
+    const token = await askToken?.();
     if (!token) break;
     sessionStorage.setItem(TOKEN, token);
     response = await order();
@@ -63,14 +63,14 @@ async function reach(url, options) {
   try {
     return await fetch(url, options);
   } catch {
-    throw new Refused(0, "unreachable", "the broker does not answer");
+    throw new Refused(0, "unreachable", "the broker does not respond");
   }
 }
 
 async function answer(response) {
   const body = await response.json().catch(() => null);
   if (response.ok && body) return body;
-  const error = body?.error ?? { code: "unknown", message: `the broker answered with status ${response.status}` };
+  const error = body?.error ?? { code: "unknown", message: `the broker responded with status ${response.status}` };
   if (error.code === "no-session") showLogin();
   throw new Refused(response.status, error.code, error.message);
 }

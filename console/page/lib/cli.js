@@ -1,58 +1,83 @@
-// What stands on a panel, as a command line. Pure.
+// Builds the command line that shows or does the same as a panel.
 
-/** A word of a shell command: quoted only where it must be. */
+/** The broker that commands name: `bootstrap` is its Kafka listener, `admin` its HTTP port. Null until it is known. */
+export const target = { bootstrap: null, admin: null };
+
+/** Quotes a word of a shell command where that is needed. Control characters are escaped: they would act on the terminal. */
 export function word(text) {
-  if (/^[A-Za-z0-9_.:\/=@%+,-]+$/.test(text)) return text;
-  return `'${text.replaceAll("'", "'\\''")}'`;
+  if (/^[A-Za-z0-9_.:/@%+,-][A-Za-z0-9_.:/=@%+,-]*$/.test(text)) return text;
+  if (!/\p{Cc}/u.test(text)) return `'${text.replaceAll("'", "'\\''")}'`;
+  const bytes = (one) => [...new TextEncoder().encode(one)].map((byte) => `\\x${byte.toString(16).padStart(2, "0")}`).join("");
+  return `$'${text.replaceAll(/[\\']/g, "\\$&").replaceAll(/\p{Cc}/gu, bytes)}'`;
 }
 
-function line(...words) {
-  return ["anabranch", ...words.map((one) => word(String(one)))].join(" ");
+/** Returns the `HOST:PORT` of a listener, preferably of one on `host`, the name under which the page was loaded. */
+export function bootstrapOf(listeners, host) {
+  const addresses = listeners.map((one) => one.advertised ?? one.address.replace(/^(0\.0\.0\.0|\[::\])(?=:\d+$)/, () => host));
+  return addresses.find((address) => address.startsWith(`${host}:`)) ?? addresses[0] ?? null;
 }
+
+/**
+ * Joins a command. An option is [flag, value]: true makes it a switch, null and false leave it out.
+ * A name or value that starts with `-` is written so that it is not read as a flag.
+ */
+function line(command, names, options) {
+  const flags = options.flatMap(([flag, value]) => {
+    if (value == null || value === false) return [];
+    if (value === true) return [flag];
+    return String(value).startsWith("-") ? [`${flag}=${value}`] : [flag, String(value)];
+  });
+  const words = names.some((name) => name.startsWith("-")) ? [...flags, "--", ...names] : [...names, ...flags];
+  return ["anabranch", command, ...words.map(word)].join(" ");
+}
+
+const kafka = (command, names = [], options = []) => line(command, names, [...options, ["-b", target.bootstrap]]);
+const http = (command, names = [], options = []) => line(command, names, [...options, ["--admin", target.admin]]);
+const both = (command, names, options = []) => http(command, names, [...options, ["-b", target.bootstrap]]);
+const pairs = (flag, values) => Object.entries(values).map(([name, value]) => [flag, `${name}=${value}`]);
 
 export const cli = {
-  groups: () => line("group", "list"),
-  topics: () => line("topic", "list"),
-  group: (group) => line("group", "describe", group),
-  members: (group) => line("group", "describe", group, "--members"),
-  explain: (group) => line("group", "explain", group),
-  decisions: (group) => (group ? line("decisions", "--group", group) : line("decisions")),
-  split: (group, topic, partition, dry) => {
-    return line("group", "split", group, `${topic}:${partition}`, ...(dry ? ["--dry-run"] : []));
-  },
-  merge: (group, topic, partition, dry) => {
-    return line("group", "merge", group, `${topic}:${partition}`, ...(dry ? ["--dry-run"] : []));
-  },
-  pause: (group) => line("group", "pause", group),
-  resume: (group) => line("group", "resume", group),
-  queues: (topic) => line("topic", "queues", topic, "--explain"),
-  topic: (topic) => line("topic", "describe", topic),
-  reset: (group, order) => line("group", "reset", group, "--topic", scope(order), ...target(order.to), ...execute(order)),
-  consume: (topic, query) => {
-    const from = place(query);
-    const partition = query.partition == null ? [] : ["-p", query.partition];
-    return line("consume", topic, ...partition, ...from, "-n", query.limit ?? 50, "--until-end");
-  },
+  cluster: () => kafka("cluster"),
+  clusterConfig: () => kafka("cluster config"),
+  groups: () => kafka("group list"),
+  topics: () => kafka("topic list"),
+  group: (group) => both("group describe", [group]),
+  members: (group) => both("group describe", [group], [["--members", true]]),
+  explain: (group) => http("group explain", [group]),
+  decisions: (group) => http("decisions", [], [["--group", group]]),
+  split: (group, topic, partition, dry) => http("group split", [group, `${topic}:${partition}`], [["--dry-run", dry]]),
+  merge: (group, topic, partition, dry) => http("group merge", [group, `${topic}:${partition}`], [["--dry-run", dry]]),
+  reset: (group, order) => kafka("group reset", [group], [["--topic", scope(order)], resetTo(order.to), ["--execute", order.execute]]),
+  queues: (topic) => http("topic queues", [topic], [["--explain", true]]),
+  topic: (topic) => both("topic describe", [topic]),
+  create: (topic, { partitions, configs }) => kafka("topic create", [topic], [["--partitions", partitions], ...pairs("--config", configs)]),
+  configure: (topic, changes) => kafka("topic alter", [topic], [...pairs("--set", changes.set ?? {}), ["--unset", changes.unset?.[0]]]),
+  addPartitions: (topic, count) => kafka("topic alter", [topic], [["--partitions", count]]),
+  deleteTopic: (topic) => kafka("topic delete", [topic]),
+  consume,
 };
 
-function place(query) {
-  if (query.offset != null) return ["--from", query.offset];
-  if (query.time_ms != null) return ["--from", `@${new Date(query.time_ms).toISOString()}`];
-  return ["--from", `-${query.limit ?? 50}`];
+/** `consume` has no filters, so grep stands in for them. It matches anywhere in a record's line. */
+function consume(topic, search, isLive = false) {
+  const texts = [search.key, search.value, search.header_name, search.header_value].filter((text) => text != null);
+  const from = isLive ? "end" : start(search, texts.length > 0);
+  const options = [["--partition", search.partition], ["--from", from], ["--until-end", !isLive], ["--output", "%p %o %k %h %s\\n"]];
+  return [kafka("consume", [topic], options), ...texts.map((text) => `grep -aiF -e ${word(text)}`)].join(" | ");
+}
+
+function start(search, isFiltered) {
+  if (search.offset != null) return search.offset;
+  if (search.time_ms != null) return `@${new Date(search.time_ms).toISOString()}`;
+  return search.oldest_first || isFiltered ? "start" : -50;
 }
 
 function scope(order) {
   return order.partitions ? `${order.topic}:${order.partitions.join(",")}` : order.topic;
 }
 
-function target(to) {
-  if (to === "earliest") return ["--to-earliest"];
-  if (to === "latest") return ["--to-latest"];
+function resetTo(to) {
+  if (typeof to === "string") return [`--to-${to}`, true];
   if ("offset" in to) return ["--to-offset", to.offset];
   if ("time_ms" in to) return ["--to-datetime", new Date(to.time_ms).toISOString()];
   return ["--shift-by", to.shift_by];
-}
-
-function execute(order) {
-  return order.execute ? ["--execute"] : [];
 }

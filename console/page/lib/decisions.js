@@ -28,12 +28,23 @@ export function tone(one) {
   return "divides";
 }
 
-/** Kind and end of a decision in a few words. */
+/** The words for those kinds whose code is not the glossary's word. */
+const KINDS = { steal: "split", merge: "grant", balance: "assign", fold: "merge", plain: "unsplit", wish: "override" };
+
+/** Kind and end of a decision in a few words. A refusal is repeated at every planning round, so its count says nothing. */
 export function label(one, text) {
-  if (one.outcome === "refused") return one.count > 1 ? `refused ${text.count(one.count)} times` : "refused";
-  if (one.result == null) return one.partition >= 0 || one.topic === "" ? `${one.kind}, under way` : one.kind;
+  if (one.outcome === "refused") return "refused";
+  const kind = KINDS[one.kind] ?? one.kind;
+  if (one.result == null) return one.seq > 0 && (one.partition >= 0 || one.topic === "") ? `${kind}, in progress` : kind;
   const time = one.handover_ms == null ? "" : ` in ${text.duration(one.handover_ms)}`;
-  return one.result === "done" ? `${one.kind}${time}` : `${one.kind}, ${one.result}`;
+  return one.result === "done" ? `${kind}${time}` : `${kind}, ${one.result}`;
+}
+
+/** Returns the topic or partition of a decision; nothing if its sentence names the partition, or it is about several. */
+export function place(one) {
+  if (one.partition < 0) return one.topic;
+  const name = `${one.topic}-${one.partition}`;
+  return one.text.includes(name) || one.kind === "balance" ? "" : name;
 }
 
 /** The sentence with the members by name: an id is long, and says little. `name(id)` gives the name; `known` are further ids. */

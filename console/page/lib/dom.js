@@ -6,6 +6,11 @@ const SVG_TAGS = new Set(["svg", "path", "rect", "line", "circle", "g", "defs", 
 /**
  * An element. `props`: `on` has listeners by event, `class` and all else are attributes; null and false are left out.
  * Children are elements, texts, or null.
+ * @template {string} Tag
+ * @param {Tag} tag
+ * @param {Record<string, unknown>} props
+ * @param {...unknown} children
+ * @returns {Tag extends keyof HTMLElementTagNameMap ? HTMLElementTagNameMap[Tag] : SVGElement}
  */
 export function h(tag, props = {}, ...children) {
   const element = SVG_TAGS.has(tag) ? document.createElementNS(SVG, tag) : document.createElement(tag);

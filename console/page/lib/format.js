@@ -84,6 +84,14 @@ export function ago(ms, now) {
   return passed < 1000 ? "now" : `${duration(passed)} ago`;
 }
 
+/** The value of a setting, followed by a readable form of a long time or a large size. */
+export function setting({ name, value }) {
+  if (value == null) return NONE;
+  const number = /^\d{4,15}$/.test(value) ? Number(value) : 0;
+  if (name.endsWith(".ms") && number >= 60_000) return `${value} (${duration(number)})`;
+  return name.endsWith(".bytes") && number >= 1024 ? `${value} (${bytes(number)})` : value;
+}
+
 /** "1 member", "2 members". */
 export function plural(n, one, many = `${one}s`) {
   return `${count(n)} ${n === 1 ? one : many}`;

@@ -17,7 +17,7 @@ export class Seen {
   #pictures = [];
 
   note(at, partition) {
-    const owners = bandOwners(partition, BANDS);
+    const owners = bandOwners(partition, BANDS, true);
     const last = this.#pictures.at(-1);
     if (last && same(last.owners, owners)) return;
     this.#pictures.push({ at, owners });

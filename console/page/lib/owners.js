@@ -1,6 +1,8 @@
 // Which member has which colour and letter. A member keeps what it got for as long as the page is open, so that the picture
 // stays readable while others come and go. Letters say the same as colours, for eyes that do not tell colours apart.
 
+import { withoutUuids } from "./format.js";
+
 /** So many colours; from there on they come again with a pattern. */
 export const COLOURS = 8;
 
@@ -57,8 +59,9 @@ export class Owners {
 
   /** What people call the member: its client id with its letter. */
   name(id) {
-    if (id == null) return "nobody";
-    const name = this.#names.get(id);
+    if (id == null) return "no owner";
+    // The id of a member that left before the page was opened still starts with its client id.
+    const name = this.#names.get(id) ?? (withoutUuids(id) === id ? null : withoutUuids(id));
     return name ? `${this.letter(id)} ${name}` : this.letter(id);
   }
 }

@@ -11,7 +11,8 @@ export function toast(words, tone = "") {
   setTimeout(() => element.remove(), tone === "bad" ? 9000 : 4000);
 }
 
-async function copy(words) {
+/** Copies a text to the clipboard, and shows `confirmation`. */
+export async function copy(words, confirmation = `Copied: ${words}`) {
   try {
     await navigator.clipboard.writeText(words);
   } catch {
@@ -23,19 +24,28 @@ async function copy(words) {
     document.execCommand("copy");
     field.remove();
   }
-  toast(`Copied: ${words}`);
+  toast(confirmation);
+}
+
+/** A button; `tone` is a class: main, risky, small or link. */
+export function button(words, click, tone = "") {
+  return h("button", { class: `action ${tone}`, type: "button", on: { click } }, words);
 }
 
 /** A button that copies the command which `command()` gives at that moment. */
 export function copyButton(command) {
   return h(
     "button",
-    { class: "action small", type: "button", title: "Copy what this panel shows as a command", on: { click: () => copy(command()) } },
+    { class: "action small", type: "button", title: "Copy the equivalent command", on: { click: () => copy(command()) } },
     "Copy as CLI",
   );
 }
 
-/** A panel: {element, note(text), body}. `command` gives its command line. */
+/**
+ * A panel: {element, note(text), body}. `command` gives its command line.
+ * @param {string} title
+ * @param {{ command?: () => string, actions?: (Node | null)[], scroll?: boolean, tall?: boolean }} options
+ */
 export function panel(title, { command, actions = [], scroll = false, tall = false } = {}) {
   const note = h("span", { class: "note" });
   const id = `panel-${title.toLowerCase().replaceAll(/[^a-z]+/g, "-")}`;

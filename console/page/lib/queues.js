@@ -10,8 +10,8 @@ export function use(queues, queue) {
 /** The use of a queue in words. */
 export const USES = {
   written: "written and read",
-  coming: "read already, written soon",
-  going: "not written any more; goes when it has been read",
+  coming: "assigned; written soon",
+  going: "no longer written; removed once it is read",
   resting: "not in use",
 };
 
@@ -25,25 +25,25 @@ export function sentences(queues, passed_ms, text) {
   const { write, read, goal, phase, next_in_ms, fewer_for_ms } = queues;
   const due = next_in_ms == null ? "" : ` in ${text.duration(Math.max(0, next_in_ms - passed_ms))}`;
   const said = [];
-  if (phase === "idle") said.push(fewer_for_ms == null ? "No change is under way." : fewer(queues, passed_ms, text));
+  if (phase === "idle") said.push(fewer_for_ms == null ? "No change is in progress." : fewer(queues, passed_ms, text));
   if (phase === "reading-ahead") {
-    said.push(`Consumers have ${range(write, read)} already; producers write to ${read - write === 1 ? "it" : "them"}${due || " soon"}.`);
+    said.push(`Consumers are assigned ${range(write, read)}; producers write to ${read - write === 1 ? "it" : "them"}${due || " soon"}.`);
   }
   if (phase === "draining" || phase === "postponed") {
     const many = read - write > 1;
     const when = phase === "draining" ? `${due || " soon"} if every group has read ${many ? "them" : "it"}` : ` when every group has read ${many ? "them" : "it"}`;
-    said.push(`Nothing is written to ${range(write, read)} any more; ${many ? "they go" : "it goes"}${when}.`);
-    if (phase === "postponed" && due) said.push(`That is looked at again${due}.`);
+    said.push(`Producers no longer write to ${range(write, read)}; ${many ? "they are" : "it is"} removed${when}.`);
+    if (phase === "postponed" && due) said.push(`The broker checks again${due}.`);
     if (fewer_for_ms != null) said.push(fewer(queues, passed_ms, text));
   }
-  if (goal !== write) said.push(`${text.plural(goal, "queue")} ${goal === 1 ? "is" : "are"} wanted.`);
-  if (queues.wish != null) said.push(`An operator wants ${text.count(queues.wish)}, whatever the number of consumers.`);
+  if (goal !== write) said.push(`The target is ${text.plural(goal, "queue")}.`);
+  if (queues.wish != null) said.push(`An operator has set the queue count to ${text.count(queues.wish)}.`);
   return said;
 }
 
 function fewer({ fewer_for_ms, settings }, passed_ms, text) {
   const so_far = text.duration(fewer_for_ms + passed_ms);
-  return `There have been fewer consumers than queues for ${so_far}; after ${text.duration(settings.shrink_grace_ms)} queues go.`;
+  return `There have been fewer consumers than queues for ${so_far}; queues are removed after ${text.duration(settings.shrink_grace_ms)}.`;
 }
 
 /** Queues that are worth a column: all that are read, and further ones that some group has not read; of those at most `most`. */

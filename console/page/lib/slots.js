@@ -11,8 +11,11 @@ export function size(runs) {
   return runs.reduce((sum, [first, last]) => sum + last - first + 1, 0);
 }
 
-/** The owner of most slots of each band: the id of a member, MOVING, LOOSE, or null. */
-export function bandOwners(partition, bands) {
+/**
+ * The owner of most slots of each band: the id of a member, MOVING, LOOSE, or null.
+ * With `isProportional`, slots that lose in one band count in the next, so that each owner's bands add up to its slots.
+ */
+export function bandOwners(partition, bands, isProportional = false) {
   const width = SLOTS / bands;
   const votes = Array.from({ length: bands }, () => new Map());
   const vote = (runs, owner) => {
@@ -31,9 +34,15 @@ export function bandOwners(partition, bands) {
   for (const transit of partition.transits) vote(transit.slot_runs, MOVING);
   // What waits for a member that is to get it is as good as on its way.
   for (const loose of partition.loose) vote(loose.slot_runs, loose.to == null ? LOOSE : MOVING);
+  const carried = new Map();
   return votes.map((of) => {
-    let [owner, most] = [null, 0];
-    for (const [candidate, slots] of of) if (slots > most) [owner, most] = [candidate, slots];
+    let [owner, most] = [null, -Infinity];
+    if (!isProportional) carried.clear();
+    for (const [candidate, slots] of of) {
+      carried.set(candidate, (carried.get(candidate) ?? 0) + slots);
+      if (carried.get(candidate) > most) [owner, most] = [candidate, carried.get(candidate)];
+    }
+    if (owner != null) carried.set(owner, most - width);
     return owner;
   });
 }
@@ -115,12 +124,12 @@ export function sentence(partition, owners, text) {
   });
   for (const transit of partition.transits) {
     const to = transit.to == null ? "" : ` to ${owners.name(transit.to)}`;
-    parts.push(`${text.plural(transit.slots, "slot")} on their way from ${owners.name(transit.from)}${to}`);
+    parts.push(`${text.plural(transit.slots, "slot")} in transit from ${owners.name(transit.from)}${to}`);
   }
   for (const loose of partition.loose) {
-    const where = loose.to == null ? "without a holder" : `on their way to ${owners.name(loose.to)}`;
+    const where = loose.to == null ? "without an owner" : `in transit to ${owners.name(loose.to)}`;
     parts.push(`${text.plural(loose.slots, "slot")} ${where}`);
   }
-  if (parts.length === 0) parts.push("nobody reads it");
+  if (parts.length === 0) parts.push("no member reads it");
   return `${name}: ${text.count(unread(partition))} unread. ${parts.join("; ")}.`;
 }

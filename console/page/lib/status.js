@@ -17,17 +17,18 @@
 export function statusBadge(elastic) {
   if (elastic.never_split) return ["marked: not split", "warn"];
   if (elastic.paused) return ["planner paused", "warn"];
-  return elastic.eligible ? [`elastic: ${elastic.mode}`, "accent"] : ["plain", ""];
+  return elastic.eligible ? [`elastic: ${elastic.mode}`, "accent"] : ["not split", ""];
 }
 
 /**
  * Returns the sentences under a group's heading; empty if the group may be split.
- * @param {{ group: string, elastic: Elastic }} group
+ * @param {{ group: string, elastic: Elastic, partitions?: { form: string }[] }} group
  */
-export function statusText({ group, elastic }) {
+export function statusText({ group, elastic, partitions = [] }) {
   const { reason, never_split: mark, gain } = elastic;
   const sentences = [];
-  if (reason && !(mark && reason.includes(mark))) sentences.push(`Its partitions stay whole: ${reason}.`);
+  const state = partitions.some((one) => one.form === "divided") ? "Not split any further" : "Not split";
+  if (reason && !(mark && reason.includes(mark))) sentences.push(`${state}: ${reason}.`);
   if (mark) sentences.push(`The broker has marked it as not to be split: ${mark}. Resume, or "anabranch group resume ${group}", clears the mark.`);
   if (gain) sentences.push(`What splitting would gain now: ${gain.text}.`);
   return sentences.join(" ");

@@ -4,8 +4,22 @@
 import { attribute, h, keyed, text } from "./dom.js";
 
 /**
- * `columns`: [{title, value(row) -> sortable, show(row) -> text or element, number, className, href(row)}].
+ * @template Row
+ * @typedef {object} Column
+ * @property {string} title
+ * @property {(row: Row) => string | number | null} [value] What it is sorted by.
+ * @property {(row: Row) => string} [show] The text of a cell.
+ * @property {(cell: HTMLElement, row: Row) => void} [draw] Fills a cell, instead of `show`.
+ * @property {(row: Row) => string} [href]
+ * @property {(row: Row) => string | null} [hover]
+ * @property {boolean} [number]
+ * @property {string} [className]
+ */
+
+/**
  * `key(row)` names a row. `sort` is [column, 1 or -1] to begin with; without it rows stay as they come.
+ * @template Row
+ * @param {{ caption: string, columns: Column<Row>[], key: (row: Row) => unknown, sort?: [number, number] | null, empty?: string }} options
  */
 export function table({ caption, columns, key, sort = null, empty = "Nothing yet." }) {
   let [order, rows] = [sort, []];

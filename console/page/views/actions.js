@@ -1,43 +1,13 @@
-// Orders to the broker. Whatever changes something for good is rehearsed first: the broker says what it would do.
+// Admin requests about a group. A split, merge or reset shows a dry run first.
 
 import { get, post } from "../lib/api.js";
 import { cli } from "../lib/cli.js";
-import { sentence } from "../lib/decisions.js";
+import { label, sentence } from "../lib/decisions.js";
+import { askToken, openDialog } from "../lib/dialog.js";
 import { h, text as put } from "../lib/dom.js";
 import * as text from "../lib/format.js";
 import { say } from "../lib/names.js";
-import { field, select, toast } from "../lib/parts.js";
-
-/** Shows a dialog; it is gone once it is closed. */
-function open(title, ...content) {
-  const id = "dialog-title";
-  const heading = h("h2", { id });
-  say(heading, title);
-  const form = h("form", { method: "dialog" }, heading, ...content);
-  const dialog = h("dialog", { "aria-labelledby": id, on: { close: () => dialog.remove() } }, form);
-  document.body.append(dialog);
-  dialog.showModal();
-  return { dialog, form };
-}
-
-const button = (words, tone, click) => h("button", { class: `action ${tone}`, type: "button", on: { click } }, words);
-
-/** Asks for the token that the broker wants from other machines; null if nobody gives it. */
-export function askToken() {
-  return new Promise((resolve) => {
-    const input = h("input", { type: "password", autocomplete: "off", required: true });
-    const submit = h("button", { class: "action main", type: "submit", value: "ok" }, "Use it");
-    const { dialog, form } = open(
-      "The broker wants a token",
-      h("p", {}, "Orders from another machine need the token in the file that the broker's setting admin.token.file names. It is kept until this tab is closed."),
-      field("Token", input),
-      h("div", { class: "buttons" }, button("Cancel", "", () => dialog.close()), submit),
-    );
-    form.addEventListener("submit", () => resolve(input.value.trim()));
-    dialog.addEventListener("close", () => resolve(null));
-    input.focus();
-  });
-}
+import { button, field, select, toast } from "../lib/parts.js";
 
 function failed(error) {
   return h("p", { class: "problem" }, error.message);
@@ -47,7 +17,7 @@ function failed(error) {
 export async function setPaused(app, group, paused) {
   try {
     await post(["groups", group, paused ? "pause" : "resume"], {}, askToken);
-    toast(paused ? `The planner leaves ${group} alone.` : `The planner goes on with ${group}.`);
+    toast(paused ? `Paused the planner for ${group}.` : `Resumed the planner for ${group}.`);
     app.refresh();
   } catch (error) {
     toast(error.message, "bad");
@@ -56,17 +26,18 @@ export async function setPaused(app, group, paused) {
 
 /** Splits or merges a partition: what would be decided is shown first. */
 export function orderDialog(app, name, verb, group, owners) {
-  const places = group.partitions.map((one) => [JSON.stringify([one.topic, one.partition]), `${one.topic}:${one.partition}`]);
+  const places = group.partitions.map((one) => [JSON.stringify([one.topic, one.partition]), `${one.topic}-${one.partition}`]);
   const place = select(places, { on: { change: () => rehearse() } });
   const result = h("div", { class: "result", role: "status" });
-  const command = h("code");
-  const act = button(verb === "split" ? "Split" : "Merge", "main", () => order());
-  const { dialog } = open(
-    verb === "split" ? `Split a partition of ${name}` : `Merge the shares of a partition of ${name}`,
-    h("p", { class: "quiet" }, verb === "split" ? "Its unread records are divided among one more member." : "Its shares flow together at one member."),
+  const command = h("code", { class: "command" });
+  const act = button(verb === "split" ? "Split" : "Merge", () => order(), "main");
+  const { dialog } = openDialog(
+    verb === "split" ? `Split a partition of ${name}` : `Merge the slices of a partition of ${name}`,
+    h("p", { class: "quiet" }, verb === "split" ? "Gives one more member a part of its unread records. A dry run is shown below." : "Gives all its slots to one member. A dry run is shown below."),
     field("Partition", place),
     result,
-    h("div", { class: "buttons" }, command, button("Cancel", "", () => dialog.close()), act),
+    command,
+    h("div", { class: "buttons" }, button("Cancel", () => dialog.close()), act),
   );
   let asked = 0;
 
@@ -118,17 +89,17 @@ function show(result, decisions, owners) {
     const tone = one.outcome === "decided" ? "good" : "warn";
     const words = h("span", { title: one.text });
     say(words, spoken(one, owners), [one.group, ...owners.ids().map((id) => owners.name(id))]);
-    return h("p", {}, h("span", { class: `badge ${tone}` }, one.outcome === "decided" ? one.kind : "refused"), " ", words);
+    return h("p", {}, h("span", { class: `badge ${tone}` }, label(one, text)), " ", words);
   });
   result.replaceChildren(...(lines.length > 0 ? lines : [h("p", { class: "quiet" }, "There is nothing to do.")]));
 }
 
 const TARGETS = [
-  ["earliest", "to the first message"],
-  ["latest", "behind the last message"],
-  ["offset", "to an offset"],
-  ["time_ms", "to a time"],
-  ["shift_by", "by a number of messages"],
+  ["earliest", "the earliest offset"],
+  ["latest", "the latest offset"],
+  ["offset", "an offset"],
+  ["time_ms", "a time"],
+  ["shift_by", "the current offset plus"],
 ];
 
 /** Sets committed offsets, after showing what that does. */
@@ -146,15 +117,16 @@ export async function resetDialog(app, name) {
   const value = h("input", { class: "small", on: { input: stale } });
   const valueField = field("Value", value);
   const result = h("div", { class: "result", role: "status" });
-  const command = h("code");
-  const preview = button("Show what would happen", "", () => rehearse());
-  const act = button("Reset", "risky", () => execute());
-  const { dialog } = open(
+  const command = h("code", { class: "command" });
+  const preview = button("Dry run", () => rehearse());
+  const act = button("Reset", () => execute(), "risky");
+  const { dialog } = openDialog(
     `Reset offsets of ${name}`,
-    h("p", { class: "quiet" }, "The group reads on from there when its members are back. Nothing is changed before you have seen what."),
-    h("div", { class: "fields" }, field("Topic", topic), field("Partitions", partitions), field("Where", to), valueField),
+    h("p", { class: "quiet" }, "The group continues from the new offsets when its members start again. A dry run shows them first."),
+    h("div", { class: "fields" }, field("Topic", topic), field("Partitions", partitions), field("Reset to", to), valueField),
     result,
-    h("div", { class: "buttons" }, command, button("Cancel", "", () => dialog.close()), preview, act),
+    command,
+    h("div", { class: "buttons" }, button("Cancel", () => dialog.close()), preview, act),
   );
 
   function stale() {
@@ -169,6 +141,7 @@ export async function resetDialog(app, name) {
     valueField.hidden = ["earliest", "latest"].includes(to.value);
     value.type = isTime ? "datetime-local" : "number";
     value.step = "1";
+    value.classList.toggle("small", !isTime);
     stale();
   }
 
@@ -201,7 +174,7 @@ export async function resetDialog(app, name) {
     try {
       const done = await run(true);
       dialog.close();
-      toast(`Offsets of ${text.plural(done.length, "partition")} of ${topic.value} were reset for ${name}.`);
+      toast(`Reset the offsets of ${name} in ${text.plural(done.length, "partition")} of ${topic.value}.`);
       app.refresh();
     } catch (error) {
       result.replaceChildren(failed(error));
@@ -209,12 +182,13 @@ export async function resetDialog(app, name) {
   }
 
   kind();
-  if (topics.length === 0) result.replaceChildren(h("p", { class: "quiet" }, "The group has committed nothing."));
+  if (topics.length === 0) result.replaceChildren(h("p", { class: "quiet" }, "The group has no committed offsets."));
   preview.disabled = topics.length === 0;
 }
 
 function target(kind, value) {
   if (kind === "earliest" || kind === "latest") return kind;
+  if (value === "") throw new Error("enter a value to reset to");
   return { [kind]: kind === "time_ms" ? new Date(value).getTime() : Number(value) };
 }
 
@@ -224,6 +198,6 @@ function steps(all) {
     const cells = [step.partition, step.current == null ? "–" : text.count(step.current), text.count(step.new_offset), change, text.count(step.log_end - step.new_offset)];
     return h("tr", {}, cells.map((cell) => h("td", { class: "number" }, String(cell))));
   });
-  const heads = ["Partition", "Now", "Then", "Change", "To read"].map((one) => h("th", { scope: "col", class: "number" }, one));
-  return h("table", {}, h("caption", { class: "hidden-label" }, "What the reset does"), h("thead", {}, h("tr", {}, heads)), h("tbody", {}, rows));
+  const heads = ["Partition", "Current offset", "New offset", "Change", "New lag"].map((one) => h("th", { scope: "col", class: "number" }, one));
+  return h("table", {}, h("caption", { class: "hidden-label" }, "Dry run of the reset"), h("thead", {}, h("tr", {}, heads)), h("tbody", {}, rows));
 }

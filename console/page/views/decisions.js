@@ -1,7 +1,7 @@
 // What was decided and refused, with the broker's own sentences.
 
 import { cli } from "../lib/cli.js";
-import { label, sentence, tone } from "../lib/decisions.js";
+import { label, place as placeOf, sentence, tone } from "../lib/decisions.js";
 import { attribute, h, keyed, text as put } from "../lib/dom.js";
 import * as text from "../lib/format.js";
 import { say } from "../lib/names.js";
@@ -10,7 +10,7 @@ import { link, panel } from "../lib/parts.js";
 /** A list, newest first: {element, update(decisions, now)}. */
 export function decisionList({ withGroup = false, withTopic = true, max = 100, name = (id) => text.brief(id), ids = () => [] } = {}) {
   const list = h("ol", { class: "decisions" });
-  const empty = h("p", { class: "empty" }, "Nothing was decided yet.");
+  const empty = h("p", { class: "empty" }, "No decisions yet.");
   const fill = keyed(list, (one) => `${one.group}/${one.topic}/${one.seq}/${one.outcome}`, () => item({ withGroup, withTopic, name, ids }));
   return {
     element: h("div", {}, list, empty),
@@ -28,7 +28,7 @@ function item({ withGroup, withTopic, name, ids }) {
   const group = h("a");
   const place = h("span");
   const words = h("span");
-  const where = h("span", { class: "where" }, withGroup ? [group, " "] : null, place, " ");
+  const where = h("span", { class: "where" }, withGroup ? group : null, place);
   const element = h("li", {}, time, h("span", {}, badge), h("span", { class: "words" }, where, words));
   return {
     element,
@@ -40,9 +40,9 @@ function item({ withGroup, withTopic, name, ids }) {
       attribute(badge, "class", `badge tone-${tone(one)}`);
       say(group, one.group, [one.group]);
       if (one.group) attribute(group, "href", link.group(one.group));
-      const at = one.topic === "" ? "" : one.partition < 0 ? one.topic : `${one.topic}:${one.partition}`;
+      const at = placeOf(one);
       say(place, withTopic ? at : "", [at]);
-      say(words, sentence(one, name, ids()), [one.group, ...ids().map(name)]);
+      say(words, sentence(one, name, ids()), [one.group, `${one.topic}-${one.partition}`, ...ids().map(name)]);
       attribute(words, "title", one.text);
     },
   };

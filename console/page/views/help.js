@@ -6,17 +6,20 @@ const KEYS = [
   ["/", "search"],
   ["o", "overview"],
   ["d", "decisions"],
-  ["t", "theme: as the system has it, light, dark"],
+  ["b", "broker"],
+  ["t", "theme: system, light, dark"],
   ["?", "this help"],
   ["Esc", "close a dialog, clear the search"],
 ];
 
 const WORDS = [
-  ["Slots", "Every key of a partition falls into one of 4,096 slots. Members of a group may share a partition by its slots; each key stays with one member at a time."],
-  ["Bars", "What is left to read in a band of slots, in the colour of the member that has it; heights go by the square root. The line below says who has the band, also where nothing is left."],
-  ["Stripes", "Slots on their way from one member to another: who had them works off what it was handed first."],
-  ["History", "Who had which slots. What lies before this page was opened is worked out from the decisions."],
-  ["Circles", "Decisions: blue ones divide, green ones join, violet ones move whole partitions, red ones were undone. Small empty ones are refusals."],
+  ["Slots", "Every key of a partition hashes to one of 4,096 slots. The broker can split a partition's slots among the members of a group. Each key has one owner at a time."],
+  ["Lag", "Records after the committed offset, as Kafka's tools count them."],
+  ["Unread", "Records that no member has processed yet. In a split partition this is less than the lag."],
+  ["Bars", "Unread records in a band of slots, in the colour of their owner, on a square-root scale. The line below shows the owner of empty bands too."],
+  ["Stripes", "Slots in transit: their former owner must first commit the records that it was sent."],
+  ["History", "Who owned which slots. The time before this page was opened is derived from the decisions."],
+  ["Circles", "Decisions: blue splits, green merges, violet assigns whole partitions, red was undone. Small empty circles are refusals."],
 ];
 
 export function help() {
@@ -25,7 +28,7 @@ export function help() {
   const form = h(
     "form",
     { method: "dialog" },
-    h("h2", { id: "help-title" }, "Reading the picture"),
+    h("h2", { id: "help-title" }, "Legend"),
     list(WORDS, (name) => h("b", {}, name)),
     h("h2", {}, "Keys"),
     list(KEYS, (name) => h("kbd", {}, name)),

@@ -69,7 +69,7 @@ export function historyPanel(group, moved) {
     const picture = at(pictures, time ?? end);
     const words = picture ? tally(picture.owners) : [];
     sayThen(then, time, words, owners, picture?.assumed);
-    attribute(canvas, "aria-label", `Owners of the slots of ${topic}:${partition} at ${text.clock(time ?? end)}: ${words.map(([owner, share]) => `${ownerName(owner, owners)} ${Math.round(share * 100)}%`).join(", ")}`);
+    attribute(canvas, "aria-label", `Owners of the slots of ${topic}-${partition} at ${text.clock(time ?? end)}: ${words.map(([owner, share]) => `${ownerName(owner, owners)} ${Math.round(share * 100)}%`).join(", ")}`);
   }
 
   new ResizeObserver(() => draw()).observe(canvas);
@@ -97,13 +97,13 @@ function choices(place, partitions) {
   const known = [...place.options].map((option) => option.value);
   if (keys.join() === known.join()) return;
   const before = place.value;
-  children(place, keys.map((key) => h("option", { value: key }, JSON.parse(key).join(":"))));
+  children(place, keys.map((key) => h("option", { value: key }, JSON.parse(key).join("-"))));
   place.value = keys.includes(before) ? before : (keys[0] ?? "");
 }
 
 function ownerName(owner, owners) {
-  if (owner === MOVING) return "on their way";
-  return owner == null || owner === LOOSE ? "nobody" : owners.name(owner);
+  if (owner === MOVING) return "in transit";
+  return owner == null || owner === LOOSE ? "no owner" : owners.name(owner);
 }
 
 /** A river from left to right: each owner's stream is as wide as its share of the slots; it forks and joins. */
@@ -171,7 +171,7 @@ function showMarks(lane, decisions, [begin, end], time) {
   children(lane, [...line, ...dots]);
   const decided = decisions.filter((one) => one.outcome === "decided" && one.time_ms >= begin).length;
   const refused = decisions.filter((one) => one.outcome === "refused" && one.time_ms >= begin).length;
-  attribute(lane, "aria-label", `Time line: ${text.plural(decided, "decision")}, ${text.plural(refused, "refusal")}`);
+  attribute(lane, "aria-label", `Timeline: ${text.plural(decided, "decision")}, ${text.plural(refused, "refusal")}`);
 }
 
 function sayThen(then, time, words, owners, assumed) {
@@ -180,7 +180,7 @@ function sayThen(then, time, words, owners, assumed) {
     const mark = typeof owner === "string" && owner !== MOVING && owner !== LOOSE ? chip(owner, owners) : ownerName(owner, owners);
     parts.push(h("span", {}, mark, ` ${Math.round(share * 100)}%`));
   }
-  if (assumed) parts.push(h("span", { class: "quiet" }, "assumed: the oldest that is known"));
+  if (assumed) parts.push(h("span", { class: "quiet" }, "assumed from the oldest known state"));
   const key = parts.map((part) => part.textContent).join("|");
   if (then.dataset.key !== key) {
     then.dataset.key = key;

@@ -27,17 +27,23 @@ export function memberTable() {
       { title: "Unread", number: true, value: (row) => load(row).unread, show: (row) => text.count(load(row).unread) },
       { title: "Rate", number: true, value: (row) => row.rate, show: (row) => text.rate(row.rate) },
       { title: "Drain", number: true, value: (row) => drainMs([row], context.loads), show: (row) => drainWords(drainMs([row], context.loads), text) },
-      { title: "Holds", value: (row) => load(row).slots, show: (row) => holds(load(row)) },
-      { title: "Client", value: (row) => row.software, show: (row) => row.software || "unknown", hover: (row) => row.software, className: "quiet cut narrow" },
+      { title: "Owns", value: (row) => load(row).slots, show: (row) => holds(load(row)) },
+      { title: "Client", value: (row) => row.software, show: (row) => row.software || "unknown", hover: (row) => row.software, className: "quiet name" },
       { title: "Host", value: (row) => row.host, show: (row) => row.host.replace(/^\//, ""), className: "quiet" },
-      { title: "Note", value: (row) => row.ineligible, show: (row) => row.ineligible ?? "", className: "quiet cut", hover: (row) => row.ineligible },
     ],
   });
+  const notes = h("p", { class: "explanation", hidden: true });
   return {
-    element: grid.element,
+    element: h("div", {}, grid.element, notes),
     update(group, owners, loads) {
       Object.assign(context, { owners, loads });
       grid.update(group.members);
+      // The group's own reason is already under its name.
+      const ineligible = group.members.filter((one) => one.ineligible && !group.elastic.reason?.includes(one.ineligible));
+      const reasons = [...new Set(ineligible.map((one) => one.ineligible))];
+      const letters = (reason) => ineligible.filter((one) => one.ineligible === reason).map((one) => owners.letter(one.member));
+      put(notes, reasons.map((reason) => `No slices for ${letters(reason).join(", ")}: ${reason}.`).join(" "));
+      notes.hidden = reasons.length === 0;
     },
   };
 }
@@ -58,7 +64,6 @@ function state(cell, row) {
 function holds(load) {
   if (load.partitions === 0) return "nothing";
   const whole = load.slots / 4096;
-  const share = whole >= 1 ? whole.toFixed(whole % 1 === 0 ? 0 : 1) : `${Math.round(whole * 100)}%`;
-  if (load.partitions === 1) return whole === 1 ? "1 partition" : `${share} of a partition`;
-  return `${share} over ${text.plural(load.partitions, "partition")}`;
+  if (whole < 1) return `${Math.round(whole * 100)}% of slots`;
+  return whole === 1 ? "1 partition" : `${whole.toFixed(whole % 1 === 0 ? 0 : 1)} partitions`;
 }

@@ -1,113 +1,206 @@
-// The messages of a topic: by partition, from an offset or a time on, or those of a key.
+// The records of a topic: a search over all partitions with progress, and a live tail.
 
-import { get } from "../lib/api.js";
+import { post } from "../lib/api.js";
 import { cli } from "../lib/cli.js";
-import { h } from "../lib/dom.js";
+import { attribute, h, text as put } from "../lib/dom.js";
 import * as text from "../lib/format.js";
-import { field, panel, select } from "../lib/parts.js";
+import { splitPair } from "../lib/pairs.js";
+import { button, field, panel, select } from "../lib/parts.js";
+import { Search } from "../lib/search.js";
+import { recordRows } from "./record.js";
+import { produceDialog } from "./topic_changes.js";
 
-const FROM = [
-  ["latest", "the latest"],
-  ["start", "the first"],
-  ["offset", "an offset"],
-  ["time_ms", "a time"],
-];
+const STARTS = [["newest", "Newest"], ["oldest", "Oldest"], ["offset", "Offset"], ["time_ms", "Time"]];
 
-/** What of a value is shown before it is opened, characters. */
-const SHOWN = 600;
+/** The records that a search finds before it waits for "Load more". */
+const PAGE = 50;
 
-export function messagesPanel(topic) {
-  const partition = h("input", { type: "number", min: 0, value: 0, class: "small" });
-  const from = select(FROM, { on: { change: kind } });
-  const value = h("input", { class: "small" });
-  const valueField = field("Value", value);
-  const key = h("input", { placeholder: "any" });
-  const limit = select([["20", "20"], ["50", "50"], ["200", "200"]]);
-  limit.value = "50";
-  const search = h("button", { class: "action main", type: "submit" }, "Show");
-  const form = h(
-    "form",
-    { class: "fields", on: { submit: (event) => { event.preventDefault(); run(query()); } } },
-    field("Partition", partition), field("From", from), valueField, field("Key", key), field("At most", limit), search,
-  );
-  const box = panel("Messages", { command: () => cli.consume(topic, last ?? query()) });
-  const status = h("p", { class: "quiet", role: "status" });
-  const rows = h("tbody");
-  const heads = ["Offset", "Time", "Slot", "Key", "Value"].map((one) => {
-    return h("th", { scope: "col", class: ["Offset", "Slot"].includes(one) ? "number" : null }, one);
+/** The most that the API returns of a key or value. */
+const BYTES = 65_536;
+
+/** A live tail asks this often, takes this many records each time, and keeps this many rows. */
+const TAIL = { everyMs: 1000, step: 100, rows: 500 };
+
+export function messagesPanel(topic, changed) {
+  const form = searchForm(() => start());
+  const live = h("input", { type: "checkbox", on: { change: () => (live.checked ? start() : stop()) } });
+  const send = button("Send a record…", () => produceDialog(topic, partitions, sent), "small");
+  const box = panel("Messages", { command: () => cli.consume(topic, request, live.checked), actions: [h("label", {}, live, "Live tail"), send] });
+  const status = h("span", { role: "status" });
+  const progress = h("progress", { "aria-label": "Search progress", hidden: true });
+  const halt = button("Stop", () => stop(), "small");
+  const more = button("Load more", () => run(loadPage), "small");
+  const heads = ["", "Time", "Partition", "Offset", "Key", "Value"].map((title) => {
+    const words = title || h("span", { class: "hidden-label" }, "Details");
+    return h("th", { scope: "col", class: ["Partition", "Offset"].includes(title) ? "number" : null }, words);
   });
-  const grid = h("table", { class: "messages", hidden: true }, h("caption", { class: "hidden-label" }, "Messages"), h("thead", {}, h("tr", {}, heads)), rows);
-  const more = h("button", { class: "action", type: "button", hidden: true, on: { click: () => run({ ...last, offset: next, time_ms: null }, true) } }, "Go on");
-  box.body.append(form, status, h("div", { class: "scroll tall" }, grid), more);
-  let [last, next] = [null, null];
+  const grid = h("table", { class: "messages", hidden: true }, h("caption", { class: "hidden-label" }, "Messages"), h("thead", {}, h("tr", {}, heads)));
+  const bar = h("div", { class: "search-status" }, status, progress, halt, more);
+  box.body.className = "";
+  box.body.append(h("div", { class: "body" }, form.element, bar), h("div", { class: "scroll short" }, grid));
+  let [request, search, partitions, topicId] = [{}, null, 0, null];
+  /** Aborts the work in progress; null if there is none. */
+  let running = null;
 
-  function kind() {
-    valueField.hidden = !["offset", "time_ms"].includes(from.value);
-    value.type = from.value === "time_ms" ? "datetime-local" : "number";
-    value.step = "1";
-  }
-
-  function query() {
-    const wanted = { partition: Number(partition.value), limit: Number(limit.value), key: key.value === "" ? null : key.value };
-    if (from.value === "start") wanted.offset = 0;
-    if (from.value === "offset") wanted.offset = Number(value.value);
-    if (from.value === "time_ms" && value.value !== "") wanted.time_ms = new Date(value.value).getTime();
-    return wanted;
-  }
-
-  async function run(wanted, goOn = false) {
-    last = wanted;
+  /** Runs `work` instead of what is running. */
+  async function run(work) {
+    running?.abort();
+    const mine = (running = new AbortController());
     try {
-      const found = await get(["topics", topic, "messages"], wanted);
-      const lines = found.messages.map(line);
-      if (goOn) rows.append(...lines);
-      else rows.replaceChildren(...lines);
-      next = found.next;
-      grid.hidden = rows.childElementCount === 0;
-      more.hidden = next == null;
-      status.textContent = said(found, rows.childElementCount);
+      await work(mine.signal);
+      if (mine.signal.aborted) return;
+      running = null;
+      showProgress();
     } catch (error) {
-      status.textContent = error.message;
+      if (mine.signal.aborted) return;
+      running = null;
+      live.checked = false;
+      show(error.message, true);
     }
   }
 
-  kind();
+  function start() {
+    form.setLive(live.checked);
+    if (!form.element.reportValidity()) {
+      live.checked = false;
+      return stop();
+    }
+    request = form.request();
+    search = new Search((body) => post(["topics", topic, "search"], body), { ...request, bytes: BYTES });
+    for (const rows of [...grid.tBodies]) rows.remove();
+    run(live.checked ? follow : loadPage);
+  }
+
+  function stop() {
+    if (!running) return showProgress();
+    running.abort();
+    running = null;
+    showProgress();
+  }
+
+  function sent() {
+    changed();
+    if (!live.checked) start();
+  }
+
+  async function loadPage(signal) {
+    showProgress();
+    await search.page(PAGE, signal, (records) => {
+      grid.append(...records.map(recordRows));
+      showProgress();
+    });
+  }
+
+  /** Shows the newest records that one step finds, and then those that arrive. */
+  async function follow(signal) {
+    const first = search;
+    // The rows will have gaps, so there is nothing for "Load more" to continue.
+    search = null;
+    show("Live tail: starting…");
+    grid.append(...(await first.step(PAGE, signal)).map(recordRows));
+    let [tail, skipped, problem] = [first.tail, 0, null];
+    while (!signal.aborted) {
+      const gaps = skipped > 0 ? ` Records arrive faster than they are shown: ${text.plural(skipped, "offset")} skipped.` : "";
+      show(problem ? `Live tail: ${problem}; retrying.` : `Live tail: ${text.plural(grid.tBodies.length, "record")}, newest first.${gaps}`, problem != null);
+      await new Promise((resolve) => setTimeout(resolve, TAIL.everyMs));
+      signal.throwIfAborted();
+      const added = request.partition == null ? Math.max(0, partitions - tail.length) : 0;
+      const next = first.over([...tail, ...Array.from({ length: added }, (_, n) => ({ partition: tail.length + n, start: 0 }))]);
+      try {
+        const found = [];
+        await next.page(TAIL.step, signal, (records) => found.push(...records));
+        grid.tHead.after(...found.map(recordRows));
+        while (grid.tBodies.length > TAIL.rows) grid.lastChild.remove();
+        [tail, skipped, problem] = [next.tail, skipped + next.total - next.searched, null];
+      } catch (error) {
+        // A broker that restarts comes back.
+        if (error.status !== 0 && error.status !== 503) throw error;
+        problem = error.message;
+      }
+    }
+  }
+
+  function showProgress() {
+    const found = text.plural(grid.tBodies.length, "record");
+    if (!search) return show(`Live tail stopped: ${found}, newest first.`);
+    const order = request.oldest_first ? "oldest first" : "newest first";
+    const where = request.partition == null ? text.plural(partitions, "partition") : `partition ${request.partition}`;
+    const extent = search.isComplete ? `all ${text.count(search.total)}` : `${text.count(search.searched)} of ${text.count(search.total)}`;
+    const searched = search.total > 0 ? ` Searched ${extent} offsets in ${where}.` : "";
+    const unreadable = search.hasUnreadable ? " Batches that cannot be decoded were skipped." : "";
+    attribute(progress, "value", search.total > 0 ? search.searched / search.total : null);
+    show(`${running ? `Searching: ${found} so far` : `${found}, ${order}`}.${searched}${unreadable}`);
+  }
+
+  function show(words, isProblem = false) {
+    put(status, words);
+    attribute(status, "class", isProblem ? "problem" : "quiet");
+    form.setLive(live.checked);
+    grid.hidden = grid.tBodies.length === 0;
+    progress.hidden = halt.hidden = !running || !search;
+    more.hidden = Boolean(running) || !search || search.isComplete;
+  }
+
   return {
     element: box.element,
+    /** Takes the topic's description. The first one starts a search, and so does that of a topic that was created again. */
     show(now) {
-      partition.max = String(now.partition_count - 1);
+      partitions = now.partition_count;
+      form.setPartitions(partitions);
+      if (topicId === now.id) return;
+      topicId = now.id;
+      start();
     },
+    close: () => running?.abort(),
   };
 }
 
-function said(found, shown) {
-  const range = `partition ${found.partition} has offsets ${text.count(found.log_start)} to ${text.count(found.log_end)}`;
-  const where = found.next == null ? "to the end" : `up to offset ${text.count(found.next)}`;
-  return `${text.plural(shown, "message")}, searched ${where}; ${range}.`;
-}
-
-function line(message) {
-  return h(
-    "tr",
-    {},
-    h("td", { class: "number" }, text.count(message.offset)),
-    h("td", { class: "quiet" }, text.stamp(message.time_ms)),
-    h("td", { class: "number quiet" }, String(message.slot)),
-    h("td", { class: "mono" }, message.key ? message.key.text : h("span", { class: "quiet" }, "none")),
-    h("td", { class: "text" }, content(message.value), message.headers.map(header)),
+function searchForm(submit) {
+  const key = h("input", { maxlength: 1024 });
+  const exact = h("input", { type: "checkbox" });
+  const value = h("input", { maxlength: 1024, class: "wide" });
+  const header = h("input", { placeholder: "name or name=text" });
+  const partition = h("input", { type: "number", min: 0, placeholder: "all", class: "small" });
+  const from = select(STARTS, { on: { change: () => showStart() } });
+  const offset = h("input", { type: "number", min: 0, required: true, class: "small" });
+  const time = h("input", { type: "datetime-local", step: 1, required: true });
+  const [offsetField, timeField] = [field("First offset", offset), field("First time", time)];
+  const element = h(
+    "form",
+    { class: "fields", on: { submit: (event) => { event.preventDefault(); submit(); } } },
+    field("Key contains", key), h("label", { class: "check" }, exact, "whole key"), field("Value contains", value), field("Header", header),
+    field("Partition", partition), field("Start at", from), offsetField, timeField,
+    h("button", { class: "action main", type: "submit" }, "Search"),
   );
-}
 
-function header(one) {
-  return h("div", { class: "quiet" }, `${one.name}: ${one.value ? one.value.text : "none"}`);
-}
+  function showStart() {
+    offsetField.hidden = offset.disabled = from.value !== "offset";
+    timeField.hidden = time.disabled = from.value !== "time_ms";
+  }
 
-function content(value) {
-  if (!value) return h("span", { class: "quiet" }, "tombstone");
-  const notes = [];
-  if (value.hex) notes.push("hexadecimal");
-  if (value.cut) notes.push(`the first part of ${text.bytes(value.bytes)}`);
-  const note = notes.length > 0 ? h("span", { class: "quiet" }, ` (${notes.join(", ")})`) : null;
-  if (value.text.length <= SHOWN) return h("span", {}, value.text, note);
-  return h("details", {}, h("summary", {}, value.text.slice(0, SHOWN), "…"), value.text.slice(SHOWN), note);
+  showStart();
+  return {
+    element,
+    request() {
+      const [name, contains] = splitPair(header.value);
+      return {
+        key: key.value || undefined,
+        exact_key: key.value !== "" && exact.checked,
+        value: value.value || undefined,
+        header_name: name.trim() || undefined,
+        header_value: contains || undefined,
+        partition: partition.value === "" ? undefined : Number(partition.value),
+        oldest_first: from.value !== "newest",
+        offset: offset.disabled ? undefined : Number(offset.value),
+        time_ms: time.disabled ? undefined : new Date(time.value).getTime(),
+      };
+    },
+    setPartitions: (count) => attribute(partition, "max", count - 1),
+    /** A live tail always shows the newest records. */
+    setLive(isLive) {
+      from.disabled = isLive;
+      if (isLive) from.value = "newest";
+      showStart();
+    },
+  };
 }

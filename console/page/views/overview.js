@@ -3,14 +3,15 @@
 import { cli } from "../lib/cli.js";
 import { children, h } from "../lib/dom.js";
 import * as text from "../lib/format.js";
-import { badge, link, panel, spark, tiles } from "../lib/parts.js";
-import { table } from "../lib/table.js";
+import { badge, button, link, panel, spark, tiles } from "../lib/parts.js";
+import { sorted, table } from "../lib/table.js";
 import { decisionList } from "./decisions.js";
+import { createDialog } from "./topic_changes.js";
 
 const DECISIONS = 12;
 
 export function overview(app) {
-  const sums = tiles(["In", "Out", "Unread", "Members", "Groups", "Topics", "Partitions", "Stored", "Disk free", "Transactions"]);
+  const sums = tiles(["In", "Out", "Unread", "Members", "Groups", "Topics", "Stored", "Disk free", "Transactions"]);
   const [cameIn, wentOut] = [spark(), spark()];
   sums.add("In", cameIn.element);
   sums.add("Out", wentOut.element);
@@ -21,7 +22,7 @@ export function overview(app) {
   const groups = panel("Groups", { command: cli.groups, scroll: true, tall: true });
   const groupTable = groupsTable();
   groups.body.append(groupTable.element);
-  const topics = panel("Topics", { command: cli.topics, scroll: true, tall: true });
+  const topics = panel("Topics", { command: cli.topics, actions: [button("Create topic…", createDialog, "small")], scroll: true, tall: true });
   const topicTable = topicsTable();
   topics.body.append(topicTable.element);
   const latest = panel("Latest decisions", { command: () => cli.decisions(null) });
@@ -43,16 +44,15 @@ export function overview(app) {
       sums.set("Out", text.rate(totals.out_rate));
       cameIn.show(state.rates.map((one) => one.in));
       wentOut.show(state.rates.map((one) => one.out));
-      // Whose rate is not known yet has not stalled.
-      const isKnown = all.groups.every((group) => group.unread === 0 || group.out_rate != null);
-      const drain = isKnown ? text.drain(totals.unread, totals.out_rate) : "–";
-      sums.set("Unread", text.short(totals.unread), drain === "–" ? "" : drain);
+      // The group that takes longest decides. One whose rate is not known yet has not stalled.
+      const [slowest] = sorted(all.groups, (row) => drainSeconds(row) ?? Infinity, -1);
+      const drain = slowest ? text.drain(slowest.unread, slowest.out_rate) : "–";
+      sums.set("Unread", text.short(totals.unread), { "–": "", stalled: "a group is stalled" }[drain] ?? drain);
       const idle = all.groups.reduce((sum, group) => sum + (group.idle ?? 0), 0);
       sums.set("Members", text.count(totals.members), idle > 0 ? `${text.count(idle)} idle` : "");
       const shared = all.groups.filter((group) => group.divided > 0).length;
-      sums.set("Groups", text.count(totals.groups), shared > 0 ? `${text.count(shared)} sharing` : "");
-      sums.set("Topics", text.count(totals.topics));
-      sums.set("Partitions", text.count(totals.partitions));
+      sums.set("Groups", text.count(totals.groups), shared > 0 ? `${text.count(shared)} split` : "");
+      sums.set("Topics", text.count(totals.topics), text.plural(totals.partitions, "partition"));
       sums.set("Stored", text.bytes(totals.bytes));
       const { disk } = all;
       sums.set("Disk free", disk.free_bytes == null ? "–" : text.bytes(disk.free_bytes));
@@ -80,18 +80,19 @@ function show(grid, box, rows, name, leftOut, filter) {
 
 function groupsTable() {
   return table({
-    caption: "Groups with what they have not read",
+    caption: "Groups with their lag",
     key: (row) => row.group,
     sort: [3, -1],
-    empty: "No group has committed anything yet.",
+    empty: "No groups yet.",
     columns: [
       { title: "Group", value: (row) => row.group, show: (row) => row.group, href: (row) => link.group(row.group), hover: (row) => row.group, className: "name" },
       { title: "State", value: (row) => row.state, show: (row) => (row.paused ? `${row.state}, planner paused` : row.state), className: "quiet" },
       { title: "Members", number: true, value: (row) => row.members, show: (row) => (row.idle ? `${text.count(row.members)} (${row.idle} idle)` : text.count(row.members)) },
-      { title: "Unread", number: true, value: (row) => row.unread, show: (row) => text.count(row.unread), hover: (row) => `lag ${text.count(row.lag)} behind the committed offsets` },
+      { title: "Lag", number: true, value: (row) => row.lag, show: (row) => text.count(row.lag), hover: () => "records after the committed offsets" },
+      { title: "Unread", number: true, value: (row) => row.unread, show: (row) => text.count(row.unread), hover: () => "records that no member has processed; less than the lag in a split partition" },
       { title: "Out", number: true, value: (row) => row.out_rate, show: (row) => text.rate(row.out_rate) },
-      { title: "Drain", number: true, value: (row) => drainSeconds(row), show: (row) => text.drain(row.unread, row.out_rate) },
-      { title: "Shared", number: true, value: (row) => row.divided, show: (row) => shared(row), hover: () => "partitions that members share by slices" },
+      { title: "Drain", number: true, value: (row) => drainSeconds(row), show: (row) => text.drain(row.unread, row.out_rate).replace("empty in ", "") },
+      { title: "Split", number: true, value: (row) => row.divided, show: (row) => shared(row), hover: (row) => `partitions that are split; ${text.plural(row.moving_slots, "slot")} in transit` },
       { title: "Topics", value: (row) => row.topics.join(), show: (row) => row.topics.join(", "), hover: (row) => row.topics.join(", "), className: "name quiet" },
     ],
   });
@@ -103,9 +104,7 @@ function drainSeconds(row) {
 }
 
 function shared(row) {
-  if (row.divided === 0) return "–";
-  const moving = row.moving_slots > 0 ? `, ${text.plural(row.moving_slots, "slot")} moving` : "";
-  return `${row.divided} of ${row.partitions}${moving}`;
+  return row.divided === 0 ? "–" : `${row.divided} of ${row.partitions}`;
 }
 
 function topicsTable() {
@@ -113,7 +112,7 @@ function topicsTable() {
     caption: "Topics with their size",
     key: (row) => row.topic,
     sort: [0, 1],
-    empty: "No topic yet.",
+    empty: "No topics yet.",
     columns: [
       { title: "Topic", value: (row) => row.topic, show: (row) => row.topic, href: (row) => link.topic(row.topic), hover: (row) => row.topic, className: "name" },
       { title: "Mode", value: (row) => row.mode, show: (row) => row.mode, className: "quiet" },

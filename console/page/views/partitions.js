@@ -4,7 +4,6 @@ import { attribute, children, h, keyed, text as put } from "../lib/dom.js";
 import * as text from "../lib/format.js";
 import { drainMs, drainWords } from "../lib/load.js";
 import { say } from "../lib/names.js";
-import { badge } from "../lib/parts.js";
 import * as slots from "../lib/slots.js";
 
 const TALL = 44;
@@ -63,7 +62,7 @@ function picture(context) {
       const unread = partition.bands?.unread ?? null;
       const bands = unread?.length ?? 256;
       const of = slots.bandOwners(partition, bands);
-      say(name, `${partition.topic}:${partition.partition}`);
+      say(name, `${partition.topic}-${partition.partition}`);
       describe(form, partition);
       tell(facts, partition, context);
       attribute(svg, "viewBox", `0 0 ${bands} ${TALL + STRIP + 2}`);
@@ -85,7 +84,7 @@ function isFree(cursor) {
 function describe(form, partition) {
   const readers = slots.readers(partition);
   const shared = readers > 1;
-  const words = shared ? `shared by ${readers}` : readers === 0 ? "nobody reads it" : partition.form === "divided" ? "read by 1" : "whole";
+  const words = shared ? `split among ${readers}` : readers === 0 ? "no owner" : partition.form === "divided" ? "split, 1 owner" : "unsplit";
   put(form, words);
   attribute(form, "class", `badge ${shared ? "accent" : readers === 0 ? "warn" : ""}`);
 }
@@ -134,28 +133,28 @@ function shareBar(bar, partition, owners) {
     return element;
   };
   const parts = slots.shares(partition).map((share) => {
-    const title = `${owners.name(share.member)}: ${text.count(share.unread)} unread in ${text.plural(share.slots, "slot")}, ${text.count(share.handedOut)} of them handed out`;
+    const title = `${owners.name(share.member)}: ${text.count(share.unread)} unread in ${text.plural(share.slots, "slot")}, ${text.count(share.handedOut)} of them delivered and uncommitted`;
     const weight = slots.unread(partition) === 0 ? share.slots / slots.SLOTS : share.unread;
     return part(owners.className(share.member), `${owners.letter(share.member)} ${text.short(share.unread)}`, weight, title);
   });
   for (const transit of partition.transits) {
-    const to = transit.to == null ? "somebody" : owners.name(transit.to);
-    parts.push(part("moving", "", transit.remaining, `${text.plural(transit.slots, "slot")} on their way from ${owners.name(transit.from)} to ${to} for ${text.duration(transit.since_ms)}`));
+    const to = transit.to == null ? "another member" : owners.name(transit.to);
+    parts.push(part("moving", "", transit.remaining, `${text.plural(transit.slots, "slot")} in transit from ${owners.name(transit.from)} to ${to} for ${text.duration(transit.since_ms)}`));
   }
   for (const loose of partition.loose) {
     const slotsOf = text.plural(loose.slots, "slot");
-    if (loose.to == null) parts.push(part("loose", "", loose.remaining, `${slotsOf} without a holder`));
-    else parts.push(part("moving", "", loose.remaining, `${slotsOf} on their way to ${owners.name(loose.to)}`));
+    if (loose.to == null) parts.push(part("loose", "", loose.remaining, `${slotsOf} without an owner`));
+    else parts.push(part("moving", "", loose.remaining, `${slotsOf} in transit to ${owners.name(loose.to)}`));
   }
   bar.replaceChildren(...parts);
 }
 
 function usualHint(partition, unread) {
   const moving = partition.transits.map((transit) => {
-    return `${text.plural(transit.slots, "slot")} on their way for ${text.duration(transit.since_ms)}`;
+    return `${text.plural(transit.slots, "slot")} in transit for ${text.duration(transit.since_ms)}`;
   });
   const hot = unread ? slots.hottest(unread) : null;
-  if (hot) moving.push(`one key is hot: ${Math.round(hot.share * 100)}% of what is left is in slots ${range(hot.band, unread.length)}`);
+  if (hot) moving.push(`hot key: ${Math.round(hot.share * 100)}% of the unread records are in slots ${range(hot.band, unread.length)}`);
   return moving.join("; ");
 }
 
@@ -167,28 +166,9 @@ function range(band, bands) {
 function bandWords(now, band, owners) {
   const owner = now.owners[band];
   const who =
-    owner === slots.MOVING ? "on their way" : owner === slots.LOOSE || owner == null ? "nobody" : owners.name(owner);
+    owner === slots.MOVING ? "in transit" : owner === slots.LOOSE || owner == null ? "no owner" : owners.name(owner);
   const left = now.unread ? `, ${text.count(now.unread[band])} unread` : "";
   return `slots ${range(band, now.owners.length)}: ${who}${left}`;
-}
-
-/** Partitions without a picture, in a row each. */
-export function partitionColumns(context) {
-  return [
-    { title: "Partition", value: (row) => `${row.topic}:${row.partition}`, draw: (cell, row) => say(cell, `${row.topic}:${row.partition}`) },
-    {
-      title: "Read by",
-      value: (row) => row.shares.length,
-      draw(cell, row) {
-        const ids = [...new Set(row.shares.map((share) => share.member))];
-        const chips = ids.slice(0, 12).map((id) => chip(id, context.owners));
-        cell.replaceChildren(...chips, ids.length === 0 ? badge("nobody", "warn") : "");
-      },
-    },
-    { title: "Unread", number: true, value: slots.unread, show: (row) => text.count(slots.unread(row)) },
-    { title: "Committed", number: true, value: (row) => row.committed, show: (row) => (row.committed < 0 ? "–" : text.count(row.committed)) },
-    { title: "End", number: true, value: (row) => row.log_end, show: (row) => text.count(row.log_end) },
-  ];
 }
 
 /** A member's letter in its colour. */

@@ -20,12 +20,12 @@ export function queuesPanels(topic) {
   const strip = h("div", { class: "queues" });
   const legend = h("p", { class: "legend", "aria-hidden": "true" });
   const rows = h("div");
-  const nobody = h("p", { class: "quiet" }, "No group with members reads it, so the counts stay as they are.");
+  const nobody = h("p", { class: "quiet" }, "No group with members reads this topic, so the queue counts do not change.");
   box.body.append(words, strip, legend, rows, nobody);
   const shown = { queues: null, columns: [], at_ms: 0, most: 1 };
   const fill = keyed(rows, (group) => group.group, () => groupRow(shown));
 
-  const decided = panel("Decisions about the queues", { command: () => cli.queues(topic), tall: true });
+  const decided = panel("Queue decisions", { command: () => cli.queues(topic), tall: true });
   decided.body.className = "tall";
   const list = decisionList({ withTopic: false, max: 50, name: (id) => id });
   decided.body.append(list.element);
@@ -80,7 +80,7 @@ function drawStrip(strip, { queues, columns }) {
 function drawLegend(legend, { queues, columns }) {
   const there = ["written", "coming", "going", "resting"].filter((one) => columns.some((queue) => use(queues, queue) === one));
   const further = queues.facade - columns.length;
-  const parts = there.map((one) => h("span", {}, h("i", { class: `queue-${one}` }), one === "resting" ? "not in use, but not read to its end" : USES[one]));
+  const parts = there.map((one) => h("span", {}, h("i", { class: `queue-${one}` }), one === "resting" ? "not in use, but has unread records" : USES[one]));
   if (further > 0) parts.push(h("span", {}, `and ${text.count(further)} more that ${further === 1 ? "is" : "are"} not in use`));
   const key = parts.map((part) => part.textContent).join("|");
   if (legend.dataset.key === key) return;
@@ -116,7 +116,7 @@ function groupRow(shown) {
       attribute(name, "href", link.group(group.group));
       put(about, `${text.plural(group.instances, "consumer")}${group.counts ? "" : ", not counted"}`);
       const going = toGo(shown.queues, group);
-      put(facts, `${text.count(group.unread)} unread${going == null ? "" : `, ${text.count(going)} of them in queues that go`}`);
+      put(facts, `${text.count(group.unread)} unread${going == null ? "" : `, ${text.count(going)} of them in draining queues`}`);
       attribute(svg, "viewBox", `0 0 ${unread.length} ${TALL}`);
       attribute(bars, "d", path(unread, shown.most));
       attribute(svg, "aria-label", spoken(group));
@@ -137,6 +137,6 @@ function spoken(group) {
   if (group.unread === 0) return `${group.group} has read everything`;
   const some = group.unread_in.slice(0, 12).map((one) => `${text.count(one.records)} in queue ${one.queue}`);
   const further = group.unread_in.length - some.length + group.unread_left_out;
-  if (further > 0) some.push(`the rest in ${text.plural(further, "further queue")}`);
+  if (further > 0) some.push(`the rest in ${text.plural(further, "more queue")}`);
   return `${group.group} has ${text.count(group.unread)} unread: ${some.join(", ")}`;
 }

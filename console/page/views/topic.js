@@ -4,10 +4,12 @@ import { get } from "../lib/api.js";
 import { cli } from "../lib/cli.js";
 import { h } from "../lib/dom.js";
 import * as text from "../lib/format.js";
-import { badge, link, panel, tiles } from "../lib/parts.js";
+import { badge, button, link, panel, tiles } from "../lib/parts.js";
 import { table } from "../lib/table.js";
 import { messagesPanel } from "./messages.js";
 import { queuesPanels } from "./queues.js";
+import { settingsPanel } from "./settings.js";
+import { deleteDialog, partitionsDialog, settingDialog } from "./topic_changes.js";
 
 const EVERY_MS = 5000;
 
@@ -21,21 +23,21 @@ export function topicView(app, name) {
     key: (row) => row.partition,
     columns: [
       { title: "Partition", number: true, value: (row) => row.partition, show: (row) => text.count(row.partition) },
-      { title: "Start", number: true, value: (row) => row.log_start, show: (row) => text.count(row.log_start) },
-      { title: "End", number: true, value: (row) => row.log_end, show: (row) => text.count(row.log_end) },
+      { title: "Start offset", number: true, value: (row) => row.log_start, show: (row) => text.count(row.log_start) },
+      { title: "End offset", number: true, value: (row) => row.log_end, show: (row) => text.count(row.log_end) },
       { title: "Records", number: true, value: (row) => row.log_end - row.log_start, show: (row) => text.count(row.log_end - row.log_start) },
       { title: "Size", number: true, value: (row) => row.bytes, show: (row) => text.bytes(row.bytes) },
-      { title: "", label: "Size beside the others", draw: (cell, row) => meter(cell, row.bytes / biggest) },
+      { title: "", label: "Relative size", draw: (cell, row) => meter(cell, row.bytes / biggest) },
       { title: "Newest", value: (row) => row.newest_ms, show: (row) => text.stamp(row.newest_ms), className: "quiet" },
     ],
   });
   partitions.body.append(partitionRows.element);
-  const readers = panel("Read by", { command: cli.groups, scroll: true });
+  const readers = panel("Groups", { command: cli.groups, scroll: true });
   const readerRows = table({
     caption: "Groups that read the topic",
     key: (row) => row.group,
     sort: [1, -1],
-    empty: "No group has committed offsets in it.",
+    empty: "No group has committed offsets in this topic.",
     columns: [
       { title: "Group", value: (row) => row.group, show: (row) => row.group, href: (row) => link.group(row.group), hover: (row) => row.group, className: "cut" },
       { title: "Lag", number: true, value: (row) => row.lag, show: (row) => text.count(row.lag) },
@@ -43,35 +45,28 @@ export function topicView(app, name) {
     ],
   });
   readers.body.append(readerRows.element);
-  const all = h("input", { type: "checkbox", on: { change: () => draw() } });
-  const configs = panel("Configuration", { command: () => cli.topic(name), scroll: true, tall: true, actions: [h("label", {}, all, "defaults")] });
-  const configRows = table({
-    caption: "Configurations of the topic",
-    key: (row) => row.name,
-    empty: "Everything is at its default.",
-    columns: [
-      { title: "Name", value: (row) => row.name, show: (row) => row.name, className: "mono", hover: (row) => row.doc },
-      { title: "Value", value: (row) => row.value, show: (row) => row.value ?? "–", className: "mono cut", hover: (row) => row.value },
-      { title: "Set by", value: (row) => row.source, show: (row) => row.source, className: "quiet" },
-    ],
-  });
-  configs.body.append(configRows.element);
-  const messages = messagesPanel(name);
+  const configs = settingsPanel(() => cli.topic(name), (setting) => settingDialog(name, topic.configs, setting, load));
+  const messages = messagesPanel(name, load);
+  const grow = button("Add partitions…", () => partitionsDialog(name, topic.partition_count, load));
+  const actions = h("div", { class: "actions" }, grow, button("Delete…", () => deleteDialog(topic)));
   const queues = queuesPanels(name);
   const problem = h("p", { class: "problem", role: "alert", hidden: true });
-  const heading = h("div", { class: "heading" }, h("h1", {}, name), badges);
+  const heading = h("div", { class: "heading" }, h("h1", {}, name), badges, actions);
   const columns = h("div", { class: "columns" }, h("div", { class: "stack" }, partitions.element), h("div", { class: "stack" }, readers.element, configs.element));
-  const parts = [sums.element, columns, messages.element];
+  const parts = [badges, actions, sums.element, columns, messages.element];
+  for (const part of parts) part.hidden = true;
   let topic = null;
   let inQueues = null;
   let loadedAt = 0;
   /** The latest decision about its queues that is known. */
   let decided = 0;
+  let isClosed = false;
 
   async function load() {
     try {
       topic = await get(["topics", name]);
       inQueues = topic.mode === "queues" ? await get(["topics", name, "queues"]).catch(() => null) : null;
+      if (isClosed) return;
       loadedAt = app.now();
       problem.hidden = true;
       for (const part of parts) part.hidden = false;
@@ -80,7 +75,10 @@ export function topicView(app, name) {
     } catch (error) {
       problem.hidden = false;
       problem.textContent = error.message;
-      for (const part of parts) part.hidden = !topic;
+      if (error.status !== 404) return;
+      for (const part of parts) part.hidden = true;
+      queues.hide();
+      messages.close();
     }
   }
 
@@ -90,7 +88,7 @@ export function topicView(app, name) {
     partitionRows.update(topic.partitions);
     partitions.note(topic.partitions_left_out > 0 ? `and ${text.count(topic.partitions_left_out)} more` : "");
     readerRows.update(topic.readers);
-    configRows.update(all.checked ? topic.configs : topic.configs.filter((one) => one.source !== "default"));
+    configs.update(topic.configs);
     badges.replaceChildren(badge(`elastic.mode=${topic.mode}`, topic.mode === "off" ? "" : "accent"));
     const sum = (value) => topic.partitions.reduce((total, one) => total + value(one), 0);
     sums.set("Partitions", text.count(topic.partition_count), inQueues ? `${text.count(inQueues.write)} written, ${text.count(inQueues.read)} read` : "");
@@ -106,7 +104,7 @@ export function topicView(app, name) {
   const timer = setInterval(load, EVERY_MS);
   return {
     title: name,
-    element: [heading, problem, sums.element, queues.element, columns, messages.element],
+    element: [heading, problem, sums.element, queues.element, messages.element, columns],
     update(state) {
       const row = state.overview?.topics.find((one) => one.topic === name);
       sums.set("In", text.rate(row?.in_rate));
@@ -117,7 +115,11 @@ export function topicView(app, name) {
         load();
       }
     },
-    close: () => clearInterval(timer),
+    close() {
+      isClosed = true;
+      clearInterval(timer);
+      messages.close();
+    },
   };
 }
 

@@ -51,29 +51,38 @@ static FILES: &[File] = files! {
     "/console/lib/api.js" SCRIPT "lib/api.js";
     "/console/lib/cli.js" SCRIPT "lib/cli.js";
     "/console/lib/decisions.js" SCRIPT "lib/decisions.js";
+    "/console/lib/dialog.js" SCRIPT "lib/dialog.js";
     "/console/lib/dom.js" SCRIPT "lib/dom.js";
     "/console/lib/format.js" SCRIPT "lib/format.js";
     "/console/lib/history.js" SCRIPT "lib/history.js";
+    "/console/lib/json.js" SCRIPT "lib/json.js";
     "/console/lib/live.js" SCRIPT "lib/live.js";
     "/console/lib/load.js" SCRIPT "lib/load.js";
     "/console/lib/names.js" SCRIPT "lib/names.js";
     "/console/lib/owners.js" SCRIPT "lib/owners.js";
+    "/console/lib/pairs.js" SCRIPT "lib/pairs.js";
     "/console/lib/parts.js" SCRIPT "lib/parts.js";
     "/console/lib/queues.js" SCRIPT "lib/queues.js";
+    "/console/lib/search.js" SCRIPT "lib/search.js";
     "/console/lib/slots.js" SCRIPT "lib/slots.js";
     "/console/lib/status.js" SCRIPT "lib/status.js";
     "/console/lib/table.js" SCRIPT "lib/table.js";
     "/console/views/actions.js" SCRIPT "views/actions.js";
+    "/console/views/broker.js" SCRIPT "views/broker.js";
     "/console/views/decisions.js" SCRIPT "views/decisions.js";
     "/console/views/group.js" SCRIPT "views/group.js";
     "/console/views/help.js" SCRIPT "views/help.js";
     "/console/views/history.js" SCRIPT "views/history.js";
     "/console/views/members.js" SCRIPT "views/members.js";
     "/console/views/messages.js" SCRIPT "views/messages.js";
+    "/console/views/offsets.js" SCRIPT "views/offsets.js";
     "/console/views/overview.js" SCRIPT "views/overview.js";
     "/console/views/partitions.js" SCRIPT "views/partitions.js";
     "/console/views/queues.js" SCRIPT "views/queues.js";
+    "/console/views/record.js" SCRIPT "views/record.js";
+    "/console/views/settings.js" SCRIPT "views/settings.js";
     "/console/views/topic.js" SCRIPT "views/topic.js";
+    "/console/views/topic_changes.js" SCRIPT "views/topic_changes.js";
 };
 
 /// The routes of the page.

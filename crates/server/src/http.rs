@@ -12,7 +12,7 @@ use axum::routing::get;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
-use crate::admin::guard::{Guard, known_host};
+use crate::admin::guard::known_host;
 use crate::admin::routes::Door;
 use crate::admin::state::Admin;
 use crate::connection::Shared;
@@ -25,15 +25,14 @@ use connections::{BoundedListener, HttpPeer};
 pub(crate) fn spawn(
     socket: TcpListener,
     shared: Arc<Shared>,
-    door: Door,
-    guard: Guard,
+    admin: Admin,
     tls: Option<Arc<Tls>>,
 ) -> JoinHandle<()> {
     let socket = BoundedListener::new(socket, &shared.limits, tls);
     tokio::spawn(async move {
         let ended = Arc::clone(&shared.shutdown);
         let end = async move { ended.reached(Phase::Cut).await };
-        let service = routes(shared, door, guard)
+        let service = routes(shared, admin)
             .layer(middleware::from_fn(connections::track))
             .into_make_service_with_connect_info::<HttpPeer>();
         if let Err(error) = axum::serve(socket, service).with_graceful_shutdown(end).await {
@@ -42,15 +41,14 @@ pub(crate) fn spawn(
     })
 }
 
-fn routes(shared: Arc<Shared>, door: Door, guard: Guard) -> Router {
-    let broker = Arc::clone(&door);
+fn routes(shared: Arc<Shared>, admin: Admin) -> Router {
+    let broker = Arc::clone(admin.door());
     let ready = move |uri: Uri| {
         let ready = readiness(&shared, &broker, uri.query() == Some("verbose"));
         async move { ready }
     };
-    let metrics = get(exposition::handle).with_state(Arc::clone(&door));
-    let restrict = middleware::from_fn_with_state(Arc::clone(&door), crate::upstream::http::restrict);
-    let admin = Admin::new(door, guard);
+    let metrics = get(exposition::handle).with_state(Arc::clone(admin.door()));
+    let restrict = middleware::from_fn_with_state(Arc::clone(admin.door()), crate::upstream::http::restrict);
     let known_host = middleware::from_fn_with_state(admin.guard(), known_host);
     let authorize = middleware::from_fn_with_state(admin.clone(), admin::access::authorize);
     let pages = Router::new()

@@ -22,6 +22,7 @@ use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinHandle;
 
 use crate::admin::guard::{Guard, parse_token};
+use crate::admin::state::Admin;
 use crate::background;
 use crate::broker::{Broker, Parts};
 use crate::budget::{Budget, RequestBudget};
@@ -166,13 +167,9 @@ impl Server {
                 error,
             })?;
             http_address = socket.local_addr().ok();
-            tasks.push(http::spawn(
-                socket,
-                Arc::clone(&shared),
-                Arc::clone(&door),
-                guard,
-                tls,
-            ));
+            let info = crate::admin::broker_info::at_start(&config, sockets.iter().map(|one| one.1));
+            let admin = Admin::new(Arc::clone(&door), guard, info);
+            tasks.push(http::spawn(socket, Arc::clone(&shared), admin, tls));
         }
         let (log_effects, effects) = mpsc::unbounded_channel();
         let broker = Arc::new(Broker::new(Parts {

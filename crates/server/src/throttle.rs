@@ -18,6 +18,7 @@ use anabranch_wire::msg::*;
 use anabranch_wire::prim::Message;
 
 use crate::connection::Peer;
+use crate::security::Principal;
 
 /// The quotas in force, readable without the broker's lock.
 pub(crate) struct Throttle {
@@ -65,15 +66,25 @@ impl Throttle {
             std::ptr::eq(meter.source.as_ptr(), Arc::as_ptr(&quotas)) && meter.client_id == client_id
         };
         if !peer.meter.as_ref().is_some_and(is_current) {
-            let find = |kind| ClientQuota::find(&quotas, kind, peer.principal.name(), client_id);
-            peer.meter = Some(Arc::new(Meter {
-                source: Arc::downgrade(&quotas),
-                client_id: client_id.to_owned(),
-                quotas: QuotaKind::ALL.map(find),
-                usage: Arc::clone(&self.usage),
-            }));
+            peer.meter = Some(Arc::new(self.meter_in(&quotas, &peer.principal, client_id)));
         }
         peer.meter.clone()
+    }
+
+    /// Returns the meter for a request that has no Kafka connection.
+    pub(crate) fn meter_for(&self, principal: &Principal, client_id: &str) -> Meter {
+        let quotas = self.current.read().unwrap_or_else(PoisonError::into_inner);
+        self.meter_in(&quotas, principal, client_id)
+    }
+
+    fn meter_in(&self, quotas: &Arc<Quotas>, principal: &Principal, client_id: &str) -> Meter {
+        let find = |kind| ClientQuota::find(quotas, kind, principal.name(), client_id);
+        Meter {
+            source: Arc::downgrade(quotas),
+            client_id: client_id.to_owned(),
+            quotas: QuotaKind::ALL.map(find),
+            usage: Arc::clone(&self.usage),
+        }
     }
 
     /// Returns how often a quota of this kind has delayed a client.

@@ -7,7 +7,9 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anabranch_core::limits::LOGIN_FAILURE_DELAY_MS;
-use anabranch_core::security::Operation::{self, AlterConfigs, Delete, Describe, Read};
+use anabranch_core::security::Operation::{
+    self, Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write,
+};
 use anabranch_core::security::{CLUSTER_NAME, ResourceType};
 use axum::extract::{ConnectInfo, RawPathParams, Request, State};
 use axum::http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
@@ -21,8 +23,8 @@ use super::routes::{broker, refused};
 use super::sessions::secret_of;
 use super::state::Admin;
 use crate::broker::Broker;
-use crate::security::Principal;
 use crate::security::logins::{Login, check_password};
+use crate::security::{Access, Principal};
 
 /// Who sent a request. Handlers find it among the request's extensions if ACLs are on.
 #[derive(Clone)]
@@ -41,15 +43,28 @@ pub(super) type Right<'a> = (Operation, ResourceType, &'a str);
 pub(super) const DESCRIBE_CLUSTER: Right<'static> = (Describe, ResourceType::Cluster, CLUSTER_NAME);
 
 impl Identity {
+    pub(super) fn principal(&self) -> &Principal {
+        &self.principal
+    }
+
     /// Checks a right against the rules as they are now. The error is the response.
     pub(super) fn require(&self, broker: &Broker, right: Right<'_>) -> Result<(), Box<Response>> {
-        let (operation, resource_type, name) = right;
+        self.require_by(broker, right, |access| access.check(right.0, right.1, right.2))
+    }
+
+    /// Checks a right with `allows`. The error names `right`.
+    fn require_by(
+        &self,
+        broker: &Broker,
+        (operation, resource_type, name): Right<'_>,
+        allows: impl FnOnce(Access) -> bool,
+    ) -> Result<(), Box<Response>> {
         let access = broker.rights.of(&self.principal, self.peer);
         let is_live =
             |(admin, secret): &(Admin, String)| admin.sessions().find(secret, Instant::now()).is_some();
         let is_valid =
             !self.login.as_ref().is_some_and(Login::is_revoked) && self.session.as_ref().is_none_or(is_live);
-        if is_valid && access.is_none_or(|access| access.check(operation, resource_type, name)) {
+        if is_valid && access.is_none_or(allows) {
             return Ok(());
         }
         let text = format!(
@@ -74,11 +89,17 @@ fn rights<'a>(path: &str, name: &'a str) -> Option<Vec<Right<'a>>> {
         .collect();
     Some(match segments[..] {
         [""] => Vec::new(),
-        ["metrics" | "overview" | "events" | "counters" | "decisions"] => vec![DESCRIBE_CLUSTER],
+        ["metrics" | "overview" | "events" | "counters" | "decisions" | "broker"] => vec![DESCRIBE_CLUSTER],
+        ["broker", "configs"] => vec![(DescribeConfigs, ResourceType::Cluster, CLUSTER_NAME)],
         ["groups", _] | ["groups", _, "offsets" | "plan"] => vec![group(Describe)],
         ["groups", _, "split" | "merge" | "pause" | "resume"] => vec![group(AlterConfigs)],
         ["groups", _, "reset" | "skip"] => vec![group(Read)],
-        ["topics", _, "messages"] => vec![topic(Read)],
+        ["topics", _, "messages" | "search"] => vec![topic(Read)],
+        ["topics", _, "produce"] => vec![topic(Write)],
+        ["topics", _, "create"] => vec![topic(Create)],
+        ["topics", _, "configure"] => vec![topic(AlterConfigs)],
+        ["topics", _, "partitions"] => vec![topic(Alter)],
+        ["topics", _, "delete"] => vec![topic(Delete)],
         ["topics", _] | ["topics", _, "queues"] => vec![topic(Describe), DESCRIBE_CLUSTER],
         ["topics", _, "queues", "wish"] => vec![topic(AlterConfigs), DESCRIBE_CLUSTER],
         ["topics", _, "queues", "force"] => vec![topic(AlterConfigs), topic(Delete), DESCRIBE_CLUSTER],
@@ -150,11 +171,18 @@ pub(crate) async fn authorize(
                 "this route has no access rule",
             ))
         };
-        for right in rights(&path, name).ok_or_else(unknown)? {
+        let rights = rights(&path, name).ok_or_else(unknown)?;
+        // As in Kafka, the same right on the cluster also allows creating or deleting a topic.
+        let is_cluster_enough = matches!(rights[..], [(Create | Delete, ResourceType::Topic, _)]);
+        for right in rights {
             let denied = |response| {
                 if is_anonymous { challenge() } else { response }
             };
-            identity.require(&broker, right).map_err(denied)?;
+            let checked = match is_cluster_enough {
+                true => identity.require_by(&broker, right, |access| access.topic_or_cluster(right.0, name)),
+                false => identity.require(&broker, right),
+            };
+            checked.map_err(denied)?;
         }
         Ok(identity)
     };
@@ -227,12 +255,17 @@ fn challenge() -> Box<Response> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::routes::{gauges, orders, reads};
+    use super::super::routes::{gauges, orders, reads, searches};
     use super::*;
 
     #[test]
     fn every_route_needs_a_right() {
-        for (path, _) in reads().into_iter().chain(gauges()).chain(orders()) {
+        for (path, _) in reads()
+            .into_iter()
+            .chain(gauges())
+            .chain(searches())
+            .chain(orders())
+        {
             assert!(
                 rights(path, "x").is_some_and(|rights| !rights.is_empty()),
                 "{path}"

@@ -35,8 +35,8 @@ pub(super) async fn seen_is_durable(broker: &Broker) -> Result<(), Box<Response>
     let waited = tokio::time::timeout(wait, durable(broker, seen)).await;
     waited.unwrap_or_else(|_| {
         let text = format!(
-            "the broker's disk has not finished a write within {ADMIN_DISK_WAIT_MS_MAX} ms, and only what is on it \
-             is told; see whether it is full or stands still, and ask again"
+            "disk write pending for more than {ADMIN_DISK_WAIT_MS_MAX} ms; the API only returns durable state. Check \
+             whether the disk is full or stalled, then retry"
         );
         Err(unavailable("disk-stalled", &text))
     })

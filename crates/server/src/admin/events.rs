@@ -56,7 +56,7 @@ const OPEN_MAX: usize = 32;
 #[derive(Debug, Default, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct Watch {
-    /// The group to show, and the only one whose decisions are told.
+    /// The group to show, and the only one whose decisions are sent.
     group: Option<String>,
     /// Of the group only partitions of this topic.
     topic: Option<String>,
@@ -74,7 +74,7 @@ pub(super) async fn events(
         Err(response) => return *response,
     };
     let Ok(permit) = admin.streams().try_acquire_owned() else {
-        let text = format!("{ADMIN_STREAMS_MAX} event streams are open already; close some pages");
+        let text = format!("{ADMIN_STREAMS_MAX} event streams are already open; close some console tabs");
         return refused(StatusCode::SERVICE_UNAVAILABLE, "too-many", &text);
     };
     let (to_reader, events) = mpsc::channel(1);

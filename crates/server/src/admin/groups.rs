@@ -30,7 +30,7 @@ const BANDED_MAX: usize = 16;
 pub(super) struct How {
     /// Only partitions of this topic.
     topic: Option<String>,
-    /// In how many bands of slots the records that are left are to be told, at most 512; of at most 16 partitions. None if left out.
+    /// Into how many bands of slots the unread records of up to 16 partitions are counted: at most 512, none if absent.
     bands: Option<usize>,
 }
 

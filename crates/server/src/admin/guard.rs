@@ -53,7 +53,7 @@ pub(crate) struct Guard {
 pub(crate) fn parse_token(text: &str) -> Result<String, String> {
     let token = text.trim();
     if !token.bytes().all(|byte| byte.is_ascii_graphic()) {
-        return Err("a token is one line of letters, digits and signs, without spaces".to_owned());
+        return Err("a token is one line of letters, digits and punctuation, without spaces".to_owned());
     }
     if !(TOKEN_BYTES_MIN..=TOKEN_BYTES_MAX).contains(&token.len()) {
         return Err(format!(
@@ -73,7 +73,7 @@ pub(crate) async fn known_host(State(guard): State<Arc<Guard>>, request: Request
             StatusCode::MISDIRECTED_REQUEST,
             "unknown-host",
             &format!(
-                "this broker does not go by the name {:?}; use its address, or list the name in the setting admin.hosts",
+                "the host name {:?} is not allowed; use the broker's address, or add the name to the setting admin.hosts",
                 host.unwrap_or_default()
             ),
         ),
@@ -94,24 +94,33 @@ pub(crate) async fn may_order(
     );
     match verdict {
         Verdict::Welcome => next.run(request).await,
-        Verdict::OtherOrigin => refused(
-            StatusCode::FORBIDDEN,
-            "forbidden",
-            "orders are not taken from pages of another origin",
-        ),
+        Verdict::OtherOrigin => other_origin(),
         Verdict::NotHere => refused(
             StatusCode::FORBIDDEN,
             "forbidden",
-            "orders are taken from this machine only; run the command where the broker runs, or set admin.token.file",
+            "admin requests are accepted only from the broker's machine; send it from there, or set admin.token.file",
         ),
         Verdict::NoToken => {
-            let text = "orders from another machine need the token of admin.token.file (Authorization: Bearer TOKEN)";
+            let text = "admin requests from another machine need the token of admin.token.file (Authorization: Bearer TOKEN)";
             let mut response = refused(StatusCode::UNAUTHORIZED, "unauthorized", text);
             let scheme = HeaderValue::from_static("Bearer");
             response.headers_mut().insert(WWW_AUTHENTICATE, scheme);
             response
         }
     }
+}
+
+/// Lets a request through unless a page of another origin has sent it.
+pub(crate) async fn same_origin(request: Request, next: Next) -> Response {
+    match is_own_page(host_of(&request).unwrap_or_default(), request.headers()) {
+        true => next.run(request).await,
+        false => other_origin(),
+    }
+}
+
+fn other_origin() -> Response {
+    let text = "cross-origin requests are rejected; behind a proxy, pass the Host header on unchanged";
+    refused(StatusCode::FORBIDDEN, "forbidden", text)
 }
 
 fn host_of(request: &Request) -> Option<&str> {

@@ -13,25 +13,26 @@ use anabranch_wire::slot::{SlotRule, murmur2};
 use axum::Json;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
+use bytes::Bytes;
 use serde::Deserialize;
 
 use super::model::{Header, Message, Messages, Text};
-use super::routes::{Door, broker, refused};
-use super::topics::no_topic;
+use super::routes::{Door, Rejection, bad_request, broker, refused};
+use super::topics::{no_partition, no_topic};
 use crate::api::list_offsets::first_at_or_after;
 use crate::broker::Broker;
 
 /// Records in one answer unless told otherwise, and at most.
-const LIMIT: usize = 50;
-const LIMIT_MAX: usize = 500;
+pub(super) const LIMIT: usize = 50;
+pub(super) const LIMIT_MAX: usize = 500;
 
 /// Bytes of a key or a value that are shown unless told otherwise, and at most.
-const BYTES: usize = 4 << 10;
-const BYTES_MAX: usize = 64 << 10;
+pub(super) const BYTES: usize = 4 << 10;
+pub(super) const BYTES_MAX: usize = 64 << 10;
 
 /// Bytes of batches in one read.
-const READ_BYTES: usize = 1 << 20;
+pub(super) const READ_BYTES: usize = 1 << 20;
 
 /// Headers of a record that are shown.
 const HEADERS_MAX: usize = 32;
@@ -40,19 +41,19 @@ const HEADERS_MAX: usize = 32;
 #[derive(Debug, Default, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct Wanted {
-    /// Number of the partition. Left out: the one that Kafka's partitioner gives the key, or 0.
+    /// The partition. If absent, the one that Kafka's Java client chooses for `key`, or 0.
     partition: Option<i32>,
-    /// From this offset on, or the nearest that exists.
+    /// Start at this offset, or the nearest that exists.
     offset: Option<i64>,
-    /// From the first record on that is not older, milliseconds since 1970.
+    /// Start at the first record that is not older than this, in milliseconds since 1970.
     time_ms: Option<i64>,
     /// Only records with this key.
     key: Option<String>,
-    /// At most so many records, and never more than 500; 50 if left out. Without a place to begin, the latest ones.
+    /// The most records to return: up to 500, 50 if absent. Without a start, the latest ones.
     limit: Option<usize>,
-    /// Bytes of a key or value that are shown, at most 65,536; 4,096 if left out.
+    /// The most bytes to return of each key and value: up to 65,536, 4,096 if absent.
     bytes: Option<usize>,
-    /// Show slots as this group's split has them. That matters only for records without a key, in a split that release 0.1.0 made.
+    /// Compute slots as this group's split does. That matters only for records without a key, in a split that release 0.1.0 made.
     group: Option<String>,
 }
 
@@ -69,58 +70,86 @@ pub(super) async fn messages(
     State(door): State<Door>,
     Path(topic): Path<String>,
     Query(wanted): Query<Wanted>,
-) -> Response {
-    let broker = match broker(&door) {
-        Ok(broker) => broker,
-        Err(response) => return *response,
-    };
-    let range = match range(&broker, &topic, &wanted) {
-        Ok(range) => range,
-        Err(response) => return *response,
-    };
-    // Reads of the disk have turns, so that a page that asks for much does not take the threads of clients.
-    let Ok(turn) = Arc::clone(&broker.turns).acquire_owned().await else {
-        return broken();
-    };
-    let found = tokio::task::spawn_blocking(move || {
-        let _turn = turn;
-        Search::of(&wanted, topic, &range).run(&broker, &wanted, &range)
-    });
-    match found.await {
-        Ok(Ok(found)) => Json(found).into_response(),
-        Ok(Err(error)) => {
-            tracing::error!(%error, "cannot read messages");
-            broken()
-        }
-        Err(_) => broken(),
-    }
+) -> Result<Json<Messages>, Rejection> {
+    let broker = broker(&door)?;
+    let range = range(&broker, &topic, &wanted)?;
+    let search = move |broker: &Broker| Search::of(&wanted, topic, &range).run(broker, &wanted, &range);
+    read_off_worker(broker, search).await.map(Json)
 }
 
-fn broken() -> Response {
-    let text = "the messages cannot be read; the broker's log says why";
-    refused(StatusCode::INTERNAL_SERVER_ERROR, "unreadable", text)
+/// Runs `read` on a blocking thread. Reads take turns, so that a page that asks for much leaves threads to Kafka clients.
+pub(super) async fn read_off_worker<T: Send + 'static>(
+    broker: Arc<Broker>,
+    read: impl FnOnce(&Broker) -> Result<T, ReadError> + Send + 'static,
+) -> Result<T, Rejection> {
+    let turn = Arc::clone(&broker.turns).acquire_owned().await;
+    let found = tokio::task::spawn_blocking(move || {
+        let _turn = turn;
+        read(&broker).map_err(|error| error.to_string())
+    });
+    found
+        .await
+        .unwrap_or_else(|error| Err(error.to_string()))
+        .map_err(|error| {
+            tracing::error!(%error, "cannot read records");
+            let text = "cannot read the records; see the broker's log";
+            refused(StatusCode::INTERNAL_SERVER_ERROR, "unreadable", text).into()
+        })
+}
+
+/// Reads whole batches from the one that has the first of `offsets`: at least one that ends within them, if there is one.
+/// The API reads records from the store only here. May block on the disk.
+pub(super) fn read_batches(
+    broker: &Broker,
+    log: LogId,
+    offsets: std::ops::Range<Offset>,
+    bytes_max: usize,
+) -> Result<Vec<(BatchHeader, Bytes)>, ReadError> {
+    let runs = broker
+        .store
+        .read(log, offsets.start, offsets.end, bytes_max, true)?;
+    let batches = runs.iter().flat_map(|run| {
+        let whole = BatchIter::new(run)
+            .flatten()
+            .filter(|(at, header)| at + header.size() <= run.len());
+        whole.map(|(at, header)| (header, run.slice(at..at + header.size())))
+    });
+    Ok(batches.collect())
+}
+
+/// Returns the first of `offsets` whose record is not older than `time_ms`, else their end. May block on the disk.
+pub(super) fn first_offset_at(
+    broker: &Broker,
+    log: LogId,
+    time_ms: i64,
+    offsets: std::ops::Range<Offset>,
+) -> Result<Offset, ReadError> {
+    let found = first_at_or_after(broker, log, time_ms, offsets.clone())?;
+    Ok(found.map_or(offsets.end, |(offset, _)| offset))
+}
+
+/// Returns the partition that Kafka's Java client chooses for a key.
+pub(super) fn partition_of_key(key: &[u8], partitions: usize) -> i32 {
+    (murmur2(key) & i32::MAX)
+        .checked_rem(partitions as i32)
+        .unwrap_or(0)
 }
 
 fn range(broker: &Arc<Broker>, topic: &str, wanted: &Wanted) -> Result<Range, Box<Response>> {
     if wanted.offset.is_some() && wanted.time_ms.is_some() {
-        let text = "offset and time_ms name two places to begin; give one";
-        return Err(Box::new(refused(StatusCode::BAD_REQUEST, "bad-request", text)));
+        return Err(Box::new(bad_request(
+            "offset and time_ms exclude each other; give one",
+        )));
     }
     broker.with(|core| {
         let found = core.node().topic_by_name(topic);
         let found = found.ok_or_else(|| Box::new(no_topic(topic)))?;
-        let by_key = |key: &String| {
-            let positive = murmur2(key.as_bytes()) & i32::MAX;
-            positive.checked_rem(found.logs.len() as i32).unwrap_or(0)
-        };
+        let by_key = |key: &String| partition_of_key(key.as_bytes(), found.logs.len());
         let partition = wanted
             .partition
             .unwrap_or_else(|| wanted.key.as_ref().map_or(0, by_key));
         let log = found.log(partition).and_then(|log| core.node().log(log));
-        let log = log.ok_or_else(|| {
-            let text = format!("there is no partition {partition} of topic {topic:?}");
-            Box::new(refused(StatusCode::NOT_FOUND, "not-found", &text))
-        })?;
+        let log = log.ok_or_else(|| Box::new(no_partition(topic, partition)))?;
         let cursor_of = |group| core.node().groups().cursor_of(group, (found.id, partition));
         let cursor = wanted.group.as_deref().and_then(cursor_of);
         Ok(Range {
@@ -161,8 +190,7 @@ impl Search {
 
     fn begin(&self, broker: &Broker, wanted: &Wanted, range: &Range) -> Result<Offset, ReadError> {
         if let Some(time_ms) = wanted.time_ms {
-            let found = first_at_or_after(broker, range.log, time_ms, range.start..range.end)?;
-            return Ok(found.map_or(range.end, |(offset, _)| offset));
+            return first_offset_at(broker, range.log, time_ms, range.start..range.end);
         }
         let latest = range.end.saturating_sub(self.limit as i64);
         // Records of a key may lie anywhere: without a place to begin they are looked for from the first on.
@@ -174,15 +202,10 @@ impl Search {
         let mut at = self.begin(broker, wanted, range)?;
         let mut bytes = 0;
         while at < range.end && bytes < ADMIN_SEARCH_BYTES_MAX && !self.is_full() {
-            let batches = broker.store.read(range.log, at, range.end, READ_BYTES, true)?;
             let before = at;
-            let each = batches.iter().flat_map(|run| {
-                let places = BatchIter::new(run).flatten();
-                places.filter_map(|(from, header)| run.get(from..from + header.size()))
-            });
-            for batch in each {
+            for (_, batch) in read_batches(broker, range.log, at..range.end, READ_BYTES)? {
                 bytes += batch.len();
-                at = self.take_batch(batch, at, wanted);
+                at = self.take_batch(&batch, at, wanted);
                 if self.is_full() {
                     break;
                 }
@@ -225,39 +248,38 @@ impl Search {
             self.found.searched += 1;
             let key = wanted.key.as_ref().map(String::as_bytes);
             if key.is_none() || key == record.key {
-                let message = self.message(set, &record);
+                let message = message(self.rule, set, &record, self.bytes_max);
+                self.text_bytes += text_bytes(&message);
                 self.found.messages.push(message);
             }
         }
         header.next_offset().max(from)
     }
+}
 
-    fn message(&mut self, set: &RecordSet<'_>, record: &Record<'_>) -> Message {
-        let slot = self
-            .rule
-            .slot(record.key, set.header().base_offset, set.offset_of(record));
-        let headers = record.headers.into_iter().flatten().take(HEADERS_MAX);
-        let headers: Vec<Header> = headers
-            .map(|header| Header {
-                name: String::from_utf8_lossy(header.key).chars().take(256).collect(),
-                value: header.value.map(|value| self.text(value)),
-            })
-            .collect();
-        Message {
-            offset: set.offset_of(record),
-            time_ms: set.timestamp_of(record),
-            slot: slot.get(),
-            key: record.key.map(|key| self.text(key)),
-            value: record.value.map(|value| self.text(value)),
-            headers,
-        }
+/// Converts a record for a response, with at most `bytes_max` of its key, value and each header.
+pub(super) fn message(rule: SlotRule, set: &RecordSet<'_>, record: &Record<'_>, bytes_max: usize) -> Message {
+    let offset = set.offset_of(record);
+    let headers = record.headers.into_iter().flatten().take(HEADERS_MAX);
+    let headers = headers.map(|header| Header {
+        name: String::from_utf8_lossy(header.key).chars().take(256).collect(),
+        value: header.value.map(|value| text(value, bytes_max)),
+    });
+    Message {
+        offset,
+        time_ms: set.timestamp_of(record),
+        slot: rule.slot(record.key, set.header().base_offset, offset).get(),
+        key: record.key.map(|key| text(key, bytes_max)),
+        value: record.value.map(|value| text(value, bytes_max)),
+        headers: headers.collect(),
     }
+}
 
-    fn text(&mut self, bytes: &[u8]) -> Text {
-        let text = text(bytes, self.bytes_max);
-        self.text_bytes += text.text.len();
-        text
-    }
+/// Returns the bytes of text in a converted record.
+pub(super) fn text_bytes(message: &Message) -> usize {
+    let headers = message.headers.iter().map(|header| &header.value);
+    let texts = headers.chain([&message.key, &message.value]).flatten();
+    texts.map(|text| text.text.len()).sum()
 }
 
 /// Bytes as they are shown: UTF-8 as it is, cut at a character; anything else in hexadecimal.

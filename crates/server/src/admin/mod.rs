@@ -16,6 +16,9 @@
 //! | `groups`, `view`, `bands` | one group: who holds which slots, what is left where |
 //! | `decisions` | what was decided and refused |
 //! | `topics`, `messages`, `offsets` | one topic, its records, what groups have committed |
+//! | `search` | records of all partitions, by key, value and header |
+//! | `topic_changes` | creating, configuring and deleting a topic; producing a record |
+//! | `broker_info` | the broker's disk, listeners and settings |
 //! | `events` | all of it as it changes |
 //! | `state` | what the handlers share |
 //!
@@ -27,6 +30,7 @@
 
 pub(crate) mod access;
 mod bands;
+pub(crate) mod broker_info;
 mod decisions;
 mod durably;
 mod events;
@@ -40,8 +44,10 @@ mod openapi;
 mod overview;
 mod rates;
 pub(crate) mod routes;
+mod search;
 pub(crate) mod sessions;
 mod skip;
 pub(crate) mod state;
+mod topic_changes;
 mod topics;
 mod view;

@@ -1,24 +1,32 @@
 //! The documents of the administration API: what the server writes is what its clients read, by construction.
 //!
 //! A group is shown as [`Group`] `->` [`Partition`] `->` [`Share`], one share for each slice that a member holds.
-//! Slots on their way from one member to another are a [`Transit`]; slots that wait for somebody to hold them are
+//! Slots in transit from one member to another are a [`Transit`]; slots that wait for somebody to hold them are
 //! [`Loose`]. Every change of that picture has a [`Decision`], and so has every change that was considered and refused.
 //!
 //! Fields that are unknown to a reader are ignored, so that a newer server can say more.
 
+mod broker;
 mod gain;
 mod messages;
 mod offsets;
 mod overview;
+mod search;
 mod topic;
+mod topic_changes;
 
 use serde::{Deserialize, Serialize};
 
+pub use broker::{BrokerConfigs, BrokerInfo, ListenerInfo};
 pub use gain::Gain;
 pub use messages::{Header, Message, Messages, Text};
 pub use offsets::{Offsets, Place, Reset, ResetOrder, ResetStep, ResetTo};
 pub use overview::{DiskSpace, GroupRow, OpenTransaction, Overview, TopicRow, Totals};
+pub use search::{
+    FoundRecord, NewHeader, NewRecord, ProducedRecord, SearchRange, SearchRequest, SearchResponse,
+};
 pub use topic::{Config, Reader, Topic, TopicPartition};
+pub use topic_changes::{ChangedTopic, ConfigChanges, NewTopic, PartitionCount, TopicDeletion};
 
 /// A group, from one moment.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -30,25 +38,25 @@ pub struct Group {
     pub state: String,
     /// `classic` or `consumer`.
     pub protocol: String,
-    /// Whether partitions of this group may be divided.
+    /// Whether partitions of this group may be split.
     pub elastic: Elastic,
-    /// All members, those without a share included.
+    /// All members, including those without a partition.
     pub members: Vec<Member>,
     /// All partitions that the group has a position in or has assigned.
     pub partitions: Vec<Partition>,
 }
 
-/// Whether partitions of a group may be divided, and if not, why.
+/// Whether partitions of a group may be split, and if not, why.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Elastic {
     /// The value of `elastic.mode` that holds for the group.
     pub mode: String,
-    /// Whether the group may be divided.
+    /// Whether the group may be split.
     pub eligible: bool,
-    /// Why it stays plain, as a sentence; `None` if it may be divided.
+    /// Why it is not split, as a sentence; `None` if it may be split.
     pub reason: Option<String>,
-    /// An operator has told the planner to leave the group alone.
+    /// Whether an operator has paused the planner for the group.
     pub paused: bool,
     /// Why the broker has marked the group as one that is not split; absent without a mark. Resuming the group clears it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -64,17 +72,17 @@ pub struct Elastic {
 pub struct Member {
     /// Id of the member, as in Kafka's tools.
     pub member: String,
-    /// What the client calls itself.
+    /// Its `client.id`.
     pub client_id: String,
     /// Address of the client.
     pub host: String,
-    /// Client library and version, as it told the broker; empty if it did not.
+    /// Client library and version, as it reported them; empty if it did not.
     pub software: String,
     /// What it is doing.
     pub state: MemberState,
     /// For how long it has been in this state, milliseconds.
     pub since_ms: u64,
-    /// Records per second that it works off, by its commits; `None` before that can be told.
+    /// Records per second that it processes, measured by its commits; `None` until measured.
     pub rate: Option<f64>,
     /// Why this member is given no slice, as a sentence; `None` if it may be.
     pub ineligible: Option<String>,
@@ -85,21 +93,21 @@ pub struct Member {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum MemberState {
-    /// It holds nothing.
+    /// It owns nothing.
     Idle,
-    /// It holds something and has nothing left to do in it.
+    /// It owns partitions or slots, and has no unread records.
     Drained,
     /// It has unread records.
     Busy,
-    /// It is there and does not read.
+    /// It does not fetch.
     Paused,
-    /// It stands at a record over which another member has lost its place.
+    /// It is stalled at a record at which another member was removed from the group.
     Stuck,
-    /// It is giving up what it holds.
+    /// Its partitions are being revoked.
     Leaving,
-    /// It has not been heard of for a while and is not given up yet.
+    /// It has sent no heartbeat for a while, and its session has not expired.
     Away,
-    /// Something that a newer server says.
+    /// A state that only a newer broker knows.
     #[serde(other)]
     Other,
 }
@@ -130,26 +138,26 @@ pub struct Partition {
     pub partition: i32,
     /// One offset or several slices.
     pub form: Form,
-    /// First offset that is still there.
+    /// The log start offset.
     pub log_start: i64,
-    /// Offset that the next record gets.
+    /// The end offset.
     pub log_end: i64,
     /// The committed offset that others see: the lowest resume point; -1 if there is none.
     pub committed: i64,
-    /// Records from the committed offset on, as Kafka's tools count them; never negative. Shares may have done some of them.
+    /// Records from the committed offset on, as Kafka's tools count them; never negative. Members of a split partition may have processed some of them.
     pub lag: u64,
-    /// What members hold, in the order of their slices.
+    /// The slices that members own, by slice id.
     pub shares: Vec<Share>,
-    /// Slots on their way.
+    /// Slots in transit.
     pub transits: Vec<Transit>,
-    /// Slots that nobody holds.
+    /// Slots without an owner.
     pub loose: Vec<Loose>,
-    /// Records that are not yet done, by bands of equally many neighbouring slots; only if it was asked for.
+    /// Records that are not yet processed, by bands of equally many neighbouring slots; only if it was asked for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bands: Option<Bands>,
 }
 
-/// Records that are not yet done, by bands of slots.
+/// Records that are not yet processed, by bands of slots.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Bands {
@@ -170,15 +178,15 @@ pub enum Form {
     Divided,
 }
 
-/// What a member holds of a partition. A plain partition has one, of all slots.
+/// A slice: what a member owns of a partition. An unsplit partition has one, of all slots.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Share {
     /// Id of the member.
     pub member: String,
-    /// Id of the slice; 0 for a plain partition.
+    /// Id of the slice; 0 for an unsplit partition.
     pub slice: u32,
-    /// Offset below which all records of the slice are done.
+    /// Offset below which all records of the slice are processed.
     pub position: i64,
     /// Where the slice ends; `None` for the last of a member, which is open.
     pub end: Option<i64>,
@@ -186,25 +194,25 @@ pub struct Share {
     pub slots: u32,
     /// The slots, as runs from the first to the last of each, both included.
     pub slot_runs: Vec<[u16; 2]>,
-    /// Records that are not yet done.
+    /// Records that are not yet processed.
     pub remaining: u64,
     /// Whether `remaining` was counted; else it is an estimate.
     pub remaining_exact: bool,
-    /// Of the remaining records, those that the member has been sent already.
+    /// Of the remaining records, those that are delivered and uncommitted.
     pub handed_out: u64,
 }
 
-/// Slots on their way from one member to another.
+/// Slots in transit from one member to another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Transit {
-    /// Who works off what it was sent of these slots.
+    /// The former owner, which must commit the delivered records of these slots.
     pub from: String,
-    /// Who gets them; `None` if that is not decided.
+    /// The member that gets them; `None` if that is not decided.
     pub to: Option<String>,
     /// How many slots.
     pub slots: u32,
-    /// Records of these slots that are not yet done.
+    /// Records of these slots that are not yet processed.
     pub remaining: u64,
     /// For how long, milliseconds.
     pub since_ms: u64,
@@ -213,15 +221,15 @@ pub struct Transit {
     pub slot_runs: Vec<[u16; 2]>,
 }
 
-/// Slots that nobody holds.
+/// Slots without an owner.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Loose {
     /// How many slots.
     pub slots: u32,
-    /// Records of these slots that are not yet done.
+    /// Records of these slots that are not yet processed.
     pub remaining: u64,
-    /// Who will get them; `None` if that is not decided.
+    /// The member that will get them; `None` if that is not decided.
     pub to: Option<String>,
     /// The slots, as runs from the first to the last of each, both included.
     #[serde(default)]
@@ -234,7 +242,7 @@ pub struct Loose {
 pub struct Decisions {
     /// The decisions.
     pub decisions: Vec<Decision>,
-    /// The `after` that continues behind these; absent where there is no continuation, as in a plan.
+    /// The `after` that continues after these; absent where there is no continuation, as in a plan.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<u64>,
 }
@@ -243,7 +251,7 @@ pub struct Decisions {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Decision {
-    /// Number among all decisions of the broker; no two have the same, and each is larger than those before it. 0 in a
+    /// Id among all decisions of the broker; no two have the same, and each is larger than those before it. 0 in a
     /// plan, which is not kept.
     pub seq: u64,
     /// When, milliseconds since 1970.
@@ -273,13 +281,13 @@ pub struct Decision {
     pub moves: Vec<Move>,
     /// Members with their remaining records before the decision; for queues `write` and `read` with their counts.
     pub before: Vec<(String, u64)>,
-    /// The same behind it, as planned.
+    /// The same after it, as planned.
     pub after: Vec<(String, u64)>,
-    /// What became of it; `None` while it is on its way, and for refusals.
+    /// What became of it; `None` while it is in progress, and for refusals.
     pub result: Option<String>,
-    /// How long the hand-over took, milliseconds; `None` until it has ended.
+    /// How long the handover took, milliseconds; `None` until it has ended.
     pub handover_ms: Option<u64>,
-    /// How often in a row this was decided; the log keeps one entry for equal refusals.
+    /// In how many planning rounds this was decided; the log keeps one entry for equal refusals.
     pub count: u64,
 }
 
@@ -291,9 +299,9 @@ pub struct Move {
     pub topic: String,
     /// Number of the partition.
     pub partition: i32,
-    /// From whom; `None`: nobody had them.
+    /// The former owner; `None` if there was none.
     pub from: Option<String>,
-    /// To whom; the same as `from` for what a member keeps.
+    /// The new owner; the same as `from` for what a member keeps.
     pub to: String,
     /// The slots, as runs from the first to the last of each, both included.
     pub slot_runs: Vec<[u16; 2]>,
@@ -324,7 +332,7 @@ pub struct Counters {
     pub slice_delivered_bytes_total: u64,
 }
 
-/// An operator's order to split or merge.
+/// An admin request to split or merge.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Order {
@@ -332,16 +340,15 @@ pub struct Order {
     pub topic: String,
     /// Number of the partition.
     pub partition: i32,
-    /// Who is to get slots (split) or give up its own (merge); for now the planner chooses, and anything but `None` is
-    /// refused.
+    /// Must be null: the planner chooses the members.
     #[serde(default)]
     pub member: Option<String>,
-    /// Only answer what would be decided.
+    /// Only return what would be decided.
     #[serde(default)]
     pub dry_run: bool,
 }
 
-/// A record that a group is to go on without.
+/// A record that a group is to skip.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Skip {
@@ -349,7 +356,7 @@ pub struct Skip {
     pub topic: String,
     /// Number of the partition.
     pub partition: i32,
-    /// Offset of the record: the next one that some member has to do.
+    /// Offset of the record: the next one that a member has to process.
     pub offset: i64,
 }
 
@@ -383,9 +390,9 @@ pub struct Queues {
     pub write: u32,
     /// Read queue count: partitions below it are assigned to the members of groups.
     pub read: u32,
-    /// What both are to become.
+    /// The target of both counts.
     pub goal: u32,
-    /// What an operator wants in the place of the number of instances.
+    /// An operator's override of the queue count.
     pub wish: Option<u32>,
     /// `idle`, `reading-ahead`, `draining` or `postponed`.
     pub phase: String,
@@ -395,11 +402,11 @@ pub struct Queues {
     pub next_in_ms: Option<u64>,
     /// For how many milliseconds there have been fewer instances than queues are wanted.
     pub fewer_for_ms: Option<u64>,
-    /// Who has not read the queues that are to go, if somebody has not.
+    /// A group with unread records in a draining queue, if there is one.
     pub blocked: Option<Unread>,
     /// The groups with members that read the topic.
     pub groups: Vec<QueueGroup>,
-    /// What the topic goes by.
+    /// The settings in force.
     pub settings: QueueSettings,
     /// The latest decisions, oldest first.
     pub decisions: Vec<Decision>,
@@ -465,7 +472,7 @@ pub struct QueueSettings {
     pub group_ttl_ms: u64,
 }
 
-/// An operator's wish for a number of queues.
+/// An operator's override of the queue count.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct QueueWish {

@@ -15,10 +15,10 @@ use axum::{Extension, Json};
 
 use super::access::Identity;
 use super::durably::durable;
+use super::messages::first_offset_at;
 use super::model::{Offsets, Place, Reset, ResetOrder, ResetStep, ResetTo};
 use super::routes::{Door, broker, refused};
-use super::topics::no_topic;
-use crate::api::list_offsets::first_at_or_after;
+use super::topics::{no_partition, no_topic};
 use crate::broker::{Broker, Core};
 use crate::progress::{self, Progress};
 
@@ -114,7 +114,7 @@ pub(super) async fn reset(
             return refused(
                 StatusCode::SERVICE_UNAVAILABLE,
                 "unavailable",
-                "the broker is ending",
+                "the broker is shutting down",
             );
         }
     };
@@ -148,10 +148,7 @@ fn targets(core: &Core, group: &str, order: &ResetOrder) -> Result<BTreeMap<i32,
     };
     let target = |partition: i32| {
         let log = topic.log(partition).and_then(|log| node.log(log));
-        let log = log.ok_or_else(|| {
-            let text = format!("there is no partition {partition} of topic {:?}", order.topic);
-            Box::new(refused(StatusCode::NOT_FOUND, "not-found", &text))
-        })?;
+        let log = log.ok_or_else(|| Box::new(no_partition(&order.topic, partition)))?;
         let target = Target {
             log: log.id(),
             start: log.start(),
@@ -164,7 +161,8 @@ fn targets(core: &Core, group: &str, order: &ResetOrder) -> Result<BTreeMap<i32,
 }
 
 fn has_members(group: &str) -> Response {
-    let text = format!("group {group:?} has members, whose next commit would undo this; stop them first");
+    let text =
+        format!("group {group:?} has members, whose next commit would undo the reset; stop them first");
     refused(StatusCode::CONFLICT, "has-members", &text)
 }
 
@@ -179,13 +177,12 @@ fn steps(
             ResetTo::Latest => target.end,
             ResetTo::Offset(offset) => offset,
             ResetTo::TimeMs(time_ms) => {
-                let found = first_at_or_after(broker, target.log, time_ms, target.start..target.end);
-                let found = found.map_err(|error| {
+                let found = first_offset_at(broker, target.log, time_ms, target.start..target.end);
+                found.map_err(|error| {
                     tracing::error!(%error, "cannot look up an offset by time");
-                    let text = "the log cannot be read; the broker's log says why";
+                    let text = "cannot read the partition; see the broker's log";
                     Box::new(refused(StatusCode::INTERNAL_SERVER_ERROR, "unreadable", text))
-                })?;
-                found.map_or(target.end, |(offset, _)| offset)
+                })?
             }
             ResetTo::ShiftBy(by) => {
                 let current = target.current.ok_or_else(|| {
@@ -246,7 +243,7 @@ async fn execute(
             Err(Box::new(has_members(group)))
         }
         Some(error) => {
-            let text = format!("the offsets were not taken: {error:?}");
+            let text = format!("the coordinator rejected the offsets: {error:?}");
             Err(Box::new(refused(StatusCode::CONFLICT, "not-taken", &text)))
         }
     }

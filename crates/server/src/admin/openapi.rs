@@ -70,44 +70,57 @@ fn parameters<Q: JsonSchema>(generator: &mut SchemaGenerator) -> Vec<Value> {
 }
 
 fn operations() -> Vec<Operation> {
+    use model::ChangedTopic;
     vec![
-        get::<model::Overview>("/api/v1/overview", "All topics and groups, with rates and what is unread")
+        get::<model::Overview>("/api/v1/overview", "List all topics and groups, with rates and unread records")
             .query::<routes::Rows>(),
-        get::<model::Group>("/api/v1/groups/{group}", "A group: members, partitions, who holds which slots")
+        get::<model::BrokerInfo>("/api/v1/broker", "Describe the broker: version, listeners, disk"),
+        get::<model::BrokerConfigs>("/api/v1/broker/configs", "List the broker's settings"),
+        get::<model::Group>("/api/v1/groups/{group}", "Describe a group: members, partitions, slices")
             .query::<groups::How>(),
-        get::<model::Offsets>("/api/v1/groups/{group}/offsets", "What a group has committed"),
-        get::<Decisions>("/api/v1/groups/{group}/plan", "What the planner would decide now; nothing happens"),
-        get::<model::Topic>("/api/v1/topics/{topic}", "A topic: partitions, sizes, configurations, readers")
+        get::<model::Offsets>("/api/v1/groups/{group}/offsets", "List a group's committed offsets and lag"),
+        get::<Decisions>("/api/v1/groups/{group}/plan", "Show what the planner would decide now (a dry run)"),
+        get::<model::Topic>("/api/v1/topics/{topic}", "Describe a topic: partitions, sizes, settings, groups")
             .query::<topics::Part>(),
-        get::<model::Messages>("/api/v1/topics/{topic}/messages", "Records of a partition")
+        get::<model::Messages>("/api/v1/topics/{topic}/messages", "Read records of one partition")
             .query::<messages::Wanted>(),
-        get::<Queues>("/api/v1/topics/{topic}/queues", "A topic in queue mode"),
-        get::<Decisions>("/api/v1/decisions", "What was decided and refused, waiting for the first if asked to")
+        get::<Queues>("/api/v1/topics/{topic}/queues", "Describe a topic in queue mode"),
+        get::<Decisions>("/api/v1/decisions", "List decisions and refusals, or wait for the next")
             .query::<routes::Wanted>(),
         get::<String>(
             "/api/v1/events",
-            "All of it as it changes, as server-sent events: `overview` (Overview) every second, `group` (Group) every second and \
-             after a decision, `gone` (a group's id), `decisions` (Decisions)",
+            "Stream server-sent events: `overview` (Overview) every second, `group` (Group) every second and after a \
+             decision, `gone` (a group's id), `decisions` (Decisions)",
         )
         .query::<events::Watch>(),
-        get::<model::Counters>("/api/v1/counters", "What was counted since the process began"),
-        post::<Decisions>("/api/v1/groups/{group}/split", "Has the planner divide a partition further").body::<Order>(),
-        post::<Decisions>("/api/v1/groups/{group}/merge", "Has the shares of a partition flow together").body::<Order>(),
-        post::<Decisions>("/api/v1/groups/{group}/pause", "Has the planner leave a group alone"),
-        post::<Decisions>("/api/v1/groups/{group}/resume", "Has the planner go on with a group"),
+        get::<model::Counters>("/api/v1/counters", "Read counters that start with the process"),
+        post::<model::SearchResponse>(
+            "/api/v1/topics/{topic}/search",
+            "Search all partitions by key, value and header; changes nothing and needs no token",
+        )
+        .body::<model::SearchRequest>(),
+        post::<Decisions>("/api/v1/groups/{group}/split", "Split a partition for one more member").body::<Order>(),
+        post::<Decisions>("/api/v1/groups/{group}/merge", "Merge the slices of a partition").body::<Order>(),
+        post::<Decisions>("/api/v1/groups/{group}/pause", "Pause the planner for a group"),
+        post::<Decisions>("/api/v1/groups/{group}/resume", "Resume the planner for a group"),
         post::<model::Reset>(
             "/api/v1/groups/{group}/reset",
-            "Sets the committed offsets of a group without members, or says what that would do",
+            "Reset the committed offsets of a group without members, or show what that would do",
         )
         .body::<model::ResetOrder>(),
-        post::<model::Skip>(
-            "/api/v1/groups/{group}/skip",
-            "Counts a record as done at which a member of a divided group stands",
-        )
-        .body::<model::Skip>(),
-        post::<Queues>("/api/v1/topics/{topic}/queues/wish", "Says how many queues a topic is to have")
+        post::<model::Skip>("/api/v1/groups/{group}/skip", "Skip the record at which a member of a split group is stalled")
+            .body::<model::Skip>(),
+        post::<Queues>("/api/v1/topics/{topic}/queues/wish", "Override a topic's queue count")
             .body::<model::QueueWish>(),
-        post::<Queues>("/api/v1/topics/{topic}/queues/force", "Takes queues away without waiting until they are read"),
+        post::<Queues>("/api/v1/topics/{topic}/queues/force", "Remove queues without waiting until they are read"),
+        post::<ChangedTopic>("/api/v1/topics/{topic}/create", "Create a topic").body::<model::NewTopic>(),
+        post::<ChangedTopic>("/api/v1/topics/{topic}/configure", "Set or unset settings of a topic")
+            .body::<model::ConfigChanges>(),
+        post::<ChangedTopic>("/api/v1/topics/{topic}/partitions", "Add partitions to a topic")
+            .body::<model::PartitionCount>(),
+        post::<ChangedTopic>("/api/v1/topics/{topic}/delete", "Delete a topic with all its records")
+            .body::<model::TopicDeletion>(),
+        post::<model::ProducedRecord>("/api/v1/topics/{topic}/produce", "Produce one record").body::<model::NewRecord>(),
     ]
 }
 
@@ -126,10 +139,11 @@ fn document() -> Value {
         "info": {
             "title": "Anabranch administration API",
             "version": "1",
-            "description": "Reading needs no credentials. Orders (POST) are taken from this machine, and from elsewhere with the token of \
-                            the setting admin.token.file; never from web pages of another origin. Requests whose Host is no address, no \
-                            localhost, no name without a dot and not in the setting admin.hosts are answered with 421. Fields that a \
-                            reader does not know are to be ignored.",
+            "description": "Without ACLs, reading needs no credentials, and admin requests (POST, except a search) are accepted from \
+                            the broker's machine, or with the token of the setting admin.token.file. With ACLs, every request needs a \
+                            login and the route's rights. A POST from a web page of another origin is always rejected. A request whose \
+                            Host is no address, no localhost, no name without a dot and not in the setting admin.hosts gets 421. Ignore \
+                            response fields that you do not know.",
         },
         "paths": paths,
         "components": {
@@ -150,7 +164,7 @@ fn described(operation: &Operation, generator: &mut SchemaGenerator) -> Value {
         _ => "application/json",
     };
     let refusal = json!({
-        "description": "Why not",
+        "description": "An error",
         "content": { "application/json": { "schema": { "$ref": "#/components/schemas/Refusal" } } },
     });
     let answer = (operation.answer)(generator);
@@ -158,7 +172,7 @@ fn described(operation: &Operation, generator: &mut SchemaGenerator) -> Value {
         "summary": operation.summary,
         "parameters": parameters,
         "responses": {
-            "200": { "description": "Done", "content": { kind: { "schema": answer } } },
+            "200": { "description": "Success", "content": { kind: { "schema": answer } } },
             "default": refusal,
         },
     });
@@ -180,7 +194,10 @@ fn every_route_is_described_and_every_description_has_a_route() {
         .into_iter()
         .chain(routes::gauges())
         .map(|(path, _)| ("get", path));
-    let orders = routes::orders().into_iter().map(|(path, _)| ("post", path));
+    let orders = routes::orders()
+        .into_iter()
+        .chain(routes::searches())
+        .map(|(path, _)| ("post", path));
     let served: BTreeSet<(&str, &str)> = reads.chain(orders).collect();
     assert_eq!(described, served);
     assert_eq!(described.len(), operations().len(), "a path is described twice");

@@ -5,6 +5,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use anabranch_core::Refused;
 use anabranch_core::group::{Order, Ordered};
 use anabranch_core::ids::TopicId;
 use anabranch_core::limits::ADMIN_ROWS_MAX;
@@ -12,7 +13,7 @@ use anabranch_core::node::QueueOrder;
 use anabranch_engine::counting::Thought;
 use anabranch_wire::ErrorCode;
 use axum::body::to_bytes;
-use axum::extract::{Path, Query, State};
+use axum::extract::{DefaultBodyLimit, Path, Query, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderValue, StatusCode};
 use axum::middleware;
@@ -25,7 +26,10 @@ use super::durably::{durable, when_durable};
 use super::groups::{count, no_group};
 use super::model::{Counters, Decisions, Order as OrderBody, QueueWish, Refusal, RefusalDetail};
 use super::state::Admin;
-use super::{decisions, events, groups, guard, messages, offsets, skip, topics, view};
+use super::{
+    broker_info, decisions, events, groups, guard, messages, offsets, search, skip, topic_changes, topics,
+    view,
+};
 use crate::broker::Broker;
 
 /// Longest wait for a decision, whatever a request asks for.
@@ -33,6 +37,9 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Longest text of the framework that is passed on.
 const REFUSAL_BYTES_MAX: usize = 4_096;
+
+/// The largest body of a request, in bytes.
+const BODY_BYTES_MAX: usize = 2 << 20;
 
 /// How requests find the broker: it is made after the listener, and ends before it.
 pub(crate) type Door = Arc<std::sync::OnceLock<Weak<Broker>>>;
@@ -50,7 +57,13 @@ pub(super) fn reads() -> Vec<Route> {
         ("/api/v1/topics/{topic}/messages", get(messages::messages)),
         ("/api/v1/topics/{topic}/queues", get(queues)),
         ("/api/v1/decisions", get(decided)),
+        ("/api/v1/broker/configs", get(broker_info::configs)),
     ]
+}
+
+/// Returns the routes that only read, but use POST because their request is too long for a URL.
+pub(super) fn searches() -> Vec<Route> {
+    vec![("/api/v1/topics/{topic}/search", post(search::search))]
 }
 
 /// What is asked by GET and answered at once, also while the disk stands still: rates and sums, like `/metrics`. A stream of
@@ -60,6 +73,7 @@ pub(super) fn gauges() -> Vec<Route> {
         ("/api/v1/overview", get(overview)),
         ("/api/v1/events", get(events::events)),
         ("/api/v1/counters", get(counters)),
+        ("/api/v1/broker", get(broker_info::info)),
     ]
 }
 
@@ -74,6 +88,14 @@ pub(super) fn orders() -> Vec<Route> {
         ("/api/v1/groups/{group}/skip", post(skip::skip)),
         ("/api/v1/topics/{topic}/queues/wish", post(wish_queues)),
         ("/api/v1/topics/{topic}/queues/force", post(force_queues)),
+        ("/api/v1/topics/{topic}/create", post(topic_changes::create)),
+        ("/api/v1/topics/{topic}/configure", post(topic_changes::configure)),
+        (
+            "/api/v1/topics/{topic}/partitions",
+            post(topic_changes::add_partitions),
+        ),
+        ("/api/v1/topics/{topic}/delete", post(topic_changes::delete)),
+        ("/api/v1/topics/{topic}/produce", post(topic_changes::produce)),
     ]
 }
 
@@ -84,8 +106,15 @@ pub(crate) fn routes(admin: Admin) -> Router {
     let orders = orders.layer(middleware::from_fn_with_state(admin.guard(), guard::may_order));
     let reads = reads().into_iter().fold(Router::new(), add);
     let reads = reads.route_layer(middleware::map_response_with_state(admin.clone(), when_durable));
-    let all = gauges().into_iter().fold(reads, add).merge(orders);
-    all.layer(middleware::map_response(in_our_words))
+    let searches = searches().into_iter().fold(Router::new(), add);
+    let searches = searches.layer(middleware::from_fn(guard::same_origin));
+    let all = gauges()
+        .into_iter()
+        .fold(reads, add)
+        .merge(searches)
+        .merge(orders);
+    all.layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
+        .layer(middleware::map_response(in_our_words))
         .with_state(admin)
 }
 
@@ -96,11 +125,15 @@ async fn in_our_words(response: Response) -> Response {
         return response;
     }
     let status = response.status();
+    if status == StatusCode::PAYLOAD_TOO_LARGE {
+        let text = format!("the request body has more than {BODY_BYTES_MAX} bytes");
+        return refused(status, "bad-request", &text);
+    }
     let words = to_bytes(response.into_body(), REFUSAL_BYTES_MAX)
         .await
         .unwrap_or_default();
     let words = String::from_utf8_lossy(&words).into_owned();
-    let reason = status.canonical_reason().unwrap_or("refused").to_lowercase();
+    let reason = status.canonical_reason().unwrap_or("rejected").to_lowercase();
     refused(
         status,
         "bad-request",
@@ -116,6 +149,48 @@ pub(crate) fn refused(status: StatusCode, code: &str, message: &str) -> Response
     (status, Json(Refusal { error })).into_response()
 }
 
+pub(super) fn bad_request(message: &str) -> Response {
+    refused(StatusCode::BAD_REQUEST, "bad-request", message)
+}
+
+/// The error response of a handler.
+pub(super) struct Rejection(Box<Response>);
+
+impl IntoResponse for Rejection {
+    fn into_response(self) -> Response {
+        *self.0
+    }
+}
+
+impl From<Box<Response>> for Rejection {
+    fn from(response: Box<Response>) -> Self {
+        Self(response)
+    }
+}
+
+impl From<Response> for Rejection {
+    fn from(response: Response) -> Self {
+        Self(Box::new(response))
+    }
+}
+
+impl From<Refused> for Rejection {
+    fn from(error: Refused) -> Self {
+        let (status, code) = match error.code() {
+            ErrorCode::UnknownTopicOrPartition => (StatusCode::NOT_FOUND, "not-found"),
+            ErrorCode::TopicAlreadyExists => (StatusCode::CONFLICT, "exists"),
+            ErrorCode::InconsistentTopicId => (StatusCode::CONFLICT, "other-id"),
+            ErrorCode::ThrottlingQuotaExceeded => (StatusCode::TOO_MANY_REQUESTS, "quota-exceeded"),
+            ErrorCode::KafkaStorageError
+            | ErrorCode::NotController
+            | ErrorCode::NotLeaderOrFollower
+            | ErrorCode::UnknownServerError => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
+            _ => (StatusCode::BAD_REQUEST, "not-possible"),
+        };
+        refused(status, code, error.message()).into()
+    }
+}
+
 /// The broker, or the answer of a request that comes before it or after it.
 pub(crate) fn broker(door: &Door) -> Result<Arc<Broker>, Box<Response>> {
     let found = door.get().and_then(Weak::upgrade);
@@ -123,7 +198,7 @@ pub(crate) fn broker(door: &Door) -> Result<Arc<Broker>, Box<Response>> {
         Box::new(refused(
             StatusCode::SERVICE_UNAVAILABLE,
             "unavailable",
-            "the broker is starting or ending",
+            "the broker is starting or shutting down",
         ))
     })
 }
@@ -132,9 +207,9 @@ pub(crate) fn broker(door: &Door) -> Result<Arc<Broker>, Box<Response>> {
 #[derive(Debug, Default, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct Rows {
-    /// Only topics and groups with this in their names.
+    /// Only topics and groups whose name contains this.
     contains: Option<String>,
-    /// At most so many of each, and never more than 1,000.
+    /// The most topics and the most groups to return: up to 1,000.
     limit: Option<usize>,
 }
 
@@ -196,7 +271,7 @@ async fn ordered(
         return refused(
             StatusCode::BAD_REQUEST,
             "member-not-chosen",
-            "the planner chooses the members; leave the member out",
+            "the planner chooses the members; omit the field `member`",
         );
     }
     match key_of(&broker, &body.topic, body.partition) {
@@ -211,10 +286,7 @@ pub(super) fn key_of(broker: &Broker, topic: &str, partition: i32) -> Result<(To
         let topic = core.node().topic_by_name(topic)?;
         topic.log(partition).map(|_| (topic.id, partition))
     });
-    key.ok_or_else(|| {
-        let text = format!("there is no partition {partition} of topic {topic:?}");
-        Box::new(refused(StatusCode::NOT_FOUND, "not-found", &text))
-    })
+    key.ok_or_else(|| Box::new(topics::no_partition(topic, partition)))
 }
 
 /// Gives an order, counting for the planner what it asks for.
@@ -245,7 +317,7 @@ async fn order(door: &Door, group: &str, order: Order, dry_run: bool) -> Respons
     refused(
         StatusCode::SERVICE_UNAVAILABLE,
         "uncounted",
-        "the remaining records could not be counted in time; try again",
+        "the remaining records could not be counted in time; retry",
     )
 }
 
@@ -341,13 +413,13 @@ async fn order_queues(door: &Door, topic: &str, order: QueueOrder) -> Response {
 #[derive(Debug, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct Wanted {
-    /// Only those about this group.
+    /// Only decisions about this group.
     group: Option<String>,
-    /// The oldest behind this number; left out: the latest.
+    /// Return the oldest decisions after this `seq`; if absent, the latest.
     after: Option<u64>,
-    /// At most so many, and never more than 1,000.
+    /// The most decisions to return: up to 1,000.
     limit: Option<usize>,
-    /// How long to wait for the first one, at most 60,000 milliseconds; 0 if left out.
+    /// How long to wait for the first one: up to 60,000 ms, 0 if absent.
     wait_ms: Option<u64>,
 }
 

@@ -148,7 +148,7 @@ async fn log_in(
         return refused(
             StatusCode::BAD_REQUEST,
             "bad-request",
-            "expected JSON with the texts user and password",
+            "expected JSON with the strings user and password",
         );
     };
     let login = match check_password(&broker, &user, &password).await {

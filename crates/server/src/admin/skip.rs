@@ -37,19 +37,19 @@ pub(super) async fn skip(
 }
 
 fn not_skipped(group: &str, order: &Skip, why: &NotSkipped) -> Box<Response> {
-    let place = format!("{}/{}", order.topic, order.partition);
+    let place = format!("{}-{}", order.topic, order.partition);
     let (status, code, text) = match why {
         NotSkipped::Unknown => (
             StatusCode::NOT_FOUND,
             "not-found",
-            format!("group {group:?} has committed nothing of {place}"),
+            format!("group {group:?} has no committed offset in {place}"),
         ),
         NotSkipped::NotDivided => (
             StatusCode::CONFLICT,
             "not-divided",
             format!(
-                "members do not share {place}, and its reader would commit its old position again; stop the group, and set \
-                 its offset to {}",
+                "{place} is not split, so its consumer would commit its old offset again; stop the group and reset its \
+                 offset to {}",
                 order.offset.saturating_add(1)
             ),
         ),
@@ -59,10 +59,10 @@ fn not_skipped(group: &str, order: &Skip, why: &NotSkipped) -> Box<Response> {
                 .map(|(member, offset)| format!("{member} at {offset}"));
             let stand: Vec<String> = stand.collect();
             let stand = match stand.is_empty() {
-                true => "nobody has a record of it in hand".to_owned(),
-                false => format!("members stand elsewhere: {}", stand.join(", ")),
+                true => "no member has an uncommitted record of it".to_owned(),
+                false => format!("the members are at other offsets: {}", stand.join(", ")),
             };
-            let text = format!("nobody stands at offset {} of {place}; {stand}", order.offset);
+            let text = format!("no member is at offset {} of {place}; {stand}", order.offset);
             (StatusCode::CONFLICT, "not-next", text)
         }
     };

@@ -8,7 +8,7 @@ use axum::extract::FromRef;
 use tokio::sync::Semaphore;
 
 use super::guard::Guard;
-use super::model::{Group, Overview};
+use super::model::{BrokerInfo, Group, Overview};
 use super::overview;
 use super::rates::Rates;
 use super::routes::Door;
@@ -36,6 +36,7 @@ pub(crate) struct Admin(Arc<Inner>);
 struct Inner {
     door: Door,
     guard: Arc<Guard>,
+    at_start: BrokerInfo,
     rates: Mutex<Rates>,
     overview: Mutex<Option<(Instant, Arc<Overview>)>>,
     groups: Mutex<Vec<(Instant, Wish, Arc<Group>)>>,
@@ -45,10 +46,11 @@ struct Inner {
 }
 
 impl Admin {
-    pub(crate) fn new(door: Door, guard: Guard) -> Self {
+    pub(crate) fn new(door: Door, guard: Guard, at_start: BrokerInfo) -> Self {
         Self(Arc::new(Inner {
             door,
             guard: Arc::new(guard),
+            at_start,
             rates: Mutex::default(),
             overview: Mutex::default(),
             groups: Mutex::default(),
@@ -62,6 +64,11 @@ impl Admin {
         Arc::clone(&self.0.guard)
     }
 
+    /// Returns the part of the broker's description that does not change.
+    pub(super) fn at_start(&self) -> &BrokerInfo {
+        &self.0.at_start
+    }
+
     pub(super) fn failed_logins(&self) -> &LogLimit {
         &self.0.failed_logins
     }
@@ -70,7 +77,7 @@ impl Admin {
         &self.0.sessions
     }
 
-    pub(super) fn door(&self) -> &Door {
+    pub(crate) fn door(&self) -> &Door {
         &self.0.door
     }
 

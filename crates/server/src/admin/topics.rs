@@ -29,9 +29,9 @@ const TOPIC: i8 = 2;
 #[derive(Debug, Default, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct Part {
-    /// The first partition of the answer; 0 if left out.
+    /// The first partition to return; 0 if absent.
     from: Option<usize>,
-    /// At most so many partitions, and never more than 1,000.
+    /// The most partitions to return: up to 1,000.
     limit: Option<usize>,
 }
 
@@ -59,6 +59,16 @@ pub(super) fn no_topic(name: &str) -> Response {
         "not-found",
         &format!("there is no topic {name:?}"),
     )
+}
+
+pub(super) fn no_partition(topic: &str, partition: i32) -> Response {
+    let text = format!("there is no partition {partition} of topic {topic:?}");
+    refused(StatusCode::NOT_FOUND, "not-found", &text)
+}
+
+/// Formats a topic id as 32 hexadecimal digits.
+pub(super) fn id_text(id: TopicId) -> String {
+    id.0.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 fn look(broker: &Arc<Broker>, name: &str, part: &Part) -> Option<(Topic, Lsn)> {
@@ -93,7 +103,7 @@ fn see(core: &Core, name: &str, from: usize, limit: usize) -> Option<(Topic, Vec
     let shown = readers.len().min(ADMIN_ROWS_MAX);
     let topic = Topic {
         topic: found.name.clone(),
-        id: found.id.0.iter().map(|byte| format!("{byte:02x}")).collect(),
+        id: id_text(found.id),
         created_ms: found.created_ms,
         mode: mode_name(topics.elastic_mode("", found.id)).to_owned(),
         partition_count: found.logs.len() as u32,
@@ -106,7 +116,7 @@ fn see(core: &Core, name: &str, from: usize, limit: usize) -> Option<(Topic, Vec
     Some((topic, logs, node.state_lsn()))
 }
 
-fn config(entry: ConfigEntry) -> Config {
+pub(super) fn config(entry: ConfigEntry) -> Config {
     let source = match entry.source {
         Source::Topic | Source::Group => "topic",
         Source::Broker => "broker",

@@ -14,6 +14,7 @@ mod validation;
 
 use std::sync::Arc;
 
+use anabranch_core::Refused;
 use anabranch_core::ids::{Lsn, Now, TopicId};
 use anabranch_core::node::TopicRef;
 use anabranch_core::txn::Protocol;
@@ -154,6 +155,43 @@ pub(crate) fn handle(call: Call<'_>, request: ProduceRequest) -> Result<Pending,
             }
         }
     })))
+}
+
+/// Checks and appends one batch for the HTTP API, as a Produce request would. The caller waits until it is durable.
+pub(crate) async fn produce_batch(
+    broker: &Broker,
+    topic: &str,
+    index: i32,
+    batch: bytes::Bytes,
+) -> Result<Appended, Refused> {
+    let data = PartitionProduceData {
+        index,
+        records: Some(batch.into()),
+    };
+    let batches = check_topic(broker, topic, None, ZSTD, vec![data]);
+    let validation = Validation::start(batches, broker.clock.now().wall_ms);
+    let interrupted = || Refused::new(ErrorCode::UnknownServerError, "the validation was interrupted");
+    let (validation, _permit) = validation
+        .finish(&broker.validation)
+        .await
+        .map_err(|_| interrupted())?;
+    let verdict = validation.into_verdicts().pop().ok_or_else(interrupted)?;
+    let (now, refusal) = (broker.clock.now(), refusal(broker, -1));
+    let appended = broker.with(|core| append(broker, core, now, verdict, (None, Protocol::V1), refusal));
+    appended.map_err(
+        |Failure {
+             code,
+             message,
+             records,
+         }| {
+            let reason = records
+                .first()
+                .map(|(_, violation)| violation.to_string())
+                .or(message);
+            let reason = reason.unwrap_or_else(|| format!("{code:?}"));
+            Refused::new(code, format!("{topic}-{index} rejects the record: {reason}"))
+        },
+    )
 }
 
 /// Appends the valid batches, topic by topic, and makes the response.

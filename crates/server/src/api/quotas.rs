@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use anabranch_core::Refused;
 use anabranch_core::meta::{Command, Topic};
+use anabranch_core::node::Node;
 use anabranch_core::security::{QuotaEntity, QuotaFilter, QuotaKind, QuotaRate, SecurityChange};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::api::ApiKey;
@@ -115,6 +116,19 @@ pub(crate) fn describe(call: Call<'_>, request: DescribeClientQuotasRequest) -> 
     call.after(&response, after)
 }
 
+/// Counts the partitions that commands create or delete.
+pub(crate) fn partitions_changed(node: &Node, commands: &[Command]) -> usize {
+    let partitions = |command: &Command| match command {
+        Command::CreateTopic { logs, .. } | Command::CreatePartitions { logs, .. } => logs.len(),
+        Command::DeleteTopic { id, .. } => {
+            let count = node.topic_by_id(*id).map_or(0, Topic::partitions);
+            usize::try_from(count).unwrap_or(0)
+        }
+        _ => 0,
+    };
+    commands.iter().map(partitions).sum()
+}
+
 /// Runs commands that create or delete partitions, and charges those to the client's `controller_mutation_rate`.
 ///
 /// # Errors
@@ -125,15 +139,7 @@ pub(super) fn run_mutation(
     commands: Vec<Command>,
 ) -> Result<(), Refused> {
     if let Some(meter) = &call.meter {
-        let partitions = |command: &Command| match command {
-            Command::CreateTopic { logs, .. } | Command::CreatePartitions { logs, .. } => logs.len(),
-            Command::DeleteTopic { id, .. } => {
-                let count = update.node().topic_by_id(*id).map_or(0, Topic::partitions);
-                usize::try_from(count).unwrap_or(0)
-            }
-            _ => 0,
-        };
-        let count = commands.iter().map(partitions).sum();
+        let count = partitions_changed(update.node(), &commands);
         let (api, version) = (call.header.api_key, call.version());
         if let (ApiKey::CreateTopics, ..6) | (ApiKey::CreatePartitions, ..3) | (ApiKey::DeleteTopics, ..5) =
             (api, version)

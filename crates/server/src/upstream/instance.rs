@@ -16,7 +16,9 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use super::{Auth, Context, Shard};
+use crate::admin::broker_info;
 use crate::admin::guard::Guard;
+use crate::admin::state::Admin;
 use crate::broker::{Broker, Parts};
 use crate::clock::Clock;
 use crate::connection::Shared;
@@ -183,12 +185,13 @@ impl Instance {
             return;
         };
         let door = Arc::new(Arc::downgrade(broker).into());
+        let mut info = broker_info::at_start(&sockets.config, sockets.addresses());
+        "upstream".clone_into(&mut info.durability);
         match socket.try_clone().and_then(TcpListener::from_std) {
             Ok(socket) => self.tasks.push(http::spawn(
                 socket,
                 Arc::clone(&broker.shared),
-                door,
-                guard.clone(),
+                Admin::new(door, guard.clone(), info),
                 tls.clone(),
             )),
             Err(error) => tracing::error!(%error, "nothing is served over HTTP"),

@@ -393,7 +393,7 @@ async fn a_group_goes_on_without_the_record_at_which_a_member_stands() {
     let [(mut stands, at), (other, at_other)] = divided(&server, LIBRDKAFKA).await;
     let (status, body) = skip("t", 0).await;
     assert!(
-        status == 409 && body.contains("nobody has a record of it in hand"),
+        status == 409 && body.contains("no member has an uncommitted record of it"),
         "{body}"
     );
     let mut reader = LIBRDKAFKA.connect(&server).await;

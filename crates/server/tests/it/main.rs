@@ -21,6 +21,8 @@ mod full_disk;
 mod groups;
 mod hostile;
 mod http_connections;
+mod http_search;
+mod http_topics;
 mod like_kafka;
 mod metrics;
 mod other_codec;

@@ -183,6 +183,26 @@ async fn a_read_committed_fetch_waits_for_the_end_and_is_told_of_aborts() {
 }
 
 #[tokio::test]
+async fn a_search_marks_records_that_read_committed_consumers_do_not_get() {
+    let (server, _) = with_topic().await;
+    let mut producer = Producer::start(&server, true, 60_000).await;
+    for is_committed in [true, false] {
+        producer.send("v", 1).await;
+        producer.end(is_committed).await;
+    }
+    producer.send("v", 1).await;
+    let response = http_post(server.http(), "/api/v1/topics/t/search", "{}").await;
+    let found: model::SearchResponse = serde_json::from_str(parts(&response).1).unwrap();
+    let marks = Vec::from_iter(
+        found
+            .records
+            .iter()
+            .map(|one| (one.message.offset, one.transaction.as_deref())),
+    );
+    assert_eq!(marks, [(4, Some("unstable")), (2, Some("aborted")), (0, None)]);
+}
+
+#[tokio::test]
 async fn old_versions_get_the_errors_that_they_know() {
     let (server, _) = with_topic().await;
     let mut old = Producer::start(&server, false, 60_000).await;

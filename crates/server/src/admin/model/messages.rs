@@ -1,4 +1,4 @@
-//! Records, to look at.
+//! Records of a partition.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,15 +10,15 @@ pub struct Messages {
     pub topic: String,
     /// Number of the partition.
     pub partition: i32,
-    /// First offset that is still there.
+    /// The log start offset.
     pub log_start: i64,
-    /// Offset that the next record gets.
+    /// The end offset.
     pub log_end: i64,
     /// The records that match, in the order of their offsets.
     pub messages: Vec<Message>,
-    /// The offset to go on at; `None` at the end of the partition.
+    /// The offset at which to continue; `None` at the end of the partition.
     pub next: Option<i64>,
-    /// How many records were looked at.
+    /// How many records were examined.
     pub searched: u64,
 }
 
@@ -30,7 +30,7 @@ pub struct Message {
     pub offset: i64,
     /// Its timestamp, milliseconds since 1970; -1 if it has none.
     pub time_ms: i64,
-    /// Its slot: which share of a divided partition it belongs to.
+    /// Its slot: it decides which member of a split group gets the record.
     pub slot: u16,
     /// The key; `None` if it has none.
     pub key: Option<Text>,

@@ -1,8 +1,8 @@
-//! What a group has committed, and setting it anew.
+//! What a group has committed, and resetting it.
 
 use serde::{Deserialize, Serialize};
 
-/// What a group has committed, as everybody but its members sees it.
+/// What a group has committed, as Kafka's tools see it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Offsets {
@@ -26,9 +26,9 @@ pub struct Place {
     pub topic: String,
     /// Number of the partition.
     pub partition: i32,
-    /// First offset that is still there.
+    /// The log start offset.
     pub log_start: i64,
-    /// Offset that the next record gets.
+    /// The end offset.
     pub log_end: i64,
     /// The committed offset.
     pub committed: i64,
@@ -36,7 +36,7 @@ pub struct Place {
     pub lag: u64,
 }
 
-/// An operator's order to set the committed offsets of a group without members.
+/// An admin request to reset the committed offsets of a group without members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ResetOrder {
@@ -47,23 +47,23 @@ pub struct ResetOrder {
     pub partitions: Option<Vec<i32>>,
     /// Where the offsets go.
     pub to: ResetTo,
-    /// Whether to do it; else only what would be done is answered.
+    /// Whether to do it; else only what would be done is returned.
     #[serde(default)]
     pub execute: bool,
 }
 
-/// Where offsets go. What lies outside of a partition is moved to its nearest end.
+/// Where offsets go. An offset outside the partition is moved to its nearest end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub enum ResetTo {
-    /// To the first record that is still there.
+    /// To the log start offset.
     Earliest,
-    /// Behind the last record.
+    /// To the end offset.
     Latest,
     /// To this offset.
     Offset(i64),
-    /// To the first record that is not older than this, milliseconds since 1970; behind the last if all are older.
+    /// To the first record that is not older than this, milliseconds since 1970; to the end offset if all are older.
     TimeMs(i64),
     /// Forward by so many offsets from the committed one, or back if negative.
     ShiftBy(i64),
@@ -87,8 +87,8 @@ pub struct ResetStep {
     pub partition: i32,
     /// The committed offset before; `None` if there was none.
     pub current: Option<i64>,
-    /// The committed offset behind it.
+    /// The committed offset after the reset.
     pub new_offset: i64,
-    /// Offset that the next record gets: from `new_offset` to here is what will be read.
+    /// The end offset.
     pub log_end: i64,
 }

@@ -73,11 +73,11 @@ pub struct Totals {
     pub members: u64,
     /// Bytes of batches on the disk, of the topics that are shown.
     pub bytes: u64,
-    /// Records that groups have not yet done.
+    /// Records that groups have not yet processed.
     pub unread: u64,
-    /// Records per second that come in; `None` before that can be told.
+    /// Records per second that come in; `None` until measured.
     pub in_rate: Option<f64>,
-    /// Records per second that groups get done; `None` before that can be told.
+    /// Records per second that groups process; `None` until measured.
     pub out_rate: Option<f64>,
 }
 
@@ -95,7 +95,7 @@ pub struct TopicRow {
     pub records: u64,
     /// Bytes of batches on the disk.
     pub bytes: u64,
-    /// Records per second that come in; `None` before that can be told.
+    /// Records per second that come in; `None` until measured.
     pub in_rate: Option<f64>,
 }
 
@@ -113,22 +113,22 @@ pub struct GroupRow {
     pub assigned_here: bool,
     /// Members.
     pub members: u32,
-    /// Members that hold nothing; `None` where a client assigns and the broker does not know.
+    /// Members that own nothing; `None` where a client assigns and the broker does not know.
     pub idle: Option<u32>,
     /// Names of the topics that it has committed offsets in, the first ten of them.
     pub topics: Vec<String>,
     /// Partitions that it has committed offsets in.
     pub partitions: u32,
-    /// Of them, those that members share by slices.
+    /// Of them, those that are split.
     pub divided: u32,
-    /// Slots on their way from one member to another.
+    /// Slots in transit from one member to another.
     pub moving_slots: u32,
-    /// Records behind the committed offsets.
+    /// Records after the committed offsets.
     pub lag: u64,
-    /// Records that are not yet done: less than `lag` where members of a divided partition are ahead of the slowest.
+    /// Records that are not yet processed: less than `lag` where members of a split partition are ahead of the slowest.
     pub unread: u64,
-    /// Records per second that it gets done; `None` before that can be told.
+    /// Records per second that it processes; `None` until measured.
     pub out_rate: Option<f64>,
-    /// An operator has told the planner to leave the group alone.
+    /// Whether an operator has paused the planner for the group.
     pub paused: bool,
 }

@@ -34,9 +34,9 @@ pub struct Topic {
 pub struct TopicPartition {
     /// Number of the partition.
     pub partition: i32,
-    /// First offset that is still there.
+    /// The log start offset.
     pub log_start: i64,
-    /// Offset that the next record gets.
+    /// The end offset.
     pub log_end: i64,
     /// Bytes of batches on the disk.
     pub bytes: u64,
@@ -44,7 +44,7 @@ pub struct TopicPartition {
     pub newest_ms: Option<i64>,
 }
 
-/// A configuration of a topic.
+/// A setting of a topic or of the broker.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Config {
@@ -64,7 +64,7 @@ pub struct Config {
 pub struct Reader {
     /// Id of the group.
     pub group: String,
-    /// Records of the topic behind the committed offsets.
+    /// Records of the topic after the committed offsets.
     pub lag: u64,
     /// Partitions of the topic that it has committed offsets in.
     pub partitions: u32,

@@ -1,6 +1,8 @@
 //! Every route of the HTTP port, with no login, no right, each single right and all rights.
 
-use anabranch_core::security::Operation::{Alter, AlterConfigs, Delete, Describe, Read, Write};
+use anabranch_core::security::Operation::{
+    Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write,
+};
 use anabranch_core::security::ResourceType::{Cluster, Group, Topic};
 use anabranch_wire::msg::*;
 use base64::Engine;
@@ -20,6 +22,8 @@ const ROUTES: &[(&str, &str, &[Right])] = &[
     ("GET", "/", &[]),
     ("GET", "/metrics", &[CLUSTER]),
     ("GET", "/api/v1/overview", &[CLUSTER]),
+    ("GET", "/api/v1/broker", &[CLUSTER]),
+    ("GET", "/api/v1/broker/configs", &[(Cluster, DescribeConfigs)]),
     ("GET", "/api/v1/counters", &[CLUSTER]),
     ("GET", "/api/v1/decisions", &[CLUSTER]),
     ("GET", "/api/v1/events", &[CLUSTER]),
@@ -34,6 +38,16 @@ const ROUTES: &[(&str, &str, &[Right])] = &[
         &[CLUSTER, (Topic, Describe)],
     ),
     ("GET", "/api/v1/topics/{topic}/messages", &[(Topic, Read)]),
+    ("POST", "/api/v1/topics/{topic}/search", &[(Topic, Read)]),
+    ("POST", "/api/v1/topics/{topic}/produce", &[(Topic, Write)]),
+    ("POST", "/api/v1/topics/{topic}/create", &[(Topic, Create)]),
+    (
+        "POST",
+        "/api/v1/topics/{topic}/configure",
+        &[(Topic, AlterConfigs)],
+    ),
+    ("POST", "/api/v1/topics/{topic}/partitions", &[(Topic, Alter)]),
+    ("POST", "/api/v1/topics/{topic}/delete", &[(Topic, Delete)]),
     ("POST", "/api/v1/groups/{group}/split", &[(Group, AlterConfigs)]),
     ("POST", "/api/v1/groups/{group}/merge", &[(Group, AlterConfigs)]),
     ("POST", "/api/v1/groups/{group}/pause", &[(Group, AlterConfigs)]),
@@ -118,10 +132,10 @@ async fn every_route_needs_its_rights() {
     for rights in sets {
         grant(&mut admin, &rights).await;
         let has = |(kind, operation): &Right| {
-            let implying: &[_] = if *operation == Describe {
-                &[Describe, Read, Write, Delete, Alter]
-            } else {
-                &[*operation]
+            let implying: &[_] = match operation {
+                Describe => &[Describe, Read, Write, Delete, Alter],
+                DescribeConfigs => &[DescribeConfigs, AlterConfigs],
+                _ => &[*operation],
             };
             implying
                 .iter()
@@ -129,8 +143,11 @@ async fn every_route_needs_its_rights() {
         };
         for (method, path, needed) in ROUTES {
             let (status, _) = open(&server, method, path, &basic(PASSWORD)).await;
+            // As in Kafka, these two rights count on the cluster too.
+            let by_cluster =
+                matches!(needed, [(Topic, operation @ (Create | Delete))] if has(&(Cluster, *operation)));
             assert!(
-                status != 401 && (status != 403) == needed.iter().all(has),
+                status != 401 && (status != 403) == (by_cluster || needed.iter().all(has)),
                 "{path} with {rights:?}: {status}"
             );
         }

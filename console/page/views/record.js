@@ -1,0 +1,100 @@
+// One record in the table of messages: a row, and below it the whole record once the row is opened.
+
+import { attribute, h } from "../lib/dom.js";
+import * as text from "../lib/format.js";
+import { indentJson } from "../lib/json.js";
+import { badge, button, copy } from "../lib/parts.js";
+
+/** @import { FoundRecord, Text } from "../lib/search.js" */
+
+/** The characters of a key or value that a closed row holds. */
+const PREVIEW = 300;
+
+/** @type {Record<string, string>} */
+const TRANSACTIONS = {
+  aborted: "Its transaction was aborted: read_committed consumers never get it.",
+  unstable: "It is at or after the last stable offset: read_committed consumers do not get it yet.",
+};
+
+/**
+ * Returns a record's rows as one element.
+ * @param {FoundRecord} record
+ */
+export function recordRows(record) {
+  const name = `Details of partition ${record.partition}, offset ${record.offset}`;
+  const toggle = h("button", { class: "toggle", type: "button", "aria-expanded": "false", "aria-label": name });
+  const mark = record.transaction ? [badge(record.transaction, "warn"), " "] : [];
+  const row = h(
+    "tr",
+    {},
+    h("td", {}, toggle),
+    h("td", { class: "quiet" }, text.stamp(record.time_ms)),
+    h("td", { class: "number" }, String(record.partition)),
+    h("td", { class: "number" }, text.count(record.offset)),
+    h("td", { class: "mono cut" }, preview(record.key, "no key")),
+    h("td", { class: "mono name" }, mark, preview(record.value, "tombstone")),
+  );
+  const rows = h("tbody", {}, row);
+  row.addEventListener("click", (event) => {
+    // A drag that selects text is no request to open the row.
+    if (event.target !== toggle && getSelection()?.isCollapsed === false) return;
+    if (row.nextSibling) row.nextSibling.remove();
+    else rows.append(h("tr", { class: "details" }, h("td"), h("td", { colspan: 5 }, details(record))));
+    attribute(toggle, "aria-expanded", String(row.nextSibling != null));
+  });
+  return rows;
+}
+
+/**
+ * @param {Text | null} bytes
+ * @param {string} absent
+ */
+function preview(bytes, absent) {
+  if (!bytes || bytes.bytes === 0) return h("i", { class: "quiet" }, bytes ? "empty" : absent);
+  return h("span", {}, bytes.hex ? [badge("hex"), " "] : [], bytes.text.slice(0, PREVIEW));
+}
+
+/** @param {FoundRecord} record */
+function details(record) {
+  const headers = record.headers.flatMap((header) => [h("dt", {}, header.name), h("dd", {}, whole(header.value, "null"))]);
+  return h(
+    "div",
+    { class: "record" },
+    record.transaction ? h("p", {}, TRANSACTIONS[record.transaction]) : null,
+    section("Key", record.key, `slot ${record.slot}`),
+    section("Value", record.value),
+    headers.length > 0 ? h("section", {}, h("header", {}, h("b", {}, "Headers")), h("dl", {}, headers)) : null,
+  );
+}
+
+/**
+ * @param {Text | null} bytes
+ * @param {string} absent
+ */
+function whole(bytes, absent) {
+  if (!bytes) return h("i", { class: "quiet" }, absent);
+  return h("span", {}, bytes.hex ? [badge("hex"), " "] : [], bytes.text, bytes.cut ? "…" : null);
+}
+
+/**
+ * Shows a key or value: JSON indented, with a switch to the text as it is stored.
+ * @param {string} title
+ * @param {Text | null} bytes
+ * @param {string} [more]
+ */
+function section(title, bytes, more) {
+  const size = bytes && `${text.bytes(bytes.bytes)}${bytes.cut ? ", of which the first 64 KiB are shown" : ""}`;
+  const header = h("header", {}, h("b", {}, title), h("span", { class: "quiet" }, [size, more].filter(Boolean).join(" · ")));
+  const content = h("pre", {}, whole(bytes, "null"));
+  const pieces = bytes && !bytes.hex ? indentJson(bytes.text) : null;
+  if (pieces) {
+    const indented = h("span");
+    for (const one of pieces) indented.append(one.kind === "plain" ? one.text : h("span", { class: `json-${one.kind}` }, one.text));
+    const raw = h("input", { type: "checkbox" });
+    raw.addEventListener("change", () => content.replaceChildren(raw.checked ? whole(bytes, "null") : indented));
+    content.replaceChildren(indented);
+    header.append(badge("JSON"), h("label", {}, raw, "raw"));
+  }
+  if (bytes && !bytes.cut) header.append(button(`Copy ${title.toLowerCase()}`, () => copy(bytes.text, `Copied the ${title.toLowerCase()}.`), "small"));
+  return h("section", {}, header, content);
+}

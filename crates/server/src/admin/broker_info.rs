@@ -1,0 +1,75 @@
+//! Describes the broker process: its disk, listeners and settings.
+
+use std::net::SocketAddr;
+
+use anabranch_core::meta::Resource;
+use axum::Json;
+use axum::extract::State;
+
+use super::model::{BrokerConfigs, BrokerInfo, ListenerInfo};
+use super::routes::{Door, Rejection, broker};
+use super::state::Admin;
+use super::topics::config;
+use crate::config::{Advertised, Config, Durability, Listener};
+
+/// Returns the part of the description that is fixed at the start. `addresses` are those that the listeners have bound.
+pub(crate) fn at_start(config: &Config, addresses: impl Iterator<Item = SocketAddr>) -> BrokerInfo {
+    let host_port = |Advertised { host, port }: &Advertised| match host.contains(':') {
+        true => format!("[{host}]:{port}"),
+        false => format!("{host}:{port}"),
+    };
+    let describe = |(index, (listener, address)): (usize, (&Listener, SocketAddr))| {
+        let security = config.security.listeners.get(&index).cloned().unwrap_or_default();
+        let mechanisms = security.sasl.iter().flat_map(|sasl| &sasl.mechanisms);
+        ListenerInfo {
+            address: address.to_string(),
+            advertised: listener.advertise.as_ref().map(host_port),
+            protocol: security.protocol().to_owned(),
+            mechanisms: mechanisms.map(|one| one.name().to_owned()).collect(),
+        }
+    };
+    let durability = match config.durability {
+        Durability::Durable => "durable",
+        Durability::Relaxed => "relaxed",
+    };
+    BrokerInfo {
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        node_id: config.node_id,
+        acls: config.security.authorizer.is_some(),
+        listeners: config
+            .listeners
+            .iter()
+            .zip(addresses)
+            .enumerate()
+            .map(describe)
+            .collect(),
+        data_dir: config.data_dir.display().to_string(),
+        durability: durability.to_owned(),
+        disk_free_min_bytes: config.storage.free_bytes_min,
+        ..BrokerInfo::default()
+    }
+}
+
+pub(super) async fn info(State(admin): State<Admin>) -> Result<Json<BrokerInfo>, Rejection> {
+    let broker = broker(admin.door())?;
+    // Not on a worker: a stalled file system may not answer.
+    let measured = tokio::task::spawn_blocking({
+        let broker = std::sync::Arc::clone(&broker);
+        move || broker.disk_space()
+    });
+    let size = measured.await.ok().flatten();
+    Ok(Json(BrokerInfo {
+        cluster_id: broker.cluster_id.clone(),
+        uptime_ms: broker.clock.now().mono_ms,
+        connections: broker.shared.metrics.connections_now.get(),
+        disk_bytes: size.and_then(|(total, _)| u64::try_from(total).ok()),
+        disk: crate::disk_space::status(&broker),
+        ..admin.at_start().clone()
+    }))
+}
+
+pub(super) async fn configs(State(door): State<Door>) -> Result<Json<BrokerConfigs>, Rejection> {
+    let entries = broker(&door)?.with(|core| core.node().describe_configs(&Resource::Broker, None))?;
+    let configs = entries.into_iter().map(config).collect();
+    Ok(Json(BrokerConfigs { configs }))
+}
