@@ -80,6 +80,7 @@ impl Filter {
             match open(batch) {
                 None => uncompactable = count(header),
                 Some(set) => {
+                    map.prefetch(set.iter().flatten().filter_map(|record| record.key));
                     for record in set.iter().flatten() {
                         let offset = set.offset_of(&record);
                         match record.key {
@@ -110,6 +111,9 @@ impl Filter {
         let Some(set) = open(batch) else {
             return Ok((Retained::All, 0));
         };
+        if let Some(map) = &self.map {
+            map.prefetch(set.iter().flatten().filter_map(|record| record.key));
+        }
         let tombstones_below = self.candidate.tombstones_below(self.end);
         let mut removed = 0;
         let retained = retain_records(&set, |record| {
