@@ -49,6 +49,7 @@ mod observed;
 pub mod produce;
 pub mod recalling;
 mod recovery;
+pub mod rights;
 pub mod slice_fetch;
 pub mod slices;
 mod transactions;

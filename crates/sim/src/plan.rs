@@ -1,7 +1,7 @@
 //! What a run consists of, drawn from its seed. Not every run has everything: what is missing makes room for what is
 //! there, and so situations arise that an even mixture would never show.
 
-use crate::broker::Settings;
+use crate::broker::{Intrusion, Settings};
 use crate::client::admin::{AGEING, Admin, FLEETING, LONELY_GROUP, QUEUED, SHRINKING, STEADY, Scope, TOPICS};
 use crate::client::idempotent::Idempotent;
 use crate::client::member::Member;
@@ -116,6 +116,7 @@ impl Plan {
                 &mut clients,
             ));
         }
+        broker.intrusion = Intrusion::draw(&mut Rng::new(of_table.bits()));
         let names = groups.iter().map(|group| group.name.clone());
         let looked_at = names.chain([LONELY_GROUP.to_owned()]).collect();
         clients.push(Box::new(Outsider::new(clients.len(), looked_at)));
@@ -230,6 +231,7 @@ fn draw_broker(rng: &mut Rng, must_split: bool) -> Settings {
         queues: Vec::new(),
         compacts: false,
         operator_ms_max: None,
+        intrusion: None,
         focus: None,
         fault: None,
     }

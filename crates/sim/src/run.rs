@@ -164,9 +164,18 @@ impl Run {
 
     /// The same with a broker that breaks a rule.
     pub fn with_fault(seed: u64, keep: Keep, fault: Option<Fault>) -> Self {
+        Self::arranged(seed, keep, |broker| broker.fault = fault)
+    }
+
+    /// The same with other settings of the broker than were drawn.
+    pub(crate) fn arranged(
+        seed: u64,
+        keep: Keep,
+        arrange: impl FnOnce(&mut crate::broker::Settings),
+    ) -> Self {
         let mut world = World::new(seed, keep);
         let mut plan = Plan::draw(&mut world.rng);
-        plan.broker.fault = fault;
+        arrange(&mut plan.broker);
         let options = node_options(&plan.broker, world.now());
         let node = Node::new(options).expect("the configuration of the simulation is valid");
         let mut oracle = Oracles::new(node);

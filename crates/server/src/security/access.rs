@@ -5,6 +5,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Instant;
 
 use anabranch_core::security::{Authorizer, CLUSTER_NAME, Operation, ResourceType, Subject};
+use anabranch_engine::rights::Permissions;
 
 use super::Principal;
 use crate::log_limit::LogLimit;
@@ -88,6 +89,12 @@ pub(crate) struct Access {
     pub(crate) principal: Principal,
     peer: SocketAddr,
     denials: Arc<LogLimit>,
+}
+
+impl Permissions for Access {
+    fn permits(&self, operation: Operation, resource_type: ResourceType, name: &str) -> bool {
+        self.check(operation, resource_type, name)
+    }
 }
 
 impl Access {

@@ -14,13 +14,12 @@
 //! | `scram`, `logins` | the cryptography; which logins rest on which credential |
 //! | `oauth`, `jwks`, `jwt` | OAUTHBEARER: the keys in use; reading them; checking a token |
 //! | `first_users` | the users of a new data directory; turning ACLs on and off |
-//! | `access`, `fetch_access` | what a client may do; the rule of each API is in `api::rules` |
+//! | `access` | what a client may do; the rule of each API is in `api::rules` |
 
 mod access;
 mod certificate;
 pub(crate) mod certificates;
 mod config;
-pub(crate) mod fetch_access;
 pub(crate) mod first_users;
 mod jwks;
 mod jwt;

@@ -7,6 +7,7 @@ use anabranch_core::cursor::SliceOffset;
 use anabranch_core::ids::{LogId, Offset};
 use anabranch_core::security::ResourceType;
 use anabranch_engine::fetch::{Fetch, Place};
+use anabranch_engine::rights::Denied;
 use anabranch_upstream::cluster::metadata_request;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::metadata::MetadataRequestTopic;
@@ -16,7 +17,6 @@ use super::relay::Resource;
 use super::{Relay, shard, topics};
 use crate::broker::Broker;
 use crate::connection::Close;
-use crate::security::fetch_access::Denied;
 
 /// Partitions of one Fetch that are probed. The client asks again for the others.
 const PROBES_MAX: usize = 8;

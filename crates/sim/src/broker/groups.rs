@@ -274,6 +274,7 @@ impl Process {
     /// A connection is gone: nobody waits for what is parked on it.
     pub(super) fn disconnected(&mut self, ctx: &mut Ctx<'_>, lane: Lane) {
         self.lanes.remove(&lane);
+        self.intruder_disconnected(lane);
         ctx.oracle.steering.disconnected(Some(lane.0));
         if let Some(caller) = self.connections.remove(&lane) {
             self.engine.connection_closed(caller.connection);

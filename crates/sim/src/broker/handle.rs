@@ -33,6 +33,9 @@ impl Broker {
             let brief = request.brief();
             ctx.world.trace(format_args!("<- {lane:?} #{call} {brief}"));
         }
+        if let Some(intrusion) = self.settings.intrusion {
+            process.intrude(ctx, intrusion, lane, &request);
+        }
         process.handle(ctx, lane, call, request);
         process.stirred.insert(lane);
         if ctx.net.is_orphan(call) {

@@ -155,6 +155,7 @@ impl Broker {
             tokens: BTreeMap::new(),
             connections: BTreeMap::new(),
             last_connection: 0,
+            intruder: super::intruder::Intruder::new(&ctx.world.rng),
             planning: Planning::default(),
             queueing: Queueing::default(),
             cleaning: None,

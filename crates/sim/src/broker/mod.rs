@@ -13,6 +13,7 @@ mod cleaning;
 mod fetch;
 mod groups;
 mod handle;
+mod intruder;
 mod journal;
 mod life;
 mod operating;
@@ -24,6 +25,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 
+pub use intruder::Intrusion;
 pub use life::node_options;
 
 use fetch::Fetching;
@@ -70,6 +72,8 @@ pub struct Settings {
     pub compacts: bool,
     /// An operator gives orders to the planner, so many milliseconds apart at most.
     pub operator_ms_max: Option<u64>,
+    /// Whether ACLs are on, and a principal without rights on groups repeats the requests of others.
+    pub intrusion: Option<Intrusion>,
     /// What the run is arranged for.
     pub focus: Option<Focus>,
     /// A rule that is broken on purpose.
@@ -112,6 +116,7 @@ struct Process {
     /// The connections that clients have opened, each with who speaks on it, and the number of the newest.
     connections: BTreeMap<Lane, Rc<Caller>>,
     last_connection: u64,
+    intruder: intruder::Intruder,
     planning: Planning,
     queueing: Queueing,
     cleaning: Option<cleaning::Cleaning>,

@@ -1,7 +1,8 @@
 //! The rules of the APIs about groups and their offsets.
 
-use anabranch_core::security::Operation::{Delete, Describe, Read};
+use anabranch_core::security::Operation::{Describe, Read};
 use anabranch_core::security::ResourceType::Group;
+use anabranch_engine::rights::GroupUse;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::offset_commit::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
 use anabranch_wire::msg::offset_delete::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
@@ -58,7 +59,8 @@ macro_rules! reads_group {
     ($($request:ident => $response:ident),*) => {$(
         impl Rule for $request {
             fn authorize(&mut self, judge: &Judge<'_>) -> Verdict<Self::Response> {
-                Verdict::require(judge.access.group(Read, &self.group_id), || $response {
+                let is_allowed = judge.access.group(GroupUse::Membership.operation(), &self.group_id);
+                Verdict::require(is_allowed, || $response {
                     error_code: judge.group_error(),
                     ..Default::default()
                 })
@@ -79,7 +81,7 @@ impl Rule for ConsumerGroupHeartbeatRequest {
     fn authorize(&mut self, judge: &Judge<'_>) -> Verdict<Self::Response> {
         let mut topics = self.subscribed_topic_names.iter().flatten();
         let denied = judge
-            .deny_group(Read, &self.group_id)
+            .deny_group(GroupUse::Membership.operation(), &self.group_id)
             .or_else(|| topics.find_map(|topic| judge.deny_named(Describe, topic)));
         denied.map_or(Verdict::Allow, |error_code| {
             Verdict::Reject(ConsumerGroupHeartbeatResponse {
@@ -161,7 +163,7 @@ impl Rule for DeleteGroupsRequest {
     fn authorize(&mut self, judge: &Judge<'_>) -> Verdict<Self::Response> {
         let denied = remove(
             &mut self.groups_names,
-            |id| judge.deny_group(Delete, id),
+            |id| judge.deny_group(GroupUse::Delete.operation(), id),
             |id, error_code| delete_groups::DeletableGroupResult {
                 group_id: id.clone(),
                 error_code,
@@ -173,7 +175,7 @@ impl Rule for DeleteGroupsRequest {
 
 impl Rule for OffsetCommitRequest {
     fn authorize(&mut self, judge: &Judge<'_>) -> Verdict<Self::Response> {
-        let of_group = judge.deny_group(Read, &self.group_id);
+        let of_group = judge.deny_group(GroupUse::CommitOffsets.operation(), &self.group_id);
         let topics = remove(
             &mut self.topics,
             |topic| {
@@ -202,7 +204,7 @@ impl Rule for OffsetCommitRequest {
 
 impl Rule for OffsetDeleteRequest {
     fn authorize(&mut self, judge: &Judge<'_>) -> Verdict<Self::Response> {
-        if let Some(error_code) = judge.deny_group(Delete, &self.group_id) {
+        if let Some(error_code) = judge.deny_group(GroupUse::Delete.operation(), &self.group_id) {
             return Verdict::Reject(OffsetDeleteResponse {
                 error_code,
                 ..Default::default()

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use anabranch_core::security::Operation::{Describe, Read};
+use anabranch_core::security::Operation::Describe;
 use anabranch_core::security::ResourceType::{Group, Topic};
+use anabranch_engine::rights::GroupUse;
 use anabranch_wire::msg::offset_fetch::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
     OffsetFetchResponseTopic, OffsetFetchResponseTopics,
@@ -27,7 +28,10 @@ impl Rule for OffsetFetchRequest {
 }
 
 fn one_group(request: &mut OffsetFetchRequest, judge: &Judge<'_>) -> Verdict<OffsetFetchResponse> {
-    let of_group = (!judge.access.group(Describe, &request.group_id)).then(|| judge.group_error());
+    let of_group = (!judge
+        .access
+        .group(GroupUse::FetchOffsets.operation(), &request.group_id))
+    .then(|| judge.group_error());
     let denied = request.topics.as_mut().map(|topics| {
         remove(
             topics,
@@ -65,7 +69,12 @@ fn many_groups(request: &mut OffsetFetchRequest, judge: &Judge<'_>) -> Verdict<O
     let by_id = judge.version >= BY_ID;
     let denied_groups = remove(
         &mut request.groups,
-        |group| (!judge.access.group(Describe, &group.group_id)).then(|| judge.group_error()),
+        |group| {
+            (!judge
+                .access
+                .group(GroupUse::FetchOffsets.operation(), &group.group_id))
+            .then(|| judge.group_error())
+        },
         |group, error_code| OffsetFetchResponseGroup {
             group_id: group.group_id.clone(),
             topics: Vec::new(),
@@ -75,8 +84,10 @@ fn many_groups(request: &mut OffsetFetchRequest, judge: &Judge<'_>) -> Verdict<O
     // For each group that is left, in order; `None` if it asks for all topics.
     let mut denied_topics = Vec::new();
     for group in &mut request.groups {
-        // A member's OffsetFetch changes what the coordinator expects of it. Describe must not be enough for that.
-        if !judge.access.allows(Read, Group, &group.group_id) {
+        if !judge
+            .access
+            .allows(GroupUse::FetchOffsetsAsMember.operation(), Group, &group.group_id)
+        {
             (group.member_id, group.member_epoch) = (None, -1);
         }
         denied_topics.push(group.topics.as_mut().map(|topics| {

@@ -60,7 +60,7 @@ impl Rule for ProduceRequest {
     }
 }
 
-/// Judged at each look, by [`crate::security::fetch_access`]: a fetch session names partitions that the request does not.
+/// Judged at each look, by [`anabranch_engine::rights::Denied`]: a fetch session names partitions that the request does not.
 impl Rule for FetchRequest {
     fn authorize(&mut self, _: &Judge<'_>) -> Verdict<Self::Response> {
         Verdict::Allow

@@ -2,6 +2,7 @@
 
 use anabranch_core::security::Operation::{Describe, IdempotentWrite, Read, Write};
 use anabranch_core::security::ResourceType::{Topic, TransactionalId};
+use anabranch_engine::rights::GroupUse;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::add_partitions_to_txn::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnTopicResult,
@@ -20,7 +21,11 @@ impl Judge<'_> {
             return Some(self.transaction_error());
         }
         group
-            .filter(|group| !self.access.group(Read, group))
+            .filter(|group| {
+                !self
+                    .access
+                    .group(GroupUse::CommitInTransaction.operation(), group)
+            })
             .map(|_| self.group_error())
     }
 }
