@@ -79,6 +79,17 @@ impl Places {
     }
 }
 
+/// What a broker has beyond its defaults.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Extras<'a> {
+    /// The core that it is pinned to.
+    pub(crate) core: Option<u32>,
+    /// The address of a second listener, with TLS.
+    pub(crate) tls_address: Option<&'a str>,
+    /// Settings, by Kafka's names.
+    pub(crate) settings: &'a [(&'a str, &'a str)],
+}
+
 /// Starts a contender, each time on the same data directory and ports.
 enum Starter {
     Anabranch(Launcher),
@@ -91,10 +102,10 @@ enum Starter {
 }
 
 impl Starter {
-    fn new(contender: Contender, places: &Places, core: Option<u32>) -> Result<Self> {
+    fn new(contender: Contender, places: &Places, extras: Extras<'_>) -> Result<Self> {
         // Whatever becomes of the benchmark, no broker is left behind. Both programs are of util-linux.
         let mut wrapper = ["setpriv", "--pdeathsig", "KILL"].map(String::from).to_vec();
-        if let Some(core) = core {
+        if let Some(core) = extras.core {
             wrapper.extend(["taskset".into(), "-c".into(), core.to_string()]);
         }
         if !contender.is_kafka() {
@@ -103,14 +114,20 @@ impl Starter {
             } else {
                 "relaxed"
             };
-            let launcher = Launcher::new(&places.binary, places.data())?
+            let mut launcher = Launcher::new(&places.binary, places.data())?
                 .args(["--durability", durability])
                 .wrapper(wrapper)
                 .log(places.log());
+            if let Some(address) = extras.tls_address {
+                launcher = launcher.args(["--listen", &format!("SSL://{address}")]);
+            }
+            for (name, value) in extras.settings {
+                launcher = launcher.set(name, value);
+            }
             return Ok(Self::Anabranch(launcher));
         }
         let ports = [Port::reserve()?, Port::reserve()?];
-        prepare_kafka(contender, places, ports[0].address(), ports[1].address())?;
+        prepare_kafka(contender, places, extras, ports[0].address(), ports[1].address())?;
         let heap = &places.kafka_heap;
         let mut command = Command::new(&wrapper[0]);
         command.args(&wrapper[1..]).arg("java");
@@ -149,15 +166,29 @@ pub(crate) struct Broker {
 impl Broker {
     /// Starts on an empty data folder, pinned to a core if wished, and waits until it accepts connections.
     pub(crate) fn fresh(contender: Contender, places: &Places, core: Option<u32>) -> Result<Self> {
+        Self::fresh_with(
+            contender,
+            places,
+            Extras {
+                core,
+                ..Extras::default()
+            },
+        )
+    }
+
+    /// The same, with more than its defaults.
+    pub(crate) fn fresh_with(contender: Contender, places: &Places, extras: Extras<'_>) -> Result<Self> {
         let data = places.data();
         if data.exists() {
             fs::remove_dir_all(&data).with_context(|| format!("cannot remove {}", data.display()))?;
         }
         fs::create_dir_all(&data)?;
         File::create(places.log())?;
-        let mut starter = Starter::new(contender, places, core)?;
+        let mut starter = Starter::new(contender, places, extras)?;
         let mut process = starter.spawn()?;
-        process.wait_until_listening(starter.address())?;
+        for address in [starter.address()].into_iter().chain(extras.tls_address) {
+            process.wait_until_listening(address)?;
+        }
         Ok(Self {
             contender,
             address: starter.address().to_owned(),
@@ -217,11 +248,21 @@ impl Broker {
     }
 }
 
-fn prepare_kafka(contender: Contender, places: &Places, address: &str, controller: &str) -> Result<()> {
+fn prepare_kafka(
+    contender: Contender,
+    places: &Places,
+    extras: Extras<'_>,
+    address: &str,
+    controller: &str,
+) -> Result<()> {
+    let tls = extras
+        .tls_address
+        .map(|tls| format!(",SSL://{tls}"))
+        .unwrap_or_default();
     let mut text = format!(
         "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@{controller}\n\
-         listeners=PLAINTEXT://{address},CONTROLLER://{controller}\nadvertised.listeners=PLAINTEXT://{address}\n\
-         controller.listener.names=CONTROLLER\nlistener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT\n\
+         listeners=PLAINTEXT://{address}{tls},CONTROLLER://{controller}\nadvertised.listeners=PLAINTEXT://{address}{tls}\n\
+         controller.listener.names=CONTROLLER\nlistener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL\n\
          log.dirs={data}\noffsets.topic.replication.factor=1\ntransaction.state.log.replication.factor=1\n\
          transaction.state.log.min.isr=1\nshare.coordinator.state.topic.replication.factor=1\n\
          share.coordinator.state.topic.min.isr=1\ngroup.initial.rebalance.delay.ms=0\n\
@@ -237,6 +278,9 @@ fn prepare_kafka(contender: Contender, places: &Places, address: &str, controlle
         text.push_str(&format!(
             "num.network.threads={threads}\nnum.io.threads={threads}\n"
         ));
+    }
+    for (name, value) in extras.settings {
+        text.push_str(&format!("{name}={value}\n"));
     }
     for property in &places.kafka_set {
         text.push_str(&format!("{property}\n"));

@@ -92,6 +92,7 @@ pub(crate) fn lines(rounds: &[Round], of_one_run: impl Fn(&str, Contender, Conte
         .iter()
         .chain(crate::case::compaction::ROWS)
         .chain(crate::case::transactions::ROWS)
+        .chain(crate::case::security::ROWS)
         .chain(elastic::rows::ROWS);
     rows.filter_map(|row| {
         let is_of_one_run = match row.against {

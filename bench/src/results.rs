@@ -48,7 +48,7 @@ pub(crate) const SECTIONS: [Section; 2] = [
                 is not compared (`saturated`, or a median over 100 ms).",
         ids: &[
             "P1", "P2", "P3", "P4", "P5", "P6", "P8", "C1", "C2", "L1", "L2", "L3", "S1", "M1", "M2", "M3",
-            "U1", "R1", "R2", "K1", "T1",
+            "U1", "R1", "R2", "K1", "T1", "X1", "X2",
         ],
         contenders: &[
             Contender::Durable,
@@ -368,6 +368,7 @@ mod tests {
             .iter()
             .chain(crate::case::compaction::ROWS)
             .chain(crate::case::transactions::ROWS)
+            .chain(crate::case::security::ROWS)
             .chain(crate::elastic::rows::ROWS);
         for row in rows {
             let known = SECTIONS

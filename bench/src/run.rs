@@ -1,7 +1,7 @@
 //! One run: rounds of all contenders in turn, forwards and backwards, one alive at a time.
 
 use crate::broker::{Broker, Contender, Places};
-use crate::case::{Numbers, Scale, clients, compaction, latency, life, throughput, transactions};
+use crate::case::{Numbers, Scale, clients, compaction, latency, life, security, throughput, transactions};
 use crate::elastic;
 use crate::machine::{Foreign, Probes, level_the_field, own_cpu_seconds, wait_until_quiet};
 use crate::report::Round;
@@ -155,6 +155,12 @@ impl Plan {
         }
         if self.wants("T1") {
             transactions::run(contender, &self.places, self.scale, numbers).context("T1")?;
+        }
+        if self.wants("X1") {
+            security::tls(contender, &self.places, self.scale, numbers).context("X1")?;
+        }
+        if self.wants("X2") && contender == Contender::Durable {
+            security::acls(&self.places, self.scale, numbers).context("X2")?;
         }
         if self.wants("R2") {
             life::terminate_under_load(contender, &self.places, numbers).context("R2")?;

@@ -5,6 +5,7 @@ pub(crate) mod clients;
 pub(crate) mod compaction;
 pub(crate) mod latency;
 pub(crate) mod life;
+pub(crate) mod security;
 pub(crate) mod throughput;
 pub(crate) mod transactions;
 

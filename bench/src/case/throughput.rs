@@ -14,8 +14,8 @@ const DELETION: Duration = Duration::from_secs(1);
 
 /// A JVM is warm after so many records, or else after [`WARM_UP_MAX`]. Seconds alone do not tell: on a slow processor Kafka had
 /// less than half of its speed after eight.
-const WARM_UP_RECORDS: u64 = 2_000_000;
-const WARM_UP_MAX: Duration = Duration::from_secs(60);
+pub(super) const WARM_UP_RECORDS: u64 = 2_000_000;
+pub(super) const WARM_UP_MAX: Duration = Duration::from_secs(60);
 
 fn bulk(scale: Scale) -> Load {
     Load::bulk(Duration::from_secs(1), Duration::from_secs(scale.load_seconds))
@@ -169,7 +169,7 @@ fn paired(broker: &Broker, name: &str, load: &Load, base: &Load) -> Result<f64> 
 }
 
 /// Creates a topic for one load, lends it, and deletes it, so that the next load finds the disk as this one did.
-fn with_topic<T>(
+pub(super) fn with_topic<T>(
     broker: &Broker,
     name: &str,
     partitions: i32,
@@ -269,7 +269,7 @@ pub(crate) fn catch_up(broker: &Broker, scale: Scale, numbers: &mut Numbers) -> 
         produce::run(&broker.address, "c2", &load, || ())?;
         let end = admin.end_offset("c2", 0)?;
         let before = broker.cpu_seconds();
-        let read = consume::catch_up(&broker.address, "c2", &[end], Duration::from_secs(600))?;
+        let read = consume::catch_up(&broker.address, None, "c2", &[end], Duration::from_secs(600))?;
         numbers.insert("c2.mb_s".into(), read.megabytes_per_second());
         numbers.insert(
             "c2.cpu_s_per_gb".into(),

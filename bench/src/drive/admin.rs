@@ -74,6 +74,28 @@ impl Admin {
         Ok(())
     }
 
+    /// Allows everything on topics (CreateAcls version 1). A rule is a name, whether it is a prefix, and a principal.
+    pub(crate) fn allow_topics(&mut self, rules: &[(String, bool, String)]) -> Result<()> {
+        let mut frame = Frame::request(30, 1);
+        frame.i32(i32::try_from(rules.len())?);
+        for (name, is_prefix, principal) in rules {
+            frame.i8(2);
+            frame.string(name);
+            frame.i8(if *is_prefix { 4 } else { 3 });
+            frame.string(principal);
+            frame.string("*");
+            frame.raw(&[2, 3]);
+        }
+        let answer = self.call(frame.finish())?;
+        let mut at = 4 + 4;
+        for rule in rules {
+            let error = number(&answer, at)?;
+            ensure!(error == 0, "creating the rule {rule:?}: error {error}");
+            at += 4 + usize::try_from(number(&answer, at + 2)?.max(0))?;
+        }
+        Ok(())
+    }
+
     /// Deletes a topic (DeleteTopics version 1).
     pub(crate) fn delete_topic(&mut self, topic: &str) -> Result<()> {
         let mut frame = Frame::request(20, 1);

@@ -2,6 +2,7 @@
 
 use super::bytes::{batch_end, batches, fetch, fetched};
 use super::socket::Socket;
+use super::tls::Tls;
 use anyhow::{Context, Result, ensure};
 use mio::{Events, Interest, Poll, Token};
 use std::time::{Duration, Instant};
@@ -36,12 +37,16 @@ pub(crate) struct Reader {
 
 impl Reader {
     pub(crate) fn connect(address: &str, topic: &str, partition: i32, offset: i64) -> Result<Self> {
-        Ok(Self {
-            socket: Socket::connect(address)?,
+        Ok(Self::on(Socket::connect(address)?, topic, partition, offset))
+    }
+
+    fn on(socket: Socket, topic: &str, partition: i32, offset: i64) -> Self {
+        Self {
+            socket,
             topic: topic.into(),
             partition,
             offset,
-        })
+        }
     }
 
     pub(crate) fn ask(&mut self) -> Result<()> {
@@ -81,11 +86,18 @@ impl Reader {
 }
 
 /// Reads partitions from their start until each reader has reached its end; one reader a partition.
-pub(crate) fn catch_up(address: &str, topic: &str, ends: &[i64], limit: Duration) -> Result<Read> {
+pub(crate) fn catch_up(
+    address: &str,
+    tls: Option<&Tls>,
+    topic: &str,
+    ends: &[i64],
+    limit: Duration,
+) -> Result<Read> {
     let mut poll = Poll::new()?;
     let mut readers = Vec::new();
     for partition in 0..ends.len() {
-        readers.push(Reader::connect(address, topic, i32::try_from(partition)?, 0)?);
+        let socket = Socket::connect_with(address, tls)?;
+        readers.push(Reader::on(socket, topic, i32::try_from(partition)?, 0));
     }
     for (token, reader) in readers.iter_mut().enumerate() {
         poll.registry().register(

@@ -1,4 +1,4 @@
-//! The raw load driver: prepared bytes over plain sockets in one thread, so that the broker is what is measured.
+//! The raw load driver: prepared bytes over sockets in one thread, so that the broker is what is measured.
 
 pub(crate) mod admin;
 pub(crate) mod bytes;
@@ -7,6 +7,7 @@ pub(crate) mod latency;
 pub(crate) mod payload;
 pub(crate) mod produce;
 pub(crate) mod socket;
+pub(crate) mod tls;
 
 /// The time in milliseconds since 1970. Records must carry the present one: what retention counts as old is deleted under
 /// those who read it, which Kafka does half a minute after its start.

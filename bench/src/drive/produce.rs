@@ -5,6 +5,7 @@ use super::admin::Admin;
 use super::bytes::{Produce, batch, produced, set_correlation};
 use super::payload::payloads;
 use super::socket::Socket;
+use super::tls::Tls;
 use anyhow::{Context, Result, bail, ensure};
 use hdrhistogram::Histogram;
 use mio::{Events, Interest, Poll, Token};
@@ -40,6 +41,8 @@ pub(crate) struct Load {
     pub(crate) bytes_per_second: Option<u64>,
     /// Whether errors in answers are counted; else the first ends the load.
     pub(crate) counts_errors: bool,
+    /// How to connect, if the listener has TLS. Not for idempotent producers.
+    pub(crate) tls: Option<Tls>,
 }
 
 impl Load {
@@ -58,6 +61,7 @@ impl Load {
             bytes_max: None,
             bytes_per_second: None,
             counts_errors: false,
+            tls: None,
         }
     }
 
@@ -174,16 +178,16 @@ fn connect(address: &str, topic: &str, load: &Load) -> Result<Vec<Producer>> {
         .map(|chunk| Produce::new(topic, &batch(chunk), -1))
         .collect();
     ensure!(!requests.is_empty(), "at most 1000 records a batch");
-    let mut admin = Admin::connect(address)?;
+    let mut admin = load.idempotent.then(|| Admin::connect(address)).transpose()?;
     (0..load.connections)
         .map(|number| {
             Ok(Producer {
-                socket: Socket::connect(address)?,
+                socket: Socket::connect_with(address, load.tls.as_ref())?,
                 requests: requests.clone(),
                 sent: VecDeque::new(),
                 turn: number,
                 partition: load.first_partition(number),
-                id: if load.idempotent { admin.producer_id()? } else { -1 },
+                id: admin.as_mut().map_or(Ok(-1), Admin::producer_id)?,
                 sequences: vec![0; usize::try_from(load.partitions)?],
             })
         })

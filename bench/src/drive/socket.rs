@@ -1,12 +1,15 @@
 //! One non-blocking connection: frames out, frames in.
 
+use super::tls::{self, Tls};
 use anyhow::{Context, Result, bail};
 use mio::net::TcpStream;
+use rustls::ClientConnection;
 use std::io::{ErrorKind, Read, Write};
 
 /// A connection with its unsent and unread bytes.
 pub(crate) struct Socket {
     pub(crate) stream: TcpStream,
+    tls: Option<Box<ClientConnection>>,
     out: Vec<u8>,
     written: usize,
     input: Vec<u8>,
@@ -16,13 +19,20 @@ pub(crate) struct Socket {
 
 impl Socket {
     pub(crate) fn connect(address: &str) -> Result<Self> {
-        let stream =
+        Self::connect_with(address, None)
+    }
+
+    /// Connects, and with `tls` completes a handshake.
+    pub(crate) fn connect_with(address: &str, tls: Option<&Tls>) -> Result<Self> {
+        let mut stream =
             std::net::TcpStream::connect(address).with_context(|| format!("cannot connect to {address}"))?;
         stream.set_nodelay(true)?;
+        let tls = tls.map(|tls| tls.handshake(&mut stream)).transpose()?;
         stream.set_nonblocking(true)?;
         let stream = TcpStream::from_std(stream);
         Ok(Self {
             stream,
+            tls: tls.map(Box::new),
             out: Vec::new(),
             written: 0,
             input: vec![0; 256 << 10],
@@ -38,9 +48,14 @@ impl Socket {
 
     /// Writes what the kernel takes.
     pub(crate) fn flush(&mut self) -> Result<()> {
-        while self.written < self.out.len() {
-            match self.stream.write(&self.out[self.written..]) {
-                Ok(0) => bail!("the broker closed the connection"),
+        while self.written < self.out.len() || self.tls.as_ref().is_some_and(|tls| tls.wants_write()) {
+            let rest = &self.out[self.written..];
+            let written = match &mut self.tls {
+                Some(tls) => tls::write(tls, &mut self.stream, rest),
+                None => self.stream.write(rest),
+            };
+            match written {
+                Ok(0) if self.tls.is_none() => bail!("the broker closed the connection"),
                 Ok(count) => self.written += count,
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
@@ -86,11 +101,17 @@ impl Socket {
                 self.input.resize(self.input.len() * 2, 0);
             }
         }
-        match self.stream.read(&mut self.input[self.end..]) {
+        let room = &mut self.input[self.end..];
+        let read = match &mut self.tls {
+            Some(tls) => tls::read(tls, &mut self.stream, room),
+            None => self.stream.read(room),
+        };
+        match read {
             Ok(0) => bail!("the broker closed the connection"),
             Ok(count) => {
                 self.end += count;
-                Ok(self.end == self.input.len())
+                // TLS gives a record at a time, so a short read proves nothing.
+                Ok(self.end == self.input.len() || self.tls.is_some())
             }
             Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(false),
             Err(error) if error.kind() == ErrorKind::Interrupted => Ok(true),
