@@ -259,6 +259,7 @@ CLIENTS_TABLE = [
             "commit_metadata": "sends no text with a commit",
             "delete_records": "cannot delete records",
             "reauthentication": _NO_REAUTHENTICATION,
+            "oauthbearer": "has no such mechanism",
         },
         title="segmentio kafka-go",
     ),

@@ -6,6 +6,7 @@ import socket
 import ssl
 from typing import Any
 
+from . import tokens
 from .certificates import Certificates
 from .target import Anabranch
 
@@ -17,7 +18,7 @@ LISTENERS = ("SSL", "CERTIFICATE", "SASL_SSL")
 
 
 class Secured(Anabranch):
-    """The broker of a scenario whose settings have `secured`."""
+    """The broker of a scenario whose settings have `secured`: true, or "tokens" for OAUTHBEARER alone."""
 
     def __init__(self, folder: str, port: int, binary: str, settings: dict[str, Any]) -> None:
         files = {
@@ -28,6 +29,14 @@ class Secured(Anabranch):
             "sasl.enabled.mechanisms": ",".join(MECHANISMS),
             "sasl.initial.users.file": f"{folder}/users",
         }
+        has_tokens = settings.get("secured") == "tokens"
+        if has_tokens:
+            files |= {
+                "sasl.enabled.mechanisms": "OAUTHBEARER",
+                "sasl.oauthbearer.jwks.endpoint.url": f"file://{folder}/jwks.json",
+                "sasl.oauthbearer.expected.issuer": tokens.ISSUER,
+                "sasl.oauthbearer.expected.audience": tokens.AUDIENCE,
+            }
         super().__init__(
             folder,
             port,
@@ -35,6 +44,8 @@ class Secured(Anabranch):
             {**files, **{key: value for key, value in settings.items() if key != "secured"}},
         )
         self.certificates = Certificates(folder)
+        if has_tokens:
+            self._tokens = tokens.Tokens(folder)
         with open(f"{folder}/users", "w", encoding="utf-8") as out:
             out.write(f"{USER}={PASSWORD}\n")
 
@@ -60,6 +71,8 @@ class Secured(Anabranch):
         security = {"protocol": "SSL", "ca": path("ca.crt")}
         if way == "CERTIFICATE":
             security.update(certificate=path("client.crt"), key=path("client.key"))
+        elif way == "OAUTHBEARER":
+            security.update(protocol="SASL_SSL", mechanism=way, token=self._tokens.issue(USER))
         elif way != "SSL":
             security.update(protocol="SASL_SSL", mechanism=way, user=USER, password=PASSWORD)
         return {

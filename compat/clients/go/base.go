@@ -50,6 +50,7 @@ func (h *header) UnmarshalJSON(data []byte) error {
 type security struct {
 	CA, Certificate, Key      string
 	Mechanism, User, Password string
+	Token                     string
 }
 
 // arguments holds every argument of every operation.

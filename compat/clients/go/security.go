@@ -13,6 +13,7 @@ import (
 	segmentioPlain "github.com/segmentio/kafka-go/sasl/plain"
 	segmentioScram "github.com/segmentio/kafka-go/sasl/scram"
 	"github.com/twmb/franz-go/pkg/kgo"
+	franzOauth "github.com/twmb/franz-go/pkg/sasl/oauth"
 	franzPlain "github.com/twmb/franz-go/pkg/sasl/plain"
 	franzScram "github.com/twmb/franz-go/pkg/sasl/scram"
 	"github.com/xdg-go/scram"
@@ -52,6 +53,8 @@ func franzOptions(s *security) []kgo.Opt {
 		return append(options, kgo.SASL(franzScram.Auth{User: s.User, Pass: s.Password}.AsSha256Mechanism()))
 	case "SCRAM-SHA-512":
 		return append(options, kgo.SASL(franzScram.Auth{User: s.User, Pass: s.Password}.AsSha512Mechanism()))
+	case "OAUTHBEARER":
+		return append(options, kgo.SASL(franzOauth.Auth{Token: s.Token}.AsMechanism()))
 	}
 	return options
 }
@@ -82,11 +85,19 @@ func (c *saramaScram) Begin(user, password, actsAs string) error {
 	return err
 }
 
+// saramaToken provides one token.
+type saramaToken string
+
+func (t saramaToken) Token() (*sarama.AccessToken, error) {
+	return &sarama.AccessToken{Token: string(t)}, nil
+}
+
 func configureSarama(s *security, config *sarama.Config) {
 	config.Net.TLS.Enable, config.Net.TLS.Config = true, s.tls()
 	login := &config.Net.SASL
 	login.Enable, login.User, login.Password = s.Mechanism != "", s.User, s.Password
 	login.Mechanism = sarama.SASLMechanism(s.Mechanism)
+	login.TokenProvider = saramaToken(s.Token)
 	hash := map[string]scram.HashGeneratorFcn{"SCRAM-SHA-256": scram.SHA256, "SCRAM-SHA-512": scram.SHA512}[s.Mechanism]
 	login.SCRAMClientGeneratorFunc = func() sarama.SCRAMClient { return &saramaScram{hash: hash} }
 }

@@ -11,7 +11,13 @@ export const tlsOf = security => security && {
   ca: readFileSync(security.ca),
   ...(security.certificate && { cert: readFileSync(security.certificate), key: readFileSync(security.key) })
 }
-export const saslOf = security => security?.mechanism && { mechanism: security.mechanism, username: security.user, password: security.password }
+export const saslOf = security => security?.mechanism && {
+  mechanism: security.mechanism,
+  // platformatic takes the token itself, kafkajs a provider.
+  ...(security.token
+    ? { token: security.token, oauthBearerProvider: async () => ({ value: security.token }) }
+    : { username: security.user, password: security.password })
+}
 
 // An error with Kafka's number and name, as far as the library tells them.
 export class OperationError extends Error {

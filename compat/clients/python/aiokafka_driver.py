@@ -7,6 +7,7 @@ import aiokafka
 import aiokafka.errors
 import security
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, ConsumerRebalanceListener, TopicPartition
+from aiokafka.abc import AbstractTokenProvider
 from aiokafka.admin import AIOKafkaAdminClient
 from aiokafka.structs import OffsetAndMetadata
 from base import Driver, Member, OperationError, pack, unpack
@@ -26,6 +27,17 @@ else:
     from aiokafka.coordinator.assignors.sticky.sticky_assignor import StickyPartitionAssignor
 
 ASSIGNORS = {"range": RangePartitionAssignor, "roundrobin": RoundRobinPartitionAssignor, "sticky": StickyPartitionAssignor}
+
+
+class TokenProvider(AbstractTokenProvider):
+    """Provides one token."""
+
+    def __init__(self, token: str) -> None:
+        self._token = token
+
+    async def token(self) -> str:
+        """Returns it."""
+        return self._token
 
 # The library lives in one event loop, in a thread of its own.
 LOOP = asyncio.new_event_loop()
@@ -87,7 +99,7 @@ class AiokafkaMember(Member):
         options = self.options
         config = {
             "bootstrap_servers": options["bootstrap"],
-            **security.for_python(options),
+            **security.for_python(options, TokenProvider),
             "group_id": options.get("group"),
             "enable_auto_commit": False,
             "auto_offset_reset": options.get("reset") or "earliest",
@@ -204,7 +216,7 @@ class AiokafkaDriver(Driver):
         async def start():
             producer = AIOKafkaProducer(
                 bootstrap_servers=bootstrap,
-                **security.for_python(options),
+                **security.for_python(options, TokenProvider),
                 compression_type=None if options.get("compression", "none") == "none" else options["compression"],
                 acks={-1: "all"}.get(options.get("acks", -1), options.get("acks")),
                 enable_idempotence=options.get("idempotent", False),

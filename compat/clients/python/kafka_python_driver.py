@@ -1,5 +1,7 @@
 """Driver for kafka-python, releases 2 and 3."""
 
+import importlib
+
 import kafka
 import kafka.errors
 import security
@@ -9,6 +11,12 @@ from kafka.admin import ConfigResource, ConfigResourceType, KafkaAdminClient, Ne
 from kafka.structs import OffsetAndMetadata
 
 MODERN = int(kafka.__version__.split(".")[0]) >= 3
+
+
+def token_provider(token: str) -> object:
+    """Returns a provider of one token. Release 3 demands its own base class."""
+    base = importlib.import_module("kafka.net.sasl.oauth").AbstractTokenProvider if MODERN else object
+    return type("TokenProvider", (base,), {"token": lambda _: token})()
 
 
 def translate(error):
@@ -62,7 +70,7 @@ class KafkaPythonMember(Member):
         reset = options.get("reset") or "earliest"
         config = {
             "bootstrap_servers": options["bootstrap"],
-            **security.for_python(options),
+            **security.for_python(options, token_provider),
             "group_id": options.get("group"),
             "enable_auto_commit": False,
             "auto_offset_reset": reset if reset in ("earliest", "latest") else "none",
@@ -185,7 +193,7 @@ class KafkaPythonDriver(Driver):
     def op_producer_open(self, name, bootstrap, **options):
         config = {
             "bootstrap_servers": bootstrap,
-            **security.for_python(options),
+            **security.for_python(options, token_provider),
             "compression_type": None if options.get("compression", "none") == "none" else options["compression"],
             "acks": {-1: "all"}.get(options.get("acks", -1), options.get("acks")),
             "linger_ms": 5,

@@ -1,6 +1,8 @@
 """Turns a request's `security` into the options of each Python library."""
 
 import ssl
+import time
+from collections.abc import Callable
 from typing import Any
 
 LIBRDKAFKA_NAMES = {
@@ -14,13 +16,18 @@ LIBRDKAFKA_NAMES = {
 }
 
 
-def for_librdkafka(options: dict[str, Any]) -> dict[str, str]:
+def for_librdkafka(options: dict[str, Any]) -> dict[str, Any]:
     """Returns librdkafka's properties."""
-    return {LIBRDKAFKA_NAMES[key]: value for key, value in options.get("security", {}).items()}
+    security = dict(options.get("security", {}))
+    token = security.pop("token", None)
+    properties = {LIBRDKAFKA_NAMES[key]: value for key, value in security.items()}
+    if token:
+        properties["oauth_cb"] = lambda _: (token, time.time() + 3600)
+    return properties
 
 
-def for_python(options: dict[str, Any]) -> dict[str, Any]:
-    """Returns the arguments that kafka-python and aiokafka share."""
+def for_python(options: dict[str, Any], token_provider: Callable[[str], object]) -> dict[str, Any]:
+    """Returns the arguments that kafka-python and aiokafka share. Each has its own kind of token provider."""
     security = options.get("security")
     if not security:
         return {}
@@ -28,7 +35,11 @@ def for_python(options: dict[str, Any]) -> dict[str, Any]:
     if "certificate" in security:
         context.load_cert_chain(security["certificate"], security["key"])
     arguments = {"security_protocol": security["protocol"], "ssl_context": context}
-    if "mechanism" in security:
+    if "token" in security:
+        arguments.update(
+            sasl_mechanism="OAUTHBEARER", sasl_oauth_token_provider=token_provider(security["token"])
+        )
+    elif "mechanism" in security:
         arguments.update(
             sasl_mechanism=security["mechanism"],
             sasl_plain_username=security["user"],

@@ -28,7 +28,7 @@ SESSION_MS = 3000
 RECORDS = 30_000
 
 
-def _declare(name: str, way: str) -> None:
+def _declare(name: str, way: str, secured: bool | str = True, needs: tuple[str, ...] = ()) -> None:
     def round_trip(context: Context) -> None:
         options, topic = context.broker.options(way), context.topic()
         # Each is longer than a TLS record.
@@ -43,16 +43,17 @@ def _declare(name: str, way: str) -> None:
         way, f"TLS with a login by {way}"
     )
     round_trip.__doc__ = f"A producer and a member of a group, over {how}."
-    scenario(f"security-{name}", settings={"secured": True}, beyond_kafka=NO_TLS)(round_trip)
+    scenario(f"security-{name}", needs=needs, settings={"secured": secured}, beyond_kafka=NO_TLS)(round_trip)
 
 
 for _name, _way in WAYS.items():
     _declare(_name, _way)
+_declare("oauthbearer", "OAUTHBEARER", "tokens", ("oauthbearer",))
 
 
 @scenario("kcat-security", who=("kcat",), settings={"secured": True}, beyond_kafka=NO_TLS)
 def with_kcat(context: Context) -> None:
-    """A line in and out over TLS, with a client certificate, and with each mechanism."""
+    """A line in and out over TLS, with a client certificate, and with each kind of password."""
     for name, way in WAYS.items():
         options, topic = context.broker.options(way), context.topic(name)
         properties = [

@@ -434,6 +434,12 @@ fn a_user_is_created_given_rights_and_deleted() {
     assert_eq!(count("acl delete --user shop --all"), 4);
 
     broker
+        .admin("quota set --user other --default-client-id producer_byte_rate=1024 request_percentage=12.5");
+    broker.admin("quota delete --user other --default-client-id producer_byte_rate");
+    let quotas = broker.admin("quota list --user other --format json").json();
+    assert_eq!(quotas[0]["quotas"], json!({"request_percentage": 12.5}));
+
+    broker
         .run("admin", "user set shop --password-file -", "new password\r\n")
         .expect(0);
     broker.assert_fails(
