@@ -136,15 +136,17 @@ fn revoking(change: impl FnOnce(&mut Setting)) -> Setting {
 
 #[test]
 fn each_output_is_committed_once() {
-    // The long run has to be asked for by name: `ANABRANCH_EXPLORE=transactions`.
-    if wanted().is_some_and(|wanted| wanted != "transactions") {
-        return;
-    }
+    // The long runs have to be asked for: all by `--only transactions`, one by its name.
+    let holds = |name: &str, setting: &Setting| {
+        if wanted().is_none_or(|wanted| wanted == "transactions" || wanted == name) {
+            holds(name, setting);
+        }
+    };
     let one = |s: &mut Setting| (s.log, s.slots) = (&[0], 1);
-    holds("transactions", &with(|_| {}));
+    holds("transactions, seamless", &with(|_| {}));
     holds("transactions, revoke", &revoking(|_| {}));
     holds(
-        "transactions, expulsion",
+        "transactions, revoke, expulsion, 1 record",
         &revoking(|s| {
             one(s);
             s.budget.expulsions = 1;
