@@ -8,22 +8,16 @@ permissions:
   contents: read
 
 jobs:
-  test:
+  version:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
     steps:
       - uses: actions/checkout@v4
-      - uses: actions/setup-go@v5
-        with: { go-version: stable }
-      - uses: actions/setup-java@v4
-        with: { distribution: temurin, java-version: "21" }
-      - uses: actions/setup-node@v4
-        with: { node-version: "22" }
-      - uses: actions/setup-python@v5
-        with: { python-version: "3.12" }
       - name: the tag is the version of the workspace
         run: grep -qx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
-      - run: sudo -E env "PATH=$PATH" .ci/run
+
+  test:
+    needs: version
+    uses: ./.github/workflows/test.yml
 
   build:
     needs: test
@@ -40,6 +34,8 @@ jobs:
       - run: rustup target add ${{ matrix.target }}
       - run: CC=musl-gcc cargo build --locked --profile dist --target ${{ matrix.target }} -p anabranch
       - name: what is released
+        env:
+          DEBEMAIL: ${{ github.repository_owner }}@users.noreply.github.com
         run: |
           mkdir out
           binary=target/${{ matrix.target }}/dist/anabranch
@@ -69,13 +65,16 @@ jobs:
           registry: ghcr.io
           username: ${{ github.actor }}
           password: ${{ secrets.GITHUB_TOKEN }}
+      - name: the name of an image is in lower case
+        run: echo "IMAGE=ghcr.io/${GITHUB_REPOSITORY,,}" >> "$GITHUB_ENV"
       - uses: docker/build-push-action@v6
         with:
           context: .
           file: deploy/docker/Dockerfile
           platforms: linux/amd64,linux/arm64
           push: true
-          tags: ghcr.io/${{ github.repository }}:${{ github.ref_name }}
+          tags: ${{ env.IMAGE }}:${{ github.ref_name }}
+          labels: org.opencontainers.image.source=${{ github.server_url }}/${{ github.repository }}
 
   publish:
     needs: [build, image]
@@ -88,7 +87,12 @@ jobs:
         with:
           path: out
           merge-multiple: true
-      - run: helm package deploy/helm/anabranch --destination out
+      - name: the chart, with the image and the runbook of this repository
+        run: |
+          sed -i "s|^  repository: \"\"$|  repository: ghcr.io/${GITHUB_REPOSITORY,,}|" deploy/helm/anabranch/values.yaml
+          sed -i "s|runbook_url: |&$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/|" deploy/prometheus/anabranch.rules.yml
+          helm template deploy/helm/anabranch > /dev/null
+          helm package deploy/helm/anabranch --destination out
       - name: the release, with everything that was built
         env:
           GH_TOKEN: ${{ github.token }}

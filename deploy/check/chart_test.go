@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"maps"
 	"os"
 	"path"
 	"path/filepath"
@@ -56,9 +57,19 @@ func render(found *chart.Chart, release string, values map[string]any) (rendered
 
 type renderer func(*chart.Chart, chartutil.Values) (map[string]string, error)
 
+const repository = "registry.example/anabranch"
+
+// withImage adds the one value that the chart requires, unless values has it.
+func withImage(values map[string]any) map[string]any {
+	image := map[string]any{"image": map[string]any{"repository": repository}}
+	all := map[string]any{}
+	maps.Copy(all, values)
+	return chartutil.CoalesceTables(all, image)
+}
+
 func renderBy(by renderer, found *chart.Chart, release string, values map[string]any) (rendered, error) {
 	options := chartutil.ReleaseOptions{Name: release, Namespace: "streams", Revision: 1, IsInstall: true}
-	all, err := chartutil.ToRenderValues(found, values, options, chartutil.DefaultCapabilities)
+	all, err := chartutil.ToRenderValues(found, withImage(values), options, chartutil.DefaultCapabilities)
 	if err != nil {
 		return rendered{}, err
 	}
@@ -112,7 +123,7 @@ func cases(t *testing.T) map[string]map[string]any {
 
 func TestHelmHasNothingToSay(t *testing.T) {
 	for name, values := range cases(t) {
-		for _, message := range lint.AllWithKubeVersion(folder, values, "streams", nil).Messages {
+		for _, message := range lint.AllWithKubeVersion(folder, withImage(values), "streams", nil).Messages {
 			// Of no more weight than a missing icon.
 			if message.Severity > support.InfoSev {
 				t.Errorf("%s: %s", name, message)
@@ -172,6 +183,7 @@ func TestSwitchesSwitch(t *testing.T) {
 func TestMistakesAreRefused(t *testing.T) {
 	found := loadChart(t)
 	for text, part := range map[string]string{
+		"{image: {repository: ''}}":           "image.repository is required",
 		"{replicas: 3}":                       "replicas",
 		"{kafka: {port: 99999}}":              "port",
 		"{kafka: {advertise: broker}}":        "advertise",
@@ -235,7 +247,7 @@ func TestTheChartHasTheVersionOfTheBroker(t *testing.T) {
 		t.Fatal(err)
 	}
 	image := parse[workload](release.objects["StatefulSet events-anabranch"]).Spec.Template.Spec.Containers[0].Image
-	if image != "ghcr.io/anabranch/anabranch:v"+version {
+	if image != repository+":v"+version {
 		t.Errorf("image %s", image)
 	}
 }

@@ -18,7 +18,6 @@ RUN target="$(uname -m)-unknown-linux-musl" \
 FROM debian:trixie-slim
 LABEL org.opencontainers.image.title="Anabranch" \
       org.opencontainers.image.description="A message broker that speaks the Kafka protocol" \
-      org.opencontainers.image.source="https://github.com/anabranch/anabranch" \
       org.opencontainers.image.licenses="Apache-2.0"
 # The directories after the first are where other Kafka images keep data: a new volume mounted there inherits the owner.
 # Testcontainers edits the scripts in the last one.

@@ -26,7 +26,7 @@ tests:
             exp_annotations:
               summary: "a:9099 does not answer"
               description: "The broker's HTTP listener has not answered for a minute. `anabranch doctor` on its machine says what is wrong."
-              runbook_url: https://github.com/anabranch/anabranch/blob/main/docs/operations.md#alerts
+              runbook_url: docs/operations.md#alerts
 
   - name: members without work are worth a word only while records wait
     interval: 1m
@@ -51,7 +51,7 @@ tests:
             exp_annotations:
               summary: "2 members of group busy have nothing to do while records wait"
               description: "`anabranch group explain busy` says why nothing was divided for them."
-              runbook_url: https://github.com/anabranch/anabranch/blob/main/docs/operations.md#alerts
+              runbook_url: docs/operations.md#alerts
 
   - name: a group that was left alone with its records
     interval: 1m
@@ -75,7 +75,7 @@ tests:
             exp_annotations:
               summary: "Group g has unread records and nobody to read them"
               description: "Start its consumers, or delete the group if it is not used any more: `anabranch group delete g`."
-              runbook_url: https://github.com/anabranch/anabranch/blob/main/docs/operations.md#alerts
+              runbook_url: docs/operations.md#alerts
 
   - name: a disk that fills up, and one that is just small
     interval: 1m
@@ -99,7 +99,7 @@ tests:
             exp_annotations:
               summary: "The disk of a:9099 will be almost full within four hours"
               description: "At the speed of the last hour. Shorten retention or add space before records are refused."
-              runbook_url: https://github.com/anabranch/anabranch/blob/main/docs/operations.md#alerts
+              runbook_url: docs/operations.md#alerts
 
   - name: hand-overs that are undone again and again
     interval: 1m
@@ -123,7 +123,7 @@ tests:
             exp_annotations:
               summary: "19 hand-overs of a:9099 were undone within half an hour"
               description: "Members did not commit in time what they had been sent. `anabranch decisions` names them; a longer elastic.fence.timeout.ms, or more frequent commits, help."
-              runbook_url: https://github.com/anabranch/anabranch/blob/main/docs/operations.md#alerts
+              runbook_url: docs/operations.md#alerts
 
   - name: a transaction that stays open, and short ones
     interval: 1m
@@ -146,7 +146,7 @@ tests:
             exp_annotations:
               summary: "A transaction on a:9099 has been open for over five minutes"
               description: "Consumers of committed records wait for it in its partitions. `anabranch txn list` names it."
-              runbook_url: https://github.com/anabranch/anabranch/blob/main/docs/operations.md#alerts
+              runbook_url: docs/operations.md#alerts
       - eval_time: 9m
         alertname: AnabranchTransactionOpenLong
         exp_alerts: []
@@ -172,7 +172,7 @@ tests:
             exp_annotations:
               summary: "a:9099 remembers 2M aborted transactions"
               description: "They stay in memory and in every snapshot until their records are deleted."
-              runbook_url: https://github.com/anabranch/anabranch/blob/main/docs/operations.md#alerts
+              runbook_url: docs/operations.md#alerts
 
   - name: a cleaner that is slow, and one that fails
     interval: 1m
@@ -201,7 +201,7 @@ tests:
             exp_annotations:
               summary: "Compaction of prices/0 on b:9099 keeps failing"
               description: "The partition grows meanwhile. The broker's log says why."
-              runbook_url: https://github.com/anabranch/anabranch/blob/main/docs/operations.md#alerts
+              runbook_url: docs/operations.md#alerts
       - eval_time: 60m
         alertname: AnabranchCompactionFallsBehind
         exp_alerts: []
@@ -215,4 +215,4 @@ tests:
             exp_annotations:
               summary: "Compaction on a:9099 is 1h 30m 0s behind"
               description: "A partition has been due all that time, and grows meanwhile."
-              runbook_url: https://github.com/anabranch/anabranch/blob/main/docs/operations.md#alerts
+              runbook_url: docs/operations.md#alerts

@@ -1,7 +1,8 @@
 # Alerts for Anabranch. A test holds every name, label and type in here against the output of a broker; the rules themselves
 # are tried by anabranch.rules.test.yml: `promtool test rules anabranch.rules.test.yml`.
 #
-# critical: records are refused or lost from sight, look now. warning: look today.
+# critical: records are rejected or cannot be read, look now. warning: look today.
+# runbook_url is relative to the repository; the release workflow makes it a full URL in the chart that it publishes.
 groups:
   - name: anabranch-broker
     rules:
@@ -13,7 +14,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer"
           description: "The broker's HTTP listener has not answered for a minute. `anabranch doctor` on its machine says what is wrong."
-          runbook_url: https://github.com/anabranch/anabranch/blob/main/docs/operations.md#alerts
+          runbook_url: docs/operations.md#alerts
 
       - alert: AnabranchRestartsOften
         expr: changes(process_start_time_seconds{job="anabranch"}[30m]) > 2
@@ -22,7 +23,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} was started {{ $value }} times within half an hour"
           description: "It ends by itself when the disk fails, and is then started again. Its last words in the log say why."
-          runbook_url: https://github.com/anabranch/anabranch/blob/main/docs/operations.md#alerts
+          runbook_url: docs/operations.md#alerts
 
       - alert: AnabranchDiskAlmostFull
         expr: anabranch_disk_almost_full == 1
@@ -31,7 +32,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses to take records: its disk is almost full"
           description: "Shorten retention (`anabranch topic alter NAME --set retention.ms=...`), delete topics, or add space. Reading goes on."
-          runbook_url: https://github.com/anabranch/anabranch/blob/main/docs/operations.md#alerts
+          runbook_url: docs/operations.md#alerts
 
       - alert: AnabranchDiskFillsUp
         expr: predict_linear(anabranch_disk_free_bytes[1h], 4 * 3600) < 0.05 * anabranch_disk_size_bytes
@@ -41,7 +42,7 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} will be almost full within four hours"
           description: "At the speed of the last hour. Shorten retention or add space before records are refused."
-          runbook_url: https://github.com/anabranch/anabranch/blob/main/docs/operations.md#alerts
+          runbook_url: docs/operations.md#alerts
 
       - alert: AnabranchDiskSlow
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(anabranch_sync_seconds_bucket[5m]))) > 0.1
@@ -51,7 +52,7 @@ groups:
         annotations:
           summary: "One in a hundred syncs of {{ $labels.instance }} takes {{ $value | humanizeDuration }}"
           description: "Every acknowledged record waits for a sync. Is something else busy on that disk? `anabranch doctor` measures it."
-          runbook_url: https://github.com/anabranch/anabranch/blob/main/docs/operations.md#alerts
+          runbook_url: docs/operations.md#alerts
 
       - alert: AnabranchStorageErrors
         expr: increase(anabranch_errors_total{error="KafkaStorageError"}[5m]) > 0
@@ -60,7 +61,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} could not read or write its disk"
           description: "Clients got KafkaStorageError. The log of the broker names the file."
-          runbook_url: https://github.com/anabranch/anabranch/blob/main/docs/operations.md#alerts
+          runbook_url: docs/operations.md#alerts
 
       - alert: AnabranchFilesRunOut
         expr: process_open_fds{job="anabranch"} / process_max_fds{job="anabranch"} > 0.8
@@ -70,7 +71,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has used {{ $value | humanizePercentage }} of its files and sockets"
           description: "Raise the limit (LimitNOFILE= of the unit, or ulimit -n), or find out who opens so many connections."
-          runbook_url: https://github.com/anabranch/anabranch/blob/main/docs/operations.md#alerts
+          runbook_url: docs/operations.md#alerts
 
       - alert: AnabranchConnectionsRefused
         expr: increase(anabranch_connections_refused_total[5m]) > 0
@@ -80,7 +81,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses connections"
           description: "One of its limits is reached (docs/limits.md). The log of the broker says which."
-          runbook_url: https://github.com/anabranch/anabranch/blob/main/docs/operations.md#alerts
+          runbook_url: docs/operations.md#alerts
 
   - name: anabranch-groups
     rules:
@@ -91,7 +92,7 @@ groups:
         annotations:
           summary: "Group {{ $labels.consumergroup }} has committed nothing in a partition of {{ $labels.topic }} for {{ $value | humanizeDuration }}"
           description: "Records wait there, and the group has members. `anabranch group describe {{ $labels.consumergroup }}` shows where and whose; a record that a consumer cannot process is the usual cause."
-          runbook_url: https://github.com/anabranch/anabranch/blob/main/docs/operations.md#alerts
+          runbook_url: docs/operations.md#alerts
 
       - alert: AnabranchGroupFallsBehind
         expr: anabranch_group_lag_seconds > 600 and deriv(kafka_consumergroup_lag_sum[15m]) > 0
@@ -101,7 +102,7 @@ groups:
         annotations:
           summary: "Group {{ $labels.consumergroup }} is {{ $value | humanizeDuration }} behind in {{ $labels.topic }}, and falls further behind"
           description: "anabranch_group_desired_members says how many members would catch up within a minute."
-          runbook_url: https://github.com/anabranch/anabranch/blob/main/docs/operations.md#alerts
+          runbook_url: docs/operations.md#alerts
 
       - alert: AnabranchGroupWithoutMembers
         expr: kafka_consumergroup_members == 0 and on (job, instance, consumergroup) sum by (job, instance, consumergroup) (kafka_consumergroup_lag_sum) > 0
@@ -111,7 +112,7 @@ groups:
         annotations:
           summary: "Group {{ $labels.consumergroup }} has unread records and nobody to read them"
           description: "Start its consumers, or delete the group if it is not used any more: `anabranch group delete {{ $labels.consumergroup }}`."
-          runbook_url: https://github.com/anabranch/anabranch/blob/main/docs/operations.md#alerts
+          runbook_url: docs/operations.md#alerts
 
       - alert: AnabranchMembersIdle
         expr: anabranch_group_idle_members > 0 and on (job, instance, consumergroup) max by (job, instance, consumergroup) (anabranch_group_lag_seconds) > 300
@@ -121,7 +122,7 @@ groups:
         annotations:
           summary: "{{ $value }} members of group {{ $labels.consumergroup }} have nothing to do while records wait"
           description: "`anabranch group explain {{ $labels.consumergroup }}` says why nothing was divided for them."
-          runbook_url: https://github.com/anabranch/anabranch/blob/main/docs/operations.md#alerts
+          runbook_url: docs/operations.md#alerts
 
       - alert: AnabranchHotKey
         expr: anabranch_group_hottest_slot_share > 0.5 and on (job, instance, consumergroup, topic) anabranch_group_lag_seconds > 300
@@ -131,7 +132,7 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of what group {{ $labels.consumergroup }} has to read in a partition of {{ $labels.topic }} is in one slot"
           description: "Most likely of one key. One member must read all of it, in order; more members do not help."
-          runbook_url: https://github.com/anabranch/anabranch/blob/main/docs/operations.md#alerts
+          runbook_url: docs/operations.md#alerts
 
       - alert: AnabranchHandOverSlow
         expr: anabranch_group_moving_slots > 0
@@ -141,7 +142,7 @@ groups:
         annotations:
           summary: "Slots of {{ $labels.topic }}/{{ $labels.partition }} are on their way between members of {{ $labels.consumergroup }} for minutes"
           description: "They wait for commits of the member that gives them up; after elastic.fence.timeout.ms they go back. Does it commit?"
-          runbook_url: https://github.com/anabranch/anabranch/blob/main/docs/operations.md#alerts
+          runbook_url: docs/operations.md#alerts
 
       - alert: AnabranchHandOversUndone
         expr: increase(anabranch_decisions_ended_total{end="undone"}[30m]) > 5
@@ -150,7 +151,7 @@ groups:
         annotations:
           summary: "{{ $value | humanize }} hand-overs of {{ $labels.instance }} were undone within half an hour"
           description: "Members did not commit in time what they had been sent. `anabranch decisions` names them; a longer elastic.fence.timeout.ms, or more frequent commits, help."
-          runbook_url: https://github.com/anabranch/anabranch/blob/main/docs/operations.md#alerts
+          runbook_url: docs/operations.md#alerts
 
       - alert: AnabranchTransactionOpenLong
         expr: anabranch_transaction_oldest_open_seconds > 300
@@ -159,7 +160,7 @@ groups:
         annotations:
           summary: "A transaction on {{ $labels.instance }} has been open for over five minutes"
           description: "Consumers of committed records wait for it in its partitions. `anabranch txn list` names it."
-          runbook_url: https://github.com/anabranch/anabranch/blob/main/docs/operations.md#alerts
+          runbook_url: docs/operations.md#alerts
 
       - alert: AnabranchManyAbortedTransactions
         expr: anabranch_transaction_aborted_ranges > 1000000
@@ -169,7 +170,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} remembers {{ $value | humanize }} aborted transactions"
           description: "They stay in memory and in every snapshot until their records are deleted."
-          runbook_url: https://github.com/anabranch/anabranch/blob/main/docs/operations.md#alerts
+          runbook_url: docs/operations.md#alerts
 
       - alert: AnabranchCompactionFails
         expr: anabranch_compaction_failing == 1
@@ -179,7 +180,7 @@ groups:
         annotations:
           summary: "Compaction of {{ $labels.topic }}/{{ $labels.partition }} on {{ $labels.instance }} keeps failing"
           description: "The partition grows meanwhile. The broker's log says why."
-          runbook_url: https://github.com/anabranch/anabranch/blob/main/docs/operations.md#alerts
+          runbook_url: docs/operations.md#alerts
 
       - alert: AnabranchCompactionFallsBehind
         expr: anabranch_compaction_behind_seconds > 3600 unless on (job, instance) anabranch_compaction_failing == 1
@@ -188,4 +189,4 @@ groups:
         annotations:
           summary: "Compaction on {{ $labels.instance }} is {{ $value | humanizeDuration }} behind"
           description: "A partition has been due all that time, and grows meanwhile."
-          runbook_url: https://github.com/anabranch/anabranch/blob/main/docs/operations.md#alerts
+          runbook_url: docs/operations.md#alerts

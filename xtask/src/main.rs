@@ -8,6 +8,7 @@ mod deploy;
 mod docs;
 mod fuzz;
 mod include;
+mod install;
 mod links;
 mod lint;
 mod programs;

@@ -6,6 +6,9 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 /// who look at its console.
 pub(crate) const BESIDE_CONNECTIONS: u64 = 256;
 
+/// macOS starts a process with 256, and may reject a raise to "no limit". It always allows this.
+const MACOS_OPEN_MAX: u64 = 10_240;
+
 /// The most that a process may have once it has raised its limit; `None`: there is no end.
 pub(crate) fn most() -> Option<u64> {
     getrlimit(Resource::Nofile).maximum
@@ -15,13 +18,13 @@ pub(crate) fn most() -> Option<u64> {
 /// that use `select`. Says how many there are now.
 pub(crate) fn raise() -> Option<u64> {
     let limit = getrlimit(Resource::Nofile);
-    let raised = Rlimit {
-        current: limit.maximum,
-        maximum: limit.maximum,
-    };
-    match setrlimit(Resource::Nofile, raised) {
-        Ok(()) => limit.maximum,
-        Err(_) => limit.current,
+    let set = |current| setrlimit(Resource::Nofile, Rlimit { current, ..limit }).is_ok();
+    if set(limit.maximum) {
+        limit.maximum
+    } else if limit.current.is_some_and(|current| current < MACOS_OPEN_MAX) && set(Some(MACOS_OPEN_MAX)) {
+        Some(MACOS_OPEN_MAX)
+    } else {
+        limit.current
     }
 }
 

@@ -34,7 +34,8 @@ macro_rules! files {
         &[$(File {
             path: $path,
             kind: $kind,
-            text: include_str!(concat!("../../../console/page/", $name)),
+            // A link to console/page, which `cargo package` follows.
+            text: include_str!(concat!("../console/", $name)),
         },)*]
     };
 }

@@ -3,11 +3,11 @@
 use std::fs::{File, OpenOptions};
 use std::hash::{BuildHasher, Hasher};
 use std::io::{self, Read, Seek, Write};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 
-use rustix::fs::{FallocateFlags, FlockOperation, OFlags};
+use rustix::fs::{FallocateFlags, FlockOperation};
 
 use crate::disk::{Access, DirEntry, Disk, DiskFile, LockError, LockGuard};
 
@@ -25,8 +25,7 @@ impl RealDisk {
     fn open_with(path: &Path, options: &mut OpenOptions, access: Access) -> io::Result<Arc<dyn DiskFile>> {
         options.read(true);
         if access.is_direct() {
-            let direct = i32::try_from(OFlags::DIRECT.bits()).unwrap_or(0);
-            match options.clone().custom_flags(direct).open(path) {
+            match open_direct(path, options) {
                 // tmpfs and some network file systems refuse the flag: the same code then goes through the cache.
                 Err(error) if error.kind() == io::ErrorKind::InvalidInput => {}
                 other => return Ok(Arc::new(RealFile(other?))),
@@ -34,6 +33,23 @@ impl RealDisk {
         }
         Ok(Arc::new(RealFile(options.open(path)?)))
     }
+}
+
+#[cfg(not(target_vendor = "apple"))]
+fn open_direct(path: &Path, options: &OpenOptions) -> io::Result<File> {
+    use std::os::unix::fs::OpenOptionsExt;
+
+    let direct = i32::try_from(rustix::fs::OFlags::DIRECT.bits()).unwrap_or(0);
+    options.clone().custom_flags(direct).open(path)
+}
+
+/// macOS has no `O_DIRECT`; `F_NOCACHE` keeps a file out of the page cache.
+#[cfg(target_vendor = "apple")]
+fn open_direct(path: &Path, options: &OpenOptions) -> io::Result<File> {
+    let file = options.open(path)?;
+    // A file system that rejects it goes through the cache.
+    let _ = rustix::fs::fcntl_nocache(&file, true);
+    Ok(file)
 }
 
 fn flock(file: &mut File, operation: FlockOperation) -> Result<(), LockError> {
@@ -149,14 +165,19 @@ impl DiskFile for RealFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
+        // On macOS the standard library calls `F_FULLFSYNC` for this and for `sync_all`: `fsync` leaves data in the drive's cache.
         self.0.sync_data()
     }
 
     fn allocate(&self, bytes: u64) -> io::Result<()> {
+        // On macOS the call below also truncates a longer file.
+        if cfg!(target_vendor = "apple") && self.len()? >= bytes {
+            return Ok(());
+        }
         match rustix::fs::fallocate(&self.0, FallocateFlags::empty(), 0, bytes) {
             Ok(()) => Ok(()),
             // Without fallocate the space is reserved by whoever writes the file with zeros.
-            Err(rustix::io::Errno::OPNOTSUPP) => {
+            Err(errno) if [rustix::io::Errno::OPNOTSUPP, rustix::io::Errno::NOTSUP].contains(&errno) => {
                 if self.len()? < bytes {
                     self.0.set_len(bytes)?;
                 }

@@ -7,9 +7,6 @@ version: 0.1.0
 appVersion: "0.1.0"
 # persistentVolumeClaimRetentionPolicy is on by default from here on.
 kubeVersion: ">=1.27.0-0"
-home: https://github.com/anabranch/anabranch
-sources:
-  - https://github.com/anabranch/anabranch
 keywords: [kafka, messaging, broker, queue]
 annotations:
   artifacthub.io/license: Apache-2.0

@@ -2,7 +2,8 @@
 # values.schema.json holds types and ranges.
 
 image:
-  repository: ghcr.io/anabranch/anabranch
+  # Required: where you pushed the image of deploy/docker/Dockerfile. The chart of a release has it filled in.
+  repository: ""
   # Empty: the version of the chart.
   tag: ""
   # sha256:..., stronger than the tag.
@@ -46,13 +47,13 @@ security:
   # With the key `users`: lines of NAME=PASSWORD, one of them for `admin`.
   usersSecret: ""
 
-# Console, API, metrics and health. Without `security`, who reaches this port can read everything, messages included.
+# Console, API, metrics and health. Without `security`, any client that reaches this port can read everything, records included.
 http:
   port: 9099
   annotations: {}
   # Further names under which browsers may reach the console, beside those of the Service.
   hosts: []
-  # Secret with the token that lets orders (split, pause, reset ...) in from other machines.
+  # Secret with the token for admin requests (split, pause, reset ...) from other machines.
   tokenSecret: {name: "", key: token}
   ingress:
     enabled: false
@@ -79,15 +80,15 @@ persistence:
   # What becomes of the claim when the release is uninstalled: Retain or Delete.
   whenDeleted: Retain
 
-# Caches, and requests and answers in flight, have bounds (docs/limits.md) that add up to about 1 GiB at their fullest.
+# Caches, and requests and responses in flight, have bounds (docs/limits.md) that add up to about 1 GiB at their fullest.
 resources:
   requests: {cpu: 500m, memory: 512Mi}
   limits: {memory: 1536Mi}
 
-# Longer than shutdown.timeout.ms (10 s): it ends well before, unless clients do not take their answers.
+# Longer than shutdown.timeout.ms (10 s): it ends well before, unless clients do not read their responses.
 terminationGracePeriodSeconds: 30
 
-# Recovery after a crash reads back what was not sealed: up to startupSeconds until the pod is started anew.
+# Recovery after a crash reads back what was not sealed: up to startupSeconds until the pod is restarted.
 probes:
   startupSeconds: 600
 
@@ -117,7 +118,7 @@ affinity: {}
 topologySpreadConstraints: []
 extraEnv: []
 
-# With this, only the peers named here reach the broker; empty lists: everybody in the namespace.
+# With this, only the peers named here reach the broker; empty lists: every pod in the namespace.
 networkPolicy:
   enabled: false
   kafkaFrom: []

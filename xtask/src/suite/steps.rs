@@ -8,7 +8,7 @@ use crate::setup::tools::{
     SYSTEMD, Tool,
 };
 use crate::step::{cargo, command, finish, run};
-use crate::{deploy, docs, fuzz, lint, readme, tasks, tidy};
+use crate::{deploy, docs, fuzz, install, lint, readme, tasks, tidy};
 
 /// Whether `--full` was given.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -211,6 +211,13 @@ pub(super) const STEPS: &[Step] = &[
     })
     .after(&["build"])
     .tools(&[MAKE, CXX])
+    .full_only(),
+    step("install", Background, |depth| {
+        install::check(&depth.build().path("anabranch"))
+    })
+    .needs(&["build"])
+    .after(&["release"])
+    .tools(&[GIT, MAKE, CXX, DPKG])
     .full_only(),
     step("public-api", Compute, |_| {
         cargo("run --locked --quiet --package anabranch-api-check")

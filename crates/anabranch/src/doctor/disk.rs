@@ -78,8 +78,11 @@ pub(super) fn examine(folder: &Path, free_bytes_min: u64) -> Vec<Finding> {
             findings.push(Finding::error(CHECK, text, remedy));
         }
     }
-    if let Ok(found) = rustix::fs::statfs(&there) {
-        findings.extend(judge_kind(found.f_type));
+    // The numbers are Linux's. The field's type differs by system and C library.
+    if let Ok(found) = rustix::fs::statfs(&there)
+        && cfg!(target_os = "linux")
+    {
+        findings.extend(judge_kind(i128::from(found.f_type) as i64));
     }
     // What is not for files, such as /proc, has no size.
     if let Some(found) = rustix::fs::statvfs(&there)

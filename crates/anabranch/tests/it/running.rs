@@ -130,6 +130,11 @@ fn a_debian_package_holds_the_program_its_service_and_its_settings() {
         "Type=notify\nExecStart=/usr/bin/anabranch serve --config /etc/anabranch/anabranch.toml\n"
     ));
 
+    assert!(
+        !unit.contains("\nProcSubset="),
+        "it hides /proc/stat, which the process_* metrics need"
+    );
+
     assert!(file("usr/share/doc/anabranch/copyright").contains("/usr/share/common-licenses/Apache-2.0"));
     for document in ["changelog.gz", "CHANGELOG.md.gz"] {
         assert!(
