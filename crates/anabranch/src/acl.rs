@@ -389,5 +389,5 @@ fn print(rules: &BTreeSet<Rule>, format: Format) -> Outcome {
         ];
         table.row(cells.map(printable).to_vec());
     }
-    output::print(&table.render())
+    table.print()
 }

@@ -29,15 +29,15 @@ Examples:
 const README: &str = "\
 What this archive has, to find out what is wrong with a broker.
 
-  version.json     this program, its Kafka client, the operating system
+  version.json     Anabranch, its librdkafka, the operating system
   settings.json    all settings and where each came from; values that may be secret are left out
   doctor.json      what `anabranch doctor` found
   cluster.json     the cluster as a client sees it
   topics.json      topics, their partitions, and settings of their own
-  groups/*.json    groups with members, positions and shares
+  groups/*.json    groups with members, offsets and slices
   decisions.json   the latest decisions of the broker about groups
   metrics.txt      its metrics
-  missing.txt      what was not to be had, and why
+  missing.txt      what could not be collected, and why
 
 It has no keys and values of records. It has names of topics, groups, clients and hosts: read it before you send it.
 ";
@@ -66,7 +66,7 @@ const REMOVED: &str = "(removed)";
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
-    /// The archive to write [default: anabranch-bundle-DATE.tar.gz in this folder].
+    /// The archive to write [default: anabranch-bundle-DATE.tar.gz in the current directory].
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
     #[command(flatten)]
@@ -116,7 +116,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
 fn create(path: &Path) -> Outcome<File> {
     File::create_new(path).map_err(|error| {
         let failure = Failure::failed(format!("cannot create {}: {}", path.display(), reason(&error)));
-        failure.hint("-o FILE names another place; a file that exists is not overwritten")
+        failure.hint("-o FILE names another path; a file that exists is not overwritten")
     })
 }
 

@@ -65,36 +65,36 @@ pub(crate) enum Command {
     Serve(serve::Args),
     /// Write certificates, an administrator and settings for a broker with TLS, logins and ACLs.
     Init(init::Args),
-    /// Watch a backlog in one partition divide among members that come and go, and check every record.
+    /// Watch one partition's backlog split among members that join and leave, and check every record.
     Demo(demo::Args),
     /// Create, list, describe, alter and delete topics.
     Topic(topic::Args),
-    /// Send lines, JSON or key:value pairs to a topic.
+    /// Send lines, key:value pairs, JSON or CSV to a topic.
     Produce(produce::Args),
     /// Print records of a topic.
     Consume(consume::Args),
-    /// List, describe, reset and delete consumer groups; see and steer how they are divided.
+    /// List, describe, reset and delete consumer groups; inspect and control their splits.
     Group(group::Args),
     /// List, describe and abort transactions.
     Txn(crate::txn::Args),
     /// List users, set their passwords, and delete them.
     User(crate::user::Args),
-    /// List, add and delete access rules.
+    /// List, add and delete ACLs.
     Acl(crate::acl::Args),
     /// List, set and delete client quotas.
     Quota(crate::quota::Args),
-    /// Show what the broker decided about groups, what it refused, and why.
+    /// Show the planner's decisions and refusals, with their reasons.
     Decisions(decisions::Args),
-    /// Watch who reads what, how far behind, and what is decided, in the terminal.
+    /// Watch groups, lag, slices and decisions in the terminal.
     Top(top::Args),
-    /// Find out what is wrong with this machine, the settings, or the way to the broker.
+    /// Check this machine, the settings and the connection to the broker.
     Doctor(doctor::Args),
     /// Write an archive for a bug report: settings, groups, decisions, metrics; no records, no secrets.
     #[command(alias = "b")]
     Bundle(bundle::Args),
     /// Show the cluster's id and nodes; show and change the running broker's settings.
     Cluster(cluster::Args),
-    /// Tell by the exit code whether a broker serves clients.
+    /// Report by the exit code whether a broker serves clients.
     Health(health::Args),
     /// Check a stopped broker's data directory, or a backup: every checksum, no gaps.
     Verify(directory::VerifyArgs),
@@ -102,7 +102,7 @@ pub(crate) enum Command {
     Backup(directory::BackupArgs),
     /// Let a broker start although files of its data directory are missing.
     AcceptLoss(directory::AcceptArgs),
-    /// Show the version of this program and of the Kafka client inside it.
+    /// Show the versions of Anabranch and of its librdkafka.
     // The abbreviations that `verify` would make ambiguous.
     #[command(aliases = ["v", "ve", "ver"])]
     Version,
@@ -154,7 +154,7 @@ impl Cli {
             (None, Some(flag)) => {
                 return Err(
                     Failure::usage(format!("{flag} is for commands that talk to a broker"))
-                        .hint("`anabranch serve --help` shows what a broker itself is told"),
+                        .hint("`anabranch serve --help` shows the broker's own flags"),
                 );
             }
             (None, None) => {}

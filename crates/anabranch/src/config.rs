@@ -44,7 +44,7 @@ enum ConfigCommand {
 
 #[derive(Debug, clap::Args)]
 struct ListArgs {
-    /// Only settings that somebody set.
+    /// Only settings that are not at their default.
     #[arg(long)]
     changed: bool,
     #[command(flatten)]
@@ -90,7 +90,7 @@ fn list(args: &ListArgs, format: Format) -> Outcome {
             for row in rows {
                 table.row(vec![row.name, row.value, row.origin]);
             }
-            output::print(&table.render())
+            table.print()
         }
     }
 }

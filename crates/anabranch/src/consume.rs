@@ -14,7 +14,7 @@ mod printed;
 mod unreadable;
 
 use std::collections::BTreeSet;
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufWriter, IsTerminal, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -22,7 +22,6 @@ use std::time::{Duration, Instant};
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
-use rdkafka::message::BorrowedMessage;
 use rdkafka::{Message, Offset, TopicPartitionList};
 
 use self::layout::Layout;
@@ -36,9 +35,9 @@ use crate::output::{self, Format};
 
 const EXAMPLES: &str = "\
 Examples:
-  anabranch consume orders                             everything, and then what comes
+  anabranch consume orders                             all records, then wait for more
   anabranch consume orders --from -10 -e               the last 10 of each partition
-  anabranch consume orders --from @-1h -n 5 --output json
+  anabranch consume orders --from -1h  -n 5 --output json
   anabranch consume orders --from end -g billing       as a member of a group
   anabranch consume orders -f '%p/%o %k: %s\\n'         %t topic, %T time, %h headers, %S size";
 
@@ -53,7 +52,7 @@ const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct Args {
     /// The topic to read.
     topic: String,
-    /// Where to start: start, end, an offset, @TIME, or -N for the last N of each partition.
+    /// Where to start: start, end, an offset, -N for the last N of each partition, or a time: 2026-01-31T12:00 (UTC unless it has an offset), -1h30m, @SECONDS or @MILLISECONDS since 1970.
     #[arg(
         short = 'o',
         long,
@@ -62,6 +61,9 @@ pub(crate) struct Args {
         allow_hyphen_values = true
     )]
     from: From,
+    /// The same as --from start, which is the default.
+    #[arg(long, conflicts_with = "from")]
+    from_beginning: bool,
     /// Stop after this many records.
     #[arg(short = 'n', long, visible_short_alias = 'c', value_name = "N", allow_negative_numbers = true,
           value_parser = number("a whole number of records", 0u64..))]
@@ -105,6 +107,9 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
     if args.count == Some(0) {
         return Ok(());
     }
+    if let From::Time(ms) = args.from {
+        output::note(&crate::time::understood(ms), format);
+    }
     let mut reader = Reader::start(args, layout)?;
     let read = reader.read().and_then(|()| reader.all_was_read());
     let closed = reader.close();
@@ -121,6 +126,8 @@ struct Reader<'a> {
     /// Where each partition ended at the start; empty for a group, which does not know its partitions beforehand.
     plan: Plan,
     out: BufWriter<io::Stdout>,
+    /// Whether records go to a terminal, which must not obey their control characters.
+    is_terminal: bool,
     interrupted: Arc<AtomicBool>,
     count: u64,
     committed_at: Instant,
@@ -154,6 +161,7 @@ impl<'a> Reader<'a> {
             remaining,
             plan,
             out: BufWriter::with_capacity(1 << 16, io::stdout()),
+            is_terminal: io::stdout().is_terminal(),
             interrupted: crate::interrupt::flag()?,
             count: 0,
             committed_at: Instant::now(),
@@ -184,7 +192,11 @@ impl<'a> Reader<'a> {
             match polled {
                 Some(Ok(message)) => {
                     self.down_since = None;
-                    print(&mut self.out, &self.layout, &message)?;
+                    let record = crate::client::received(&message);
+                    match self.is_terminal {
+                        true => self.layout.write_escaped(&mut self.out, &record)?,
+                        false => self.layout.write(&mut self.out, &record)?,
+                    }
                     let (partition, offset) = (message.partition(), message.offset());
                     self.consumer.context().printed(partition, offset + 1);
                     self.count += 1;
@@ -282,7 +294,7 @@ impl<'a> Reader<'a> {
             ) => self.broker_is_down(),
             Some(RDKafkaErrorCode::AutoOffsetReset | RDKafkaErrorCode::OffsetOutOfRange) => {
                 Err(Failure::failed(format!(
-                    "the place to read from in topic \"{topic}\" is gone: older records were deleted"
+                    "offset out of range in topic \"{topic}\": older records were deleted"
                 )))
             }
             _ => Err(failed("read", error)),
@@ -395,11 +407,6 @@ fn assignment(args: &Args, plan: &Plan) -> Outcome<TopicPartitionList> {
             .map_err(|error| failed("assign", &error))?;
     }
     Ok(list)
-}
-
-fn print(out: &mut impl Write, layout: &Layout, message: &BorrowedMessage<'_>) -> Outcome {
-    layout.write(out, &crate::client::received(message))?;
-    Ok(())
 }
 
 fn failed(doing: &str, error: &KafkaError) -> Failure {

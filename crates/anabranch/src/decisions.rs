@@ -13,7 +13,7 @@ use crate::time::format_time_ms;
 const EXAMPLES: &str = "\
 Examples:
   anabranch decisions                                  the latest of all groups
-  anabranch decisions --group billing --follow         those about one group, as they are taken
+  anabranch decisions --group billing --follow         follow those about one group
   anabranch decisions --format json | jq '.decisions[] | select(.outcome == \"refused\")'";
 
 /// How long the broker is asked to wait for the next decision.
@@ -58,10 +58,10 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
                 output::say(&match &args.group {
                     Some(group) => {
                         format!(
-                            "nothing was decided yet about a group \"{group}\"; `anabranch group list` shows those there are"
+                            "no decisions yet about a group \"{group}\"; `anabranch group list` shows all groups"
                         )
                     }
-                    None => "nothing was decided yet".to_owned(),
+                    None => "no decisions yet".to_owned(),
                 });
             }
             output::print(&lines(&latest.decisions))
@@ -108,14 +108,19 @@ fn json_lines(decisions: &[Decision]) -> Outcome<String> {
 pub(crate) fn lines(decisions: &[Decision]) -> String {
     let mut text = String::new();
     for decision in decisions {
-        let time = format_time_ms(decision.time_ms);
-        let at = format!("{}{}", decision.group, place(decision));
-        text.push_str(&format!("{time}  {}  {}\n", at.trim_start(), sentence(decision)));
+        text.push_str(&output::line(&line(decision)));
     }
     text
 }
 
-/// Where a decision applies: ` orders/0`, ` orders` if to the queues of a topic, nothing if to the whole group.
+/// Returns one of those lines, not yet escaped.
+pub(crate) fn line(decision: &Decision) -> String {
+    let time = format_time_ms(decision.time_ms);
+    let at = format!("{}{}", decision.group, place(decision));
+    format!("{time}  {}  {}", at.trim_start(), sentence(decision))
+}
+
+/// Where a decision applies: ` orders-0`, ` orders` if to the queues of a topic, nothing if to the whole group.
 fn place(decision: &Decision) -> String {
     let is_in_sentence = decision
         .text
@@ -125,7 +130,7 @@ fn place(decision: &Decision) -> String {
     } else if decision.partition < 0 {
         format!(" {}", decision.topic)
     } else {
-        format!(" {}/{}", decision.topic, decision.partition)
+        format!(" {}-{}", decision.topic, decision.partition)
     }
 }
 

@@ -14,6 +14,7 @@
 
 mod backlog;
 mod broker_view;
+mod input;
 mod journal;
 mod member;
 mod oracle;
@@ -28,26 +29,24 @@ mod work;
 mod workload;
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use clap::ValueEnum;
-use regex::bytes::Regex;
 
+use self::input::InputFile;
 use self::member::Client;
 use self::place::{Made, Place};
 use self::play::{Played, Script};
 use self::report::{Facts, Report};
 use self::screen::Screen;
-use self::workload::{KeyOf, Workload};
+use self::workload::Workload;
 use crate::client::{AdminUrl, ClientFile, Connection, Early, property};
 use crate::failure::{Failure, Outcome};
 use crate::number::number;
 use crate::output::grouped;
 use crate::output::{self, Format};
-use crate::produce::unescape;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -57,7 +56,7 @@ Examples:
   anabranch demo --members 8 --zipf 1.0 --keys 10000   an uneven backlog
   anabranch demo --input access.log --key-column 1 --delimiter ' '
   anabranch demo --upstream kafka1:9092                a backlog in your own Kafka
-  anabranch demo -b 127.0.0.1:9092 --protocol consumer with a broker that runs already
+  anabranch demo -b 127.0.0.1:9092 --protocol consumer with a running broker
 
 Exits with an error if a record is lost or a key is out of order.";
 
@@ -82,7 +81,7 @@ impl Protocol {
 /// What the demo shows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Mode {
-    /// A backlog in one partition is divided among the members.
+    /// A backlog in one partition is split among the members.
     Slices,
     /// The number of queues follows the members.
     Queues,
@@ -91,7 +90,7 @@ enum Mode {
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
-    /// What is shown: slices, a backlog that is divided, or queues, whose number follows the members.
+    /// What is shown: slices, a backlog that is split, or queues, whose number follows the members.
     #[arg(
         long,
         value_name = "MODE",
@@ -100,7 +99,7 @@ pub(crate) struct Args {
         hide_possible_values = true
     )]
     mode: Mode,
-    /// How many members come.
+    /// How many members join.
     #[arg(long, value_name = "N", default_value_t = 4, value_parser = number("a whole number of members", 1..=64u32))]
     members: u32,
     /// How many records are written; of a file, the first so many lines [default: enough for all members, or all lines].
@@ -109,24 +108,14 @@ pub(crate) struct Args {
     /// How many keys they have.
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = number("a whole number of keys", 1..=1_000_000u32))]
     keys: u32,
-    /// How uneven the keys are: the share of the key of rank r falls as 1/r^S.
+    /// How uneven the keys are: the frequency of the key of rank r falls as 1/r^S.
     #[arg(long, value_name = "S", default_value_t = 0.0, value_parser = exponent)]
     zipf: f64,
     /// How long the work on a record takes, microseconds.
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = number("a whole number of microseconds", 0..=60_000_000u64))]
     cost_us: u64,
-    /// Write the lines of this file instead.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["keys", "zipf"])]
-    input: Option<PathBuf>,
-    /// The key of a line is this column, counted from 1; without this and --key-regex, the line is its own key.
-    #[arg(long, value_name = "N", requires = "input", value_parser = number("a whole number of columns", 1u16..))]
-    key_column: Option<u16>,
-    /// What separates columns; \t is a tab.
-    #[arg(long, value_name = "TEXT", default_value = ",")]
-    delimiter: String,
-    /// The key of a line is what the first group of this regular expression matches.
-    #[arg(long, value_name = "REGEX", requires = "input", conflicts_with = "key_column")]
-    key_regex: Option<String>,
+    #[command(flatten)]
+    input: InputFile,
     /// What the members read with: librdkafka, or own, a client of this project that shares nothing with it.
     #[arg(
         long,
@@ -139,7 +128,7 @@ pub(crate) struct Args {
     /// The group protocol of the members: classic or consumer [default: classic; consumer for --client own, which has no other].
     #[arg(long, value_name = "PROTOCOL", value_enum, hide_possible_values = true)]
     protocol: Option<Protocol>,
-    /// Use a broker that runs already; a topic and a group are made there and deleted again.
+    /// Use a running broker; a topic and a group are created there and deleted afterwards.
     #[arg(
         short = 'b',
         long = "bootstrap",
@@ -229,7 +218,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
     if args.mode == Mode::Queues {
         return queues::run(args, format);
     }
-    let workload = workload(args)?;
+    let workload = workload(args, format)?;
     let interrupted = crate::interrupt::flag()?;
     let made = Made {
         settings: &[("elastic.mode", "slices")],
@@ -349,34 +338,26 @@ fn judge(verdict: &oracle::Verdict, interrupted: bool) -> Outcome {
     if !verdict.holds() {
         let lost = output::plural(verdict.lost, "record");
         return Err(Failure::failed(format!(
-            "{lost} did not come; the examples above say which"
+            "{lost} did not arrive; the examples above say which"
         )));
     }
     Ok(())
 }
 
-fn workload(args: &Args) -> Outcome<Workload> {
-    let Some(path) = &args.input else {
+fn workload(args: &Args, format: Format) -> Outcome<Workload> {
+    let Some(contents) = args
+        .input
+        .read(args.records.map_or(usize::MAX, |records| records as usize))?
+    else {
         let records = args
             .records
             .unwrap_or_else(|| records(args.members, Duration::from_micros(args.cost_us)));
         return Ok(Workload::drawn(records, args.keys, args.zipf));
     };
-    let delimiter = unescape(&args.delimiter);
-    let key = match (&args.key_regex, args.key_column) {
-        (Some(regex), _) => {
-            // Also says what is wrong with it.
-            crate::topic::pattern(regex)?;
-            let regex = Regex::new(regex).map_err(|error| Failure::usage(format!("--key-regex: {error}")))?;
-            KeyOf::Regex(regex)
-        }
-        (None, Some(_)) if delimiter.is_empty() => {
-            return Err(Failure::usage("--delimiter must not be empty"));
-        }
-        (None, Some(number)) => KeyOf::Column(usize::from(number), delimiter),
-        (None, None) => KeyOf::Line,
-    };
-    Workload::of_file(path, &key, args.records.unwrap_or(u32::MAX))
+    if let Some(layout) = &contents.layout {
+        output::note(&format!("note: {layout}"), format);
+    }
+    Ok(Workload::of_records(contents.records))
 }
 
 #[cfg(test)]
@@ -394,7 +375,7 @@ mod tests {
         };
         assert_eq!(judge(&fine, false), Ok(()));
         let faulty = [
-            (1, 0, 0, 0, "1 record did not come"),
+            (1, 0, 0, 0, "1 record did not arrive"),
             (0, 1, 0, 0, "out of order"),
             (0, 0, 1, 0, "out of order"),
             (0, 0, 0, 1, "out of order"),

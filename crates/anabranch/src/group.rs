@@ -7,18 +7,18 @@
 
 mod describe;
 mod elastic;
+mod list;
 mod reset;
 mod shares;
 mod status;
 
 use anabranch_wire::ErrorCode;
 use clap::Subcommand;
-use regex::Regex;
 use serde::Serialize;
 
 use crate::client::{Admin, AdminUrl, ApiError, ConfigOwner, Connection, GroupDescription};
 use crate::failure::{Failure, Outcome};
-use crate::output::{self, Format, Table};
+use crate::output::{self, Format};
 use crate::stored_config;
 
 const EXAMPLES: &str = "\
@@ -30,9 +30,9 @@ Examples:
   anabranch group reset billing --topic orders:0 --to-datetime 2026-01-31T12:00:00Z --execute
   anabranch group delete billing
   anabranch group config billing elastic.mode=off                  never split this group
-  anabranch group explain billing                                  why it is divided as it is, or not at all
+  anabranch group explain billing                                  why it is split as it is, or not at all
   anabranch group split billing orders --dry-run
-  anabranch group skip billing orders:0 170805                     go on without a record that nobody can process";
+  anabranch group skip billing orders:0 170805                     skip a record that cannot be processed";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES, disable_help_subcommand = true)]
@@ -47,7 +47,7 @@ pub(crate) struct Args {
 
 #[derive(Debug, Subcommand)]
 enum GroupCommand {
-    /// List groups.
+    /// List groups with their state, members and lag.
     #[command(visible_alias = "ls")]
     List {
         /// Only groups whose name matches this regular expression.
@@ -71,19 +71,19 @@ enum GroupCommand {
         #[command(flatten)]
         changes: stored_config::Changes,
     },
-    /// Give a part of a partition's unread records to another member.
+    /// Split a partition's backlog: give a slice to another member.
     Split(elastic::MoveArgs),
-    /// Unite what is divided: a member gives up its part to others.
+    /// Merge slices: one member's slice goes to the others.
     Merge(elastic::MoveArgs),
-    /// Leave a group as it is: no split or merge by itself until it is resumed.
+    /// Stop automatic splits and merges of a group until it is resumed.
     Pause(elastic::GroupArgs),
     /// Split a group again where that helps: ends a pause, and clears the broker's mark that it is not to be split.
     Resume(elastic::GroupArgs),
-    /// Have a group go on without a record at which one of its members stands.
+    /// Skip a record at which a member of the group is stalled.
     Skip(elastic::SkipArgs),
     /// Show what would be decided about a group now, without doing it.
     Plan(elastic::GroupArgs),
-    /// Explain the latest decisions about a group, and why it stays plain if it does.
+    /// Explain the latest decisions about a group, and why it is not split if it is not.
     Explain(elastic::ExplainArgs),
 }
 
@@ -91,7 +91,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
     let kafka = || Admin::connect(&args.connection);
     let api = || args.admin.open();
     match &args.command {
-        GroupCommand::List { regex } => list(&kafka()?, regex.as_deref(), format),
+        GroupCommand::List { regex } => list::run(&kafka()?, regex.as_deref(), format),
         GroupCommand::Describe(what) => {
             let slices = shares::Slices::of(&args.admin, &args.connection)?;
             describe::run(&kafka()?, &slices, what, format)
@@ -128,46 +128,6 @@ fn config(admin: &Admin, group: &str, changes: &stored_config::Changes, format: 
     Ok(())
 }
 
-/// One line of `group list`.
-#[derive(Debug, Serialize)]
-struct Row {
-    group: String,
-    r#type: String,
-    state: String,
-}
-
-fn list(admin: &Admin, regex: Option<&str>, format: Format) -> Outcome {
-    let pattern: Option<Regex> = regex.map(crate::topic::pattern).transpose()?;
-    let (groups, errors) = admin.list_groups()?;
-    if let Some(error) = errors.first() {
-        return Err(error.failure("list groups"));
-    }
-    let mut rows: Vec<Row> = groups
-        .into_iter()
-        .filter(|one| {
-            pattern
-                .as_ref()
-                .is_none_or(|pattern| pattern.is_match(&one.group))
-        })
-        .map(|one| Row {
-            group: one.group,
-            r#type: one.kind,
-            state: one.state,
-        })
-        .collect();
-    rows.sort_by(|a, b| a.group.cmp(&b.group));
-    match format {
-        Format::Json => output::print_json(&rows),
-        Format::Text => {
-            let mut table = Table::new(&["GROUP", "TYPE", "STATE"]);
-            for row in rows {
-                table.row(vec![row.group, row.r#type, row.state]);
-            }
-            output::print(&table.render())
-        }
-    }
-}
-
 /// What became of one group.
 #[derive(Debug, Serialize)]
 struct Done {
@@ -202,7 +162,7 @@ fn delete(admin: &Admin, groups: &[String], format: Format) -> Outcome {
         Format::Json => output::print_json(&rows)?,
         Format::Text => {
             for row in rows.iter().filter(|row| row.error.is_none()) {
-                output::print(&format!("deleted group {}\n", row.group))?;
+                output::print(&output::line(&format!("deleted group {}", row.group)))?;
             }
         }
     }
@@ -216,7 +176,8 @@ fn group_failure(error: &ApiError, group: &str, verb: &str) -> Failure {
     }
     if error.is(ErrorCode::NonEmptyGroup) || error.is(ErrorCode::UnknownMemberId) {
         return Failure::failed(format!("cannot {verb} group \"{group}\": it has members")).hint(format!(
-            "stop its consumers first; `anabranch group describe {group} --members` shows them"
+            "stop its consumers first; `anabranch group describe --members {}` shows them",
+            output::argument(group)
         ));
     }
     error.failure(&format!("{verb} group \"{group}\""))

@@ -18,7 +18,7 @@ Examples:
   anabranch health --admin http://10.0.0.5:9099    another one
 
 Exit codes: 0 it serves clients (even if it rejects records for lack of space), 1 it does not (shutting down, its store
-has failed, or nothing can be written), 4 no answer";
+has failed, or nothing can be written), 4 no response";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]

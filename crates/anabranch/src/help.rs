@@ -22,7 +22,7 @@ const TOPICS: [(&str, &str, &str); 8] = [
     ),
     (
         "lag",
-        "who is behind, and what helps",
+        "which group lags, and what helps",
         include_str!("help/lag.txt"),
     ),
     (
@@ -37,7 +37,7 @@ const TOPICS: [(&str, &str, &str); 8] = [
     ),
     (
         "offsets",
-        "read again, skip, set a group back",
+        "replay, skip, reset a group's offsets",
         include_str!("help/offsets.txt"),
     ),
     (
@@ -81,7 +81,7 @@ Examples:
   anabranch man | man -l -                     read the first page
   anabranch man ~/.local/share/man/man1        write all pages")]
 pub(crate) struct ManArgs {
-    /// The folder to write all pages into; without it, the first page is printed.
+    /// The directory to write all pages into; without it, the first page is printed.
     folder: Option<PathBuf>,
 }
 
@@ -185,7 +185,7 @@ fn rendered(command: &Command) -> Outcome<String> {
 
 fn unwritten(path: &Path, error: &io::Error) -> Failure {
     Failure::failed(format!("cannot write {}: {}", path.display(), reason(error)))
-        .hint("name a folder that you may write into")
+        .hint("name a directory that you can write to")
 }
 
 #[cfg(test)]

@@ -3,10 +3,12 @@
 use std::fmt::Display;
 use std::io::{self, Write};
 
+use anabranch_client::printable;
 use clap::ValueEnum;
 use serde::Serialize;
 
 use crate::failure::{Failure, Outcome};
+pub(crate) use crate::table::Table;
 
 /// How results are printed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
@@ -18,51 +20,50 @@ pub(crate) enum Format {
     Json,
 }
 
-/// Rows under headings, in columns as wide as they need to be.
-pub(crate) struct Table {
-    rows: Vec<Vec<String>>,
-}
-
-impl Table {
-    /// A table without rows.
-    pub(crate) fn new(headings: &[&str]) -> Table {
-        Table {
-            rows: vec![headings.iter().map(ToString::to_string).collect()],
-        }
-    }
-
-    /// Appends a row.
-    pub(crate) fn row(&mut self, cells: Vec<String>) {
-        self.rows.push(cells);
-    }
-
-    /// The text: two spaces between columns, none at the end of a line.
-    pub(crate) fn render(&self) -> String {
-        let columns = self.rows.iter().map(Vec::len).max().unwrap_or(0);
-        let width_of = |column: usize| {
-            let cells = self.rows.iter().filter_map(|row| row.get(column));
-            cells.map(|cell| cell.chars().count()).max().unwrap_or(0)
-        };
-        let widths: Vec<usize> = (0..columns).map(width_of).collect();
-        let mut text = String::new();
-        for row in &self.rows {
-            let mut line = String::new();
-            for (cell, width) in row.iter().zip(&widths) {
-                line.push_str(&format!("{cell:<width$}  "));
-            }
-            text.push_str(line.trim_end());
-            text.push('\n');
-        }
-        text
-    }
-}
-
-/// Prints a text to standard output as it is.
+/// Prints lines to standard output. Control characters other than newline and tab are escaped, in a way that is valid
+/// in JSON too. Text from a broker or a user may hold newlines: pass it through [`line`] or a [`Table`].
 pub(crate) fn print(text: &str) -> Outcome {
+    print_controls(&without_controls(text))
+}
+
+/// Returns `text` with control characters other than newline and tab as `\u001b`.
+pub(crate) fn without_controls(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for c in text.chars() {
+        match c.is_control() && c != '\n' && c != '\t' {
+            true => escaped.push_str(&format!("\\u{:04x}", u32::from(c))),
+            false => escaped.push(c),
+        }
+    }
+    escaped
+}
+
+/// Prints a text with the program's own terminal controls in it.
+pub(crate) fn print_controls(text: &str) -> Outcome {
     let mut out = io::stdout().lock();
     out.write_all(text.as_bytes())?;
     out.flush()?;
     Ok(())
+}
+
+/// Returns `text` as exactly one line, with its newline.
+pub(crate) fn line(text: &str) -> String {
+    printable(text) + "\n"
+}
+
+/// Returns an id as the last argument of a command that the user may paste into a shell.
+pub(crate) fn argument(id: &str) -> String {
+    let end_of_flags = if id.starts_with('-') { "-- " } else { "" };
+    let is_plain = |c: char| c.is_alphanumeric() || "-_.:/@+,".contains(c);
+    match !id.is_empty() && id.chars().all(is_plain) {
+        true => format!("{end_of_flags}{id}"),
+        false => format!("{end_of_flags}'{}'", id.replace('\'', "'\\''")),
+    }
+}
+
+/// Returns a value as a cell of a table.
+pub(crate) fn or_dash(value: Option<impl ToString>) -> String {
+    value.map_or("-".to_owned(), |value| value.to_string())
 }
 
 /// That whoever reads the output is still there (`| head`): a command that waits with nothing to write would never know.
@@ -91,8 +92,18 @@ pub(crate) fn print_json<T: Serialize>(value: &T) -> Outcome {
 }
 
 /// Says something to the person at the terminal, apart from the output. Nobody listening is no failure.
+///
+/// Control characters are escaped. A message may go on in indented lines, which cannot pass for messages of their own.
 pub(crate) fn say(text: &str) {
-    let _ = writeln!(io::stderr().lock(), "{text}");
+    let lines: Vec<String> = text.split("\n  ").map(printable).collect();
+    let _ = writeln!(io::stderr().lock(), "{}", lines.join("\n  "));
+}
+
+/// Says something that is no error, unless standard error is read as JSON.
+pub(crate) fn note(text: &str, format: Format) {
+    if format == Format::Text {
+        say(text);
+    }
 }
 
 /// Reports a failure the way the format asks for.
@@ -113,7 +124,7 @@ pub(crate) fn report(failure: &Failure, format: Format) {
                 "hint": failure.hint,
                 "exit_code": failure.exit as i32,
             });
-            say(&object.to_string());
+            let _ = writeln!(io::stderr().lock(), "{}", without_controls(&object.to_string()));
         }
     }
 }
@@ -164,11 +175,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn columns_are_as_wide_as_needed() {
-        let mut table = Table::new(&["NAME", "PARTITIONS"]);
-        table.row(vec!["a-long-name".to_owned(), "1".to_owned()]);
-        table.row(vec!["ü".to_owned(), String::new()]);
-        assert_eq!(table.render(), "NAME         PARTITIONS\na-long-name  1\nü\n");
+    fn escaped_json_is_the_same_json() {
+        let value = serde_json::json!({"id": "a\u{9b}2J\u{7f}\x1b\n"});
+        let text = without_controls(&value.to_string());
+        assert!(!text.contains(char::is_control), "{text}");
+        assert_eq!(serde_json::from_str::<serde_json::Value>(&text).unwrap(), value);
+    }
+
+    #[test]
+    fn an_id_stays_one_argument() {
+        let texts = ["billing", "-x", "a b", "it's $(id)"].map(argument);
+        assert_eq!(texts, ["billing", "-- -x", "'a b'", "'it'\\''s $(id)'"]);
     }
 
     #[test]

@@ -7,12 +7,17 @@
 //!
 //! The exit code is the promise: 0 means that every record that was read is acknowledged.
 
+mod csv;
 mod input;
+#[cfg(test)]
+mod input_test;
+mod json;
+mod json_stream;
+mod source;
 mod tally;
 mod transaction;
 
-use std::fs::File;
-use std::io::{self, BufRead, BufReader, IsTerminal};
+use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -25,20 +30,22 @@ use rdkafka::message::{Header as KafkaHeader, Headers, OwnedHeaders};
 use rdkafka::producer::{BaseRecord, Producer, ThreadedProducer};
 use rdkafka::util::Timeout;
 
-use self::input::{Input, Reading, Records};
+use self::input::{Input, Notes, Reading};
+use self::source::Source;
 pub(crate) use self::tally::Tally;
 use self::tally::{Summary, no_topic};
 use crate::client::{Admin, Connection, DEBUG_PRODUCE, setup_error, tunnel};
-use crate::failure::{Failure, Outcome, reason};
+use crate::failure::{Failure, Outcome};
 use crate::number::number;
-use crate::output::Format;
+use crate::output::{self, Format};
 use crate::record::{Header, Record};
 
 const EXAMPLES: &str = "\
 Examples:
   anabranch produce orders < orders.txt                      one record a line, byte for byte
-  anabranch produce orders --input kv --key-separator , orders.csv
-  anabranch produce orders --input json                      {\"key\":\"k\",\"value\":\"v\"}
+  echo 'alice:1 apple' | anabranch produce orders --input kv
+  anabranch produce orders --input csv --key-column customer orders.csv
+  anabranch produce orders --input json                      {\"key\":\"k\",\"value\":\"v\"}, kcat -J, rpk
   echo hello | anabranch produce orders -k greeting -H lang=en -z zstd";
 
 /// How long a record may wait for its acknowledgement.
@@ -58,18 +65,6 @@ pub(crate) struct Args {
     /// Files to send; - is standard input, which is also the default.
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// What a line is: lines, json, or kv for key and value.
-    #[arg(
-        long,
-        value_enum,
-        default_value = "lines",
-        value_name = "lines|json|kv",
-        hide_possible_values = true
-    )]
-    input: Input,
-    /// What separates key and value [kv only]; \t is a tab.
-    #[arg(short = 'K', long, value_name = "TEXT", default_value = ":")]
-    key_separator: String,
     /// The key of records that have none.
     #[arg(short, long)]
     key: Option<String>,
@@ -86,16 +81,18 @@ pub(crate) struct Args {
     #[arg(short = 'z', long, value_name = "CODEC", default_value = "none", hide_possible_values = true,
           value_parser = ["none", "gzip", "snappy", "lz4", "zstd"])]
     compression: String,
-    /// Who must have a record before it counts: all, 1 (the leader), or 0 (nobody).
+    /// The acknowledgement to wait for: all replicas, 1 (the leader), or 0 (none).
     #[arg(long, value_name = "all|1|0", default_value = "all", hide_possible_values = true,
           value_parser = ["all", "-1", "1", "0"], allow_hyphen_values = true)]
     acks: String,
-    /// Never write a record twice, however often the connection breaks.
+    /// Use an idempotent producer: retries write no duplicates.
     #[arg(long)]
     idempotent: bool,
     /// Send all records in one transaction of this id: all are committed, or none.
     #[arg(long, value_name = "ID", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     transactional_id: Option<String>,
+    #[command(flatten)]
+    reading: Reading,
     #[command(flatten)]
     pub(crate) connection: Connection,
 }
@@ -112,8 +109,14 @@ type Sender = Arc<ThreadedProducer<Tally>>;
 
 pub(crate) fn run(args: &Args, format: Format) -> Outcome {
     crate::topic::check_name(&args.topic)?;
-    let reading = reading(args)?;
-    let sources = open(&args.files)?;
+    args.reading.check()?;
+    if args.keep_partition && args.reading.input != Input::Json {
+        return Err(Failure::usage("--keep-partition needs --input json"));
+    }
+    let sources = source::open(&args.files)?;
+    sources
+        .iter()
+        .try_for_each(|source| source.check(&args.reading))?;
     let begin = Instant::now();
     let producer: Sender = Arc::new(connect(args)?);
     check_broker(args)?;
@@ -123,7 +126,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
     }
     finish_on_interrupt(&producer, args, begin, format)?;
     let progress = Progress::new(&args.files);
-    let read = send_all(&producer, args, &reading, sources, &progress);
+    let read = send_all(&producer, args, &sources, &progress);
     // Ends for certain: a record that nobody acknowledges is given up after the delivery timeout.
     let flushed = producer.flush(Timeout::Never);
     progress.clear();
@@ -152,20 +155,6 @@ fn finish(args: &Args) -> Outcome {
     }
 }
 
-fn reading(args: &Args) -> Outcome<Reading> {
-    if args.keep_partition && !matches!(args.input, Input::Json) {
-        return Err(Failure::usage("--keep-partition needs --input json"));
-    }
-    let separator = unescape(&args.key_separator);
-    if separator.is_empty() {
-        return Err(Failure::usage("--key-separator must not be empty"));
-    }
-    Ok(Reading {
-        input: args.input,
-        separator,
-    })
-}
-
 /// `\t`, `\n`, `\r`, `\0` and `\\` in a separator that was typed.
 pub(crate) fn unescape(text: &str) -> Vec<u8> {
     let mut bytes = Vec::new();
@@ -189,40 +178,6 @@ pub(crate) fn unescape(text: &str) -> Vec<u8> {
         }
     }
     bytes
-}
-
-/// Opens all files before the first record is sent: a wrong name must not leave half of the work done.
-fn open(files: &[PathBuf]) -> Outcome<Vec<(String, Box<dyn BufRead>)>> {
-    let stdin = || -> (String, Box<dyn BufRead>) {
-        (
-            "standard input".to_owned(),
-            Box::new(BufReader::with_capacity(1 << 18, io::stdin())),
-        )
-    };
-    if files.is_empty() {
-        return Ok(vec![stdin()]);
-    }
-    let mut sources = Vec::new();
-    for path in files {
-        if path.as_os_str() == "-" {
-            sources.push(stdin());
-            continue;
-        }
-        let cannot =
-            |error: io::Error| Failure::failed(format!("cannot read {}: {}", path.display(), reason(&error)));
-        let file = File::open(path).map_err(cannot)?;
-        if file.metadata().map_err(cannot)?.is_dir() {
-            return Err(Failure::failed(format!(
-                "cannot read {}: it is a folder",
-                path.display()
-            )));
-        }
-        sources.push((
-            path.display().to_string(),
-            Box::new(BufReader::with_capacity(1 << 18, file)) as Box<dyn BufRead>,
-        ));
-    }
-    Ok(sources)
 }
 
 fn connect(args: &Args) -> Outcome<ThreadedProducer<Tally>> {
@@ -322,20 +277,20 @@ fn finish_on_interrupt(producer: &Sender, args: &Args, begin: Instant, format: F
     Ok(())
 }
 
-fn send_all(
-    producer: &Sender,
-    args: &Args,
-    reading: &Reading,
-    sources: Vec<(String, Box<dyn BufRead>)>,
-    progress: &Progress,
-) -> Outcome {
+fn send_all(producer: &Sender, args: &Args, sources: &[Source], progress: &Progress) -> Outcome {
     let mut sent = 0;
-    for (name, source) in sources {
-        let mut records = Records::new(reading.clone(), name, source);
-        while let Some((record, taken)) = records.next()? {
+    for Source { name, file } in sources {
+        let mut records = args
+            .reading
+            .records(name, source::buffered(progress.0.wrap_read(file)))?;
+        while let Some(mut record) = records.next()? {
+            adjust(&mut record, args, &mut records.notes);
+            for note in records.notes.pending.drain(..) {
+                progress.0.suspend(|| output::say(&note));
+            }
             send(producer, args, &record)?;
             sent += 1;
-            progress.add(taken, sent);
+            progress.show(sent);
             if producer.context().is_hopeless() {
                 producer.context().give_up();
                 return Ok(());
@@ -343,6 +298,21 @@ fn send_all(
         }
     }
     Ok(())
+}
+
+/// Reports the fields of a record that are not sent as they were read.
+fn adjust(record: &mut Record, args: &Args, notes: &mut Notes) {
+    if record.partition.is_some() && !args.keep_partition && args.partition.is_none() {
+        let text =
+            "note: partitions are chosen by key; --keep-partition uses the field `partition` of the input";
+        notes.once("partition", || text.to_owned());
+    }
+    if record.timestamp_ms == Some(0) {
+        record.timestamp_ms = Some(1);
+        let text =
+            "warning: the timestamp 0 is sent as 1, because librdkafka would replace 0 with the current time";
+        notes.once("timestamp", || text.to_owned());
+    }
 }
 
 /// Hands one record to librdkafka; waits while its queue is full.
@@ -379,13 +349,13 @@ fn send(producer: &Sender, args: &Args, record: &Record) -> Outcome {
 }
 
 /// The progress line on the terminal; nothing if there is none, or if someone types the records.
-struct Progress(Option<ProgressBar>);
+struct Progress(ProgressBar);
 
 impl Progress {
     fn new(files: &[PathBuf]) -> Progress {
         let from_stdin = files.is_empty() || files.iter().any(|path| path.as_os_str() == "-");
         if !io::stderr().is_terminal() || (from_stdin && io::stdin().is_terminal()) {
-            return Progress(None);
+            return Progress(ProgressBar::hidden());
         }
         let sizes = files
             .iter()
@@ -405,12 +375,11 @@ impl Progress {
         if let Ok(style) = ProgressStyle::with_template(template) {
             bar.set_style(style);
         }
-        Progress(Some(bar))
+        Progress(bar)
     }
 
-    fn add(&self, bytes: u64, sent: u64) {
-        let Some(bar) = &self.0 else { return };
-        bar.inc(bytes);
+    fn show(&self, sent: u64) {
+        let bar = &self.0;
         if sent.is_multiple_of(PROGRESS_RECORDS) {
             bar.set_message(format!(
                 "{} records, {}",
@@ -421,9 +390,7 @@ impl Progress {
     }
 
     fn clear(&self) {
-        if let Some(bar) = &self.0 {
-            bar.finish_and_clear();
-        }
+        self.0.finish_and_clear();
     }
 }
 

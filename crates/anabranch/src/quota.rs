@@ -180,5 +180,5 @@ fn print(all: &BTreeMap<Entity, Quotas>, format: Format) -> Outcome {
             table.row(vec![shown(entity), printable(name), value.to_string()]);
         }
     }
-    output::print(&table.render())
+    table.print()
 }

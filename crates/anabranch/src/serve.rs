@@ -24,6 +24,7 @@ use tracing_subscriber::layer::SubscriberExt;
 
 use crate::descriptors;
 use crate::failure::{Failure, Outcome, reason};
+use crate::log_fields::Escaped;
 use crate::output::{self, Format};
 use crate::running::Running;
 use crate::sourcing::{SettingFlags, Sourcing};
@@ -192,7 +193,7 @@ fn start_logging(level: LogLevel, format: LogFormat) {
             .with_ansi(io::stderr().is_terminal())
             .with_writer(io::stderr);
         let layer = match format {
-            LogFormat::Text => layer.with_target(is_audit).boxed(),
+            LogFormat::Text => layer.with_target(is_audit).fmt_fields(Escaped).boxed(),
             LogFormat::Json => layer.json().boxed(),
         };
         layer.with_filter(match is_audit {

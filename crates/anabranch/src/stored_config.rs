@@ -92,7 +92,7 @@ pub(crate) fn run(admin: &Admin, owner: ConfigOwner<'_>, changes: &Changes, form
             for row in rows {
                 table.row(vec![row.name, row.value, row.source.to_owned()]);
             }
-            output::print(&table.render())?;
+            table.print()?;
             if has_inherited {
                 output::say("inherited: the broker's value, which holds unless the topic has its own");
             }
@@ -124,7 +124,10 @@ fn inherit(admin: &Admin, rows: &mut [Row]) -> Outcome {
 
 fn failure(error: &ApiError, owner: ConfigOwner<'_>, verb: &str) -> Failure {
     let (whose, command) = match owner {
-        ConfigOwner::Group(id) => (format!("group \"{id}\""), format!("group config {id}")),
+        ConfigOwner::Group(id) => (
+            format!("group \"{id}\""),
+            format!("group config {}", output::argument(id)),
+        ),
         ConfigOwner::Broker(id) => (format!("broker {id}"), "cluster config".to_owned()),
     };
     let failure = error.failure(&format!("{verb} the settings of {whose}"));

@@ -1,144 +1,105 @@
-//! Points in time as people write them: ISO 8601, milliseconds since 1970, or "this long ago".
-
-use std::time::{SystemTime, UNIX_EPOCH};
+//! Points in time as people write them: ISO 8601, a number since 1970, or "this long ago".
 
 use anabranch_server::settings::parse_duration_ms;
+use jiff::fmt::temporal::Pieces;
+use jiff::tz::{Offset, TimeZone};
+use jiff::{Span, Timestamp};
 
 /// The time of the wall clock, milliseconds since 1970 (UTC).
 pub(crate) fn now_ms() -> i64 {
-    let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since_1970.as_millis()).unwrap_or(i64::MAX)
+    Timestamp::now().as_millisecond()
 }
 
-/// Reads a point in time as milliseconds since 1970 (UTC).
+/// Reads a point in time as milliseconds since 1970. Without a zone the time is UTC, as in Kafka's tools.
 ///
-/// `2026-01-31`, `2026-01-31T12:00`, `2026-01-31T12:00:00.250Z`, `2026-01-31T12:00:00+01:00`, `1769860800000`, and
-/// `-90min` for 90 minutes before `now_ms`. Without a zone the time is UTC, as in Kafka's tools.
+/// Takes `2026-01-31`, `2026-01-31 12:00 UTC`, `2026-01-31T12:00:00+01:00`, milliseconds or seconds since 1970, `now`,
+/// and `-1h30m` or `2 days ago`, counted from `now_ms`.
 pub(crate) fn parse_time_ms(text: &str, now_ms: i64) -> Result<i64, String> {
-    let wrong = || {
-        format!(
-            "\"{text}\" is not a time; write 2026-01-31T12:00:00Z, milliseconds since 1970, or -1h for one hour ago"
-        )
-    };
-    if let Some(ago) = text.strip_prefix('-') {
-        let ago_ms = parse_duration_ms(ago).map_err(|_| wrong())?;
-        return i64::try_from(ago_ms)
-            .ok()
-            .and_then(|ago_ms| now_ms.checked_sub(ago_ms))
-            .ok_or_else(wrong);
+    let text = text.trim();
+    let is_number = |text: &&str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    if is_number(&text) {
+        return number_ms(text);
     }
-    if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
-        return text.parse().map_err(|_| wrong());
-    }
-    iso_ms(text).ok_or_else(wrong)
-}
-
-const DAY_MS: i64 = 86_400_000;
-
-fn iso_ms(text: &str) -> Option<i64> {
-    let (date, time) = match text.split_once(['T', 't', ' ']) {
-        Some((date, time)) => (date, time),
-        None => (text, "00:00Z"),
-    };
-    let mut date = date.splitn(3, '-');
-    let (year, month, day) = (
-        digits(date.next()?, 4)?,
-        digits(date.next()?, 2)?,
-        digits(date.next()?, 2)?,
-    );
-    if !(1..=12).contains(&month) || !(1..=days_in_month(year, month)).contains(&day) {
-        return None;
-    }
-    let (clock, zone_minutes) = split_zone(time)?;
-    let day_ms = clock_ms(clock)?;
-    Some(days_from_civil(year, month, day) * DAY_MS + day_ms - zone_minutes * 60_000)
-}
-
-/// Splits `12:00:00+01:00` into the clock and the zone's minutes ahead of UTC.
-fn split_zone(time: &str) -> Option<(&str, i64)> {
-    if let Some(clock) = time.strip_suffix(['Z', 'z']) {
-        return Some((clock, 0));
-    }
-    let Some(at) = time.rfind(['+', '-']) else {
-        return Some((time, 0));
-    };
-    let (clock, zone) = time.split_at(at);
-    let sign = if zone.starts_with('-') { -1 } else { 1 };
-    let zone = zone.get(1..)?.replace(':', "");
-    let (hours, minutes) = match zone.len() {
-        2 => (digits(&zone, 2)?, 0),
-        4 => (digits(zone.get(..2)?, 2)?, digits(zone.get(2..)?, 2)?),
-        _ => return None,
-    };
-    (hours < 24 && minutes < 60).then_some((clock, sign * (hours * 60 + minutes)))
-}
-
-fn clock_ms(clock: &str) -> Option<i64> {
-    let mut parts = clock.splitn(3, ':');
-    let (hour, minute) = (digits(parts.next()?, 2)?, digits(parts.next()?, 2)?);
-    let (second, fraction) = match parts.next() {
-        Some(rest) => rest.split_once('.').unwrap_or((rest, "0")),
-        None => ("00", "0"),
-    };
-    let second = digits(second, 2)?;
-    if fraction.is_empty() || !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
-        return None;
-    }
-    let milli: i64 = format!("{fraction:0<3}").get(..3)?.parse().ok()?;
-    let valid = hour < 24 && minute < 60 && second < 60;
-    valid.then_some(((hour * 60 + minute) * 60 + second) * 1000 + milli)
-}
-
-fn digits(text: &str, count: usize) -> Option<i64> {
-    let valid = text.len() == count && text.bytes().all(|byte| byte.is_ascii_digit());
-    if valid { text.parse().ok() } else { None }
-}
-
-fn days_in_month(year: i64, month: i64) -> i64 {
-    let leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
-    match month {
-        4 | 6 | 9 | 11 => 30,
-        2 if leap => 29,
-        2 => 28,
-        _ => 31,
-    }
-}
-
-/// Days since 1970-01-01 of a date of the Gregorian calendar. Years are counted from March, so that the leap day is
-/// the last of its year, in eras of 400 years (146,097 days).
-fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
-    let year = if month <= 2 { year - 1 } else { year };
-    let era = year.div_euclid(400);
-    let year_of_era = year.rem_euclid(400);
-    let day_of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
-    let day_of_era = year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year;
-    era * 146_097 + day_of_era - 719_468
-}
-
-/// Writes milliseconds since 1970 as `2026-01-31T12:00:00.000Z`.
-pub(crate) fn format_time_ms(ms: i64) -> String {
-    let (days, in_day) = (ms.div_euclid(DAY_MS), ms.rem_euclid(DAY_MS));
-    let (year, month, day) = civil_from_days(days);
-    let (hour, minute) = (in_day / 3_600_000, in_day / 60_000 % 60);
-    let (second, milli) = (in_day / 1000 % 60, in_day % 1000);
-    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{milli:03}Z")
-}
-
-/// The inverse of [`days_from_civil`].
-fn civil_from_days(days: i64) -> (i64, i64, i64) {
-    let days = days + 719_468;
-    let (era, day_of_era) = (days.div_euclid(146_097), days.rem_euclid(146_097));
-    let year_of_era = (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let from_march = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * from_march + 2) / 5 + 1;
-    let month = if from_march < 10 {
-        from_march + 3
+    let ms = if text.eq_ignore_ascii_case("now") {
+        Some(now_ms)
+    } else if let Some(ms) = text.strip_suffix("ms").filter(is_number) {
+        ms.parse().ok()
+    } else if let Some(ago) = text.strip_prefix('-').or_else(|| text.strip_suffix(" ago")) {
+        before(now_ms, ago)
     } else {
-        from_march - 9
+        parse_date_ms(text)
     };
-    let year = era * 400 + year_of_era + i64::from(month <= 2);
-    (year, month, day)
+    ms.ok_or_else(|| {
+        format!("\"{text}\" is not a time; write 2026-01-31T12:00:00Z, milliseconds since 1970, or -1h for one hour ago")
+    })
+}
+
+/// Reads digits as what their number suggests. Other readings would be times in the 1970s or after the year 2286.
+fn number_ms(digits: &str) -> Result<i64, String> {
+    let year = digits.get(..4).and_then(|year| year.parse::<u32>().ok());
+    let begins_with_year = year.is_some_and(|year| (1970..2100).contains(&year));
+    let ms = match (digits.len(), digits.parse::<i64>()) {
+        (8, _) if begins_with_year => parse_date_ms(digits),
+        (4 | 6 | 12, _) if begins_with_year => None,
+        (10, Ok(seconds)) => Some(seconds * 1000),
+        (..=8 | 12 | 13, Ok(ms)) => Some(ms),
+        _ => None,
+    };
+    ms.ok_or_else(|| {
+        format!(
+            "{digits} is neither seconds (10 digits) nor milliseconds (13 digits) since 1970; write a date like 2026-01-31T12:00:00Z, or {digits}ms if it is milliseconds"
+        )
+    })
+}
+
+/// Rejects the timestamp of a record if its size shows that it is not in milliseconds.
+pub(crate) fn check_timestamp_ms(ms: i64) -> Result<i64, String> {
+    let (unit, remedy) = match ms {
+        1_000_000_000..10_000_000_000 => ("seconds", "multiply it by 1000"),
+        1_000_000_000_000_000.. => ("microseconds or nanoseconds", "keep its first 13 digits"),
+        _ => return Ok(ms),
+    };
+    Err(format!(
+        "{ms} looks like {unit}, and Kafka's are milliseconds; {remedy}, or write a time like 2026-01-31T12:00:00Z"
+    ))
+}
+
+fn before(now_ms: i64, ago: &str) -> Option<i64> {
+    if let Ok(ago_ms) = parse_duration_ms(ago) {
+        return now_ms.checked_sub(i64::try_from(ago_ms).ok()?);
+    }
+    let span = ago.parse::<Span>().ok().filter(|span| !span.is_negative())?;
+    let now = Timestamp::from_millisecond(now_ms)
+        .ok()?
+        .to_zoned_datetime(TimeZone::UTC);
+    Some(now.checked_sub(span).ok()?.timestamp().as_millisecond())
+}
+
+/// Reads an ISO 8601 date, with or without a time and an offset, as milliseconds since 1970.
+pub(crate) fn parse_date_ms(text: &str) -> Option<i64> {
+    let text = [" UTC", " GMT", " utc", " Z"]
+        .iter()
+        .find_map(|zone| text.strip_suffix(zone))
+        .unwrap_or(text);
+    let text = text.replace(" +", "+").replace(" -", "-");
+    let pieces = Pieces::parse(&text).ok()?;
+    // The rules of a named zone are not known here.
+    let offset = match (pieces.to_numeric_offset(), pieces.time_zone_annotation()) {
+        (None, Some(_)) => return None,
+        (offset, _) => offset.unwrap_or(Offset::UTC),
+    };
+    let time = pieces.date().to_datetime(pieces.time().unwrap_or_default());
+    Some(offset.to_timestamp(time).ok()?.as_millisecond())
+}
+
+/// Writes milliseconds since 1970 as `2026-01-31T12:00:00.000Z`, or as a number if the year has more than four digits.
+pub(crate) fn format_time_ms(ms: i64) -> String {
+    Timestamp::from_millisecond(ms).map_or_else(|_| format!("{ms}ms"), |time| format!("{time:.3}"))
+}
+
+/// Returns the line by which a command reports the time that it understood.
+pub(crate) fn understood(ms: i64) -> String {
+    format!("time: {} (UTC; {ms} ms since 1970)", format_time_ms(ms))
 }
 
 #[cfg(test)]
@@ -146,43 +107,73 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
+    const NOON: i64 = 1_769_860_800_000;
+    const HOUR: i64 = 3_600_000;
+
     #[test]
     fn times_are_read() {
-        let noon = 1_769_860_800_000;
         for text in [
             "2026-01-31T12:00:00Z",
             "2026-01-31T12:00",
             "2026-01-31 12:00:00.000",
+            "2026-01-31 12:00:00 UTC",
             "2026-01-31T13:00:00+01:00",
+            "2026-01-31 13:00:00 +0100",
             "2026-01-31T06:30:00-0530",
             "1769860800000",
+            "1769860800",
+            "now",
         ] {
-            assert_eq!(parse_time_ms(text, 0), Ok(noon), "{text}");
+            assert_eq!(parse_time_ms(text, NOON), Ok(NOON), "{text}");
         }
-        assert_eq!(parse_time_ms("-90min", noon), Ok(noon - 5_400_000));
-        assert_eq!(parse_time_ms("2026-01-31", 0), Ok(noon - 43_200_000));
-        assert_eq!(
-            parse_time_ms("2024-02-29T00:00:00.25", 0)
-                .map(format_time_ms)
-                .unwrap(),
-            "2024-02-29T00:00:00.250Z"
-        );
+        for (text, ms) in [
+            ("-90min", NOON - HOUR * 3 / 2),
+            ("-1h30m", NOON - HOUR * 3 / 2),
+            ("-1w", NOON - 168 * HOUR),
+            ("2 days ago", NOON - 48 * HOUR),
+            ("-500", NOON - 500),
+            ("2026-01-31", NOON - 12 * HOUR),
+            ("20260131", NOON - 12 * HOUR),
+            ("0", 0),
+            ("7500", 7500),
+            ("2026ms", 2026),
+        ] {
+            assert_eq!(parse_time_ms(text, NOON), Ok(ms), "{text}");
+        }
+        let leap_day = parse_time_ms("2024-02-29T00:00:00.25", 0).unwrap();
+        assert_eq!(format_time_ms(leap_day), "2024-02-29T00:00:00.250Z");
     }
 
     #[test]
-    fn wrong_times_are_refused() {
+    fn wrong_times_are_rejected() {
         for text in [
             "",
             "-",
+            "--1h",
             "yesterday",
             "2026-02-29",
             "2026-13-01",
             "2026-01-31T24:00",
             "2026-01-31T12:00:00+1",
             "12:00",
+            "01/02/2026",
+            "2026-01-31 12:00 CET",
+            "2026-01-31T12:00[Europe/Berlin]",
         ] {
             let error = parse_time_ms(text, 0).unwrap_err();
             assert!(error.contains("is not a time"), "{error}");
+        }
+        for text in [
+            "2026",
+            "202601",
+            "20261331",
+            "202601311200",
+            "20260131120000",
+            "1769860800000000",
+            "17698608000",
+        ] {
+            let error = parse_time_ms(text, 0).unwrap_err();
+            assert!(error.contains("neither seconds"), "{error}");
         }
     }
 

@@ -3,22 +3,24 @@
 mod describe;
 mod queues;
 
+use anabranch_core::limits::TOPICS_PER_REQUEST_MAX;
+use anabranch_server::settings::number_without_unit;
 use anabranch_wire::ErrorCode;
 use clap::Subcommand;
 use regex::Regex;
 use serde::Serialize;
 
-use crate::client::{Admin, AdminUrl, ApiError, ConfigChange, Connection, NewTopic};
+use crate::client::{Admin, AdminUrl, ApiError, ConfigChange, Connection, NewTopic, TopicPartition};
 use crate::failure::{Failure, Outcome};
 use crate::number::number;
 use crate::output::{self, Format, Table};
 
 const EXAMPLES: &str = "\
 Examples:
-  anabranch topic create orders -p 3 -c retention.ms=86400000
+  anabranch topic create orders -p 3 -c retention.ms=7d
   anabranch topic list '^orders'
   anabranch topic describe orders
-  anabranch topic alter orders --set max.message.bytes=2097152
+  anabranch topic alter orders --set max.message.bytes=2MiB --set retention.bytes=10GB
   anabranch topic queues orders --explain
   anabranch topic delete orders";
 
@@ -37,16 +39,16 @@ pub(crate) struct Args {
 enum TopicCommand {
     /// Create topics.
     Create(CreateArgs),
-    /// List topics.
+    /// List topics with their partitions and size.
     #[command(visible_alias = "ls")]
     List(ListArgs),
-    /// Describe topics: partitions, offsets, and settings of their own.
+    /// Describe topics: partitions, offsets and config overrides.
     Describe(describe::Args),
     /// Add partitions to topics or change their settings.
     Alter(AlterArgs),
     /// Show the queues of a topic with elastic.mode=queues: how many are written and read, and why.
     Queues(queues::Args),
-    /// Delete topics and all their messages.
+    /// Delete topics and all their records.
     Delete {
         /// The topics to delete.
         #[arg(required = true, value_name = "NAME")]
@@ -65,7 +67,7 @@ struct CreateArgs {
     /// How many replicas; the broker's default if not given.
     #[arg(short, long, value_name = "N", value_parser = number("a whole number of replicas", 1i32..=32_767))]
     replicas: Option<i32>,
-    /// A setting of the topic; may be given several times.
+    /// A topic config, such as retention.ms=7d; may be given several times.
     #[arg(short, long = "config", value_name = "KEY=VALUE", value_parser = assignment)]
     config: Vec<(String, String)>,
     /// Succeed if the topic already exists.
@@ -94,26 +96,37 @@ struct AlterArgs {
 #[derive(Debug, clap::Args)]
 #[group(required = true, multiple = true)]
 struct Changes {
-    /// Raise the number of partitions to this. Messages stay where they are.
+    /// Raise the number of partitions to this. Stored records do not move.
     #[arg(short, long, value_name = "N", value_parser = number("a whole number of partitions", 1usize..))]
     partitions: Option<usize>,
-    /// Set a setting of the topic; may be given several times.
+    /// Set a topic config, such as retention.bytes=10GB; may be given several times.
     #[arg(long, value_name = "KEY=VALUE", value_parser = assignment)]
     set: Vec<(String, String)>,
-    /// Put a setting back to the broker's value; may be given several times.
+    /// Reset a topic config to the broker's value; may be given several times.
     #[arg(long, value_name = "KEY")]
     unset: Vec<String>,
 }
 
+/// Parses `KEY=VALUE`. A duration or a size with a unit becomes the number that every broker takes.
 pub(crate) fn assignment(text: &str) -> Result<(String, String), String> {
     let (name, value) = text.split_once('=').ok_or("expected KEY=VALUE")?;
-    Ok((name.trim().to_owned(), value.to_owned()))
+    let number = number_without_unit(name.trim(), value);
+    Ok((
+        name.trim().to_owned(),
+        number.map_or(value.to_owned(), |number| number.to_string()),
+    ))
 }
 
 pub(crate) fn run(args: &Args, format: Format) -> Outcome {
     // What the Kafka protocol has no words for needs no connection of it.
     if let TopicCommand::Queues(what) = &args.command {
         return queues::run(&args.admin.open()?, what, format);
+    }
+    match &args.command {
+        TopicCommand::Create(CreateArgs { names, .. })
+        | TopicCommand::Describe(describe::Args { names, .. })
+        | TopicCommand::Delete { names } => check_count(names)?,
+        _ => {}
     }
     let admin = Admin::connect(&args.connection)?;
     match &args.command {
@@ -127,6 +140,21 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
             report(results, "delete", "deleted", format)
         }
     }
+}
+
+/// Rejects more names than one request may have. The broker would close the connection without a reason.
+fn check_count(names: &[String]) -> Outcome {
+    if names.len() <= TOPICS_PER_REQUEST_MAX {
+        return Ok(());
+    }
+    let (count, max) = (
+        output::grouped(names.len()),
+        output::grouped(TOPICS_PER_REQUEST_MAX),
+    );
+    Err(Failure::usage(format!(
+        "{count} topics are named, and one request takes at most {max}"
+    ))
+    .hint("name them in several commands, for example with `xargs -n 1000`"))
 }
 
 /// What became of one topic.
@@ -190,7 +218,7 @@ pub(crate) fn merge(failures: Vec<Failure>) -> Outcome {
 pub(crate) fn check_name(topic: &str) -> Outcome {
     anabranch_core::node::check_name(topic).map_err(|refused| {
         Failure::usage(format!(
-            "\"{topic}\" is no name of a topic: {}",
+            "\"{topic}\" is not a valid topic name: {}",
             refused.message()
         ))
     })
@@ -204,12 +232,12 @@ pub(crate) fn topic_failure(error: &ApiError, topic: &str, verb: &str) -> Failur
     }
     if error.is(ErrorCode::TopicAlreadyExists) {
         return Failure::failed(format!("topic \"{topic}\" already exists"))
-            .hint("--if-not-exists lets that pass; `anabranch topic alter` changes it");
+            .hint("--if-not-exists ignores that; `anabranch topic alter` changes it");
     }
     if error.is(ErrorCode::InvalidConfig) {
-        return error.failure(&format!("{verb} topic \"{topic}\"")).hint(
-            "`anabranch config reference` names the settings of topics, where it says what topics override",
-        );
+        return error
+            .failure(&format!("{verb} topic \"{topic}\""))
+            .hint("`anabranch config reference` lists the topic configs");
     }
     error.failure(&format!("{verb} topic \"{topic}\""))
 }
@@ -245,6 +273,8 @@ struct Row {
     partitions: usize,
     replicas: usize,
     internal: bool,
+    /// The size of one replica of all partitions; `None` if the broker does not report it.
+    bytes: Option<i64>,
 }
 
 fn list(admin: &Admin, args: &ListArgs, format: Format) -> Outcome {
@@ -253,15 +283,21 @@ fn list(admin: &Admin, args: &ListArgs, format: Format) -> Outcome {
     let mut names = admin.topic_names()?;
     names.retain(wanted);
     let mut rows = Vec::new();
-    for (_, described) in if names.is_empty() {
-        Vec::new()
-    } else {
-        admin.describe_topics(&names)?
-    } {
+    for names in names.chunks(TOPICS_PER_REQUEST_MAX) {
         // A topic that was deleted between the two requests is simply not there any more.
-        let Ok(topic) = described else { continue };
-        if args.internal || !topic.internal {
+        let topics = admin
+            .describe_topics(names)?
+            .into_iter()
+            .filter_map(|(_, topic)| topic.ok());
+        let topics: Vec<_> = topics.filter(|topic| args.internal || !topic.internal).collect();
+        let sizes = admin.sizes(&topics);
+        for topic in topics {
+            let size = |partition| {
+                let topic = topic.name.clone();
+                sizes.get(&TopicPartition { topic, partition }).copied()
+            };
             rows.push(Row {
+                bytes: topic.partitions.iter().map(|one| size(one.partition)).sum(),
                 replicas: topic
                     .partitions
                     .first()
@@ -276,15 +312,16 @@ fn list(admin: &Admin, args: &ListArgs, format: Format) -> Outcome {
     match format {
         Format::Json => output::print_json(&rows),
         Format::Text => {
-            let mut table = Table::new(&["NAME", "PARTITIONS", "REPLICAS"]);
+            let mut table = Table::new(&["NAME", "PARTITIONS", "REPLICAS", "SIZE"]);
             for row in rows {
                 table.row(vec![
                     row.name,
                     row.partitions.to_string(),
                     row.replicas.to_string(),
+                    output::or_dash(row.bytes.map(|bytes| output::human_bytes(bytes.unsigned_abs()))),
                 ]);
             }
-            output::print(&table.render())
+            table.print()
         }
     }
 }

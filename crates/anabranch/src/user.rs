@@ -17,7 +17,7 @@ const EXAMPLES: &str = "\
 Examples:
   anabranch user list
   anabranch user set billing                          asks for the password
-  anabranch user set billing --generate > password    makes one up, and prints it
+  anabranch user set billing --generate > password    generates one, and prints it
   anabranch user set billing --password-file /run/secrets/billing
   anabranch user delete billing";
 
@@ -58,7 +58,7 @@ struct SetArgs {
     /// Read the password from this file of one line; - is standard input.
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
-    /// Make up a random password, and print it.
+    /// Generate a random password, and print it.
     #[arg(long, conflicts_with = "password_file")]
     generate: bool,
     /// How often the password is hashed.
@@ -105,7 +105,7 @@ fn list(admin: &Admin, format: Format) -> Outcome {
     }
     match format {
         Format::Json => output::print_json(&rows),
-        Format::Text => output::print(&table.render()),
+        Format::Text => table.print(),
     }
 }
 

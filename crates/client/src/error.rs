@@ -23,7 +23,7 @@ pub enum ErrorKind {
     #[error("{0}")]
     Unreachable(String),
     /// The broker did not respond in time.
-    #[error("no answer in time")]
+    #[error("no response in time")]
     Timeout,
     /// The connection ended.
     #[error("{0}")]
@@ -119,7 +119,8 @@ pub(crate) fn reason(error: &io::Error) -> String {
 pub fn printable(text: &str) -> String {
     let mut printable = String::with_capacity(text.len());
     for c in text.chars() {
-        if c.is_control() {
+        // With Unicode's line separators, and the marks that reverse the direction of the text after them.
+        if c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}') {
             printable.extend(c.escape_default());
         } else {
             printable.push(c);

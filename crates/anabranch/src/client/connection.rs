@@ -103,7 +103,7 @@ impl Early {
 
 fn duration(text: &str) -> Result<Duration, String> {
     match parse_duration_ms(text)? {
-        0 => Err("it must be longer than nothing".to_owned()),
+        0 => Err("it must be above 0".to_owned()),
         ms => Ok(Duration::from_millis(ms)),
     }
 }

@@ -63,7 +63,7 @@ impl Origin {
         }
         let (scheme, rest) = address.split_once("://").unwrap_or(("http", address));
         let why = if !matches!(scheme, "http" | "https") {
-            format!("{scheme} is not spoken there, only http and https")
+            format!("{scheme} is not supported, only http and https")
         } else if rest.is_empty() || rest.contains(['/', ' ', '?', '#']) {
             "that is not the address of a listener".to_owned()
         } else {
@@ -263,8 +263,13 @@ impl AdminApi {
         let (status, body) = self.body(answer)?;
         if status.is_success() {
             return serde_json::from_slice(&body).map_err(|error| {
-                Failure::failed(format!("the answer of {} is not understood: {error}", self.base))
-                    .hint("is the broker of another version than this program? `anabranch version` shows this one's")
+                Failure::failed(format!(
+                    "the response of {} is not understood: {error}",
+                    self.base
+                ))
+                .hint(
+                    "is the broker's version different from the CLI's? `anabranch version` shows this one's",
+                )
             });
         }
         let Ok(Refusal { error }) = serde_json::from_slice::<Refusal>(&body) else {
@@ -302,13 +307,13 @@ impl AdminApi {
 
     fn unreachable(&self, error: &ureq::Error) -> Failure {
         let why = match error {
-            ureq::Error::Timeout(_) => "no answer in time".to_owned(),
+            ureq::Error::Timeout(_) => "no response in time".to_owned(),
             ureq::Error::HostNotFound => "the host name cannot be resolved".to_owned(),
             ureq::Error::Io(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => {
-                "it ends the connection without an answer, as the Kafka listener would".to_owned()
+                "it closes the connection without a response, as the Kafka listener would".to_owned()
             }
             ureq::Error::Io(error) => explain_tls_error(error).unwrap_or_else(|| reason(error)),
-            ureq::Error::BodyExceedsLimit(limit) => format!("the answer is longer than {limit} bytes"),
+            ureq::Error::BodyExceedsLimit(limit) => format!("the response is longer than {limit} bytes"),
             other => other.to_string(),
         };
         Failure::unreachable(format!("cannot reach the broker's HTTP listener at {}: {why}", self.base)).hint(
@@ -357,7 +362,7 @@ mod tests {
         );
         assert_eq!(AdminApi::at("http://[::1]:1/").unwrap().base(), "http://[::1]:1");
         for (address, why) in [
-            ("ftp://host:1", "ftp is not spoken there"),
+            ("ftp://host:1", "ftp is not supported"),
             ("", "not the address of a listener"),
             ("http://host/console", "not the address of a listener"),
             ("http://somebody:sesame@host:1", "names a user"),

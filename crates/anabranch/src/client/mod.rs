@@ -55,7 +55,7 @@ pub(crate) fn no_answer(broker: &str, timeout: Duration, last_error: Option<&str
     // What librdkafka knows of its own states is for its developers.
     let reason = last_error.and_then(|reason| reason.split(" (after ").next());
     let reason = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
-    Failure::unreachable(format!("no answer from {broker} within {} s{reason}", timeout.as_secs_f32()))
+    Failure::unreachable(format!("no response from {broker} within {} s{reason}", timeout.as_secs_f32()))
         .hint("is the broker running, and reachable at the address of its setting `advertise`? --timeout waits longer")
 }
 

@@ -68,6 +68,19 @@ impl Layout {
         }
     }
 
+    /// Prints a record with the control characters in its key, value and headers escaped, except in the layout `raw`.
+    pub(crate) fn write_escaped(&self, out: &mut impl Write, record: &Received<'_>) -> io::Result<()> {
+        let pieces = match self {
+            Layout::Raw => return self.write(out, record),
+            Layout::Template(pieces) => pieces,
+            _ => return escaped(out, |bytes| self.write(bytes, record)),
+        };
+        pieces.iter().try_for_each(|piece| match piece {
+            Piece::Text(text) => out.write_all(text),
+            Piece::Field(field) => escaped(out, |bytes| write_field(bytes, *field, record)),
+        })
+    }
+
     /// Prints a record.
     pub(crate) fn write(&self, out: &mut impl Write, record: &Received<'_>) -> io::Result<()> {
         match self {
@@ -94,6 +107,12 @@ impl Layout {
             }
         }
     }
+}
+
+fn escaped(out: &mut impl Write, write: impl FnOnce(&mut Vec<u8>) -> io::Result<()>) -> io::Result<()> {
+    let mut bytes = Vec::new();
+    write(&mut bytes)?;
+    out.write_all(crate::output::without_controls(&String::from_utf8_lossy(&bytes)).as_bytes())
 }
 
 fn write_field(out: &mut impl Write, field: Field, record: &Received<'_>) -> io::Result<()> {

@@ -37,7 +37,9 @@ impl FromStr for From {
         match text.parse::<i64>() {
             Ok(last) if text.starts_with('-') => Ok(From::Last(last.saturating_neg())),
             Ok(offset) => Ok(From::Offset(offset)),
-            Err(_) => Err("expected start, end, an offset, @TIME, or -N for the last N".to_owned()),
+            Err(_) => parse_time_ms(text, now_ms()).map(From::Time).map_err(|_| {
+                "expected start, end, an offset, -N for the last N, or a time like 2026-01-31T12:00:00Z or -1h".to_owned()
+            }),
         }
     }
 }
@@ -92,7 +94,7 @@ pub(crate) fn plan(admin: &Admin, topic: &str, partitions: &[i32], from: From) -
     for partition in wanted {
         let unknown = || {
             Failure::failed(format!(
-                "the broker does not say where {topic}:{partition} begins and ends"
+                "the broker does not say where {topic}-{partition} begins and ends"
             ))
         };
         let (first, end) = (
@@ -119,7 +121,7 @@ fn require_within(topic: &str, partition: i32, offset: i64, first: i64, end: i64
     if (first..=end).contains(&offset) {
         return Ok(offset);
     }
-    let message = format!("{topic}:{partition} has no offset {offset}; it has {first} to {end}");
+    let message = format!("{topic}-{partition} has no offset {offset}; it has {first} to {end}");
     Err(Failure::not_found(message)
         .hint("--partition reads one partition; --from start, end or @TIME fit all"))
 }
@@ -130,7 +132,7 @@ fn existing(admin: &Admin, topic: &str) -> Outcome<Vec<i32>> {
         Some((_, Ok(found))) => Ok(found.partitions.iter().map(|one| one.partition).collect()),
         Some((_, Err(error))) => Err(crate::topic::topic_failure(&error, topic, "read")),
         None => Err(Failure::failed(format!(
-            "the broker said nothing about topic \"{topic}\""
+            "the response has nothing about topic \"{topic}\""
         ))),
     }
 }
@@ -161,6 +163,7 @@ mod tests {
             ("42", From::Offset(42)),
             ("-3", From::Last(3)),
             ("@1769860800000", From::Time(1_769_860_800_000)),
+            ("2026-01-31", From::Time(1_769_817_600_000)),
             ("@2026-01-31T12:00:00Z", From::Time(1_769_860_800_000)),
         ] {
             assert_eq!(text.parse(), Ok(from), "{text}");

@@ -67,16 +67,16 @@ impl Unreadable {
     pub(super) fn failure(&self, topic: &str, is_member: bool) -> Failure {
         let place = |(partition, refused): (&i32, &Refused)| {
             let offset = plain(refused.offset, is_member);
-            format!("{topic}:{partition} at offset {offset} ({})", refused.error)
+            format!("{topic}-{partition} at offset {offset} ({})", refused.error)
         };
         let places: Vec<String> = self.0.iter().map(place).collect();
         let cause = if self.0.values().all(Refused::is_of_the_disk) {
-            "the records there are damaged, or the broker's disk fails"
+            "the records there are corrupt, or the broker's disk fails"
         } else {
-            "the broker refuses it each time"
+            "the broker rejects each fetch"
         };
         Failure::failed(format!("cannot read {}: {cause}", places.join(", "))).hint(format!(
-            "the broker's log names the file and the damaged offsets; `anabranch consume {topic} -p PARTITION --from OFFSET` goes on behind them, and `anabranch help trouble` says what else can be done"
+            "the broker's log names the file and the corrupt offsets; `anabranch consume {topic} -p PARTITION --from OFFSET` continues after them, and `anabranch help trouble` says what else can be done"
         ))
     }
 }
@@ -129,7 +129,7 @@ mod tests {
         let failure = unreadable.failure("t", true);
         assert_eq!(
             failure.message,
-            "cannot read t:1 at offset 42 (KAFKA_STORAGE_ERROR): the records there are damaged, or the broker's disk fails"
+            "cannot read t-1 at offset 42 (KAFKA_STORAGE_ERROR): the records there are corrupt, or the broker's disk fails"
         );
         assert!(failure.hint.unwrap().contains("anabranch help trouble"));
         assert!(
@@ -141,7 +141,7 @@ mod tests {
         unreadable.add(2, Refused::after(None, refusal(1, "LEADER_NOT_AVAILABLE")));
         let message = unreadable.failure("t", true).message;
         assert!(
-            message.ends_with("t:2 at offset 1 (LEADER_NOT_AVAILABLE): the broker refuses it each time"),
+            message.ends_with("t-2 at offset 1 (LEADER_NOT_AVAILABLE): the broker rejects each fetch"),
             "{message}"
         );
     }

@@ -72,7 +72,7 @@ impl Verdict {
         self.lost == 0 && self.in_order()
     }
 
-    /// The verdict on a run that did not come to its end: what was not delivered may still have come.
+    /// The verdict on a run that did not arrive to its end: what was not delivered may still have come.
     pub(crate) fn interrupted(mut self) -> Verdict {
         self.remaining = std::mem::take(&mut self.lost);
         self.missing.clear();

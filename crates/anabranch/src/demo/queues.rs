@@ -77,7 +77,7 @@ struct Step {
 }
 
 pub(super) fn run(args: &Args, format: Format) -> Outcome {
-    if args.input.is_some() || args.records.is_some() {
+    if args.input.path.is_some() || args.records.is_some() {
         return Err(Failure::usage("--input and --records are for --mode slices")
             .hint("in queue mode records are written as long as the demo lasts"));
     }
@@ -229,7 +229,7 @@ impl Stage<'_> {
     /// Waits until all records have come and the group has committed them.
     fn wait_until_read(&self, written: u64, gone: &[Vec<u64>], members: &[Member]) -> Outcome {
         let before: BTreeSet<u64> = gone.iter().flatten().copied().collect();
-        self.wait("the last records did not come", || {
+        self.wait("the last records did not arrive", || {
             let mut came = before.clone();
             members.iter().for_each(|member| member.add_to(&mut came));
             let queues = self.api.queues(&self.place.topic)?;
@@ -256,7 +256,7 @@ fn text(report: &Report) -> String {
         report.steps.len(),
     );
     text.push_str(&format!(
-        "\n{} written, {lost} lost, {} came again; {} unread in any queue; {steps} times every member had one queue.\n",
+        "\n{} written, {lost} lost, {} delivered again; {} unread in any queue; {steps} times every member had one queue.\n",
         output::plural(report.written, "record"),
         report.duplicated,
         report.unread
@@ -268,7 +268,7 @@ fn judge(report: &Report) -> Outcome {
     let lost = report.written.saturating_sub(report.delivered);
     if lost > 0 {
         return Err(Failure::failed(format!(
-            "{} did not come",
+            "{} did not arrive",
             output::plural(lost, "record")
         )));
     }

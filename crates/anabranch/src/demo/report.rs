@@ -15,7 +15,7 @@ pub(crate) struct Measured {
     pub(crate) members: u32,
     /// `join` or `leave`.
     pub(crate) change: &'static str,
-    /// From the change to the first record of the new member, or the end of the leaver; `None` if it did not come.
+    /// From the change to the first record of the new member, or the end of the leaver; `None` if it did not arrive.
     pub(crate) settled_ms: Option<f64>,
     pub(crate) measured_seconds: f64,
     /// Records per second of all members.
@@ -123,7 +123,7 @@ impl Report {
         text.push_str(&self.division());
         if verdict.unknown > 0 {
             text.push_str(&format!(
-                "{} records came that nobody wrote\n",
+                "{} records were delivered that were never written\n",
                 grouped(verdict.unknown)
             ));
         }
@@ -140,12 +140,12 @@ impl Report {
             (true, Some(speed_up)) => {
                 let members = most.map_or(0, |phase| phase.members);
                 format!(
-                    "division    one partition, {members} members: {speed_up:.2} times as fast as one member\n"
+                    "split       one partition, {members} members: {speed_up:.2} times as fast as one member\n"
                 )
             }
-            (true, None) => "division    several members worked on the one partition\n".to_owned(),
+            (true, None) => "split       several members worked on the one partition\n".to_owned(),
             (false, _) => {
-                "division    no division seen: one member at a time worked, the others were idle\n".to_owned()
+                "split       no split seen: one member at a time worked, the others were idle\n".to_owned()
             }
         }
     }
@@ -156,7 +156,7 @@ fn line(phase: &Measured) -> String {
         ("join", Some(ms)) => format!("the new one worked after {ms:.0} ms"),
         ("join", None) => "the new one got nothing".to_owned(),
         (_, Some(ms)) => format!("one had left after {ms:.0} ms"),
-        (_, None) => "one was told to leave and did not in time".to_owned(),
+        (_, None) => "one did not leave in time".to_owned(),
     };
     let speed_up = phase
         .speed_up

@@ -51,11 +51,11 @@ impl Screen {
                     text.push_str(&format!("\x1b[{drawn}A"));
                 }
                 for line in &lines {
-                    text.push_str(&format!("{line}\x1b[K\r\n"));
+                    text.push_str(&format!("{}\x1b[K\r\n", output::without_controls(line)));
                 }
                 text.push_str("\x1b[J");
                 *drawn = lines.len();
-                output::print(&text)
+                output::print_controls(&text)
             }
             Screen::Lines { events, at_seconds } => {
                 let new = picture.events.get(*events..).unwrap_or_default();
@@ -85,7 +85,7 @@ fn status(picture: &Picture) -> Event {
     Event {
         seconds: picture.seconds,
         text: format!(
-            "{} to do, {} records/s ({})",
+            "{} remaining, {} records/s ({})",
             grouped(picture.remaining),
             grouped(picture.rate.round() as u64),
             members.join(", ")

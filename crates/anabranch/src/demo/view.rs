@@ -93,7 +93,7 @@ impl Picture {
         let full =
             (u128::from(self.remaining) * BAR as u128).div_ceil(u128::from(self.records.max(1))) as usize;
         format!(
-            "{}  {} of {} records to do",
+            "{}  {} of {} records remaining",
             bar(full, BAR, '░'),
             grouped(self.remaining),
             grouped(self.records)

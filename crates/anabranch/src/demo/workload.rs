@@ -1,21 +1,11 @@
 //! What is written: records with keys, drawn at random or read from a file, the same ones in every run.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{BufRead, BufReader};
-use std::path::Path;
-
-use regex::bytes::Regex;
 
 use super::oracle::Written;
-use crate::failure::{Failure, Outcome, reason};
-use crate::output::plural;
 
 /// Where the draw begins; any number would do.
 const SEED: u64 = 0x0A7A_B4A7;
-
-/// Longest line of an input file that is taken, bytes: what a broker takes by default.
-const LINE_BYTES_MAX: usize = 1_000_000;
 
 /// Records in the order in which they are written.
 pub(crate) struct Workload {
@@ -49,42 +39,11 @@ impl Workload {
         builder.finish(Vec::new())
     }
 
-    /// One record for each line of a file, at most `records_max`.
-    ///
-    /// # Errors
-    /// The file cannot be read, has no lines, or a line has no key.
-    pub(crate) fn of_file(path: &Path, key: &KeyOf, records_max: u32) -> Outcome<Workload> {
-        let name = path.display();
-        let cannot =
-            |error: std::io::Error| Failure::failed(format!("cannot read {name}: {}", reason(&error)));
-        let mut reader = BufReader::with_capacity(1 << 18, File::open(path).map_err(cannot)?);
+    /// Returns the workload of these keys and values.
+    pub(crate) fn of_records(records: Vec<(Vec<u8>, Vec<u8>)>) -> Workload {
         let mut builder = Builder::default();
-        let mut values = Vec::new();
-        let mut line = Vec::new();
-        while values.len() < records_max as usize {
-            line.clear();
-            if reader.read_until(b'\n', &mut line).map_err(cannot)? == 0 {
-                break;
-            }
-            if line.last() == Some(&b'\n') {
-                line.pop();
-            }
-            let number = values.len() + 1;
-            if line.len() > LINE_BYTES_MAX {
-                return Err(Failure::failed(format!(
-                    "{name}, line {number}: it is longer than {LINE_BYTES_MAX} bytes"
-                )));
-            }
-            let key = key
-                .find(&line)
-                .map_err(|why| Failure::failed(format!("{name}, line {number}: {why}")))?;
-            builder.add(key);
-            values.push(line.clone());
-        }
-        if values.is_empty() {
-            return Err(Failure::failed(format!("{name} has no lines")));
-        }
-        Ok(builder.finish(values))
+        records.iter().for_each(|(key, _)| builder.add(key));
+        builder.finish(records.into_iter().map(|(_, value)| value).collect())
     }
 
     /// How many records.
@@ -162,47 +121,6 @@ impl Builder {
     }
 }
 
-/// Where the key of a line is.
-pub(crate) enum KeyOf {
-    /// Column, counted from 1, and what separates columns.
-    Column(usize, Vec<u8>),
-    /// The first group of a regular expression, or all of what it matches.
-    Regex(Regex),
-    /// The whole line.
-    Line,
-}
-
-impl KeyOf {
-    fn find<'a>(&self, line: &'a [u8]) -> Result<&'a [u8], String> {
-        match self {
-            KeyOf::Line => Ok(line),
-            KeyOf::Column(number, delimiter) => {
-                let mut rest = line;
-                for passed in 1..*number {
-                    let at = rest
-                        .windows(delimiter.len())
-                        .position(|window| window == delimiter.as_slice());
-                    let Some(at) = at else {
-                        return Err(format!("it has only {}", plural(passed as u64, "column")));
-                    };
-                    rest = &rest[at + delimiter.len()..];
-                }
-                let end = rest
-                    .windows(delimiter.len())
-                    .position(|window| window == delimiter.as_slice());
-                Ok(&rest[..end.unwrap_or(rest.len())])
-            }
-            KeyOf::Regex(regex) => {
-                let found = regex
-                    .captures(line)
-                    .ok_or("the regular expression does not match it")?;
-                let group = found.get(1).or_else(|| found.get(0));
-                Ok(group.map_or(&[], |group| group.as_bytes()))
-            }
-        }
-    }
-}
-
 /// A small generator of random numbers, the same ones everywhere (Steele, Lea and Flood, 2014).
 struct SplitMix(u64);
 
@@ -268,39 +186,10 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_found_in_lines() {
-        let column = |number| KeyOf::Column(number, b"::".to_vec());
-        let line = b"a::b::::d".as_slice();
-        for (number, key) in [(1, b"a".as_slice()), (2, b"b"), (3, b""), (4, b"d")] {
-            assert_eq!(column(number).find(line), Ok(key));
-        }
-        assert_eq!(column(5).find(line), Err("it has only 4 columns".to_owned()));
-        let regex = KeyOf::Regex(Regex::new("user=(\\w+)").unwrap());
-        assert_eq!(regex.find(b"GET user=ann x"), Ok(b"ann".as_slice()));
-        assert!(regex.find(b"GET").is_err());
-        let whole = KeyOf::Regex(Regex::new("[0-9]+").unwrap());
-        assert_eq!(whole.find(b"ab 12"), Ok(b"12".as_slice()));
-    }
-
-    #[test]
-    fn a_file_is_taken_line_by_line() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(file.path(), b"a,1\r\nb,\xff\na,3").unwrap();
-        let workload = Workload::of_file(file.path(), &KeyOf::Column(1, b",".to_vec()), 10).unwrap();
-        let values: Vec<Vec<u8>> = (0..3).map(|i| workload.value(i)).collect();
-        assert_eq!(values, [b"a,1\r".to_vec(), b"b,\xff".to_vec(), b"a,3".to_vec()]);
-        assert_eq!(
-            (workload.key(2), workload.written[2]),
-            (b"a".as_slice(), Written { key: 0, seq: 1 })
-        );
-        let two = Workload::of_file(file.path(), &KeyOf::Line, 2).unwrap();
-        assert_eq!(two.len(), 2);
-        let failure = Workload::of_file(file.path(), &KeyOf::Column(3, b",".to_vec()), 10)
-            .err()
-            .unwrap();
-        assert!(
-            failure.message.ends_with("line 1: it has only 2 columns"),
-            "{failure}"
-        );
+    fn given_records_keep_their_values_and_are_numbered_by_key() {
+        let records = [("a", "1"), ("b", "2"), ("a", "3")].map(|(key, value)| (key.into(), value.into()));
+        let workload = Workload::of_records(records.into());
+        assert_eq!((workload.key(2), workload.value(2)), (&b"a"[..], b"3".into()));
+        assert_eq!(workload.written[2], Written { key: 0, seq: 1 });
     }
 }

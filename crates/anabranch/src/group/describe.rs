@@ -13,6 +13,26 @@ use super::{find, group_failure, no_group};
 use crate::client::{Admin, GroupDescription, OffsetSpec, TopicPartition};
 use crate::failure::Outcome;
 use crate::output::{self, Format, Table, plural};
+use crate::table::terminal_width;
+
+/// The columns for a terminal that is too narrow for all, with their shorter headings.
+const NARROW_PARTITIONS: &[(&str, &str)] = &[
+    ("TOPIC", "TOPIC"),
+    ("PARTITION", "PART"),
+    ("CURRENT-OFFSET", "COMMITTED"),
+    ("LOG-END-OFFSET", "END"),
+    ("LAG", "LAG"),
+    ("CONSUMER-ID", "MEMBER"),
+    ("REMAINING", "REMAINING"),
+    ("STATE", "STATE"),
+];
+
+const NARROW_MEMBERS: &[(&str, &str)] = &[
+    ("CONSUMER-ID", "MEMBER"),
+    ("GROUP-INSTANCE-ID", "INSTANCE"),
+    ("HOST", "HOST"),
+    ("ASSIGNMENT", "ASSIGNMENT"),
+];
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -195,8 +215,19 @@ fn print_text(groups: &[Group], args: &Args) -> Outcome {
         } else {
             partitions(group)
         };
-        let gap = if i == 0 { "" } else { "\n" };
-        output::print(&format!("{gap}{}", table.render()))?;
+        output::print(if i == 0 { "" } else { "\n" })?;
+        match terminal_width() {
+            Some(width) if !args.state && table.width() > width => {
+                output::print(&output::line(&format!("Group {}", group.group)))?;
+                let columns = if args.members {
+                    NARROW_MEMBERS
+                } else {
+                    NARROW_PARTITIONS
+                };
+                table.only(columns).print()?;
+            }
+            _ => table.print()?,
+        }
         for line in group.sliced.iter().flat_map(super::status::lines) {
             output::say(&line);
         }

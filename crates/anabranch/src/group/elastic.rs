@@ -31,7 +31,7 @@ pub(crate) struct SkipArgs {
     /// The topic; with the partition if it has several.
     #[arg(value_name = "TOPIC[:PARTITION]")]
     at: String,
-    /// Offset of the record: the next one that some member has to do.
+    /// The record's offset; it must be the next record of a member.
     #[arg(allow_negative_numbers = true, value_parser = number("an offset", 0i64..))]
     offset: i64,
 }
@@ -77,7 +77,7 @@ pub(super) fn switch(api: &AdminApi, verb: &str, group: &str, format: Format) ->
     match format {
         Format::Json => output::print_json(&decided),
         Format::Text => {
-            output::print(&format!("{verb}d group {group}\n"))?;
+            output::print(&output::line(&format!("{verb}d group {group}")))?;
             output::print(&decisions::lines(&decided.decisions))
         }
     }
@@ -94,7 +94,7 @@ pub(super) fn skip(api: &AdminApi, args: &SkipArgs, format: Format) -> Outcome {
     match format {
         Format::Json => output::print_json(&done),
         Format::Text => output::print(&format!(
-            "skipped offset {} of {}/{}; whoever has it in hand keeps it until its program is started again\n",
+            "skipped offset {} of {}-{}. A consumer that already fetched this record keeps it until it rejoins the group\n",
             done.offset, done.topic, done.partition
         )),
     }
@@ -109,11 +109,9 @@ pub(super) fn plan(api: &AdminApi, args: &GroupArgs, format: Format) -> Outcome 
 fn why_nothing(verb: &str) -> &'static str {
     match verb {
         "split" => {
-            "nothing to do: the group has no members, or all of them have a share already; `anabranch group describe` shows who has what"
+            "nothing to do: the group has no members, or each has a slice already; `anabranch group describe` shows the assignment"
         }
-        _ => {
-            "nothing to do: members do not share this partition; `anabranch group describe` shows who has what"
-        }
+        _ => "nothing to do: this partition is not split; `anabranch group describe` shows the assignment",
     }
 }
 
@@ -140,8 +138,10 @@ fn place(group: &Group, text: &str) -> Outcome<(String, i32)> {
     };
     let unknown = |topic: &str| {
         let name = &group.group;
-        Failure::not_found(format!("group \"{name}\" does not read {topic}"))
-            .hint(format!("`anabranch group describe {name}` shows what it reads"))
+        Failure::not_found(format!("group \"{name}\" does not read {topic}")).hint(format!(
+            "`anabranch group describe {}` shows what it reads",
+            output::argument(name)
+        ))
     };
     // A topic's name has no colon.
     let Some((topic, number)) = text.split_once(':') else {
@@ -185,40 +185,43 @@ pub(super) fn explain(api: &AdminApi, args: &ExplainArgs, format: Format) -> Out
             "decisions": latest.decisions,
         })),
         Format::Text => {
-            let mut text = describe(&group);
-            text.push('\n');
+            let mut lines = describe(&group);
+            lines.push(String::new());
             if latest.decisions.is_empty() {
-                text.push_str("Nothing was decided about it yet.\n");
+                lines.push("No decisions yet.".to_owned());
             }
-            text.push_str(&decisions::lines(&latest.decisions));
-            output::print(&with_names(&group, &text))
+            lines.extend(latest.decisions.iter().map(decisions::line));
+            let named = lines.iter().map(|line| output::line(&with_names(&group, line)));
+            output::print(&named.collect::<String>())
         }
     }
 }
 
-/// A group in sentences.
-fn describe(group: &Group) -> String {
+/// Describes a group, one sentence a line.
+fn describe(group: &Group) -> Vec<String> {
     let members = plural(group.members.len() as u64, "member");
     let elastic = &group.elastic;
-    let mut text = format!(
-        "Group {} ({}, {members}, protocol {}), elastic.mode={}.\n",
+    let mut lines = vec![format!(
+        "Group {} ({}, {members}, protocol {}), elastic.mode={}.",
         group.group, group.state, group.protocol, elastic.mode
-    );
+    )];
+    let is_split = group.partitions.iter().any(|one| one.form == Form::Divided);
+    let verdict = if is_split {
+        "No new split is made"
+    } else {
+        "It stays unsplit"
+    };
     match (&elastic.reason, elastic.eligible) {
-        (_, true) => text.push_str("Its partitions may be divided.\n"),
+        (_, true) => lines.push("Its partitions may be split.".to_owned()),
         (Some(reason), false) if status::repeats_mark(group, reason) => {}
-        (Some(reason), false) => {
-            text.push_str(&format!("It stays plain: {}.\n", reason.trim_end_matches('.')));
-        }
-        (None, false) => text.push_str("It stays plain.\n"),
+        (Some(reason), false) => lines.push(format!("{verdict}: {}.", reason.trim_end_matches('.'))),
+        (None, false) => lines.push(format!("{verdict}.")),
     }
-    for line in status::lines(group) {
-        text.push_str(&format!("{line}\n"));
-    }
+    lines.extend(status::lines(group));
     if elastic.paused {
-        text.push_str(&format!(
-            "An operator has paused it; `anabranch group resume {}` ends that.\n",
-            group.group
+        let id = output::argument(&group.group);
+        lines.push(format!(
+            "An operator has paused it; `anabranch group resume {id}` ends that."
         ));
     }
     for member in &group.members {
@@ -226,22 +229,20 @@ fn describe(group: &Group) -> String {
             && !status::repeats_mark(group, reason)
         {
             let (name, software) = (name_of(group, &member.member), &member.software);
-            text.push_str(&format!(
-                "Member {name} ({software}) gets no slice: {}.\n",
+            lines.push(format!(
+                "Member {name} ({software}) gets no slice: {}.",
                 reason.trim_end_matches('.')
             ));
         }
     }
-    for one in &group.partitions {
-        text.push_str(&partition(one));
-    }
-    text
+    lines.extend(group.partitions.iter().map(partition));
+    lines
 }
 
 fn partition(one: &Partition) -> String {
-    let place = format!("{}/{}", one.topic, one.partition);
+    let place = format!("{}-{}", one.topic, one.partition);
     match one.form {
-        Form::Plain => format!("{place} is plain, {} to do.\n", plural(one.lag, "record")),
+        Form::Plain => format!("{place} is unsplit, {} remaining.", plural(one.lag, "record")),
         Form::Divided => {
             // Not the lag: behind a share that stands still, the others may have done nearly all.
             let shares = one.shares.iter().map(|share| share.remaining);
@@ -254,14 +255,17 @@ fn partition(one: &Partition) -> String {
             let mut holders: Vec<&str> = one.shares.iter().map(|share| share.member.as_str()).collect();
             holders.sort_unstable();
             holders.dedup();
-            let holders = plural(holders.len() as u64, "member");
+            let holders = match holders.len() {
+                0 => "has slices that wait for a member".to_owned(),
+                count => format!("is split among {}", plural(count as u64, "member")),
+            };
             let moving: u32 = one.transits.iter().map(|transit| transit.slots).sum();
             let moving = if moving == 0 {
                 String::new()
             } else {
-                format!(", {} on their way", plural(u64::from(moving), "slot"))
+                format!(", {} in transit", plural(u64::from(moving), "slot"))
             };
-            format!("{place} is divided among {holders}, {remain} to do{moving}.\n")
+            format!("{place} {holders}, {remain} remaining{moving}.")
         }
     }
 }

@@ -10,7 +10,7 @@ use crate::client::{Admin, OffsetSpec, PartitionOffset, TopicPartition};
 use crate::failure::{Failure, Outcome};
 use crate::number::number;
 use crate::output::{self, Format, Table};
-use crate::time::{now_ms, parse_time_ms};
+use crate::time::{format_time_ms, now_ms, parse_time_ms, understood};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -29,7 +29,7 @@ pub(crate) struct Args {
     all_topics: bool,
     #[command(flatten)]
     target: TargetArgs,
-    /// Do it. Without this, only show what would be done.
+    /// Commit the new offsets. Without this, it is a dry run.
     #[arg(long, conflicts_with = "dry_run")]
     execute: bool,
     /// Only show what would be done; the default.
@@ -40,20 +40,20 @@ pub(crate) struct Args {
 #[derive(Debug, clap::Args)]
 #[group(required = true, multiple = false)]
 struct TargetArgs {
-    /// To the first message that is still there.
+    /// To the log start offset.
     #[arg(long)]
     to_earliest: bool,
-    /// Behind the last message.
+    /// To the log end offset.
     #[arg(long)]
     to_latest: bool,
     /// To this offset, or the nearest that exists.
     #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = number("an offset", 0i64..))]
     to_offset: Option<i64>,
-    /// To the first message that is not older than this: 2026-01-31T12:00:00Z, milliseconds since 1970, or -1h.
+    /// To the first record at or after this time: 2026-01-31T12:00 (UTC unless it has an offset), seconds or milliseconds since 1970, now, or -1h30m.
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     to_datetime: Option<String>,
-    /// Forward by N messages, or back if negative.
-    #[arg(long, value_name = "N", allow_hyphen_values = true, value_parser = number::<i64>("a whole number of messages", ..))]
+    /// Forward by N offsets, or back if negative.
+    #[arg(long, value_name = "N", allow_hyphen_values = true, value_parser = number::<i64>("a whole number of offsets", ..))]
     shift_by: Option<i64>,
 }
 
@@ -80,11 +80,17 @@ struct Step {
 #[derive(Debug, Serialize)]
 struct Plan<'a> {
     executed: bool,
+    /// How `--to-datetime` was understood.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    time: Option<String>,
     partitions: &'a [Step],
 }
 
 pub(crate) fn run(admin: &Admin, args: &Args, format: Format) -> Outcome {
     let target = target(&args.target, now_ms())?;
+    if let Target::Time(ms) = target {
+        output::note(&understood(ms), format);
+    }
     require_no_members(admin, &args.group)?;
     let committed = match admin.committed(&args.group)? {
         Ok(offsets) => offsets,
@@ -101,7 +107,7 @@ pub(crate) fn run(admin: &Admin, args: &Args, format: Format) -> Outcome {
     if args.execute {
         execute(admin, &args.group, &steps)?;
     }
-    print_plan(&steps, args, format)
+    print_plan(&steps, args, target, format)
 }
 
 fn target(args: &TargetArgs, now_ms: i64) -> Outcome<Target> {
@@ -211,7 +217,7 @@ fn plan(
     for at in scope {
         let unknown = || {
             Failure::failed(format!(
-                "the broker does not say where {}:{} begins and ends",
+                "the broker does not say where {}-{} begins and ends",
                 at.topic, at.partition
             ))
         };
@@ -232,7 +238,7 @@ fn plan(
             Target::Shift(by) => {
                 let from = current.get(at).ok_or_else(|| {
                     Failure::failed(format!(
-                        "{}:{} has no committed offset to shift",
+                        "{}-{} has no committed offset to shift",
                         at.topic, at.partition
                     ))
                     .hint("leave it out with --topic TOPIC:PARTITION, or choose another target")
@@ -243,7 +249,7 @@ fn plan(
         let new_offset = wanted.clamp(start, end.max(start));
         if new_offset != wanted {
             output::say(&format!(
-                "{}:{}: offset {wanted} is outside {start} to {end}, using {new_offset}",
+                "{}-{}: offset {wanted} is outside {start} to {end}, using {new_offset}",
                 at.topic, at.partition
             ));
         }
@@ -296,17 +302,21 @@ fn execute(admin: &Admin, group: &str, steps: &[Step]) -> Outcome {
     for one in results {
         if let Some(error) = one.error {
             let failure = group_failure(&error, group, "reset");
-            let message = format!("{} ({}:{})", failure.message, one.at.topic, one.at.partition);
+            let message = format!("{} ({}-{})", failure.message, one.at.topic, one.at.partition);
             return Err(Failure { message, ..failure });
         }
     }
     Ok(())
 }
 
-fn print_plan(steps: &[Step], args: &Args, format: Format) -> Outcome {
+fn print_plan(steps: &[Step], args: &Args, target: Target, format: Format) -> Outcome {
     if format == Format::Json {
         return output::print_json(&Plan {
             executed: args.execute,
+            time: match target {
+                Target::Time(ms) => Some(format_time_ms(ms)),
+                _ => None,
+            },
             partitions: steps,
         });
     }
@@ -321,7 +331,7 @@ fn print_plan(steps: &[Step], args: &Args, format: Format) -> Outcome {
                 .map_or("-".to_owned(), |offset| offset.to_string()),
         ]);
     }
-    output::print(&table.render())?;
+    table.print()?;
     if !args.execute {
         output::say("nothing was changed; add --execute to do it");
     }

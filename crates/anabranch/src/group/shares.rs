@@ -82,7 +82,7 @@ pub(super) fn parts(group: &model::Group, partition: &model::Partition) -> Vec<P
     });
     let moving = partition.transits.iter().map(|transit| {
         let to = transit.to.as_deref();
-        let to = to.map_or_else(|| "nobody yet".to_owned(), |to| name_of(group, to));
+        let to = to.map_or_else(|| "no member yet".to_owned(), |to| name_of(group, to));
         Part {
             member: Some(transit.from.clone()),
             cells: cells(transit.slots, transit.remaining, format!("moving to {to}")),

@@ -1,168 +1,261 @@
-//! Turns bytes of files or standard input into records, without changing one of them.
+//! The input flags of `produce`, and the records that they make of a source.
 
-use std::io::{self, BufRead, Read};
+use std::collections::BTreeSet;
+use std::io::BufRead;
 
 use clap::ValueEnum;
+use encoding_rs::Encoding;
 
-use crate::failure::{Failure, Outcome, reason};
-use crate::record::{self, Record};
+use super::csv::CsvRecords;
+use super::json_stream::JsonStream;
+use super::{json, unescape};
+use crate::failure::{Failure, Outcome};
+use crate::number::number;
+use crate::record::Record;
+use crate::text::{self, Column, Decoded, HeaderRow, Lines, Table, unreadable};
 
-/// The longest line that is read: far more than a broker takes, so that it, and not memory, is the limit.
-const LINE_BYTES_MAX: u64 = 256 << 20;
+pub(super) const JSON_HINT: &str = "a record is like {\"key\":\"k\",\"value\":\"v\",\"headers\":{\"h\":\"x\"}}; \
+    to send whole objects as values, use --key-field NAME or --input lines";
 
-/// What a line of the input is.
+pub(super) const ENCODING_HINT: &str = "name its encoding, for example --encoding windows-1252";
+
+/// The format of the input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Input {
-    /// The value of a record, byte for byte.
+pub(super) enum Input {
+    /// Each line is a value, byte for byte.
     Lines,
-    /// A JSON object with key, value, headers and timestamp.
+    /// JSON objects with key, value, headers and timestamp.
     Json,
-    /// Key, separator, value.
+    /// Each line is key, separator, value.
     Kv,
+    /// The rows of a table.
+    Csv,
 }
 
-/// How lines become records.
-#[derive(Debug, Clone)]
-pub(crate) struct Reading {
-    pub(crate) input: Input,
-    /// Between key and value.
-    pub(crate) separator: Vec<u8>,
+/// How input becomes records.
+#[derive(Debug, clap::Args)]
+pub(super) struct Reading {
+    /// The format: lines (byte for byte), kv (key and value), json or csv.
+    #[arg(
+        long,
+        value_enum,
+        default_value = "lines",
+        value_name = "FORMAT",
+        hide_possible_values = true,
+        help_heading = "Input"
+    )]
+    pub(super) input: Input,
+    /// What separates key and value; \t is a tab [kv].
+    #[arg(
+        short = 'K',
+        long,
+        value_name = "TEXT",
+        default_value = ":",
+        help_heading = "Input"
+    )]
+    key_separator: String,
+    /// Send each object whole, with this field as its key [json].
+    #[arg(long, value_name = "NAME", help_heading = "Input")]
+    key_field: Option<String>,
+    /// The column with the key: its name, or its number from 1 [csv].
+    #[arg(long, value_name = "COLUMN", help_heading = "Input")]
+    key_column: Option<Column>,
+    /// The column with the value; by default the value is the row as JSON [csv].
+    #[arg(long, value_name = "COLUMN", help_heading = "Input")]
+    value_column: Option<Column>,
+    /// The character between columns; by default , ; | or \t is detected [csv].
+    #[arg(long, value_name = "CHAR", value_parser = delimiter, help_heading = "Input")]
+    delimiter: Option<u8>,
+    /// Whether the first row names the columns; detected by default [csv].
+    #[arg(
+        long,
+        value_enum,
+        value_name = "auto|yes|no",
+        hide_possible_values = true,
+        help_heading = "Input"
+    )]
+    csv_header: Option<HeaderRow>,
+    /// Skip this many lines at the top of each file [csv].
+    #[arg(long, value_name = "N", value_parser = number("a whole number of lines", 0u64..), help_heading = "Input")]
+    skip_lines: Option<u64>,
+    /// The encoding, if not UTF-8 or UTF-16: windows-1252, shift_jis, ... [kv, json, csv].
+    #[arg(long, value_name = "NAME", value_parser = text::encoding, help_heading = "Input")]
+    encoding: Option<&'static Encoding>,
 }
 
-/// Reads records from one source.
-pub(crate) struct Records<R> {
-    reading: Reading,
-    /// What the source is called in messages.
-    name: String,
-    source: R,
-    line: Vec<u8>,
-    line_number: u64,
+fn delimiter(text: &str) -> Result<u8, String> {
+    match unescape(text)[..] {
+        [byte] if !b"\"\r\n".contains(&byte) => Ok(byte),
+        _ => Err("expected one ASCII character, or \\t for a tab".to_owned()),
+    }
+}
+
+impl Reading {
+    /// Rejects flags that the format has no use for.
+    pub(super) fn check(&self) -> Outcome {
+        let flags = [
+            ("--key-field", self.key_field.is_some(), Input::Json, "json"),
+            ("--key-column", self.key_column.is_some(), Input::Csv, "csv"),
+            ("--value-column", self.value_column.is_some(), Input::Csv, "csv"),
+            ("--delimiter", self.delimiter.is_some(), Input::Csv, "csv"),
+            ("--csv-header", self.csv_header.is_some(), Input::Csv, "csv"),
+            ("--skip-lines", self.skip_lines.is_some(), Input::Csv, "csv"),
+        ];
+        for (flag, is_given, input, name) in flags {
+            if is_given && input != self.input {
+                return Err(Failure::usage(format!("{flag} needs --input {name}")));
+            }
+        }
+        match self.input {
+            Input::Lines if self.encoding.is_some() => Err(Failure::usage(
+                "--encoding needs --input kv, json or csv; lines are sent byte for byte",
+            )),
+            Input::Csv if self.key_separator != ":" => {
+                Err(Failure::usage("--key-separator needs --input kv")
+                    .hint("--delimiter separates the columns of a table"))
+            }
+            _ if self.key_separator.is_empty() => Err(Failure::usage("--key-separator must not be empty")),
+            _ => Ok(()),
+        }
+    }
+
+    /// Starts to read `source`, which messages call `name`.
+    pub(super) fn records<R: BufRead>(&self, name: &str, source: R) -> Outcome<Records<R>> {
+        let decoded = |source| Decoded::new(source, self.encoding).map_err(|error| unreadable(name, &error));
+        let mut notes = Notes::default();
+        let format = match self.input {
+            Input::Lines => Format::Lines(Lines::new(name, source)),
+            Input::Kv => Format::Kv(Lines::new(name, decoded(source)?), unescape(&self.key_separator)),
+            Input::Json => Format::Json(JsonStream::new(name, decoded(source)?), self.key_field.clone()),
+            Input::Csv => {
+                let table = Table::open(Lines::new(name, decoded(source)?), &self.table_options())?;
+                notes.once("layout", || format!("note: {}", table.layout()));
+                let records = CsvRecords::new(table, self.key_column.as_ref(), self.value_column.as_ref())?;
+                Format::Csv(Box::new(records))
+            }
+        };
+        Ok(Records { format, notes })
+    }
+
+    fn table_options(&self) -> text::Options {
+        let mut columns = self.key_column.iter().chain(&self.value_column);
+        text::Options {
+            delimiter: self.delimiter,
+            header: self.csv_header.unwrap_or_default(),
+            skip_lines: self.skip_lines.unwrap_or(0),
+            known_name: columns.find_map(|column| match column {
+                Column::Name(name) => Some(name.clone()),
+                Column::Number(_) => None,
+            }),
+            is_strict: true,
+        }
+    }
+}
+
+/// Messages for the user, one of each kind.
+#[derive(Default)]
+pub(super) struct Notes {
+    kinds: BTreeSet<&'static str>,
+    /// Those that have not been printed.
+    pub(super) pending: Vec<String>,
+}
+
+impl Notes {
+    pub(super) fn once(&mut self, kind: &'static str, text: impl FnOnce() -> String) {
+        if self.kinds.insert(kind) {
+            self.pending.push(text());
+        }
+    }
+}
+
+enum Format<R> {
+    Lines(Lines<R>),
+    /// With the separator.
+    Kv(Lines<Decoded<R>>, Vec<u8>),
+    /// With `--key-field`.
+    Json(JsonStream<Decoded<R>>, Option<String>),
+    Csv(Box<CsvRecords<Decoded<R>>>),
+}
+
+/// The records of one source.
+pub(super) struct Records<R> {
+    format: Format<R>,
+    pub(super) notes: Notes,
 }
 
 impl<R: BufRead> Records<R> {
-    pub(crate) fn new(reading: Reading, name: String, source: R) -> Records<R> {
-        Records {
-            reading,
-            name,
-            source,
-            line: Vec::new(),
-            line_number: 0,
-        }
-    }
-
-    /// The next record and the number of bytes that it took from the source; `None` at the end.
-    pub(crate) fn next(&mut self) -> Outcome<Option<(Record, u64)>> {
-        self.line.clear();
-        let read = Read::take(&mut self.source, LINE_BYTES_MAX).read_until(b'\n', &mut self.line);
-        let taken = read.map_err(|error| self.cannot_read(&error))? as u64;
-        if taken == 0 {
-            return Ok(None);
-        }
-        self.line_number += 1;
-        if taken == LINE_BYTES_MAX && self.line.last() != Some(&b'\n') {
-            return Err(self.wrong("it is longer than 256 MiB"));
-        }
-        if self.line.last() == Some(&b'\n') {
-            self.line.pop();
-        }
-        Ok(Some((self.record()?, taken)))
-    }
-
-    fn record(&self) -> Outcome<Record> {
-        match self.reading.input {
-            Input::Lines => Ok(Record {
-                value: Some(self.line.clone()),
-                ..Record::default()
-            }),
-            Input::Json => record::from_json(&self.line).map_err(|why| {
-                self.wrong(&why)
-                    .hint("a line is like {\"key\":\"k\",\"value\":\"v\",\"headers\":[{\"key\":\"h\",\"value\":\"x\"}]}; --input lines takes it as it is")
-            }),
-            Input::Kv => {
-                let separator = self.reading.separator.as_slice();
-                let Some(at) = self
-                    .line
-                    .windows(separator.len())
-                    .position(|window| window == separator)
-                else {
-                    let separator = String::from_utf8_lossy(separator).escape_debug().to_string();
-                    return Err(self
-                        .wrong(&format!("there is no \"{separator}\" between key and value"))
-                        .hint(
-                            "--key-separator names another separator; --input lines takes the line as it is",
-                        ));
-                };
-                let (key, rest) = self.line.split_at(at);
-                let value = rest.get(separator.len()..).unwrap_or_default();
-                Ok(Record {
-                    key: Some(key.to_vec()),
-                    value: Some(value.to_vec()),
+    /// Returns the next record; `None` at the end.
+    pub(super) fn next(&mut self) -> Outcome<Option<Record>> {
+        match &mut self.format {
+            Format::Lines(lines) => Ok(lines.next_exact()?.map(|line| {
+                if lines.number() == 1 && Encoding::for_bom(&line).is_some() {
+                    let text = "begins with a byte order mark; --input lines sends it and decodes nothing";
+                    self.notes
+                        .once("mark", || format!("warning: {} {text}", lines.name()));
+                }
+                Record {
+                    value: Some(line),
                     ..Record::default()
+                }
+            })),
+            Format::Kv(lines, separator) => next_pair(lines, separator, &mut self.notes),
+            Format::Csv(records) => records.next(),
+            Format::Json(stream, key_field) => {
+                let Some((line, object)) = stream.next()? else {
+                    return Ok(None);
+                };
+                let record = match key_field {
+                    Some(key_field) => json::event(&object, key_field),
+                    None => json::record(&object),
+                };
+                record.map(Some).map_err(|wrong| {
+                    let failure = stream.wrong(line + wrong.lines_below, &wrong.why);
+                    if key_field.is_some() {
+                        failure
+                    } else {
+                        failure.hint(JSON_HINT)
+                    }
                 })
             }
         }
     }
-
-    fn wrong(&self, why: &str) -> Failure {
-        Failure::failed(format!("{}, line {}: {why}", self.name, self.line_number))
-    }
-
-    fn cannot_read(&self, error: &io::Error) -> Failure {
-        Failure::failed(format!("cannot read {}: {}", self.name, reason(error)))
-    }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use proptest::prelude::*;
+fn find(bytes: &[u8], part: &[u8]) -> Option<usize> {
+    bytes.windows(part.len()).position(|window| window == part)
+}
 
-    fn all(input: Input, separator: &str, bytes: &[u8]) -> Outcome<Vec<Record>> {
-        let reading = Reading {
-            input,
-            separator: separator.as_bytes().to_vec(),
-        };
-        let mut records = Records::new(reading, "input".to_owned(), bytes);
-        let mut all = Vec::new();
-        while let Some((record, _)) = records.next()? {
-            all.push(record);
-        }
-        Ok(all)
-    }
-
-    #[test]
-    fn keys_end_at_the_first_separator() {
-        let records = all(Input::Kv, "::", b"a::b::c\n::\n").unwrap();
-        assert_eq!(records[0].key.as_deref(), Some(b"a".as_slice()));
-        assert_eq!(records[0].value.as_deref(), Some(b"b::c".as_slice()));
-        assert_eq!(
-            (records[1].key.as_deref(), records[1].value.as_deref()),
-            (Some(b"".as_slice()), Some(b"".as_slice()))
-        );
-        let failure = all(Input::Kv, "\t", b"a\tb\nc\n").unwrap_err();
-        assert_eq!(
-            failure.message,
-            "input, line 2: there is no \"\\t\" between key and value"
-        );
-    }
-
-    #[test]
-    fn json_errors_name_the_line() {
-        let failure = all(Input::Json, ":", b"{}\n{\n").unwrap_err();
-        assert!(failure.message.starts_with("input, line 2: "), "{failure}");
-    }
-
-    proptest! {
-        /// Whatever bytes come in, joining the values with newlines gives them back.
-        #[test]
-        fn lines_are_kept_byte_for_byte(bytes in proptest::collection::vec(prop_oneof![Just(b'\n'), Just(b'\r'), any::<u8>()], 0..200)) {
-            let records = all(Input::Lines, ":", &bytes).unwrap();
-            let values: Vec<Vec<u8>> = records.into_iter().filter_map(|record| record.value).collect();
-            let mut joined: Vec<u8> = values.join(&b'\n');
-            if bytes.last() == Some(&b'\n') {
-                joined.push(b'\n');
+fn next_pair(
+    lines: &mut Lines<impl BufRead>,
+    separator: &[u8],
+    notes: &mut Notes,
+) -> Outcome<Option<Record>> {
+    while let Some(line) = lines.next_text()? {
+        let Some(at) = find(&line, separator) else {
+            if line.trim_ascii().is_empty() {
+                continue;
             }
-            prop_assert_eq!(joined, bytes);
+            let separator = String::from_utf8_lossy(separator).escape_debug().to_string();
+            return Err(lines
+                .wrong(&format!("there is no \"{separator}\" between key and value"))
+                .hint("--key-separator names another separator; --input lines takes the line as it is"));
+        };
+        let (key, value) = (&line[..at], &line[at + separator.len()..]);
+        let opens_quote = key.starts_with(b"\"") && !key[1..].contains(&b'"');
+        if opens_quote && find(value, &[b"\"", separator].concat()).is_some() {
+            return Err(lines
+                .wrong("the key is in quotation marks and contains the separator")
+                .hint("--input csv --key-column 1 --value-column 2 reads quoted cells"));
         }
+        if std::str::from_utf8(&line).is_err() {
+            let why = "it is not UTF-8 and is sent as it is; --encoding converts text";
+            notes.once("encoding", || format!("warning: {}", lines.wrong(why)));
+        }
+        return Ok(Some(Record {
+            key: Some(key.to_vec()),
+            value: Some(value.to_vec()),
+            ..Record::default()
+        }));
     }
+    Ok(None)
 }

@@ -121,7 +121,7 @@ impl Tally {
                 "what was acknowledged is safe, send the rest again when there is space: shorten the retention of a topic or delete one, see `anabranch help trouble`; the broker's log says if the disk fails",
             ),
             Some(refusal) => Failure::failed(format!(
-                "{what}: the broker {broker} refused them each time: {}",
+                "{what}: the broker {broker} rejected them each time: {}",
                 as_clause(&refusal)
             )),
             None => {

@@ -133,9 +133,9 @@ pub(super) fn style_of(member: usize) -> Style {
     colour.map_or_else(Style::new, |colour| Style::new().fg(*colour))
 }
 
-/// `topic/3`, the topic cut off where that is long.
+/// `topic-3`, the topic cut off where that is long.
 pub(super) fn name_of_partition(partition: &Partition) -> String {
-    let number = format!("/{}", partition.partition);
+    let number = format!("-{}", partition.partition);
     let topic = cut(&partition.topic, NAME_MAX.saturating_sub(number.len()));
     format!("{topic}{number}")
 }

@@ -31,7 +31,7 @@ use screen::{Size, View};
 
 const EXAMPLES: &str = "\
 Examples:
-  anabranch top                              all groups, and the one that is furthest behind
+  anabranch top                              all groups, and the one with the most lag
   anabranch top --group billing
   anabranch top --once                       one picture as text, for a ticket or a chat
   anabranch top --json | jq '.groups[] | {group, lag, desired_members}'";
@@ -51,7 +51,7 @@ pub(crate) struct Args {
     /// The group that is shown in full [default: the one with the most unread records].
     #[arg(short, long)]
     group: Option<String>,
-    /// Seconds between two looks at the broker.
+    /// Seconds between refreshes.
     #[arg(short, long, value_name = "SECONDS", default_value_t = 2, value_parser = number("a whole number of seconds", 1..=3_600u64))]
     interval: u64,
     /// Print one picture and end; also where the output is no terminal.

@@ -51,8 +51,8 @@ const HELP: &str = "\
   !          records wait, members are there, and nothing was committed for
              a minute or more
   Bands      one letter for each part of the 4,096 slots: who reads it; ~ where
-             it is on its way to another member, a dot where nobody reads it
-  SHARE      partitions that a member reads, parts of divided ones as parts
+             it is in transit to another member, a dot where it has no owner
+  SHARE      partitions that a member reads, with slices as fractions
   SENT       unread records that the member has been sent and has not committed
   OLDEST     age of the oldest record that is not committed
   WANTED     members with which all would be read within a minute
@@ -298,9 +298,9 @@ fn about(group: &Group) -> String {
         _ if group.elastic.mode == "off" => {}
         Some(reason) => {
             let now = if is_divided {
-                "stays as it is divided"
+                "keeps its slices"
             } else {
-                "not divided"
+                "not split"
             };
             text.push_str(&format!("; {now}: {}", with_names(group, reason)));
         }
@@ -335,7 +335,7 @@ fn notes<'a>(picture: &'a Picture, group: &'a Group) -> impl Iterator<Item = Str
         let to = transit
             .to
             .as_deref()
-            .map_or_else(|| "nobody yet".to_owned(), |to| name_of(group, to));
+            .map_or_else(|| "no member yet".to_owned(), |to| name_of(group, to));
         format!(
             "  {}: {} slots, {} records moving from {} to {to} for {}",
             name_of_partition(partition),
@@ -404,7 +404,7 @@ fn decisions(picture: &Picture, room: usize, width: usize) -> Vec<Line<'static>>
     let left_out = picture.decisions.len().saturating_sub(room);
     let mut lines = vec![heading(&titled("DECISIONS", left_out), width)];
     if picture.decisions.is_empty() {
-        lines.push(Line::raw("  nothing was decided yet"));
+        lines.push(Line::raw("  no decisions yet"));
     }
     for decision in picture.decisions.iter().rev().take(room) {
         lines.push(decision_line(picture, decision, width));

@@ -332,7 +332,7 @@ fn the_text_has_everything_and_whole_sentences() {
 fn an_empty_broker_says_so() {
     let lines = shown(&Picture::default(), &View::default(), SMALL);
     assert!(has(&lines, &["no group has committed anything yet"]));
-    assert!(has(&lines, &["nothing was decided yet"]));
+    assert!(has(&lines, &["no decisions yet"]));
 }
 
 #[test]
@@ -373,14 +373,14 @@ fn why_a_group_is_not_divided_is_said_with_names() {
     group.elastic.reason = Some("member \"id-1\" keeps its offsets elsewhere".to_owned());
     let lines = shown(&picture, &View::default(), SMALL);
     assert!(
-        has(&lines, &["stays as it is divided: member \"app-2\" keeps"]),
+        has(&lines, &["keeps its slices: member \"app-2\" keeps"]),
         "{lines:#?}"
     );
     let group = picture.detail.as_mut().unwrap();
     group.partitions[0].form = Form::Plain;
     let lines = shown(&picture, &View::default(), SMALL);
     assert!(
-        has(&lines, &["; not divided: member \"app-2\" keeps"]),
+        has(&lines, &["; not split: member \"app-2\" keeps"]),
         "{lines:#?}"
     );
 }
@@ -391,7 +391,7 @@ fn the_number_of_a_partition_is_seen_however_long_its_topic() {
     let group = picture.detail.as_mut().unwrap();
     group.partitions[0].topic = "a-topic-with-a-very-long-name".to_owned();
     let lines = shown(&picture, &View::default(), SMALL);
-    assert!(has(&lines, &["a-topic-with-a-very-l…/0 AAAA"]), "{lines:#?}");
+    assert!(has(&lines, &["a-topic-with-a-very-l…-0 AAAA"]), "{lines:#?}");
 }
 
 #[test]

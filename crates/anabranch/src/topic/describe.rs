@@ -10,7 +10,7 @@ use crate::client::{
     Admin, AdminUrl, ConfigEntry, Connection, OffsetSpec, PartitionOffset, TopicDescription, TopicPartition,
 };
 use crate::failure::Outcome;
-use crate::output::{self, Format, Table};
+use crate::output::{self, Format, Table, or_dash};
 
 /// How long the administration API may take to answer.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -19,7 +19,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
 pub(crate) struct Args {
     /// The topics to describe.
     #[arg(required = true, value_name = "NAME")]
-    names: Vec<String>,
+    pub(super) names: Vec<String>,
     /// All settings, not only those that differ from the default.
     #[arg(long)]
     all_configs: bool,
@@ -194,7 +194,10 @@ fn text(topic: &Topic) -> String {
         .collect();
     for (i, config) in topic.configs.iter().enumerate() {
         let name = if i == 0 { "Configs" } else { "" };
-        text.push_str(&format!("{name:<12}{}={}\n", config.name, config.value));
+        text.push_str(&output::line(&format!(
+            "{name:<12}{}={}",
+            config.name, config.value
+        )));
     }
     if let Some(queues) = &topic.queues {
         text.push('\n');
@@ -229,10 +232,6 @@ fn text(topic: &Topic) -> String {
     text.push('\n');
     text.push_str(&table.render());
     text
-}
-
-fn or_dash<T: ToString>(value: Option<T>) -> String {
-    value.map_or("-".to_owned(), |value| value.to_string())
 }
 
 fn ids(nodes: &[i32]) -> String {

@@ -14,10 +14,10 @@ const QUEUES_SHOWN: usize = 8;
 pub(crate) struct Args {
     /// The topic.
     topic: String,
-    /// Have so many queues, whatever the number of consumers; `auto` to follow that again.
+    /// Override the number of queues; `auto` follows the number of consumers again.
     #[arg(long, value_name = "N", value_parser = wish)]
     wish: Option<Wish>,
-    /// Take away queues now that wait to be read; what is unread in them stays with the groups that have not read it.
+    /// Remove draining queues now; groups that have not read them keep that lag.
     #[arg(long, conflicts_with = "wish")]
     force: bool,
     /// Show the latest decisions with their reasons.
@@ -112,7 +112,7 @@ pub(super) fn summary(queues: &Queues) -> String {
     );
     if let Some(wish) = queues.wish {
         text.push_str(&format!(
-            "An operator wants {wish}; `anabranch topic queues {topic} --wish auto` ends that.\n"
+            "An operator's override sets {wish}; `anabranch topic queues {topic} --wish auto` ends that.\n"
         ));
     }
     if let Some(next_ms) = queues.next_in_ms {
@@ -126,10 +126,10 @@ pub(super) fn summary(queues: &Queues) -> String {
         ));
     }
     if let Some(unread) = &queues.blocked {
-        text.push_str(&format!(
-            "Group {} has {} unread records in queue {}, which is to go.\n",
+        text.push_str(&output::line(&format!(
+            "Group {} has {} unread records in queue {}, which is to be removed.",
             unread.group, unread.records, unread.queue
-        ));
+        )));
     }
     text
 }

@@ -150,10 +150,10 @@ fn a_file_is_played() {
     .text();
     for part in [
         "member-1 joins",
-        "member-1 reads orders/0",
+        "member-1 reads orders-0",
         "delivered   500 of 500 records, 0 lost, 0 delivered again",
         "key order   7 keys, 0 out of order, 0 with two members at the same time",
-        "no division seen",
+        "no split seen",
     ] {
         assert!(by_column.contains(part), "{part}: {by_column}");
     }
@@ -206,7 +206,7 @@ fn it_can_be_interrupted() {
             .stderr(Stdio::piped()),
     );
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
-    assert!(lines.any(|line| line.unwrap().contains("member-1 reads orders/0")));
+    assert!(lines.any(|line| line.unwrap().contains("member-1 reads orders-0")));
     std::thread::sleep(Duration::from_millis(300));
     let begin = Instant::now();
     child.signal("-INT");

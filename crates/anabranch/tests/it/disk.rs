@@ -114,7 +114,7 @@ fn a_reader_is_told_where_the_damage_is_and_gets_everything_else() {
     assert_eq!(
         error["error"],
         format!(
-            "cannot read orders:0 at offset {read} (KAFKA_STORAGE_ERROR): the records there are damaged, or the broker's disk fails"
+            "cannot read orders-0 at offset {read} (KAFKA_STORAGE_ERROR): the records there are corrupt, or the broker's disk fails"
         )
     );
     // What the hint says: behind the damage everything is there.

@@ -146,9 +146,9 @@ fn decisions_are_told_with_their_reasons() {
     let text = fake.run(&["decisions", "--group", "bil/ling"]).expect(0).text();
     assert_eq!(
         text,
-        "2026-01-31T12:00:00.000Z  billing orders/0  split: worker-2 was idle for 0.9 s, worker-1 held 900 records; \
+        "2026-01-31T12:00:00.000Z  billing orders-0  split: worker-2 was idle for 0.9 s, worker-1 held 900 records; \
          done after 12 ms\n\
-         2026-01-31T12:00:00.000Z  billing orders/0  no split: one key has 93 % of what remains (repeated)\n"
+         2026-01-31T12:00:00.000Z  billing orders-0  no split: one key has 93 % of what remains (repeated)\n"
     );
     let asked = fake.asked();
     assert_eq!(asked.len(), 1);
@@ -259,7 +259,7 @@ fn a_group_goes_on_without_a_record() {
         .run(&["group", "skip", "billing", "orders:0", "20"])
         .expect(0);
     assert!(
-        done.text().starts_with("skipped offset 20 of orders/0"),
+        done.text().starts_with("skipped offset 20 of orders-0"),
         "{}",
         done.text()
     );
@@ -324,8 +324,8 @@ fn a_group_is_explained() {
     let text = fake.run(&["group", "explain", "billing"]).expect(0).text();
     for line in [
         "Group billing (Stable, 2 members, protocol classic), elastic.mode=slices.\n",
-        "Its partitions may be divided.\n",
-        "orders/0 is divided among 1 member, 700 records to do, 2000 slots on their way.\n",
+        "Its partitions may be split.\n",
+        "orders-0 is split among 1 member, 700 records remaining, 2000 slots in transit.\n",
         "no split: one key has 93 % of what worker-1 holds (repeated)\n",
     ] {
         assert!(text.contains(line), "{line}: {text}");
@@ -335,7 +335,7 @@ fn a_group_is_explained() {
     assert!(text.contains("what worker-1..m-1 holds"), "{text}");
     let text = fake.run(&["group", "explain", "plain"]).expect(0).text();
     assert!(
-        text.contains("It stays plain: its clients are Kafka Streams.\n"),
+        text.contains("No new split is made: its clients are Kafka Streams.\n"),
         "{text}"
     );
     assert!(
@@ -405,7 +405,7 @@ fn no_api_is_said_with_cause_and_remedy() {
     let failed = newer.run(&["group", "plan", "g"]).expect(1);
     assert!(failed.err.contains("is not understood"), "{}", failed.err);
     let failed = run(&["decisions", "--admin", "ftp://127.0.0.1:9099"]).expect(2);
-    assert!(failed.err.contains("ftp is not spoken there"), "{}", failed.err);
+    assert!(failed.err.contains("ftp is not supported"), "{}", failed.err);
 }
 
 /// Kafka's columns come first and stay as they are; the offsets of a shared partition stand in its first row alone.

@@ -45,3 +45,5 @@ mod top;
 mod transactions;
 #[cfg(test)]
 mod usage;
+#[cfg(test)]
+mod user_input;

@@ -177,7 +177,7 @@ fn a_picture_of_the_broker_on_a_terminal_as_text_and_as_json() {
         "{text}"
     );
     assert!(
-        text.contains("orders/0 AAAA") && text.contains("\nA app-1"),
+        text.contains("orders-0 AAAA") && text.contains("\nA app-1"),
         "{text}"
     );
     assert!(!text.contains('\u{1b}'), "no control sequences in a pipe");

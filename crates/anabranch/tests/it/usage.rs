@@ -71,7 +71,7 @@ fn wrong_usage_is_code_2_and_says_what_is_right() {
             "--idempotent needs --acks all",
         ),
         (&["group", "delete", ""], "a value is required for '<GROUP>"),
-        (&["produce", "bad name"], "\"bad name\" is no name of a topic"),
+        (&["produce", "bad name"], "\"bad name\" is not a valid topic name"),
         (
             &["produce", "t", "-p", "-1"],
             "expected the number of a partition from 0 on",
@@ -85,7 +85,7 @@ fn wrong_usage_is_code_2_and_says_what_is_right() {
             "expected an offset from 0 on",
         ),
         (&["consume", "t", "-g", ""], "a value is required for '--group"),
-        (&["topic", "list", "--timeout", "0"], "longer than nothing"),
+        (&["topic", "list", "--timeout", "0"], "must be above 0"),
         (
             &["topic", "list", "-b", "http://h:1"],
             "not a URL: \"h:1\" without \"http://\"",
@@ -202,7 +202,7 @@ fn a_listener_that_is_no_broker_is_code_4() {
     assert!(
         failed
             .err
-            .contains(&format!("no answer from {address} within 0.3 s")),
+            .contains(&format!("no response from {address} within 0.3 s")),
         "{}",
         failed.err
     );

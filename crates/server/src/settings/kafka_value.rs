@@ -73,11 +73,6 @@ pub(super) fn fit_key(key: &ConfigKey, text: &str) -> Option<Fitted> {
 /// Turns a size or a duration with a unit, such as `10GB` or `7d`, into the number that `key` takes. Returns any other
 /// text as it is.
 pub(super) fn without_unit(key: &ConfigKey, text: String) -> String {
-    let number = match key.name.rsplit('.').next() {
-        _ if key.check(&text).is_ok() => None,
-        Some("bytes") => value::parse_size_bytes(&text).ok(),
-        Some("ms") => value::parse_duration_ms(&text).ok(),
-        _ => None,
-    };
+    let number = value::number_without_unit(key.name, &text);
     number.map_or(text, |number| number.to_string())
 }

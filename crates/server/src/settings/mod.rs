@@ -59,7 +59,8 @@ pub use source::{Origin, SettingError, SettingErrors, Sources};
 pub use suggest::nearest;
 pub use table::{ITEMS, find};
 pub use value::{
-    HostPort, NamedAddress, format_duration_ms, format_size_bytes, parse_duration_ms, parse_size_bytes,
+    HostPort, NamedAddress, format_duration_ms, format_size_bytes, number_without_unit, parse_duration_ms,
+    parse_size_bytes,
 };
 
 /// What the name of every environment variable for a setting begins with.

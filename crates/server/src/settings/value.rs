@@ -135,6 +135,8 @@ const DURATION_UNITS: &[Unit] = &[
     ("m", 60_000),
     ("s", 1_000),
     ("ms", 1),
+    // Last, so that it is read and never printed.
+    ("w", 604_800_000),
 ];
 
 /// Reads a size in bytes: a number, or a number with a unit such as `64MiB`.
@@ -148,6 +150,18 @@ pub fn parse_duration_ms(text: &str) -> Result<u64, String> {
     parse_quantity(text, DURATION_UNITS).ok_or_else(|| {
         format!("\"{text}\" is not a duration; write milliseconds, or a unit: 500ms, 10s, 5min, 1h, 7d")
     })
+}
+
+/// Converts the value of a Kafka setting that has a unit, such as `7d` for `retention.ms` or `10GB` for `retention.bytes`,
+/// to the number that Kafka takes. Returns `None` for any other value, also for `1M`, which may mean a month.
+pub fn number_without_unit(name: &str, text: &str) -> Option<u64> {
+    let text = text.trim();
+    match name.rsplit('.').next()? {
+        _ if !text.ends_with(char::is_alphabetic) => None,
+        "bytes" => parse_size_bytes(text).ok(),
+        "ms" if !text.ends_with('M') => parse_duration_ms(text).ok(),
+        _ => None,
+    }
 }
 
 /// Writes a size the way [`parse_size_bytes`] reads it.
@@ -240,5 +254,8 @@ mod tests {
         assert_eq!(format_size_bytes(1000), "1000 B");
         assert_eq!(format_duration_ms(90_000), "90 s");
         assert_eq!(format_duration_ms(0), "0");
+        assert_eq!(format_duration_ms(parse_duration_ms("1w").unwrap()), "7 d");
+        assert_eq!(number_without_unit("retention.ms", "1m"), Some(60_000));
+        assert_eq!(number_without_unit("retention.ms", "1M"), None);
     }
 }

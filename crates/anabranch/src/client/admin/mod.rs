@@ -220,7 +220,7 @@ impl Target {
 
     fn failure(&self, error: &Error) -> Failure {
         let silent = format!(
-            "no answer from {} within {} s",
+            "no response from {} within {} s",
             self.broker,
             self.timeout.as_secs_f32()
         );

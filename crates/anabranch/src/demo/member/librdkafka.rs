@@ -141,7 +141,7 @@ impl ConsumerContext for Worker {
             let elements = list.elements();
             let names: Vec<String> = elements
                 .iter()
-                .map(|one| format!("{}/{}", one.topic(), one.partition()))
+                .map(|one| format!("{}-{}", one.topic(), one.partition()))
                 .collect();
             names.join(" ")
         };
@@ -153,7 +153,7 @@ impl ConsumerContext for Worker {
             Rebalance::Revoke(list) => {
                 self.finish(consumer);
                 if list.count() > 0 {
-                    self.tell(&format!("gives up {}", places(list)));
+                    self.tell(&format!("revokes {}", places(list)));
                 }
             }
             Rebalance::Error(_) => {}

@@ -56,7 +56,7 @@ impl Own {
         let seat = Seat {
             member,
             name: name.to_owned(),
-            place: format!("{}/0", place.topic),
+            place: format!("{}-0", place.topic),
             common: common.clone(),
             journal: Arc::clone(journal),
             commit_due: Instant::now() + COMMIT_INTERVAL,
@@ -127,7 +127,7 @@ impl Seat {
             if self.member.is_to_give_up() {
                 self.member.give_up();
                 self.journal.reassigned();
-                self.tell(&format!("gives up {}", self.place));
+                self.tell(&format!("revokes {}", self.place));
                 self.beat()?;
             }
         }
@@ -150,7 +150,7 @@ impl Seat {
             }
             Told::Expelled => {
                 self.journal.reassigned();
-                self.tell("was expelled, and joins anew");
+                self.tell("was removed from the group, and rejoins");
             }
             Told::GoOn if !self.has_told => self.tell("is in the group and has nothing to read"),
             Told::GoOn | Told::GiveUp => {}
