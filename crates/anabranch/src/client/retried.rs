@@ -26,7 +26,10 @@ impl FetchRefusal {
         let (place, rest) = line.rsplit_once("]: Fetch failed at offset ")?;
         let (_, partition) = place.rsplit_once('[')?;
         let (offset, rest) = rest.split_once(' ')?;
-        let (_, error) = rest.rsplit_once(": ")?;
+        // librdkafka logs the end of a partition in the same way.
+        let (_, error) = rest
+            .rsplit_once(": ")
+            .filter(|(_, error)| *error != "_PARTITION_EOF")?;
         Some(FetchRefusal {
             partition: partition.parse().ok()?,
             offset: offset.parse().ok()?,
@@ -60,6 +63,8 @@ mod tests {
         };
         assert_eq!(FetchRefusal::parse("FETCHERR", line), Some(expected));
         assert_eq!(FetchRefusal::parse("FETCH", line), None);
+        let end = line.replace("KAFKA_STORAGE_ERROR", "_PARTITION_EOF");
+        assert_eq!(FetchRefusal::parse("FETCHERR", &end), None);
         assert_eq!(
             FetchRefusal::parse("FETCHERR", "t [0]: Fetch failed at offset END: X"),
             None
