@@ -3,10 +3,14 @@
 use std::collections::BTreeSet;
 use std::io::BufRead;
 
+use super::input::{ENCODING_HINT, Notes};
 use crate::failure::Outcome;
 use crate::output::plural;
 use crate::record::Record;
 use crate::text::{Column, Table};
+
+/// What spreadsheets write into the first cell of a row of sums.
+const TOTALS: [&str; 4] = ["total", "totals", "grand total", "sum"];
 
 /// The records of one table.
 pub(super) struct CsvRecords<R> {
@@ -51,7 +55,7 @@ impl<R: BufRead> CsvRecords<R> {
         })
     }
 
-    pub(super) fn next(&mut self) -> Outcome<Option<Record>> {
+    pub(super) fn next(&mut self, notes: &mut Notes) -> Outcome<Option<Record>> {
         let Some(row) = self.table.next()? else {
             return Ok(None);
         };
@@ -77,6 +81,13 @@ impl<R: BufRead> CsvRecords<R> {
             Some(value) => value.to_vec(),
             None => self.json(&cells).into_bytes(),
         };
+        let mut warn = |why| notes.once(why, || format!("warning: {}", self.table.wrong(row.line, why)));
+        let is_total = |first: &&str| TOTALS.iter().any(|word| word.eq_ignore_ascii_case(first));
+        if cells.first().is_some_and(is_total) {
+            warn("it looks like a row of totals, and is sent as a record");
+        } else if cell(self.key)?.is_some_and(<[u8]>::is_empty) {
+            warn("the key column is empty; such rows are sent without a key");
+        }
         Ok(Some(Record {
             key: cell(self.key)?.filter(|key| !key.is_empty()).map(<[u8]>::to_vec),
             value: Some(value),
@@ -100,9 +111,5 @@ impl<R: BufRead> CsvRecords<R> {
 
 fn texts<'a>(table: &Table<impl BufRead>, line: u64, cells: &'a [Vec<u8>]) -> Outcome<Vec<&'a str>> {
     let texts: Result<_, _> = cells.iter().map(|cell| std::str::from_utf8(cell)).collect();
-    texts.map_err(|_| {
-        table
-            .wrong(line, "it is not UTF-8")
-            .hint(super::input::ENCODING_HINT)
-    })
+    texts.map_err(|_| table.wrong(line, "it is not UTF-8").hint(ENCODING_HINT))
 }

@@ -199,7 +199,7 @@ impl<R: BufRead> Records<R> {
                 }
             })),
             Format::Kv(lines, separator) => next_pair(lines, separator, &mut self.notes),
-            Format::Csv(records) => records.next(),
+            Format::Csv(records) => records.next(&mut self.notes),
             Format::Json(stream, key_field) => {
                 let Some((line, object)) = stream.next()? else {
                     return Ok(None);

@@ -201,6 +201,12 @@ fn a_table_is_the_same_however_it_was_exported() {
         ["null=x\n\n\"y\""]
     );
     assert!(shown("csv --key-column a", "").is_empty());
+    let notes = read("csv --key-column a", "a,b\n,$\nx,1\nTotal,1\n")
+        .unwrap()
+        .1
+        .join("\n");
+    assert!(notes.contains("line 2: the key column is empty"), "{notes}");
+    assert!(notes.contains("line 4: it looks like a row of totals"), "{notes}");
     let long: String = (0..100).map(|i| format!("{i},{}\n", "x".repeat(600))).collect();
     assert_eq!(
         shown("csv --value-column 2", long),

@@ -153,6 +153,13 @@ fn configuration_files_are_read_as_they_were_saved_or_rejected_with_the_cause() 
             .arg(file);
         finish(command.env("HOME", "/nowhere/ann"), b"")
     };
+    for (text, why) in [
+        ("num.partitions\u{a0}= 6", "no-break"),
+        ("```toml\n", "code fence"),
+    ] {
+        let said = list(text.as_bytes()).expect(2).err;
+        assert!(said.contains(why), "{said}");
+    }
     let utf16: Vec<u8> = "\u{feff}num.partitions = 6\r\n"
         .encode_utf16()
         .flat_map(u16::to_le_bytes)

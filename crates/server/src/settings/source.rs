@@ -156,10 +156,15 @@ pub(super) fn read_toml(path: &str, text: &str) -> Result<Vec<Entry>, Vec<Settin
         }
     };
     let table = DeTable::parse(text).map_err(|error| {
-        let origin = place(error.span().map_or(0, |span| span.start));
+        let offset = error.span().map_or(0, |span| span.start);
+        let origin = place(offset);
         vec![SettingError {
             origin,
-            message: format!("not valid TOML: {}", error.message().trim()),
+            message: format!(
+                "not valid TOML: {}{}",
+                error.message().trim(),
+                paste_hint(text, offset)
+            ),
         }]
     })?;
     let mut reader = TomlReader {
@@ -173,6 +178,21 @@ pub(super) fn read_toml(path: &str, text: &str) -> Result<Vec<Entry>, Vec<Settin
         Ok(reader.entries)
     } else {
         Err(reader.errors)
+    }
+}
+
+/// Names what a copy from a web page has left in the line at `offset`, as the end of a message.
+fn paste_hint(text: &str, offset: usize) -> &'static str {
+    let before = text.get(..offset).unwrap_or(text);
+    let line = text.lines().nth(before.matches('\n').count()).unwrap_or_default();
+    if line.starts_with("```") {
+        "; remove the code fence"
+    } else if line.contains(['\u{a0}', '\u{200b}']) {
+        "; the line has a no-break or zero-width space: type it again"
+    } else if line.contains(['\u{201c}', '\u{201d}']) {
+        "; the line has typographic quotation marks: write \""
+    } else {
+        ""
     }
 }
 
