@@ -162,7 +162,7 @@ impl Membership {
             match result {
                 // Kafka gives a restarted node its former assignment, which may have its former addresses.
                 Ok(Some(placement)) if !placement.nodes.contains(&self.node) => {
-                    generation = generation.saturating_sub(1)
+                    generation = generation.saturating_sub(1);
                 }
                 Ok(placement) => {
                     (is_assigned, generation, failing_since) = (true, self.member.generation, None);

@@ -87,7 +87,7 @@ fn find_obstacles(broker: &Broker, fetch: &Fetch, lists_resources: bool) -> Obst
                     Err(error) => found.errors.push((position - 1, error)),
                     // OFFSET_OUT_OF_RANGE would make a member of a lost journal skip records.
                     Ok(_) if slice.is_some() && group.is_none() && distrusts_slices => {
-                        found.errors.push((position - 1, ASK_AGAIN))
+                        found.errors.push((position - 1, ASK_AGAIN));
                     }
                     Ok(Some(bounds)) if slice.is_some() || want.offset <= bounds.end => {
                         if slice.is_none()

@@ -183,6 +183,7 @@ pub(super) fn coordinator_resources(request: &FindCoordinatorRequest) -> Vec<Res
     keys.map(|key| (resource_type, key.clone())).collect()
 }
 
+#[expect(clippy::needless_pass_by_value, reason = "all handlers have one signature")]
 pub(super) fn find_coordinator(call: Call<'_>, request: FindCoordinatorRequest) -> Result<Pending, Close> {
     let owner = brokers(call.broker, call.peer)?.swap_remove(0);
     let find = |key| match request.key_type {

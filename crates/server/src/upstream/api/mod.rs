@@ -326,6 +326,7 @@ fn patience(timeout_ms: i32) -> Duration {
 }
 
 /// Ends the client's connection, as the failure of a Kafka broker would.
+#[expect(clippy::needless_pass_by_value, reason = "it is an argument of `map_err`")]
 fn lost(failure: Failure) -> Close {
     Close::Upstream(failure.to_string())
 }

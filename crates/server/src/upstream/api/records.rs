@@ -160,7 +160,7 @@ pub(super) fn produce(call: Call<'_>, request: ProduceRequest) -> Result<Pending
                         results
                             .entry(topic.name)
                             .or_default()
-                            .extend(topic.partition_responses)
+                            .extend(topic.partition_responses);
                     });
                 }
                 (Err(failure), part) => failed.extend(part.topic_data.iter().flat_map(|topic| {

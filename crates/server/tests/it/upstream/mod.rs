@@ -16,7 +16,7 @@ pub(crate) async fn kafka() -> TestServer {
     TestServer::with(|config| {
         config
             .broker
-            .extend([("elastic.mode".to_owned(), "off".to_owned())])
+            .extend([("elastic.mode".to_owned(), "off".to_owned())]);
     })
     .await
 }
