@@ -255,6 +255,10 @@ fn guard(config: &Config) -> Result<Guard, StartError> {
     Ok(Guard {
         hosts: config.admin_hosts.clone(),
         has_acls: config.security.authorizer.is_some(),
+        needs_login: (0..config.listeners.len()).all(|index| {
+            let security = config.security.listeners.get(&index);
+            security.is_some_and(crate::security::ListenerSecurity::needs_login)
+        }),
         opens_metrics: config.security.opens_metrics,
         has_tls: config.security.http_tls.is_some(),
         token: config.admin_token_file.as_ref().map(read).transpose()?,

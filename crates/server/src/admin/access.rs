@@ -265,6 +265,7 @@ mod tests {
             .chain(gauges())
             .chain(searches())
             .chain(orders())
+            .chain(crate::admin::routes::topic_orders())
         {
             assert!(
                 rights(path, "x").is_some_and(|rights| !rights.is_empty()),

@@ -40,7 +40,9 @@ pub(crate) struct Guard {
     pub(crate) token: Option<String>,
     /// ACLs are on, and decide instead of the client's address and the token.
     pub(crate) has_acls: bool,
-    /// `/metrics` is exempt from them.
+    /// No listener admits anonymous clients, so being on this machine is not enough to change topics or to produce.
+    pub(crate) needs_login: bool,
+    /// `/metrics` is exempt from ACLs.
     pub(crate) opens_metrics: bool,
     /// The port speaks HTTPS.
     pub(crate) has_tls: bool,
@@ -100,14 +102,32 @@ pub(crate) async fn may_order(
             "forbidden",
             "admin requests are accepted only from the broker's machine; send it from there, or set admin.token.file",
         ),
-        Verdict::NoToken => {
-            let text = "admin requests from another machine need the token of admin.token.file (Authorization: Bearer TOKEN)";
-            let mut response = refused(StatusCode::UNAUTHORIZED, "unauthorized", text);
-            let scheme = HeaderValue::from_static("Bearer");
-            response.headers_mut().insert(WWW_AUTHENTICATE, scheme);
-            response
-        }
+        Verdict::NoToken => ask_for_token("admin requests from another machine need"),
     }
+}
+
+/// Keeps the HTTP port from being a way around the logins of the Kafka listeners.
+pub(crate) async fn may_change_topics(
+    State(guard): State<Arc<Guard>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    if guard.has_acls || !guard.needs_login || guard.has_token(request.headers()) {
+        return next.run(request).await;
+    }
+    if guard.token.is_some() {
+        return ask_for_token("every Kafka listener needs a login, so this request needs");
+    }
+    let text = "every Kafka listener needs a login; to change topics or produce over HTTP, turn ACLs on or set admin.token.file";
+    refused(StatusCode::FORBIDDEN, "forbidden", text)
+}
+
+fn ask_for_token(what_needs: &str) -> Response {
+    let text = format!("{what_needs} the token of admin.token.file (Authorization: Bearer TOKEN)");
+    let mut response = refused(StatusCode::UNAUTHORIZED, "unauthorized", &text);
+    let scheme = HeaderValue::from_static("Bearer");
+    response.headers_mut().insert(WWW_AUTHENTICATE, scheme);
+    response
 }
 
 /// Lets a request through unless a page of another origin has sent it.
@@ -161,19 +181,19 @@ impl Guard {
         if self.has_acls || (peer.to_canonical().is_loopback() && !is_forwarded) {
             return Verdict::Welcome;
         }
-        let Some(token) = &self.token else {
-            return Verdict::NotHere;
-        };
+        match &self.token {
+            None => Verdict::NotHere,
+            Some(_) if self.has_token(headers) => Verdict::Welcome,
+            Some(_) => Verdict::NoToken,
+        }
+    }
+
+    fn has_token(&self, headers: &HeaderMap) -> bool {
         let given = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
         let given = given.and_then(|value| value.split_once(' '));
-        match given {
-            Some((scheme, given))
-                if scheme.eq_ignore_ascii_case("bearer") && is_same(given.trim(), token) =>
-            {
-                Verdict::Welcome
-            }
-            _ => Verdict::NoToken,
-        }
+        given.is_some_and(|(scheme, given)| {
+            scheme.eq_ignore_ascii_case("bearer") && self.is_token(given.trim())
+        })
     }
 }
 

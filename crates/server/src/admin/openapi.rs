@@ -196,6 +196,7 @@ fn every_route_is_described_and_every_description_has_a_route() {
         .map(|(path, _)| ("get", path));
     let orders = routes::orders()
         .into_iter()
+        .chain(routes::topic_orders())
         .chain(routes::searches())
         .map(|(path, _)| ("post", path));
     let served: BTreeSet<(&str, &str)> = reads.chain(orders).collect();

@@ -88,6 +88,12 @@ pub(super) fn orders() -> Vec<Route> {
         ("/api/v1/groups/{group}/skip", post(skip::skip)),
         ("/api/v1/topics/{topic}/queues/wish", post(wish_queues)),
         ("/api/v1/topics/{topic}/queues/force", post(force_queues)),
+    ]
+}
+
+/// Returns the routes that do what otherwise only a Kafka client can.
+pub(super) fn topic_orders() -> Vec<Route> {
+    vec![
         ("/api/v1/topics/{topic}/create", post(topic_changes::create)),
         ("/api/v1/topics/{topic}/configure", post(topic_changes::configure)),
         (
@@ -102,7 +108,12 @@ pub(super) fn orders() -> Vec<Route> {
 /// The routes, to be nested under nothing.
 pub(crate) fn routes(admin: Admin) -> Router {
     let add = |router: Router<Admin>, (path, handler): Route| router.route(path, handler);
-    let orders = orders().into_iter().fold(Router::new(), add);
+    let changes = topic_orders().into_iter().fold(Router::new(), add);
+    let changes = changes.route_layer(middleware::from_fn_with_state(
+        admin.guard(),
+        guard::may_change_topics,
+    ));
+    let orders = orders().into_iter().fold(changes, add);
     let orders = orders.layer(middleware::from_fn_with_state(admin.guard(), guard::may_order));
     let reads = reads().into_iter().fold(Router::new(), add);
     let reads = reads.route_layer(middleware::map_response_with_state(admin.clone(), when_durable));

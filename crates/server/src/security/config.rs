@@ -35,6 +35,15 @@ pub struct ListenerSecurity {
 }
 
 impl ListenerSecurity {
+    /// Returns whether every client must prove who it is.
+    pub(crate) fn needs_login(&self) -> bool {
+        self.sasl.is_some()
+            || self
+                .tls
+                .as_ref()
+                .is_some_and(|tls| tls.client_auth == ClientAuth::Required)
+    }
+
     /// Returns Kafka's name for the security protocol.
     pub fn protocol(&self) -> &'static str {
         match (&self.sasl, &self.tls) {

@@ -284,3 +284,30 @@ async fn a_session_has_its_users_rights_until_its_logout_or_the_users_deletion()
         assert_eq!(open(&server, "GET", "/api/v1/overview", &cookie).await.0, 401);
     }
 }
+
+#[tokio::test]
+async fn without_acls_local_clients_cannot_go_around_the_logins_of_the_listeners() {
+    let ca = Ca::new();
+    for (token, expected) in [(None, 403), (Some(ca.write("token", "0123456789abcdef")), 401)] {
+        let server = start(|config| {
+            http_too(config);
+            config.admin_token_file = token;
+            config.security.authorizer = None;
+            let sasl = config.security.listeners[&1].clone();
+            config.security.listeners.insert(0, sasl);
+        })
+        .await;
+        for route in ["create", "configure", "partitions", "produce", "delete"] {
+            let path = format!("/api/v1/topics/t/{route}");
+            assert_eq!(open(&server, "POST", &path, "").await.0, expected, "{route}");
+            let (status, _) = open(
+                &server,
+                "POST",
+                &path,
+                "Authorization: Bearer 0123456789abcdef\r\n",
+            )
+            .await;
+            assert_eq!(matches!(status, 401 | 403), expected == 403, "{route}: {status}");
+        }
+    }
+}
