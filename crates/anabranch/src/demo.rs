@@ -142,7 +142,7 @@ pub(crate) struct Args {
     upstream: Vec<anabranch_client::Address>,
     /// The client properties with which that node connects to Kafka.
     #[arg(long, value_name = "FILE", requires = "upstream")]
-    upstream_config: Option<PathBuf>,
+    upstream_config: Option<std::path::PathBuf>,
     /// Set a property of librdkafka, for producer and members.
     #[arg(short = 'X', value_name = "KEY=VALUE", value_parser = property)]
     properties: Vec<(String, String)>,
