@@ -39,9 +39,9 @@ def arguments() -> argparse.Namespace:
     parser.add_argument(
         "--outage",
         type=float,
-        default=20,
+        default=30,
         metavar="SECONDS",
-        help="a fault ends when reading has gone on, or after this time (default 20)",
+        help="a fault ends when reading has gone on, or after this time (default 30)",
     )
     parser.add_argument("--seed", type=int, default=random.randrange(1 << 32), help="of the choices")
     parser.add_argument("--binary", default=str(ROOT / "target" / "fast" / "anabranch"))

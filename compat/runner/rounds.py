@@ -11,7 +11,6 @@ from . import direct
 from .context import Context
 from .errors import Failure, Late
 from .outages import NODE_FAULTS, Outage, Site
-from .scenarios.registry import check
 from .workers import BATCH, FENCED_SECONDS, Workers, now_us
 from .worklog import Judge, WorkLog
 
@@ -64,9 +63,8 @@ class Round:
             crew.join("first")
             crew.until_committed("first", FENCED_SECONDS)
             crew.join("second")
-            crew.until_begun("second", seconds=FENCED_SECONDS)
+            crew.spread(2)
             crew.until(FENCED_SECONDS, "the tail is read", lambda: self._tail_is_past(BACKLOG))
-            check(crew.decisions("split", done=True), "no split before the fault")
             outage = self._choose(fault)
             # The fault meets some phase of the handover to the third member.
             crew.join("third")

@@ -24,6 +24,8 @@ class Stream(threading.Thread):
         self._next_line, self._rate = next_line, rate
         self._ended = threading.Event()
         command = console.command(context, "produce", topic, "--input", "json", "--partition", "0", "--idempotent")
+        # It must outlast the faults of a Kafka broker.
+        command += ["-X", "message.timeout.ms=300000"]
         self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE)
 
     def run(self):

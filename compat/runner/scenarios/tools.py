@@ -7,7 +7,7 @@ import subprocess
 
 from ..errors import Failure
 from ..crew import Crew
-from .. import batch
+from .. import batch, messages
 from .registry import check, scenario
 
 SECONDS = 60
@@ -175,7 +175,8 @@ def configs(context):
     check("retention.ms=7200000" not in run(context, "configs", "--describe", *entity), "the config is still there")
     said = run(context, "configs", "--describe", "--all", *entity)
     check("max.message.bytes=1048588" in said, f"no default of max.message.bytes in {said[-600:]}")
-    said = run(context, "configs", "--describe", "--all", "--entity-type", "brokers", "--entity-name", "1")
+    broker = str(messages.metadata(context.wire(), [])["brokers"][0][0])
+    said = run(context, "configs", "--describe", "--all", "--entity-type", "brokers", "--entity-name", broker)
     check("log.retention" in said, f"the broker's configs: {said[-600:]}")
     out = run(context, "configs", "--alter", *entity, "--add-config", "no.such.key=1", fails=True)
     check("nvalid" in out or "nknown" in out, f"an unknown key said {out[-300:]}")
