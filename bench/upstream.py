@@ -94,13 +94,17 @@ def traffic(node: Node) -> tuple[float, float]:
     return node.metric("anabranch_upstream_read_bytes_total"), node.metric("anabranch_fetched_bytes_total")
 
 
-def fill(kafka: Context, topic: str, size: float) -> int:
-    """Writes so many bytes in records of 1 KB with 10,000 keys. Returns the number of records."""
-    count = max(round(size / (10 * MB)), 1)
-    lines = "".join(f'{{"key": "{key}", "value": "{"x" * 1000}"}}\n' for key in range(10_000)).encode()
-    for first in range(0, count, 10):
-        console.run(kafka, "produce", topic, "--input", "json", data=lines * min(10, count - first))
-    return count * 10_000
+def fill(kafka: Context, topic: str, size: float, partitions: int = 1) -> int:
+    """Writes so many bytes in batches of 100 records of 1 KB, the partitions in turn. Returns the records."""
+    data, wire = batch.build([(b"%d" % key, b"x" * 1000) for key in range(100)]), kafka.wire()
+    count = int(size / len(data))
+    for number in range(count):
+        kafka.until(
+            60,
+            "Kafka takes a batch",
+            lambda n=number: not messages.produce(wire, topic, n % partitions, data)[0],
+        )
+    return count * 100
 
 
 def split_rate(bench: Bench) -> Iterator[Figure]:
@@ -258,7 +262,7 @@ def memory(bench: Bench) -> Iterator[Figure]:
             kafka = direct.directly(context)
             topic = kafka.topic(partitions=partitions)
             size = max(GB * bench.scale, 2 * CACHE_BYTES)
-            fill(kafka, topic, size)
+            fill(kafka, topic, size, partitions)
             command = console.command(context, "consume", topic, "--until-end")
             subprocess.run(command, stdout=subprocess.DEVNULL, check=True, timeout=SLOW_SECONDS)
             check(traffic(context.broker)[1] > 0.9 * size, "the reader has not read the topic")
