@@ -21,7 +21,7 @@ pub(crate) enum Format {
 }
 
 /// Prints lines to standard output. Control characters other than newline and tab are escaped, in a way that is valid
-/// in JSON too. Text from a broker or a user may hold newlines: pass it through [`line`] or a [`Table`].
+/// in JSON too. Text from a broker or a user may hold newlines: pass it through [`line()`] or a [`Table`].
 pub(crate) fn print(text: &str) -> Outcome {
     print_controls(&without_controls(text))
 }

@@ -45,7 +45,7 @@ pub(super) struct Reading {
         help_heading = "Input"
     )]
     pub(super) input: Input,
-    /// What separates key and value; \t is a tab [kv].
+    /// What separates key and value; \t is a tab [kv only].
     #[arg(
         short = 'K',
         long,
@@ -54,19 +54,19 @@ pub(super) struct Reading {
         help_heading = "Input"
     )]
     key_separator: String,
-    /// Send each object whole, with this field as its key [json].
+    /// Send each object whole, with this field as its key [json only].
     #[arg(long, value_name = "NAME", help_heading = "Input")]
     key_field: Option<String>,
-    /// The column with the key: its name, or its number from 1 [csv].
+    /// The column with the key: its name, or its number from 1 [csv only].
     #[arg(long, value_name = "COLUMN", help_heading = "Input")]
     key_column: Option<Column>,
-    /// The column with the value; by default the value is the row as JSON [csv].
+    /// The column with the value; by default the value is the row as JSON [csv only].
     #[arg(long, value_name = "COLUMN", help_heading = "Input")]
     value_column: Option<Column>,
-    /// The character between columns; by default , ; | or \t is detected [csv].
+    /// The character between columns; by default , ; | or \t is detected [csv only].
     #[arg(long, value_name = "CHAR", value_parser = delimiter, help_heading = "Input")]
     delimiter: Option<u8>,
-    /// Whether the first row names the columns; detected by default [csv].
+    /// Whether the first row names the columns; detected by default [csv only].
     #[arg(
         long,
         value_enum,
@@ -75,7 +75,7 @@ pub(super) struct Reading {
         help_heading = "Input"
     )]
     csv_header: Option<HeaderRow>,
-    /// Skip this many lines at the top of each file [csv].
+    /// Skip this many lines at the top of each file [csv only].
     #[arg(long, value_name = "N", value_parser = number("a whole number of lines", 0u64..), help_heading = "Input")]
     skip_lines: Option<u64>,
     /// The encoding, if not UTF-8 or UTF-16: windows-1252, shift_jis, ... [kv, json, csv].
