@@ -70,7 +70,7 @@ impl Places {
         directory.join(".cargo-lock").exists().then(|| name.to_owned())
     }
 
-    fn data(&self) -> PathBuf {
+    pub(crate) fn data(&self) -> PathBuf {
         self.work.join("data")
     }
 

@@ -59,7 +59,7 @@ struct RunArgs {
     /// One short round: rougher numbers in about ten minutes, without elastic groups unless --only names them
     #[arg(long)]
     quick: bool,
-    /// Only these ids, such as P1,P5; a letter stands for those that begin with it: E for E1 to E12
+    /// Only these ids, such as P1,P5; a letter stands for those that begin with it: E for E1 to E14
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// Only these contenders: durable, relaxed, K0, K1

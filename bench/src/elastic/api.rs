@@ -133,7 +133,17 @@ fn get<T: DeserializeOwned>(http: &str, path: &str) -> Result<T> {
     ask(http, &format!("GET {path}"), "")
 }
 
+/// Has the metrics made and sent.
+pub(crate) fn scrape(http: &str) -> Result<()> {
+    exchange(http, "GET /metrics", "").map(drop)
+}
+
 fn ask<T: DeserializeOwned>(http: &str, what: &str, body: &str) -> Result<T> {
+    serde_json::from_str(&exchange(http, what, body)?)
+        .with_context(|| format!("{what} answers something else"))
+}
+
+fn exchange(http: &str, what: &str, body: &str) -> Result<String> {
     let mut stream = TcpStream::connect(http).with_context(|| format!("cannot connect to {http}"))?;
     stream.set_read_timeout(Some(Duration::from_secs(10)))?;
     let size = body.len();
@@ -143,5 +153,5 @@ fn ask<T: DeserializeOwned>(http: &str, what: &str, body: &str) -> Result<T> {
     stream.read_to_string(&mut answer)?;
     let (head, body) = answer.split_once("\r\n\r\n").context("no HTTP answer")?;
     ensure!(head.starts_with("HTTP/1.1 200"), "{what}: {head}");
-    serde_json::from_str(body).with_context(|| format!("{what} answers something else"))
+    Ok(body.to_owned())
 }

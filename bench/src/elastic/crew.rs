@@ -179,6 +179,11 @@ impl Crew {
         Ok(self.members.len() - 1)
     }
 
+    /// Sets the time that a record takes the members that join from now on.
+    pub(crate) fn set_cost(&mut self, cost: Duration) {
+        self.job.cost = cost;
+    }
+
     pub(crate) fn delivered(&self) -> u64 {
         self.delivered.load(Ordering::Relaxed)
     }

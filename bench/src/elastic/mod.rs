@@ -14,6 +14,8 @@
 //! | `flapping` | E9: splits and merges while members come and go at random |
 //! | `load` | E10: a producer at full speed while shares are divided |
 //! | `exactly_once` | E12: a backlog copied in transactions by 1 and 8 members |
+//! | `drift` | E13: bytes read for each byte delivered to unequal members of a large backlog |
+//! | `crowd` | E14: acknowledgements during scrapes and snapshots, with many partitions and groups |
 //! | `queues` | Q1: what queue mode costs a producer; Q2: whether one notices that the write queue count changes |
 //!
 //! E4, E9 and the lineage of E8 are pure functions of the core, measured without a clock. All else runs against brokers:
@@ -26,7 +28,9 @@ mod api;
 mod backlog;
 mod churn;
 mod crew;
+mod crowd;
 mod drain;
+mod drift;
 mod evenness;
 mod exactly_once;
 mod flapping;
@@ -51,8 +55,8 @@ use backlog::Backlog;
 use std::time::Instant;
 
 /// All ids, in order.
-pub(crate) const IDS: [&str; 14] = [
-    "E1", "E2", "E3", "E4", "E5", "E6", "E7", "E8", "E9", "E10", "E11", "E12", "Q1", "Q2",
+pub(crate) const IDS: [&str; 16] = [
+    "E1", "E2", "E3", "E4", "E5", "E6", "E7", "E8", "E9", "E10", "E11", "E12", "E13", "E14", "Q1", "Q2",
 ];
 
 /// A value of `elastic.handover`.
@@ -121,6 +125,8 @@ fn measure(id: &str, stage: Stage<'_>, numbers: &mut Numbers, cpu: &mut f64) -> 
         "E8" => merge::run(stage, numbers, cpu),
         "E9" => flapping::run(numbers),
         "E10" => load::run(stage, numbers, cpu),
+        "E13" => drift::run(stage, numbers, cpu),
+        "E14" => crowd::run(stage, numbers, cpu),
         "Q1" => queues::throughput(stage, numbers, cpu),
         "Q2" => queues::changes(stage, numbers, cpu),
         _ => churn::duplicates(stage, numbers, cpu),

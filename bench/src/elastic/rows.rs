@@ -267,6 +267,24 @@ pub(crate) const ROWS: &[Row] = &[
         "e12.records_s",
         6.0,
     ),
+    most(
+        "E13",
+        "bytes read for each delivered, 4 unequal members, 2 GB",
+        "e13_4.read",
+        2.5,
+    ),
+    most(
+        "E13",
+        "bytes read for each delivered, 8 unequal members, 2 GB",
+        "e13_8.read",
+        2.5,
+    ),
+    most(
+        "E14",
+        "ack p99 with scrapes and a snapshot to without, 100,000 partitions, 10,000 groups",
+        "e14.to_quiet",
+        2.0,
+    ),
     least(
         "Q1",
         "produce, queue mode to plain, all queues in use",

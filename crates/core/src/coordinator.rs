@@ -17,6 +17,8 @@ mod slices;
 mod steering;
 mod transactions;
 
+pub use planning::PlanningPass;
+
 use std::collections::BTreeMap;
 
 use crate::codec::CodecError;
@@ -135,6 +137,10 @@ impl Coordinator {
 
     pub(crate) fn model(&self) -> &Model {
         self.inner.model()
+    }
+
+    pub(crate) fn model_mut(&mut self) -> &mut Model {
+        self.inner.parts_mut().0
     }
 
     pub(crate) fn elastic(&self) -> &Elastic {

@@ -8,6 +8,7 @@
 //!
 //! Groups are the exception: [`group::Coordinator`] applies its changes itself and returns them to be journaled.
 
+mod capture;
 pub mod codec;
 pub mod compaction;
 pub mod config;

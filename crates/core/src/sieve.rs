@@ -59,7 +59,7 @@ impl Sieve {
     /// Whether the record belongs to the slice.
     #[inline]
     pub fn keeps(&self, slot: Slot, offset: Offset) -> bool {
-        self.from[slot.index()] <= offset && offset < self.to
+        (self.from[slot.index()] <= offset) & (offset < self.to)
     }
 
     /// The offset from which on the slot belongs to the slice; [`Offset::MAX`] if it never does.

@@ -7,7 +7,7 @@ use anabranch_core::meta::Command;
 use anabranch_core::node::{LogEffect, QueueOrder, QueuesView, SnapshotDraft};
 use anabranch_store::{Store, StoredRange};
 
-use crate::{Engine, Journal, Outcome};
+use crate::{Engine, Journal, Outcome, Update};
 
 /// Changes of the queue counts that are made at once, at most; more follow the next time.
 const QUEUE_CHANGES_MAX: usize = 8;
@@ -58,6 +58,33 @@ impl<J: Journal> Engine<J> {
             update.run(commands);
             deleted
         })
+    }
+
+    /// Does the part of [`Self::retain`] that concerns the logs of `stats`.
+    pub fn retain_logs(&mut self, now: Now, stats: &[LogStats]) -> Outcome {
+        let work = |update: &mut Update<'_, J>| {
+            let commands = update.node_mut().retention_of_logs(now, stats);
+            update.run(commands);
+        };
+        self.update(now, work).1
+    }
+
+    /// Does the part of [`Self::retain`] that forgets idle transactional ids.
+    pub fn retain_transactional_ids(&mut self, now: Now) -> Outcome {
+        let work = |update: &mut Update<'_, J>| {
+            let commands = update.node_mut().retention_of_transactional_ids(now);
+            update.run(commands);
+        };
+        self.update(now, work).1
+    }
+
+    /// Does [`Self::expire_groups`] for the groups with these ids.
+    pub fn expire_some_groups(&mut self, now: Now, ids: Vec<String>) -> Outcome {
+        let now = self.node.by_retention_clock(now);
+        self.group(now, |coordinator, topics, now| {
+            ((), coordinator.expire_some(now, topics, ids))
+        })
+        .1
     }
 
     /// Forgets committed offsets and groups that are too old; by retention's clock, since a jump of the wall clock must not
@@ -154,9 +181,30 @@ impl<J: Journal> Engine<J> {
 
     /// Returns [`Self::snapshot_pair`] as a draft, to be finished outside the owner's lock.
     pub fn snapshot_pair_draft(&mut self) -> (Lsn, SnapshotDraft) {
+        (self.append_nothing(), self.node.snapshot_draft())
+    }
+
+    /// Begins [`Self::snapshot_draft`], or [`Self::snapshot_pair_draft`] if `is_pair`, and returns its entry. The engine may go
+    /// on between the calls of [`Self::continue_snapshot`].
+    pub fn begin_snapshot(&mut self, is_pair: bool) -> Lsn {
+        self.node.begin_snapshot();
+        if is_pair {
+            self.append_nothing()
+        } else {
+            self.store().last()
+        }
+    }
+
+    /// See [`anabranch_core::node::Node::continue_snapshot`].
+    pub fn continue_snapshot(&mut self, work: usize) -> Option<SnapshotDraft> {
+        self.node.continue_snapshot(work)
+    }
+
+    /// Queues an entry that changes nothing.
+    fn append_nothing(&mut self) -> Lsn {
         let entry = Command::AllocateProducerIds { upto: 0 }.encode();
         self.state_bytes += entry.len() as u64;
-        (self.journal.append_state(entry), self.node.snapshot_draft())
+        self.journal.append_state(entry)
     }
 }
 

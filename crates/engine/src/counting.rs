@@ -1,7 +1,7 @@
 //! Counting records by slot for the planner.
 //!
 //! A count at the moment of a decision may read only so much: what a [`Tally`] knows already is exact, the rest is a sample
-//! of bounded size. Each count moves the tally of its log on a little, so that a partition that stays divided is soon
+//! of bounded size. Each count moves the tally of its log on a little if the log's end is near, so that a small backlog is soon
 //! known to the last record.
 
 use std::collections::BTreeMap;
@@ -182,7 +182,7 @@ impl Counting {
         let aborted = self.aborted.get(&task.log).cloned().unwrap_or_default();
         let source = CommittedOnly(source, &aborted);
         let tally = self.tally(task.tally_key(), lowest.max(task.log_start));
-        scans.note(tally.advance(&source, task.high_watermark, TALLY_STEP_BYTES)?);
+        scans.note(tally.catch_up(&source, task.high_watermark, TALLY_STEP_BYTES)?);
         let mut sieve = Sieve::empty(Offset::MAX).with_rule(task.wanted.rule);
         sieve.add(&SlotSet::all(), from);
         let counts = tally.remaining(&source, scans, &sieve, task.high_watermark, SURVEY_BYTES_MAX)?;
@@ -197,7 +197,7 @@ impl Counting {
         let tally = self.tallies.entry(key).or_insert_with(fresh);
         if tally.start() > lowest {
             // Another group reads further back: begin anew.
-            *tally = fresh();
+            tally.restart(lowest);
         }
         tally.trim(lowest);
         tally

@@ -125,7 +125,7 @@ async fn planning(broker: Arc<Broker>) {
     recall(&broker).await;
     loop {
         let mut thought = Thought::default();
-        while let Some(tasks) = thought.to_count(broker.plan(thought.counted())) {
+        while let Some(tasks) = thought.to_count(broker.plan(thought.counted()).await) {
             let counter = Arc::clone(&broker);
             match tokio::task::spawn_blocking(move || counter.count(&tasks)).await {
                 Ok(Ok(more)) => thought.learn(more),
@@ -165,7 +165,7 @@ async fn logs(broker: Arc<Broker>, mut effects: LogEffects, upkeep: Arc<Notify>)
     }
 }
 
-/// Writes the whole state, so that a restart need not replay what came before.
+/// Writes the whole state, so that a restart need not replay what came before. Holds the lock throughout: for the shutdown.
 pub(crate) fn write_snapshot(broker: &Broker) {
     let (lsn, draft) = broker.with(|core| core.engine.snapshot_draft());
     if let Err(error) = broker.store.write_snapshot(lsn, &draft.finish()) {

@@ -14,6 +14,7 @@
 //! left to a task by `log_effects`.
 
 mod planner;
+pub(crate) mod portions;
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -30,7 +31,7 @@ use anabranch_engine::fetch_sessions::FetchSessions;
 use anabranch_engine::slices::ScanCache;
 use anabranch_engine::undated::UndatedBatches;
 use anabranch_engine::{Engine, Outcome};
-use anabranch_store::Store;
+use anabranch_store::{RealDisk, Store};
 use anabranch_wire::ErrorCode;
 use tokio::sync::{Notify, Semaphore, mpsc, watch};
 
@@ -49,6 +50,7 @@ use crate::security::Rights;
 use crate::security::certificates::Certificates;
 use crate::security::logins::Logins;
 use crate::throttle::Throttle;
+use crate::timed_lock::{Guard, TimedLock};
 use crate::upstream::Shard;
 
 /// Requests that are worked on by threads of their own at a time. Each may hold one batch, decompressed.
@@ -56,7 +58,7 @@ const TURNS: usize = 4;
 
 /// What all handlers share.
 pub(crate) struct Broker {
-    core: Mutex<Core>,
+    core: TimedLock<Core>,
     /// To read from without the lock; appends go through the engine.
     pub(crate) store: Arc<Store>,
     /// Only in upstream mode, in which the store is empty.
@@ -158,8 +160,14 @@ impl Broker {
         let rights = Rights::new(engine.node().state().security().authorizer(), upstream.is_some());
         let throttle = Throttle::new(engine.node().state().security().quotas());
         let (waits, replies) = (FetchWaits::default(), GroupReplies::default());
+        let scans = ScanCache::new(SCAN_CACHE_BYTES_MAX);
+        // Upstream mode's cache of batches has a disk tier of its own.
+        let scans = match upstream {
+            Some(_) => scans,
+            None => scans.with_spill(Arc::new(RealDisk), data_dir.join("spill.tmp")),
+        };
         Self {
-            core: Mutex::new(Core {
+            core: TimedLock::new(Core {
                 engine,
                 waits,
                 replies,
@@ -168,7 +176,7 @@ impl Broker {
             }),
             store,
             upstream,
-            scans: ScanCache::new(SCAN_CACHE_BYTES_MAX),
+            scans,
             fetch_sessions: Mutex::new(FetchSessions::new(at_start.fetch_sessions_max)),
             undated: UndatedBatches::default(),
             cleaner: CleanerTotals::default(),
@@ -206,20 +214,22 @@ impl Broker {
         code.code()
     }
 
-    pub(crate) fn lock(&self) -> MutexGuard<'_, Core> {
-        self.core.lock().unwrap_or_else(|poisoned| {
+    #[track_caller]
+    pub(crate) fn lock(&self) -> Guard<'_, Core> {
+        self.core.lock(|| {
             // A handler panicked in the middle of a change: the state in memory may not be what the journal says.
             self.fail("a request was interrupted by a fault in the broker itself".to_owned());
-            poisoned.into_inner()
         })
     }
 
     /// Looks, or changes what is volatile.
+    #[track_caller]
     pub(crate) fn with<T>(&self, work: impl FnOnce(&mut Core) -> T) -> T {
         work(&mut self.lock())
     }
 
     /// Looks at the state and perhaps changes it. Returns with the entry that the answer must wait for.
+    #[track_caller]
     pub(crate) fn update<T>(&self, work: impl FnOnce(&mut Update<'_>) -> T) -> (T, Lsn) {
         let now = self.clock.now();
         let mut core = self.lock();
@@ -316,6 +326,7 @@ impl Broker {
     }
 
     /// Does a chore of the engine.
+    #[track_caller]
     pub(crate) fn chore(&self, work: impl FnOnce(&mut Engine<BrokerJournal>, Now) -> Outcome) {
         let now = self.clock.now();
         let mut core = self.lock();

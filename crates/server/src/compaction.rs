@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use crate::background::on_thread;
 use crate::broker::Broker;
+use crate::broker::portions::CHANGES_PORTION;
 use crate::clock::fresh_id;
 
 /// What one step reads at most, and the size of the smallest full clean file.
@@ -94,7 +95,19 @@ pub(crate) async fn run(broker: Arc<Broker>, upkeep: Arc<Notify>) {
     loop {
         let due = with_cleaner(&broker, &cleaner, |broker, cleaner| {
             let now = broker.clock.now();
-            let candidates = broker.with(|core| core.engine.compaction_candidates(now));
+            let logs =
+                broker.each_log(|log| (log.settings().compact && log.high_watermark() > 0).then(|| log.id()));
+            let mut candidates = Vec::with_capacity(logs.len());
+            for portion in logs.chunks(CHANGES_PORTION) {
+                broker.with(|core| {
+                    candidates.extend(
+                        portion
+                            .iter()
+                            .filter_map(|log| core.engine.compaction_candidate(now, *log)),
+                    );
+                });
+                broker.let_others_pass();
+            }
             cleaner.due_logs(&broker.store, now.mono_ms, &candidates)
         });
         let due = due.await.unwrap_or_default();

@@ -2,7 +2,7 @@
 //!
 //! | task | when | what |
 //! |---|---|---|
-//! | [`watch`] | every [`TICK`] | measures; logs when records are rejected; ends waits for a log that has no space |
+//! | [`watch`] | every [`TICK`] | measures; sizes the spill of slices; logs when records are rejected; ends waits for a log that has no space |
 //! | [`keep_up`] | when a segment is sealed or something was deleted, and every [`UPKEEP_INTERVAL`] | snapshots that are due; frees and packs segments |
 //! | [`reclaim`] | every [`TICK`] while space is low | frees and packs segments, even while a snapshot waits for that space |
 
@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::admin::model::DiskSpace;
-use crate::background::{on_thread, write_snapshot};
+use crate::background::on_thread;
 use crate::broker::Broker;
 
 /// How often free space is measured. The store takes a tick for a second.
@@ -41,8 +41,8 @@ pub(crate) fn status(broker: &Broker) -> DiskSpace {
 pub(crate) async fn watch(broker: Arc<Broker>) {
     let mut stalled_since = None;
     loop {
-        let store = Arc::clone(&broker.store);
-        on_thread(move || store.tick()).await;
+        let ticking = Arc::clone(&broker);
+        on_thread(move || tick(&ticking)).await;
         let space = broker.store.space();
         broker.set_short_of_space(space.low);
         stalled_since = space.stalled.then(|| stalled_since.unwrap_or_else(Instant::now));
@@ -58,6 +58,12 @@ pub(crate) async fn watch(broker: Arc<Broker>) {
         }
         tokio::time::sleep(TICK).await;
     }
+}
+
+fn tick(broker: &Broker) {
+    broker.store.tick();
+    let spill_bytes_max = broker.with(|core| core.node().settings().spill_bytes_max);
+    broker.scans.tick(spill_bytes_max, broker.store.spare_bytes());
 }
 
 pub(crate) async fn keep_up(broker: Arc<Broker>, upkeep: Arc<Notify>) {
@@ -96,7 +102,7 @@ fn write_due_snapshots(broker: &Broker, since_last: Duration) -> bool {
     let is_due = store.is_snapshot_due(since_last);
     // A busy log soon has its second snapshot anyway.
     if (!is_due || store.space().low) && store.is_snapshot_pair_due(since_last) {
-        let (lsn, draft) = broker.with(|core| core.engine.snapshot_pair_draft());
+        let (lsn, draft) = broker.snapshot(true);
         let snapshot = draft.finish();
         let written = store.write_snapshot(lsn, &snapshot);
         if let Err(error) = written.and_then(|()| store.write_snapshot(Lsn(lsn.0 - 1), &snapshot)) {
@@ -105,7 +111,10 @@ fn write_due_snapshots(broker: &Broker, since_last: Duration) -> bool {
         return true;
     }
     if is_due {
-        write_snapshot(broker);
+        let (lsn, draft) = broker.snapshot(false);
+        if let Err(error) = store.write_snapshot(lsn, &draft.finish()) {
+            tracing::warn!(%error, "no snapshot was written; the next start replays more of the log");
+        }
     }
     is_due
 }

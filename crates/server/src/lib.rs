@@ -13,7 +13,7 @@
 //! | `listener`, `connection`, `budget` | clients: who may come in, and what each may cost |
 //! | `security` | TLS, SASL, and who a client is |
 //! | `dispatch`, `api` | from bytes to the core's methods and back, one file per family of APIs |
-//! | `broker` | the lock around the engine, and who is told what comes out of it |
+//! | `broker`, `timed_lock` | the lock around the engine, and who is told what comes out of it |
 //! | `durable`, `fetch_wait`, `group_replies` | who waits for what: the disk, records, other members |
 //! | `fetching` | a fetch that may wait: memory, threads, parking |
 //! | `upstream`, `journal` | the broker in front of a Kafka cluster; where its entries go |
@@ -62,6 +62,7 @@ pub mod settings;
 mod shutdown;
 mod throttle;
 mod timed_disk;
+mod timed_lock;
 mod undated;
 pub mod upstream;
 

@@ -1,15 +1,16 @@
 //! The tasks that delete old records and forget old offsets.
 
 use std::collections::HashMap;
+use std::ops::{Bound, ControlFlow};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anabranch_core::ids::LogId;
-use anabranch_core::log::Log;
 use anabranch_engine::expiry::{Expiry, RunSplitter};
 use anabranch_engine::{Engine, log_stats};
 
 use crate::broker::Broker;
+use crate::broker::portions::CHANGES_PORTION;
 use crate::undated;
 
 /// The wall clock may be set back so far without a warning, in milliseconds.
@@ -43,7 +44,7 @@ pub(crate) async fn expire_offsets(broker: Arc<Broker>) {
     loop {
         tokio::time::sleep(Duration::from_millis(broker.at_start.offsets_check_ms.max(1))).await;
         let broker = Arc::clone(&broker);
-        if let Err(error) = tokio::task::spawn_blocking(move || broker.chore(Engine::expire_groups)).await {
+        if let Err(error) = tokio::task::spawn_blocking(move || expire_groups(&broker)).await {
             tracing::error!(%error, "a check of committed offsets was interrupted");
         }
     }
@@ -52,11 +53,9 @@ pub(crate) async fn expire_offsets(broker: Arc<Broker>) {
 /// Deletes what is older or more than the topics keep. May block on the disk.
 fn apply_retention(broker: &Broker, splitter: &mut RunSplitter) {
     let now = broker.clock.now();
-    let (mut expiries, _) = broker.update(|update| {
-        let clock_ms = update.node_mut().by_retention_clock(now).wall_ms;
-        let expiry = |log: &Log| (log.id(), Expiry::of(log, clock_ms));
-        update.node().logs().map(expiry).collect::<HashMap<LogId, _>>()
-    });
+    let (clock_ms, _) = broker.update(|update| update.node_mut().by_retention_clock(now).wall_ms);
+    let expiries = broker.each_log(|log| Some((log.id(), Expiry::of(log, clock_ms))));
+    let mut expiries: HashMap<LogId, _> = expiries.into_iter().collect();
     splitter.retain_logs(|log| expiries.contains_key(&log));
     let mut stats = log_stats(&broker.store, expiries.keys().copied());
     undated::correct(broker, &mut stats);
@@ -67,7 +66,37 @@ fn apply_retention(broker: &Broker, splitter: &mut RunSplitter) {
             tracing::warn!(log = %stats.log, %error, "cannot read the oldest records; they expire with their segment");
         }
     }
-    broker.chore(|engine, now| engine.retain(now, &stats).1);
+    // Also without a log: the first portion notes the retention clock.
+    for portion in std::iter::once(&[][..]).chain(stats.chunks(CHANGES_PORTION)) {
+        broker.chore(|engine, now| engine.retain_logs(now, portion));
+        broker.let_others_pass();
+    }
+    broker.chore(Engine::retain_transactional_ids);
+}
+
+fn expire_groups(broker: &Broker) {
+    let mut after = Bound::Unbounded;
+    broker.in_portions(|core| {
+        let mut work = 0;
+        let groups = core
+            .node()
+            .groups()
+            .groups()
+            .range((after.clone(), Bound::Unbounded));
+        let portion = groups.take_while(|(_, group)| {
+            let has_room = work < CHANGES_PORTION;
+            work += 1 + group.cursors.len();
+            has_room
+        });
+        let ids: Vec<String> = portion.map(|(id, _)| id.clone()).collect();
+        let Some(last) = ids.last() else {
+            return ControlFlow::Break(());
+        };
+        after = Bound::Excluded(last.clone());
+        let outcome = core.engine.expire_some_groups(broker.clock.now(), ids);
+        broker.pass_on(core, outcome);
+        ControlFlow::Continue(())
+    });
 }
 
 /// Returns whether the wall clock holds retention back, and logs when that begins or ends.

@@ -12,10 +12,8 @@ use crate::broker::Broker;
 use crate::shutdown::Phase;
 
 fn ranges(broker: &Broker) -> HashMap<LogId, Range<Offset>> {
-    broker.with(|core| {
-        let ranges = core.node().logs().map(|log| (log.id(), log.maybe_undated()));
-        ranges.filter(|(_, range)| !range.is_empty()).collect()
-    })
+    let range = |log: &Log| Some((log.id(), log.maybe_undated())).filter(|(_, range)| !range.is_empty());
+    broker.each_log(range).into_iter().collect()
 }
 
 /// Scans all logs that need it, one after the other.

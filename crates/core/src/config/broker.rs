@@ -275,6 +275,9 @@ pub const KEYS: &[ConfigKey] = &[
     ConfigKey::new("replication.factor.ignore", Boolean, Some("false"), Check::Any,
         "For tests and development: whether a topic with a replication factor above 1 is created all the same, with \
          one replica and a warning in the log. The disk is still the only copy."),
+    ConfigKey::new("slice.spill.bytes", Long, Some("8589934592"), Check::AtLeast(0),
+        "Disk space for records that slower members of a split partition have yet to read, so that they do not each read \
+         the whole log, in bytes; 0: none. At most a quarter of the free space is taken."),
     ConfigKey::new("socket.receive.buffer.bytes", Int, Some("102400"), Check::AtLeast(-1),
         "Accepted without effect: the operating system sizes the buffers of connections.")
         .accepted_only().read_only(),

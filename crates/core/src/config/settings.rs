@@ -86,6 +86,8 @@ pub struct BrokerSettings {
     pub fetch_bytes_max: usize,
     /// Most fetch sessions.
     pub fetch_sessions_max: usize,
+    /// Most bytes in the spill of split partitions.
+    pub spill_bytes_max: u64,
     /// Whether the consumer protocol (KIP-848) is offered.
     pub consumer_protocol: bool,
     /// The assignors that its members may name; the first is the default.
@@ -220,6 +222,7 @@ impl BrokerSettings {
             offsets_check_ms: read.count("offsets.retention.check.interval.ms"),
             fetch_bytes_max: read.count("fetch.max.bytes") as usize,
             fetch_sessions_max: read.count("max.incremental.fetch.session.cache.slots") as usize,
+            spill_bytes_max: read.count("slice.spill.bytes"),
             consumer_protocol: words_of(&read.text("group.coordinator.rebalance.protocols"))
                 .contains(&"consumer"),
             consumer_assignors: words_of(&read.text("group.consumer.assignors"))

@@ -15,6 +15,32 @@ use crate::group::step::Step;
 use crate::group::{CountWanted, Counts, Effects, NotSkipped, Order, Ordered, Topics};
 use crate::ids::{Now, Offset};
 
+/// Units of work of a planning round, and more for each of its members and partitions.
+const ROUND_UNITS: usize = 32;
+const PART_UNITS: usize = 4;
+
+/// How far a pass of [`Coordinator::plan_some`] over all groups has come.
+#[derive(Debug, Default)]
+pub struct PlanningPass {
+    /// The last group that it has looked at.
+    after: Option<String>,
+    earliest_ms: Option<u64>,
+    wanted: BTreeSet<CountWanted>,
+    is_over: bool,
+}
+
+impl PlanningPass {
+    /// Returns whether it has looked at all groups.
+    pub fn is_over(&self) -> bool {
+        self.is_over
+    }
+
+    /// Returns the records to count.
+    pub fn into_wanted(self) -> BTreeSet<CountWanted> {
+        self.wanted
+    }
+}
+
 impl Coordinator {
     /// Returns when [`Coordinator::plan`] is to be called next, in monotonic milliseconds. `None` means that no
     /// group is split or could be.
@@ -30,10 +56,38 @@ impl Coordinator {
         topics: &dyn Topics,
         counts: &dyn Counts,
     ) -> (BTreeSet<CountWanted>, Effects) {
+        let mut pass = PlanningPass::default();
+        let effects = self.plan_some(now, topics, counts, &mut pass, usize::MAX);
+        (pass.wanted, effects)
+    }
+
+    /// Does the next portion of [`Coordinator::plan`]: about `work` units, of which a group takes one, and more if its
+    /// round is due. Call it until [`PlanningPass::is_over`].
+    pub fn plan_some(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        counts: &dyn Counts,
+        pass: &mut PlanningPass,
+        mut work: usize,
+    ) -> Effects {
         let mut step = Step::new(now, topics);
-        let mut wanted = BTreeSet::new();
-        let groups = control::watched_groups(self.model(), &self.elastic().ownership);
-        self.inner.parts_mut().1.control.gains.retain(&groups);
+        let (mut groups, elastic) = (Vec::new(), self.elastic());
+        let last = self.model().views_after(pass.after.as_deref()).find(|group| {
+            let mut units = 1;
+            if control::is_watched(*group, &elastic.ownership) {
+                groups.push(group.id.to_owned());
+                if elastic.control.is_due(group.id, now) {
+                    let partitions = group.state.map_or(0, |state| state.cursors.len());
+                    units += ROUND_UNITS + PART_UNITS * (partitions + group.members().count());
+                }
+            }
+            work = work.saturating_sub(units);
+            work == 0
+        });
+        let last = last.map(|group| group.id.to_owned());
+        let gains = &mut self.inner.parts_mut().1.control.gains;
+        gains.retain((pass.after.as_deref(), last.as_deref()), &groups);
         for group in &groups {
             if !self.elastic().control.is_due(group, now) {
                 continue;
@@ -44,12 +98,21 @@ impl Coordinator {
                 true => self.elastic().control.interval_ms(group, topics),
                 false => 0,
             };
-            wanted.extend(uncounted);
+            pass.wanted.extend(uncounted);
             let control = &mut self.inner.parts_mut().1.control;
             control.schedule(group, now.mono_ms.saturating_add(wait_ms));
         }
-        self.inner.parts_mut().1.control.schedule_earliest(&groups);
-        (wanted, step.effects)
+        let control = &mut self.inner.parts_mut().1.control;
+        pass.earliest_ms = control
+            .earliest_round_ms(&groups)
+            .into_iter()
+            .chain(pass.earliest_ms)
+            .min();
+        (pass.is_over, pass.after) = (last.is_none(), last);
+        if pass.is_over {
+            control.set_next_round(pass.earliest_ms);
+        }
+        step.effects
     }
 
     /// Returns a group as the planner sees it, or `None` unless the broker assigns its partitions.

@@ -130,6 +130,11 @@ impl Coordinator {
         self.inner.list(states, types)
     }
 
+    /// Returns the first `count` rows of an unfiltered [`Coordinator::list`] whose ids come after `after`.
+    pub fn list_after(&self, after: Option<&str>, count: usize) -> Vec<Listed> {
+        self.inner.list_after(after, count)
+    }
+
     /// Handles DescribeGroups for one group.
     pub fn describe(&self, topics: &dyn Topics, group: &str) -> Described {
         self.inner.describe(topics, group)
@@ -170,6 +175,11 @@ impl Coordinator {
     /// Deletes expired offsets, and groups that have neither members nor offsets. Call it every few minutes.
     pub fn expire(&mut self, now: Now, topics: &dyn Topics) -> Effects {
         self.inner.expire(now, topics)
+    }
+
+    /// Does [`Coordinator::expire`] for the groups with these ids.
+    pub fn expire_some(&mut self, now: Now, topics: &dyn Topics, ids: Vec<String>) -> Effects {
+        self.inner.expire_some(now, topics, ids)
     }
 
     /// Returns the groups that read these topics in queue mode, with the number of their members that do.

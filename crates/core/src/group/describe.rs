@@ -4,6 +4,9 @@
 //! the consumer protocol has joined; else it looks like a classic group. DescribeGroups answers for both, so that
 //! older tools see something.
 
+use std::collections::BTreeSet;
+use std::ops::Bound;
+
 use anabranch_wire::ErrorCode;
 use bytes::Bytes;
 
@@ -148,6 +151,16 @@ impl<H: Hooks> GroupCoordinator<H> {
         rows.retain(|row| passes(states, row.state) && passes(types, row.group_type));
         rows.sort_by(|a, b| a.group_id.cmp(&b.group_id));
         rows
+    }
+
+    pub(crate) fn list_after(&self, after: Option<&str>, count: usize) -> Vec<Listed> {
+        let range = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
+        let durable = self.model.groups().range::<str, _>(range).map(|(id, _)| id);
+        let joining = self.barriers.range::<str, _>(range).map(|(id, _)| id);
+        let ids: BTreeSet<&String> = durable.take(count).chain(joining.take(count)).collect();
+        let new = Group::default();
+        let listed = |id: &String| self.listed(id, self.model.groups().get(id).unwrap_or(&new));
+        ids.into_iter().take(count).map(listed).collect()
     }
 
     fn listed(&self, id: &str, group: &Group) -> Listed {

@@ -74,7 +74,7 @@ pub use state::Kind;
 pub use step::{Effects, Notice};
 pub use topics::{TopicView, Topics};
 
-pub use crate::coordinator::Coordinator;
+pub use crate::coordinator::{Coordinator, PlanningPass};
 
 /// The types of elastic groups that the methods of [`Coordinator`] take and return.
 pub mod elastic {

@@ -41,6 +41,14 @@ impl Topic {
     pub fn settings(&self, layers: Layers<'_>) -> TopicSettings {
         TopicSettings::new(&self.configs, layers)
     }
+
+    pub(crate) fn put(&self, e: &mut Encoder) {
+        e.str(&self.name);
+        e.id(&self.id.0);
+        put_logs(e, &self.logs);
+        e.str_map(&self.configs);
+        e.ivar(self.created_ms);
+    }
 }
 
 /// All of it. Fields behind methods are indexes that only `apply` may change.
@@ -287,17 +295,17 @@ impl State {
         }
     }
 
-    pub(crate) fn put(&self, e: &mut Encoder) {
+    pub(crate) fn topics_by_name(&self) -> &BTreeMap<String, Topic> {
+        &self.topics
+    }
+
+    pub(crate) fn put_before_topics(&self, e: &mut Encoder) {
         e.uvar(u64::from(self.next_log));
         e.ivar(self.next_producer_id);
         e.opt(self.retention_clock_ms, Encoder::ivar);
-        e.list(self.topics.values(), |e, topic| {
-            e.str(&topic.name);
-            e.id(&topic.id.0);
-            put_logs(e, &topic.logs);
-            e.str_map(&topic.configs);
-            e.ivar(topic.created_ms);
-        });
+    }
+
+    pub(crate) fn put_after_topics(&self, e: &mut Encoder) {
         e.str_map(&self.cluster_configs);
         e.str_map(&self.broker_configs);
         e.list(&self.group_configs, |e, (group, configs)| {

@@ -8,7 +8,8 @@
 //! transactions.rs  transactional ids: InitProducerId, EndTxn, timeouts
 //! appending.rs  where a batch goes, and its offsets
 //! here          apply (the only way state changes), commit, lookups
-//! recovery.rs   snapshot, restore, replay
+//! snapshot.rs   a snapshot, at once or in portions
+//! recovery.rs   restore, replay
 //! ```
 //!
 //! Groups have a coordinator of their own ([`crate::group`]), which the node owns and lends out together with the topics
@@ -30,6 +31,7 @@
 mod appending;
 mod compaction;
 mod configs;
+mod logs;
 mod observed;
 mod offsets_topic;
 mod partitions;
@@ -37,6 +39,7 @@ mod queues;
 mod records;
 mod recovery;
 mod retention_clock;
+mod snapshot;
 mod topics;
 mod transactions;
 
@@ -45,7 +48,8 @@ pub use offsets_topic::{OFFSETS_TOPIC, is_internal};
 pub use partitions::Partitions;
 pub use queues::{QueueGroup, QueueOrder, QueuesView};
 pub use records::ProducerId;
-pub use recovery::{RestoreError, SnapshotDraft};
+pub use recovery::RestoreError;
+pub use snapshot::SnapshotDraft;
 pub use topics::{CreateTopic, TopicRef, check_name, duplicates};
 
 use crate::Refused;
@@ -59,7 +63,7 @@ use crate::queues::Watch;
 use crate::txn::Transactions;
 use anabranch_wire::ErrorCode;
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::Range;
+use std::ops::{Bound, Range};
 
 /// What a node is given at its start.
 #[derive(Clone, Debug, Default)]
@@ -104,7 +108,7 @@ impl LogEffect {
 pub struct Node {
     options: Options,
     state: State,
-    logs: BTreeMap<LogId, Log>,
+    logs: logs::Logs,
     groups: Coordinator,
     transactions: Transactions,
     /// Derived from the configuration.
@@ -124,6 +128,8 @@ pub struct Node {
     modes_changed: bool,
     /// What the last entry of a replay said of the next one.
     addressed: Option<(LogId, i32)>,
+    /// The snapshot in progress; logs and groups keep their parts of it.
+    drafting: Option<Box<snapshot::Rest>>,
 }
 
 impl Node {
@@ -150,7 +156,7 @@ impl Node {
             auto_create: topics::Allowance::full(options.started),
             options,
             state,
-            logs,
+            logs: logs::Logs::new(logs),
             groups,
             transactions: Transactions::default(),
             settings,
@@ -162,6 +168,7 @@ impl Node {
             queue_watches: BTreeMap::new(),
             modes_changed: true,
             addressed: None,
+            drafting: None,
         };
         node.refresh(&Resource::Broker);
         let queued: Vec<TopicId> = node.state.queues().keys().copied().collect();
@@ -214,6 +221,22 @@ impl Node {
         self.logs.values()
     }
 
+    /// Iterates over the logs with an id above `after`, in id order.
+    pub fn logs_after(&self, after: Option<LogId>) -> impl Iterator<Item = &Log> + use<'_> {
+        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+        self.logs.range((from, Bound::Unbounded)).map(|(_, log)| log)
+    }
+
+    /// Iterates over the topics with a name after `after`, in name order.
+    pub fn topics_after<'a>(&'a self, after: Option<&str>) -> impl Iterator<Item = &'a Topic> + use<'a> {
+        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let topics = self
+            .state
+            .topics_by_name()
+            .range::<str, _>((from, Bound::Unbounded));
+        topics.map(|(_, topic)| topic)
+    }
+
     /// The groups, to ask about them.
     pub fn groups(&self) -> &Coordinator {
         &self.groups
@@ -255,6 +278,7 @@ impl Node {
             Command::AdvanceLogStart { log, offset } => self.decide_start(*log, *offset),
             _ => Vec::new(),
         };
+        self.capture_topic(command);
         self.state.apply(command);
         match command {
             Command::CreateTopic { id, logs, .. } => {

@@ -59,6 +59,21 @@ impl Node {
     /// Decides what retention deletes, from what the store knows of each log; to be called every
     /// `settings().retention_check_ms`. Forgets idle producers on the way.
     pub fn retention(&mut self, now: Now, stats: &[LogStats]) -> Vec<Command> {
+        let mut commands = self.retention_of_logs(now, stats);
+        self.expire_producers(now);
+        commands.extend(self.retention_of_transactional_ids(now));
+        commands
+    }
+
+    /// Does the part of [`Self::retention`] that forgets idle transactional ids.
+    pub fn retention_of_transactional_ids(&mut self, now: Now) -> Vec<Command> {
+        let clock_ms = self.advance_retention_clock(now);
+        self.expired_transactional_ids(clock_ms).collect()
+    }
+
+    /// Does the part of [`Self::retention`] that concerns the logs of `stats`, and touches no other.
+    pub fn retention_of_logs(&mut self, now: Now, stats: &[LogStats]) -> Vec<Command> {
+        let (started, after) = (self.options.started.mono_ms, self.settings.producer_expiration_ms);
         let mut commands = Vec::new();
         let clock_ms = self.advance_retention_clock(now);
         let reached_ms = self.retention_clock.map_or(clock_ms, RetentionClock::to_note_ms);
@@ -76,9 +91,10 @@ impl Node {
                     offset,
                 });
             }
+            let before = log.producer_count();
+            log.expire_producers(now, started, after);
+            self.producers_total -= before - log.producer_count();
         }
-        self.expire_producers(now);
-        commands.extend(self.expired_transactional_ids(clock_ms));
         commands
     }
 

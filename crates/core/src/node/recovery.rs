@@ -5,25 +5,25 @@
 
 use super::{Node, Options};
 use crate::Refused;
-use crate::codec::{CodecError, Decoder, Encoder};
+use crate::codec::{CodecError, Decoder};
 use crate::compaction::Compaction;
 use crate::config::{Layers, TopicSettings, Values};
 use crate::group::{Coordinator, GroupSettings};
 use crate::ids::{LogId, Now, Offset};
-use crate::log::{BatchFacts, Log, ReplayError, TransactionsImage};
+use crate::log::{BatchFacts, Log, ReplayError};
 use crate::meta::{Command, State};
 use std::collections::BTreeMap;
 use thiserror::Error;
 
 /// The format version that snapshots are written in. Versions 1, before queue mode, and 2, before record
 /// validation, can be read.
-const VERSION: u64 = 3;
+pub(super) const VERSION: u64 = 3;
 
 /// The tag of the optional part with transactions, after the groups.
-const TRANSACTIONS_PART: u8 = 32;
+pub(super) const TRANSACTIONS_PART: u8 = 32;
 
 /// The tag of the optional part of a snapshot that has the state of compaction.
-const COMPACTION_PART: u8 = 48;
+pub(super) const COMPACTION_PART: u8 = 48;
 
 /// Why a node could not be restored.
 #[derive(Debug, Error)]
@@ -36,64 +36,7 @@ pub enum RestoreError {
     Config(#[from] Refused),
 }
 
-/// A snapshot whose aborted ranges are not encoded yet. There can be millions, so that is left for outside the owner's lock.
-#[derive(Debug)]
-pub struct SnapshotDraft {
-    /// Everything before the optional parts.
-    head: Encoder,
-    /// The encoded table of transactional ids, and the logs that have had transactions.
-    transactions: Option<(Vec<u8>, Vec<TransactionsImage>)>,
-    /// The parts after that of the transactions.
-    tail: Vec<u8>,
-}
-
-impl SnapshotDraft {
-    /// Returns the bytes of [`Node::snapshot`] at the moment when the draft was made.
-    pub fn finish(self) -> Vec<u8> {
-        let mut e = self.head;
-        if let Some((table, logs)) = self.transactions {
-            e.u8(TRANSACTIONS_PART);
-            e.section(|e| {
-                e.raw(&table);
-                e.list(&logs, |e, log| log.put(e));
-            });
-        }
-        e.raw(&self.tail);
-        e.into_bytes()
-    }
-}
-
 impl Node {
-    /// The whole node, to be written by the store at the LSN of the last entry.
-    pub fn snapshot(&self) -> Vec<u8> {
-        self.snapshot_draft().finish()
-    }
-
-    /// Does the part of [`Self::snapshot`] that needs the node.
-    pub fn snapshot_draft(&self) -> SnapshotDraft {
-        let mut e = Encoder::new();
-        e.uvar(VERSION);
-        e.section(|e| self.state.put(e));
-        e.section(|e| e.list(self.logs.values(), |e, log| log.put(e)));
-        e.bytes(&self.groups.snapshot_encode());
-        let logs: Vec<_> = self.logs.values().filter_map(Log::transactions_image).collect();
-        let transactions = (self.transactions.iter().len() > 0 || !logs.is_empty()).then(|| {
-            let mut table = Encoder::new();
-            self.transactions.put(&mut table);
-            (table.into_bytes(), logs)
-        });
-        let mut tail = Encoder::new();
-        if self.state.compaction != Compaction::default() {
-            tail.u8(COMPACTION_PART);
-            tail.section(|e| self.state.compaction.put(e));
-        }
-        SnapshotDraft {
-            head: e,
-            transactions,
-            tail: tail.into_bytes(),
-        }
-    }
-
     /// The node of a snapshot. Everything in it is durable, so high watermarks are at the ends.
     pub fn restore(options: Options, snapshot: &[u8]) -> Result<Self, RestoreError> {
         let mut d = Decoder::new(snapshot);

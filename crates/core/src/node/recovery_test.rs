@@ -303,6 +303,23 @@ proptest! {
     }
 
     #[test]
+    fn a_snapshot_in_portions_is_of_its_beginning_whatever_happens_between_them(
+        before in prop::collection::vec(any_action(), 0..60),
+        between in prop::collection::vec(prop::collection::vec(any_action(), 0..8), 1..20),
+    ) {
+        let mut run = Run::new();
+        before.iter().for_each(|action| run.act(action));
+        let expected = run.node.snapshot();
+        run.node.begin_snapshot();
+        let draft = between.iter().find_map(|actions| {
+            actions.iter().for_each(|action| run.act(action));
+            run.node.continue_snapshot(1)
+        });
+        let draft = draft.or_else(|| run.node.continue_snapshot(usize::MAX));
+        prop_assert_eq!(draft.unwrap().finish(), expected);
+    }
+
+    #[test]
     fn applying_is_total_and_deterministic(commands in prop::collection::vec(samples::any_command(), 0..40)) {
         let (mut a, mut b) = (Run::new().node, Run::new().node);
         let effects = apply_all(&mut a, &commands);

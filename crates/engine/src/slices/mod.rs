@@ -13,6 +13,7 @@
 //! - A [`Source`] gives stored batches. [`InMemory`] never blocks and says so where the disk is needed; [`FromDisk`]
 //!   is for a thread that may wait.
 //! - The [`ScanCache`] keeps batches with their records found, so that k readers of one log decompress and walk it once.
+//!   For readers that drift further apart than it holds, it spills records to disk, sorted by slot (`drifting.rs`).
 //! - [`read_slice`] makes an answer for a member: matching records up to a size, or how far nothing matches.
 //! - [`recall()`] lists what may have been handed out before a restart.
 //! - [`survey()`] counts the remaining records per slot, exactly or from a sample; a [`Tally`] is filled in the background
@@ -30,10 +31,16 @@
 //! slot of its base offset: one member gets it, whole, and fails on it exactly as it would on any Kafka broker, while the
 //! other slices go on.
 
+mod by_slot;
+mod drifting;
+mod eviction;
 mod read;
+mod readers;
 mod recall;
 mod scan_cache;
 mod source;
+mod spill;
+mod stretch;
 mod survey;
 mod tally;
 mod totals;
@@ -43,6 +50,7 @@ pub use read::{ReadLimits, SliceQuery, SliceRead, Stop, read_slice};
 pub use recall::{Recalled, recall};
 pub use scan_cache::{Cost, ScanCache};
 pub use source::{CommittedOnly, FromDisk, InMemory, Source, SourceError};
+pub use spill::SpillUsage;
 pub use survey::{SlotCounts, survey};
 pub use tally::Tally;
 

@@ -3,13 +3,16 @@
 use std::ops::ControlFlow;
 
 use anabranch_core::ids::{LogId, Offset};
+use anabranch_core::limits::SLICE_ANSWER_BYTES_MAX;
 use anabranch_core::sieve::Sieve;
 use anabranch_wire::batch::{Gather, IndexedBatch, Room, share_batch};
 use anabranch_wire::slot::{Slot, slot_of_batch};
 use bytes::Bytes;
 
-use super::scan_cache::{Content, Cost, Opened, ScanCache};
+use super::readers::Reader;
+use super::scan_cache::{Cost, ScanCache};
 use super::source::{Source, SourceError};
+use super::stretch::{Content, Opened};
 use super::walk::{Halt, Way, walk};
 
 /// What is read. All offsets are plain log offsets, without a slice id.
@@ -93,6 +96,11 @@ pub fn read_slice(
         end,
         upto: query.upto,
         scan_bytes_max: limits.scan_bytes_max,
+        reader: (query.id_bits != 0).then_some(Reader {
+            log: query.log,
+            id_bits: query.id_bits,
+            sieve: query.sieve,
+        }),
     };
     let mut cost = Cost::default();
     let mut answer = Answer::new(query, limits, end);
@@ -184,10 +192,27 @@ impl<'a> Answer<'a> {
             at_least_one: self.records.is_empty(),
         };
         let (query, end) = (self.query, self.end);
-        let keep = |slot, offset| offset >= query.from && offset < end && query.sieve.keeps(slot, offset);
+        let keep = |slot, offset| (offset >= query.from) & (offset < end) & query.sieve.keeps(slot, offset);
         let selection = index.select_by(query.sieve.rule(), &room, keep, &mut self.records);
         self.next = selection.next();
         if selection.records() > 0 {
+            if self.bytes == 0 && !selection.is_whole() {
+                // As many bytes for each offset as in this batch.
+                let header = index.header();
+                let batches =
+                    end.saturating_sub(header.base_offset) / (i64::from(header.last_offset_delta) + 1);
+                let by_offsets = selection
+                    .bytes()
+                    .saturating_mul(usize::try_from(batches).unwrap_or(0));
+                let by_records =
+                    (selection.bytes() / selection.records() + 1).saturating_mul(room.records_max);
+                self.out.reserve(
+                    by_offsets
+                        .min(by_records)
+                        .min(room.bytes_max)
+                        .min(SLICE_ANSWER_BYTES_MAX),
+                );
+            }
             index.write(&selection, query.id_bits, &mut self.out);
             self.bytes += selection.bytes();
             self.last_end = selection.end();

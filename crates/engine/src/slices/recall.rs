@@ -6,8 +6,9 @@ use anabranch_core::ids::Offset;
 use anabranch_wire::slot::Slot;
 
 use super::read::{SliceQuery, Stop, unit};
-use super::scan_cache::{Content, Cost, Opened, ScanCache};
+use super::scan_cache::{Cost, ScanCache};
 use super::source::{Source, SourceError};
+use super::stretch::{Content, Opened};
 use super::walk::{Halt, Way, walk};
 
 /// Records of a slice, without their bytes.
@@ -45,6 +46,7 @@ pub fn recall(
         end,
         upto: high_watermark,
         scan_bytes_max,
+        reader: None,
     };
     let mut cost = Cost::default();
     let mut records = Vec::new();

@@ -1,8 +1,10 @@
 use std::sync::Barrier;
 
 use anabranch_wire::batch::Compression;
+use bytes::Bytes;
 
 use super::super::fake::{Fake, LOG};
+use super::super::stretch::Content;
 use super::*;
 
 fn small_batches(count: usize) -> Fake {

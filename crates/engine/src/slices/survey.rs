@@ -8,7 +8,9 @@
 //! way in which keys come in bursts or change along the log. For slots that were hardly seen it is what chance alone would
 //! make of so few records, times how much more than chance all slots together vary.
 
+use std::collections::VecDeque;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
 use anabranch_core::ids::{LogId, Offset};
 use anabranch_core::sieve::Sieve;
@@ -18,14 +20,17 @@ use anabranch_wire::slot::{SLOTS, Slot, SlotRule};
 use bytes::Bytes;
 
 use super::read::unit;
-use super::scan_cache::{Content, Cost, Opened, ScanCache};
+use super::scan_cache::{Cost, ScanCache};
 use super::source::{Source, SourceError};
+use super::stretch::{Content, Opened};
 use super::walk::{Halt, Way, walk};
 
 /// Chunks of a sample, if the budget holds that long.
 const CHUNKS: u32 = 32;
 /// A range is counted if it has at most this share of the budget as it is stored: compressed batches grow.
 const EXACT_SHARE: u64 = 2;
+/// Most memory of the chunks that are remembered of a log.
+const SAMPLES_BYTES_MAX: usize = 512 << 10;
 
 /// Records per slot.
 #[derive(Clone, Debug)]
@@ -147,7 +152,7 @@ pub fn survey(
         upto: upto.min(sieve.to()),
         high_watermark: upto,
     };
-    survey_part(source, cache, &part, bytes_max)
+    survey_part(source, cache, &part, bytes_max, &mut Samples::default())
 }
 
 pub(super) fn survey_part(
@@ -155,6 +160,7 @@ pub(super) fn survey_part(
     cache: &ScanCache,
     part: &Part<'_>,
     bytes_max: usize,
+    known: &mut Samples,
 ) -> Result<SlotCounts, SourceError> {
     let mut counts = SlotCounts::default();
     let mut part = *part;
@@ -170,7 +176,7 @@ pub(super) fn survey_part(
     }
     if part.from < part.upto {
         let mut spent = Cost::default();
-        let sample = Sample::take(source, &part, bytes_max, &mut spent);
+        let sample = Sample::take(source, &part, bytes_max, known, &mut spent);
         cache.note(spent);
         counts.cost += spent;
         sample?.estimate(&part, &mut counts);
@@ -201,6 +207,7 @@ fn count(
         end: part.upto,
         upto: part.high_watermark,
         scan_bytes_max: bytes_max,
+        reader: None,
     };
     let mut cost = Cost::default();
     let walked = walk(source, cache, way, &mut cost, |batch| {
@@ -217,10 +224,41 @@ fn count(
 
 /// What some chunks of a range hold.
 struct Sample {
-    chunks: Vec<Chunk>,
+    chunks: Vec<Arc<Chunk>>,
+}
+
+/// The chunks that earlier surveys of a log have read under one rule, oldest first.
+#[derive(Debug, Default)]
+pub(super) struct Samples {
+    chunks: VecDeque<Arc<Chunk>>,
+    bytes: usize,
+}
+
+impl Samples {
+    /// Returns a chunk that can stand for the point `at` of a part: it is nearer to it than to the next point.
+    fn near(&self, part: &Part<'_>, at: Offset) -> Option<Arc<Chunk>> {
+        let reach = (part.upto - part.from).unsigned_abs() / u64::from(2 * CHUNKS);
+        let fits = |chunk: &&Arc<Chunk>| {
+            let is_inside = part.from <= chunk.first && chunk.next <= part.upto;
+            (chunk.first..chunk.next).contains(&at) || (is_inside && chunk.first.abs_diff(at) <= reach)
+        };
+        let near = self.chunks.iter().filter(fits);
+        near.min_by_key(|chunk| chunk.first.abs_diff(at)).cloned()
+    }
+
+    fn remember(&mut self, chunk: &Arc<Chunk>) {
+        self.bytes += chunk.memory_bytes();
+        self.chunks.push_back(Arc::clone(chunk));
+        while self.bytes > SAMPLES_BYTES_MAX
+            && let Some(oldest) = self.chunks.pop_front()
+        {
+            self.bytes -= oldest.memory_bytes();
+        }
+    }
 }
 
 /// All records of `first..next`, per slot, whatever the sieve.
+#[derive(Debug)]
 struct Chunk {
     first: Offset,
     next: Offset,
@@ -228,6 +266,10 @@ struct Chunk {
 }
 
 impl Chunk {
+    fn memory_bytes(&self) -> usize {
+        size_of::<Self>() + size_of_val(self.slots.as_slice())
+    }
+
     fn span(&self) -> f64 {
         (self.next - self.first) as f64
     }
@@ -238,9 +280,11 @@ impl Sample {
         source: &dyn Source,
         part: &Part<'_>,
         bytes_max: usize,
+        known: &mut Samples,
         cost: &mut Cost,
     ) -> Result<Self, SourceError> {
-        let mut chunks: Vec<Chunk> = Vec::new();
+        let mut chunks: Vec<Arc<Chunk>> = Vec::new();
+        let mut fresh = Vec::new();
         let bytes_each = (bytes_max / CHUNKS as usize).max(1);
         let mut spent = Cost::default();
         for number in 0..CHUNKS {
@@ -251,12 +295,23 @@ impl Sample {
             if chunks.iter().any(|chunk| (chunk.first..chunk.next).contains(&at)) {
                 continue;
             }
+            if let Some(chunk) = known.near(part, at) {
+                if chunks.iter().all(|other| other.first != chunk.first) {
+                    chunks.push(chunk);
+                }
+                continue;
+            }
             let slices = source.read(part.log, at, part.high_watermark, bytes_each)?;
             spent.read += slices.iter().map(|slice| slice.len() as u64).sum::<u64>();
             let opened = open(source, &slices, bytes_each);
             spent.opened += opened.iter().map(|batch| batch.body_bytes() as u64).sum::<u64>();
-            chunks.extend(chunk(&opened, part.sieve.rule()));
+            fresh.extend(
+                chunk(&opened, part.sieve.rule())
+                    .map(Arc::new)
+                    .inspect(|chunk| chunks.push(Arc::clone(chunk))),
+            );
         }
+        fresh.iter().for_each(|chunk| known.remember(chunk));
         chunks.sort_unstable_by_key(|chunk| chunk.first);
         *cost += spent;
         Ok(Self { chunks })
@@ -277,7 +332,7 @@ impl Sample {
     fn estimate(&self, part: &Part<'_>, counts: &mut SlotCounts) {
         counts.exact = false;
         let ranges = self.stands_for(part);
-        let seen: f64 = self.chunks.iter().map(Chunk::span).sum();
+        let seen: f64 = self.chunks.iter().map(|chunk| chunk.span()).sum();
         // Rates of the chunk before, and the sum of squared differences.
         let mut before = vec![0.0; SLOTS];
         let mut differences = vec![0.0; SLOTS];

@@ -2,25 +2,30 @@
 //!
 //! A tally covers `start..end` of one log as blocks, each with a count per slot. Work in the background moves the end
 //! towards the high watermark and the start behind the slowest reader; a decision then adds up blocks. Only the blocks
-//! that a reader stands in, and what came in since, are surveyed.
+//! that a reader stands in, and what came in since, are surveyed. The samples of those surveys are remembered, so that
+//! asking again reads next to nothing.
 //!
 //! Memory is bounded: when there are too many blocks, neighbours are merged, and blocks are twice as long from then on.
 
 use std::collections::VecDeque;
+use std::sync::{Mutex, PoisonError};
 
 use anabranch_core::ids::{LogId, Offset};
 use anabranch_core::sieve::Sieve;
 use anabranch_wire::batch::BatchIter;
 use anabranch_wire::slot::{SLOTS, Slot, SlotRule};
 
-use super::scan_cache::{Cost, Opened, ScanCache};
+use super::scan_cache::{Cost, ScanCache};
 use super::source::{Source, SourceError};
-use super::survey::{Part, SlotCounts, records_of, survey, survey_part};
+use super::stretch::Opened;
+use super::survey::{Part, Samples, SlotCounts, records_of, survey, survey_part};
 
 /// Records of a block before any were merged.
 const BLOCK_RECORDS: u64 = 4096;
 /// Fewest blocks that merging leaves room for.
 const BLOCKS_MIN: usize = 4;
+/// [`Tally::catch_up`] reads only if the high watermark is within so many of its steps.
+const CATCH_UP_STEPS: u64 = 8;
 
 /// The tally of one log.
 #[derive(Debug)]
@@ -33,6 +38,7 @@ pub struct Tally {
     /// Records of a full block.
     block_records: u64,
     blocks_max: usize,
+    samples: Mutex<Samples>,
 }
 
 #[derive(Debug)]
@@ -78,6 +84,7 @@ impl Tally {
             end: start,
             block_records: BLOCK_RECORDS,
             blocks_max: (bytes_max / size_of::<[u32; SLOTS]>()).max(BLOCKS_MIN),
+            samples: Mutex::default(),
         }
     }
 
@@ -120,6 +127,30 @@ impl Tally {
             }
         }
         Ok(cost)
+    }
+
+    /// Does [`Self::advance`] if a few such steps reach the high watermark. Counting a large backlog would be a pass over it
+    /// of its own, and the rest would be a sample all the same.
+    ///
+    /// # Errors
+    /// Those of the source.
+    pub fn catch_up(
+        &mut self,
+        source: &dyn Source,
+        high_watermark: Offset,
+        bytes_max: usize,
+    ) -> Result<Cost, SourceError> {
+        let behind = source.bytes_between(self.log, self.end, high_watermark);
+        match behind <= CATCH_UP_STEPS.saturating_mul(bytes_max as u64) {
+            true => self.advance(source, high_watermark, bytes_max),
+            false => Ok(Cost::default()),
+        }
+    }
+
+    /// Begins anew at `start`, with the samples that it has.
+    pub fn restart(&mut self, start: Offset) {
+        self.blocks.clear();
+        (self.end, self.block_records) = (start, BLOCK_RECORDS);
     }
 
     /// Forgets blocks that lie wholly below the lowest offset anybody will ask for. If that is ahead of what was counted,
@@ -214,12 +245,13 @@ impl Tally {
             upto: to,
             high_watermark,
         };
+        let known = &mut *self.samples.lock().unwrap_or_else(PoisonError::into_inner);
         for (from, to) in outside {
-            counts.merge(&survey_part(source, cache, &part(from, to), bytes_each)?);
+            counts.merge(&survey_part(source, cache, &part(from, to), bytes_each, known)?);
         }
         for block in cut {
             let to = block.next.min(upto);
-            match survey_part(source, cache, &part(block.first, to), bytes_each) {
+            match survey_part(source, cache, &part(block.first, to), bytes_each, known) {
                 Ok(surveyed) => counts.merge(&surveyed),
                 Err(SourceError::NeedsDisk) => interpolate(block, sieve, to, &mut counts),
                 Err(error) => return Err(error),

@@ -148,3 +148,30 @@ fn a_start_inside_a_batch_counts_from_there() {
     let all: u64 = tally.blocks.iter().map(|block| block.records).sum();
     assert_eq!(all, fake.end() as u64 - 17);
 }
+
+#[test]
+fn counting_a_large_backlog_again_reads_next_to_nothing() {
+    let (fake, cache) = (log(), ScanCache::new(8 << 20));
+    let mut tally = Tally::new(LOG, 0, 1 << 20);
+    let mut count = |from| {
+        tally.restart(from);
+        let all = sieve(&SlotSet::all(), from, Offset::MAX);
+        let mut cost = tally.catch_up(&fake, fake.end(), 10_000).unwrap();
+        let counts = tally
+            .remaining(&fake, &cache, &all, fake.end(), 128 << 10)
+            .unwrap();
+        assert!(counts.sum(&SlotSet::all()).abs_diff((fake.end() - from) as u64) <= 1);
+        cost += counts.cost;
+        cost.read
+    };
+    let first = count(0);
+    assert!(first > 64 << 10);
+    assert_eq!(count(0), 0);
+    let while_half_is_read: u64 = (1..=100).map(|step| count(step * 400)).sum();
+    assert!(
+        while_half_is_read < 2 * first,
+        "{while_half_is_read} after {first}"
+    );
+    tally.restart(fake.end() - 1_000);
+    assert!(tally.catch_up(&fake, fake.end(), 10_000).unwrap().read > 0);
+}

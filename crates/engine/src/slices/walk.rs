@@ -4,12 +4,14 @@ use std::ops::ControlFlow;
 
 use anabranch_core::ids::{LogId, Offset};
 
-use super::scan_cache::{Cost, Opened, ScanCache};
+use super::readers::Reader;
+use super::scan_cache::{Cost, ScanCache};
 use super::source::{Source, SourceError};
+use super::stretch::Opened;
 
 /// What to pass over.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Way {
+pub(super) struct Way<'a> {
     pub(super) log: LogId,
     /// The first offset of interest.
     pub(super) from: Offset,
@@ -19,6 +21,8 @@ pub(super) struct Way {
     pub(super) upto: Offset,
     /// Looking ends once so many bytes of records were looked at.
     pub(super) scan_bytes_max: usize,
+    /// If this is a member's read: its slice. The batches may then lack the records of other slots.
+    pub(super) reader: Option<Reader<'a>>,
 }
 
 /// Why a walk ended.
@@ -41,11 +45,12 @@ pub(super) enum Halt {
 pub(super) fn walk(
     source: &dyn Source,
     cache: &ScanCache,
-    way: Way,
+    way: Way<'_>,
     cost: &mut Cost,
     visit: impl FnMut(&Opened) -> ControlFlow<()>,
 ) -> Result<(Offset, Halt), SourceError> {
     let mut spent = Cost::default();
+    cache.note_reader(way.reader, way.from);
     let walked = go(source, cache, way, &mut spent, visit);
     cache.note(spent);
     *cost += spent;
@@ -55,14 +60,14 @@ pub(super) fn walk(
 fn go(
     source: &dyn Source,
     cache: &ScanCache,
-    way: Way,
+    way: Way<'_>,
     cost: &mut Cost,
     mut visit: impl FnMut(&Opened) -> ControlFlow<()>,
 ) -> Result<(Offset, Halt), SourceError> {
     let mut at = way.from;
     let mut looked_at = 0;
     while at < way.end {
-        let stretch = match cache.stretch_at(source, way.log, at, way.upto, cost) {
+        let stretch = match cache.stretch_for(source, &way, at, cost) {
             Ok(Some(stretch)) => stretch,
             Ok(None) => return Ok((at, Halt::End)),
             Err(SourceError::NeedsDisk) if at > way.from => return Ok((at, Halt::NeedsDisk)),

@@ -1,12 +1,14 @@
-//! The broker at one look: sums under the lock of the core, sizes beside it.
+//! The broker at one look: sums under the lock of the core, in portions; sizes beside it.
 
 use std::collections::{BTreeSet, HashMap};
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use anabranch_core::cursor::{ChainState, Cursor};
 use anabranch_core::elastic::{PartitionView, Snapshot};
 use anabranch_core::group::{Listed, Topics};
 use anabranch_core::ids::{LogId, Now};
+use anabranch_core::meta::Topic;
 use anabranch_core::node::is_internal;
 use anabranch_engine::counting::Counted;
 
@@ -20,6 +22,9 @@ use crate::progress;
 /// Divided groups that are looked into for one answer; of others the lag stands for what is unread.
 const LOOKS_MAX: usize = 64;
 
+/// Groups that are looked at under one hold of the lock.
+const GROUPS_PORTION: usize = 32;
+
 /// Names of topics in the row of a group.
 const NAMES_MAX: usize = 10;
 
@@ -29,6 +34,8 @@ struct Seen {
     topics: Vec<(TopicRow, Vec<LogId>)>,
     groups: Vec<GroupRow>,
     left_out: (u64, u64),
+    /// Divided groups that were looked into.
+    looks: usize,
     totals: Totals,
     numbers: Numbers,
     open_transactions: u64,
@@ -37,12 +44,22 @@ struct Seen {
 
 /// Takes it: topics and groups with `part` in their names, at most `rows_max` of each.
 pub(super) fn take(broker: &Arc<Broker>, rates: &mut Rates, part: &str, rows_max: usize) -> Overview {
+    let mut seen = Seen::default();
+    broker.each_topic(|core, one| {
+        topic(core, one, &mut seen, part, rows_max);
+        one.logs.len()
+    });
+    let mut after = None;
+    broker.in_portions(|core| {
+        let now = core.group_clock.now(broker.clock.now());
+        after = groups(core, now, after.as_deref(), &mut seen, (part, rows_max));
+        after
+            .as_ref()
+            .map_or(ControlFlow::Break(()), |_| ControlFlow::Continue(()))
+    });
     let now = broker.clock.now();
-    let mut seen = broker.with(|core| {
+    broker.with(|core| {
         let now = core.group_clock.now(now);
-        let mut seen = Seen::default();
-        topics(core, &mut seen, part, rows_max);
-        groups(core, now, &mut seen, part, rows_max);
         let open = || core.node().transactions().open();
         seen.open_transactions = open().count() as u64;
         seen.oldest_transaction =
@@ -52,7 +69,6 @@ pub(super) fn take(broker: &Arc<Broker>, rates: &mut Rates, part: &str, rows_max
                     transactional_id: id.to_owned(),
                     open_ms: u64::try_from(now.wall_ms.saturating_sub(one.started_ms)).unwrap_or(0),
                 });
-        seen
     });
     let told = rates.tell(now.mono_ms, seen.numbers);
     for (row, logs) in &mut seen.topics {
@@ -88,43 +104,52 @@ fn sum(rates: &HashMap<String, f64>) -> Option<f64> {
     (!rates.is_empty()).then(|| rates.values().sum())
 }
 
-fn topics(core: &Core, seen: &mut Seen, part: &str, rows_max: usize) {
+fn topic(core: &Core, topic: &Topic, seen: &mut Seen, part: &str, rows_max: usize) {
     let node = core.node();
     let partitions = node.partitions();
-    for topic in node.topics().filter(|topic| !is_internal(&topic.name)) {
-        let (mut records, mut end) = (0_i64, 0_i64);
-        for log in topic.logs.iter().filter_map(|log| node.log(*log)) {
-            end = end.saturating_add(log.high_watermark());
-            records = records.saturating_add(log.high_watermark() - log.start());
-        }
-        seen.numbers.topics.insert(topic.name.clone(), end);
-        seen.totals.topics += 1;
-        seen.totals.partitions += topic.logs.len() as u64;
-        if !topic.name.contains(part) {
-            continue;
-        }
-        if seen.topics.len() >= rows_max {
-            seen.left_out.0 += 1;
-            continue;
-        }
-        let row = TopicRow {
-            topic: topic.name.clone(),
-            partitions: topic.logs.len() as u32,
-            mode: mode_name(partitions.elastic_mode("", topic.id)).to_owned(),
-            records: u64::try_from(records).unwrap_or(0),
-            ..TopicRow::default()
-        };
-        seen.topics.push((row, topic.logs.clone()));
+    if is_internal(&topic.name) {
+        return;
     }
+    let (mut records, mut end) = (0_i64, 0_i64);
+    for log in topic.logs.iter().filter_map(|log| node.log(*log)) {
+        end = end.saturating_add(log.high_watermark());
+        records = records.saturating_add(log.high_watermark() - log.start());
+    }
+    seen.numbers.topics.insert(topic.name.clone(), end);
+    seen.totals.topics += 1;
+    seen.totals.partitions += topic.logs.len() as u64;
+    if !topic.name.contains(part) {
+        return;
+    }
+    if seen.topics.len() >= rows_max {
+        seen.left_out.0 += 1;
+        return;
+    }
+    let row = TopicRow {
+        topic: topic.name.clone(),
+        partitions: topic.logs.len() as u32,
+        mode: mode_name(partitions.elastic_mode("", topic.id)).to_owned(),
+        records: u64::try_from(records).unwrap_or(0),
+        ..TopicRow::default()
+    };
+    seen.topics.push((row, topic.logs.clone()));
 }
 
-fn groups(core: &mut Core, now: Now, seen: &mut Seen, part: &str, rows_max: usize) {
-    let mut looks = 0;
-    for listed in core.node().groups().list(&[], &[]) {
+/// Looks at a portion of the groups after `after`. Returns the last of them; `None` if there was none.
+fn groups(
+    core: &mut Core,
+    now: Now,
+    after: Option<&str>,
+    seen: &mut Seen,
+    (part, rows_max): (&str, usize),
+) -> Option<String> {
+    let portion = core.node().groups().list_after(after, GROUPS_PORTION);
+    let last = portion.last()?.group_id.clone();
+    for listed in portion {
         let (mut row, done) = group(core, now, &listed);
         let mut ahead = 0;
-        if row.divided > 0 && looks < LOOKS_MAX {
-            looks += 1;
+        if row.divided > 0 && seen.looks < LOOKS_MAX {
+            seen.looks += 1;
             if let Some(snapshot) = core.engine.look_at(now, &listed.group_id, &Counted::default()) {
                 row.unread = unread(&snapshot).min(row.lag);
                 ahead = row.lag - row.unread;
@@ -144,6 +169,7 @@ fn groups(core: &mut Core, now: Now, seen: &mut Seen, part: &str, rows_max: usiz
             seen.groups.push(row);
         }
     }
+    Some(last)
 }
 
 /// The row of a group, and the sum of its committed offsets.

@@ -45,13 +45,20 @@ pub(crate) fn handle(call: Call<'_>, request: MetadataRequest) -> Result<Pending
         access: call.access.as_ref(),
     };
     let may_create = request.allow_auto_topic_creation && !call.is_draining();
-    let (topics, after) = call.broker.update(|update| match asked {
+    let (topics, after) = match asked {
         None => {
-            let visible = update.node().topics().filter(|topic| shape.shows(topic));
-            visible.map(|topic| shape.topic(topic)).collect()
+            let mut topics = Vec::new();
+            let after = call.broker.each_topic(|_, topic| {
+                topics.extend(shape.shows(topic).then(|| shape.topic(topic)));
+                1
+            });
+            (topics, after)
         }
-        Some(asked) => some(&call, update, asked, may_create, shape),
-    });
+        Some(asked) => call
+            .broker
+            .update(|update| some(&call, update, asked, may_create, shape)),
+    };
+    let topics = topics.into_iter().map(|outline| shape.filled(outline)).collect();
     let response = MetadataResponse {
         brokers: vec![MetadataResponseBroker {
             node_id: call.broker.node_id,
@@ -77,6 +84,9 @@ pub(crate) fn handle(call: Call<'_>, request: MetadataRequest) -> Result<Pending
     call.after(&response, after)
 }
 
+/// A topic of the response without its partitions, and their number: they are made outside the lock.
+type Outline = (MetadataResponseTopic, i32);
+
 /// What is the same for all topics of an answer.
 #[derive(Clone, Copy)]
 struct Shape<'a> {
@@ -91,18 +101,23 @@ impl Shape<'_> {
             .is_none_or(|access| access.allows(Describe, ResourceType::Topic, &topic.name))
     }
 
-    fn topic(self, topic: &Topic) -> MetadataResponseTopic {
-        MetadataResponseTopic {
+    fn topic(self, topic: &Topic) -> Outline {
+        let outline = MetadataResponseTopic {
             name: Some(topic.name.clone()),
             topic_id: topic.id.0,
             is_internal: is_internal(&topic.name),
-            partitions: (0..topic.partitions())
-                .map(|index| self.partition(index))
-                .collect(),
             topic_authorized_operations: self.access.map_or(self.operations, |access| {
                 access.narrow(self.operations, ResourceType::Topic, &topic.name)
             }),
             ..Default::default()
+        };
+        (outline, topic.partitions())
+    }
+
+    fn filled(self, (topic, partitions): Outline) -> MetadataResponseTopic {
+        MetadataResponseTopic {
+            partitions: (0..partitions).map(|index| self.partition(index)).collect(),
+            ..topic
         }
     }
 
@@ -125,7 +140,7 @@ fn some(
     asked: Vec<MetadataRequestTopic>,
     may_create: bool,
     shape: Shape<'_>,
-) -> Vec<MetadataResponseTopic> {
+) -> Vec<Outline> {
     let mut seen = HashSet::with_capacity(asked.len());
     let mut topics = Vec::with_capacity(asked.len());
     for one in asked {
@@ -143,13 +158,14 @@ fn some(
             },
             None => Err((ErrorCode::InvalidRequest, None)),
         };
-        topics.push(found.unwrap_or_else(|(error, name)| MetadataResponseTopic {
+        let refused = |(error, name): (ErrorCode, Option<String>)| MetadataResponseTopic {
             error_code: call.code(error),
             // Null only from version 12 on, which is the first to ask by id.
             name: name.or_else(|| (call.version() < 12).then(String::new)),
             topic_id: if by_id { one.topic_id } else { Uuid::default() },
             ..Default::default()
-        }));
+        };
+        topics.push(found.unwrap_or_else(|why| (refused(why), 0)));
     }
     topics
 }
@@ -160,7 +176,7 @@ fn named(
     name: &str,
     may_create: bool,
     shape: Shape<'_>,
-) -> Result<MetadataResponseTopic, ErrorCode> {
+) -> Result<Outline, ErrorCode> {
     if shape.access.is_some_and(|access| !access.topic(Describe, name)) {
         return Err(ErrorCode::TopicAuthorizationFailed);
     }

@@ -4,23 +4,35 @@ use std::sync::PoisonError;
 
 use anabranch_core::cursor::Record;
 use anabranch_core::elastic::Snapshot;
-use anabranch_core::group::{CountWanted, NotSkipped, Order, Ordered};
+use anabranch_core::group::{CountWanted, NotSkipped, Order, Ordered, PlanningPass};
 use anabranch_core::ids::{LogId, Lsn, Now, Offset, TopicId};
 use anabranch_engine::counting::{CountTask, Counted};
 use anabranch_engine::recalling::RecallTask;
 use anabranch_engine::slices::SourceError;
 
 use super::Broker;
+use super::portions::PORTION;
 
 impl Broker {
     /// Asks the planner; returns what is to be counted before it can say more.
-    pub(crate) fn plan(&self, counted: &Counted) -> Vec<CountTask> {
-        let mut core = self.lock();
-        let now = core.group_clock.now(self.clock.now());
-        let before = core.node().state_lsn();
-        let (tasks, outcome) = core.engine.plan(now, counted);
-        self.pass_on_decisions(&mut core, before, outcome);
-        tasks
+    pub(crate) async fn plan(&self, counted: &Counted) -> Vec<CountTask> {
+        let mut pass = PlanningPass::default();
+        loop {
+            {
+                let mut core = self.lock();
+                let now = core.group_clock.now(self.clock.now());
+                let before = core.node().state_lsn();
+                let ((), outcome) = core.engine.group(now, |groups, topics, now| {
+                    ((), groups.plan_some(now, topics, counted, &mut pass, PORTION))
+                });
+                self.pass_on_decisions(&mut core, before, outcome);
+                if pass.is_over() {
+                    return core.engine.count_tasks(pass.into_wanted());
+                }
+            }
+            self.let_others_pass();
+            tokio::task::yield_now().await;
+        }
     }
 
     /// Counts records for the planner; reads from the disk.

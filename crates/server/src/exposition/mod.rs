@@ -1,7 +1,7 @@
 //! `/metrics`: what Prometheus reads.
 //!
 //! ```text
-//! GET /metrics -> Scrape::take    one look at the core under its lock, and at the store beside it
+//! GET /metrics -> Scrape::take    one look at the core under its lock, in portions, and at the store beside it
 //!                  |  wait until the entry behind that look is durable
 //!                  v
 //!              Insight::look      ... and how it differs from earlier ones: ages, speeds, what stands still
@@ -12,7 +12,7 @@
 //!              text::render       the format that the scraper asked for
 //! ```
 //!
-//! Everything about partitions and groups comes from one look, so that lag is never negative and adds up. Names of
+//! A lag comes from the same moment as its committed offset, so it is never negative. Names of
 //! `kafka_exporter` have its meaning, so that dashboards and alerts made for it go on to work; what is ours begins with
 //! `anabranch_`. Keys of records never become labels. Series by group and partition are bounded
 //! ([`METRIC_SERIES_MAX`](anabranch_core::limits::METRIC_SERIES_MAX)); sums by topic are always there.
@@ -24,6 +24,7 @@ mod compaction;
 mod elastic;
 mod groups;
 mod insight;
+mod lock;
 mod process;
 mod reference;
 mod row;
@@ -46,6 +47,7 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
 use crate::admin::routes::{Door, broker};
+use crate::background::on_thread;
 use crate::broker::Broker;
 use row::{Family, Row};
 use scrape::Scrape;
@@ -53,8 +55,9 @@ use text::Format;
 use trend::Outlook;
 
 /// All rows, in the order in which they are shown.
-const ROWS: [&[Row]; 10] = [
+const ROWS: [&[Row]; 11] = [
     process::ROWS,
+    lock::ROWS,
     clients::ROWS,
     security::ROWS,
     storage::ROWS,
@@ -76,22 +79,29 @@ pub(crate) async fn handle(State(door): State<Door>, headers: HeaderMap) -> Resp
         .get(header::ACCEPT)
         .and_then(|accept| accept.to_str().ok());
     let format = Format::of(accept.unwrap_or_default());
-    let scrape = Scrape::take(&broker);
+    // With many partitions all this takes long, and a worker's connections would wait.
+    let taker = Arc::clone(&broker);
+    let Some(scrape) = on_thread(move || Scrape::take(&taker)).await else {
+        return StatusCode::INTERNAL_SERVER_ERROR.into_response();
+    };
     if let Err(failed) = broker.shared.durable.reached(scrape.after).await {
         return (StatusCode::SERVICE_UNAVAILABLE, format!("{failed}\n")).into_response();
     }
-    let outlook = Insight::look(&broker, &scrape);
-    match text::render(families(&broker, &scrape, &outlook), format) {
-        Ok(text) => ([(header::CONTENT_TYPE, format.content_type())], text).into_response(),
-        Err(error) => {
-            tracing::error!(%error, "the metrics cannot be written");
-            StatusCode::INTERNAL_SERVER_ERROR.into_response()
-        }
+    let render = move || {
+        let outlook = Insight::look(&broker, &scrape);
+        let text = text::render(families(&broker, &scrape, &outlook), format);
+        text.inspect_err(|error| tracing::error!(%error, "the metrics cannot be written"))
+            .ok()
+    };
+    match on_thread(render).await.flatten() {
+        Some(text) => ([(header::CONTENT_TYPE, format.content_type())], text).into_response(),
+        None => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
     }
 }
 
 fn families(broker: &Arc<Broker>, scrape: &Scrape, outlook: &Outlook) -> Vec<Family> {
     let mut families = process::families();
+    families.extend(lock::families(broker));
     let sessions = broker.fetch_sessions().stats();
     families.extend(clients::families(&broker.shared.metrics, sessions));
     families.extend(security::families(broker));

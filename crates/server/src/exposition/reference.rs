@@ -9,13 +9,15 @@ const INTRODUCTION: &str = "\
 
 `http://127.0.0.1:9099/metrics` (`--http` sets the address) has them for Prometheus, in its text format or in
 OpenMetrics, as the scraper asks. Names that begin with `kafka_` are those of `kafka_exporter` and mean the same.
-What is about topics and groups comes from one moment, so that lag is never negative, adds up, and is not changed by a
-division. Counters begin at 0 with the process. Keys of records are never in a label.
+A lag is of the same moment as its committed offset: it is never negative, and a division does not change it. Beyond some
+hundreds of partitions and offsets, a scrape reads the groups first and the ends of the partitions a little later.
+Counters begin at 0 with the process. Keys of records are never in a label.
 ";
 
 /// Headings of the parts, in the order of [`ROWS`].
 const HEADINGS: [&str; ROWS.len()] = [
     "Process",
+    "The lock",
     "Clients",
     "Security",
     "Storage",

@@ -1,7 +1,8 @@
 //! One look at topics and groups.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::ops::ControlFlow;
 
 use anabranch_core::cursor::{ChainState, Cursor};
 use anabranch_core::elastic::{Gain, Mode, Totals};
@@ -11,6 +12,7 @@ use anabranch_core::node::is_internal;
 use anabranch_core::node::{Node, Partitions};
 use anabranch_core::queues::Kind as QueueChange;
 
+use crate::broker::portions::PORTION;
 use crate::broker::{Broker, Core};
 use crate::progress::{self, Progress};
 
@@ -30,6 +32,8 @@ pub(super) struct Scrape {
     pub(super) topics: Vec<Topic>,
     /// In the order of their ids.
     pub(super) groups: Vec<Group>,
+    /// Of all logs.
+    pub(super) aborted_ranges: usize,
     pub(super) transactions: Vec<super::row::Family>,
 }
 
@@ -73,81 +77,140 @@ pub(super) struct Place {
     pub(super) division: Option<(usize, usize)>,
 }
 
-impl Scrape {
-    /// Looks under the lock of the core.
-    pub(super) fn take(broker: &Arc<Broker>) -> Self {
-        let now = broker.clock.now();
-        broker.with(|core| {
-            let now = core.group_clock.now(now);
-            Self::of(core, now)
-        })
-    }
-
-    fn of(core: &Core, now: Now) -> Self {
-        let node = core.node();
-        let (partitions, groups) = (node.partitions(), node.groups());
-        let mut topics = Vec::new();
-        partitions.each(&mut |topic| {
-            if is_internal(topic.name) {
-                return;
-            }
-            let bounds = |number| {
-                (
-                    partitions.log_start(topic.id, number),
-                    partitions.high_watermark(topic.id, number),
-                )
-            };
-            topics.push(Topic {
-                name: topic.name.to_owned(),
-                logs: (0..topic.partitions).map(bounds).collect(),
-                queues: node
-                    .state()
-                    .queues()
-                    .get(&topic.id)
-                    .map(|queues| (queues.write, queues.read)),
-            });
-        });
-        Self {
-            after: node.state_lsn(),
-            node_id: node.node_id(),
-            state_bytes: core.engine.state_bytes(),
-            totals: groups.totals().clone(),
-            gains: groups
-                .gains()
-                .filter(|(_, gain)| gain.obstacle.is_none())
-                .map(|(group, gain)| (group.to_owned(), gain.clone()))
-                .collect(),
-            queue_changes: core.engine.queue_changes().clone(),
-            topics,
-            transactions: super::transactions::families(core, now),
-            groups: groups
-                .groups()
-                .keys()
-                .map(|id| group(node, &partitions, now, id))
-                .collect(),
-        }
-    }
+/// Where a scrape goes on: first groups, then topics, so that no committed offset is ahead of its partition's end.
+#[derive(Default)]
+struct Position {
+    /// In the last group: the cursor after which it goes on, if it has more.
+    cursor: Option<(TopicId, i32)>,
+    has_all_groups: bool,
+    /// The last topic, if it has more partitions.
+    topic: Option<TopicId>,
 }
 
-fn group(node: &Node, topics: &Partitions<'_>, now: Now, id: &str) -> Group {
-    let groups = node.groups();
-    let members = groups.members(now, id);
-    let idle = members
-        .iter()
-        .map(|member| member.partitions.map(|held| usize::from(held == 0)))
-        .sum();
-    let state = groups.groups().get(id);
-    let keys = state.into_iter().flat_map(|group| group.cursors.keys());
-    let read: BTreeSet<TopicId> = keys.map(|(topic, _)| *topic).collect();
-    let room = read
-        .into_iter()
-        .map(|topic| room(node, topics, id, topic, members.is_empty()));
-    Group {
-        id: id.to_owned(),
-        members: members.len(),
-        idle,
-        room: room.fold(0, u64::saturating_add),
-        places: progress::of(node, id, ..).map(place).collect(),
+/// Units of work of a group beside its members and offsets.
+const GROUP_UNITS: usize = 4;
+
+impl Scrape {
+    /// Looks under the lock of the core, in portions. What fits into one is of one moment.
+    pub(super) fn take(broker: &Broker) -> Self {
+        let (mut scrape, mut position) = (Self::default(), Position::default());
+        broker.in_portions(|core| {
+            let now = core.group_clock.now(broker.clock.now());
+            let mut work = PORTION;
+            while work > 0 {
+                let done = match position.has_all_groups {
+                    false => scrape.more_of_groups(core.node(), now, &mut position, work),
+                    true => match scrape.more_of_topics(core.node(), &mut position, work) {
+                        Some(done) => done,
+                        None => {
+                            scrape.finish(core, now);
+                            return ControlFlow::Break(());
+                        }
+                    },
+                };
+                work = work.saturating_sub(done);
+            }
+            ControlFlow::Continue(())
+        });
+        scrape.topics.retain(|topic| !is_internal(&topic.name));
+        scrape
+    }
+
+    /// Looks at the next group, or at more of the last, and at up to `work` of its offsets. Returns the work done.
+    fn more_of_groups(&mut self, node: &Node, now: Now, position: &mut Position, work: usize) -> usize {
+        let (all, after) = (node.groups().groups(), position.cursor.take());
+        let mut done = GROUP_UNITS;
+        if after.is_none() {
+            let from = self
+                .groups
+                .last()
+                .map_or(Unbounded, |last| Excluded(last.id.as_str()));
+            let Some((id, _)) = all.range::<str, _>((from, Unbounded)).next() else {
+                position.has_all_groups = true;
+                return 0;
+            };
+            let members = node.groups().members(now, id);
+            let idle = members
+                .iter()
+                .map(|member| member.partitions.map(|held| usize::from(held == 0)));
+            done += members.len();
+            self.groups.push(Group {
+                id: id.clone(),
+                members: members.len(),
+                idle: idle.sum(),
+                room: 0,
+                places: Vec::new(),
+            });
+        }
+        let Some((state, group)) = self
+            .groups
+            .last_mut()
+            .and_then(|group| Some((all.get(&group.id)?, group)))
+        else {
+            return done;
+        };
+        let (from, topics) = (after.map_or(Unbounded, Excluded), node.partitions());
+        let (mut last, mut cursors) = (after, 0);
+        for (key, _) in state.cursors.range((from, Unbounded)).take(work) {
+            if last.replace(*key).is_none_or(|(topic, _)| topic != key.0) {
+                let more = room(node, &topics, &group.id, key.0, group.members == 0);
+                group.room = group.room.saturating_add(more);
+            }
+            cursors += 1;
+        }
+        position.cursor = last.filter(|_| cursors == work);
+        let keys = (from, position.cursor.map_or(Unbounded, Included));
+        group
+            .places
+            .extend(progress::of(node, &group.id, keys).map(place));
+        done + cursors
+    }
+
+    /// Looks at the next topic, or at more of the last, and at up to `work` of its partitions. Returns the work done; `None`
+    /// if there is no topic left.
+    fn more_of_topics(&mut self, node: &Node, position: &mut Position, work: usize) -> Option<usize> {
+        let found = match position.topic.take().and_then(|id| node.topic_by_id(id)) {
+            Some(found) => found,
+            None => {
+                let after = self.topics.last().map(|last| last.name.as_str());
+                let found = node.topics_after(after).next()?;
+                let queues = node.state().queues().get(&found.id);
+                self.topics.push(Topic {
+                    name: found.name.clone(),
+                    logs: Vec::with_capacity(found.logs.len()),
+                    queues: queues.map(|queues| (queues.write, queues.read)),
+                });
+                found
+            }
+        };
+        let logs = &mut self.topics.last_mut()?.logs;
+        let before = logs.len();
+        for log in found
+            .logs
+            .iter()
+            .skip(before)
+            .take(work)
+            .map(|log| node.log(*log))
+        {
+            logs.push(log.map_or((0, 0), |log| (log.start(), log.high_watermark())));
+            self.aborted_ranges += log.map_or(0, |log| log.aborted().len());
+        }
+        position.topic = (logs.len() < found.logs.len()).then_some(found.id);
+        Some(1 + logs.len() - before)
+    }
+
+    fn finish(&mut self, core: &Core, now: Now) {
+        let node = core.node();
+        let gains = node.groups().gains().filter(|(_, gain)| gain.obstacle.is_none());
+        self.after = node.state_lsn();
+        self.node_id = node.node_id();
+        self.state_bytes = core.engine.state_bytes();
+        self.totals = node.groups().totals().clone();
+        self.gains = gains
+            .map(|(group, gain)| (group.to_owned(), gain.clone()))
+            .collect();
+        self.queue_changes = core.engine.queue_changes().clone();
+        self.transactions = super::transactions::families(core, now, self.aborted_ranges);
     }
 }
 

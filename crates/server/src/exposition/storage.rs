@@ -17,9 +17,13 @@ rows! {
     TAIL_CACHE: Gauge "anabranch_tail_cache_bytes" [] "Memory that holds the newest records";
     READ_CACHE: Gauge "anabranch_read_cache_bytes" [] "Memory that holds records read from the disk";
     SCAN_CACHE: Gauge "anabranch_scan_cache_bytes" [] "Memory that holds batches with their records found, for readers of slices";
-    SLICE_READ: Counter "anabranch_slice_read_bytes_total" [] "Bytes of batches that the store gave for reading and counting slices";
+    SLICE_READ: Counter "anabranch_slice_read_bytes_total" [] "Bytes that the store and the spill gave for reading and counting slices";
     SLICE_OPENED: Counter "anabranch_slice_opened_bytes_total" [] "Bytes of records that were walked for that, decompressed";
     SLICE_DELIVERED: Counter "anabranch_slice_delivered_bytes_total" [] "Bytes of batches handed to readers of slices";
+    AMPLIFICATION: Gauge "anabranch_slice_read_amplification" [] "Bytes read for slices for each byte delivered, over the last minute; absent if none was delivered";
+    SPILL: Gauge "anabranch_slice_spill_bytes" [] "Disk space that holds records for members that are far behind others of their partition; see `slice.spill.bytes`";
+    SPILL_WRITTEN: Counter "anabranch_slice_spill_written_bytes_total" [] "Bytes written to the spill";
+    SPILL_READ: Counter "anabranch_slice_spill_read_bytes_total" [] "Bytes read back from the spill";
     DISK: Gauge "anabranch_disk_size_bytes" [] "Size of the file system that holds the data";
     FREE: Gauge "anabranch_disk_free_bytes" [] "Bytes free on it for this process";
     SHORT: Gauge "anabranch_disk_almost_full" [] "1 while produces are refused for want of space, else 0";
@@ -29,6 +33,7 @@ pub(super) fn families(broker: &Arc<Broker>, scrape: &Scrape) -> Vec<Family> {
     let metrics = &broker.shared.metrics;
     let usage = broker.store.usage();
     let slices = broker.scans.totals();
+    let spill = broker.scans.spill_usage();
     let mut families = vec![
         SYNC.alone(&metrics.sync_time),
         COMMITS.alone(metrics.commit_groups.get()),
@@ -43,6 +48,15 @@ pub(super) fn families(broker: &Arc<Broker>, scrape: &Scrape) -> Vec<Family> {
         SLICE_READ.alone(slices.read),
         SLICE_OPENED.alone(slices.opened),
         SLICE_DELIVERED.alone(slices.delivered),
+        AMPLIFICATION.with(
+            broker
+                .scans
+                .amplification()
+                .map(|ratio| (Vec::new(), ratio.into())),
+        ),
+        SPILL.alone(spill.held),
+        SPILL_WRITTEN.alone(spill.written),
+        SPILL_READ.alone(spill.read),
         SHORT.alone(i64::from(broker.is_short_of_space())),
     ];
     if let Some((size, free)) = broker.disk_space() {

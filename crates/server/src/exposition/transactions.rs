@@ -19,7 +19,7 @@ rows! {
 }
 
 /// Looks at the transactions, under the lock.
-pub(super) fn families(core: &Core, now: Now) -> Vec<Family> {
+pub(super) fn families(core: &Core, now: Now, aborted_ranges: usize) -> Vec<Family> {
     let (node, table) = (core.node(), core.node().transactions());
     let seconds = |started_ms: i64| Value::Real(now.wall_ms.saturating_sub(started_ms).max(0) as f64 / 1e3);
     let mut oldest: BTreeMap<LogId, i64> = BTreeMap::new();
@@ -55,7 +55,7 @@ pub(super) fn families(core: &Core, now: Now) -> Vec<Family> {
         OPEN.alone(level(table.open().count())),
         ENDED.with(ended),
         OLDEST.alone(seconds(started_ms.unwrap_or(now.wall_ms))),
-        RANGES.alone(level(node.logs().map(|log| log.aborted().len()).sum())),
+        RANGES.alone(level(aborted_ranges)),
         HELD_FOR.with(ages),
         HELD_BACK.with(unstable),
     ]

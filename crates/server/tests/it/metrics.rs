@@ -158,3 +158,75 @@ async fn errors_are_counted_by_name_and_a_deleted_topic_is_gone() {
     assert_eq!(client.call(6, &delete).await.responses[0].error_code, 0);
     assert!(!scrape(&server).await.keys().any(|key| key.contains("\"t\"")));
 }
+
+#[tokio::test]
+async fn what_takes_several_portions_under_the_lock_is_shown_whole() {
+    let server = TestServer::with_http().await;
+    let mut client = server.client().await;
+    client.create_topic("t", 2_500, &[]).await;
+    client.create_topic("u", 3, &[]).await;
+    assert_eq!(
+        client
+            .produce("t", 2_400, batch(&["a", "b", "c"]))
+            .await
+            .error_code,
+        0
+    );
+    let mut large = commit("large", 0);
+    let first = large.topics[0].partitions[0].clone();
+    large.topics[0].partitions = (0..2_500)
+        .map(|partition_index| offset_commit::OffsetCommitRequestPartition {
+            partition_index,
+            ..first.clone()
+        })
+        .collect();
+    client.call(8, &large).await;
+    for group in 0..40 {
+        client.call(8, &commit(&format!("small-{group}"), 0)).await;
+    }
+
+    let found = scrape(&server).await;
+    let series = |name: &str| {
+        found
+            .keys()
+            .filter(|key| key.starts_with(&format!("{name}{{")))
+            .count()
+    };
+    assert_eq!(series("kafka_topic_partition_current_offset"), 2_503);
+    assert_eq!(series("kafka_consumergroup_current_offset"), 2_540);
+    assert_eq!(series("kafka_consumergroup_members"), 41);
+    assert_eq!(
+        found["kafka_topic_partition_current_offset{topic=\"t\",partition=\"2400\"}"],
+        3.0
+    );
+    assert_eq!(
+        found["kafka_consumergroup_lag_sum{consumergroup=\"large\",topic=\"t\"}"],
+        3.0
+    );
+    assert!(
+        found["anabranch_lock_hold_seconds_sum"] > 0.0 && found["anabranch_lock_wait_seconds_count"] > 40.0
+    );
+
+    let all = client
+        .call(
+            12,
+            &MetadataRequest {
+                topics: None,
+                ..Default::default()
+            },
+        )
+        .await;
+    let user_topics = all.topics.iter().filter(|topic| !topic.is_internal);
+    assert_eq!(
+        user_topics
+            .map(|topic| topic.partitions.len())
+            .collect::<Vec<_>>(),
+        [2_500, 3]
+    );
+
+    let overview = http_get(server.http(), "/api/v1/overview").await;
+    let overview: serde_json::Value =
+        serde_json::from_str(overview.split_once("\r\n\r\n").unwrap().1).unwrap();
+    let totals = ["partitions", "groups", "unread"].map(|name| overview["totals"][name].as_u64());
+    assert_eq!(totals, [2_503, 41, 3].map(Some));
+}

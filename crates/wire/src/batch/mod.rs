@@ -43,6 +43,7 @@ pub mod header;
 pub mod index;
 pub mod recompress;
 pub mod records;
+pub mod regroup;
 pub mod retain;
 pub mod sift;
 pub mod validate;
@@ -61,6 +62,7 @@ pub use header::{BatchHeader, BatchIter, HEADER_LEN, patch, set_log_append_time,
 pub use index::{IndexedBatch, index_records};
 pub use recompress::recompress;
 pub use records::{Record, RecordHeader, RecordHeaders, RecordIter, RecordSet, records};
+pub use regroup::join_records;
 pub use retain::{Retained, retain_records};
 pub use sift::{Gather, Room, Selection, share_batch, sift};
 pub use validate::{

@@ -26,11 +26,14 @@ use bytes::Bytes;
 use super::compress::DecompressLimits;
 use super::error::BatchError;
 use super::header::{BatchHeader, HEADER_LEN, LENGTH_END, patch, seal};
-use super::index::{IndexedBatch, index_records};
+use super::index::{Entry, IndexedBatch, index_records};
 use crate::slot::{Slot, SlotRule};
 
 /// A shared piece smaller than this is copied instead, bytes: a piece of its own costs more than the copy.
 const SHARED_BYTES_MIN: usize = 2 << 10;
+
+/// Records that a selection asks about at a time: the bits of a word.
+const BLOCK: usize = u64::BITS as usize;
 
 /// How much of a batch a reader can take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,6 +73,7 @@ pub struct Selection {
 
 impl Selection {
     /// Adds one record, if there is room.
+    #[inline]
     fn take(&mut self, record: Range<u32>, room: &Room) -> bool {
         let bytes = self.bytes.max(HEADER_LEN) + record.len();
         let fits = bytes <= room.bytes_max && self.records < room.records_max;
@@ -142,20 +146,32 @@ impl IndexedBatch {
             max_timestamp_delta: i64::MIN,
             ..Selection::default()
         };
-        let mut start = 0;
-        for entry in self.entries() {
-            let (at, offset) = (start, self.offset_of(entry));
-            start = entry.end;
-            if !keep(entry.slot(rule), offset) {
-                continue;
+        let entries = self.entries();
+        'blocks: for (number, block) in entries.chunks(BLOCK).enumerate() {
+            // A branch on each record would be mispredicted for nearly every one that is kept.
+            let is_kept = |entry| u64::from(keep(Entry::slot(entry, rule), self.offset_of(entry)));
+            let mut kept = block
+                .iter()
+                .rev()
+                .fold(0, |bits, entry| bits << 1 | is_kept(entry));
+            if out.runs.is_empty() {
+                let expected = kept.count_ones() as usize * (entries.len() / BLOCK - number + 1);
+                out.runs.reserve(expected.min(room.records_max));
             }
-            if offset >= room.upto || !out.take(at..entry.end, room) {
-                out.next = Some(offset);
-                break;
+            while kept != 0 {
+                let index = number * BLOCK + kept.trailing_zeros() as usize;
+                kept &= kept - 1;
+                let Some(entry) = entries.get(index) else { break };
+                let before = index.checked_sub(1).and_then(|before| entries.get(before));
+                let (at, offset) = (before.map_or(0, |before| before.end), self.offset_of(entry));
+                if offset >= room.upto || !out.take(at..entry.end, room) {
+                    out.next = Some(offset);
+                    break 'blocks;
+                }
+                let timestamp_delta = self.timestamp_delta_of(at, entry);
+                out.max_timestamp_delta = out.max_timestamp_delta.max(timestamp_delta);
+                taken.push((offset, entry.slot(rule)));
             }
-            let timestamp_delta = self.timestamp_delta_of(at, entry);
-            out.max_timestamp_delta = out.max_timestamp_delta.max(timestamp_delta);
-            taken.push((offset, entry.slot(rule)));
         }
         let last = self.header().last_offset();
         if out.records == self.len() && out.records > 0 && last < room.upto {
@@ -282,8 +298,16 @@ impl Gather {
 
     fn close(&mut self) {
         if !self.open.is_empty() {
+            if self.open.capacity() > 2 * self.open.len() {
+                self.open.shrink_to_fit();
+            }
             self.pieces.push(std::mem::take(&mut self.open).into());
         }
+    }
+
+    /// Makes room for `bytes` more that are copied, so that what is there is not moved again and again.
+    pub fn reserve(&mut self, bytes: usize) {
+        self.open.reserve_exact(bytes);
     }
 
     /// Whether nothing was appended.

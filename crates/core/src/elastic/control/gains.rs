@@ -1,6 +1,7 @@
 //! Keeps what splitting would gain in each group, as of its latest planning round.
 
 use std::collections::BTreeMap;
+use std::ops::Bound;
 
 use crate::elastic::ownership::Ownership;
 use crate::elastic::{Gain, Mode};
@@ -27,10 +28,20 @@ impl Gains {
         };
     }
 
-    /// Drops all groups but these, which are sorted.
-    pub(crate) fn retain(&mut self, watched: &[String]) {
-        self.groups
-            .retain(|group, _| watched.binary_search(group).is_ok());
+    /// Drops the groups with ids after `after` and up to `last`, but for `watched`, which is sorted.
+    pub(crate) fn retain(&mut self, (after, last): (Option<&str>, Option<&str>), watched: &[String]) {
+        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let within = self
+            .groups
+            .range::<str, _>((from, last.map_or(Bound::Unbounded, Bound::Included)));
+        let ids = within.map(|(group, _)| group);
+        let gone: Vec<_> = ids
+            .filter(|group| watched.binary_search(group).is_err())
+            .cloned()
+            .collect();
+        for group in gone {
+            self.groups.remove(&group);
+        }
     }
 }
 

@@ -146,12 +146,17 @@ impl Control {
         self.group_mut(group).next_round_ms = Some(at_ms);
     }
 
-    /// Sets [`Self::next_round_ms`] to the earliest round of these groups.
-    pub(crate) fn schedule_earliest(&mut self, groups: &[String]) {
+    /// Returns when the earliest round of these groups is due.
+    pub(crate) fn earliest_round_ms(&self, groups: &[String]) -> Option<u64> {
         let rounds = groups
             .iter()
             .filter_map(|group| self.groups.get(group)?.next_round_ms);
-        self.next_round_ms = rounds.min();
+        rounds.min()
+    }
+
+    /// Sets [`Self::next_round_ms`].
+    pub(crate) fn set_next_round(&mut self, at_ms: Option<u64>) {
+        self.next_round_ms = at_ms;
     }
 
     /// Updates the times that a snapshot shows to have started or ended, and drops what is kept about deleted
@@ -287,13 +292,10 @@ impl Control {
     }
 }
 
-/// Returns the groups that the planner watches: broker-assigned ones with several members or a split.
-pub(crate) fn watched_groups(model: &Model, ownership: &Ownership) -> Vec<String> {
-    let watched = model.views().filter(|group| {
-        let consumer = group.consumer();
-        consumer.is_some_and(|consumer| consumer.members.len() > 1 || has_splits(*group, ownership))
-    });
-    watched.map(|group| group.id.to_owned()).collect()
+/// Returns whether the planner watches a group: a broker-assigned one with several members or a split.
+pub(crate) fn is_watched(group: GroupView<'_>, ownership: &Ownership) -> bool {
+    let consumer = group.consumer();
+    consumer.is_some_and(|consumer| consumer.members.len() > 1 || has_splits(group, ownership))
 }
 
 /// Returns whether there can be anything to decide: a partition of the group is split, or one of its topics may be.

@@ -1,6 +1,7 @@
 //! Access to one group of the [`Model`]: [`GroupView`] reads it, [`GroupEdit`] changes it during a step.
 
 use std::collections::BTreeSet;
+use std::ops::Bound;
 
 use super::change::GroupChange;
 use super::state::{ConsumerGroup, Group, MemberState, PendingOffset, Sharers};
@@ -48,6 +49,21 @@ impl Model {
             model: self,
             state: Some(state),
         })
+    }
+
+    /// Iterates over the groups with an id after `after`, in the order of their ids.
+    pub(crate) fn views_after<'a>(
+        &'a self,
+        after: Option<&str>,
+    ) -> impl Iterator<Item = GroupView<'a>> + use<'a> {
+        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+        self.groups
+            .range::<str, _>((from, Bound::Unbounded))
+            .map(|(id, state)| GroupView {
+                id,
+                model: self,
+                state: Some(state),
+            })
     }
 
     pub(crate) fn edit<'a, 's>(&'a mut self, step: &'a mut Step<'s>, id: &'a str) -> GroupEdit<'a, 's> {

@@ -353,7 +353,7 @@ fn edit_cursor(cursors: &mut BTreeMap<(TopicId, i32), Cursor>, key: (TopicId, i3
 }
 
 /// The changes that build these groups from nothing.
-pub(crate) fn rebuild(groups: &Groups) -> Vec<GroupChange> {
+pub(crate) fn rebuild<'a>(groups: impl IntoIterator<Item = (&'a String, &'a Group)>) -> Vec<GroupChange> {
     let mut changes = Vec::new();
     for (id, group) in groups {
         match &group.kind {

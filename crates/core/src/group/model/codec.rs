@@ -11,7 +11,7 @@ use super::generation_codec::{get_generation, put_generation};
 use crate::codec::{CodecError, Decoder, Encoder};
 use crate::cursor::{Cursor, CursorChange, SliceIds, SliceIdsChange, get_plain, put_plain};
 use crate::elastic::{Decision, Refusal, Settled};
-use crate::group::model::change::{GroupChange, Groups, apply, rebuild};
+use crate::group::model::change::{GroupChange, Groups, apply};
 use crate::group::model::decisions::Decisions;
 use crate::group::state::{
     ClassicMember, Current, Held, Member, Partitions, PendingOffset, Progress, Sharers, Sharing,
@@ -22,7 +22,7 @@ use crate::ids::TopicId;
 const VERSION: u64 = 1;
 
 /// Format version of snapshots; the first has no number of the next decision.
-const SNAPSHOT_VERSION: u64 = 2;
+pub(super) const SNAPSHOT_VERSION: u64 = 2;
 
 pub(super) type Read<T> = Result<T, CodecError>;
 
@@ -305,20 +305,6 @@ impl GroupChange {
 
 /// The pools of slice ids, by partition.
 pub(crate) type Pools = BTreeMap<(TopicId, i32), SliceIds>;
-
-/// All groups, pools and decisions as bytes.
-pub(crate) fn encode_groups(groups: &Groups, pools: &Pools, decisions: &Decisions) -> Vec<u8> {
-    let mut e = Encoder::new();
-    e.uvar(SNAPSHOT_VERSION);
-    e.list(rebuild(groups), |e, change| e.section(|e| change.put(e)));
-    e.list(pools, |e, ((topic, partition), pool)| {
-        e.id(&topic.0);
-        e.ivar(i64::from(*partition));
-        pool.put(e);
-    });
-    decisions.put(&mut e);
-    e.into_bytes()
-}
 
 /// Groups, pools and decisions from bytes.
 pub(crate) fn decode_groups(bytes: &[u8]) -> Read<(Groups, Pools, Decisions)> {

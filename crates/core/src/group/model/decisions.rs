@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::codec::{CodecError, Decoder, Encoder};
+use crate::codec::{CodecError, Decoder};
 use crate::elastic::DecisionLog;
 use crate::limits::{DECISIONS_PER_GROUP_BYTES_MAX, DECISIONS_PER_GROUP_MAX};
 
@@ -15,9 +15,9 @@ const BY_TIME_MAX: u64 = 1 << 53;
 /// whoever reads on behind a number misses none, whatever happens within one millisecond and whatever the clock does.
 #[derive(Debug, Default)]
 pub(crate) struct Decisions {
-    logs: BTreeMap<String, DecisionLog>,
+    pub(super) logs: BTreeMap<String, DecisionLog>,
     /// The least number that the next one may have.
-    next: u64,
+    pub(super) next: u64,
 }
 
 impl Decisions {
@@ -63,14 +63,6 @@ impl Decisions {
         number
     }
 
-    pub(super) fn put(&self, e: &mut Encoder) {
-        e.list(&self.logs, |e, (group, log)| {
-            e.str(group);
-            log.put(e);
-        });
-        e.uvar(self.next);
-    }
-
     /// Reads them back from a snapshot of groups of this version; the first has no number of the next one.
     pub(super) fn get_from(d: &mut Decoder<'_>, version: u64) -> Result<Self, CodecError> {
         let logs = crate::group::model::codec::get_map(d, |d| {
@@ -100,8 +92,9 @@ mod tests {
         let mut numbers: Vec<u64> = [70, 70, 70, 3, 71, i64::MIN, i64::MAX, i64::MAX]
             .map(|at_ms| decisions.take_number(at_ms))
             .into();
-        let mut e = Encoder::new();
-        decisions.put(&mut e);
+        let mut e = crate::codec::Encoder::new();
+        e.len(0);
+        e.uvar(decisions.next);
         let bytes = e.into_bytes();
         let mut restarted = Decisions::get_from(&mut Decoder::new(&bytes), 2).unwrap();
         numbers.push(restarted.take_number(70));

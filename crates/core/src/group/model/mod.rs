@@ -2,7 +2,7 @@
 //!
 //! - `state`: groups, members and assignments; `client`: what is stored of a member's client.
 //! - `change`: the changes, and the function that applies them; `codec`: their bytes, and those of snapshots.
-//! - `decisions`: the decision log of each group.
+//! - `decisions`: the decision log of each group; `draft`: a snapshot in progress.
 //! - `access`: one group of the model, to read ([`GroupView`]) or to change ([`GroupEdit`]).
 
 mod access;
@@ -10,11 +10,13 @@ pub(crate) mod change;
 pub(crate) mod client;
 pub(crate) mod codec;
 pub(crate) mod decisions;
+mod draft;
 mod generation_codec;
 mod indexes;
 pub mod state;
 
 pub(crate) use access::{GroupEdit, GroupView};
+pub(crate) use draft::GroupsDraft;
 
 use super::step::Step;
 use crate::codec::CodecError;
@@ -22,7 +24,7 @@ use crate::cursor::{IdUse, SliceId, SliceIds};
 use crate::elastic::{Entry, Totals, WhyNot};
 use crate::ids::TopicId;
 use change::{GroupChange, Groups};
-use codec::{Pools, decode_groups, encode_groups};
+use codec::{Pools, decode_groups};
 use decisions::Decisions;
 
 /// A partition: topic id and partition number.
@@ -37,6 +39,8 @@ pub(crate) struct Model {
     decisions: Decisions,
     /// Counts the entries that this process added to the decision logs. Not durable: a replay counts nothing.
     totals: Totals,
+    /// The snapshot in progress.
+    drafting: Option<GroupsDraft>,
 }
 
 impl Model {
@@ -48,12 +52,13 @@ impl Model {
             slice_ids,
             decisions,
             totals: Totals::default(),
+            drafting: None,
         })
     }
 
     /// Encodes a snapshot.
     pub(crate) fn encode(&self) -> Vec<u8> {
-        encode_groups(&self.groups, &self.slice_ids, &self.decisions)
+        self.draft().finish()
     }
 
     pub(crate) fn groups(&self) -> &Groups {
@@ -88,6 +93,7 @@ impl Model {
 
     /// Applies a change. Pure and total: both a replay and [`Model::record`] go through here.
     pub(crate) fn apply(&mut self, change: &GroupChange) {
+        self.capture(change.group());
         change::apply(&mut self.groups, change);
         match change {
             GroupChange::SliceIds {

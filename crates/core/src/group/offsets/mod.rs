@@ -273,8 +273,13 @@ impl<H: Hooks> GroupCoordinator<H> {
     /// Drops cursors that nobody needs any more, and groups that have neither members nor cursors. Call it every
     /// few minutes.
     pub(crate) fn expire(&mut self, now: Now, topics: &dyn Topics) -> Effects {
-        let mut step = Step::new(now, topics);
         let ids: Vec<String> = self.model.groups().keys().cloned().collect();
+        self.expire_some(now, topics, ids)
+    }
+
+    /// Does [`Self::expire`] for the groups with these ids.
+    pub(crate) fn expire_some(&mut self, now: Now, topics: &dyn Topics, ids: Vec<String>) -> Effects {
+        let mut step = Step::new(now, topics);
         for id in ids {
             let expired = self.expired_cursors(now, topics, &id);
             if !expired.is_empty() {

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The broker with its topics and groups, from one moment.
+/// The broker with its topics and groups. Each row is from one moment.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Overview {
