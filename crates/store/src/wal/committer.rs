@@ -1,5 +1,5 @@
-//! Writes the queue to the log, group by group. One call of [`Committer::run_once`] is one group; a thread calls it in a
-//! loop, tests and simulations call it themselves.
+//! Writes the queue to the log, group by group. A thread calls [`Committer::run_once`] in a loop; tests and simulations
+//! call it themselves, and get one group for each call.
 //!
 //! The order within a commit: write, sync, then index and cache, then the committed number, then the listener. So whoever
 //! learns of a commit can read it, and nobody can read what is not committed.
@@ -12,9 +12,10 @@ use anabranch_core::ids::Lsn;
 use bytes::Bytes;
 
 use super::Entry;
+use super::overlap::DiskThread;
 use super::plan::{GroupContent, GroupPlan};
 use super::prepare::{Prepared, Wanted};
-use super::writer::{BuiltGroup, GroupWriter};
+use super::writer::GroupWriter;
 use crate::buffer::Buffer;
 use crate::disk::DiskFile;
 use crate::error::is_out_of_space;
@@ -67,6 +68,21 @@ impl Tail {
     }
 }
 
+/// From this fraction of the largest group on, groups are written by a second thread ([`super::overlap`]).
+const OVERLAP_DIVISOR: usize = 4;
+
+/// A group that is ready to be written.
+struct Group {
+    bytes: Bytes,
+    /// The memory that `bytes` occupies.
+    capacity: usize,
+    /// Its entries' bytes, as the queue counts them.
+    entry_bytes: usize,
+    crc: u32,
+    last_lsn: u64,
+    content: GroupContent,
+}
+
 /// The only writer of the log.
 pub(crate) struct Committer {
     shared: Arc<Shared>,
@@ -107,7 +123,7 @@ impl Committer {
     }
 
     /// Commits one group of what is queued. `wait` says that another thread prepares segments, and that one that is needed
-    /// is waited for; without it they are prepared here.
+    /// is waited for; without it they are prepared here. With it, a large group takes those that follow it along.
     pub(crate) fn run_once(&mut self, wait: bool) -> Step {
         if self.shared.poisoned().is_some() {
             return Step::Poisoned;
@@ -154,24 +170,101 @@ impl Committer {
         })
     }
 
-    fn commit(&mut self, wait: bool) -> Result<Step, Failure> {
+    fn group_bytes_max(&self) -> usize {
         let quarter = usize::try_from(self.tail.segment.file_bytes / 4).unwrap_or(usize::MAX);
-        let plan = GroupPlan::new(&self.pending, self.shared.options.group_bytes_max().min(quarter));
+        self.shared.options.group_bytes_max().min(quarter)
+    }
+
+    fn commit(&mut self, wait: bool) -> Result<Step, Failure> {
+        let plan = GroupPlan::new(&self.pending, self.group_bytes_max());
         if !self.make_room(&plan, wait)? {
             return Ok(Step::Full);
         }
         self.shared.preparer.set_awaited(false);
         self.shared.budget.set_enlarge_failed(false);
-        let header = self.next_header();
-        let (group, content) = plan.build(&self.pending, header, &self.shared.pool, self.tail.segment.seed);
-        self.write(&group)?;
-        let entries = self.pending.drain(..plan.entries);
-        self.shared
-            .queue
-            .written(entries.map(|entry| entry.bytes()).sum());
-        self.shared.preparer.written(plan.bytes as u64);
-        self.publish(group, header.first_lsn + plan.entries as u64 - 1, content);
+        let mut group = self.build(&plan, self.next_header());
+        let is_durable = self.shared.options.durability == Durability::Durable;
+        if wait && is_durable && plan.bytes >= self.group_bytes_max() / OVERLAP_DIVISOR {
+            match self.commit_overlapped(group)? {
+                None => return Ok(Step::Committed),
+                Some(unwritten) => group = unwritten,
+            }
+        }
+        let file = &self.tail.file;
+        file.write_at(&group.bytes, self.tail.position)
+            .map_err(failed("write"))?;
+        if is_durable {
+            file.sync_data().map_err(failed("sync"))?;
+        }
+        self.publish(group);
         Ok(Step::Committed)
+    }
+
+    /// Commits a group, and further ones for as long as each is large and fits into the segment. Gives the group back
+    /// if no thread can be started.
+    fn commit_overlapped(&mut self, mut group: Group) -> Result<Option<Group>, Failure> {
+        let file = Arc::clone(&self.tail.file);
+        std::thread::scope(|scope| {
+            let Ok(disk) = DiskThread::start(scope, &*file) else {
+                return Ok(Some(group));
+            };
+            disk.submit(group.bytes.clone(), self.tail.position);
+            loop {
+                disk.wait().map_err(failed("write"))?;
+                let next = self.build_after(&group);
+                disk.wait().map_err(failed("sync"))?;
+                if let Some(next) = &next {
+                    disk.submit(next.bytes.clone(), self.tail.position + group.bytes.len() as u64);
+                }
+                self.publish(group);
+                let Some(next) = next else { return Ok(None) };
+                group = next;
+            }
+        })
+    }
+
+    /// Builds the group that follows one which is not published yet, and may be written once that is durable.
+    fn build_after(&mut self, before: &Group) -> Option<Group> {
+        self.shared.queue.take(&mut self.pending);
+        if self.pending.is_empty() || self.shared.poisoned().is_some() {
+            return None;
+        }
+        let plan = GroupPlan::new(&self.pending, self.group_bytes_max());
+        let (runs, logs) = self.shared.read_state().index.active_size();
+        let footer = footer_bytes(
+            runs + before.content.runs.len() + plan.runs,
+            logs + before.content.tails.len() + plan.logs,
+        );
+        let end = self.tail.position + (before.bytes.len() + plan.bytes + footer) as u64;
+        // A small group is better cut after the sync, when it has grown.
+        if end > self.tail.segment.file_bytes || plan.bytes < self.group_bytes_max() / OVERLAP_DIVISOR {
+            return None;
+        }
+        let header = GroupHeader {
+            group_seq: self.tail.group_seq + 2,
+            first_lsn: before.last_lsn + 1,
+            durable_lsn: before.last_lsn,
+            previous_crc: before.crc,
+            ..GroupHeader::default()
+        };
+        Some(self.build(&plan, header))
+    }
+
+    /// Moves the entries of a plan out of the queue and into a group.
+    fn build(&mut self, plan: &GroupPlan, header: GroupHeader) -> Group {
+        let (built, content) = plan.build(&self.pending, header, &self.shared.pool, self.tail.segment.seed);
+        Group {
+            entry_bytes: self
+                .pending
+                .drain(..plan.entries)
+                .map(|entry| entry.bytes())
+                .sum(),
+            capacity: built.buffer.capacity(),
+            bytes: Bytes::from_owner(built.buffer),
+            crc: built.crc,
+            last_lsn: header.first_lsn + plan.entries as u64 - 1,
+            content,
+        }
     }
 
     fn next_header(&self) -> GroupHeader {
@@ -184,22 +277,13 @@ impl Committer {
         }
     }
 
-    /// The group is safe when this returns.
-    fn write(&mut self, group: &BuiltGroup) -> Result<(), Failure> {
-        self.tail
-            .file
-            .write_at(group.buffer.as_slice(), self.tail.position)
-            .map_err(failed("write"))?;
-        if self.shared.options.durability == Durability::Durable {
-            self.tail.file.sync_data().map_err(failed("sync"))?;
-        }
-        Ok(())
-    }
-
-    fn publish(&mut self, group: BuiltGroup, last_lsn: u64, content: GroupContent) {
+    fn publish(&mut self, group: Group) {
+        let (last_lsn, content) = (group.last_lsn, group.content);
+        self.shared.queue.written(group.entry_bytes);
+        self.shared.preparer.written(group.bytes.len() as u64);
         let tail = &mut self.tail;
         let position = u32::try_from(tail.position).unwrap_or(u32::MAX);
-        tail.position += group.buffer.as_slice().len() as u64;
+        tail.position += group.bytes.len() as u64;
         if tail.first_lsn > tail.last_lsn {
             tail.first_lsn = tail.last_lsn + 1;
         }
@@ -209,8 +293,6 @@ impl Committer {
         if self.shared.options.durability == Durability::Durable {
             tail.durable_lsn = last_lsn;
         }
-        let capacity = group.buffer.capacity();
-        let bytes = Bytes::from_owner(group.buffer);
         {
             let mut state = self.shared.write_state();
             for (log, mut run) in content.runs {
@@ -218,7 +300,9 @@ impl Committer {
                 state.index.push_active(log, run);
             }
             state.index.committed(last_lsn);
-            state.cache.insert(tail.segment.epoch, position, bytes, capacity);
+            state
+                .cache
+                .insert(tail.segment.epoch, position, group.bytes, group.capacity);
         }
         self.shared.set_committed(last_lsn);
         if let Some(listener) = self.shared.commit_listener.get() {

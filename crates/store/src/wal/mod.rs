@@ -7,6 +7,7 @@
 //! ```
 
 pub(crate) mod committer;
+mod overlap;
 pub(crate) mod plan;
 pub(crate) mod prepare;
 pub(crate) mod queue;

@@ -11,7 +11,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::sizing::Sizing;
 use crate::buffer::{Buffer, HUGE_PAGE_BYTES};
@@ -28,6 +28,15 @@ use crate::space::budget::{Budget, Purpose};
 const RETRY_MS: u64 = 500;
 /// Zeros written at a time. A commit that needs the file waits for one such write.
 const FILL_BYTES: usize = HUGE_PAGE_BYTES;
+
+/// Zeros written at a time while commits go on, since the sync of a commit waits for them too.
+const PACED_FILL_BYTES: usize = 128 << 10;
+
+/// While commits go on, filling rests this many times as long as it writes.
+const PACED_FILL_REST: u32 = 3;
+
+/// Commits count as going on for so long after the last one.
+const PACED_FOR: Duration = Duration::from_millis(50);
 
 /// A segment file that can be written to.
 #[derive(Clone)]
@@ -84,6 +93,8 @@ pub(crate) struct Preparer {
     awaited: AtomicBool,
     /// A snapshot waits for entries to be committed.
     snapshot_waits: AtomicBool,
+    /// A thread of its own prepares, so it may take its time.
+    has_thread: AtomicBool,
 }
 
 /// What a new preparer starts from.
@@ -116,6 +127,7 @@ impl Preparer {
             next_epoch: AtomicU64::new(start.next_epoch),
             awaited: AtomicBool::new(false),
             snapshot_waits: AtomicBool::new(false),
+            has_thread: AtomicBool::new(false),
         }
     }
 
@@ -305,6 +317,7 @@ impl Preparer {
 
     /// The body of the preparing thread: until [`Self::stop`].
     pub(crate) fn run(&self) {
+        self.has_thread.store(true, Ordering::Relaxed);
         loop {
             let slot = self.slot();
             let slot = match *slot {
@@ -435,15 +448,25 @@ impl Preparer {
     /// Writes zeros, until a commit needs the file.
     fn fill(&self, file: &dyn DiskFile, file_bytes: u64) -> io::Result<()> {
         let zeros = Buffer::zeroed(usize::try_from(file_bytes).map_or(FILL_BYTES, |all| all.min(FILL_BYTES)));
-        let mut at = 0;
+        let (mut at, mut written, mut written_at) = (0, 0, None);
         while at < file_bytes && !self.hurry.load(Ordering::Relaxed) {
-            let len = (file_bytes - at).min(FILL_BYTES as u64);
+            let (began, written_now) = (Instant::now(), self.written_bytes.load(Ordering::Relaxed));
+            if std::mem::replace(&mut written, written_now) != written_now {
+                written_at = Some(began);
+            }
+            let is_paced = self.has_thread.load(Ordering::Relaxed)
+                && written_at.is_some_and(|at| began - at < PACED_FOR);
+            let len = (file_bytes - at).min(if is_paced { PACED_FILL_BYTES } else { FILL_BYTES } as u64);
             let bytes = zeros
                 .as_slice()
                 .get(..usize::try_from(len).unwrap_or(FILL_BYTES))
                 .unwrap_or(&[]);
             file.write_at(bytes, at)?;
             at += len;
+            if is_paced {
+                // Short, since a commit that needs the file waits for its end.
+                std::thread::sleep((began.elapsed() * PACED_FILL_REST).min(Duration::from_millis(2)));
+            }
         }
         Ok(())
     }

@@ -9,6 +9,7 @@ mod format;
 mod full_disk;
 mod lost_files;
 mod model;
+mod overlap;
 mod read_ahead;
 mod real_disk;
 mod small_batches;
