@@ -201,6 +201,7 @@ async fn authenticate<S: Service>(
             None => Stream::Plain(socket),
         };
         login::log_in(&mut stream, peer, service, shared).await?;
+        stream.enlarge_buffers();
         tracing::debug!(peer = %peer.addr, principal = %peer.principal, "connection authenticated");
         Ok(stream)
     };

@@ -27,7 +27,7 @@ pub(crate) async fn handshake(
         Close::Unauthenticated(why)
     };
     let stream = tls
-        .accept(socket)
+        .accept(super::ReadAhead::new(socket))
         .await
         .map_err(|why| why.map_or(Close::Eof, failed))?;
     // With SASL the user name counts, whatever the certificate says.

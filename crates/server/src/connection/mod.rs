@@ -22,6 +22,7 @@
 mod close;
 pub(crate) mod login;
 mod pipeline;
+mod read_ahead;
 mod reader;
 mod stream;
 mod writer;
@@ -51,6 +52,7 @@ use crate::throttle::Meter;
 pub(crate) use close::Close;
 use pipeline::{Asked, Pipeline};
 pub(crate) use pipeline::{Pending, Reply};
+pub(crate) use read_ahead::ReadAhead;
 use reader::Reader;
 pub(crate) use stream::Stream;
 use writer::Writer;

@@ -8,13 +8,27 @@ use tokio::io::{AsyncBufRead, AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
 
+use super::ReadAhead;
+
+/// Bytes that TLS encrypts before the socket has taken them, once the client has logged in.
+const TLS_WRITE_BYTES: usize = 256 << 10;
+
 /// A socket, with or without TLS. Bytes that were written have left only after a flush.
 pub(crate) enum Stream {
     Plain(TcpStream),
-    Tls(Box<TlsStream<TcpStream>>),
+    Tls(Box<TlsStream<ReadAhead<TcpStream>>>),
 }
 
 impl Stream {
+    /// Lets TLS read and write in large pieces. For a client that has logged in.
+    pub(crate) fn enlarge_buffers(&mut self) {
+        if let Self::Tls(tls) = self {
+            let (socket, session) = tls.get_mut();
+            socket.is_on = true;
+            session.set_buffer_limit(Some(TLS_WRITE_BYTES));
+        }
+    }
+
     /// Waits until a read may return something. With TLS that includes plaintext that is decrypted already.
     pub(super) fn poll_read_ready(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self {

@@ -144,7 +144,7 @@ impl Transport {
             return Self::Open(Stream::Plain(socket));
         };
         Self::Handshake(Box::pin(async move {
-            let accepted = tls.accept(socket).await;
+            let accepted = tls.accept(crate::connection::ReadAhead::new(socket)).await;
             let stream = accepted.inspect_err(|why| tracing::debug!(?why, "HTTP connection closed"));
             Some(Stream::Tls(Box::new(stream.ok()?)))
         }))

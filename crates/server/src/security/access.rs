@@ -8,6 +8,7 @@ use anabranch_core::security::{Authorizer, CLUSTER_NAME, Operation, ResourceType
 use anabranch_engine::rights::Permissions;
 
 use super::Principal;
+use super::decisions::Rules;
 use crate::log_limit::LogLimit;
 use crate::upstream::{RESERVED_PREFIX, Relay};
 
@@ -18,7 +19,7 @@ const NAME_SHOWN_MAX: usize = 255;
 #[derive(Debug)]
 pub(crate) struct Rights {
     /// `None` if ACLs are off, which does not change while the broker runs.
-    current: Option<RwLock<Arc<Authorizer>>>,
+    current: Option<RwLock<Arc<Rules>>>,
     denials: Arc<LogLimit>,
     /// In upstream mode no rule opens the state topics, which clients would reach as the service account.
     hides_state: bool,
@@ -28,7 +29,7 @@ impl Rights {
     pub(crate) fn new(authorizer: &Arc<Authorizer>, hides_state: bool) -> Self {
         Self {
             hides_state,
-            current: authorizer.settings().map(|_| RwLock::new(Arc::clone(authorizer))),
+            current: authorizer.settings().map(|_| RwLock::new(Rules::new(authorizer))),
             denials: Arc::default(),
         }
     }
@@ -36,19 +37,19 @@ impl Rights {
     /// Puts changed rules in force. Call it under the lock that changed them.
     pub(crate) fn publish(&self, authorizer: &Arc<Authorizer>) {
         if let Some(current) = &self.current {
-            *current.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(authorizer);
+            *current.write().unwrap_or_else(PoisonError::into_inner) = Rules::new(authorizer);
         }
     }
 
     /// Returns what a client may do now; `None` if ACLs are off.
     pub(crate) fn of(&self, principal: &Principal, peer: SocketAddr) -> Option<Access> {
-        let authorizer = self
+        let rules = self
             .current
             .as_ref()?
             .read()
             .unwrap_or_else(PoisonError::into_inner);
         Some(Access {
-            authority: Authority::Own(Arc::clone(&authorizer), self.hides_state),
+            authority: Authority::Own(Arc::clone(&rules), self.hides_state),
             principal: principal.clone(),
             peer,
             denials: Arc::clone(&self.denials),
@@ -78,7 +79,7 @@ impl Rights {
 #[derive(Clone)]
 enum Authority {
     /// With [`Rights::hides_state`].
-    Own(Arc<Authorizer>, bool),
+    Own(Arc<Rules>, bool),
     Kafka(Arc<Relay>),
 }
 
@@ -106,9 +107,7 @@ impl Access {
     pub(crate) fn allows(&self, operation: Operation, resource_type: ResourceType, name: &str) -> bool {
         match &self.authority {
             Authority::Own(_, true) if name.starts_with(RESERVED_PREFIX) => false,
-            Authority::Own(authorizer, _) => {
-                authorizer.allows(self.subject(), operation, resource_type, name)
-            }
+            Authority::Own(rules, _) => rules.allows(self.subject(), operation, resource_type, name),
             Authority::Kafka(relay) => relay.allows(operation, resource_type, name),
         }
     }
@@ -118,8 +117,8 @@ impl Access {
     }
 
     pub(crate) fn writes_any_topic(&self) -> bool {
-        matches!(&self.authority, Authority::Own(authorizer, _)
-            if authorizer.allows_any(self.subject(), Operation::Write, ResourceType::Topic))
+        matches!(&self.authority, Authority::Own(rules, _)
+            if rules.authorizer.allows_any(self.subject(), Operation::Write, ResourceType::Topic))
     }
 
     /// Returns whether the operation is allowed, and logs that if it is administrative. Logs a denial, at most one a minute

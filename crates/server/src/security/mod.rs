@@ -20,6 +20,7 @@ mod access;
 mod certificate;
 pub(crate) mod certificates;
 mod config;
+mod decisions;
 pub(crate) mod first_users;
 mod jwks;
 mod jwt;
