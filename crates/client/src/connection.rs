@@ -24,6 +24,9 @@ use crate::{Address, Config, Error, ErrorKind, Family, Foreign, probe};
 /// The largest response to ApiVersions and to the SASL requests.
 pub(crate) const SETUP_BYTES_MAX: usize = 1 << 20;
 
+/// Memory that is reserved for a response before it arrives.
+const RESERVED_BYTES_MAX: usize = 9 << 20;
+
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
@@ -130,8 +133,9 @@ impl Connection {
                 return Err(ErrorKind::Protocol(text));
             }
         };
-        // The buffer grows with the bytes that arrive, not with the length that is claimed.
-        let mut response = Vec::with_capacity(length.min(64 << 10));
+        // Beyond that the buffer grows with the bytes that arrive, not with the length that is claimed. With one spare
+        // byte the read that finds the end does not enlarge it.
+        let mut response = Vec::with_capacity(length.min(RESERVED_BYTES_MAX) + 1);
         if (&mut self.stream)
             .take(length as u64)
             .read_to_end(&mut response)

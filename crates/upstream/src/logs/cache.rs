@@ -135,6 +135,13 @@ impl Cache {
         }
     }
 
+    /// Drops the chunks of a lane that end at or before `offset`.
+    pub(super) fn drop_below(&mut self, lane: Lane, offset: Offset) {
+        for held in self.chunks.remove_below(lane, offset) {
+            self.release(&held);
+        }
+    }
+
     pub(super) fn forget(&mut self, log: LogId) {
         for held in self.chunks.forget(log) {
             self.release(&held);

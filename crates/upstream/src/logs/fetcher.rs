@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::Logs;
 use super::ranges::Lane;
-use super::responses::{FETCH_VERSIONS, Sent, fetch_request};
+use super::responses::{FETCH_VERSIONS, RESPONSE_BYTES_MAX, Sent, fetch_request};
 use super::table::Table;
 use crate::Failure;
 use crate::cluster::{TIMEOUT, Target};
@@ -197,11 +197,26 @@ impl Logs {
         match response.and_then(|response| Failure::check(response.error_code).map(|()| response)) {
             Ok(response) => {
                 let sent = all.iter().map(|sent| (sent.key, *sent)).collect();
-                if self.take(&sent, response).await == 0 {
-                    tokio::time::sleep(EMPTY_PAUSE).await;
+                match self.take(&sent, response).await {
+                    0 => tokio::time::sleep(EMPTY_PAUSE).await,
+                    bytes if bytes < RESPONSE_BYTES_MAX as usize / 2 => self.note_left_out(all),
+                    _ => {}
                 }
             }
             Err(failure) => all.iter().for_each(|sent| self.failed(sent, &failure)),
+        }
+    }
+
+    /// Enlarges the loads of partitions that a response with room has left out: their next batch did not fit. Otherwise
+    /// each response would serve only its first partition.
+    fn note_left_out(&self, all: &[Sent]) {
+        let mut table = self.table();
+        for sent in all {
+            if !table.cache.covers(sent.lane, sent.offset)
+                && let Some(partition) = sent.partition(&mut table)
+            {
+                partition.expect_larger_batch(sent.bytes);
+            }
         }
     }
 

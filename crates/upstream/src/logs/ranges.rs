@@ -80,6 +80,14 @@ impl<T> Ranges<T> {
         self.0.remove(&key)
     }
 
+    /// Removes the ranges of a lane that end at or before `offset`.
+    pub(super) fn remove_below(&mut self, lane: Lane, offset: Offset) -> Vec<T> {
+        let below = self
+            .0
+            .extract_if((lane, Offset::MIN)..=(lane, offset), |_, _| true);
+        below.map(|(_, (_, value))| value).collect()
+    }
+
     /// Removes both lanes of a log.
     pub(super) fn forget(&mut self, log: LogId) -> Vec<T> {
         let lane = |is_unstable| Lane { log, is_unstable };

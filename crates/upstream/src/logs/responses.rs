@@ -24,7 +24,7 @@ use crate::{Failure, error_code, topics};
 pub(super) const FETCH_VERSIONS: std::ops::RangeInclusive<i16> = 13..=15;
 
 /// Bytes of one response, but for its first batch.
-const RESPONSE_BYTES_MAX: i32 = 8 << 20;
+pub(super) const RESPONSE_BYTES_MAX: i32 = 8 << 20;
 
 /// The pause after a failed fetch, and after one that only an operator can cure.
 const RETRY: Duration = Duration::from_millis(100);
@@ -54,7 +54,7 @@ impl Sent {
     }
 
     /// Returns its partition, unless that was truncated or removed since.
-    fn partition<'a>(&self, table: &'a mut Table) -> Option<&'a mut Partition> {
+    pub(super) fn partition<'a>(&self, table: &'a mut Table) -> Option<&'a mut Partition> {
         let partition = table.partitions.get_mut(&self.lane.log);
         partition.filter(|partition| partition.generation == self.generation)
     }

@@ -60,6 +60,9 @@ pub(super) struct Partition {
     pub(super) error: Option<ErrorCode>,
     pub(super) read_at: Option<Instant>,
     pub(super) split_at: Option<Instant>,
+    /// Where the last Fetch began, and when one last began before its predecessor: then there are several readers.
+    read_from: Offset,
+    shared_at: Option<Instant>,
     pub(super) tail: Option<Tail>,
     pub(super) demands: VecDeque<Demand>,
     pub(super) is_loading: bool,
@@ -83,6 +86,8 @@ impl Partition {
             error: None,
             read_at: None,
             split_at: None,
+            read_from: 0,
+            shared_at: None,
             tail: None,
             demands: VecDeque::new(),
             is_loading: false,
@@ -94,6 +99,21 @@ impl Partition {
 
     pub(super) fn may_fetch(&self, now: Instant) -> bool {
         self.retry_at.is_none_or(|at| at <= now)
+    }
+
+    /// Notes a Fetch. Returns whether its reader is the only one, and is not at the end of the log.
+    fn is_read_alone(&mut self, now: Instant, from: Offset) -> bool {
+        if from < std::mem::replace(&mut self.read_from, from) {
+            self.shared_at = Some(now);
+        }
+        let is_recent =
+            |at: Option<Instant>| at.is_some_and(|at| now.saturating_duration_since(at) < ACTIVE_FOR);
+        !is_recent(self.shared_at) && !is_recent(self.split_at) && self.tail.is_none()
+    }
+
+    /// Makes the next load larger, after one of `bytes` that had no room for a batch.
+    pub(super) fn expect_larger_batch(&mut self, bytes: usize) {
+        self.batch_bytes = self.batch_bytes.max(bytes.saturating_mul(2).min(PORTION_BYTES.1));
     }
 
     /// Rounds a size to whole batches, since Kafka fills the rest with a partial batch that is read again.
@@ -159,6 +179,12 @@ impl Table {
             is_unstable: offsets.start >= bounds.last_stable,
         };
         let portion = self.portion();
+        let partition = self.partitions.get_mut(&log)?;
+        // A lone reader of a backlog must not push out what others need, and its memory is cheaper used again.
+        if goes_on && partition.is_read_alone(now, offsets.start) && partition.offset_bytes > 0.0 {
+            let kept = (portion as f64 / partition.offset_bytes) as Offset;
+            self.cache.drop_below(lane, offsets.start.saturating_sub(kept));
+        }
         let Some((slices, reached)) = self.cache.read(lane, offsets.clone(), bytes_max) else {
             let bytes = if goes_on { portion } else { bytes_max.min(portion) };
             self.demand(Demand {
@@ -225,5 +251,67 @@ impl Table {
                 partition.tail.is_some()
             })
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::batches::Chunk;
+    use super::*;
+
+    const LOG: LogId = LogId(1);
+    const LANE: Lane = Lane {
+        log: LOG,
+        is_unstable: false,
+    };
+
+    /// Returns a table with 100 chunks of 1,000 offsets, of which a portion is 4.
+    fn filled() -> Table {
+        let mut table = Table::new(1 << 30);
+        let bounds = ObservedBounds {
+            start: 0,
+            last_stable: 1 << 20,
+            high_watermark: 1 << 20,
+            end: 1 << 20,
+        };
+        let mut partition = Partition::new("t".into(), Uuid::default(), 0, Some(bounds));
+        partition.offset_bytes = PORTION_BYTES.1 as f64 / 4_000.0;
+        table.partitions.insert(LOG, partition);
+        for first in (0..100_000).step_by(1_000) {
+            let (offsets, bytes) = (first..first + 1_000, Bytes::new());
+            table
+                .cache
+                .insert(LANE, Chunk { offsets, bytes }, &mut Vec::new());
+        }
+        table
+    }
+
+    #[test]
+    fn batches_behind_a_reader_stay_only_if_another_may_need_them() {
+        let now = Instant::now();
+        let read = |table: &mut Table, from| table.read(now, LOG, from..1 << 20, (1, true));
+
+        let mut alone = filled();
+        read(&mut alone, 50_500);
+        assert!(!alone.cache.covers(LANE, 45_999) && alone.cache.covers(LANE, 46_000));
+        read(&mut alone, 49_000);
+        read(&mut alone, 90_000);
+        assert!(alone.cache.covers(LANE, 46_000), "a second reader has come");
+
+        let mut split = filled();
+        split.partitions.get_mut(&LOG).unwrap().split_at = Some(now);
+        read(&mut split, 50_500);
+        assert!(split.cache.covers(LANE, 0));
+    }
+
+    #[test]
+    fn loads_grow_until_a_batch_fits() {
+        let mut partition = Partition::new("t".into(), Uuid::default(), 0, None);
+        let mut sizes = vec![partition.whole_batches(PORTION_BYTES.0)];
+        while let Some(&last) = sizes.last().filter(|last| **last < 100_000) {
+            partition.expect_larger_batch(last);
+            sizes.push(partition.whole_batches(PORTION_BYTES.0));
+        }
+        assert_eq!(sizes.len(), 3);
     }
 }
