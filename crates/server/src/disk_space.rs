@@ -31,7 +31,7 @@ const ROUNDS_MAX: usize = 64;
 pub(crate) fn status(broker: &Broker) -> DiskSpace {
     let space = broker.store.space();
     DiskSpace {
-        free_bytes: Some(space.free_bytes).filter(|bytes| *bytes != u64::MAX),
+        free_bytes: Some(space.free_bytes).filter(|bytes| *bytes != u64::MAX && broker.upstream.is_none()),
         reserve_bytes: space.reserve_bytes,
         rejecting_records: space.low,
         stalled: space.stalled,

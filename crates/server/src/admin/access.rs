@@ -89,7 +89,9 @@ fn rights<'a>(path: &str, name: &'a str) -> Option<Vec<Right<'a>>> {
         .collect();
     Some(match segments[..] {
         [""] => Vec::new(),
-        ["metrics" | "overview" | "events" | "counters" | "decisions" | "broker"] => vec![DESCRIBE_CLUSTER],
+        ["metrics" | "overview" | "events" | "counters" | "decisions" | "broker" | "cluster"] => {
+            vec![DESCRIBE_CLUSTER]
+        }
         ["broker", "configs"] => vec![(DescribeConfigs, ResourceType::Cluster, CLUSTER_NAME)],
         ["groups", _] | ["groups", _, "offsets" | "plan"] => vec![group(Describe)],
         ["groups", _, "split" | "merge" | "pause" | "resume"] => vec![group(AlterConfigs)],

@@ -5,9 +5,10 @@ use std::net::SocketAddr;
 use anabranch_core::meta::Resource;
 use axum::Json;
 use axum::extract::State;
+use axum::http::StatusCode;
 
-use super::model::{BrokerConfigs, BrokerInfo, ListenerInfo};
-use super::routes::{Door, Rejection, broker};
+use super::model::{BrokerConfigs, BrokerInfo, Cluster, ListenerInfo};
+use super::routes::{Door, Rejection, broker, refused};
 use super::state::Admin;
 use super::topics::config;
 use crate::config::{Advertised, Config, Durability, Listener};
@@ -60,12 +61,24 @@ pub(super) async fn info(State(admin): State<Admin>) -> Result<Json<BrokerInfo>,
     let size = measured.await.ok().flatten();
     Ok(Json(BrokerInfo {
         cluster_id: broker.cluster_id.clone(),
+        node_id: broker.node_id,
         uptime_ms: broker.clock.now().mono_ms,
         connections: broker.shared.metrics.connections_now.get(),
         disk_bytes: size.and_then(|(total, _)| u64::try_from(total).ok()),
         disk: crate::disk_space::status(&broker),
         ..admin.at_start().clone()
     }))
+}
+
+pub(super) async fn cluster(State(door): State<Door>) -> Result<Json<Cluster>, Rejection> {
+    let described = broker(&door)?
+        .upstream
+        .as_ref()
+        .map(crate::upstream::shown::cluster);
+    let text = "this broker runs on its embedded log, and has no nodes or shards";
+    Ok(Json(described.ok_or_else(|| {
+        refused(StatusCode::NOT_FOUND, "not-found", text)
+    })?))
 }
 
 pub(super) async fn configs(State(door): State<Door>) -> Result<Json<BrokerConfigs>, Rejection> {

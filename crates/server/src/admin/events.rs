@@ -200,7 +200,9 @@ impl Feed {
         let Some(wish) = &self.group else {
             return Ok(());
         };
-        let group = groups::take(&self.admin, broker, wish).await;
+        let Ok(group) = groups::take(&self.admin, broker, wish).await else {
+            return Ok(());
+        };
         if seen_is_durable(broker).await.is_err() {
             return Ok(());
         }

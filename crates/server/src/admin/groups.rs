@@ -1,6 +1,7 @@
 //! One group: its members, partitions and shares, and where the work is.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anabranch_core::elastic::Reading;
@@ -15,11 +16,12 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde::Deserialize;
 
-use super::model::Group;
+use super::model::{Form, Group, Partition};
 use super::routes::{broker, refused};
 use super::state::{Admin, Wish};
-use super::view;
+use super::{offsets, view};
 use crate::broker::Broker;
+use crate::upstream::shown::{KafkaOffsets, kafka_offsets};
 
 /// Partitions that are shown by bands in one answer: those that are divided, then those with the most to read.
 const BANDED_MAX: usize = 16;
@@ -49,8 +51,9 @@ pub(super) async fn group(
         bands: how.bands.unwrap_or(0),
     };
     match take(&admin, &broker, &wish).await {
-        Some(group) => Json(&*group).into_response(),
-        None => no_group(&wish.group),
+        Ok(Some(group)) => Json(&*group).into_response(),
+        Ok(None) => no_group(&wish.group),
+        Err(why) => refused(StatusCode::SERVICE_UNAVAILABLE, "unavailable", &why),
     }
 }
 
@@ -60,23 +63,67 @@ pub(super) fn no_group(group: &str) -> Response {
 }
 
 /// A group as it is now; what is left of divided partitions, and of those shown by bands, is counted. Bands are for
-/// people and may be a moment old.
-pub(super) async fn take(admin: &Admin, broker: &Arc<Broker>, wish: &Wish) -> Option<Arc<Group>> {
+/// people and may be a moment old. Fails in upstream mode if Kafka does not give the group's offsets.
+pub(super) async fn take(
+    admin: &Admin,
+    broker: &Arc<Broker>,
+    wish: &Wish,
+) -> Result<Option<Arc<Group>>, String> {
     if wish.bands > 0
         && let Some(kept) = admin.group_kept(wish)
     {
-        return Some(kept);
+        return Ok(Some(kept));
     }
+    let in_kafka = kafka_offsets(broker, &wish.group).await?;
     let banded = banded(broker, wish);
     let mut tasks = broker.count_tasks_of(&wish.group);
     tasks.extend(broker.count_tasks(banded.iter().filter_map(|one| one.count)));
     let counted = count(broker, tasks).await.unwrap_or_default();
     let banded = banded.into_iter().map(|one| one.key).collect();
-    let group = Arc::new(view::group(broker, wish, &counted, &banded)?);
+    let Some(mut group) = view::group(broker, wish, &counted, &banded) else {
+        return Ok(None);
+    };
+    add_kafka_offsets(broker, wish, &in_kafka, &mut group);
+    let group = Arc::new(group);
     if wish.bands > 0 {
         admin.keep_group(wish.clone(), &group);
     }
-    Some(group)
+    Ok(Some(group))
+}
+
+/// Shows Kafka's offsets in the partitions where the group has committed nothing here.
+fn add_kafka_offsets(broker: &Broker, wish: &Wish, in_kafka: &KafkaOffsets, group: &mut Group) {
+    if in_kafka.is_empty() {
+        return;
+    }
+    let rows = std::mem::take(&mut group.partitions).into_iter();
+    let mut rows = BTreeMap::from_iter(rows.map(|row| ((row.topic.clone(), row.partition), row)));
+    let places = broker.with(|core| offsets::places_in_kafka(core, &wish.group, in_kafka));
+    for place in places {
+        if wish.topic.as_ref().is_some_and(|wanted| *wanted != place.topic) {
+            continue;
+        }
+        let row = rows
+            .entry((place.topic.clone(), place.partition))
+            .or_insert(Partition {
+                topic: place.topic,
+                partition: place.partition,
+                form: Form::Plain,
+                log_start: place.log_start,
+                log_end: place.log_end,
+                committed: -1,
+                lag: 0,
+                shares: Vec::new(),
+                transits: Vec::new(),
+                loose: Vec::new(),
+                bands: None,
+            });
+        (row.committed, row.lag) = (place.committed, place.lag);
+        for share in &mut row.shares {
+            (share.position, share.remaining) = (place.committed, place.lag);
+        }
+    }
+    group.partitions = rows.into_values().collect();
 }
 
 /// Counts what is left of partitions, on a thread of its own.

@@ -7,6 +7,7 @@
 //! Fields that are unknown to a reader are ignored, so that a newer server can say more.
 
 mod broker;
+mod cluster;
 mod gain;
 mod messages;
 mod offsets;
@@ -18,6 +19,7 @@ mod topic_changes;
 use serde::{Deserialize, Serialize};
 
 pub use broker::{BrokerConfigs, BrokerInfo, ListenerInfo};
+pub use cluster::{Cluster, ClusterNode, ClusterShard};
 pub use gain::Gain;
 pub use messages::{Header, Message, Messages, Text};
 pub use offsets::{Offsets, Place, Reset, ResetOrder, ResetStep, ResetTo};

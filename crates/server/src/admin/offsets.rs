@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anabranch_core::group::{Caller, CommitPartition, OffsetCommit, TopicRef};
-use anabranch_core::ids::{LogId, Lsn, Offset};
+use anabranch_core::ids::{LogId, Lsn, Offset, TopicId};
 use anabranch_core::limits::ADMIN_PLACES_MAX;
 use anabranch_core::security::{Operation, ResourceType};
 use anabranch_wire::ErrorCode;
@@ -21,6 +21,7 @@ use super::routes::{Door, broker, refused};
 use super::topics::{no_partition, no_topic};
 use crate::broker::{Broker, Core};
 use crate::progress::{self, Progress};
+use crate::upstream::shown::{KafkaOffsets, kafka_offsets};
 
 /// The last version of OffsetCommit that names topics by name.
 const COMMIT_VERSION: i16 = 9;
@@ -30,7 +31,11 @@ pub(super) async fn offsets(State(door): State<Door>, Path(group): Path<String>)
         Ok(broker) => broker,
         Err(response) => return *response,
     };
-    let Some((offsets, after)) = broker.with(|core| see(core, &group)) else {
+    let in_kafka = match kafka_offsets(&broker, &group).await {
+        Ok(in_kafka) => in_kafka,
+        Err(why) => return refused(StatusCode::SERVICE_UNAVAILABLE, "unavailable", &why),
+    };
+    let Some((offsets, after)) = broker.with(|core| see(core, &group, &in_kafka)) else {
         return no_group(&group);
     };
     match durable(&broker, after).await {
@@ -47,7 +52,25 @@ fn no_group(group: &str) -> Response {
     )
 }
 
-fn see(core: &Core, group: &str) -> Option<(Offsets, Lsn)> {
+/// Returns those of Kafka's offsets that no commit here has replaced.
+pub(super) fn places_in_kafka(core: &Core, group: &str, in_kafka: &KafkaOffsets) -> Vec<Place> {
+    let node = core.node();
+    let place = |(key, committed): (&(TopicId, i32), &Offset)| {
+        let topic = node.topic_by_id(key.0)?;
+        let log = node.log(topic.log(key.1)?)?;
+        node.groups().cursor_of(group, *key).is_none().then(|| Place {
+            topic: topic.name.clone(),
+            partition: key.1,
+            log_start: log.start(),
+            log_end: log.high_watermark(),
+            committed: *committed,
+            lag: log.records_between(*committed, log.high_watermark()),
+        })
+    };
+    in_kafka.iter().filter_map(place).collect()
+}
+
+fn see(core: &Core, group: &str, in_kafka: &KafkaOffsets) -> Option<(Offsets, Lsn)> {
     let node = core.node();
     let described = node.groups().describe(&node.partitions(), group);
     if !described.exists {
@@ -62,6 +85,7 @@ fn see(core: &Core, group: &str) -> Option<(Offsets, Lsn)> {
         lag: progress.lag(),
     };
     let mut places: Vec<Place> = progress::of(node, group, ..).map(place).collect();
+    places.extend(places_in_kafka(core, group, in_kafka));
     places.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
     let left_out = places.len().saturating_sub(ADMIN_PLACES_MAX);
     places.truncate(ADMIN_PLACES_MAX);

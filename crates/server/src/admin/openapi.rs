@@ -76,6 +76,7 @@ fn operations() -> Vec<Operation> {
             .query::<routes::Rows>(),
         get::<model::BrokerInfo>("/api/v1/broker", "Describe the broker: version, listeners, disk"),
         get::<model::BrokerConfigs>("/api/v1/broker/configs", "List the broker's settings"),
+        get::<model::Cluster>("/api/v1/cluster", "List the nodes and shards of upstream mode; a standby responds too"),
         get::<model::Group>("/api/v1/groups/{group}", "Describe a group: members, partitions, slices")
             .query::<groups::How>(),
         get::<model::Offsets>("/api/v1/groups/{group}/offsets", "List a group's committed offsets and lag"),

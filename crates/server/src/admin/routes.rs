@@ -74,6 +74,7 @@ pub(super) fn gauges() -> Vec<Route> {
         ("/api/v1/events", get(events::events)),
         ("/api/v1/counters", get(counters)),
         ("/api/v1/broker", get(broker_info::info)),
+        ("/api/v1/cluster", get(broker_info::cluster)),
     ]
 }
 

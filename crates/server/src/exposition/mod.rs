@@ -69,6 +69,9 @@ const ROWS: [&[Row]; 11] = [
     upstream::ROWS,
 ];
 
+/// How long a scrape in upstream mode waits until what it saw is stored in Kafka.
+const KAFKA_WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(3);
+
 /// Answers a scrape.
 pub(crate) async fn handle(State(door): State<Door>, headers: HeaderMap) -> Response {
     let broker = match broker(&door) {
@@ -84,12 +87,21 @@ pub(crate) async fn handle(State(door): State<Door>, headers: HeaderMap) -> Resp
     let Some(scrape) = on_thread(move || Scrape::take(&taker)).await else {
         return StatusCode::INTERNAL_SERVER_ERROR.into_response();
     };
-    if let Err(failed) = broker.shared.durable.reached(scrape.after).await {
-        return (StatusCode::SERVICE_UNAVAILABLE, format!("{failed}\n")).into_response();
-    }
+    let (shared, after) = (Arc::clone(&broker.shared), scrape.after);
+    let durable = async move { shared.durable.reached(after).await };
+    let is_serving = match &broker.upstream {
+        // A node that waits for Kafka must not look dead.
+        Some(shard) => {
+            shard.is_owner && matches!(tokio::time::timeout(KAFKA_WAIT_MAX, durable).await, Ok(Ok(())))
+        }
+        None => match durable.await {
+            Ok(()) => true,
+            Err(failed) => return (StatusCode::SERVICE_UNAVAILABLE, format!("{failed}\n")).into_response(),
+        },
+    };
     let render = move || {
         let outlook = Insight::look(&broker, &scrape);
-        let text = text::render(families(&broker, &scrape, &outlook), format);
+        let text = text::render(families(&broker, &scrape, &outlook, is_serving), format);
         text.inspect_err(|error| tracing::error!(%error, "the metrics cannot be written"))
             .ok()
     };
@@ -99,14 +111,19 @@ pub(crate) async fn handle(State(door): State<Door>, headers: HeaderMap) -> Resp
     }
 }
 
-fn families(broker: &Arc<Broker>, scrape: &Scrape, outlook: &Outlook) -> Vec<Family> {
+fn families(broker: &Arc<Broker>, scrape: &Scrape, outlook: &Outlook, is_serving: bool) -> Vec<Family> {
     let mut families = process::families();
     families.extend(lock::families(broker));
     let sessions = broker.fetch_sessions().stats();
     families.extend(clients::families(&broker.shared.metrics, sessions));
     families.extend(security::families(broker));
-    families.extend(broker.upstream.iter().flat_map(upstream::families));
-    if broker.upstream.as_ref().is_some_and(|shard| !shard.is_owner) {
+    families.extend(
+        broker
+            .upstream
+            .iter()
+            .flat_map(|shard| upstream::families(shard, is_serving)),
+    );
+    if !is_serving {
         return families;
     }
     families.extend(storage::families(broker, scrape));

@@ -21,28 +21,20 @@ fn is_served(method: &Method, route: &str) -> bool {
 }
 
 fn owner_of(shard: &Shard) -> String {
-    let view = shard.node.view.borrow();
-    match view
-        .placement
-        .owner(shard.index)
-        .filter(|owner| owner.id != shard.node.id)
-        .map(|owner| &owner.http)
-    {
-        Some(Some((host, port))) => {
-            let address = anabranch_client::Address {
-                host: host.clone(),
-                port: port.saturating_add(shard.index),
-            };
-            format!("the owner's HTTP port is {address}")
-        }
-        Some(None) => "the owner has no HTTP port".to_owned(),
-        None => "the shard has no owner at the moment".to_owned(),
+    let shown = super::shown::shard_of(&shard.node.view.borrow().placement, shard.index);
+    match (shown.owner.filter(|id| *id != shard.node.id), shown.http) {
+        (Some(_), Some(address)) => format!("the owner's HTTP port is {address}"),
+        (Some(_), None) => "the owner has no HTTP port".to_owned(),
+        (None, _) => "the shard has no owner at the moment".to_owned(),
     }
 }
 
 pub(crate) async fn restrict(State(door): State<Door>, request: Request, next: Next) -> Response {
     let refusal = broker(&door).ok().and_then(|broker| {
         let (shard, route) = (broker.upstream.as_ref()?, request.uri().path().strip_prefix("/api/v1/")?);
+        if route == "cluster" {
+            return None;
+        }
         if !shard.is_owner {
             let text = format!("this node is a standby; {}", owner_of(shard));
             return Some(refused(StatusCode::SERVICE_UNAVAILABLE, "standby", &text));

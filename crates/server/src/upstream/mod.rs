@@ -12,6 +12,7 @@
 //! | `locks`, `mirror` | which groups are taken over; the task that keeps one locked and mirrored |
 //! | `fetch` | what a Fetch must know of Kafka first |
 //! | `relay` | a client's login and rights, as Kafka judges them |
+//! | `shown` | the nodes, and Kafka's offsets, for the HTTP API |
 //! | `api`, `http` | what is served, forwarded or rejected |
 
 pub(crate) mod api;
@@ -25,6 +26,7 @@ mod mirror;
 mod node;
 pub(crate) mod relay;
 mod roles;
+pub(crate) mod shown;
 mod topics;
 mod writing;
 

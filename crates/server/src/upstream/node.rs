@@ -61,6 +61,8 @@ impl Node {
         }
         let client = upstream.client_config(&config).map_err(NodeError::Upstream)?;
         let mut sockets = vec![Sockets::bind(config.clone()).await?];
+        let bound: Vec<SocketAddr> = sockets[0].addresses().chain(sockets[0].http_address()).collect();
+        check_distances(&bound, upstream.shards).map_err(NodeError::Upstream)?;
         for index in 1..upstream.shards {
             let shifted = shifted(&config, &sockets[0], index).map_err(NodeError::Upstream)?;
             sockets.push(Sockets::bind(shifted).await?);
@@ -232,6 +234,23 @@ impl Drop for Node {
     }
 }
 
+/// Checks that no shard needs a port of another.
+fn check_distances(bound: &[SocketAddr], shards: u16) -> Result<(), String> {
+    for (low, high) in bound
+        .iter()
+        .flat_map(|low| bound.iter().map(move |high| (low, high)))
+    {
+        let may_collide = low.ip() == high.ip() || low.ip().is_unspecified() || high.ip().is_unspecified();
+        if may_collide && low.port() < high.port() && high.port() - low.port() < shards {
+            return Err(format!(
+                "{low} and {high} are too close for upstream.shards={shards}: shard N listens on every port plus N. \
+                 Choose ports that are at least {shards} apart"
+            ));
+        }
+    }
+    Ok(())
+}
+
 /// Returns the configuration of a further shard: every port of shard 0, plus its index.
 fn shifted(config: &Config, first: &Sockets, index: u16) -> Result<Config, String> {
     let add = |port: u16| {
@@ -301,4 +320,20 @@ fn announcement(config: &Config, sockets: &Sockets, shards: u16) -> (String, nod
             shards,
         },
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ports_that_shards_would_share_are_named() {
+        let bound = ["0.0.0.0:9092", "127.0.0.1:9099"].map(|address| address.parse().unwrap());
+        assert_eq!(check_distances(&bound, 7), Ok(()));
+        let why = check_distances(&bound, 8).unwrap_err();
+        assert!(
+            why.starts_with("0.0.0.0:9092 and 127.0.0.1:9099 are too close"),
+            "{why}"
+        );
+    }
 }

@@ -87,6 +87,7 @@ pub struct FoundRecord {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(extend("required" = ["value"])))]
 pub struct NewRecord {
     /// The partition. If absent, the key chooses it as in Kafka's Java client; without a key, it is random.
     #[serde(default)]

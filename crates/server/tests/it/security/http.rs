@@ -24,6 +24,7 @@ const ROUTES: &[(&str, &str, &[Right])] = &[
     ("GET", "/api/v1/overview", &[CLUSTER]),
     ("GET", "/api/v1/broker", &[CLUSTER]),
     ("GET", "/api/v1/broker/configs", &[(Cluster, DescribeConfigs)]),
+    ("GET", "/api/v1/cluster", &[CLUSTER]),
     ("GET", "/api/v1/counters", &[CLUSTER]),
     ("GET", "/api/v1/decisions", &[CLUSTER]),
     ("GET", "/api/v1/events", &[CLUSTER]),

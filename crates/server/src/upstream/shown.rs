@@ -1,0 +1,145 @@
+//! What the HTTP API shows of a deployment, and of the offsets that only Kafka has.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use anabranch_client::Address;
+use anabranch_core::ids::{LogId, Offset, TopicId};
+use anabranch_upstream::nodes::{Node, Placement};
+use anabranch_upstream::placeholder;
+
+use super::{Shard, topics};
+use crate::admin::model::{Cluster, ClusterNode, ClusterShard};
+use crate::broker::Broker;
+
+/// How long a response waits for Kafka's offsets.
+const WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// Committed offsets in Kafka, by partition.
+pub(crate) type KafkaOffsets = BTreeMap<(TopicId, i32), Offset>;
+
+fn address((host, port): &(String, u16), shard: u16) -> String {
+    let (host, port) = (host.clone(), port.saturating_add(shard));
+    Address { host, port }.to_string()
+}
+
+pub(super) fn shard_of(placement: &Placement, shard: u16) -> ClusterShard {
+    let owner = placement.owner(shard);
+    ClusterShard {
+        shard,
+        owner: owner.map(|owner| owner.id),
+        kafka: owner.and_then(|owner| Some(address(owner.listeners.first()?, shard))),
+        http: owner.and_then(|owner| Some(address(owner.http.as_ref()?, shard))),
+    }
+}
+
+fn node_of(placement: &Placement, node: &Node) -> ClusterNode {
+    let owned = (0..).zip(&placement.owners).filter(|(_, id)| **id == node.id);
+    ClusterNode {
+        id: node.id,
+        kafka: (node.listeners.first()).map_or_else(String::new, |first| address(first, 0)),
+        http: node.http.as_ref().map(|http| address(http, 0)),
+        shards: owned.map(|(shard, _)| shard).collect(),
+    }
+}
+
+/// Describes the deployment by the last assignment that this node has received.
+pub(crate) fn cluster(shard: &Shard) -> Cluster {
+    let (config, view) = (&shard.node.config, shard.node.view.borrow());
+    let placement = &view.placement;
+    Cluster {
+        upstream: config.bootstrap.iter().map(Address::to_string).collect(),
+        name: config.name.clone(),
+        node_id: shard.node.id,
+        shard: shard.index,
+        role: if shard.is_owner { "owner" } else { "standby" }.to_owned(),
+        nodes: Vec::from_iter(placement.nodes.iter().map(|node| node_of(placement, node))),
+        shards: Vec::from_iter((0..config.shards).map(|index| shard_of(placement, index))),
+    }
+}
+
+/// Returns the offsets that a group has in Kafka and not here, and updates the bounds of their logs. They are empty
+/// on the embedded log, and for a group that has never used this shard: the HTTP port must not open Kafka's other groups.
+///
+/// # Errors
+/// Why the offsets of a group without members are not known.
+pub(crate) async fn kafka_offsets(broker: &Broker, group: &str) -> Result<KafkaOffsets, String> {
+    let Some(shard) = &broker.upstream else {
+        return Ok(KafkaOffsets::new());
+    };
+    let (lacks_offsets, has_members) = broker.with(|core| {
+        let groups = core.node().groups();
+        let has_members = groups.has_members(group);
+        let lacks_offsets = groups.groups().get(group).is_some_and(|state| {
+            let topics = BTreeSet::from_iter(state.cursors.keys().map(|(topic, _)| *topic));
+            let topics = topics.into_iter().filter_map(|id| core.node().topic_by_id(id));
+            let partitions: usize = topics.map(|topic| topic.logs.len()).sum();
+            !has_members || state.cursors.len() < partitions.max(1)
+        });
+        (lacks_offsets, has_members)
+    });
+    if !lacks_offsets {
+        return Ok(KafkaOffsets::new());
+    }
+    let asked = async {
+        let committed = placeholder::committed(&shard.locks.cluster, group, None, false).await?;
+        let missing = topics::missing(broker, committed.keys().map(String::as_str));
+        topics::adopt(broker, &missing).await?;
+        let (mut offsets, mut logs) = (KafkaOffsets::new(), Vec::<LogId>::new());
+        broker.with(|core| {
+            let node = core.node();
+            for (name, partitions) in &committed {
+                let Some(topic) = node.topic_by_name(name) else {
+                    continue;
+                };
+                for one in partitions.values().filter(|one| one.offset >= 0) {
+                    let key = (topic.id, one.partition);
+                    if let Some(log) = topic.log(one.partition)
+                        && node.groups().cursor_of(group, key).is_none()
+                    {
+                        offsets.insert(key, one.offset);
+                        logs.push(log);
+                    }
+                }
+            }
+        });
+        shard.logs.refresh(&logs).await;
+        Ok::<_, anabranch_upstream::Failure>(offsets)
+    };
+    let why = match tokio::time::timeout(WAIT_MAX, asked).await {
+        Ok(Ok(offsets)) => return Ok(offsets),
+        // The members and their splits are worth showing without them.
+        _ if has_members => return Ok(KafkaOffsets::new()),
+        Ok(Err(failure)) => failure.to_string(),
+        Err(_) => format!("no response within {} s", WAIT_MAX.as_secs()),
+    };
+    Err(format!("the group's offsets in Kafka are not known: {why}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shard_is_shown_with_its_owner_and_its_own_ports() {
+        let node = |id, host: &str, http: Option<u16>| Node {
+            id,
+            listeners: vec![(host.to_owned(), 9092)],
+            http: http.map(|port| (host.to_owned(), port)),
+            shards: 3,
+        };
+        let placement = Placement {
+            nodes: vec![node(1, "a", None), node(2, "::1", Some(9200))],
+            owners: vec![1, 2, -1],
+        };
+        let shown = [0, 1, 2].map(|shard| {
+            let shown = shard_of(&placement, shard);
+            (shown.owner, shown.kafka, shown.http)
+        });
+        let text = |text: &str| Some(text.to_owned());
+        assert_eq!(shown[0], (Some(1), text("a:9092"), None));
+        assert_eq!(shown[1], (Some(2), text("[::1]:9093"), text("[::1]:9201")));
+        assert_eq!(shown[2], (None, None, None));
+        assert_eq!(node_of(&placement, &placement.nodes[1]).shards, [1]);
+    }
+}
