@@ -4,7 +4,7 @@ use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 use std::alloc::{Layout, alloc, dealloc};
 use std::fs::{self, OpenOptions};
-use std::io::{Seek, SeekFrom, Write};
+use std::io::{Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::thread;
@@ -105,37 +105,43 @@ impl Foreign {
 }
 
 /// What the disk did just before a contender. Machines of one name differ tenfold in this, and so does one from hour to hour.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Probes {
     /// Median of 100 writes of 16 KiB with fdatasync over blocks already written, microseconds.
     pub(crate) sync_p50_us: f64,
     /// One stream of large writes into a new file, each synced: about the most that anybody can acknowledge durably, MB/s.
     pub(crate) stream_mb_s: f64,
+    /// One stream of large reads of that file, MB/s.
+    pub(crate) read_mb_s: f64,
 }
 
 impl Probes {
     /// Tries the disk of a folder, and leaves nothing in it.
     pub(crate) fn take(folder: &Path) -> Result<Self> {
         let path = folder.join("probe");
-        let probes = Self {
-            sync_p50_us: sync_probe(&path)?,
-            stream_mb_s: stream_probe(&path)?,
-        };
+        let sync_p50_us = sync_probe(&path)?;
+        let (stream_mb_s, read_mb_s) = stream_probe(&path)?;
         fs::remove_file(&path)?;
-        Ok(probes)
+        Ok(Self {
+            sync_p50_us,
+            stream_mb_s,
+            read_mb_s,
+        })
     }
 }
 
 /// Writes as the log does under a full load: 4 MiB at a time, out of huge pages and past the page cache where both are to be had.
-fn stream_probe(path: &Path) -> Result<f64> {
+/// Then reads it back. Returns both rates.
+fn stream_probe(path: &Path) -> Result<(f64, f64)> {
     const WRITE_BYTES: usize = 4 << 20;
-    const WRITES: usize = 64;
+    const WRITES: usize = 256;
     let mut memory = memmap2::MmapMut::map_anon(WRITE_BYTES)?;
     let _ = memory.advise(memmap2::Advice::HugePage);
     memory.fill(3);
     let direct = rustix::fs::OFlags::DIRECT.bits().cast_signed();
     let open = |flags| {
         OpenOptions::new()
+            .read(true)
             .write(true)
             .truncate(true)
             .custom_flags(flags)
@@ -149,7 +155,13 @@ fn stream_probe(path: &Path) -> Result<f64> {
         file.write_all(&memory)?;
         file.sync_data()?;
     }
-    Ok(bytes as f64 / 1e6 / begin.elapsed().as_secs_f64())
+    let (written, begin) = (begin.elapsed(), Instant::now());
+    file.rewind()?;
+    for _ in 0..WRITES {
+        file.read_exact(&mut memory)?;
+    }
+    let rate = |time: Duration| bytes as f64 / 1e6 / time.as_secs_f64();
+    Ok((rate(written), rate(begin.elapsed())))
 }
 
 fn sync_probe(path: &Path) -> Result<f64> {

@@ -4,7 +4,7 @@
 //! run: for each round, for each contender (forwards, then backwards):
 //!   wait for quiet -> level the field -> probe the disk -> start on empty data -> warm up -> cases -> stop
 //! table: rows of (number, contender, compared with, target)   report: medians of per-round ratios
-//! results: what is known, by id and contender, and where it is written
+//! results: one run, as JSON, tables and a chart
 //! ```
 //!
 //! The load is a raw driver over prepared bytes (`drive`), since ordinary clients are slower than the brokers; they
@@ -12,6 +12,7 @@
 
 mod broker;
 mod case;
+mod chart;
 mod drive;
 mod elastic;
 mod machine;
@@ -24,8 +25,7 @@ use anyhow::{Context, Result, bail};
 use broker::{Contender, Places};
 use case::Scale;
 use clap::{Args, Parser, Subcommand};
-use report::Round;
-use results::{Results, Run, SECTIONS};
+use results::Results;
 use run::Plan;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -68,7 +68,7 @@ struct RunArgs {
     /// The handovers with which E2 is measured
     #[arg(long, value_delimiter = ',', default_value = "revoke,seamless")]
     handover: Vec<elastic::Handover>,
-    /// Rounds, instead of the scale's own number
+    /// Rounds, instead of three; a complete run repeats only its main rows
     #[arg(long)]
     rounds: Option<u32>,
     /// Seconds each load counts, instead of the scale's own
@@ -98,12 +98,15 @@ struct RunArgs {
     /// Do not wait for a quiet machine, nor touch its memory: to try things out
     #[arg(long)]
     hurry: bool,
-    /// A sentence about the circumstances, for the top of the table of elastic groups
+    /// A sentence about the circumstances, for the top of RESULTS.md
     #[arg(long)]
     note: Option<String>,
-    /// Keep RESULTS.md and the numbers in this folder, not in bench: for another machine than that of the table there
+    /// Write the results into this folder. Without it only a complete run writes them, into bench
     #[arg(long, value_name = "FOLDER")]
     into: Option<PathBuf>,
+    /// Where upstream.py installs its clients, if not in .cache/compat
+    #[arg(long, value_name = "FOLDER")]
+    cache: Option<PathBuf>,
     /// Print only; leave RESULTS.md as it is
     #[arg(long)]
     dry: bool,
@@ -131,10 +134,7 @@ pub(crate) fn say(line: &str) {
 
 fn table_anew(folder: Option<&Path>) -> Result<()> {
     let folder = folder.unwrap_or(Path::new(env!("CARGO_MANIFEST_DIR")));
-    for section in &SECTIONS {
-        Results::read(section, folder)?.write(section, folder)?;
-    }
-    Ok(())
+    Results::read(folder)?.write(folder)
 }
 
 fn run(args: &RunArgs) -> Result<()> {
@@ -158,7 +158,7 @@ fn run(args: &RunArgs) -> Result<()> {
     scale.rounds = args.rounds.unwrap_or(scale.rounds);
     scale.load_seconds = args.load_seconds.unwrap_or(scale.load_seconds);
     scale.warm_up_seconds = args.warm_up_seconds.unwrap_or(scale.warm_up_seconds);
-    scale.catch_up_gb = args.catch_up_gb.unwrap_or(scale.catch_up_gb);
+    scale.catch_up_gb = args.catch_up_gb.or(scale.catch_up_gb);
     scale.restart_gb = args.restart_gb.unwrap_or(scale.restart_gb);
     let runs_kafka = |one: &Contender| one.is_kafka() && table::wanted(&args.who, one.name());
     let needs_java = Contender::ALL.iter().any(runs_kafka) || table::wanted(&args.only, "P6");
@@ -178,48 +178,80 @@ fn run(args: &RunArgs) -> Result<()> {
         "measuring {}, build profile {profile}",
         places.binary.display()
     ));
-    let (rounds, done) = Plan {
-        places,
-        scale,
-        quick: args.quick,
-        hurry: args.hurry,
-        only: match args.quick && args.only.is_empty() {
-            true => QUICK.map(str::to_owned).to_vec(),
-            false => args.only.clone(),
+    let (began, plan) = (
+        std::time::Instant::now(),
+        Plan {
+            places,
+            scale,
+            quick: args.quick,
+            hurry: args.hurry,
+            only: match args.quick && args.only.is_empty() {
+                true => QUICK.map(str::to_owned).to_vec(),
+                false => args.only.clone(),
+            },
+            who: args.who.clone(),
+            handovers: args.handover.clone(),
         },
-        who: args.who.clone(),
-        handovers: args.handover.clone(),
-    }
-    .run();
-    let kept = keep(args, results, &rounds, &profile);
-    done.and(kept)
-}
-
-/// Prints what is known now, and writes it down unless told not to.
-fn keep(args: &RunArgs, folder: &Path, rounds: &[Round], profile: &str) -> Result<()> {
-    let words: Vec<String> = std::env::args().skip(2).collect();
-    let command = format!("cargo xtask bench {}", measured(&words))
+    );
+    let mut measured = Results {
+        rounds: plan.run()?,
+        upstream: None,
+        command: format!(
+            "cargo xtask bench {}",
+            measured(&Vec::from_iter(std::env::args().skip(2)))
+        )
         .trim()
-        .to_owned();
-    let run = Run {
-        command,
-        profile: Some(profile.to_owned()),
+        .to_owned(),
+        profile,
+        minutes: 0.0,
+        machine: machine::Machine::read(),
+        kafka: KAFKA.to_owned(),
+        note: args.note.clone(),
     };
-    for section in &SECTIONS {
-        let mut results = Results::read(section, folder)?;
-        if !results.take(section, rounds, &run, KAFKA, args.note.as_deref()) {
-            continue;
-        }
-        say(&results.markdown(section));
-        if !args.dry {
-            results.write(section, folder)?;
+    if plan.is_complete() {
+        match upstream(bench, &plan.places.binary, args.cache.as_deref()) {
+            Ok(table) => measured.upstream = Some(table),
+            Err(error) => measured
+                .rounds
+                .iter_mut()
+                .take(1)
+                .for_each(|round| round.failures.push(format!("{error:#}"))),
         }
     }
-    let broken = report::broken(&report::lines(rounds, |_, _, _| true));
+    measured.minutes = began.elapsed().as_secs_f64() / 60.0;
+    say(&measured.markdown());
+    if !args.dry && (plan.is_complete() || args.into.is_some()) {
+        measured.write(results)?;
+    }
+    if measured.rounds.iter().any(|round| !round.failures.is_empty()) {
+        bail!("not everything was measured; the end of the report says why");
+    }
+    let broken = report::broken(&report::lines(&measured.rounds));
     if !broken.is_empty() {
         bail!("promised and not met: {}", broken.join("; "));
     }
     Ok(())
+}
+
+/// Runs the cases of upstream mode that need one Kafka broker, and returns their table.
+fn upstream(bench: &Path, binary: &Path, cache: Option<&Path>) -> Result<String> {
+    let mut python = std::process::Command::new("python3");
+    python.arg(bench.join("upstream.py")).arg("--binary").arg(binary);
+    python.args(cache.into_iter().flat_map(|cache| [Path::new("--cache"), cache]));
+    for case in ["split-rate", "catch-up", "latency", "amplification", "memory"] {
+        python.args(["--only", case]);
+    }
+    let output = python
+        .stderr(std::process::Stdio::inherit())
+        .output()
+        .context("cannot start python3")?;
+    let text = String::from_utf8_lossy(&output.stdout);
+    let rows: Vec<&str> = text.lines().filter(|line| line.starts_with('|')).collect();
+    // Its exit code is also not 0 if a target is missed.
+    if rows.is_empty() || rows.iter().any(|row| row.ends_with("FAILED |")) {
+        bail!("upstream.py has failed: {}", rows.join(" "));
+    }
+    Ok(rows.join("\n") + "\n")
 }
 
 /// The words of a command that say what was measured: neither the note nor a path on this machine.
@@ -227,7 +259,7 @@ fn measured(words: &[String]) -> String {
     let mut kept = Vec::new();
     let mut words = words.iter();
     while let Some(word) = words.next() {
-        if ["--note", "--binary", "--into"].contains(&word.as_str()) {
+        if ["--note", "--binary", "--into", "--cache"].contains(&word.as_str()) {
             words.next();
         } else {
             kept.push(word.as_str());

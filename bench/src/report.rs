@@ -1,287 +1,315 @@
-//! From rounds of numbers to the rows of the table, and a table into its place in RESULTS.md.
+//! From rounds of numbers to the rows of the table.
 
 use crate::broker::Contender;
 use crate::case::Numbers;
 use crate::elastic;
 use crate::machine::Probes;
-use crate::table::{Against, ROWS, Row};
-use anyhow::{Context, Result};
+use crate::table::{Against, DISK_SHARE, ROWS, Row};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::fs;
-use std::path::Path;
 
 /// A median this far behind the schedule means that records wait for those before them, whatever the processor shows.
 const BACKLOG_P50_US: f64 = 100_000.0;
 
+/// The unit of a number, by the end of its name.
+const UNITS: [(&str, &str); 10] = [
+    ("mb_s", "MB/s"),
+    ("records_s", "records/s"),
+    ("commits_s", "commits/s"),
+    ("cpu_s_per_gb", "CPU-s/GB"),
+    ("_us", "µs"),
+    ("_ms", "ms"),
+    ("seconds", "s"),
+    ("_mb", "MB"),
+    ("kb_per_partition", "KB"),
+    ("kb_per_connection", "KB"),
+];
+
 /// Everything measured in one round.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Round {
-    /// Numbers by contender.
+    /// Numbers by contender. All are finite.
     pub(crate) numbers: BTreeMap<String, Numbers>,
     /// The disk before each contender.
     pub(crate) probes: BTreeMap<String, Probes>,
+    /// What could not be measured, and why.
+    pub(crate) failures: Vec<String>,
+}
+
+/// What a row says of one round.
+struct Seen {
+    own: f64,
+    other: Option<f64>,
+    /// What is held against the target.
+    value: f64,
+    /// The share of the disk's rate, where that may meet the target instead.
+    of_disk: Option<f64>,
+    is_saturated: bool,
 }
 
 impl Round {
-    /// A number of a contender, if it was measured.
-    pub(crate) fn number(&self, who: Contender, metric: &str) -> Option<f64> {
-        self.numbers
-            .get(who.name())?
-            .get(metric)
-            .copied()
-            .filter(|number| number.is_finite())
-    }
-
-    /// The names of all numbers of all contenders.
-    pub(crate) fn metrics(&self) -> impl Iterator<Item = &String> {
-        self.numbers.values().flat_map(BTreeMap::keys)
+    fn number(&self, who: Contender, metric: &str) -> Option<f64> {
+        self.numbers.get(who.name())?.get(metric).copied()
     }
 
     /// Whether a contender could not keep the rate of an open loop: its latency is then the length of its backlog.
     fn is_saturated(&self, who: Contender, metric: &str) -> bool {
         let case = metric.split('.').next().unwrap_or_default();
+        let p50_us = self.number(who, &format!("{case}.p50_us"));
         self.number(who, &format!("{case}.saturated"))
-            .is_some_and(|flag| {
-                flag > 0.0
-                    || self
-                        .number(who, &format!("{case}.p50_us"))
-                        .is_some_and(|p50_us| p50_us > BACKLOG_P50_US)
-            })
+            .is_some_and(|flag| flag > 0.0 || p50_us.is_some_and(|p50_us| p50_us > BACKLOG_P50_US))
     }
 
-    /// What a row says of this round; nothing if a side of it was saturated.
-    fn value(&self, row: &Row) -> Option<f64> {
-        let sides = match row.against {
-            Against::AtLeast(other, _) | Against::AtMost(other, _) => vec![row.who, other],
-            _ => vec![row.who],
+    fn see(&self, row: &Row) -> Option<Seen> {
+        let (own, probes) = (
+            self.number(row.who, row.metric)?,
+            self.probes.get(row.who.name())?,
+        );
+        let other = match row.against.other() {
+            Some(who) => Some(self.number(who, row.metric)?),
+            None => None,
         };
-        if sides.iter().any(|who| self.is_saturated(*who, row.metric)) {
-            return None;
-        }
-        let own = self.number(row.who, row.metric)?;
-        match row.against {
-            Against::AtLeast(other, _) | Against::AtMost(other, _) => {
-                Some(own / self.number(other, row.metric)?)
-            }
-            Against::Absolute(_) | Against::AbsoluteAtLeast(_) => Some(own),
-        }
+        let case = row.metric.split('.').next().unwrap_or_default();
+        let mb_s = || self.number(row.who, &format!("{case}.mb_s"));
+        let mut sides = [Some(row.who), row.against.other()].into_iter().flatten();
+        Some(Seen {
+            own,
+            other,
+            value: match row.against {
+                Against::AtMostWithSync(..) => own / (other? + probes.sync_p50_us),
+                _ => own / other.unwrap_or(1.0),
+            },
+            of_disk: match row.against {
+                Against::AtLeastOrWrites(..) => Some(mb_s()? / probes.stream_mb_s),
+                Against::AtLeastOrReads(..) => Some(mb_s()? / probes.read_mb_s),
+                _ => None,
+            },
+            is_saturated: sides.any(|who| self.is_saturated(who, row.metric)),
+        })
     }
 }
 
-/// A row with its values over the rounds.
+/// A row with its medians over the rounds.
 #[derive(Debug)]
 pub(crate) struct Line {
-    id: &'static str,
-    what: &'static str,
-    who: &'static str,
-    against: String,
-    target: f64,
-    promised: bool,
-    median: f64,
-    min: f64,
-    max: f64,
-    met: bool,
-    /// Whether both sides were measured by one command.
-    is_of_one_run: bool,
+    pub(crate) row: Row,
+    pub(crate) own: f64,
+    pub(crate) other: Option<f64>,
+    /// Of the rounds in which no side was saturated, ascending.
+    values: Vec<f64>,
+    of_disk: Option<f64>,
 }
 
-/// Computes every row that the rounds have numbers for. `of_one_run` says whether a number of two contenders is of one command.
-pub(crate) fn lines(rounds: &[Round], of_one_run: impl Fn(&str, Contender, Contender) -> bool) -> Vec<Line> {
+impl Line {
+    pub(crate) fn is_default_against_stock(&self) -> bool {
+        (self.row.who, self.row.against.other()) == (Contender::Durable, Some(Contender::KafkaStock))
+    }
+
+    /// Returns whether the target is met; `None` if no round could be compared.
+    fn is_met(&self) -> Option<bool> {
+        let (target, is_minimum) = self.row.against.target();
+        let value = match self.row.against {
+            Against::AlwaysAtMost(..) => *self.values.last()?,
+            _ => median(self.values.iter().copied())?,
+        };
+        let is_met = if is_minimum {
+            value >= target
+        } else {
+            value <= target
+        };
+        Some(is_met || self.of_disk.is_some_and(|share| share >= DISK_SHARE))
+    }
+
+    fn cells(&self) -> [String; 9] {
+        let (row, (target, is_minimum)) = (&self.row, self.row.against.target());
+        let mut value = median(self.values.iter().copied()).map_or_else(String::new, short);
+        if let [least, .., most] = self.values[..] {
+            let _ = write!(value, " ({} to {})", short(least), short(most));
+        }
+        if let Some(share) = self.of_disk {
+            let _ = write!(value, "; {} of the disk", short(share));
+        }
+        let condition = match row.against {
+            Against::AtLeastOrWrites(..) | Against::AtLeastOrReads(..) => {
+                format!(", or {DISK_SHARE} of the disk")
+            }
+            Against::AtMostWithSync(..) => " of Kafka's plus one sync".to_owned(),
+            Against::AlwaysAtMost(..) => " in every round".to_owned(),
+            _ => String::new(),
+        };
+        let other = row.against.other().zip(self.other);
+        let verdict = match self.is_met() {
+            Some(true) => "yes",
+            Some(false) => "**no**",
+            None => "not compared: saturated",
+        };
+        [
+            row.id.to_owned(),
+            row.what.to_owned(),
+            row.who.name().to_owned(),
+            amount(self.own, row.metric),
+            other.map_or_else(String::new, |(who, value)| {
+                format!("{}: {}", who.name(), amount(value, row.metric))
+            }),
+            value,
+            format!("{} {target}{condition}", if is_minimum { "≥" } else { "≤" }),
+            self.values.len().to_string(),
+            verdict.to_owned(),
+        ]
+    }
+}
+
+/// Returns the middle value, or the mean of the two in the middle.
+pub(crate) fn median(values: impl Iterator<Item = f64>) -> Option<f64> {
+    let mut values: Vec<f64> = values.collect();
+    values.sort_by(f64::total_cmp);
+    Some(f64::midpoint(
+        *values.get(values.len() / 2)?,
+        values[(values.len() - 1) / 2],
+    ))
+}
+
+/// Computes every row that the rounds have numbers for.
+pub(crate) fn lines(rounds: &[Round]) -> Vec<Line> {
     let rows = ROWS
         .iter()
         .chain(crate::case::compaction::ROWS)
         .chain(crate::case::transactions::ROWS)
         .chain(crate::case::security::ROWS)
         .chain(elastic::rows::ROWS);
-    rows.filter_map(|row| {
-        let is_of_one_run = match row.against {
-            Against::AtLeast(other, _) | Against::AtMost(other, _) => of_one_run(row.metric, row.who, other),
-            Against::Absolute(_) | Against::AbsoluteAtLeast(_) => true,
-        };
-        let line = line(row, rounds)?;
+    let line = |row: &Row| {
+        let seen: Vec<Seen> = rounds.iter().filter_map(|round| round.see(row)).collect();
+        let mut values = Vec::from_iter(seen.iter().filter(|one| !one.is_saturated).map(|one| one.value));
+        values.sort_by(f64::total_cmp);
         Some(Line {
-            is_of_one_run,
-            ..line
+            row: *row,
+            own: median(seen.iter().map(|one| one.own))?,
+            other: median(seen.iter().filter_map(|one| one.other)),
+            values,
+            of_disk: median(seen.iter().filter_map(|one| one.of_disk)),
         })
-    })
-    .collect()
+    };
+    rows.filter_map(line).collect()
 }
 
-fn line(row: &Row, rounds: &[Round]) -> Option<Line> {
-    let mut values: Vec<f64> = rounds.iter().filter_map(|round| round.value(row)).collect();
-    values.sort_by(f64::total_cmp);
-    let (first, last) = (*values.first()?, *values.last()?);
-    // The middle three decide when there are enough rounds; four if their number is even.
-    let outer = if values.len() >= 5 {
-        (values.len() - 3) / 2
-    } else {
-        0
-    };
-    let middle = &values[outer..values.len() - outer];
-    let (against, target, at_least) = match row.against {
-        Against::AtLeast(other, target) => (format!("x {}", other.name()), target, true),
-        Against::AtMost(other, target) => (format!("x {}", other.name()), target, false),
-        Against::Absolute(target) => (String::new(), target, false),
-        Against::AbsoluteAtLeast(target) => (String::new(), target, true),
-    };
-    let met = middle.iter().all(|value| {
-        if at_least {
-            *value >= target
-        } else {
-            *value <= target
-        }
-    });
-    Some(Line {
-        id: row.id,
-        what: row.what,
-        who: row.who.name(),
-        against: format!("{}{against}", if at_least { ">= " } else { "<= " }),
-        target,
-        promised: row.promised,
-        median: values[values.len() / 2],
-        min: first,
-        max: last,
-        met,
-        is_of_one_run: true,
-    })
-}
-
-/// Rows as a table in Markdown.
-pub(crate) fn table(lines: &[Line], text: &mut String) {
-    text.push_str("| id | what | who | against | target | median | min | max | met |\n|---|---|---|---|---|---|---|---|---|\n");
+/// Returns rows as a table in Markdown.
+pub(crate) fn table(lines: &[&Line]) -> String {
+    let mut text =
+        "| id | what | who | Anabranch | Kafka | ratio or value | target | rounds | met |\n".to_owned();
+    text.push_str("|---|---|---|---|---|---|---|---|---|\n");
     for line in lines {
-        let _ = writeln!(
-            text,
-            "| {} | {} | {} | {} | {}{} | {} | {} | {} | {}{} |",
-            line.id,
-            line.what,
-            line.who,
-            line.against,
-            short(line.target),
-            if line.promised { " (promised)" } else { "" },
-            short(line.median),
-            short(line.min),
-            short(line.max),
-            if line.met { "yes" } else { "no" },
-            if line.is_of_one_run { "" } else { ", two runs" }
-        );
+        let _ = writeln!(text, "| {} |", line.cells().join(" | "));
     }
+    text
 }
 
-/// Puts a part of RESULTS.md, which begins with its heading, in the place of the one that was there, and leaves the others.
-pub(crate) fn splice(folder: &Path, heading: &str, part: &str) -> Result<()> {
-    let file = folder.join("RESULTS.md");
-    let text = fs::read_to_string(&file).unwrap_or_default();
-    fs::write(&file, spliced(&text, heading, part)).context("cannot write RESULTS.md")
-}
-
-fn spliced(text: &str, heading: &str, part: &str) -> String {
-    let mut parts: Vec<String> = Vec::new();
-    for line in text.lines() {
-        if line.starts_with("# ") || parts.is_empty() {
-            parts.push(String::new());
-        }
-        let _ = parts.last_mut().map(|part| writeln!(part, "{line}"));
-    }
-    let part = format!("{}\n", part.trim_end());
-    match parts.iter_mut().find(|one| one.lines().next() == Some(heading)) {
-        Some(old) => *old = part,
-        None => parts.push(part),
-    }
-    let parts: Vec<&str> = parts.iter().map(|part| part.trim_end()).collect();
-    parts.join("\n\n") + "\n"
-}
-
-/// Promised rows of these that were not met.
+/// Returns the promised rows that were not met.
 pub(crate) fn broken(lines: &[Line]) -> Vec<String> {
-    let broken = lines.iter().filter(|line| line.promised && !line.met);
+    let broken = lines
+        .iter()
+        .filter(|line| line.row.promised && line.is_met() == Some(false));
     broken
-        .map(|line| format!("{} {} ({}): {}", line.id, line.what, line.who, short(line.median)))
+        .map(|line| format!("{} {}", line.row.id, line.row.what))
         .collect()
 }
 
-/// A number with about three digits.
+/// Returns a number with its unit.
+pub(crate) fn amount(number: f64, metric: &str) -> String {
+    match UNITS.iter().find(|(ending, _)| metric.ends_with(ending)) {
+        Some((_, unit)) => format!("{} {unit}", short(number)),
+        None => short(number),
+    }
+}
+
+/// A number with about three digits, or all of its whole part.
 pub(crate) fn short(number: f64) -> String {
     match number.abs() {
+        size if size >= 999.5 => format!(
+            "{},{:03}",
+            short_whole((number / 1e3 + 5e-4 * number.signum()).trunc()),
+            size.round() as u64 % 1_000
+        ),
         size if size >= 100.0 => format!("{number:.0}"),
         size if size >= 10.0 => format!("{number:.1}"),
         size if size >= 0.1 || size == 0.0 => format!("{number:.2}"),
-        _ => format!("{number:.4}"),
+        _ => format!("{number:.3}"),
+    }
+}
+
+fn short_whole(number: f64) -> String {
+    match number.abs() >= 1e3 {
+        true => short(number),
+        false => format!("{number:.0}"),
     }
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
 
-    fn round(durable: f64, kafka: f64) -> Round {
-        let numbers = |value| Numbers::from([("p1.mb_s".to_owned(), value)]);
-        let numbers = BTreeMap::from([
-            ("durable".to_owned(), numbers(durable)),
-            ("K0".to_owned(), numbers(kafka)),
-        ]);
+    /// Returns a round on a disk that syncs in 100 µs, writes 500 MB/s and reads 1,000.
+    pub(crate) fn round(metric: &str, durable: f64, kafka: f64) -> Round {
+        let probes = Probes {
+            sync_p50_us: 100.0,
+            stream_mb_s: 500.0,
+            read_mb_s: 1_000.0,
+        };
+        let numbers = |value| Numbers::from([(metric.to_owned(), value)]);
         Round {
-            numbers,
-            ..Round::default()
+            numbers: BTreeMap::from([
+                ("durable".into(), numbers(durable)),
+                ("K0".into(), numbers(kafka)),
+            ]),
+            probes: BTreeMap::from([("durable".into(), probes)]),
+            failures: Vec::new(),
         }
+    }
+
+    fn verdict(metric: &str, pairs: &[(f64, f64)]) -> Option<bool> {
+        let rounds = Vec::from_iter(pairs.iter().map(|(ours, theirs)| round(metric, *ours, *theirs)));
+        lines(&rounds)[0].is_met()
     }
 
     #[test]
     fn a_rate_that_one_side_could_not_keep_is_not_compared() {
-        let round = |saturated: f64, p50_us: f64| {
-            let of = |saturated, p50_us| {
-                Numbers::from([
-                    ("l1.saturated".to_owned(), saturated),
-                    ("l1.p50_us".to_owned(), p50_us),
-                ])
-            };
-            let numbers = [
-                ("durable".to_owned(), of(0.0, 250.0)),
-                ("K0".to_owned(), of(saturated, p50_us)),
-            ];
-            Round {
-                numbers: BTreeMap::from(numbers),
-                ..Round::default()
-            }
+        let is_compared = |saturated: f64, p50_us: f64| {
+            let mut round = round("l1.p50_us", 250.0, p50_us);
+            round
+                .numbers
+                .get_mut("K0")
+                .unwrap()
+                .insert("l1.saturated".into(), saturated);
+            lines(&[round])[0].is_met().is_some()
         };
-        let compared = |round: Round| lines(&[round], |_, _, _| true).iter().any(|line| line.id == "L1");
-        assert!(compared(round(0.0, 500.0)));
-        assert!(!compared(round(1.0, 500.0)), "the broker's core was full");
-        assert!(!compared(round(0.0, 15e6)), "the backlog only grew");
+        assert!(is_compared(0.0, 500.0));
+        assert!(!is_compared(1.0, 500.0), "the broker's core was full");
+        assert!(!is_compared(0.0, 15e6), "the backlog only grew");
     }
 
     #[test]
-    fn a_part_replaces_the_one_under_its_heading_only() {
-        let text = "# A\n\nremark\n\n# B\n\nold\n## sub\n";
-        assert_eq!(
-            spliced(text, "# B", "# B\n\nnew\n"),
-            "# A\n\nremark\n\n# B\n\nnew\n"
-        );
-        assert_eq!(
-            spliced(text, "# C", "# C\n\nmore"),
-            format!("{text}\n# C\n\nmore\n")
-        );
-        assert_eq!(spliced("", "# A", "# A\n"), "# A\n");
+    fn the_median_decides_unless_a_row_must_hold_in_every_round() {
+        let (good, bad) = ((200.0, 100.0), (100.0, 100.0));
+        assert_eq!(verdict("p1.mb_s", &[good, bad, good]), Some(true));
+        assert_eq!(verdict("p1.mb_s", &[good, bad, bad]), Some(false));
+        let (good, bad) = ((1.0, 10.0), (5.0, 10.0));
+        assert_eq!(verdict("l1.p99_us", &[good, good, good]), Some(true));
+        assert_eq!(verdict("l1.p99_us", &[good, bad, good]), Some(false));
     }
 
     #[test]
-    fn one_bad_round_of_five_does_not_break_a_promise_two_do() {
-        let good = || round(200.0, 100.0);
-        let bad = || round(100.0, 100.0);
-        let of = |rounds: &[Round]| {
-            lines(rounds, |_, _, _| true)
-                .into_iter()
-                .find(|line| line.promised)
-                .map(|line| line.met)
-        };
-        assert_eq!(of(&[good(), good(), bad(), good(), good()]), Some(true));
-        assert_eq!(of(&[good(), bad(), bad(), good(), good()]), Some(false));
-        let nine = |bad_ones: usize| -> Vec<Round> {
-            (0..9)
-                .map(|nth| if nth < bad_ones { bad() } else { good() })
-                .collect()
-        };
-        assert_eq!((of(&nine(3)), of(&nine(4))), (Some(true), Some(false)));
+    fn the_disk_bounds_what_is_asked_of_a_durable_broker() {
+        assert_eq!(verdict("p1.mb_s", &[(450.0, 900.0)]), Some(true));
+        assert_eq!(verdict("p1.mb_s", &[(440.0, 900.0)]), Some(false));
+        assert_eq!(verdict("c2_3.mb_s", &[(890.0, 900.0)]), Some(false));
+        assert_eq!(verdict("c2_3.mb_s", &[(900.0, 900.0)]), Some(true));
+        assert_eq!(verdict("p5_1.ack_us", &[(215.0, 100.0)]), Some(true));
+        assert_eq!(verdict("p5_1.ack_us", &[(225.0, 100.0)]), Some(false));
+    }
+
+    #[test]
+    fn numbers_are_short_and_grouped() {
+        let shown = [0.0123, 1.5, 352.3, 999.7, 2_182_897.2, 1_999.6].map(short);
+        assert_eq!(shown, ["0.012", "1.50", "352", "1,000", "2,182,897", "2,000"]);
     }
 }

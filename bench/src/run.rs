@@ -8,7 +8,7 @@ use crate::report::Round;
 use crate::say;
 use crate::table::wanted;
 use anyhow::{Context, Result};
-use std::collections::BTreeSet;
+use std::time::Instant;
 
 /// Gigabytes touched and freed before each contender.
 const LEVEL_GB: usize = 6;
@@ -29,39 +29,54 @@ pub(crate) struct Plan {
     pub(crate) handovers: Vec<elastic::Handover>,
 }
 
+/// What a complete run measures in every round, of the default broker and stock Kafka. The rest it measures once.
+const REPEATED: [&str; 10] = ["P1", "P2", "P3", "P5", "C2", "L1", "U1", "E6", "E13", "E14"];
+
+/// What a complete run measures of the other contenders.
+const OF_RELAXED: [&str; 3] = ["P1", "P2", "L"];
+const OF_SYNCING_KAFKA: [&str; 3] = ["P4", "P5", "L1"];
+
 impl Plan {
-    fn wants(&self, ids: &str) -> bool {
-        ids.split(' ').any(|id| wanted(&self.only, id))
+    /// Returns whether the run is the one that RESULTS.md shows.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.only.is_empty() && self.who.is_empty()
     }
 
-    /// Measures all rounds. The numbers of contenders that were measured before something failed are kept.
-    pub(crate) fn run(&self) -> (Vec<Round>, Result<()>) {
-        let mut rounds = Vec::new();
-        let mut done = Ok(());
-        for number in 0..self.scale.rounds {
-            let mut round = Round::default();
-            done = self.round(number, &mut round);
-            rounds.push(round);
-            if done.is_err() {
-                break;
+    /// Returns the ids to measure of a contender in a round, all if empty; `None` if it sits the round out.
+    fn ids(&self, contender: Contender, round: u32) -> Option<Vec<String>> {
+        let ids: &[&str] = match (contender, round) {
+            _ if !self.is_complete() => {
+                return wanted(&self.who, contender.name()).then(|| self.only.clone());
             }
-        }
+            (Contender::Durable | Contender::KafkaStock, 0) => &[],
+            (Contender::Durable | Contender::KafkaStock, _) => &REPEATED,
+            (Contender::Relaxed, 0) => &OF_RELAXED,
+            (Contender::KafkaSync, 0) => &OF_SYNCING_KAFKA,
+            _ => return None,
+        };
+        Some(ids.iter().map(|id| (*id).to_owned()).collect())
+    }
+
+    /// Measures all rounds. A case that fails is noted in its round, and the others go on.
+    pub(crate) fn run(&self) -> Result<Vec<Round>> {
+        let rounds = (0..self.scale.rounds).map(|number| self.round(number)).collect();
         // Tens of gigabytes, and of no use to anybody.
         let data = self.places.work.join("data");
         if data.exists() {
-            let removed = std::fs::remove_dir_all(&data);
-            done = done.and(removed.with_context(|| format!("cannot remove {}", data.display())));
+            std::fs::remove_dir_all(&data).with_context(|| format!("cannot remove {}", data.display()))?;
         }
-        (rounds, done)
+        rounds
     }
 
-    fn round(&self, number: u32, round: &mut Round) -> Result<()> {
-        let mut order = Contender::ALL.to_vec();
-        order.retain(|contender| wanted(&self.who, contender.name()));
+    fn round(&self, number: u32) -> Result<Round> {
+        let (mut round, mut order) = (Round::default(), Contender::ALL.to_vec());
         if number % 2 == 1 {
             order.reverse();
         }
         for contender in order {
+            let Some(only) = self.ids(contender, number) else {
+                continue;
+            };
             let busy = if self.hurry { f64::NAN } else { wait_until_quiet() };
             if !self.hurry {
                 level_the_field(LEVEL_GB);
@@ -76,95 +91,116 @@ impl Plan {
                 probes.stream_mb_s,
                 busy * 100.0
             ));
-            let mut numbers = Numbers::new();
-            let measured = self.measure(contender, &mut numbers);
+            let mut turn = Turn {
+                plan: self,
+                contender,
+                only,
+                numbers: Numbers::new(),
+                failures: &mut round.failures,
+            };
+            turn.measure();
+            let mut numbers = turn.numbers;
             for (name, value) in &numbers {
                 say(&format!("  {name} = {value:.3}"));
             }
-            measured.with_context(|| format!("measuring {}", contender.name()))?;
+            numbers.retain(|_, value| value.is_finite());
             round.numbers.insert(contender.name().into(), numbers);
             round.probes.insert(contender.name().into(), probes);
         }
-        Ok(())
+        Ok(round)
+    }
+}
+
+/// One contender in one round.
+struct Turn<'a> {
+    plan: &'a Plan,
+    contender: Contender,
+    only: Vec<String>,
+    numbers: Numbers,
+    failures: &'a mut Vec<String>,
+}
+
+impl Turn<'_> {
+    /// Runs a case if one of its ids is wanted.
+    fn case(&mut self, ids: &str, run: impl FnOnce(&mut Numbers) -> Result<()>) {
+        if !ids.split(' ').any(|id| wanted(&self.only, id)) {
+            return;
+        }
+        let began = Instant::now();
+        if let Err(error) = run(&mut self.numbers) {
+            let failure = format!("{}, {ids}: {error:#}", self.contender.name());
+            say(&format!("error: {failure}"));
+            self.failures.push(failure);
+        }
+        say(&format!("  {ids}: {:.0} s", began.elapsed().as_secs_f64()));
     }
 
-    /// All cases of one contender.
-    fn measure(&self, contender: Contender, numbers: &mut Numbers) -> Result<()> {
-        if self.wants("P1 P2 P3 P4 P5 P6 P8 C1 C2 U1") {
-            self.loads(contender, numbers)?;
-        }
-        if self.wants("L1 L2 L3") {
+    fn measure(&mut self) {
+        let (plan, who, only) = (self.plan, self.contender, self.only.clone());
+        let (places, scale) = (&plan.places, plan.scale);
+        self.case("P1 P2 P3 P4 P5 P6 P8 C1 C2 U1", |numbers| {
+            loads(plan, who, &|id| wanted(&only, id), numbers)
+        });
+        self.case("L1 L2 L3", |numbers| {
             // The driver's half of the split layout; the broker is started on core 0.
             crate::pin(Some(1))?;
-            let done = latency::run(contender, &self.places, self.scale, numbers);
-            crate::pin(None)?;
-            done?;
+            let done = latency::run(who, places, scale, &|id| wanted(&only, id), numbers);
+            crate::pin(None).and(done)
+        });
+        if !matches!(who, Contender::Durable | Contender::KafkaStock) {
+            return;
         }
-        if matches!(contender, Contender::Durable | Contender::KafkaStock) {
-            self.lives(contender, numbers)?;
+        self.case("S1 M1", |numbers| {
+            life::start_and_idle(who, places, scale, numbers)
+        });
+        self.case("M2", |numbers| life::many_partitions(who, places, numbers));
+        self.case("M3", |numbers| life::idle_connections(who, places, numbers));
+        self.case("R1", |numbers| life::restart(who, places, scale, numbers));
+        self.case("K1", |numbers| compaction::run(who, places, scale, numbers));
+        self.case("T1", |numbers| transactions::run(who, places, scale, numbers));
+        self.case("X1", |numbers| security::tls(who, places, scale, numbers));
+        if who == Contender::Durable {
+            self.case("X2", |numbers| security::acls(places, scale, numbers));
+        }
+        self.case("R2", |numbers| life::terminate_under_load(who, places, numbers));
+        for id in elastic::IDS {
             let stage = elastic::Stage {
-                contender,
-                places: &self.places,
-                quick: self.quick,
-                handovers: &self.handovers,
+                contender: who,
+                places,
+                quick: plan.quick || (plan.is_complete() && !REPEATED.contains(&id)),
+                handovers: &plan.handovers,
             };
-            elastic::run(stage, &|id| wanted(&self.only, id), numbers)?;
+            self.case(id, |numbers| elastic::run(stage, id, numbers));
         }
-        Ok(())
     }
+}
 
-    fn loads(&self, contender: Contender, numbers: &mut Numbers) -> Result<()> {
-        let broker = Broker::fresh(contender, &self.places, None)?;
-        throughput::warm_up(&broker, self.scale).context("warm-up")?;
-        let foreign = Foreign::begin(broker.cpu_seconds() + own_cpu_seconds());
-        throughput::producers(&broker, self.scale, &|id| wanted(&self.only, id), numbers)?;
-        if self.wants("C1") {
-            throughput::tailing(&broker, self.scale, numbers).context("C1")?;
-        }
-        if self.wants("C2") {
-            throughput::catch_up(&broker, self.scale, numbers).context("C2")?;
-        }
-        let share = foreign.share(broker.cpu_seconds() + own_cpu_seconds());
-        let ids = numbers
-            .keys()
-            .filter_map(|metric| metric.split(['.', '_']).next());
-        let ids: BTreeSet<String> = ids.map(str::to_owned).collect();
-        numbers.extend(ids.into_iter().map(|id| (format!("{id}.foreign_share"), share)));
-        if self.wants("P6") && matches!(contender, Contender::Durable | Contender::KafkaStock) {
-            let part = if self.scale.rounds > 1 { 1.0 } else { 0.3 };
-            clients::run(&broker, &self.places, part, numbers).context("P6")?;
-        }
-        Ok(())
+/// The cases that share one broker.
+fn loads(
+    plan: &Plan,
+    contender: Contender,
+    wants: &dyn Fn(&str) -> bool,
+    numbers: &mut Numbers,
+) -> Result<()> {
+    let broker = Broker::fresh(contender, &plan.places, None)?;
+    throughput::warm_up(&broker, plan.scale).context("warm-up")?;
+    let foreign = Foreign::begin(broker.cpu_seconds() + own_cpu_seconds());
+    throughput::producers(&broker, plan.scale, wants, numbers)?;
+    if wants("C1") {
+        throughput::tailing(&broker, plan.scale, numbers).context("C1")?;
     }
-
-    fn lives(&self, contender: Contender, numbers: &mut Numbers) -> Result<()> {
-        if self.wants("S1 M1") {
-            life::start_and_idle(contender, &self.places, self.scale, numbers).context("S1, M1")?;
-        }
-        if self.wants("M2") {
-            life::many_partitions(contender, &self.places, numbers).context("M2")?;
-        }
-        if self.wants("M3") {
-            life::idle_connections(contender, &self.places, numbers).context("M3")?;
-        }
-        if self.wants("R1") {
-            life::restart(contender, &self.places, self.scale, numbers).context("R1")?;
-        }
-        if self.wants("K1") {
-            compaction::run(contender, &self.places, self.scale, numbers).context("K1")?;
-        }
-        if self.wants("T1") {
-            transactions::run(contender, &self.places, self.scale, numbers).context("T1")?;
-        }
-        if self.wants("X1") {
-            security::tls(contender, &self.places, self.scale, numbers).context("X1")?;
-        }
-        if self.wants("X2") && contender == Contender::Durable {
-            security::acls(&self.places, self.scale, numbers).context("X2")?;
-        }
-        if self.wants("R2") {
-            life::terminate_under_load(contender, &self.places, numbers).context("R2")?;
-        }
-        Ok(())
+    if wants("C2") {
+        throughput::catch_up(&broker, plan.scale, numbers).context("C2")?;
     }
+    let share = foreign.share(broker.cpu_seconds() + own_cpu_seconds());
+    numbers.insert("loads.foreign_share".into(), share);
+    if wants("P6") && matches!(contender, Contender::Durable | Contender::KafkaStock) {
+        let part = if plan.scale.rounds > 1 && !plan.is_complete() {
+            1.0
+        } else {
+            0.3
+        };
+        clients::run(&broker, &plan.places, part, numbers).context("P6")?;
+    }
+    Ok(())
 }

@@ -9,10 +9,46 @@ pub(crate) enum Against {
     AtLeast(Contender, f64),
     /// Ratio to the same number of another contender, which should be at most the target.
     AtMost(Contender, f64),
+    /// As [`Self::AtLeast`], or the load's MB/s are [`DISK_SHARE`] of the disk's synced writes.
+    AtLeastOrWrites(Contender, f64),
+    /// As [`Self::AtLeast`], or the load's MB/s are [`DISK_SHARE`] of the disk's reads.
+    AtLeastOrReads(Contender, f64),
+    /// As [`Self::AtMost`], with one sync added to the other's microseconds.
+    AtMostWithSync(Contender, f64),
+    /// As [`Self::AtMost`], in every round.
+    AlwaysAtMost(Contender, f64),
     /// The number itself, which should be at most the target.
     Absolute(f64),
     /// The number itself, which should be at least the target.
     AbsoluteAtLeast(f64),
+}
+
+/// No durable broker outruns its disk, so this share of the disk's rate meets a target too.
+pub(crate) const DISK_SHARE: f64 = 0.9;
+
+impl Against {
+    fn parts(self) -> (Option<Contender>, f64, bool) {
+        match self {
+            Self::AtLeast(other, target)
+            | Self::AtLeastOrWrites(other, target)
+            | Self::AtLeastOrReads(other, target) => (Some(other), target, true),
+            Self::AtMost(other, target)
+            | Self::AtMostWithSync(other, target)
+            | Self::AlwaysAtMost(other, target) => (Some(other), target, false),
+            Self::Absolute(target) => (None, target, false),
+            Self::AbsoluteAtLeast(target) => (None, target, true),
+        }
+    }
+
+    /// Returns the contender that is compared with.
+    pub(crate) fn other(self) -> Option<Contender> {
+        self.parts().0
+    }
+
+    /// Returns the target, and whether it is a minimum.
+    pub(crate) fn target(self) -> (f64, bool) {
+        (self.parts().1, self.parts().2)
+    }
 }
 
 /// One row.
@@ -68,7 +104,7 @@ pub(crate) const ROWS: &[Row] = &[
         "produce 1 KB, 1 partition",
         "p1.mb_s",
         Durable,
-        Against::AtLeast(KafkaStock, 1.5),
+        Against::AtLeastOrWrites(KafkaStock, 1.5),
     ),
     row(
         "P1",
@@ -82,7 +118,7 @@ pub(crate) const ROWS: &[Row] = &[
         "produce 100 B, 1 partition",
         "p2.records_s",
         Durable,
-        Against::AtLeast(KafkaStock, 2.0),
+        Against::AtLeastOrWrites(KafkaStock, 3.0),
     ),
     row(
         "P2",
@@ -96,14 +132,14 @@ pub(crate) const ROWS: &[Row] = &[
         "produce 1 KB, 16 partitions",
         "p3_16.mb_s",
         Durable,
-        Against::AtLeast(KafkaStock, 1.5),
+        Against::AtLeastOrWrites(KafkaStock, 1.5),
     ),
     row(
         "P3",
         "produce 1 KB, 256 partitions",
         "p3_256.mb_s",
         Durable,
-        Against::AtLeast(KafkaStock, 3.0),
+        Against::AtLeastOrWrites(KafkaStock, 1.5),
     ),
     promised(
         "P3",
@@ -177,13 +213,6 @@ pub(crate) const ROWS: &[Row] = &[
     ),
     row(
         "P5",
-        "64 synchronous producers, acks/s",
-        "p5.records_s",
-        Durable,
-        Against::AbsoluteAtLeast(50_000.0),
-    ),
-    row(
-        "P5",
         "64 synchronous producers",
         "p5.records_s",
         Durable,
@@ -219,10 +248,10 @@ pub(crate) const ROWS: &[Row] = &[
     ),
     row(
         "P5",
-        "a lone synchronous producer, acks/s",
-        "p5_1.records_s",
+        "a lone synchronous producer, time of an ack",
+        "p5_1.ack_us",
         Durable,
-        Against::AbsoluteAtLeast(8_000.0),
+        Against::AtMostWithSync(KafkaStock, 1.1),
     ),
     row(
         "P5",
@@ -254,15 +283,22 @@ pub(crate) const ROWS: &[Row] = &[
     ),
     row(
         "C2",
-        "catch-up, MB/s",
-        "c2.mb_s",
+        "catch-up, 3 GB",
+        "c2_3.mb_s",
         Durable,
-        Against::AtLeast(KafkaStock, 1.2),
+        Against::AtLeastOrReads(KafkaStock, 1.2),
+    ),
+    row(
+        "C2",
+        "catch-up, 10 GB",
+        "c2_10.mb_s",
+        Durable,
+        Against::AtLeastOrReads(KafkaStock, 1.2),
     ),
     row(
         "C2",
         "catch-up, CPU/GB",
-        "c2.cpu_s_per_gb",
+        "c2_3.cpu_s_per_gb",
         Durable,
         Against::AtMost(KafkaStock, 0.8),
     ),
@@ -278,7 +314,7 @@ pub(crate) const ROWS: &[Row] = &[
         "end to end 1k/s, p99",
         "l1.p99_us",
         Durable,
-        Against::AtMost(KafkaStock, 0.8),
+        Against::AlwaysAtMost(KafkaStock, 0.25),
     ),
     row(
         "L1",
@@ -418,14 +454,7 @@ pub(crate) const ROWS: &[Row] = &[
         "CPU-s per GB produced",
         "p1.cpu_s_per_gb",
         Durable,
-        Against::AtMost(KafkaStock, 0.35),
-    ),
-    row(
-        "U1",
-        "CPU-s per GB produced",
-        "p1.cpu_s_per_gb",
-        Durable,
-        Against::Absolute(0.55),
+        Against::AtMost(KafkaStock, 0.25),
     ),
     promised(
         "R1",

@@ -18,7 +18,13 @@ const BUSY_MAX: f64 = 0.95;
 const LATE_US_MAX: u64 = 1_000;
 
 /// Measures one contender; the driver's core is set by the caller.
-pub(crate) fn run(contender: Contender, places: &Places, scale: Scale, numbers: &mut Numbers) -> Result<()> {
+pub(crate) fn run(
+    contender: Contender,
+    places: &Places,
+    scale: Scale,
+    wanted: &dyn Fn(&str) -> bool,
+    numbers: &mut Numbers,
+) -> Result<()> {
     let broker = Broker::fresh(contender, places, Some(0))?;
     let warm = Duration::from_secs(scale.warm_up_seconds);
     Admin::connect(&broker.address)?.create_topic("warm-up", 1, &[])?;
@@ -29,7 +35,7 @@ pub(crate) fn run(contender: Contender, places: &Places, scale: Scale, numbers: 
         ..Load::bulk(Duration::ZERO, warm).lone()
     };
     produce::run(&broker.address, "warm-up", &load, || ())?;
-    for (name, per_second) in RATES {
+    for (name, per_second) in RATES.into_iter().filter(|(name, _)| wanted(&name.to_uppercase())) {
         Admin::connect(&broker.address)?.create_topic(name, 1, &[])?;
         let (begin, cpu) = (Instant::now(), broker.cpu_seconds());
         let seconds = Duration::from_secs(scale.load_seconds);

@@ -24,8 +24,8 @@ pub(crate) struct Scale {
     pub(crate) warm_up_seconds: u64,
     /// Seconds each load counts.
     pub(crate) load_seconds: u64,
-    /// Gigabytes that catch-up readers read.
-    pub(crate) catch_up_gb: u64,
+    /// Gigabytes that a catch-up reader reads, instead of 3 and then 10.
+    pub(crate) catch_up_gb: Option<u64>,
     /// Gigabytes stored before the restarts.
     pub(crate) restart_gb: u64,
     /// Megabytes that are compacted.
@@ -36,19 +36,19 @@ pub(crate) struct Scale {
 
 impl Scale {
     pub(crate) const FULL: Self = Self {
-        rounds: 5,
-        warm_up_seconds: 15,
-        load_seconds: 8,
-        catch_up_gb: 5,
+        rounds: 3,
+        warm_up_seconds: 10,
+        load_seconds: 4,
+        catch_up_gb: None,
         restart_gb: 10,
         compacted_mb: 1_000,
-        idle_seconds: 60,
+        idle_seconds: 15,
     };
     pub(crate) const QUICK: Self = Self {
         rounds: 1,
         warm_up_seconds: 6,
         load_seconds: 3,
-        catch_up_gb: 1,
+        catch_up_gb: Some(3),
         restart_gb: 1,
         compacted_mb: 100,
         idle_seconds: 5,

@@ -201,6 +201,9 @@ fn run(broker: &Broker, name: &str, load: &Load, numbers: &mut Numbers) -> Resul
     })?;
     numbers.insert(format!("{name}.mb_s"), achieved.megabytes_per_second());
     numbers.insert(format!("{name}.records_s"), achieved.records_per_second());
+    if load.connections == 1 {
+        numbers.insert(format!("{name}.ack_us"), 1e6 / achieved.records_per_second());
+    }
     numbers.insert(
         format!("{name}.p50_us"),
         achieved.answer_us.value_at_quantile(0.5) as f64,
@@ -259,20 +262,28 @@ pub(crate) fn catch_up(broker: &Broker, scale: Scale, numbers: &mut Numbers) -> 
     if broker.contender == Contender::KafkaSync {
         return Ok(());
     }
+    let sizes = scale.catch_up_gb.map_or(vec![3, 10], |gigabytes| vec![gigabytes]);
+    sizes
+        .into_iter()
+        .try_for_each(|gigabytes| catch_up_on(broker, scale, gigabytes, numbers))
+}
+
+fn catch_up_on(broker: &Broker, scale: Scale, gigabytes: u64, numbers: &mut Numbers) -> Result<()> {
+    let name = &format!("c2_{gigabytes}");
     let load = Load {
-        bytes_max: Some(scale.catch_up_gb * 1_000_000_000),
+        bytes_max: Some(gigabytes * 1_000_000_000),
         warm_up: Duration::ZERO,
         measured: Duration::from_secs(600),
         ..bulk(scale)
     };
-    with_topic(broker, "c2", 1, |admin| {
-        produce::run(&broker.address, "c2", &load, || ())?;
-        let end = admin.end_offset("c2", 0)?;
+    with_topic(broker, name, 1, |admin| {
+        produce::run(&broker.address, name, &load, || ())?;
+        let end = admin.end_offset(name, 0)?;
         let before = broker.cpu_seconds();
-        let read = consume::catch_up(&broker.address, None, "c2", &[end], Duration::from_secs(600))?;
-        numbers.insert("c2.mb_s".into(), read.megabytes_per_second());
+        let read = consume::catch_up(&broker.address, None, name, &[end], Duration::from_secs(600))?;
+        numbers.insert(format!("{name}.mb_s"), read.megabytes_per_second());
         numbers.insert(
-            "c2.cpu_s_per_gb".into(),
+            format!("{name}.cpu_s_per_gb"),
             (broker.cpu_seconds() - before) / (read.bytes as f64 / 1e9),
         );
         Ok(())

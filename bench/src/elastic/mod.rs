@@ -49,10 +49,8 @@ use crate::broker::{Broker, Contender, Places};
 use crate::case::Numbers;
 use crate::drive::admin::Admin;
 use crate::machine::{Foreign, own_cpu_seconds};
-use crate::say;
-use anyhow::{Context, Result};
+use anyhow::Result;
 use backlog::Backlog;
-use std::time::Instant;
 
 /// All ids, in order.
 pub(crate) const IDS: [&str; 16] = [
@@ -88,25 +86,16 @@ pub(crate) struct Stage<'a> {
     pub(crate) handovers: &'a [Handover],
 }
 
-/// Measures what is wanted of one contender: [`Contender::Durable`] or [`Contender::KafkaStock`].
-pub(crate) fn run(stage: Stage<'_>, wanted: &dyn Fn(&str) -> bool, numbers: &mut Numbers) -> Result<()> {
-    for id in IDS.iter().filter(|id| wanted(id)) {
-        let (begin, own) = (Instant::now(), own_cpu_seconds());
-        let foreign = Foreign::begin(own);
-        let mut of_brokers = 0.0;
-        let mut found = Numbers::new();
-        measure(id, stage, &mut found, &mut of_brokers).with_context(|| (*id).to_owned())?;
-        if found.is_empty() {
-            continue;
-        }
-        let name = id.to_lowercase();
-        found.insert(
-            format!("{name}.foreign_share"),
-            foreign.share(own_cpu_seconds() + of_brokers),
-        );
-        say(&format!("  {id}: {:.0} s", begin.elapsed().as_secs_f64()));
-        numbers.extend(found);
+/// Measures one id of one contender: [`Contender::Durable`] or [`Contender::KafkaStock`].
+pub(crate) fn run(stage: Stage<'_>, id: &str, numbers: &mut Numbers) -> Result<()> {
+    let foreign = Foreign::begin(own_cpu_seconds());
+    let (mut found, mut of_brokers) = (Numbers::new(), 0.0);
+    measure(id, stage, &mut found, &mut of_brokers)?;
+    if !found.is_empty() {
+        let share = foreign.share(own_cpu_seconds() + of_brokers);
+        found.insert(format!("{}.foreign_share", id.to_lowercase()), share);
     }
+    numbers.extend(found);
     Ok(())
 }
 
