@@ -12,7 +12,7 @@ use crate::sourcing::{SettingFlags, Sourcing};
 
 const EXAMPLES: &str = "\
 Examples:
-  anabranch config list                             every setting, its value, and where the value came from
+  anabranch config list                             every setting, its value and its source
   anabranch config explain durability
   anabranch config check /etc/anabranch.toml        is this file right? changes nothing";
 
@@ -120,6 +120,19 @@ fn explain(args: &ExplainArgs) -> Outcome {
     let resolved = args.sourcing.resolve(&SettingFlags::default())?;
     match settings::explain(&args.key, &resolved) {
         Some(text) => output::print(&text),
+        None if anabranch_core::config::group::KEYS
+            .iter()
+            .any(|key| key.name == args.key) =>
+        {
+            let failure = Failure::not_found(format!(
+                "\"{}\" is a setting of groups, not of the broker",
+                args.key
+            ));
+            Err(failure.hint(format!(
+                "`anabranch group config GROUP {}=VALUE` sets it",
+                args.key
+            )))
+        }
         None => {
             let failure = Failure::not_found(format!("there is no setting \"{}\"", args.key));
             let known = || {

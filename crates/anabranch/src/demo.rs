@@ -300,10 +300,13 @@ fn introduction(place: &Place, workload: &Workload) -> String {
     let (whose, address) = (place.title(), place.address());
     let (records, keys) = (
         grouped(u64::from(workload.len())),
-        grouped(u64::from(workload.key_count())),
+        match workload.key_count() {
+            1 => "1 key".to_owned(),
+            count => format!("{} keys", grouped(u64::from(count))),
+        },
     );
     let mut text = format!(
-        "{whose} at {address}: {records} records of {keys} keys in one partition of {}\n",
+        "{whose} at {address}: {records} records of {keys} in one partition of {}\n",
         place.topic
     );
     if let Some(api) = &place.api {
@@ -356,6 +359,9 @@ fn workload(args: &Args, format: Format) -> Outcome<Workload> {
     };
     if let Some(layout) = &contents.layout {
         output::note(&format!("note: {layout}"), format);
+    }
+    for warning in &contents.warnings {
+        output::note(&format!("warning: {warning}"), format);
     }
     Ok(Workload::of_records(contents.records))
 }

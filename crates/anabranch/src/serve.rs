@@ -64,6 +64,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
     for open in resolved.settings.exposures() {
         tracing::warn!("{}; {}", open.problem, open.remedy);
     }
+    keep_freed_memory();
     let cores = std::thread::available_parallelism().map_or(WORKERS.0, usize::from);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(cores.clamp(WORKERS.0, WORKERS.1))
@@ -75,6 +76,12 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
     // Dropping it would wait for every thread, also for one that a stalled disk never lets go.
     runtime.shutdown_timeout(THREADS_END_TIME);
     outcome
+}
+
+/// Lets glibc keep a few megabytes of freed memory. Otherwise it returns the buffer of each request to the kernel, which
+/// clears the pages again for the next. Freeing a mapped block raises both of its thresholds; see mallopt(3).
+fn keep_freed_memory() {
+    drop(std::hint::black_box(Vec::<u8>::with_capacity(4 << 20)));
 }
 
 async fn serve(resolved: &Resolved, format: Format) -> Outcome {
@@ -113,7 +120,7 @@ async fn serve(resolved: &Resolved, format: Format) -> Outcome {
     tokio::select! {
         ended = running.shutdown() => {
             ended.map_err(Failure::failed)?;
-            tracing::info!("shut down in good order");
+            tracing::info!("shut down cleanly");
             Ok(())
         }
         again = signals.next() => std::process::exit(128 + again.number),
@@ -143,7 +150,7 @@ fn keep_descriptors(config: &mut Config) -> Outcome {
     }
     if *wanted > room {
         tracing::warn!(
-            "{room} connections are let in, not {wanted} as max.connections allows: this process may open {} files and sockets; raise the limit (ulimit -Hn, LimitNOFILE= of a systemd unit)",
+            "at most {room} connections are accepted, not {wanted} as max.connections allows: this process may open {} files and sockets; raise the limit (ulimit -Hn, LimitNOFILE= of a systemd unit)",
             most.unwrap_or(0)
         );
         *wanted = room;
@@ -336,7 +343,7 @@ impl Started {
         )];
         lines.extend(UNDETECTABLE_HABITS.map(|habit| format!("- {habit}")));
         lines.push(
-            "The broker cannot detect these. Cure: anabranch group config GROUP elastic.mode=off".to_owned(),
+            "The broker cannot detect these. To turn splitting off: anabranch group config GROUP elastic.mode=off".to_owned(),
         );
         lines.push("or for all groups: anabranch cluster config elastic.mode=off\n".to_owned());
         lines.join("\n              ")

@@ -41,7 +41,7 @@ pub enum ErrorKind {
     #[error("{0}")]
     Login(String),
     /// The broker and the caller have no version of the API in common.
-    #[error("the broker does not support {0} in a version that this client speaks")]
+    #[error("the broker does not offer {0}, or not in a version that this client has")]
     Unsupported(ApiKey),
     /// A request cannot be encoded, or a response cannot be decoded.
     #[error("{0}")]

@@ -458,7 +458,7 @@ async fn close(broker: Arc<Broker>) -> Result<(), Failure> {
             Some(store) => match store.close() {
                 true => Ok(()),
                 false => Err(Failure {
-                    why: "the store could not be closed in good order".to_owned(),
+                    why: "the store could not be closed cleanly".to_owned(),
                 }),
             },
             // Somebody holds on to the broker; the store ends with them, as after a crash, with all that is committed.

@@ -7,7 +7,7 @@ use anabranch_core::ids::{LogId, Lsn, Offset};
 
 /// Damage that a checksum or a contradiction revealed. Nothing of it was deleted or changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{} is damaged at byte {position}: {what}", file.display())]
+#[error("{} is corrupt at byte {position}: {what}", file.display())]
 pub struct Damage {
     /// The file that holds the damage.
     pub file: PathBuf,
@@ -92,7 +92,7 @@ pub enum OpenError {
     },
     /// Acknowledged data cannot be read back as it was written.
     #[error(
-        "{} is damaged at byte {position}: {what}. Nothing was changed or deleted. Restore this file from a \
+        "{} is corrupt at byte {position}: {what}. Nothing was changed or deleted. Restore this file from a \
          copy, or move the data folder away and restore the whole of it",
         file.display()
     )]

@@ -41,6 +41,18 @@ impl AdminUrl {
         self.is_remote = !connection.is_local();
     }
 
+    /// Returns this listener, or the one at `address` if none was named.
+    pub(crate) fn or_at(&self, address: Option<String>) -> Self {
+        Self {
+            admin: self
+                .admin
+                .clone()
+                .filter(|_| self.is_given())
+                .or(address.filter(|_| !self.is_given() && !self.is_remote)),
+            ..self.clone()
+        }
+    }
+
     /// Whether somebody named the listener, so that not reaching it is worth a word.
     pub(crate) fn is_given(&self) -> bool {
         self.named().is_some()

@@ -196,6 +196,14 @@ impl Connection {
         self.bootstrap.is_some()
     }
 
+    /// Returns this connection, to `address` unless a broker was named.
+    pub(crate) fn or_at(&self, address: Option<String>) -> Self {
+        Self {
+            bootstrap: self.bootstrap.clone().or(address),
+            ..self.clone()
+        }
+    }
+
     /// How long to wait for an answer of the broker.
     pub(crate) fn timeout(&self) -> Duration {
         self.timeout.unwrap_or(TIMEOUT_DEFAULT)

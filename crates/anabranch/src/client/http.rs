@@ -143,7 +143,11 @@ impl AdminApi {
         let (status, body) = self.page("metrics")?;
         match String::from_utf8(body) {
             Ok(text) if status.is_success() => Ok(text),
-            _ if matches!(status.as_u16(), 401 | 403) => {
+            _ if status.as_u16() == 403 => Err(Failure::failed(
+                "the metrics need a user that may describe the cluster",
+            )
+            .hint("give this user Describe on the cluster, or log in as another")),
+            _ if status.as_u16() == 401 => {
                 Err(Failure::failed("the metrics need a user that may describe the cluster").hint(LOGIN_HINT))
             }
             _ => Err(self.foreign(status)),

@@ -1,5 +1,6 @@
 //! Reads the file of `demo --input` as keys and values.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::path::PathBuf;
@@ -50,6 +51,8 @@ pub(super) struct Contents {
     pub(super) records: Vec<(Vec<u8>, Vec<u8>)>,
     /// The layout, if the file was read as CSV.
     pub(super) layout: Option<String>,
+    /// The first row of each kind that may not be meant as a record.
+    pub(super) warnings: Vec<String>,
 }
 
 /// Where the key is in a line that is not CSV.
@@ -101,9 +104,25 @@ impl InputFile {
                     ..Options::default()
                 };
                 let mut table = Table::open(lines, &options)?;
-                while let Some(row) = table.next()?
-                    && add(row.line, table.cell(&row, table.index(column)?)?, &row.text)?
-                {}
+                let mut warnings = BTreeMap::new();
+                while let Some(row) = table.next()? {
+                    let key = table.cell(&row, table.index(column)?)?;
+                    let why = match row.looks_like_totals() {
+                        true => Some("it looks like a row of totals, and is sent as a record"),
+                        false => key
+                            .is_empty()
+                            .then_some("the key column is empty; all such rows have one key"),
+                    };
+                    if let Some(why) = why {
+                        warnings
+                            .entry(why)
+                            .or_insert_with(|| table.wrong(row.line, why).to_string());
+                    }
+                    if !add(row.line, key, &row.text)? {
+                        break;
+                    }
+                }
+                contents.warnings = warnings.into_values().collect();
                 contents.layout = Some(table.layout());
             }
             (_, delimiter) => {
@@ -196,6 +215,14 @@ mod tests {
     fn parse(flags: &[&str], bytes: &[u8], records_max: usize) -> Outcome<Contents> {
         let flags = Flags::parse_from([&["demo", "--input", "file"], flags].concat());
         flags.file.parse("file", bytes, records_max)
+    }
+
+    #[test]
+    fn a_row_of_totals_and_an_empty_key_are_each_warned_of_once() {
+        let file = b"id,customer\n1,ann\n2,\n3,\nTotal,3\n";
+        let warnings = parse(&["--key-column", "customer"], file, 10).unwrap().warnings;
+        assert_eq!(warnings.len(), 2, "{warnings:?}");
+        assert!(warnings[0].contains("row of totals") && warnings[1].contains("is empty"));
     }
 
     #[test]

@@ -121,7 +121,7 @@ impl Place {
     /// Says whose the broker is, at the start of a sentence.
     pub(crate) fn title(&self) -> &'static str {
         match &self.own {
-            Some(own) if own.upstream.is_on() => "A node of its own in front of Kafka",
+            Some(own) if own.upstream.is_on() => "In front of Kafka, a node of its own",
             Some(_) => "A broker of its own",
             None => "The broker",
         }
@@ -226,7 +226,7 @@ impl Own {
         {
             output::say(&error.to_string());
         }
-        ended.map_err(|failure| Failure::failed(format!("the broker did not end in good order: {failure}")))
+        ended.map_err(|failure| Failure::failed(format!("the broker did not shut down cleanly: {failure}")))
     }
 }
 

@@ -153,8 +153,8 @@ impl Report {
 
 fn line(phase: &Measured) -> String {
     let change = match (phase.change, phase.settled_ms) {
-        ("join", Some(ms)) => format!("the new one worked after {ms:.0} ms"),
-        ("join", None) => "the new one got nothing".to_owned(),
+        ("join", Some(ms)) => format!("the newest had records after {ms:.0} ms"),
+        ("join", None) => "the newest got no records".to_owned(),
         (_, Some(ms)) => format!("one had left after {ms:.0} ms"),
         (_, None) => "one did not leave in time".to_owned(),
     };

@@ -135,7 +135,7 @@ fn judge_syncs(mut times: Vec<Duration>) -> Finding {
     let (usual, slow) = (at(50), at(95));
     let ms = |time: Duration| format!("{:.2} ms", time.as_secs_f64() * 1e3);
     let seen = format!(
-        "half of {} syncs took {} or less, one in twenty more than {}",
+        "{} syncs: median {}, 95th percentile {}",
         times.len(),
         ms(usual),
         ms(slow)

@@ -70,7 +70,7 @@ fn judge_clock(since_1970: Duration, went: Option<Duration>, should: Duration) -
         );
     }
     match went {
-        Some(went) if went.abs_diff(should) <= DRIFT_MAX => Finding::good(CHECK, "it goes evenly"),
+        Some(went) if went.abs_diff(should) <= DRIFT_MAX => Finding::good(CHECK, "it does not jump"),
         _ => Finding::warning(
             CHECK,
             "the clock is being set while we look: timestamps jump; retention follows it slowly, and deletes nothing at once",

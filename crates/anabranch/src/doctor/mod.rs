@@ -99,7 +99,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
 /// Looks at everything. `resolved` are the subject's settings.
 pub(crate) fn examine(resolved: &Resolved, subject: &Subject) -> Report {
     let settings = &resolved.settings;
-    let mut findings = vec![Finding::good("settings", "they are right")];
+    let mut findings = vec![Finding::good("settings", "they are valid")];
     let warnings = resolved.warnings.iter();
     findings.extend(warnings.map(|warning| {
         Finding::warning(

@@ -25,7 +25,11 @@ pub(super) fn examine(settings: &Settings, connection: &Connection) -> Vec<Findi
         ));
         findings.extend(judge_told(listener, settings.advertised(listener)));
     }
-    findings.extend(as_client(connection, connection.is_named()));
+    let own = settings
+        .listen
+        .first()
+        .map(|first| local(&first.address).to_string());
+    findings.extend(as_client(&connection.or_at(own), connection.is_named()));
     findings
 }
 
@@ -171,7 +175,10 @@ fn as_client(connection: &Connection, is_named: bool) -> Vec<Finding> {
 fn judge_reached(dialled: &str, told: &HostPort, reached: io::Result<()>) -> Finding {
     const CHECK: &str = "client";
     match reached {
-        Ok(()) => Finding::good(CHECK, format!("{dialled} tells clients {told}, which answers")),
+        Ok(()) => Finding::good(
+            CHECK,
+            format!("{dialled} tells clients {told}, which is reachable"),
+        ),
         Err(error) => {
             let text = format!(
                 "{dialled} tells clients to go to {told}, and from here that fails: {}",

@@ -212,6 +212,7 @@ fn describe(group: &Group) -> Vec<String> {
         "It stays unsplit"
     };
     match (&elastic.reason, elastic.eligible) {
+        (_, true) if group.members.is_empty() => lines.push(format!("{verdict}: the group has no members.")),
         (_, true) => lines.push("Its partitions may be split.".to_owned()),
         (Some(reason), false) if status::repeats_mark(group, reason) => {}
         (Some(reason), false) => lines.push(format!("{verdict}: {}.", reason.trim_end_matches('.'))),

@@ -9,9 +9,6 @@ use crate::output::plural;
 use crate::record::Record;
 use crate::text::{Column, Table};
 
-/// What spreadsheets write into the first cell of a row of sums.
-const TOTALS: [&str; 4] = ["total", "totals", "grand total", "sum"];
-
 /// The records of one table.
 pub(super) struct CsvRecords<R> {
     table: Table<R>,
@@ -82,8 +79,7 @@ impl<R: BufRead> CsvRecords<R> {
             None => self.json(&cells).into_bytes(),
         };
         let mut warn = |why| notes.once(why, || format!("warning: {}", self.table.wrong(row.line, why)));
-        let is_total = |first: &&str| TOTALS.iter().any(|word| word.eq_ignore_ascii_case(first));
-        if cells.first().is_some_and(is_total) {
+        if row.looks_like_totals() {
             warn("it looks like a row of totals, and is sent as a record");
         } else if cell(self.key)?.is_some_and(<[u8]>::is_empty) {
             warn("the key column is empty; such rows are sent without a key");

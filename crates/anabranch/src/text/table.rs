@@ -68,6 +68,19 @@ pub(crate) struct Row {
     pub(crate) text: Vec<u8>,
 }
 
+impl Row {
+    /// Returns whether its first cell has what spreadsheets write into a row of sums.
+    pub(crate) fn looks_like_totals(&self) -> bool {
+        let is_total = |first: &Vec<u8>| {
+            let words = ["total", "totals", "grand total", "sum"];
+            words
+                .iter()
+                .any(|word| word.as_bytes().eq_ignore_ascii_case(first))
+        };
+        self.cells.first().is_some_and(is_total)
+    }
+}
+
 type Line = (u64, Vec<u8>);
 
 /// The data rows of one source.

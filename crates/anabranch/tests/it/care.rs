@@ -47,10 +47,10 @@ fn a_machine_without_a_broker_is_examined_and_the_folder_left_as_it_was() {
         .to_string();
     let found = doctor(&data, &["--format", "json", "-b", &closed]).expect(1);
     let report = found.json();
-    assert_eq!(findings(&report, "settings"), [("good", "they are right")]);
+    assert_eq!(findings(&report, "settings"), [("good", "they are valid")]);
     assert_eq!(findings(&report, "listen").len(), 1);
     let sync = findings(&report, "sync");
-    assert!(sync[0].1.contains("syncs took"), "{sync:?}");
+    assert!(sync[0].1.contains("syncs: median"), "{sync:?}");
     for check in ["files", "clock", "data", "space"] {
         assert!(!findings(&report, check).is_empty(), "{check}: {report:#}");
     }
@@ -76,13 +76,13 @@ fn a_broker_is_asked_as_a_client_would_and_a_wrong_address_is_found() {
         .json();
     let client = findings(&report, "client");
     assert!(
-        client[0].0 == "good" && client[0].1.contains("which answers"),
+        client[0].0 == "good" && client[0].1.contains("which is reachable"),
         "{client:?}"
     );
     assert!(
         findings(&report, "http")
             .iter()
-            .any(|one| one.1.contains("is a broker that answers")),
+            .any(|one| one.1.contains("is a running broker")),
         "{report:#}"
     );
     let text = doctor(&data, &["-b", kafka, "--admin", http]).expect(0).text();

@@ -314,5 +314,5 @@ fn a_signal_reaches_the_broker_through_the_scripts() {
     let mut running = container.start("exec", &[&format!("exec {RUN}")]);
     running.0.wait_for_line(RUNNING).unwrap();
     assert!(running.0.stop().unwrap().success());
-    assert!(running.0.output().unwrap().contains("shut down in good order"));
+    assert!(running.0.output().unwrap().contains("shut down cleanly"));
 }

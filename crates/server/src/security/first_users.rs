@@ -57,7 +57,14 @@ pub(crate) fn prepare<J: Journal>(update: &mut Update<'_, J>, config: &SecurityC
         commands.push(Command::Security(SecurityChange::SetDecoyKey(key)));
     }
     if enforced != config.authorizer.as_ref() {
-        tracing::info!(target: "audit", settings = ?config.authorizer, "the authorizer's settings have changed");
+        match &config.authorizer {
+            Some(settings) => {
+                let super_users = Vec::from_iter(settings.super_users.iter().map(String::as_str)).join(";");
+                let allow_everyone_if_no_acl_found = settings.allow_without_acl;
+                tracing::info!(target: "audit", super_users, allow_everyone_if_no_acl_found, "ACLs are on");
+            }
+            None => tracing::info!(target: "audit", "ACLs are off"),
+        }
         commands.push(Command::Security(SecurityChange::SetAuthorizer(
             config.authorizer.clone(),
         )));

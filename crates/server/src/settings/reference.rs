@@ -166,10 +166,20 @@ fn section(item: &Item) -> String {
 
 /// How the default would be written in a file.
 fn toml_line(item: &Item) -> String {
+    // TOML takes a dot for a table, which a setting of that name cannot be as well.
+    let extends = |other: &Item| {
+        item.name
+            .strip_prefix(other.name)
+            .is_some_and(|rest| rest.starts_with('.'))
+    };
+    let name = match super::ITEMS.iter().any(extends) {
+        true => format!("\"{}\"", item.name),
+        false => item.name.to_owned(),
+    };
     if item.kind.is_list() && item.default != "none" {
-        format!("{} = [\"{}\"]", item.name, item.default)
+        format!("{} = [\"{}\"]", name, item.default)
     } else {
-        format!("{} = \"{}\"", item.name, item.default)
+        format!("{} = \"{}\"", name, item.default)
     }
 }
 

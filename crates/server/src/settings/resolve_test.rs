@@ -157,6 +157,19 @@ fn broken_toml_says_where() {
 }
 
 #[test]
+fn a_name_that_extends_another_needs_quotes_and_is_told_so() {
+    let text = errors("upstream = \"k:1\"\nupstream.name = \"a\"", &[], &[]);
+    assert!(text.contains("put the name in quotes"), "{text}");
+    let resolved = ok("upstream = \"k:1\"\n\"upstream.name\" = \"a\"", &[], &[]);
+    assert_eq!(resolved.settings.upstream.name, "a");
+    let explained = crate::settings::explain("upstream.name", &resolved).unwrap();
+    assert!(
+        explained.contains("\"upstream.name\" = \"default\""),
+        "{explained}"
+    );
+}
+
+#[test]
 fn a_setting_given_twice_in_one_source_is_an_error() {
     let text = errors("listen = \"127.0.0.1:1\"\nlisteners = \"127.0.0.1:2\"", &[], &[]);
     assert!(text.contains("was already given (broker.toml:1:1)"), "{text}");

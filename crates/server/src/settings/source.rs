@@ -163,7 +163,10 @@ pub(super) fn read_toml(path: &str, text: &str) -> Result<Vec<Entry>, Vec<Settin
             message: format!(
                 "not valid TOML: {}{}",
                 error.message().trim(),
-                paste_hint(text, offset)
+                match error.message().contains("dotted key") {
+                    true => "; put the name in quotes, as in \"upstream.name\" = \"billing\"",
+                    false => paste_hint(text, offset),
+                }
             ),
         }]
     })?;

@@ -250,7 +250,12 @@ impl Target {
                 return Failure::unreachable(error.to_string())
                     .hint("look at the current state before you repeat the command");
             }
-            ErrorKind::Unsupported(_) | ErrorKind::Protocol(_) | ErrorKind::Rejected { .. } => {
+            ErrorKind::Unsupported(_) => {
+                return Failure::failed(error.to_string()).hint(
+                    "a node in upstream mode leaves ACLs, users, quotas and transactions to Kafka: name a Kafka broker with -b",
+                );
+            }
+            ErrorKind::Protocol(_) | ErrorKind::Rejected { .. } => {
                 return Failure::failed(error.to_string());
             }
         };

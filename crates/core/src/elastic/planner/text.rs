@@ -75,7 +75,7 @@ impl WhyNot {
         match self {
             Self::Paused => "an operator has paused the planner".to_owned(),
             Self::NothingToServe => "no subscribed topic has a backlog to split".to_owned(),
-            Self::NoReceiver => "no member is eligible".to_owned(),
+            Self::NoReceiver => "no member can take them at the moment".to_owned(),
             Self::Waiting { left_ms } => format!("the planner waits for another {left_ms} ms"),
             Self::NotQuiet => "the partition has unread records".to_owned(),
             Self::EvenEnough => "no move would even out the load enough".to_owned(),
