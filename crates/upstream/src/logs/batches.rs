@@ -56,16 +56,24 @@ pub(super) fn receive(
 ) -> Result<Received, ErrorCode> {
     aborted.sort_unstable_by_key(|(_, first)| std::cmp::Reverse(*first));
     let (mut received, mut aborting) = (Received::default(), BTreeSet::new());
-    let (mut open, mut offsets) = (Vec::new(), offset..offset);
-    let mut close = |open: &mut Vec<u8>, offsets: &mut Range<Offset>| {
-        if !open.is_empty() {
-            let bytes = std::mem::take(open).into_boxed_slice().into();
-            received.chunks.push(Chunk {
-                offsets: offsets.clone(),
-                bytes,
-            });
-            offsets.start = offsets.end;
+    // The batches of the next chunk, each with its base offset and its mark. A chunk is allocated in its exact size:
+    // one that is shrunk leaves a hole that nothing fits into.
+    let (mut open, mut open_bytes, mut offsets) = (Vec::new(), 0, offset..offset);
+    let mut close = |open: &mut Vec<(&[u8], Offset, i32)>, offsets: &mut Range<Offset>| {
+        if open.is_empty() {
+            return;
         }
+        let mut bytes = Vec::with_capacity(open.iter().map(|(batch, ..)| batch.len()).sum());
+        for (batch, base_offset, mark) in open.drain(..) {
+            let start = bytes.len();
+            bytes.extend_from_slice(batch);
+            patch(&mut bytes[start..], base_offset, mark);
+        }
+        received.chunks.push(Chunk {
+            offsets: offsets.clone(),
+            bytes: bytes.into(),
+        });
+        offsets.start = offsets.end;
     };
     let (mut batches, mut last_epoch, mut error) = (0, NO_EPOCH, None);
     for found in BatchIter::new(records) {
@@ -95,25 +103,20 @@ pub(super) fn receive(
         if header.next_offset() <= offsets.end {
             continue;
         }
-        if open.len() + batch.len() > CHUNK_BYTES {
+        if open_bytes + batch.len() > CHUNK_BYTES {
             close(&mut open, &mut offsets);
+            open_bytes = 0;
         }
-        if open.is_empty() {
-            open.reserve_exact((records.len() - at).min(CHUNK_BYTES).max(batch.len()));
-            offsets.start = if batches == 0 {
-                offset.min(header.base_offset)
-            } else {
-                offsets.start
-            };
+        if batches == 0 {
+            offsets.start = offset.min(header.base_offset);
         }
         let is_aborted = header.is_transactional() && aborting.contains(&header.producer_id);
-        let start = open.len();
-        open.extend_from_slice(batch);
-        patch(
-            &mut open[start..],
+        open.push((
+            batch,
             header.base_offset,
             if is_aborted { ABORTED } else { NO_EPOCH },
-        );
+        ));
+        open_bytes += batch.len();
         (offsets.end, last_epoch) = (header.next_offset(), header.leader_epoch);
         batches += 1;
     }
