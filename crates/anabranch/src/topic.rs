@@ -68,7 +68,7 @@ struct CreateArgs {
     #[arg(short, long, value_name = "N", value_parser = number("a whole number of replicas", 1i32..=32_767))]
     replicas: Option<i32>,
     /// A topic config, such as retention.ms=7d; may be given several times.
-    #[arg(short, long = "config", value_name = "KEY=VALUE", value_parser = assignment)]
+    #[arg(short, long = "config", alias = "set", value_name = "KEY=VALUE", value_parser = assignment)]
     config: Vec<(String, String)>,
     /// Succeed if the topic already exists.
     #[arg(long)]
