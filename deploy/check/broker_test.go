@@ -81,6 +81,18 @@ func TestTheBrokerTakesTheSettings(t *testing.T) {
 	}
 }
 
+// environment returns the variables of the first pod, as Kubernetes expands them.
+func environment(t *testing.T, release rendered) []string {
+	t.Helper()
+	set := release.only(t, "StatefulSet")
+	pod := parse[object](set).Metadata.Name + "-0"
+	var variables []string
+	for _, one := range parse[workload](set).Spec.Template.Spec.Containers[0].Env {
+		variables = append(variables, one.Name+"="+strings.ReplaceAll(one.Value, "$(POD_NAME)", pod))
+	}
+	return variables
+}
+
 // running is a broker and where it answers.
 type running struct {
 	process     *exec.Cmd
@@ -111,7 +123,7 @@ func startedAt(t *testing.T, release rendered, listen string, further ...string)
 		asInThePod(t, broker, volume, config)
 	}
 	// What is written elsewhere would fail in the pod, whose file system is read-only.
-	broker.Dir, broker.Env = "/", []string{"PATH=/nowhere", "HOME=/nowhere", "TMPDIR=/nowhere"}
+	broker.Dir, broker.Env = "/", append(environment(t, release), "PATH=/nowhere", "HOME=/nowhere", "TMPDIR=/nowhere")
 	var log bytes.Buffer
 	broker.Stderr = &log
 	t.Cleanup(func() {

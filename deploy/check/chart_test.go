@@ -161,6 +161,10 @@ func TestSwitchesSwitch(t *testing.T) {
 		"small":   "ConfigMap NetworkPolicy Pod Service Service Service ServiceMonitor StatefulSet",
 		"secure":  "ConfigMap Pod Secret Secret Service Service Service Service ServiceAccount ServiceMonitor StatefulSet",
 		"claim":   "ConfigMap Pod PrometheusRule Service Service Service Service ServiceAccount StatefulSet",
+
+		"upstream": "ConfigMap NetworkPolicy Pod PodDisruptionBudget Service Service Service ServiceAccount ServiceMonitor StatefulSet",
+		"relay":    "ConfigMap Pod PodDisruptionBudget Secret Service Service Service ServiceAccount StatefulSet",
+		"service":  "ConfigMap Ingress Pod Secret Secret Service Service Service ServiceAccount StatefulSet",
 		"full": "ConfigMap ConfigMap Ingress NetworkPolicy Pod PrometheusRule ScaledObject ScaledObject Service Service Service Service " +
 			"ServiceAccount ServiceMonitor StatefulSet",
 	} {
@@ -184,7 +188,7 @@ func TestMistakesAreRefused(t *testing.T) {
 	found := loadChart(t)
 	for text, part := range map[string]string{
 		"{image: {repository: ''}}":           "image.repository is required",
-		"{replicas: 3}":                       "replicas",
+		"{replicas: 3}":                       "replicas above 1 needs upstream.bootstrap",
 		"{kafka: {port: 99999}}":              "port",
 		"{kafka: {advertise: broker}}":        "advertise",
 		"{external: {enabled: true}}":         "connect to what it tells them",
@@ -218,6 +222,14 @@ func TestNotesSayWhatClientsMustKnow(t *testing.T) {
 		"small": {"All messages are gone"},
 		"full":  {"outside connect to kafka.example.com:31092", "https://console.example.com"},
 		"claim": {"events-broker.streams.svc.k8s.example:19092", "[2001:db8::1]:9094"},
+		"upstream": {
+			"3 nodes in front of Kafka at kafka-0.kafka:9092,",
+			"_anabranch.streams-events.state",
+			"ports 9092 to 9093",
+			"port-forward pod/events-anabranch-0 9099",
+		},
+		"relay":   {"SASL_SSL and their Kafka login", "HTTP port has no login"},
+		"service": {"1 node in front", "The super user admin"},
 	} {
 		release, err := render(found, "events", cases(t)[name])
 		if err != nil {

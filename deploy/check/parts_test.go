@@ -30,6 +30,7 @@ type service struct {
 		Selector  map[string]string
 		Ports     []struct {
 			Name       string
+			Port       int
 			TargetPort string
 		}
 	}
@@ -38,6 +39,7 @@ type service struct {
 type container struct {
 	Image   string
 	Command []string
+	Env     []struct{ Name, Value string }
 	Ports   []struct {
 		Name          string
 		ContainerPort int
@@ -47,6 +49,7 @@ type container struct {
 		ReadOnlyRootFilesystem   bool
 		Capabilities             struct{ Drop []string }
 	}
+	Resources                                   map[string]map[string]string
 	StartupProbe, ReadinessProbe, LivenessProbe *probe
 	VolumeMounts                                []struct{ Name, MountPath string }
 }
@@ -139,7 +142,7 @@ func selects(selector, labels map[string]string) bool {
 func checkParts(t *testing.T, release rendered, name string) {
 	set := parse[workload](release.only(t, "StatefulSet"))
 	labels, pod := set.Spec.Template.Metadata.Labels, set.Spec.Template.Spec
-	if set.Spec.Replicas != 1 || !selects(set.Spec.Selector.MatchLabels, labels) {
+	if replicas := max(1, map[string]int{"upstream": 3, "relay": 2}[name]); set.Spec.Replicas != replicas || !selects(set.Spec.Selector.MatchLabels, labels) {
 		t.Errorf("%d replicas; the selector %v of %v", set.Spec.Replicas, set.Spec.Selector.MatchLabels, labels)
 	}
 	checkNames(t, release)

@@ -1,6 +1,6 @@
 apiVersion: v2
 name: anabranch
-description: A message broker that speaks the Kafka protocol, on one node.
+description: A message broker that speaks the Kafka protocol, on one node or in front of a Kafka cluster.
 type: application
 # Both are the version of the workspace; a test holds them together.
 version: 0.1.0

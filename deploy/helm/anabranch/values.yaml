@@ -1,5 +1,5 @@
-# One broker, with its data on a persistent volume. docs/kubernetes.md explains what is not obvious;
-# values.schema.json holds types and ranges.
+# One broker with its data on a persistent volume or, with `upstream`, nodes in front of a Kafka cluster.
+# docs/kubernetes.md explains what is not obvious; values.schema.json holds types and ranges.
 
 image:
   # Required: where you pushed the image of deploy/docker/Dockerfile. The chart of a release has it filled in.
@@ -15,6 +15,29 @@ nameOverride: ""
 fullnameOverride: ""
 # Only for the name that clients are told.
 clusterDomain: cluster.local
+
+# More than 1 needs upstream.bootstrap.
+replicas: 1
+
+# Upstream mode (docs/upstream.md). The pods have no persistent volume then, and `persistence` does not apply.
+upstream:
+  # HOST:PORT of Kafka's brokers. Empty: one broker on its own log.
+  bootstrap: []
+  # Names the state topic and the nodes' group in Kafka. Empty: NAMESPACE-RELEASE.
+  name: ""
+  # Shard N is kafka.port and http.port plus N. For more than 7, move these two further apart.
+  shards: 1
+  # Of each pod, in Mi or Gi. The memory is added to that of `resources`, and the disk is requested as ephemeral storage.
+  cache: {memory: 1Gi, disk: 8Gi}
+  # Secret with the client properties of the service account. They may name its other keys as files: ssl.ca.location=ca.crt
+  configSecret: {name: "", key: client.properties}
+  # Required with configSecret or security.enabled.
+  #   relay: clients log in with their Kafka users, by SASL_SSL with security.enabled, else by SASL_PLAINTEXT.
+  #   service: the users and ACLs of security.enabled, within the rights of the service account.
+  #   none: Kafka has no logins, and configSecret has only TLS settings.
+  auth: ""
+  # Of the PodDisruptionBudget, which exists with more than one replica.
+  maxUnavailable: 1
 
 kafka:
   port: 9092
@@ -115,6 +138,7 @@ priorityClassName: ""
 nodeSelector: {}
 tolerations: []
 affinity: {}
+# Empty in upstream mode: spread over machines and zones where possible.
 topologySpreadConstraints: []
 extraEnv: []
 

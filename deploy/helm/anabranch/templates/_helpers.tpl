@@ -70,24 +70,43 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 
 {{/* The file of settings. JSON's numbers, strings and lists are TOML's as well. */}}
 {{- define "anabranch.toml" -}}
-{{- $own := list "data" "listen" "advertise" "http" "admin.hosts" "admin.token.file" -}}
+{{- include "anabranch.upstream.check" . -}}
+{{- $own := list "data" "listen" "advertise" "http" "admin.hosts" "admin.token.file" "upstream" "upstream.name" "upstream.shards" "upstream.config" "upstream.auth" "upstream.cache.bytes" "upstream.cache.disk.bytes" -}}
+{{- $isRelayed := eq .Values.upstream.auth "relay" -}}
+{{- $defaults := dict -}}
 data = "/var/lib/anabranch"
-{{- if .Values.security.enabled }}
+{{- if .Values.upstream.bootstrap }}
+{{- /* Pods with one id would fence each other. */}}
+{{- $own = concat $own (list "node.id" "broker.id") }}
+{{ include "anabranch.upstream.toml" . }}
+{{- end }}
+{{- if or .Values.security.enabled $isRelayed }}
+{{- $_ := set $defaults "sasl.enabled.mechanisms" "SCRAM-SHA-512,SCRAM-SHA-256,PLAIN" }}
 {{- $own = concat $own (list "listener.security.protocol.map" "ssl.keystore.location" "ssl.keystore.key.location" "sasl.initial.users.file" "authorizer.class.name") }}
+{{- end }}
+{{- if .Values.security.enabled }}
 listener.security.protocol.map = "{{ ternary "CLUSTER:SASL_SSL,EXTERNAL:SASL_SSL" "CLUSTER:SASL_SSL" .Values.external.enabled }}"
 ssl.keystore.location = "/etc/anabranch-tls/tls.crt"
 ssl.keystore.key.location = "/etc/anabranch-tls/tls.key"
+{{- else if or .Values.security.tlsSecret .Values.security.usersSecret }}
+{{- fail "security.tlsSecret and security.usersSecret secure nothing without security.enabled" }}
+{{- else if $isRelayed }}
+listener.security.protocol.map = "CLUSTER:SASL_PLAINTEXT"
+{{- end }}
+{{- if include "anabranch.hasUsers" . }}
 sasl.initial.users.file = "/etc/anabranch-users/users"
 authorizer.class.name = "StandardAuthorizer"
-{{- range $key, $value := dict "super.users" "User:admin" "sasl.enabled.mechanisms" "SCRAM-SHA-512,SCRAM-SHA-256,PLAIN" "admin.metrics.open" .Values.metrics.serviceMonitor.enabled }}
+{{- $_ := set $defaults "super.users" "User:admin" }}
+{{- $_ := set $defaults "admin.metrics.open" .Values.metrics.serviceMonitor.enabled }}
+{{- end }}
+{{- range $key, $value := $defaults }}
 {{- if not (hasKey $.Values.settings $key) }}
 {{ $key }} = {{ toJson $value }}
 {{- end }}
 {{- end }}
-{{- else if or .Values.security.tlsSecret .Values.security.usersSecret }}
-{{- fail "security.tlsSecret and security.usersSecret secure nothing without security.enabled" }}
-{{- end }}
-{{- if .Values.external.enabled }}
+{{- if .Values.upstream.bootstrap }}
+listen = "{{ if or .Values.security.enabled $isRelayed }}CLUSTER://{{ end }}0.0.0.0:{{ .Values.kafka.port }}"
+{{- else if .Values.external.enabled }}
 {{- $outside := required "external.advertise: under which HOST:PORT do clients outside reach the broker? They connect to what it tells them" .Values.external.advertise }}
 listen = ["CLUSTER://0.0.0.0:{{ .Values.kafka.port }}", "EXTERNAL://0.0.0.0:{{ .Values.external.port }}"]
 advertise = ["CLUSTER://{{ include "anabranch.advertise" . }}", "EXTERNAL://{{ $outside }}"]
@@ -99,14 +118,16 @@ listen = "0.0.0.0:{{ .Values.kafka.port }}"
 advertise = "{{ include "anabranch.advertise" . }}"
 {{- end }}
 http = "0.0.0.0:{{ .Values.http.port }}"
+{{- if not .Values.upstream.bootstrap }}
 admin.hosts = {{ include "anabranch.hosts" . }}
+{{- end }}
 {{- if .Values.http.tokenSecret.name }}
 admin.token.file = "/etc/anabranch-token/{{ .Values.http.tokenSecret.key }}"
 {{- end }}
 {{- range $key, $value := .Values.settings }}
 {{- if has $key $own }}
-{{- fail (printf "settings.%s: the chart sets it from its own values (kafka, external, http, security)" $key) }}
+{{- fail (printf "settings.%s: the chart sets it from its own values (kafka, external, http, security, upstream)" $key) }}
 {{- end }}
-{{ $key }} = {{ toJson $value }}
+{{ hasPrefix "upstream." $key | ternary (quote $key) $key }} = {{ toJson $value }}
 {{- end }}
 {{- end -}}

@@ -16,13 +16,16 @@ spec:
       {{- include "anabranch.selector" $ | nindent 6 }}
       app.kubernetes.io/component: http
   endpoints:
-    - port: http
+    {{- $interval := .interval }}
+    {{- range until (int $.Values.upstream.shards) }}
+    - port: http{{ include "anabranch.shardSuffix" . }}
       path: /metrics
-      interval: {{ .interval }}
+      interval: {{ $interval }}
       # The alerts look for this job.
       relabelings:
         - targetLabel: job
           replacement: anabranch
+    {{- end }}
 ---
 {{- end }}
 {{- end }}

@@ -15,10 +15,14 @@ spec:
     # `helm test` comes as a client, whoever else may.
     - from: {{- toYaml (concat $tester (.Values.networkPolicy.kafkaFrom | default $namespace)) | nindent 8 }}
       ports:
-        - {port: kafka, protocol: TCP}
+        {{- range until (int .Values.upstream.shards) }}
+        - {port: kafka{{ include "anabranch.shardSuffix" . }}, protocol: TCP}
+        {{- end }}
     - from: {{- toYaml (.Values.networkPolicy.httpFrom | default $namespace) | nindent 8 }}
       ports:
-        - {port: http, protocol: TCP}
+        {{- range until (int .Values.upstream.shards) }}
+        - {port: http{{ include "anabranch.shardSuffix" . }}, protocol: TCP}
+        {{- end }}
     {{- if .Values.external.enabled }}
     # Who may reach it from outside is the load balancer's matter.
     - ports:

@@ -6,6 +6,9 @@
 {{- /* The names of the client Service, and the hosts that clients are told. */}}
 {{- $service := printf "%s.%s" $name .Release.Namespace }}
 {{- $names := list $name $service (printf "%s.svc" $service) (printf "%s.svc.%s" $service .Values.clusterDomain) "localhost" }}
+{{- if .Values.upstream.bootstrap }}
+{{- $names = append $names (printf "*.%s" (include "anabranch.upstream.domain" .)) }}
+{{- end }}
 {{- $addresses := list "127.0.0.1" }}
 {{- range compact (list .Values.kafka.advertise (ternary .Values.external.advertise "" .Values.external.enabled)) }}
 {{- $host := regexReplaceAll ":[0-9]+$" . "" | trimAll "[]" }}
@@ -37,7 +40,7 @@ type: kubernetes.io/tls
 data: {{- toYaml $data | nindent 2 }}
 ---
 {{- end }}
-{{- if not .Values.security.usersSecret }}
+{{- if and (include "anabranch.hasUsers" .) (not .Values.security.usersSecret) }}
 {{- $users := include "anabranch.usersSecret" . }}
 {{- $password := lookup "v1" "Secret" .Release.Namespace $users | dig "data" "password" "" | b64dec | default (randAlphaNum 32) }}
 {{- $client := printf "bootstrap.servers=%s\nsecurity.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-512\n" (include "anabranch.advertise" .) }}

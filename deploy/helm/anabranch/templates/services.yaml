@@ -10,11 +10,13 @@ metadata:
 spec:
   selector: {{- include "anabranch.selector" . | nindent 4 }}
   ports:
-    - name: tcp-kafka
-      port: {{ .Values.kafka.port }}
-      targetPort: kafka
+    {{- range until (int .Values.upstream.shards) }}
+    - name: tcp-kafka{{ include "anabranch.shardSuffix" . }}
+      port: {{ add $.Values.kafka.port . }}
+      targetPort: kafka{{ include "anabranch.shardSuffix" . }}
+    {{- end }}
 ---
-# The StatefulSet's own, for the name of its pod.
+# The StatefulSet's own, for the names of its pods.
 apiVersion: v1
 kind: Service
 metadata:
@@ -25,9 +27,11 @@ spec:
   publishNotReadyAddresses: true
   selector: {{- include "anabranch.selector" . | nindent 4 }}
   ports:
-    - name: tcp-kafka
-      port: {{ .Values.kafka.port }}
-      targetPort: kafka
+    {{- range until (int .Values.upstream.shards) }}
+    - name: tcp-kafka{{ include "anabranch.shardSuffix" . }}
+      port: {{ add $.Values.kafka.port . }}
+      targetPort: kafka{{ include "anabranch.shardSuffix" . }}
+    {{- end }}
 ---
 # Console, API, metrics, health.
 apiVersion: v1
@@ -43,9 +47,11 @@ metadata:
 spec:
   selector: {{- include "anabranch.selector" . | nindent 4 }}
   ports:
-    - name: http
-      port: {{ .Values.http.port }}
-      targetPort: http
+    {{- range until (int .Values.upstream.shards) }}
+    - name: http{{ include "anabranch.shardSuffix" . }}
+      port: {{ add $.Values.http.port . }}
+      targetPort: http{{ include "anabranch.shardSuffix" . }}
+    {{- end }}
 {{- if .Values.external.enabled }}
 ---
 # Clients outside of the cluster.

@@ -1,3 +1,5 @@
+{{- $hasClaim := and .Values.persistence.enabled (not .Values.persistence.existingClaim) (not .Values.upstream.bootstrap) -}}
+{{- $shards := until (int .Values.upstream.shards) -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -5,11 +7,14 @@ metadata:
   labels: {{- include "anabranch.labels" . | nindent 4 }}
 spec:
   serviceName: {{ include "anabranch.fullname" . }}-headless
-  # One node: the protocol between several does not exist yet.
-  replicas: 1
+  replicas: {{ int .Values.replicas }}
+  {{- if .Values.upstream.bootstrap }}
+  # Nodes do not depend on each other.
+  podManagementPolicy: Parallel
+  {{- end }}
   selector:
     matchLabels: {{- include "anabranch.selector" . | nindent 6 }}
-  {{- if and .Values.persistence.enabled (not .Values.persistence.existingClaim) }}
+  {{- if $hasClaim }}
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: {{ .Values.persistence.whenDeleted }}
     whenScaled: Retain
@@ -49,26 +54,45 @@ spec:
       {{- with .Values.affinity }}
       affinity: {{- toYaml . | nindent 8 }}
       {{- end }}
-      {{- with .Values.topologySpreadConstraints }}
-      topologySpreadConstraints: {{- toYaml . | nindent 8 }}
+      {{- if .Values.topologySpreadConstraints }}
+      topologySpreadConstraints: {{- toYaml .Values.topologySpreadConstraints | nindent 8 }}
+      {{- else if .Values.upstream.bootstrap }}
+      topologySpreadConstraints:
+        {{- range list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
+        - maxSkew: 1
+          topologyKey: {{ . }}
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {{- include "anabranch.selector" $ | nindent 14 }}
+        {{- end }}
       {{- end }}
       containers:
         - name: anabranch
           image: {{ include "anabranch.image" . | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           command: [anabranch, serve, --config, /etc/anabranch/anabranch.toml]
-          {{- with .Values.extraEnv }}
-          env: {{- toYaml . | nindent 12 }}
+          {{- if or .Values.upstream.bootstrap .Values.extraEnv }}
+          env:
+            {{- if .Values.upstream.bootstrap }}
+            {{- include "anabranch.upstream.env" . | nindent 12 }}
+            {{- end }}
+            {{- with .Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
           {{- end }}
           ports:
-            - name: kafka
-              containerPort: {{ .Values.kafka.port }}
+            {{- range $shards }}
+            - name: kafka{{ include "anabranch.shardSuffix" . }}
+              containerPort: {{ add $.Values.kafka.port . }}
+            {{- end }}
             {{- if .Values.external.enabled }}
             - name: external
               containerPort: {{ .Values.external.port }}
             {{- end }}
-            - name: http
-              containerPort: {{ .Values.http.port }}
+            {{- range $shards }}
+            - name: http{{ include "anabranch.shardSuffix" . }}
+              containerPort: {{ add $.Values.http.port . }}
+            {{- end }}
           startupProbe:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 2
@@ -84,14 +108,23 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+          {{- if .Values.upstream.bootstrap }}
+          resources: {{- include "anabranch.upstream.resources" . | nindent 12 }}
+          {{- else }}
           resources: {{- toYaml .Values.resources | nindent 12 }}
+          {{- end }}
           securityContext: {{- toYaml .Values.securityContext | nindent 12 }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/anabranch}
             - {name: config, mountPath: /etc/anabranch, readOnly: true}
             {{- if .Values.security.enabled }}
             - {name: tls, mountPath: /etc/anabranch-tls, readOnly: true}
+            {{- end }}
+            {{- if include "anabranch.hasUsers" . }}
             - {name: users, mountPath: /etc/anabranch-users, readOnly: true}
+            {{- end }}
+            {{- if .Values.upstream.configSecret.name }}
+            - {name: upstream, mountPath: /etc/anabranch-upstream, readOnly: true}
             {{- end }}
             {{- if .Values.http.tokenSecret.name }}
             - {name: token, mountPath: /etc/anabranch-token, readOnly: true}
@@ -105,6 +138,8 @@ spec:
           secret:
             secretName: {{ include "anabranch.tlsSecret" . }}
             items: [{key: tls.crt, path: tls.crt}, {key: tls.key, path: tls.key}]
+        {{- end }}
+        {{- if include "anabranch.hasUsers" . }}
         - name: users
           secret:
             secretName: {{ include "anabranch.usersSecret" . }}
@@ -115,7 +150,12 @@ spec:
           secret:
             secretName: {{ .Values.http.tokenSecret.name }}
         {{- end }}
-        {{- if not .Values.persistence.enabled }}
+        {{- with .Values.upstream.configSecret.name }}
+        - name: upstream
+          secret:
+            secretName: {{ . }}
+        {{- end }}
+        {{- if or .Values.upstream.bootstrap (not .Values.persistence.enabled) }}
         - name: data
           emptyDir: {}
         {{- else if .Values.persistence.existingClaim }}
@@ -123,7 +163,7 @@ spec:
           persistentVolumeClaim:
             claimName: {{ .Values.persistence.existingClaim }}
         {{- end }}
-  {{- if and .Values.persistence.enabled (not .Values.persistence.existingClaim) }}
+  {{- if $hasClaim }}
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -23,7 +23,7 @@ spec:
       image: {{ include "anabranch.image" . | quote }}
       command:
         - anabranch
-        {{- if .Values.security.enabled }}
+        {{- if or .Values.security.enabled (eq .Values.upstream.auth "relay") }}
         # It has no password, so it only asks whether the broker is ready.
         - health
         - --admin
