@@ -18,8 +18,8 @@ import (
 	"time"
 )
 
-// The dashboard and the alerts before a real Prometheus, which scrapes a real broker while the demo runs on it: everything
-// that is asked for is answered with data.
+// The dashboard and the alerts before a real Prometheus, which scrapes a real broker, and a node in front of another, while the
+// demo runs on them: everything that is asked for is answered with data.
 
 type dashboard struct {
 	Templating struct {
@@ -34,14 +34,15 @@ type dashboard struct {
 	}
 }
 
-// prometheus is one that scrapes the broker every second.
+// prometheus is one that scrapes the broker and the node every second.
 type prometheus string
 
-func startPrometheus(t *testing.T, broker running) prometheus {
+func startPrometheus(t *testing.T, broker, node running) prometheus {
 	t.Helper()
 	folder := t.TempDir()
 	config := read(t, "../prometheus/prometheus.yml")
-	for old, short := range map[string]string{`"127.0.0.1:9099"`: strconv.Quote(broker.http), "interval: 15s": "interval: 1s"} {
+	targets := strconv.Quote(broker.http) + ", " + strconv.Quote(node.http)
+	for old, short := range map[string]string{`"127.0.0.1:9099"`: targets, "interval: 15s": "interval: 1s"} {
 		if !strings.Contains(config, old) {
 			t.Fatalf("prometheus.yml has no %s", old)
 		}
@@ -108,13 +109,15 @@ func TestEveryPanelShowsSomethingWhileTheDemoRuns(t *testing.T) {
 	}
 	// Its clients are here, and not in a cluster.
 	broker := started(t, release, "--advertise", "none")
-	prom, begun := startPrometheus(t, broker), time.Now()
+	kafka := started(t, release, "--advertise", "none")
+	node := started(t, mustRender(t, inFrontOf(kafka, "", "")), "--advertise", "none")
+	prom, begun := startPrometheus(t, broker, node), time.Now()
 	scraped := func() bool {
 		var found struct {
 			ActiveTargets []struct{ Health, LastError string }
 		}
 		err := prom.ask("targets", nil, &found)
-		return err == nil && len(found.ActiveTargets) == 1 && found.ActiveTargets[0].Health == "up"
+		return err == nil && len(found.ActiveTargets) == 2 && found.ActiveTargets[0].Health == "up" && found.ActiveTargets[1].Health == "up"
 	}
 	for !scraped() {
 		if time.Since(begun) > 30*time.Second {
@@ -124,8 +127,13 @@ func TestEveryPanelShowsSomethingWhileTheDemoRuns(t *testing.T) {
 	}
 	// Side by side: a backlog that is divided, one that cannot be, and queues that follow their consumers.
 	demos := map[string]chan error{}
-	for _, kind := range []string{"--members 3", "--keys 1 --members 2 --records 5000", "--mode queues"} {
-		arguments := append(strings.Fields("demo "+kind), "--bootstrap", broker.kafka, "--admin", "http://"+broker.http)
+	for kind, at := range map[string]running{
+		"--members 3":                         broker,
+		"--keys 1 --members 2 --records 5000": broker,
+		"--mode queues":                       broker,
+		"--members 1 --records 5000":          node,
+	} {
+		arguments := append(strings.Fields("demo "+kind), "--bootstrap", at.kafka, "--admin", "http://"+at.http)
 		ended := make(chan error)
 		demos[kind] = ended
 		go func() {

@@ -24,8 +24,8 @@ tests:
               job: anabranch
               instance: a:9099
             exp_annotations:
-              summary: "a:9099 does not answer"
-              description: "The broker's HTTP listener has not answered for a minute. `anabranch doctor` on its machine says what is wrong."
+              summary: "a:9099 does not respond"
+              description: "The broker's HTTP listener has not responded for a minute. `anabranch doctor` on its machine says what is wrong."
               runbook_url: docs/operations.md#alerts
 
   - name: members without work are worth a word only while records wait
@@ -50,7 +50,7 @@ tests:
               consumergroup: busy
             exp_annotations:
               summary: "2 members of group busy have nothing to do while records wait"
-              description: "`anabranch group explain busy` says why nothing was divided for them."
+              description: "`anabranch group explain busy` says why nothing was split for them."
               runbook_url: docs/operations.md#alerts
 
   - name: a group that was left alone with its records
@@ -73,7 +73,7 @@ tests:
               instance: a:9099
               consumergroup: g
             exp_annotations:
-              summary: "Group g has unread records and nobody to read them"
+              summary: "Group g has unread records and no members"
               description: "Start its consumers, or delete the group if it is not used any more: `anabranch group delete g`."
               runbook_url: docs/operations.md#alerts
 
@@ -98,10 +98,10 @@ tests:
               instance: a:9099
             exp_annotations:
               summary: "The disk of a:9099 will be almost full within four hours"
-              description: "At the speed of the last hour. Shorten retention or add space before records are refused."
+              description: "At the speed of the last hour. Shorten retention or add space before records are rejected."
               runbook_url: docs/operations.md#alerts
 
-  - name: hand-overs that are undone again and again
+  - name: handovers that are undone again and again
     interval: 1m
     input_series:
       - series: 'anabranch_decisions_ended_total{job="anabranch",instance="a:9099",end="undone"}'
@@ -121,7 +121,7 @@ tests:
               instance: a:9099
               end: undone
             exp_annotations:
-              summary: "19 hand-overs of a:9099 were undone within half an hour"
+              summary: "19 handovers of a:9099 were undone within half an hour"
               description: "Members did not commit in time what they had been sent. `anabranch decisions` names them; a longer elastic.fence.timeout.ms, or more frequent commits, help."
               runbook_url: docs/operations.md#alerts
 
@@ -199,7 +199,7 @@ tests:
               topic: prices
               partition: "0"
             exp_annotations:
-              summary: "Compaction of prices/0 on b:9099 keeps failing"
+              summary: "Compaction of prices-0 on b:9099 keeps failing"
               description: "The partition grows meanwhile. The broker's log says why."
               runbook_url: docs/operations.md#alerts
       - eval_time: 60m
@@ -216,3 +216,155 @@ tests:
               summary: "Compaction on a:9099 is 1h 30m 0s behind"
               description: "A partition has been due all that time, and grows meanwhile."
               runbook_url: docs/operations.md#alerts
+
+  - name: a shard that is taken over, one that is not, and another deployment
+    interval: 1m
+    input_series:
+      - series: 'anabranch_upstream_info{job="anabranch",instance="a:9099",name="one",shard="0"}'
+        values: "1 1 stale"
+      - series: 'anabranch_upstream_owner{job="anabranch",instance="a:9099"}'
+        values: "1 1 stale"
+      - series: 'anabranch_upstream_info{job="anabranch",instance="b:9099",name="one",shard="0"}'
+        values: "1x8"
+      - series: 'anabranch_upstream_owner{job="anabranch",instance="b:9099"}'
+        values: "0 0 0 1x5"
+      - series: 'anabranch_upstream_info{job="anabranch",instance="a:9100",name="one",shard="1"}'
+        values: "1 1 stale"
+      - series: 'anabranch_upstream_owner{job="anabranch",instance="a:9100"}'
+        values: "1 1 stale"
+      - series: 'anabranch_upstream_info{job="anabranch",instance="b:9100",name="one",shard="1"}'
+        values: "1x8"
+      - series: 'anabranch_upstream_owner{job="anabranch",instance="b:9100"}'
+        values: "0x8"
+      - series: 'anabranch_upstream_info{job="anabranch",instance="c:9100",name="two",shard="1"}'
+        values: "1x8"
+      - series: 'anabranch_upstream_owner{job="anabranch",instance="c:9100"}'
+        values: "1x8"
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: AnabranchShardWithoutOwner
+        exp_alerts: []
+      - eval_time: 3m
+        alertname: AnabranchShardWithoutOwner
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: anabranch
+              name: one
+              shard: "1"
+            exp_annotations:
+              summary: "Shard 1 of the deployment one has no owner"
+              description: "Its consumers wait. The nodes' logs say why none takes over, and `anabranch doctor` with a node's settings checks Kafka."
+              runbook_url: docs/operations.md#alerts
+
+  - name: a group that waits during a rolling deployment, and one that keeps waiting
+    interval: 1m
+    input_series:
+      - series: 'anabranch_upstream_groups{job="anabranch",instance="a:9099",state="held"}'
+        values: "3x20"
+      - series: 'anabranch_upstream_groups{job="anabranch",instance="a:9099",state="waiting"}'
+        values: "1x10 0x10"
+      - series: 'anabranch_upstream_groups{job="anabranch",instance="b:9099",state="waiting"}'
+        values: "1x20"
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: AnabranchGroupsWaitForLock
+        exp_alerts: []
+      - eval_time: 16m
+        alertname: AnabranchGroupsWaitForLock
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: anabranch
+              instance: b:9099
+              state: waiting
+            exp_annotations:
+              summary: "Groups wait at b:9099 because they cannot be locked in Kafka"
+              description: "Their members at this node read nothing. Usually a group still has members in Kafka or at another shard; the node's log names it."
+              runbook_url: docs/operations.md#alerts
+
+  - name: a node that reads four times, one that reads once, a quiet one and a standby
+    interval: 1m
+    input_series:
+      - series: 'anabranch_upstream_read_bytes_total{job="anabranch",instance="a:9099"}'
+        values: "0+400000000x30"
+      - series: 'anabranch_fetched_bytes_total{job="anabranch",instance="a:9099"}'
+        values: "0+100000000x30"
+      - series: 'anabranch_upstream_read_bytes_total{job="anabranch",instance="b:9099"}'
+        values: "0+400000000x30"
+      - series: 'anabranch_fetched_bytes_total{job="anabranch",instance="b:9099"}'
+        values: "0+400000000x30"
+      - series: 'anabranch_upstream_read_bytes_total{job="anabranch",instance="c:9099"}'
+        values: "0+4000x30"
+      - series: 'anabranch_fetched_bytes_total{job="anabranch",instance="c:9099"}'
+        values: "0+100x30"
+      - series: 'anabranch_upstream_read_bytes_total{job="anabranch",instance="d:9099"}'
+        values: "0x30"
+      - series: 'anabranch_fetched_bytes_total{job="anabranch",instance="d:9099"}'
+        values: "0x30"
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: AnabranchReadAmplification
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: anabranch
+              instance: a:9099
+            exp_annotations:
+              summary: "a:9099 reads 4 bytes from Kafka for each byte that it delivers"
+              description: "The members of a split are further apart than the cache holds. Raise upstream.cache.disk.bytes or upstream.cache.bytes."
+              runbook_url: docs/operations.md#alerts
+
+  - name: a node with two shards is one process, and its cache is no log
+    interval: 1m
+    input_series:
+      - series: 'anabranch_upstream_info{job="anabranch",instance="a:9099",name="one",shard="0"}'
+        values: "1x70"
+      - series: 'anabranch_upstream_owner{job="anabranch",instance="a:9099"}'
+        values: "1x70"
+      - series: 'anabranch_upstream_info{job="anabranch",instance="a:9100",name="one",shard="1"}'
+        values: "1x70"
+      - series: 'anabranch_upstream_owner{job="anabranch",instance="a:9100"}'
+        values: "0x70"
+      - series: 'process_start_time_seconds{job="anabranch",instance="a:9099"}'
+        values: "1 2 3 4x10"
+      - series: 'process_start_time_seconds{job="anabranch",instance="a:9100"}'
+        values: "1 2 3 4x10"
+      - series: 'process_open_fds{job="anabranch",instance="a:9099"}'
+        values: "90x10"
+      - series: 'process_open_fds{job="anabranch",instance="a:9100"}'
+        values: "90x10"
+      - series: 'process_max_fds{job="anabranch",instance="a:9099"}'
+        values: "100x10"
+      - series: 'process_max_fds{job="anabranch",instance="a:9100"}'
+        values: "100x10"
+      - series: 'anabranch_disk_free_bytes{job="anabranch",instance="a:9099"}'
+        values: "10000-100x70"
+      - series: 'anabranch_disk_size_bytes{job="anabranch",instance="a:9099"}'
+        values: "10000x70"
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: AnabranchRestartsOften
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: anabranch
+              instance: a:9099
+            exp_annotations:
+              summary: "a:9099 was started 3 times within half an hour"
+              description: "It ends by itself when the disk fails, and is then started again. Its last log lines say why."
+              runbook_url: docs/operations.md#alerts
+      - eval_time: 10m
+        alertname: AnabranchFilesRunOut
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: anabranch
+              instance: a:9099
+            exp_annotations:
+              summary: "a:9099 has used 90% of its files and sockets"
+              description: "Raise the limit (LimitNOFILE= of the unit, or ulimit -n), or find out who opens so many connections."
+              runbook_url: docs/operations.md#alerts
+      - eval_time: 70m
+        alertname: AnabranchDiskFillsUp
+        exp_alerts: []

@@ -12,17 +12,18 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
-          description: "The broker's HTTP listener has not answered for a minute. `anabranch doctor` on its machine says what is wrong."
+          summary: "{{ $labels.instance }} does not respond"
+          description: "The broker's HTTP listener has not responded for a minute. `anabranch doctor` on its machine says what is wrong."
           runbook_url: docs/operations.md#alerts
 
+      # In upstream mode each shard's port reports the same process, so only shard 0 counts.
       - alert: AnabranchRestartsOften
-        expr: changes(process_start_time_seconds{job="anabranch"}[30m]) > 2
+        expr: changes(process_start_time_seconds{job="anabranch"}[30m]) > 2 unless on (job, instance) anabranch_upstream_info{shard!="0"}
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} was started {{ $value }} times within half an hour"
-          description: "It ends by itself when the disk fails, and is then started again. Its last words in the log say why."
+          description: "It ends by itself when the disk fails, and is then started again. Its last log lines say why."
           runbook_url: docs/operations.md#alerts
 
       - alert: AnabranchDiskAlmostFull
@@ -30,18 +31,19 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} refuses to take records: its disk is almost full"
+          summary: "{{ $labels.instance }} rejects records: its disk is almost full"
           description: "Shorten retention (`anabranch topic alter NAME --set retention.ms=...`), delete topics, or add space. Reading goes on."
           runbook_url: docs/operations.md#alerts
 
+      # The disk of a node in upstream mode has only a cache, which is bounded.
       - alert: AnabranchDiskFillsUp
-        expr: predict_linear(anabranch_disk_free_bytes[1h], 4 * 3600) < 0.05 * anabranch_disk_size_bytes
+        expr: predict_linear(anabranch_disk_free_bytes[1h], 4 * 3600) < 0.05 * anabranch_disk_size_bytes unless on (job, instance) anabranch_upstream_owner
         for: 30m
         labels:
           severity: warning
         annotations:
           summary: "The disk of {{ $labels.instance }} will be almost full within four hours"
-          description: "At the speed of the last hour. Shorten retention or add space before records are refused."
+          description: "At the speed of the last hour. Shorten retention or add space before records are rejected."
           runbook_url: docs/operations.md#alerts
 
       - alert: AnabranchDiskSlow
@@ -59,12 +61,12 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} could not read or write its disk"
-          description: "Clients got KafkaStorageError. The log of the broker names the file."
+          summary: "{{ $labels.instance }} could not read or write records"
+          description: "Clients got KafkaStorageError. The broker's log names the file or, in upstream mode, Kafka's error."
           runbook_url: docs/operations.md#alerts
 
       - alert: AnabranchFilesRunOut
-        expr: process_open_fds{job="anabranch"} / process_max_fds{job="anabranch"} > 0.8
+        expr: process_open_fds{job="anabranch"} / process_max_fds{job="anabranch"} > 0.8 unless on (job, instance) anabranch_upstream_info{shard!="0"}
         for: 5m
         labels:
           severity: warning
@@ -79,7 +81,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} refuses connections"
+          summary: "{{ $labels.instance }} rejects connections"
           description: "One of its limits is reached (docs/limits.md). The log of the broker says which."
           runbook_url: docs/operations.md#alerts
 
@@ -110,7 +112,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Group {{ $labels.consumergroup }} has unread records and nobody to read them"
+          summary: "Group {{ $labels.consumergroup }} has unread records and no members"
           description: "Start its consumers, or delete the group if it is not used any more: `anabranch group delete {{ $labels.consumergroup }}`."
           runbook_url: docs/operations.md#alerts
 
@@ -121,7 +123,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $value }} members of group {{ $labels.consumergroup }} have nothing to do while records wait"
-          description: "`anabranch group explain {{ $labels.consumergroup }}` says why nothing was divided for them."
+          description: "`anabranch group explain {{ $labels.consumergroup }}` says why nothing was split for them."
           runbook_url: docs/operations.md#alerts
 
       - alert: AnabranchHotKey
@@ -140,8 +142,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Slots of {{ $labels.topic }}/{{ $labels.partition }} are on their way between members of {{ $labels.consumergroup }} for minutes"
-          description: "They wait for commits of the member that gives them up; after elastic.fence.timeout.ms they go back. Does it commit?"
+          summary: "Slots of {{ $labels.topic }}-{{ $labels.partition }} have been in transit between members of {{ $labels.consumergroup }} for minutes"
+          description: "They wait for commits of their former owner; after elastic.fence.timeout.ms they go back. Does it commit?"
           runbook_url: docs/operations.md#alerts
 
       - alert: AnabranchHandOversUndone
@@ -149,7 +151,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value | humanize }} hand-overs of {{ $labels.instance }} were undone within half an hour"
+          summary: "{{ $value | humanize }} handovers of {{ $labels.instance }} were undone within half an hour"
           description: "Members did not commit in time what they had been sent. `anabranch decisions` names them; a longer elastic.fence.timeout.ms, or more frequent commits, help."
           runbook_url: docs/operations.md#alerts
 
@@ -178,7 +180,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Compaction of {{ $labels.topic }}/{{ $labels.partition }} on {{ $labels.instance }} keeps failing"
+          summary: "Compaction of {{ $labels.topic }}-{{ $labels.partition }} on {{ $labels.instance }} keeps failing"
           description: "The partition grows meanwhile. The broker's log says why."
           runbook_url: docs/operations.md#alerts
 
@@ -189,4 +191,37 @@ groups:
         annotations:
           summary: "Compaction on {{ $labels.instance }} is {{ $value | humanizeDuration }} behind"
           description: "A partition has been due all that time, and grows meanwhile."
+          runbook_url: docs/operations.md#alerts
+
+  - name: anabranch-upstream
+    rules:
+      - alert: AnabranchShardWithoutOwner
+        expr: max by (job, name, shard) (anabranch_upstream_info * on (job, instance) group_left () anabranch_upstream_owner) == 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Shard {{ $labels.shard }} of the deployment {{ $labels.name }} has no owner"
+          description: "Its consumers wait. The nodes' logs say why none takes over, and `anabranch doctor` with a node's settings checks Kafka."
+          runbook_url: docs/operations.md#alerts
+
+      - alert: AnabranchGroupsWaitForLock
+        expr: anabranch_upstream_groups{state="waiting"} > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Groups wait at {{ $labels.instance }} because they cannot be locked in Kafka"
+          description: "Their members at this node read nothing. Usually a group still has members in Kafka or at another shard; the node's log names it."
+          runbook_url: docs/operations.md#alerts
+
+      # Below 1 MB/s the extra reads cost Kafka too little to matter.
+      - alert: AnabranchReadAmplification
+        expr: rate(anabranch_upstream_read_bytes_total[10m]) / rate(anabranch_fetched_bytes_total[10m]) > 2.5 and rate(anabranch_upstream_read_bytes_total[10m]) > 1000000
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} reads {{ $value | humanize }} bytes from Kafka for each byte that it delivers"
+          description: "The members of a split are further apart than the cache holds. Raise upstream.cache.disk.bytes or upstream.cache.bytes."
           runbook_url: docs/operations.md#alerts

@@ -33,7 +33,14 @@ async fn served() -> Metrics {
     let answer = http_get(server.http(), "/metrics").await;
     let page = anabranch_server::metrics_page();
     let mut metrics = Metrics::new();
-    for line in answer.lines().filter_map(|line| line.strip_prefix("# TYPE ")) {
+    // Only a node in upstream mode serves these. deploy/check tries them against one.
+    let rows = page.lines().filter_map(|row| {
+        let (name, rest) = row.strip_prefix("| `anabranch_upstream_")?.split_once("` | ")?;
+        Some(format!("anabranch_upstream_{name} {}", rest.split_once(' ')?.0))
+    });
+    let upstream: Vec<String> = rows.collect();
+    let types = answer.lines().filter_map(|line| line.strip_prefix("# TYPE "));
+    for line in types.chain(upstream.iter().map(String::as_str)) {
         let (name, kind) = line.split_once(' ').unwrap();
         let row = page.lines().find(|row| row.starts_with(&format!("| `{name}` |")));
         let cells: Vec<&str> = row.expect(name).split(" | ").collect();
