@@ -18,8 +18,9 @@ export function launch() {
   return chromium.launch({ executablePath: CHROMIUM, args: QUIET });
 }
 
-/** A page at that address: {page, faults}. `faults` has errors, refused loads, and requests to anybody else. */
-export async function open(browser, url, theme = "light", size = "wide") {
+/** A page at that address: {page, faults}. `faults` has errors, refused loads, and requests to anybody else.
+ * `prepare(page)` runs before it loads. */
+export async function open(browser, url, theme = "light", size = "wide", prepare = null) {
   const context = await browser.newContext({ viewport: SIZES[size], colorScheme: theme, reducedMotion: "reduce" });
   const page = await context.newPage();
   const faults = [];
@@ -31,6 +32,7 @@ export async function open(browser, url, theme = "light", size = "wide") {
     if (new URL(request.url()).origin !== new URL(url).origin) faults.push(`asked elsewhere: ${request.url()}`);
   });
   if (process.env.PAGE_FROM_FOLDER) await fromFolder(page);
+  await prepare?.(page);
   await page.goto(url);
   return { page, faults, close: () => context.close() };
 }

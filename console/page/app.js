@@ -6,10 +6,12 @@ import { merge } from "./lib/decisions.js";
 import { attribute, children, h, text as put } from "./lib/dom.js";
 import { Live } from "./lib/live.js";
 import { toast } from "./lib/parts.js";
+import { upstream } from "./lib/upstream.js";
 import { brokerView } from "./views/broker.js";
 import { decisionsView } from "./views/decisions.js";
 import { groupView } from "./views/group.js";
 import { help } from "./views/help.js";
+import { nodesView } from "./views/nodes.js";
 import { overview } from "./views/overview.js";
 import { topicView } from "./views/topic.js";
 
@@ -18,6 +20,12 @@ const RATES_KEPT = 120;
 
 /** How long the typing pauses before the broker is asked, milliseconds. */
 const SEARCH_PAUSE_MS = 250;
+
+/** How often a node in upstream mode is asked for its role and for the other nodes. */
+const CLUSTER_EVERY_MS = 2000;
+
+/** How long the first view waits to learn whether the broker is such a node. */
+const START_WAIT_MS = 1000;
 
 const THEMES = ["auto", "light", "dark"];
 
@@ -29,6 +37,7 @@ let view = null;
 let drawing = false;
 let searching = null;
 let explained = false;
+let isUpstream = false;
 
 const app = {
   /** The time by the broker's clock. */
@@ -38,11 +47,9 @@ const app = {
 
 const live = new Live({
   status(now) {
-    const words = { open: "live", waiting: "connecting", lost: "no connection" }[now];
-    put(status, words);
-    attribute(status, "class", `live ${now === "open" ? "" : now}`);
+    showStatus({ open: "live", waiting: "connecting", lost: "no connection" }[now], now);
     if (now === "open") explained = false;
-    if (now === "open" && !target.bootstrap) findBootstrap();
+    if (now === "open" && !target.bootstrap) readBroker();
     if (now === "lost") get(["counters"]).catch(explain);
   },
   overview(news) {
@@ -50,7 +57,7 @@ const live = new Live({
     state.overview = news;
     state.rates.push({ in: news.totals.in_rate ?? 0, out: news.totals.out_rate ?? 0 });
     if (state.rates.length > RATES_KEPT) state.rates.shift();
-    put(version, `${news.version} · node ${news.node_id}`);
+    put(version, `${news.version} · node ${news.node_id}${upstream.cluster ? ` · shard ${upstream.cluster.shard}` : ""}`);
     attribute(version, "title", `cluster ${news.cluster_id}`);
     draw();
   },
@@ -72,14 +79,43 @@ const live = new Live({
   },
 });
 
-/** Learns the Kafka listener that copied commands name. If that fails, the next stream that opens tries again. */
-async function findBootstrap() {
-  const broker = await get(["broker"]).catch(() => null);
-  target.bootstrap = bootstrapOf(broker?.listeners ?? [], location.hostname);
+function showStatus(words, kind) {
+  put(status, words);
+  attribute(status, "class", `live ${kind === "open" ? "" : kind}`);
+}
+
+/** Learns the broker's mode, and the listener that copied commands name. If that fails, the next stream that opens tries again. */
+async function readBroker() {
+  try {
+    const broker = await get(["broker"]);
+    target.bootstrap = bootstrapOf(broker.listeners, location.hostname);
+    if (broker.durability === "upstream") await enterUpstream();
+  } catch (error) {
+    if (error.code === "standby") await enterUpstream();
+  }
+}
+
+async function enterUpstream() {
+  if (isUpstream) return;
+  isUpstream = true;
+  await followCluster();
+}
+
+/** Reads the nodes now and from now on, and changes the view when this node's role changes. */
+async function followCluster() {
+  const cluster = await get(["cluster"]).catch(explain);
+  setTimeout(followCluster, CLUSTER_EVERY_MS);
+  const role = cluster?.role ?? upstream.role;
+  const hasChanged = role !== upstream.role;
+  Object.assign(upstream, { role, cluster: cluster ?? upstream.cluster });
+  if (role === "standby") showStatus(cluster ? "standby" : "no connection", cluster ? "waiting" : "lost");
+  if (hasChanged && view) go();
+  else draw();
 }
 
 /** A stream does not say why it was rejected; another request does, and leads to the login page if the session is over. */
 function explain(error) {
+  if (error.code === "standby") enterUpstream();
   if (error.status !== 403 || explained) return;
   explained = true;
   toast(error.message, "bad");
@@ -98,6 +134,7 @@ function draw() {
 function route() {
   const [, kind, name] = location.hash.split("/");
   const known = decodeURIComponent(name ?? "");
+  if (upstream.role === "standby" || (kind === "nodes" && upstream.role)) return nodesView();
   if (kind === "groups" && known) return groupView(app, known);
   if (kind === "topics" && known) return topicView(app, known);
   if (kind === "broker") return brokerView();
@@ -110,15 +147,21 @@ function go() {
   view = route();
   children(document.getElementById("main"), view.element);
   document.title = `${view.title} · Anabranch`;
-  const here = location.hash.split("/")[1] ?? "";
-  for (const [hash, anchor] of links) attribute(anchor, "aria-current", hash === here ? "page" : null);
-  live.watch(view.watch ?? {});
+  const isStandby = upstream.role === "standby";
+  const here = isStandby ? "nodes" : (location.hash.split("/")[1] ?? "");
+  for (const [hash, anchor] of links) {
+    attribute(anchor, "aria-current", hash === here ? "page" : null);
+    anchor.hidden = hash === "nodes" ? !upstream.role : isStandby;
+  }
+  search.hidden = version.hidden = isStandby;
+  if (isStandby) live.close();
+  else live.watch(view.watch ?? {});
   window.scrollTo(0, 0);
   view.update(state);
 }
 
-const links = [["", "Overview"], ["decisions", "Decisions"], ["broker", "Broker"]].map(([hash, words]) => {
-  return [hash, h("a", { href: `#/${hash}` }, words)];
+const links = [["", "Overview"], ["decisions", "Decisions"], ["broker", "Broker"], ["nodes", "Nodes"]].map(([hash, words]) => {
+  return [hash, h("a", { href: `#/${hash}`, hidden: hash === "nodes" }, words)];
 });
 const status = h("span", { class: "live waiting", role: "status" }, "connecting");
 const version = h("span", { class: "quiet version" });
@@ -174,6 +217,7 @@ const keys = {
   o: () => (location.hash = "#/"),
   d: () => (location.hash = "#/decisions"),
   b: () => (location.hash = "#/broker"),
+  n: () => upstream.role && (location.hash = "#/nodes"),
   t: () => nextTheme(),
   "?": () => help(),
 };
@@ -206,6 +250,7 @@ document.getElementById("top").append(
 );
 target.admin = location.origin;
 setTheme(currentTheme());
+await Promise.race([readBroker(), new Promise((resolve) => setTimeout(resolve, START_WAIT_MS))]);
 window.addEventListener("hashchange", go);
 go();
 

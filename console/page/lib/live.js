@@ -22,9 +22,14 @@ export class Live {
     this.#open();
   }
 
-  #open() {
+  /** Ends the stream until the next `watch`. */
+  close() {
     clearTimeout(this.#retry);
     this.#source?.close();
+  }
+
+  #open() {
+    this.close();
     const source = new EventSource(path(["events"], this.#query));
     this.#source = source;
     source.onopen = () => this.#listeners.status("open");

@@ -81,6 +81,10 @@ export function tiles(names) {
       tile.small.title = small;
     },
     add: (name, child) => by.get(name).tile.append(child),
+    /** @param {string[]} hidden */
+    hide(hidden) {
+      for (const name of hidden) by.get(name).tile.hidden = true;
+    },
   };
 }
 

@@ -56,7 +56,7 @@ export function orderDialog(app, name, verb, group, owners) {
     try {
       const plan = await post(["groups", name, verb], body(true), askToken);
       if (mine !== asked) return;
-      show(result, plan.decisions, owners);
+      show(result, plan.decisions, owners, verb);
       act.disabled = !plan.decisions.some((one) => one.outcome === "decided");
     } catch (error) {
       if (mine === asked) result.replaceChildren(failed(error));
@@ -68,7 +68,7 @@ export function orderDialog(app, name, verb, group, owners) {
     try {
       const done = await post(["groups", name, verb], body(false), askToken);
       const decided = done.decisions.find((one) => one.outcome === "decided");
-      if (!decided) return show(result, done.decisions, owners);
+      if (!decided) return show(result, done.decisions, owners, verb);
       dialog.close();
       toast(spoken(decided, owners));
       app.refresh();
@@ -84,14 +84,19 @@ function spoken(one, owners) {
   return sentence(one, (id) => owners.name(id), owners.ids());
 }
 
-function show(result, decisions, owners) {
+const NOTHING_TO_DO = {
+  split: "Nothing to split: the group has no members, or each has a slice already.",
+  merge: "Nothing to merge: this partition is not split.",
+};
+
+function show(result, decisions, owners, verb) {
   const lines = decisions.map((one) => {
     const tone = one.outcome === "decided" ? "good" : "warn";
     const words = h("span", { title: one.text });
     say(words, spoken(one, owners), [one.group, ...owners.ids().map((id) => owners.name(id))]);
     return h("p", {}, h("span", { class: `badge ${tone}` }, label(one, text)), " ", words);
   });
-  result.replaceChildren(...(lines.length > 0 ? lines : [h("p", { class: "quiet" }, "There is nothing to do.")]));
+  result.replaceChildren(...(lines.length > 0 ? lines : [h("p", { class: "quiet" }, NOTHING_TO_DO[verb])]));
 }
 
 const TARGETS = [

@@ -6,6 +6,7 @@ import { attribute, h, text as put } from "../lib/dom.js";
 import * as text from "../lib/format.js";
 import { panel, tiles } from "../lib/parts.js";
 import { table } from "../lib/table.js";
+import { upstream } from "../lib/upstream.js";
 import { settingsPanel } from "./settings.js";
 
 /**
@@ -22,7 +23,6 @@ const EVERY_MS = 5000;
 const DURABILITY = {
   durable: "durable: records are synced to disk before they are acknowledged",
   relaxed: "relaxed: a power cut can lose acknowledged records",
-  upstream: "upstream: records and group state are stored in Kafka",
 };
 
 /** @type {import("../lib/table.js").Column<Listener>[]} */
@@ -42,13 +42,15 @@ export function brokerView() {
   const listenerRows = table({ caption: "Listeners", key: (row) => row.address, columns: LISTENER_COLUMNS });
   listeners.body.append(listenerRows.element);
   const settings = settingsPanel(cli.clusterConfig);
-  const columns = h("div", { class: "columns even" }, h("div", { class: "stack" }, disk.element, listeners.element), settings.element);
+  const columns = h("div", { class: upstream.role ? "" : "columns even" }, h("div", { class: "stack" }, disk.element, listeners.element), settings.element);
+  disk.element.hidden = settings.element.hidden = upstream.role != null;
+  if (upstream.role) sums.hide(["Stored", "Disk free"]);
 
   async function load() {
     try {
       /** @type {Broker} */
       const broker = await get(["broker"]);
-      put(about, `Node ${broker.node_id} of cluster ${broker.cluster_id}`);
+      put(about, `Node ${broker.node_id} of cluster ${broker.cluster_id}${upstream.role ? ". Kafka has its records and state; its disk is only a cache." : ""}`);
       sums.set("Version", broker.version);
       sums.set("Uptime", text.duration(broker.uptime_ms));
       sums.set("Connections", text.count(broker.connections), "of Kafka clients");
@@ -66,7 +68,7 @@ export function brokerView() {
   }
 
   load();
-  get(["broker", "configs"]).then((found) => settings.update(found.configs), (error) => settings.fail(error.message));
+  if (!upstream.role) get(["broker", "configs"]).then((found) => settings.update(found.configs), (error) => settings.fail(error.message));
   const timer = setInterval(load, EVERY_MS);
   return {
     title: "Broker",

@@ -8,6 +8,7 @@ import { Owners } from "../lib/owners.js";
 import { badge, button, copyButton, panel, tiles } from "../lib/parts.js";
 import { readers, unread } from "../lib/slots.js";
 import { canResume, statusBadge, statusText } from "../lib/status.js";
+import { upstream } from "../lib/upstream.js";
 import { orderDialog, resetDialog, setPaused } from "./actions.js";
 import { decisionList } from "./decisions.js";
 import { historyPanel } from "./history.js";
@@ -21,6 +22,8 @@ const PICTURES = 16;
 const LAG_AND_UNREAD =
   "Lag can be higher than unread while a partition is split: its committed offset is that of the slowest member, so lag also counts " +
   "records that the other members have already processed.";
+
+const IN_KAFKA = "The group has no members here, so Kafka has its offsets. “anabranch group describe” shows them, and “anabranch group reset” changes them.";
 
 export function groupView(app, name) {
   const owners = new Owners();
@@ -61,6 +64,7 @@ export function groupView(app, name) {
     decided.note(text.count(wanted.length));
     columns.hidden = summary.hidden = !group && !(row && state.gone);
     picture.element.hidden = members.element.hidden = past.element.hidden = !group;
+    offsets.element.hidden = false;
     explanation.hidden = !group?.partitions.some((one) => one.form === "divided");
     buttons.element.hidden = isNobody();
     if (!group) return rowOnly(row);
@@ -78,11 +82,17 @@ export function groupView(app, name) {
     memberRows.update(group, owners, loads);
     past.update({ now: app.now(), owners, decisions: state.decisions });
     if (isOver) over();
+    else if (upstream.role && group.members.length === 0) inKafka(group);
   }
 
   function showLag({ lag, unread }) {
     sums.set("Lag", text.count(lag), "as Kafka counts it");
     sums.set("Unread", text.count(unread), "not yet processed");
+  }
+
+  function inKafka(group) {
+    put(about, group?.elastic.never_split ? `${IN_KAFKA} ${statusText(group)}` : IN_KAFKA);
+    summary.hidden = offsets.element.hidden = true;
   }
 
   function over() {
@@ -99,7 +109,7 @@ export function groupView(app, name) {
 
   /** A group that the broker does not assign: what is known of it all the same. */
   function rowOnly(row) {
-    if (isNobody()) put(about, `There is no group "${name}": it has no members and no committed offsets.`);
+    if (isNobody()) put(about, upstream.role ? `The group "${name}" has not used this shard.` : `There is no group "${name}": it has no members and no committed offsets.`);
     if (!row || !state.gone) return;
     badges.dataset.words = row.state;
     badges.replaceChildren(badge(row.state, row.state === "Stable" ? "good" : ""));
@@ -111,6 +121,7 @@ export function groupView(app, name) {
     sums.set("Partitions", text.count(row.partitions));
     sums.set("In transit", "–");
     buttons.show(null, row.members);
+    if (upstream.role && row.members === 0) inKafka(null);
   }
 
   return {
@@ -166,6 +177,7 @@ function actions(app, name, owners) {
   const merge = button("Merge…", () => orderDialog(app, name, "merge", group, owners));
   const pause = button("Pause", () => setPaused(app, name, !canResume(group.elastic)));
   const reset = button("Reset offsets…", () => resetDialog(app, name));
+  reset.hidden = upstream.role != null;
   const copy = copyButton(() => (group ? cli.explain(name) : cli.group(name)));
   return {
     element: h("div", { class: "actions" }, split, merge, pause, reset, copy),

@@ -7,6 +7,7 @@ const KEYS = [
   ["o", "overview"],
   ["d", "decisions"],
   ["b", "broker"],
+  ["n", "nodes, in upstream mode"],
   ["t", "theme: system, light, dark"],
   ["?", "this help"],
   ["Esc", "close a dialog, clear the search"],

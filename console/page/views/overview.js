@@ -5,6 +5,7 @@ import { children, h } from "../lib/dom.js";
 import * as text from "../lib/format.js";
 import { badge, button, link, panel, spark, tiles } from "../lib/parts.js";
 import { sorted, table } from "../lib/table.js";
+import { upstream } from "../lib/upstream.js";
 import { decisionList } from "./decisions.js";
 import { createDialog } from "./topic_changes.js";
 
@@ -18,11 +19,12 @@ export function overview(app) {
   const warning = badge("rejecting records", "bad");
   const rejecting = h("dd", { role: "status" });
   sums.add("Disk free", rejecting);
+  if (upstream.role) sums.hide(["Stored", "Disk free", "Transactions"]);
 
   const groups = panel("Groups", { command: cli.groups, scroll: true, tall: true });
   const groupTable = groupsTable();
   groups.body.append(groupTable.element);
-  const topics = panel("Topics", { command: cli.topics, actions: [button("Create topic…", createDialog, "small")], scroll: true, tall: true });
+  const topics = panel("Topics", { command: cli.topics, actions: upstream.role ? [] : [button("Create topic…", createDialog, "small")], scroll: true, tall: true });
   const topicTable = topicsTable();
   topics.body.append(topicTable.element);
   const latest = panel("Latest decisions", { command: () => cli.decisions(null) });
@@ -83,19 +85,24 @@ function groupsTable() {
     caption: "Groups with their lag",
     key: (row) => row.group,
     sort: [3, -1],
-    empty: "No groups yet.",
+    empty: upstream.role ? "No group has used this shard yet." : "No groups yet.",
     columns: [
       { title: "Group", value: (row) => row.group, show: (row) => row.group, href: (row) => link.group(row.group), hover: (row) => row.group, className: "name" },
       { title: "State", value: (row) => row.state, show: (row) => (row.paused ? `${row.state}, planner paused` : row.state), className: "quiet" },
       { title: "Members", number: true, value: (row) => row.members, show: (row) => (row.idle ? `${text.count(row.members)} (${row.idle} idle)` : text.count(row.members)) },
-      { title: "Lag", number: true, value: (row) => row.lag, show: (row) => text.count(row.lag), hover: () => "records after the committed offsets" },
-      { title: "Unread", number: true, value: (row) => row.unread, show: (row) => text.count(row.unread), hover: () => "records that no member has processed; less than the lag in a split partition" },
+      { title: "Lag", number: true, value: (row) => known(row, row.lag), show: (row) => text.count(known(row, row.lag)), hover: () => "records after the committed offsets" },
+      { title: "Unread", number: true, value: (row) => known(row, row.unread), show: (row) => text.count(known(row, row.unread)), hover: () => "records that no member has processed; less than the lag in a split partition" },
       { title: "Out", number: true, value: (row) => row.out_rate, show: (row) => text.rate(row.out_rate) },
-      { title: "Drain", number: true, value: (row) => drainSeconds(row), show: (row) => text.drain(row.unread, row.out_rate).replace("empty in ", "") },
+      { title: "Drain", number: true, value: (row) => drainSeconds(row), show: (row) => known(row, text.drain(row.unread, row.out_rate).replace("empty in ", "")) ?? "–" },
       { title: "Split", number: true, value: (row) => row.divided, show: (row) => shared(row), hover: (row) => `partitions that are split; ${text.plural(row.moving_slots, "slot")} in transit` },
       { title: "Topics", value: (row) => row.topics.join(), show: (row) => row.topics.join(", "), hover: (row) => row.topics.join(", "), className: "name quiet" },
     ],
   });
+}
+
+/** Returns a figure of a group, or null where it is not known: in upstream mode, Kafka has the offsets of a group without members. */
+function known(row, figure) {
+  return upstream.role && row.members === 0 ? null : figure;
 }
 
 function drainSeconds(row) {
@@ -112,7 +119,7 @@ function topicsTable() {
     caption: "Topics with their size",
     key: (row) => row.topic,
     sort: [0, 1],
-    empty: "No topics yet.",
+    empty: upstream.role ? "Kafka's topics appear here once a client of this shard uses them." : "No topics yet.",
     columns: [
       { title: "Topic", value: (row) => row.topic, show: (row) => row.topic, href: (row) => link.topic(row.topic), hover: (row) => row.topic, className: "name" },
       { title: "Mode", value: (row) => row.mode, show: (row) => row.mode, className: "quiet" },
@@ -120,6 +127,6 @@ function topicsTable() {
       { title: "Records", number: true, value: (row) => row.records, show: (row) => text.short(row.records), hover: (row) => text.count(row.records) },
       { title: "Size", number: true, value: (row) => row.bytes, show: (row) => text.bytes(row.bytes) },
       { title: "In", number: true, value: (row) => row.in_rate, show: (row) => text.rate(row.in_rate) },
-    ],
+    ].filter((column) => !upstream.role || column.title !== "Size"),
   });
 }

@@ -6,6 +6,7 @@ import { h } from "../lib/dom.js";
 import * as text from "../lib/format.js";
 import { badge, button, link, panel, tiles } from "../lib/parts.js";
 import { table } from "../lib/table.js";
+import { upstream } from "../lib/upstream.js";
 import { messagesPanel } from "./messages.js";
 import { queuesPanels } from "./queues.js";
 import { settingsPanel } from "./settings.js";
@@ -13,9 +14,13 @@ import { deleteDialog, partitionsDialog, settingDialog } from "./topic_changes.j
 
 const EVERY_MS = 5000;
 
+const IN_KAFKA = "Kafka has this topic's records, size and other settings. Read or change them with the anabranch CLI or a Kafka tool, so that Kafka's rights apply.";
+
 export function topicView(app, name) {
+  const isInKafka = upstream.role != null;
   const badges = h("span", { class: "badges" });
   const sums = tiles(["Partitions", "Records", "Size", "In", "Groups", "Created"]);
+  if (isInKafka) sums.hide(["Size", "Created"]);
   const partitions = panel("Partitions", { command: () => cli.topic(name), scroll: true, tall: true });
   let biggest = 1;
   const partitionRows = table({
@@ -29,7 +34,7 @@ export function topicView(app, name) {
       { title: "Size", number: true, value: (row) => row.bytes, show: (row) => text.bytes(row.bytes) },
       { title: "", label: "Relative size", draw: (cell, row) => meter(cell, row.bytes / biggest) },
       { title: "Newest", value: (row) => row.newest_ms, show: (row) => text.stamp(row.newest_ms), className: "quiet" },
-    ],
+    ].filter((column) => !isInKafka || !["Size", "", "Newest"].includes(column.title)),
   });
   partitions.body.append(partitionRows.element);
   const readers = panel("Groups", { command: cli.groups, scroll: true });
@@ -37,7 +42,7 @@ export function topicView(app, name) {
     caption: "Groups that read the topic",
     key: (row) => row.group,
     sort: [1, -1],
-    empty: "No group has committed offsets in this topic.",
+    empty: isInKafka ? "No group with members at this shard has committed offsets in this topic." : "No group has committed offsets in this topic.",
     columns: [
       { title: "Group", value: (row) => row.group, show: (row) => row.group, href: (row) => link.group(row.group), hover: (row) => row.group, className: "cut" },
       { title: "Lag", number: true, value: (row) => row.lag, show: (row) => text.count(row.lag) },
@@ -45,13 +50,13 @@ export function topicView(app, name) {
     ],
   });
   readers.body.append(readerRows.element);
-  const configs = settingsPanel(() => cli.topic(name), (setting) => settingDialog(name, topic.configs, setting, load));
+  const configs = settingsPanel(() => cli.topic(name), isInKafka ? undefined : (setting) => settingDialog(name, topic.configs, setting, load));
   const messages = messagesPanel(name, load);
   const grow = button("Add partitions…", () => partitionsDialog(name, topic.partition_count, load));
   const actions = h("div", { class: "actions" }, grow, button("Delete…", () => deleteDialog(topic)));
   const queues = queuesPanels(name);
   const problem = h("p", { class: "problem", role: "alert", hidden: true });
-  const heading = h("div", { class: "heading" }, h("h1", {}, name), badges, actions);
+  const heading = h("div", { class: "heading" }, h("h1", {}, name), badges, isInKafka ? h("p", { class: "about" }, IN_KAFKA) : actions);
   const columns = h("div", { class: "columns" }, h("div", { class: "stack" }, partitions.element), h("div", { class: "stack" }, readers.element, configs.element));
   const parts = [badges, actions, sums.element, columns, messages.element];
   for (const part of parts) part.hidden = true;
@@ -70,7 +75,7 @@ export function topicView(app, name) {
       loadedAt = app.now();
       problem.hidden = true;
       for (const part of parts) part.hidden = false;
-      messages.show(topic);
+      if (!isInKafka) messages.show(topic);
       draw();
     } catch (error) {
       problem.hidden = false;
@@ -88,7 +93,7 @@ export function topicView(app, name) {
     partitionRows.update(topic.partitions);
     partitions.note(topic.partitions_left_out > 0 ? `and ${text.count(topic.partitions_left_out)} more` : "");
     readerRows.update(topic.readers);
-    configs.update(topic.configs);
+    configs.update(topic.configs.filter((one) => !isInKafka || one.name.startsWith("elastic.")));
     badges.replaceChildren(badge(`elastic.mode=${topic.mode}`, topic.mode === "off" ? "" : "accent"));
     const sum = (value) => topic.partitions.reduce((total, one) => total + value(one), 0);
     sums.set("Partitions", text.count(topic.partition_count), inQueues ? `${text.count(inQueues.write)} written, ${text.count(inQueues.read)} read` : "");
@@ -104,7 +109,7 @@ export function topicView(app, name) {
   const timer = setInterval(load, EVERY_MS);
   return {
     title: name,
-    element: [heading, problem, sums.element, queues.element, messages.element, columns],
+    element: [heading, problem, sums.element, queues.element, ...(isInKafka ? [] : [messages.element]), columns],
     update(state) {
       const row = state.overview?.topics.find((one) => one.topic === name);
       sums.set("In", text.rate(row?.in_rate));

@@ -91,7 +91,7 @@ export function partitionsDialog(topic, current, done) {
     title: `Add partitions to ${topic}`,
     content: [
       note(`The topic has ${text.plural(current, "partition")}. Partitions cannot be removed. Existing records stay where they are, and many keys will map to another partition, so their old and new records may be processed out of order.`),
-      field("Partitions in all", count),
+      field("New partition count", count),
     ],
     verb: "Add",
     command: () => cli.addPartitions(topic, Number(count.value)),

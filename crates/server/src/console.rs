@@ -68,6 +68,7 @@ static FILES: &[File] = files! {
     "/console/lib/slots.js" SCRIPT "lib/slots.js";
     "/console/lib/status.js" SCRIPT "lib/status.js";
     "/console/lib/table.js" SCRIPT "lib/table.js";
+    "/console/lib/upstream.js" SCRIPT "lib/upstream.js";
     "/console/views/actions.js" SCRIPT "views/actions.js";
     "/console/views/broker.js" SCRIPT "views/broker.js";
     "/console/views/decisions.js" SCRIPT "views/decisions.js";
@@ -76,6 +77,7 @@ static FILES: &[File] = files! {
     "/console/views/history.js" SCRIPT "views/history.js";
     "/console/views/members.js" SCRIPT "views/members.js";
     "/console/views/messages.js" SCRIPT "views/messages.js";
+    "/console/views/nodes.js" SCRIPT "views/nodes.js";
     "/console/views/offsets.js" SCRIPT "views/offsets.js";
     "/console/views/overview.js" SCRIPT "views/overview.js";
     "/console/views/partitions.js" SCRIPT "views/partitions.js";

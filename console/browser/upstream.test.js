@@ -1,0 +1,107 @@
+// The console of a node in upstream mode. A broker on its own log serves the page and its data; what a node responds
+// differently is mocked.
+
+import assert from "node:assert/strict";
+import { after, before, test } from "node:test";
+import { Broker } from "./broker.js";
+import { launch, nameless, open, shots } from "./page.js";
+
+const NODES = [
+  { id: 7, kafka: "a.test:9092", http: "a.test:9644", shards: [0] },
+  { id: 8, kafka: "<b>b.test:9092", http: null, shards: [] },
+];
+const SHARDS = [
+  { shard: 0, owner: 7, kafka: "a.test:9092", http: "a.test:9644" },
+  { shard: 1, owner: null, kafka: null, http: null },
+];
+const OWNER = { upstream: ["kafka1:9092"], name: "default", node_id: 7, shard: 0, role: "owner", nodes: NODES, shards: SHARDS };
+const STANDBY = { ...OWNER, node_id: 8, role: "standby" };
+
+/** The GET routes of an owner. */
+const SERVED = /^(overview|events|counters|decisions|(groups|topics)\/[^/]+|groups\/[^/]+\/(offsets|plan))$/;
+
+let broker;
+let browser;
+
+before(async () => {
+  [broker, browser] = await Promise.all([Broker.start(process.env.ANABRANCH), launch()]);
+  await broker.run(["topic", "create", "orders"]);
+  await broker.run(["produce", "orders"], "a\nb\nc\n");
+  await broker.run(["consume", "orders", "--group", "billing", "--from", "start", "-n", "1"]);
+});
+
+after(async () => {
+  await browser?.close();
+  await broker?.stop();
+});
+
+/** Opens a page of a node whose `GET cluster` gives `node.cluster`. */
+function openNode(node, hash) {
+  const respond = async (route) => {
+    const path = new URL(route.request().url()).pathname.slice("/api/v1/".length);
+    const reject = (status, code) => route.fulfill({ status, json: { error: { code, message: `rejected: ${code}` } } });
+    if (path === "cluster") return route.fulfill({ json: node.cluster });
+    if (node.cluster.role === "standby") return reject(503, "standby");
+    if (path === "broker") return route.fulfill({ json: { ...(await broker.api("broker")), durability: "upstream" } });
+    return route.request().method() === "GET" && SERVED.test(path) ? route.fallback() : reject(501, "upstream-mode");
+  };
+  return open(browser, `${broker.url}/${hash}`, "light", "wide", (page) => page.route(/\/api\/v1\//, respond));
+}
+
+async function absent(page, words) {
+  assert.deepEqual(await page.getByText(words).filter({ visible: true }).allTextContents(), []);
+}
+
+test("an owner lists nodes and shards, and asks for nothing that upstream mode lacks", async () => {
+  const { page, faults, close } = await openNode({ cluster: OWNER }, "#/topics/orders");
+  await page.getByRole("table", { name: "Partitions of the topic" }).waitFor();
+  await page.getByText(/^Kafka has this topic's records/).waitFor();
+  await absent(page, /^(Messages|Size|Created|Add partitions…|Delete…|Change…)$/);
+  await shots(page, "upstream-topic");
+  await page.keyboard.press("o");
+  await page.getByRole("row", { name: /^billing Empty 0 – –/ }).waitFor();
+  await absent(page, /^(Stored|Size|Disk free|Create topic…)$/);
+  await shots(page, "upstream-overview");
+  await page.getByRole("link", { name: "billing" }).click();
+  await page.getByText(/Kafka has its offsets/).waitFor();
+  await absent(page, /^(Lag|Reset offsets…)$/);
+  await shots(page, "upstream-group");
+  await page.keyboard.press("b");
+  await page.getByRole("table", { name: "Listeners" }).waitFor();
+  await absent(page, /^(Disk|Disk free|Settings)$/);
+  await shots(page, "upstream-broker");
+  await page.getByRole("link", { name: "Nodes" }).click();
+  const shards = page.getByRole("table", { name: "Shards and their owners" });
+  assert.equal(await shards.getByRole("row", { name: "0 7 (this node) a.test:9092" }).getByRole("link").getAttribute("href"), "http://a.test:9644/");
+  await page.getByText("1 without an owner").waitFor();
+  await page.getByRole("row", { name: "8 none: a standby <b>b.test:9092 –" }).waitFor();
+  await absent(page, /is a standby/);
+  assert.deepEqual(await nameless(page), []);
+  await shots(page, "upstream-nodes");
+  assert.deepEqual(faults, []);
+  await close();
+});
+
+test("a standby links to the same page of the owner, and follows a takeover both ways", async () => {
+  const node = { cluster: STANDBY };
+  const { page, faults, close } = await openNode(node, "#/topics/orders");
+  const notice = page.getByRole("status").filter({ hasText: "This node is a standby." });
+  assert.equal(await notice.getByRole("link").getAttribute("href"), "http://a.test:9644/#/topics/orders");
+  await absent(page, /rejected|no connection|^Overview$/);
+  await shots(page, "upstream-standby");
+  node.cluster = OWNER;
+  await page.getByRole("table", { name: "Partitions of the topic" }).waitFor();
+  node.cluster = { ...STANDBY, shard: 1 };
+  await notice.getByText(/no owner at the moment/).waitFor();
+  assert.equal(await notice.getByRole("link").count(), 0);
+  assert.deepEqual(faults.filter((fault) => !fault.includes("status of 503")), []);
+  await close();
+});
+
+test("a broker on its own log has no page of nodes", async () => {
+  const { page, faults, close } = await open(browser, `${broker.url}/#/nodes`);
+  await page.getByRole("link", { name: "billing" }).waitFor();
+  await absent(page, /^Nodes$/);
+  assert.deepEqual(faults, []);
+  await close();
+});

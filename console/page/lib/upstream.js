@@ -1,0 +1,35 @@
+// Upstream mode: whether this broker is a node in front of Kafka, and what it knows of the other nodes.
+
+/**
+ * @typedef {{ id: number, kafka: string, http: string | null, shards: number[] }} Node
+ * @typedef {{ shard: number, owner: number | null, kafka: string | null, http: string | null }} Shard
+ * @typedef {{ upstream: string[], name: string, node_id: number, shard: number, role: "owner" | "standby", nodes: Node[],
+ *   shards: Shard[] }} Cluster The response of `GET /api/v1/cluster`.
+ */
+
+/**
+ * `role` is null on the embedded log; views are built again when it changes. `cluster` is null until it has been read.
+ * @type {{ role: Cluster["role"] | null, cluster: Cluster | null }}
+ */
+export const upstream = { role: null, cluster: null };
+
+/**
+ * Returns the URL of the same page in the console at another `HOST:PORT`.
+ * @param {string} address
+ * @param {{ protocol: string, hash: string }} page
+ */
+export function consoleUrl(address, { protocol, hash }) {
+  return `${protocol}//${address}/${hash}`;
+}
+
+/**
+ * Returns what a standby says about the owner of its shard, and the address of the owner's console if there is one.
+ * @param {Cluster} cluster
+ * @returns {{ words: string, address: string | null }}
+ */
+export function ownerOf({ shard, shards, node_id }) {
+  const { owner = null, http = null } = shards.find((one) => one.shard === shard) ?? {};
+  if (owner == null) return { words: "The shard has no owner at the moment, so its consumers wait.", address: null };
+  if (owner === node_id) return { words: "It is taking the shard over, for which it must reach Kafka.", address: null };
+  return { words: http ? "The owner's console has the groups:" : `The owner, node ${owner}, has no HTTP port.`, address: http };
+}

@@ -1,0 +1,75 @@
+// The nodes and shards of a deployment in upstream mode. It is a standby's only page.
+
+import { h, text as put } from "../lib/dom.js";
+import * as text from "../lib/format.js";
+import { badge, panel, tiles } from "../lib/parts.js";
+import { table } from "../lib/table.js";
+import { consoleUrl, ownerOf, upstream } from "../lib/upstream.js";
+
+export function nodesView() {
+  const isStandby = upstream.role === "standby";
+  const about = h("p", { class: "about" });
+  const [ownerWords, ownerLink] = [h("span"), h("span")];
+  const notice = h("p", { class: "notice", role: "status", hidden: !isStandby }, "This node is a standby. ", ownerWords, " ", ownerLink);
+  const sums = tiles(["This node", "This shard", "Nodes", "Shards"]);
+  /** @param {number} id */
+  const nodeName = (id) => (id === upstream.cluster?.node_id ? `${id} (this node)` : String(id));
+
+  /** @type {import("../lib/table.js").Column<import("../lib/upstream.js").Shard>[]} */
+  const shardColumns = [
+    { title: "Shard", value: (row) => row.shard, show: (row) => String(row.shard) },
+    { title: "Owner", value: (row) => row.owner, show: (row) => (row.owner == null ? "none" : nodeName(row.owner)) },
+    { title: "Kafka address", show: (row) => row.kafka ?? "–", className: "mono wrap" },
+    { title: "Console", draw: (cell, row) => drawLink(cell, row.http, ""), className: "mono wrap" },
+  ];
+  const shardRows = table({ caption: "Shards and their owners", key: (row) => row.shard, sort: [0, 1], columns: shardColumns });
+  const shards = panel("Shards", { scroll: true, tall: true });
+  shards.body.append(shardRows.element);
+  shards.note("each has its own ports, groups and console");
+
+  /** @type {import("../lib/table.js").Column<import("../lib/upstream.js").Node>[]} */
+  const nodeColumns = [
+    { title: "Node", value: (row) => row.id, show: (row) => nodeName(row.id) },
+    { title: "Owner of shards", value: (row) => row.shards.length, show: (row) => row.shards.join(", ") || "none: a standby", className: "wrap" },
+    { title: "Kafka address", value: (row) => row.kafka, show: (row) => row.kafka, className: "mono wrap" },
+    { title: "Console", draw: (cell, row) => drawLink(cell, row.http, "#/nodes"), className: "mono wrap" },
+  ];
+  const empty = "No node is known. Nodes find each other through Kafka.";
+  const nodeRows = table({ caption: "Live nodes", key: (row) => row.id, sort: [2, 1], columns: nodeColumns, empty });
+  const nodes = panel("Nodes", { scroll: true, tall: true });
+  nodes.body.append(nodeRows.element);
+  nodes.note("with their ports for shard 0");
+
+  const role = isStandby ? badge("standby", "warn") : badge("owner", "good");
+  return {
+    title: isStandby ? "Standby" : "Nodes",
+    element: [h("div", { class: "heading" }, h("h1", {}, "Nodes"), role, about), notice, sums.element, shards.element, nodes.element],
+    update() {
+      const { cluster } = upstream;
+      if (!cluster) return;
+      put(about, `Deployment ${cluster.name}, in front of Kafka at ${cluster.upstream.join(", ")}`);
+      const { words, address } = ownerOf(cluster);
+      put(ownerWords, words);
+      drawLink(ownerLink, address, location.hash);
+      ownerLink.hidden = address == null;
+      const unowned = cluster.shards.filter((one) => one.owner == null).length;
+      sums.set("This node", cluster.node_id);
+      sums.set("This shard", cluster.shard);
+      sums.set("Nodes", text.count(cluster.nodes.length));
+      sums.set("Shards", text.count(cluster.shards.length), unowned > 0 ? `${text.count(unowned)} without an owner` : "");
+      shardRows.update(cluster.shards);
+      nodeRows.update(cluster.nodes);
+    },
+  };
+}
+
+/**
+ * Fills an element with a link to the page `hash` of the console at `address`. A link that is still right keeps its focus.
+ * @param {HTMLElement} element
+ * @param {string | null} address
+ * @param {string} hash
+ */
+function drawLink(element, address, hash) {
+  if (element.textContent === (address ?? "–")) return;
+  element.replaceChildren(address ? h("a", { href: consoleUrl(address, { protocol: location.protocol, hash }) }, address) : "–");
+}
