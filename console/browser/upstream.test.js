@@ -63,8 +63,9 @@ test("an owner lists nodes and shards, and asks for nothing that upstream mode l
   await absent(page, /^(Stored|Size|Disk free|Create topic…)$/);
   await shots(page, "upstream-overview");
   await page.getByRole("link", { name: "billing" }).click();
-  await page.getByText(/Kafka has its offsets/).waitFor();
-  await absent(page, /^(Lag|Reset offsets…)$/);
+  await page.getByText(/its offsets in Kafka/).waitFor();
+  await page.getByRole("table", { name: "Offsets of the group" }).getByRole("row", { name: /^orders 0 1 3 2/ }).waitFor();
+  await absent(page, /^Reset offsets…$/);
   await shots(page, "upstream-group");
   await page.keyboard.press("b");
   await page.getByRole("table", { name: "Listeners" }).waitFor();

@@ -23,7 +23,7 @@ const LAG_AND_UNREAD =
   "Lag can be higher than unread while a partition is split: its committed offset is that of the slowest member, so lag also counts " +
   "records that the other members have already processed.";
 
-const IN_KAFKA = "The group has no members here, so Kafka has its offsets. “anabranch group describe” shows them, and “anabranch group reset” changes them.";
+const IN_KAFKA = "The group has no members here, so these are its offsets in Kafka. “anabranch group reset” changes them.";
 
 export function groupView(app, name) {
   const owners = new Owners();
@@ -64,7 +64,6 @@ export function groupView(app, name) {
     decided.note(text.count(wanted.length));
     columns.hidden = summary.hidden = !group && !(row && state.gone);
     picture.element.hidden = members.element.hidden = past.element.hidden = !group;
-    offsets.element.hidden = false;
     explanation.hidden = !group?.partitions.some((one) => one.form === "divided");
     buttons.element.hidden = isNobody();
     if (!group) return rowOnly(row);
@@ -82,17 +81,12 @@ export function groupView(app, name) {
     memberRows.update(group, owners, loads);
     past.update({ now: app.now(), owners, decisions: state.decisions });
     if (isOver) over();
-    else if (upstream.role && group.members.length === 0) inKafka(group);
+    else if (upstream.role && group.members.length === 0) put(about, `${IN_KAFKA} ${statusText(group)}`);
   }
 
   function showLag({ lag, unread }) {
     sums.set("Lag", text.count(lag), "as Kafka counts it");
     sums.set("Unread", text.count(unread), "not yet processed");
-  }
-
-  function inKafka(group) {
-    put(about, group?.elastic.never_split ? `${IN_KAFKA} ${statusText(group)}` : IN_KAFKA);
-    summary.hidden = offsets.element.hidden = true;
   }
 
   function over() {
@@ -114,14 +108,15 @@ export function groupView(app, name) {
     badges.dataset.words = row.state;
     badges.replaceChildren(badge(row.state, row.state === "Stable" ? "good" : ""));
     put(about, row.members > 0 ? "Its members assign the partitions themselves, so the broker does not know their owners." : "");
-    showLag(offsets.update([], row.partitions));
+    // The overview does not count the offsets that Kafka has.
+    showLag(offsets.update([], upstream.role ? Infinity : row.partitions));
     sums.set("Drain", text.drain(row.unread, row.out_rate));
     sums.set("Out", text.rate(row.out_rate));
     sums.set("Members", text.count(row.members));
     sums.set("Partitions", text.count(row.partitions));
     sums.set("In transit", "–");
     buttons.show(null, row.members);
-    if (upstream.role && row.members === 0) inKafka(null);
+    if (upstream.role && row.members === 0) put(about, IN_KAFKA);
   }
 
   return {

@@ -85,7 +85,7 @@
   {{- end -}}
   {{- range .Values.keda.consumers -}}
     {{- if eq (int .min) 0 -}}
-      {{- fail (printf "keda.consumers: %s needs a min of at least 1 in upstream mode, since a node does not know the lag of a group without members" .deployment) -}}
+      {{- fail (printf "keda.consumers: %s needs a min of at least 1 in upstream mode, since the metrics have no lag of a group without members" .deployment) -}}
     {{- end -}}
   {{- end -}}
 {{- end -}}
