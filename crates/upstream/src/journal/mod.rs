@@ -8,7 +8,10 @@
 //! it reads what lies between before it acknowledges anything. No clock and no transaction is involved.
 //!
 //! Responses that write nothing are bounded by a lease instead: see [`LEASE`].
+//!
+//! Requests and time go through a [`Medium`], so the simulator runs this code too.
 
+mod medium;
 mod record;
 mod sequence;
 mod topic;
@@ -17,14 +20,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::time::Instant;
 
+pub use medium::Medium;
 pub use record::{Kind, put_entry};
 use record::{Part, Record};
 pub use sequence::Contents;
 use sequence::Sequence;
-use topic::Partition;
-pub use topic::StateTopic;
+pub use topic::{Partition, StateTopic};
 
 use crate::Failure;
 use crate::cluster::Cluster;
@@ -75,12 +77,12 @@ impl Error {
 }
 
 /// Reads a journal, so that it can take over soon.
-pub struct Follower {
-    partition: Partition,
+pub struct Follower<M: Medium = Partition> {
+    partition: M,
     sequence: Sequence,
     contents: Contents,
     /// When the last record of an owner arrived.
-    seen_at: Instant,
+    seen_at: M::Instant,
 }
 
 impl Follower {
@@ -89,20 +91,38 @@ impl Follower {
     /// # Errors
     /// [`Error`]
     pub async fn open(cluster: Arc<Cluster>, topic: StateTopic, shard: u16) -> Result<Self, Error> {
-        let partition = Partition {
+        let index = shard.into();
+        Self::open_on(Partition {
             cluster,
             topic,
-            index: shard.into(),
-        };
+            index,
+        })
+        .await
+    }
+
+    /// Gives an owner that is alive a moment to hand over, which saves the wait for its lease.
+    pub async fn await_release(&mut self) {
+        let deadline = self.seen_at + RELEASE_WAIT;
+        let released = async { while self.contents.is_leased && self.read(100).await.is_ok() {} };
+        let _ = tokio::time::timeout_at(deadline, released).await;
+    }
+}
+
+impl<M: Medium> Follower<M> {
+    /// Reads the journal in a partition up to its end.
+    ///
+    /// # Errors
+    /// [`Error`]
+    pub async fn open_on(partition: M) -> Result<Self, Error> {
         let (start, end) = partition.bounds().await?;
         if start > 0 && start == end {
             return Err(partition.corrupt("all its records were deleted"));
         }
         let mut follower = Self {
+            seen_at: partition.now(),
             partition,
             sequence: Sequence::starting_at(start),
             contents: Contents::default(),
-            seen_at: Instant::now(),
         };
         while follower.sequence.next_offset < end {
             follower.read(100).await?;
@@ -126,7 +146,7 @@ impl Follower {
                 continue;
             };
             if matches!(record, Record::Part(_)) {
-                self.seen_at = Instant::now();
+                self.seen_at = self.partition.now();
             }
             self.contents
                 .take(offset, record)
@@ -135,18 +155,11 @@ impl Follower {
         Ok(())
     }
 
-    /// Gives an owner that is alive a moment to hand over, which saves the wait for its lease.
-    pub async fn await_release(&mut self) {
-        let deadline = self.seen_at + RELEASE_WAIT;
-        let released = async { while self.contents.is_leased && self.read(100).await.is_ok() {} };
-        let _ = tokio::time::timeout_at(deadline, released).await;
-    }
-
     /// Fences the former owner, reads all that it has written, and waits until its lease is over.
     ///
     /// # Errors
     /// [`Error`]. The follower can go on, or claim again.
-    pub async fn claim(&mut self, node: i32) -> Result<Writer, Error> {
+    pub async fn claim(&mut self, node: i32) -> Result<Writer<M>, Error> {
         let term = self.partition.append(&Record::Claim(node).encode()).await?;
         while self.sequence.next_offset <= term {
             self.read(100).await?;
@@ -155,7 +168,7 @@ impl Follower {
             return Err(Error::Deposed);
         }
         if self.contents.is_leased {
-            tokio::time::sleep_until(self.seen_at + LEASE_WAIT).await;
+            self.partition.sleep_until(self.seen_at + LEASE_WAIT).await;
         }
         Ok(Writer {
             partition: self.partition.clone(),
@@ -167,15 +180,15 @@ impl Follower {
 }
 
 /// Writes the journal of a shard that this node has claimed.
-pub struct Writer {
-    partition: Partition,
+pub struct Writer<M = Partition> {
+    partition: M,
     sequence: Sequence,
     term: i64,
     /// The offset at which the latest snapshot begins.
     snapshot_offset: Option<i64>,
 }
 
-impl Writer {
+impl<M: Medium> Writer<M> {
     /// Returns once the write is in every later replay. Repeats requests for as long as Kafka may recover.
     ///
     /// # Errors
@@ -197,15 +210,7 @@ impl Writer {
         if kind == Kind::Snapshot
             && let Some(before) = std::mem::replace(&mut self.snapshot_offset, first)
         {
-            let partition = self.partition.clone();
-            tokio::spawn(async move {
-                if let Err(failure) = partition.trim(before).await {
-                    let name = &partition.topic.name;
-                    tracing::warn!(
-                        "old records of {name} were not deleted, and stay until the next snapshot: {failure}"
-                    );
-                }
-            });
+            self.partition.trim(before);
         }
         Ok(())
     }
@@ -218,7 +223,7 @@ impl Writer {
                 Err(failure) if failure.is_transient() => tracing::debug!(%failure, "a journal write failed"),
                 done => break done?,
             }
-            tokio::time::sleep(RETRY).await;
+            self.pause().await;
         };
         if offset < self.sequence.next_offset {
             let expected = self.sequence.next_offset;
@@ -234,7 +239,7 @@ impl Writer {
                     return Err(Error::Deposed);
                 }
                 Err(error) if error.is_transient() => {
-                    tokio::time::sleep(RETRY).await;
+                    self.pause().await;
                     continue;
                 }
                 read => read?,
@@ -245,6 +250,10 @@ impl Writer {
             }
         }
         counted.or(self.take(offset, Some(record))?).ok_or(Error::Deposed)
+    }
+
+    async fn pause(&self) {
+        self.partition.sleep_until(self.partition.now() + RETRY).await;
     }
 
     /// Takes the next record. Returns its offset if it is this writer's and counts.

@@ -12,7 +12,9 @@ use anabranch_wire::msg::produce::{PartitionProduceData, TopicProduceData};
 use anabranch_wire::msg::{CreateTopicsRequest, DeleteRecordsRequest, FetchRequest, ProduceRequest};
 use anabranch_wire::prim::{Records, Request, Uuid};
 
-use super::Error;
+use tokio::time::Instant;
+
+use super::{Error, Medium};
 use crate::cluster::{Cluster, TIMEOUT, Target};
 use crate::{Failure, topics};
 
@@ -164,7 +166,7 @@ impl StateTopic {
 
 /// The partition of one shard.
 #[derive(Clone)]
-pub(super) struct Partition {
+pub struct Partition {
     pub(super) cluster: Arc<Cluster>,
     pub(super) topic: StateTopic,
     pub(super) index: i32,
@@ -193,8 +195,36 @@ impl Partition {
         checked.inspect_err(|_| self.cluster.forget_leaders(&self.topic.name))
     }
 
-    /// Returns the log start offset and the high watermark.
-    pub(super) async fn bounds(&self) -> Result<(i64, i64), Failure> {
+    /// Deletes the records below `offset`.
+    async fn delete_below(&self, offset: i64) -> Result<(), Failure> {
+        let request = DeleteRecordsRequest {
+            topics: vec![DeleteRecordsTopic {
+                name: self.topic.name.clone(),
+                partitions: vec![DeleteRecordsPartition {
+                    partition_index: self.index,
+                    offset,
+                }],
+            }],
+            timeout_ms: TIMEOUT.as_millis() as i32 - 500,
+        };
+        let response = self.call(0..=2, &request).await?;
+        let result = response.topics.first().and_then(|topic| topic.partitions.first());
+        self.check(result.map(|result| result.error_code))
+    }
+}
+
+impl Medium for Partition {
+    type Instant = Instant;
+
+    fn now(&self) -> Instant {
+        Instant::now()
+    }
+
+    async fn sleep_until(&self, deadline: Instant) {
+        tokio::time::sleep_until(deadline).await;
+    }
+
+    async fn bounds(&self) -> Result<(i64, i64), Failure> {
         let found = topics::bounds(&self.cluster, &[(self.topic.name.clone(), self.index)])
             .await
             .pop_first();
@@ -205,8 +235,7 @@ impl Partition {
         Ok((found.start, found.high_watermark))
     }
 
-    /// Sends one record, once, with `acks=all`. Returns its offset.
-    pub(super) async fn append(&self, value: &[u8]) -> Result<i64, Failure> {
+    async fn append(&self, value: &[u8]) -> Result<i64, Failure> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let mut batch = BatchBuilder::new();
         batch.append(now.as_millis() as i64, None, Some(value), &[]);
@@ -235,8 +264,7 @@ impl Partition {
         Ok(result.map_or(-1, |result| result.base_offset))
     }
 
-    /// Reads the offsets and values of the records from `offset` on, and waits up to `wait_ms` if there are none.
-    pub(super) async fn read(&self, offset: i64, wait_ms: i32) -> Result<Vec<(i64, Vec<u8>)>, Error> {
+    async fn read(&self, offset: i64, wait_ms: i32) -> Result<Vec<(i64, Vec<u8>)>, Error> {
         let request = FetchRequest {
             max_wait_ms: wait_ms,
             min_bytes: 1,
@@ -289,24 +317,19 @@ impl Partition {
         Ok(values)
     }
 
-    /// Deletes the records below `offset`.
-    pub(super) async fn trim(&self, offset: i64) -> Result<(), Failure> {
-        let request = DeleteRecordsRequest {
-            topics: vec![DeleteRecordsTopic {
-                name: self.topic.name.clone(),
-                partitions: vec![DeleteRecordsPartition {
-                    partition_index: self.index,
-                    offset,
-                }],
-            }],
-            timeout_ms: TIMEOUT.as_millis() as i32 - 500,
-        };
-        let response = self.call(0..=2, &request).await?;
-        let result = response.topics.first().and_then(|topic| topic.partitions.first());
-        self.check(result.map(|result| result.error_code))
+    fn trim(&self, offset: i64) {
+        let partition = self.clone();
+        tokio::spawn(async move {
+            if let Err(failure) = partition.delete_below(offset).await {
+                let name = &partition.topic.name;
+                tracing::warn!(
+                    "old records of {name} were not deleted, and stay until the next snapshot: {failure}"
+                );
+            }
+        });
     }
 
-    pub(super) fn corrupt(&self, why: &str) -> Error {
+    fn corrupt(&self, why: &str) -> Error {
         Error::Unusable(format!(
             "the state in {}-{} cannot be used: {why}. If the topic is deleted, groups go on from their offsets in Kafka",
             self.topic.name, self.index
