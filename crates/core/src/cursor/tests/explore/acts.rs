@@ -54,6 +54,14 @@ pub(super) enum Act {
     Grant(usize, u16),
     /// Back to plain, and divided again.
     Replain,
+    /// Another node claims the journal.
+    Claim,
+    LeaseEnds,
+    /// The successor learns the end of the log.
+    ReadEnd,
+    Recover,
+    FormerOffsetFetch(usize),
+    FormerFetch(usize),
 }
 
 /// All events that can come next.
@@ -69,6 +77,7 @@ pub(super) fn possible(scene: &Scene, setting: &Setting) -> Vec<Act> {
         of_planner(scene, setting, at, client, &mut acts);
     }
     of_broker(scene, setting, &mut acts);
+    super::takeover::possible(scene, setting, &mut acts);
     acts
 }
 

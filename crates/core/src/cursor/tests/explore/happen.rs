@@ -32,7 +32,18 @@ impl Scene {
             Act::Yield(at) => self.regrant(setting, at),
             Act::Replain => return Ok(self.replain(setting)),
             Act::Append => self.end += 1,
-            Act::Crash => self.crash(setting),
+            Act::Crash => {
+                self.budget.crashes -= 1;
+                self.recover(setting, self.end);
+            }
+            Act::Claim
+            | Act::LeaseEnds
+            | Act::ReadEnd
+            | Act::Recover
+            | Act::FormerOffsetFetch(_)
+            | Act::FormerFetch(_) => {
+                return self.act_of_takeover(setting, act);
+            }
             Act::Recall => self.recall(setting),
             Act::Foreign(at, which, offset) => {
                 self.budget.foreign -= 1;
@@ -213,7 +224,7 @@ impl Scene {
     }
 
     /// What the server does for a fetch.
-    fn serve(&mut self, setting: &Setting, to: Position) -> Result<Option<Answer>, String> {
+    pub(super) fn serve(&mut self, setting: &Setting, to: Position) -> Result<Option<Answer>, String> {
         let mut at = to;
         loop {
             let plan = match self.cursor.locate(&self.live, at.slice, at.offset) {
@@ -291,12 +302,12 @@ impl Scene {
         }
     }
 
-    fn crash(&mut self, setting: &Setting) {
-        self.budget.crashes -= 1;
+    /// Starts from the durable cursor, with a log that ends at `end`.
+    pub(super) fn recover(&mut self, setting: &Setting, end: Offset) {
         self.live = Live::default();
         self.live.planted = Planted::new(setting.fault);
         if let Cursor::Divided(divided) = &self.cursor {
-            self.live.recover(divided, self.end, 0);
+            self.live.recover(divided, end, 0);
         }
         for client in &mut self.clients {
             client.fetches.clear();

@@ -15,9 +15,19 @@ impl Scene {
         let mut bytes = Bytes::new(self);
         self.put_cursor(setting, &mut bytes);
         self.put_clients(&mut bytes);
+        if let Some(former) = &self.former {
+            former.put_cursor(setting, &mut bytes);
+        }
         let (mut low, mut high) = (DefaultHasher::new(), DefaultHasher::new());
         high.write_u8(1);
-        let all = (&bytes.out, self.budget, self.end, self.processed, self.excused);
+        let all = (
+            &bytes.out,
+            self.budget,
+            self.end,
+            self.processed,
+            self.excused,
+            self.successor,
+        );
         all.hash(&mut low);
         all.hash(&mut high);
         u128::from(low.finish()) << 64 | u128::from(high.finish())
@@ -157,12 +167,14 @@ impl Bytes {
         let named = scene.named();
         let mut ids = named.clone();
         let mut epochs = BTreeSet::new();
-        for (name, chain) in scene.divided().chains() {
+        let nodes = [scene].into_iter().chain(scene.former.as_deref());
+        let chains = nodes.flat_map(|node| node.divided().chains().map(move |chain| (node, chain)));
+        for (node, (name, chain)) in chains {
             ids.insert(name);
             ids.extend(chain.slices().iter().map(|slice| slice.id));
             ids.extend(chain.transits().iter().map(|transit| transit.by));
             epochs.insert(chain.epoch());
-            if let Some(live) = scene.live.chains.get(&name) {
+            if let Some(live) = node.live.chains.get(&name) {
                 ids.extend(live.slices.keys());
                 ids.extend([live.sure.slice, live.last.slice]);
                 if let Mark::Fresh(id) = live.mark {

@@ -7,7 +7,7 @@
 //! that may decide any move at any moment. A setting says what clients do (commit after or ahead of their work, by record
 //! or by batch; stand at the end of an answer or behind their last record; take late answers) and how often what may go
 //! wrong does (give-ups, leaves, silent deaths, expulsions of clients that go on, crashes of the broker, seeks, skips,
-//! restarts, foreign fetches, duplicates, losses). Every order of events is gone through.
+//! restarts, foreign fetches, duplicates, losses, takeovers in upstream mode). Every order of events is gone through.
 //!
 //! Both values of `elastic.handover` are settings. With `revoke` the planner has no release and no jump grant: a member
 //! revokes the partition, to lose slots or to gain some, and gets a fresh chain. In some settings a lower commit moves a
@@ -45,7 +45,8 @@
 //!
 //! `model` settings and the world · `client` a client · `acts` what can happen · `happen` what it does · `check` what must
 //! hold · `key` when worlds are the same · `search` through all of them · `walk` at random · `settings`, `runs` what is run ·
-//! `transactions` clients whose output is committed with their position, and I9: once.
+//! `transactions` clients whose output is committed with their position, and I9: once · `takeover` a former owner in
+//! upstream mode that still answers.
 
 mod acts;
 mod check;
@@ -56,5 +57,6 @@ mod model;
 mod runs;
 mod search;
 mod settings;
+mod takeover;
 mod transactions;
 mod walk;

@@ -6,6 +6,7 @@ use anabranch_wire::slot::Slot;
 
 use super::super::super::live::HandedOut;
 use super::client::Client;
+use super::takeover::Successor;
 use super::transactions::TxnFault;
 use crate::cursor::*;
 use crate::ids::{Now, Offset};
@@ -62,6 +63,8 @@ pub(super) struct Setting {
     /// Whether they ask for their position after an abort, rather than go back to its first record.
     pub(super) asks_after_abort: bool,
     pub(super) txn_fault: Option<TxnFault>,
+    /// Whether a former owner stops answering before its successor reads the end of the log.
+    pub(super) has_lease: bool,
 }
 
 /// How often what may go wrong does.
@@ -91,6 +94,8 @@ pub(super) struct Budget {
     pub(super) lost: u8,
     /// Transactions that are aborted although they could commit.
     pub(super) aborts: u8,
+    /// By another node, while the owner still runs.
+    pub(super) takeovers: u8,
 }
 
 /// Sets of the slots that have records, by their bits.
@@ -135,6 +140,7 @@ impl Setting {
             is_transactional: false,
             asks_after_abort: false,
             txn_fault: None,
+            has_lease: true,
         }
     }
 
@@ -190,6 +196,9 @@ pub(super) struct Scene {
     pub(super) processed: u16,
     /// Which need not be: lost with a client that had committed ahead of its work, or skipped.
     pub(super) excused: u16,
+    pub(super) successor: Successor,
+    /// The state of a former owner that still answers. It has no clients of its own.
+    pub(super) former: Option<Box<Scene>>,
 }
 
 pub(super) const NAMES: [&str; 3] = ["a", "b", "c"];
@@ -206,6 +215,8 @@ impl Scene {
             end: setting.end() - setting.later,
             processed: 0,
             excused: 0,
+            successor: Successor::Serves,
+            former: None,
         };
         // Small ids are left free, for the fault that takes one.
         scene.ids.apply(&SliceIdsChange::Taken {

@@ -3,7 +3,9 @@
 
 use super::model::Setting;
 use super::search::{Order, Outcome, explore};
-use super::settings::{Check, faults, large, moves_without_callbacks, small, unfit_clients};
+use super::settings::{
+    Check, faults, large, moves_without_callbacks, small, taken_over_and_revoked, unfit_clients,
+};
 use crate::cursor::Fault;
 
 /// Most worlds of a search in every test run.
@@ -118,6 +120,16 @@ fn planted_faults_of_evidence_are_found_by_the_check_they_break() {
     if wanted().is_some() {
         all_are_found(&faults()[3]);
     }
+}
+
+#[test]
+fn a_former_owner_without_a_lease_gives_a_slot_to_two_members() {
+    let (by, text) = found(&Setting {
+        has_lease: false,
+        ..taken_over_and_revoked()
+    });
+    say(&format!("no lease: {text}"));
+    assert_eq!(by, Some(Check::Named("I3")), "{text}");
 }
 
 #[test]

@@ -63,6 +63,7 @@ pub(super) fn small() -> Vec<Named> {
                 s.budget.leaves = 1;
             }),
         ),
+        ("takeover, revoke, 1 record", taken_over_and_revoked()),
         ("revoke, 2 records", revoking(|s| s.log = &[0, 1])),
         (
             "revoke, seek to the end on assignment, 1 record",
@@ -83,7 +84,38 @@ pub(super) fn large() -> Vec<Named> {
     all.extend(commits_ahead());
     all.extend(handover_by_revocation());
     all.extend(applications_that_steer());
+    all.extend(takeovers());
     all
+}
+
+/// A takeover with a former owner that still answers, and a revocation. One slot, whose last record comes later.
+fn taken_over(change: impl FnOnce(&mut Setting)) -> Setting {
+    revoking(|s| {
+        (s.log, s.slots) = (&[0, 0], 1);
+        (s.later, s.budget.takeovers) = (1, 1);
+        change(s);
+    })
+}
+
+/// The smallest setting in which a former owner without a lease does harm.
+pub(super) fn taken_over_and_revoked() -> Setting {
+    taken_over(|s| s.log = &[0])
+}
+
+fn takeovers() -> Vec<Named> {
+    let two_slots = |s: &mut Setting| (s.log, s.slots, s.later, s.budget.takeovers) = (&[0, 1], 2, 1, 1);
+    vec![
+        ("takeover, revoke", taken_over(|_| {})),
+        ("takeover, revoke, twice", taken_over(|s| s.budget.takeovers = 2)),
+        ("takeover, revoke, restart", taken_over(|s| s.budget.restarts = 1)),
+        ("takeover, revoke, seek", taken_over(|s| s.budget.seeks = 1)),
+        (
+            "takeover, revoke, expulsion",
+            taken_over(|s| s.budget.expulsions = 1),
+        ),
+        ("takeover, revoke, 2 slots", taken_over(two_slots)),
+        ("takeover, seamless, 2 slots", with(two_slots)),
+    ]
 }
 
 fn applications_that_steer() -> Vec<Named> {

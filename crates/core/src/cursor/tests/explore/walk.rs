@@ -39,6 +39,7 @@ fn setting(evidence: Evidence, ahead: usize, last_plus_one: bool) -> Setting {
             resends: 4,
             lost: 6,
             aborts: 0,
+            takeovers: 0,
         },
         ..Setting::base()
     }
