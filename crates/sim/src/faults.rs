@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::broker::Broker;
+use crate::broker::{Broker, Trouble};
 use crate::client::Client;
 use crate::disk::{End, Kind};
 use crate::rng::Rng;
@@ -38,6 +38,19 @@ enum Fault {
     Leave,
     /// All members of a group leave.
     Exodus,
+}
+
+impl Fault {
+    /// Returns what takes the place of a fault of the disk in upstream mode.
+    fn upstream(self) -> Option<Trouble> {
+        match self {
+            Self::CrashAtOperation | Self::CrashTwice => Some(Trouble::Takeover),
+            Self::ShutDown => Some(Trouble::Handover),
+            Self::SyncError | Self::WriteError => Some(Trouble::Stall),
+            Self::DiskFull => Some(Trouble::Leaderless),
+            _ => None,
+        }
+    }
 }
 
 const ALL: [(Fault, u64); 13] = [
@@ -146,6 +159,9 @@ impl Faults {
         clients: &mut [Box<dyn Client>],
         paused: &mut BTreeMap<usize, u64>,
     ) {
+        if let Some(trouble) = fault.upstream().filter(|_| broker.is_upstream()) {
+            return broker.trouble(ctx, trouble);
+        }
         match fault {
             Fault::Crash => broker.kill(ctx),
             Fault::CrashAtOperation => {

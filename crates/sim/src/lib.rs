@@ -15,6 +15,8 @@
 //! map; so a seed is a run, and the same seed twice is the same run, byte for byte of its trace. What nobody asks for is not told:
 //! a run keeps a hash of its course, and makes words of itself only to be compared or shown ([`world::Keep`]).
 //!
+//! With `--upstream` a model Kafka takes the place of the store and its disk (`broker/upstream`).
+//!
 //! A violation is reported with its seed, and with its story: what concerned the partition that it is about.
 //! `cargo xtask sim --first SEED --seeds 1` runs it again.
 //!

@@ -8,6 +8,7 @@ use std::sync::{Mutex, mpsc};
 use std::time::Instant;
 
 use anabranch_sim::focus::Focus;
+use anabranch_sim::plan::Backend;
 use anabranch_sim::sights::{Sight, Sights};
 use anabranch_sim::world::Keep;
 use anabranch_sim::{Outcome, Run};
@@ -32,6 +33,9 @@ struct Args {
     /// Runs only seeds that have this focus, so many of them.
     #[arg(long)]
     focus: Option<Focus>,
+    /// Runs the seeds in upstream mode, in front of a model Kafka.
+    #[arg(long)]
+    upstream: bool,
     /// Prints the whole trace of each run.
     #[arg(long)]
     trace: bool,
@@ -41,7 +45,7 @@ struct Args {
     /// Goes on after a violation and counts them all; with mutants, runs all seeds and tells in how many each is noticed.
     #[arg(long)]
     keep_going: bool,
-    /// Breaks each rule of divided cursors in turn, on up to so many seeds, and fails if no oracle notices.
+    /// Breaks each rule of divided cursors and of upstream mode in turn, on up to so many seeds, and fails if no oracle notices.
     #[arg(long)]
     mutants: bool,
     /// Only this one of them.
@@ -55,6 +59,21 @@ impl Args {
         self.seeds.unwrap_or(if breaks { 3_000 } else { 200 })
     }
 
+    fn backend(&self) -> Backend {
+        if self.upstream {
+            Backend::Upstream
+        } else {
+            Backend::Embedded
+        }
+    }
+
+    fn run(&self, seed: u64, keep: Keep) -> Outcome {
+        match self.backend() {
+            Backend::Embedded => Run::new(seed, keep).finish(),
+            Backend::Upstream => Run::upstream(seed, keep, None).finish(),
+        }
+    }
+
     fn jobs(&self) -> usize {
         match self.jobs {
             0 => std::thread::available_parallelism().map_or(1, usize::from),
@@ -65,6 +84,8 @@ impl Args {
 
 /// From so many seeds on, every required situation must have been met.
 const SEEDS_FOR_ALL_SIGHTS: u64 = 2_000;
+/// The same in upstream mode, which has no situation as rare.
+const SEEDS_FOR_UPSTREAM_SIGHTS: u64 = 500;
 
 /// After each so many seeds a long run says how far it is, so that one that is interrupted has not been in vain.
 const SEEDS_PER_PROGRESS: u64 = 1_000;
@@ -95,12 +116,17 @@ fn main() -> anyhow::Result<ExitCode> {
     }
     let mut total = Total::default();
     run_all(&args, |done| take(&mut out, &args, &mut total, done))?;
-    let missing = if args.seeds() >= SEEDS_FOR_ALL_SIGHTS && args.focus.is_none() {
-        total.sights.missing()
+    let enough = if args.upstream {
+        SEEDS_FOR_UPSTREAM_SIGHTS
+    } else {
+        SEEDS_FOR_ALL_SIGHTS
+    };
+    let missing = if args.seeds() >= enough && args.focus.is_none() {
+        total.sights.missing(args.backend())
     } else {
         Vec::new()
     };
-    total.report(&mut out)?;
+    total.report(&mut out, args.backend())?;
     verdict(&mut out, &total, &missing, started)
 }
 
@@ -122,13 +148,13 @@ fn run_one(seed: u64, args: &Args) -> Done {
         (false, true) => Keep::Hash,
         (false, false) => Keep::Nothing,
     };
-    let outcome = Run::new(seed, keep).finish();
+    let outcome = args.run(seed, keep);
     let is_same = is_repeated.then(|| {
-        let again = Run::new(seed, Keep::Hash).finish();
+        let again = args.run(seed, Keep::Hash);
         again.hash == outcome.hash && again.steps == outcome.steps && again.course == outcome.course
     });
     let story = match outcome.violation {
-        Some(_) => story_of(Run::new(seed, Keep::Whole).finish()),
+        Some(_) => story_of(args.run(seed, Keep::Whole)),
         None => Vec::new(),
     };
     Done {
@@ -226,7 +252,8 @@ fn take(out: &mut impl Write, args: &Args, total: &mut Total, done: Done) -> any
         outcome.steps, violation.invariant
     )?;
     writeln!(out, "    {}", violation.detail)?;
-    writeln!(out, "    replay: cargo xtask sim --first {seed} --seeds 1")?;
+    let flag = if args.upstream { " --upstream" } else { "" };
+    writeln!(out, "    replay: cargo xtask sim{flag} --first {seed} --seeds 1")?;
     total.violations.push((seed, violation.invariant));
     Ok(args.keep_going)
 }
@@ -237,6 +264,7 @@ fn mutants(out: &mut impl Write, args: &Args, started: Instant) -> anyhow::Resul
         first: args.first,
         seeds: args.seeds(),
         only: args.mutant.as_deref(),
+        only_upstream: args.upstream,
         is_counted: args.keep_going,
         jobs: args.jobs(),
     };
@@ -270,9 +298,10 @@ impl Total {
         self.sights.add(&outcome.sights);
     }
 
-    fn report(&self, out: &mut impl Write) -> std::io::Result<()> {
+    fn report(&self, out: &mut impl Write, backend: Backend) -> std::io::Result<()> {
         writeln!(out, "situations that were met:")?;
-        for sight in Sight::ALL {
+        let is_told = |sight: &&Sight| sight.is_required(backend) || self.sights.count(**sight) > 0;
+        for sight in Sight::ALL.iter().filter(is_told) {
             writeln!(out, "{:>9}  {}", self.sights.count(*sight), sight.text())?;
         }
         let kinds: BTreeSet<_> = self.violations.iter().map(|(_, invariant)| invariant).collect();

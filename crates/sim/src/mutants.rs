@@ -1,4 +1,4 @@
-//! Mutants: each rule of the divided cursor is broken on purpose, and some oracle has to notice. A rule whose loss nobody
+//! Mutants: each rule of the divided cursor and of upstream mode is broken on purpose, and some oracle has to notice. A rule whose loss nobody
 //! notices is either none, or not watched.
 
 use std::io::Write;
@@ -7,10 +7,28 @@ use std::sync::mpsc;
 
 use anabranch_core::cursor::Fault;
 
+use crate::broker::Mutant;
 use crate::focus::Focus;
-use crate::plan::Plan;
+use crate::plan::{Backend, Plan};
 use crate::world::{Keep, World};
 use crate::{Outcome, Run};
+
+/// The rule that a mutant breaks.
+#[derive(Clone, Copy)]
+enum Rule {
+    /// It is tried on the embedded log.
+    Split(Fault),
+    Upstream(Mutant),
+}
+
+impl std::fmt::Debug for Rule {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Split(fault) => fault.fmt(f),
+            Self::Upstream(mutant) => mutant.fmt(f),
+        }
+    }
+}
 
 /// What came of a mutant.
 #[derive(Clone, Debug)]
@@ -41,6 +59,8 @@ pub struct Trial<'a> {
     pub seeds: u64,
     /// The name of the only one.
     pub only: Option<&'a str>,
+    /// Whether only those of upstream mode are tried.
+    pub only_upstream: bool,
     /// All seeds are run, to see in how many it is noticed.
     pub is_counted: bool,
     /// How many are tried at a time.
@@ -48,12 +68,23 @@ pub struct Trial<'a> {
 }
 
 impl Trial<'_> {
-    fn chosen(&self) -> std::io::Result<Vec<Fault>> {
-        let all = || Fault::ALL.iter().chain(Fault::AROUND).copied();
-        let is_chosen = |fault: &Fault| self.only.is_none_or(|only| format!("{fault:?}") == only);
-        let chosen: Vec<Fault> = all().filter(is_chosen).collect();
+    fn chosen(&self) -> std::io::Result<Vec<Rule>> {
+        let split = || {
+            Fault::ALL
+                .iter()
+                .chain(Fault::AROUND)
+                .filter(|_| !self.only_upstream)
+        };
+        let all = || {
+            split()
+                .copied()
+                .map(Rule::Split)
+                .chain(Mutant::ALL.map(Rule::Upstream))
+        };
+        let is_chosen = |fault: &Rule| self.only.is_none_or(|only| format!("{fault:?}") == only);
+        let chosen: Vec<Rule> = all().filter(is_chosen).collect();
         if chosen.is_empty() {
-            let names: Vec<Fault> = all().collect();
+            let names: Vec<Rule> = all().collect();
             return Err(std::io::Error::other(format!(
                 "no mutant is called {}; there are {names:?}",
                 self.only.unwrap_or_default()
@@ -72,7 +103,7 @@ pub fn run(out: &mut impl Write, trial: &Trial<'_>) -> std::io::Result<Vec<Strin
     // The broker's own assertions are a way to be caught: their words are not needed.
     std::panic::set_hook(Box::new(|_| {}));
     let next = AtomicUsize::new(0);
-    let mut tell = |results: mpsc::Receiver<(Fault, Caught, Effort)>| {
+    let mut tell = |results: mpsc::Receiver<(Rule, Caught, Effort)>| {
         let mut missed = Vec::new();
         for (fault, caught, effort) in results {
             missed.extend(report(out, fault, caught, effort)?);
@@ -103,7 +134,7 @@ pub fn run(out: &mut impl Write, trial: &Trial<'_>) -> std::io::Result<Vec<Strin
 /// A line of the table; the name, if somebody should have noticed.
 fn report(
     out: &mut impl Write,
-    fault: Fault,
+    fault: Rule,
     caught: Caught,
     Effort {
         seeds,
@@ -146,7 +177,12 @@ fn focus_for(fault: Fault) -> Option<Focus> {
 }
 
 /// Returns whether a run is of the kind in which a fault is likely to show.
-fn can_show(fault: Fault, plan: &Plan) -> bool {
+fn can_show(rule: Rule, seed: u64) -> bool {
+    let draw = |backend| Plan::draw(&mut World::new(seed, Keep::Nothing).rng, backend);
+    let Rule::Split(fault) = rule else {
+        return draw(Backend::Upstream).broker.is_elastic();
+    };
+    let plan = draw(Backend::Embedded);
     if let Some(focus) = focus_for(fault) {
         return plan.broker.focus == Some(focus);
     }
@@ -167,20 +203,23 @@ fn can_show(fault: Fault, plan: &Plan) -> bool {
     is_of_kind && plan.broker.is_elastic()
 }
 
-fn run_seed(seed: u64, fault: Option<Fault>) -> Outcome {
-    Run::with_fault(seed, Keep::Nothing, fault).finish()
+fn run_seed(seed: u64, rule: Rule, is_broken: bool) -> Outcome {
+    match rule {
+        Rule::Split(fault) => Run::with_fault(seed, Keep::Nothing, is_broken.then_some(fault)).finish(),
+        Rule::Upstream(mutant) => Run::upstream(seed, Keep::Nothing, is_broken.then_some(mutant)).finish(),
+    }
 }
 
 /// Runs seeds with a fault until an oracle notices it. `run` runs one seed, with the fault or without.
-fn catch(fault: Fault, trial: &Trial<'_>, run: impl Fn(u64, Option<Fault>) -> Outcome) -> (Caught, Effort) {
+fn catch(fault: Rule, trial: &Trial<'_>, run: impl Fn(u64, Rule, bool) -> Outcome) -> (Caught, Effort) {
     let (mut seed, mut effort, mut first) = (trial.first, Effort::default(), Caught::Not);
     while effort.seeds < trial.seeds && (trial.is_counted || effort.caught == 0) {
-        if can_show(fault, &Plan::draw(&mut World::new(seed, Keep::Nothing).rng)) {
+        if can_show(fault, seed) {
             effort.seeds += 1;
-            let outcome = run(seed, Some(fault));
+            let outcome = run(seed, fault, true);
             effort.steps += outcome.steps;
             // A seed that fails without the fault says nothing about it.
-            let passes = || run(seed, None).violation.is_none();
+            let passes = || run(seed, fault, false).violation.is_none();
             if let Some(violation) = outcome.violation.filter(|_| passes()) {
                 effort.caught += 1;
                 if effort.caught == 1 {
@@ -204,6 +243,7 @@ mod tests {
             first: 1,
             seeds: 0,
             only: Some(name),
+            only_upstream: false,
             is_counted: false,
             jobs: 2,
         };
@@ -219,16 +259,18 @@ mod tests {
             first: 1,
             seeds: 2,
             only: None,
+            only_upstream: false,
             is_counted: false,
             jobs: 1,
         };
-        let passed = run_seed(1, None);
+        let rule = Rule::Split(Fault::SmallerId);
+        let passed = run_seed(1, rule, false);
         let is_caught = |fails_anyway: bool| {
-            let run = |_, fault: Option<Fault>| Outcome {
-                violation: (fails_anyway || fault.is_some()).then(|| Violation::new("a rule", String::new())),
+            let run = |_, _, is_broken: bool| Outcome {
+                violation: (fails_anyway || is_broken).then(|| Violation::new("a rule", String::new())),
                 ..passed.clone()
             };
-            matches!(catch(Fault::SmallerId, &trial, run).0, Caught::By(..))
+            matches!(catch(rule, &trial, run).0, Caught::By(..))
         };
         assert!(is_caught(false) && !is_caught(true));
     }

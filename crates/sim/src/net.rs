@@ -237,6 +237,12 @@ impl Net {
         }
     }
 
+    /// One node of several closes its connections: nothing that was under way on a broken one arrives.
+    pub fn close(&mut self, world: &mut World, lanes: &[Lane]) {
+        self.lost.append(&mut self.orphans);
+        lanes.iter().for_each(|lane| self.cut(world, *lane, false));
+    }
+
     /// A broker is there, and takes connections.
     pub fn broker_started(&mut self) {
         self.is_broker_up = true;

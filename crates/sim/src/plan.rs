@@ -1,7 +1,7 @@
 //! What a run consists of, drawn from its seed. Not every run has everything: what is missing makes room for what is
 //! there, and so situations arise that an even mixture would never show.
 
-use crate::broker::{Intrusion, Settings};
+use crate::broker::{Intrusion, Settings, Upstream};
 use crate::client::admin::{AGEING, Admin, FLEETING, LONELY_GROUP, QUEUED, SHRINKING, STEADY, Scope, TOPICS};
 use crate::client::idempotent::Idempotent;
 use crate::client::member::Member;
@@ -15,6 +15,15 @@ use crate::faults::Faults;
 use crate::focus::Focus;
 use crate::oracle::callbacks::HANDOVER;
 use crate::rng::Rng;
+
+/// Where records and state are stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Backend {
+    /// In the embedded log, on a simulated disk.
+    Embedded,
+    /// In a model Kafka. Such runs have no queue mode, transactions, compaction or ACLs.
+    Upstream,
+}
 
 /// A group and what it reads.
 #[derive(Clone, Debug)]
@@ -49,7 +58,8 @@ pub struct Plan {
 
 impl Plan {
     /// Draws a plan.
-    pub fn draw(rng: &mut Rng) -> Self {
+    pub fn draw(rng: &mut Rng, backend: Backend) -> Self {
+        let is_embedded = backend == Backend::Embedded;
         // Chance of their own, so that runs without queues are what they would be if there were none at all.
         let mut of_queues = Rng::new(rng.clone().bits());
         let focus = Focus::draw(rng);
@@ -57,7 +67,7 @@ impl Plan {
         let has_backlog = rng.percent(BACKLOG_PERCENT) && focus.is_none();
         let mut broker = draw_broker(rng, has_backlog || focus.is_some());
         let is_elastic = broker.is_elastic();
-        let mut chaos_ms = draw_chaos(rng);
+        let mut chaos_ms = draw_chaos(rng) + if is_embedded { 0 } else { TAKEOVERS_MS };
         let mut groups = draw_groups(rng, is_elastic, has_backlog.then_some(chaos_ms + BACKLOG_MS));
         let joins = is_elastic && !has_backlog && focus.is_none() && rng.percent(JOIN_PERCENT);
         if joins {
@@ -73,7 +83,7 @@ impl Plan {
         if let Some(focus) = focus {
             focus.arrange(rng, &mut broker);
         }
-        if !has_backlog && !joins && !is_narrow && of_queues.percent(40) {
+        if is_embedded && !has_backlog && !joins && !is_narrow && of_queues.percent(40) {
             broker.queues = draw_queues(&mut of_queues, &mut groups);
         }
         let has_queues = !broker.queues.is_empty();
@@ -87,7 +97,12 @@ impl Plan {
             partitions: joins.then(|| rng.between(1, 2) as i32).or(is_narrow.then_some(1)),
         };
         let mut clients: Vec<Box<dyn Client>> = vec![Box::new(Admin::new(0, names, scope))];
-        draw_producers(rng, scope, &mut clients);
+        draw_producers(rng, scope, backend, &mut clients);
+        broker.upstream = (!is_embedded).then(|| Upstream {
+            producers: 1..clients.len(),
+            failing_percent: rng.below(4),
+            mutant: None,
+        });
         if has_queues {
             let seat = draw_seat(&mut of_queues, clients.len());
             clients.push(Box::new(Idempotent::new(seat, QUEUED, of_queues.between(5, 150))));
@@ -99,14 +114,19 @@ impl Plan {
             has_slow_records |= draw_members(rng, group, &broker, scope, &mut clients);
         }
         let mut of_table = Rng::new(of_operator.bits());
-        broker.compacts = !has_backlog && focus.is_none() && of_table.percent(TABLE_PERCENT);
+        broker.compacts = is_embedded && !has_backlog && focus.is_none() && of_table.percent(TABLE_PERCENT);
         if broker.compacts {
             let seat = draw_seat(&mut of_table, clients.len());
             clients.push(Box::new(TableUser::draw(&mut of_table, seat)));
         }
         let mut of_transactions = Rng::new(of_table.bits());
         let mut compacts_output = false;
-        if !has_backlog && focus.is_none() && !joins && of_transactions.percent(TRANSACTIONS_PERCENT) {
+        if is_embedded
+            && !has_backlog
+            && focus.is_none()
+            && !joins
+            && of_transactions.percent(TRANSACTIONS_PERCENT)
+        {
             compacts_output = of_transactions.percent(40);
             broker.compacts |= compacts_output;
             groups.push(draw_transactions(
@@ -116,7 +136,7 @@ impl Plan {
                 &mut clients,
             ));
         }
-        broker.intrusion = Intrusion::draw(&mut Rng::new(of_table.bits()));
+        broker.intrusion = Intrusion::draw(&mut Rng::new(of_table.bits())).filter(|_| is_embedded);
         let names = groups.iter().map(|group| group.name.clone());
         let looked_at = names.chain([LONELY_GROUP.to_owned()]).collect();
         clients.push(Box::new(Outsider::new(clients.len(), looked_at)));
@@ -140,6 +160,9 @@ impl Plan {
     }
 }
 
+/// Faults last so much longer in upstream mode, where a takeover waits for a lease. In milliseconds.
+const TAKEOVERS_MS: u64 = 12_000;
+
 /// How many runs of a hundred have one group with a backlog that outlasts the faults, and by how long, in milliseconds.
 const BACKLOG_PERCENT: u64 = 6;
 const BACKLOG_MS: u64 = 45_000;
@@ -157,7 +180,7 @@ const TRANSACTIONS_PERCENT: u64 = 25;
 /// How many of a hundred runs whose groups divide partitions change `elastic.handover` on the way.
 const SWITCH_PERCENT: u64 = 15;
 
-fn draw_producers(rng: &mut Rng, scope: Scope, clients: &mut Vec<Box<dyn Client>>) {
+fn draw_producers(rng: &mut Rng, scope: Scope, backend: Backend, clients: &mut Vec<Box<dyn Client>>) {
     if scope.keeps_records {
         clients.push(Box::new(Producer::new(Seat::new(clients.len()), STEADY, 20)));
     }
@@ -174,7 +197,12 @@ fn draw_producers(rng: &mut Rng, scope: Scope, clients: &mut Vec<Box<dyn Client>
     }
     for _ in 0..rng.between(1, 3) {
         let (seat, topic) = (draw_seat(rng, clients.len()), draw_topic(rng));
-        clients.push(Box::new(Idempotent::new(seat, topic, rng.between(5, 150))));
+        let pause_ms = rng.between(5, 150);
+        clients.push(match backend {
+            Backend::Embedded => Box::new(Idempotent::new(seat, topic, pause_ms)),
+            // Sequence numbers would test only the model Kafka.
+            Backend::Upstream => Box::new(Producer::new(seat, topic, 2 * pause_ms)),
+        });
     }
 }
 
@@ -234,6 +262,7 @@ fn draw_broker(rng: &mut Rng, must_split: bool) -> Settings {
         intrusion: None,
         focus: None,
         fault: None,
+        upstream: None,
     }
 }
 

@@ -6,6 +6,8 @@
 //!
 //! Every event of the queue is one step; after each, the oracles are asked whether they have seen a violation.
 
+mod ctx;
+
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -13,16 +15,16 @@ use anabranch_core::cursor::Fault;
 use anabranch_core::log::Log;
 use anabranch_core::node::Node;
 
-use crate::broker::{Broker, node_options};
+pub use ctx::Ctx;
+
+use crate::broker::{Broker, Mutant, node_options};
 use crate::calm::Patience;
 use crate::client::Client;
 use crate::faults::Faults;
-use crate::message::Tp;
-use crate::net::{Lane, Net};
+use crate::net::Net;
 use crate::oracle::commits::Key;
-use crate::oracle::topics::Shape;
 use crate::oracle::{Oracles, Verdict, Violation, delivery, queues};
-use crate::plan::{Group, Plan};
+use crate::plan::{Backend, Group, Plan};
 use crate::sights::{Sight, Sights};
 use crate::world::{Event, Keep, World};
 
@@ -33,75 +35,6 @@ const NO_PANIC: &str = "every assertion holds, and nothing else panics";
 const RETURN_MS_MAX: u64 = 90_000;
 /// A run of more steps than this is stuck in a circle.
 const STEPS_MAX: u64 = 400_000;
-
-/// What everybody may use while an event is handled.
-#[derive(Debug)]
-pub struct Ctx<'a> {
-    /// Time and chance.
-    pub world: &'a mut World,
-    /// Connections.
-    pub net: &'a mut Net,
-    /// Oracles.
-    pub oracle: &'a mut Oracles,
-    sights: &'a mut Sights,
-    /// Connections that were broken: the broker hears of it after the event.
-    cut: &'a mut Vec<Lane>,
-}
-
-impl Ctx<'_> {
-    /// Something interesting has happened.
-    pub fn saw(&mut self, sight: Sight) {
-        self.sights.note(sight);
-    }
-
-    /// Everything up to this entry is durable; after a restart, and nothing else.
-    pub fn committed(&mut self, upto: u64, is_restart: bool) {
-        self.oracle.committed(upto, is_restart);
-        for sight in self.oracle.take_sights() {
-            self.saw(sight);
-        }
-    }
-
-    /// Breaks a connection.
-    pub fn cut(&mut self, lane: Lane) {
-        self.net.cut(self.world, lane, true);
-        self.cut.push(lane);
-    }
-
-    /// Retention by time has taken these records: none of them may be young.
-    pub fn check_age(&mut self, tp: Tp, from: i64, upto: i64, retention_ms: u64) {
-        for offset in from..upto {
-            let id = self.oracle.agreement.at(tp, offset);
-            let Some(sent) = id
-                .and_then(|id| self.oracle.ledger.get(id))
-                .filter(|sent| sent.dated)
-            else {
-                continue;
-            };
-            let age_ms = self.world.elapsed_ms() - sent.sent_ms;
-            let verdict = self.oracle.log_start.aged_out(tp, offset, age_ms, retention_ms);
-            self.oracle.judge(verdict);
-        }
-    }
-
-    /// Compares the durable topics with what the administrator was told.
-    pub fn observe_topics(&mut self) {
-        if self.oracle.replay.waiting() > 0 {
-            // What is durable is not known: perhaps more than anybody has heard of.
-            return;
-        }
-        for name in self.oracle.topics.names() {
-            let topic = self.oracle.replay.node().topic_by_name(&name);
-            let shape = topic.map(|topic| Shape {
-                id: Some(topic.id),
-                partitions: topic.partitions(),
-                configs: topic.configs.clone().into_iter().collect(),
-            });
-            let verdict = self.oracle.topics.observe(&name, shape);
-            self.oracle.judge(verdict);
-        }
-    }
-}
 
 /// What came of a run.
 #[derive(Clone, Debug)]
@@ -167,14 +100,33 @@ impl Run {
         Self::arranged(seed, keep, |broker| broker.fault = fault)
     }
 
-    /// The same with other settings of the broker than were drawn.
+    /// The run of a seed in upstream mode, perhaps with nodes that break a rule.
+    pub fn upstream(seed: u64, keep: Keep, mutant: Option<Mutant>) -> Self {
+        Self::on(Backend::Upstream, seed, keep, |broker| {
+            broker
+                .upstream
+                .iter_mut()
+                .for_each(|upstream| upstream.mutant = mutant);
+        })
+    }
+
+    /// The run of a seed with other settings of the broker than were drawn.
     pub(crate) fn arranged(
         seed: u64,
         keep: Keep,
         arrange: impl FnOnce(&mut crate::broker::Settings),
     ) -> Self {
+        Self::on(Backend::Embedded, seed, keep, arrange)
+    }
+
+    fn on(
+        backend: Backend,
+        seed: u64,
+        keep: Keep,
+        arrange: impl FnOnce(&mut crate::broker::Settings),
+    ) -> Self {
         let mut world = World::new(seed, keep);
-        let mut plan = Plan::draw(&mut world.rng);
+        let mut plan = Plan::draw(&mut world.rng, backend);
         arrange(&mut plan.broker);
         let options = node_options(&plan.broker, world.now());
         let node = Node::new(options).expect("the configuration of the simulation is valid");
@@ -328,13 +280,12 @@ impl Run {
                 });
             }
             Event::Broker(life, chore) => self.with(|ctx, broker, _| broker.chore(ctx, life, chore)),
-            Event::Start => {
-                self.with(|ctx, broker, _| broker.start(ctx));
-                if matches!(self.stage, Stage::Last { .. }) && self.broker.is_up() {
-                    self.stage = Stage::Done;
-                }
-            }
+            Event::Upstream(happening) => self.with(|ctx, broker, _| broker.happen(ctx, *happening)),
+            Event::Start => self.with(|ctx, broker, _| broker.start(ctx)),
             Event::Fault => self.tick(),
+        }
+        if matches!(self.stage, Stage::Last { .. }) && self.broker.is_up() {
+            self.stage = Stage::Done;
         }
     }
 
@@ -447,7 +398,7 @@ impl Run {
 
     /// What is still to be done, if anything, and where.
     fn backlog(&self) -> Option<(Option<Key>, String)> {
-        let Some(node) = self.broker.node().filter(|_| self.broker.queued() == 0) else {
+        let Some(node) = self.broker.node().filter(|_| self.broker.is_at_rest()) else {
             let what = "the broker is down, or has entries that are not committed";
             return Some((None, what.to_owned()));
         };

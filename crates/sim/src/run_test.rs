@@ -50,6 +50,41 @@ fn the_same_seed_twice_is_the_same_run_byte_for_byte() {
 }
 
 #[test]
+fn a_seed_in_upstream_mode_is_one_run_with_takeovers_and_no_violation() {
+    let mut sights = Sights::default();
+    for seed in 1..=3 {
+        let [first, second] = [(); 2].map(|()| Run::upstream(seed, Keep::Hash, None).finish());
+        assert_eq!(first.violation, None, "seed {seed}");
+        assert_eq!(
+            (first.hash, first.course),
+            (second.hash, second.course),
+            "seed {seed}"
+        );
+        sights.add(&first.sights);
+    }
+    assert!(sights.count(Sight::CacheMissed) > 0 && sights.count(Sight::OwnerDeposed) > 0);
+}
+
+#[test]
+fn an_unread_gap_and_a_lease_that_is_not_awaited_are_noticed() {
+    for (mutant, words) in [
+        (Mutant::GapUnread, "is in the replay"),
+        (Mutant::LeaseNotAwaited, "responds to nobody"),
+    ] {
+        let violation = |seed| {
+            Run::upstream(seed, Keep::Nothing, Some(mutant))
+                .finish()
+                .violation
+        };
+        let mut violations = (1..=60).filter_map(violation);
+        assert!(
+            violations.any(|found| found.invariant.contains(words)),
+            "{mutant:?}"
+        );
+    }
+}
+
+#[test]
 fn seeds_differ() {
     let [first, second] = [1, 2].map(|seed| Run::new(seed, Keep::Hash).finish());
     assert!(first.hash != second.hash && first.course != second.course);

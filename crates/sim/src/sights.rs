@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::plan::Backend;
+
 macro_rules! sights {
     ($($name:ident: $text:literal,)*) => {
         /// An interesting situation.
@@ -175,6 +177,39 @@ sights! {
     WallJumpedBack: "the wall clock jumped back",
     ClientPaused: "a client stood still and went on later",
     ClientDied: "a client died",
+    // From here on only in upstream mode.
+    NodeFrozen: "a node was frozen",
+    NodeCutOff: "a node was cut off from Kafka",
+    HandedOver: "a node handed the shard over",
+    OwnerDeposed: "a node found a claim before its own record",
+    FormerOwnerResponded: "a former owner responded after its successor's claim",
+    TwoOwners: "a former owner still ran when its successor began to serve",
+    VoidWriteStored: "Kafka stored a write of a former owner after a claim",
+    WriteStoredTwice: "Kafka stored a write twice",
+    StateTrimmed: "the state partition was trimmed",
+    TakeoverAwaitedLeader: "a takeover waited for the leader of a split partition",
+    TakeoverWithUnknownBounds: "a node took over without the bounds of an unsplit partition",
+    BoundsUnavailable: "a request failed since Kafka did not report bounds",
+    CacheMissed: "a fetch waited for batches from Kafka",
+    ReadFromKafkaFailed: "a count or a recall failed since Kafka did not send its records",
+}
+
+impl Sight {
+    /// Returns whether enough runs on a back end must meet it.
+    pub fn is_required(self, backend: Backend) -> bool {
+        let is_of_both = matches!(
+            self,
+            Self::Split
+                | Self::Released
+                | Self::FenceOpened
+                | Self::PlainAgain
+                | Self::RecordsDeleted
+                | Self::SnapshotUsed
+                | Self::RestartWhileSlotsMove
+                | Self::RecalledAfterRestart
+        );
+        is_of_both || (self >= Self::NodeFrozen) == (backend == Backend::Upstream)
+    }
 }
 
 /// How often each was seen.
@@ -201,13 +236,13 @@ impl Sights {
         }
     }
 
-    /// What never happened.
-    pub fn missing(&self) -> Vec<Sight> {
-        Sight::ALL
+    /// What never happened, and should on this back end.
+    pub fn missing(&self, backend: Backend) -> Vec<Sight> {
+        let required = Sight::ALL
             .iter()
             .copied()
-            .filter(|sight| self.count(*sight) == 0)
-            .collect()
+            .filter(|sight| sight.is_required(backend));
+        required.filter(|sight| self.count(*sight) == 0).collect()
     }
 }
 
@@ -218,11 +253,17 @@ mod tests {
     #[test]
     fn what_is_counted_is_not_missing() {
         let mut sights = Sights::default();
-        assert_eq!(sights.missing().len(), Sight::ALL.len());
+        let [embedded, upstream] = [Backend::Embedded, Backend::Upstream].map(|on| sights.missing(on));
+        assert!(
+            Sight::ALL
+                .iter()
+                .all(|sight| embedded.contains(sight) || upstream.contains(sight))
+        );
+        assert!(embedded.contains(&Sight::ClientDied) && !embedded.contains(&Sight::NodeFrozen));
         sights.note(Sight::DiskFull);
         let mut sum = sights.clone();
         sum.add(&sights);
         assert_eq!(sum.count(Sight::DiskFull), 2);
-        assert!(!sum.missing().contains(&Sight::DiskFull));
+        assert!(!sum.missing(Backend::Embedded).contains(&Sight::DiskFull));
     }
 }

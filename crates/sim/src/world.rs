@@ -8,6 +8,7 @@ use std::fmt;
 
 use anabranch_core::ids::Now;
 
+use crate::broker::Happening;
 use crate::message::{Answer, Request};
 use crate::net::{CallId, Lane};
 use crate::rng::Rng;
@@ -28,6 +29,8 @@ pub enum Event {
     Wake(usize, u64, u32),
     /// Work of the broker's own, with the life of the process that asked for it.
     Broker(u64, Chore),
+    /// Something in upstream mode, between a node and Kafka.
+    Upstream(Box<Happening>),
     /// The broker is started after a crash.
     Start,
     /// The fault driver has its turn.

@@ -180,6 +180,14 @@ pub(super) const STEPS: &[Step] = &[
     })
     .needs(&["build"])
     .after(&["unit-build"]),
+    step("sim-upstream", Background, |depth| {
+        run(
+            &depth.build().path("anabranch-sim"),
+            &["--upstream", "--seeds", depth.pick("500", "1000")],
+        )
+    })
+    .needs(&["build"])
+    .after(&["sim"]),
     step("faults", Timed, |depth| {
         tasks::run_faults(depth.build(), &["--rounds", "12"])
     })

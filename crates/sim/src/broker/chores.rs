@@ -5,7 +5,7 @@ use anabranch_core::node::LogEffect;
 use anabranch_engine::{Deleted, log_stats};
 use anabranch_store::Step;
 
-use super::{Broker, Process};
+use super::{Broker, Process, Settings};
 use crate::run::Ctx;
 use crate::sights::Sight;
 use crate::world::{Chore, Event};
@@ -24,24 +24,14 @@ const EXPIRY_ROUNDS: u64 = 4;
 impl Broker {
     /// Does a chore, if the process that asked for it still runs.
     pub fn chore(&mut self, ctx: &mut Ctx<'_>, life: u64, chore: Chore) {
+        if self.is_upstream() {
+            return self.route_chore(ctx, life, chore);
+        }
         let Some(process) = self.process.as_mut().filter(|_| life == self.life) else {
             return;
         };
-        match chore {
-            Chore::Commit => process.commit_group(ctx, life),
-            Chore::Groups => process.on_time(ctx),
-            Chore::Fetches => process.stir_due(ctx),
-            Chore::Snapshot => process.snapshot(ctx, life),
-            Chore::Maintain => process.maintain(ctx, life),
-            Chore::Clean => process.clean(ctx, life),
-            Chore::Retention => process.retain(ctx, life),
-            Chore::Plan if process.is_planned_later(ctx) => return,
-            Chore::Plan => process.plan(ctx, life),
-            Chore::Queues => process.count_queues(ctx, life),
-            Chore::Operate => match self.settings.operator_ms_max {
-                Some(pause_ms_max) => process.operate(ctx, life, pause_ms_max),
-                None => return,
-            },
+        if !process.chore(ctx, life, chore, &self.settings) {
+            return;
         }
         process.follow_up(ctx, life, &self.settings);
         self.bury(ctx, Some(chore));
@@ -49,6 +39,27 @@ impl Broker {
 }
 
 impl Process {
+    /// Does a chore. Returns `false` if it is void.
+    pub(super) fn chore(&mut self, ctx: &mut Ctx<'_>, life: u64, chore: Chore, settings: &Settings) -> bool {
+        match chore {
+            Chore::Commit => self.commit_group(ctx, life),
+            Chore::Groups => self.on_time(ctx),
+            Chore::Fetches => self.stir_due(ctx),
+            Chore::Snapshot => self.snapshot(ctx, life),
+            Chore::Maintain => self.maintain(ctx, life),
+            Chore::Clean => self.clean(ctx, life),
+            Chore::Retention => self.retain(ctx, life),
+            Chore::Plan if self.is_planned_later(ctx) => return false,
+            Chore::Plan => self.plan(ctx, life),
+            Chore::Queues => self.count_queues(ctx, life),
+            Chore::Operate => match settings.operator_ms_max {
+                Some(pause_ms_max) => self.operate(ctx, life, pause_ms_max),
+                None => return false,
+            },
+        }
+        true
+    }
+
     fn commit_group(&mut self, ctx: &mut Ctx<'_>, life: u64) {
         self.commit_scheduled = false;
         let before = self.store().committed();

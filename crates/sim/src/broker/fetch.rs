@@ -231,6 +231,13 @@ impl Process {
         let wait_ms = fetching.until_ms.saturating_sub(now.mono_ms);
         self.engine
             .slices_fetched(now, fetching.caller.connection, &look, wait_ms);
+        if let Some(owner) = &self.owner {
+            let (reads, has_missed) = fetch.read_cached(&owner.cache.reader(false), &self.scans, &look);
+            if has_missed {
+                ctx.saw(Sight::CacheMissed);
+            }
+            return (look, reads);
+        }
         let reads = match fetch.read(self.store(), &self.scans, &look, Source::Memory) {
             Some(reads) => reads,
             None => {

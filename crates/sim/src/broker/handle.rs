@@ -3,7 +3,7 @@
 use anabranch_core::Refused;
 use anabranch_core::ids::{LogId, Lsn};
 use anabranch_core::meta::{Command, Resource};
-use anabranch_core::node::{AlterConfig, AlterOp, TopicRef};
+use anabranch_core::node::{AlterConfig, AlterOp, Node, TopicRef};
 use anabranch_core::txn::Protocol;
 use anabranch_engine::produce::{self, Appended};
 use anabranch_engine::tell_store;
@@ -11,7 +11,7 @@ use anabranch_engine::validation::{self, Allowance};
 use anabranch_wire::ErrorCode;
 use bytes::Bytes;
 
-use super::{Broker, Process, Slot, fetch};
+use super::{Broker, Process, Settings, Slot, fetch};
 use crate::message::{Answer, Place, Request, TopicSeen};
 use crate::net::{CallId, Lane};
 use crate::run::Ctx;
@@ -24,32 +24,24 @@ const LOOKS_PERCENT: u64 = 10;
 impl Broker {
     /// A request has arrived.
     pub fn handle(&mut self, ctx: &mut Ctx<'_>, lane: Lane, call: CallId, request: Request) {
+        if self.is_upstream() {
+            return self.route(ctx, lane, call, request);
+        }
         let Some(process) = &mut self.process else {
             // Nobody listens: the connection is refused.
             ctx.net.cut(ctx.world, lane, false);
             return;
         };
-        if ctx.world.keep() > Keep::Nothing {
-            let brief = request.brief();
-            ctx.world.trace(format_args!("<- {lane:?} #{call} {brief}"));
-        }
-        if let Some(intrusion) = self.settings.intrusion {
-            process.intrude(ctx, intrusion, lane, &request);
-        }
-        process.handle(ctx, lane, call, request);
-        process.stirred.insert(lane);
-        if ctx.net.is_orphan(call) {
-            // Its connection is gone, so nothing is to wait behind its answer.
-            ctx.saw(Sight::LateRequest);
-            process.lanes.entry(lane).or_default().pop_back();
-        }
+        process.receive(ctx, &self.settings, lane, call, request);
         process.follow_up(ctx, self.life, &self.settings);
         self.bury(ctx, None);
     }
 
     /// A connection has broken.
     pub fn disconnected(&mut self, ctx: &mut Ctx<'_>, lane: Lane) {
-        if let Some(process) = &mut self.process {
+        if self.is_upstream() {
+            self.route_disconnect(ctx, lane);
+        } else if let Some(process) = &mut self.process {
             process.disconnected(ctx, lane);
             process.follow_up(ctx, self.life, &self.settings);
         }
@@ -57,11 +49,38 @@ impl Broker {
 }
 
 impl Process {
+    /// Takes a request, and queues its answer.
+    pub(super) fn receive(
+        &mut self,
+        ctx: &mut Ctx<'_>,
+        settings: &Settings,
+        lane: Lane,
+        call: CallId,
+        request: Request,
+    ) {
+        if ctx.world.keep() > Keep::Nothing {
+            let brief = request.brief();
+            ctx.world.trace(format_args!("<- {lane:?} #{call} {brief}"));
+        }
+        if let Some(intrusion) = settings.intrusion {
+            self.intrude(ctx, intrusion, lane, &request);
+        }
+        self.handle(ctx, lane, call, request);
+        self.stirred.insert(lane);
+        if ctx.net.is_orphan(call) {
+            // Its connection is gone, so nothing is to wait behind its answer.
+            ctx.saw(Sight::LateRequest);
+            self.lanes.entry(lane).or_default().pop_back();
+        }
+    }
+
     fn handle(&mut self, ctx: &mut Ctx<'_>, lane: Lane, call: CallId, request: Request) {
         let Some(request) = self.handle_group(ctx, lane, call, request) else {
             return;
         };
+        let unavailable = self.prepare(ctx, &request).err();
         let slot = match request {
+            _ if unavailable.is_some() => ready(Answer::Refused(unavailable.unwrap_or_default()), Lsn(0)),
             Request::Fetch {
                 wants,
                 wait_ms,
@@ -99,20 +118,11 @@ impl Process {
                     Lsn(0),
                 )
             }
-            Request::Metadata => ready(self.metadata(), self.node().state_lsn()),
+            Request::Metadata => ready(metadata(self.node()), self.node().state_lsn()),
             Request::InitProducerId => self.init_producer_id(ctx),
             other => self.administer(ctx, other),
         };
         self.lanes.entry(lane).or_default().push_back((call, slot));
-    }
-
-    fn metadata(&self) -> Answer {
-        let seen = self.node().topics().map(|topic| TopicSeen {
-            name: topic.name.clone(),
-            id: topic.id,
-            partitions: topic.partitions(),
-        });
-        Answer::Metadata(seen.collect())
     }
 
     fn init_producer_id(&mut self, ctx: &mut Ctx<'_>) -> Slot {
@@ -286,6 +296,15 @@ impl Process {
         tell_store(self.engine.store(), self.effects.make_contiguous());
         self.effects.clear();
     }
+}
+
+pub(super) fn metadata(node: &Node) -> Answer {
+    let seen = node.topics().map(|topic| TopicSeen {
+        name: topic.name.clone(),
+        id: topic.id,
+        partitions: topic.partitions(),
+    });
+    Answer::Metadata(seen.collect())
 }
 
 pub(super) fn ready(answer: Answer, after: Lsn) -> Slot {

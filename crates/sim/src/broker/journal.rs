@@ -1,6 +1,7 @@
 //! The journal as the engine sees it in a simulation: the real store, and a note of what went in for the oracles.
+//! In upstream mode the store stays empty, and the notes are what is written to Kafka.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 
 use anabranch_core::ids::Lsn;
 use anabranch_core::log::BatchFacts;
@@ -16,6 +17,8 @@ pub(super) struct Watched {
     store: Store,
     /// What was appended and no oracle has heard of.
     news: RefCell<Vec<(Lsn, Entry)>>,
+    /// In upstream mode, the last LSN.
+    unstored: Option<Cell<Lsn>>,
 }
 
 impl Watched {
@@ -23,7 +26,23 @@ impl Watched {
         Self {
             store,
             news: RefCell::default(),
+            unstored: None,
         }
+    }
+
+    /// Returns the journal of upstream mode. Its LSNs count from the takeover.
+    pub(super) fn unstored(store: Store) -> Self {
+        Self {
+            unstored: Some(Cell::default()),
+            ..Self::new(store)
+        }
+    }
+
+    /// Returns a new LSN in upstream mode.
+    pub(super) fn take_lsn(&self) -> Lsn {
+        let last = self.unstored.as_ref().expect("the store gives no LSNs here");
+        last.set(Lsn(last.get().0 + 1));
+        last.get()
     }
 
     /// What was appended since the last call.
@@ -47,7 +66,11 @@ impl Journal for Watched {
     }
 
     fn append_state(&self, bytes: Vec<u8>) -> Lsn {
-        self.note(self.store.append_state(bytes.clone()), Entry::State(bytes))
+        let lsn = match self.unstored {
+            Some(_) => self.take_lsn(),
+            None => self.store.append_state(bytes.clone()),
+        };
+        self.note(lsn, Entry::State(bytes))
     }
 
     fn append_batch(&self, batch: Batch) -> Lsn {

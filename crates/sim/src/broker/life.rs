@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use anabranch_core::limits::SCAN_CACHE_BYTES_MAX;
 use anabranch_core::node::Options as NodeOptions;
-use anabranch_engine::Recovery;
 use anabranch_engine::slices::ScanCache;
+use anabranch_engine::{Engine, Recovery};
 use anabranch_store::{Options, Store};
 
 use super::journal::Watched;
@@ -44,7 +44,7 @@ pub fn node_options(settings: &Settings, started: anabranch_core::ids::Now) -> N
 }
 
 impl Settings {
-    fn store(&self, now_ms: i64) -> Options {
+    pub(super) fn store(&self, now_ms: i64) -> Options {
         Options {
             segment_bytes: self.segment_bytes,
             cache_bytes: self.cache_bytes,
@@ -58,9 +58,51 @@ impl Settings {
     }
 }
 
+impl Process {
+    pub(super) fn new(ctx: &Ctx<'_>, engine: Engine<Watched>, disk: FaultDisk, settings: &Settings) -> Self {
+        Self {
+            told: listen_to(engine.store()),
+            scans: ScanCache::new(SCAN_CACHE_BYTES_MAX),
+            disk,
+            lanes: BTreeMap::new(),
+            stirred: BTreeSet::new(),
+            tokens: BTreeMap::new(),
+            connections: BTreeMap::new(),
+            last_connection: 0,
+            intruder: super::intruder::Intruder::new(&ctx.world.rng),
+            planning: Planning::default(),
+            queueing: Queueing::default(),
+            cleaning: None,
+            focus: settings.focus,
+            fault: settings.fault,
+            notices: Vec::new(),
+            effects: VecDeque::new(),
+            commit_scheduled: false,
+            armed: None,
+            snapshot: None,
+            short_of_space: false,
+            starved: false,
+            started_at: engine.store().recovered().last,
+            owner: None,
+            engine,
+        }
+    }
+
+    /// Does what comes between a recovery and the first request.
+    pub(super) fn resume(&mut self, ctx: &Ctx<'_>) {
+        let outcome = self.engine.note_retention_clock(ctx.world.now());
+        self.pass_on(outcome);
+        let outcome = self.engine.resume_slices(ctx.world.now());
+        self.pass_on(outcome);
+    }
+}
+
 impl Broker {
     /// Starts a process. It may end during its recovery, if it is doomed.
     pub fn start(&mut self, ctx: &mut Ctx<'_>) {
+        if self.is_upstream() {
+            return self.stand_by(ctx, 0);
+        }
         if self.process.is_some() {
             return;
         }
@@ -145,31 +187,8 @@ impl Broker {
                 .recovered((log.topic(), log.partition()), log.start());
             ctx.oracle.judge(verdict);
         }
-        let process = Process {
-            told: listen_to(&store),
-            engine: recovery.finish(ctx.world.now(), Watched::new(store)),
-            scans: ScanCache::new(SCAN_CACHE_BYTES_MAX),
-            disk,
-            lanes: BTreeMap::new(),
-            stirred: BTreeSet::new(),
-            tokens: BTreeMap::new(),
-            connections: BTreeMap::new(),
-            last_connection: 0,
-            intruder: super::intruder::Intruder::new(&ctx.world.rng),
-            planning: Planning::default(),
-            queueing: Queueing::default(),
-            cleaning: None,
-            focus: self.settings.focus,
-            fault: self.settings.fault,
-            notices: Vec::new(),
-            effects: VecDeque::new(),
-            commit_scheduled: false,
-            armed: None,
-            snapshot: None,
-            short_of_space: false,
-            starved: false,
-            started_at: last,
-        };
+        let engine = recovery.finish(ctx.world.now(), Watched::new(store));
+        let process = Process::new(ctx, engine, disk, &self.settings);
         process.audit(ctx);
         let process = self.process.insert(process);
         #[cfg(feature = "planted-faults")]
@@ -185,10 +204,7 @@ impl Broker {
         for (chore, ms) in chores.into_iter().chain(operator) {
             ctx.world.after_ms(ms, Event::Broker(self.life, chore));
         }
-        let outcome = process.engine.note_retention_clock(ctx.world.now());
-        process.pass_on(outcome);
-        let outcome = process.engine.resume_slices(ctx.world.now());
-        process.pass_on(outcome);
+        process.resume(ctx);
         if self.settings.compacts {
             process.start_cleaning(ctx, self.life);
         }
@@ -226,7 +242,9 @@ impl Broker {
 
     /// Ends the process at once.
     pub fn kill(&mut self, ctx: &mut Ctx<'_>) {
-        if self.process.is_some() {
+        if self.is_upstream() {
+            self.kill_node(ctx);
+        } else if self.process.is_some() {
             ctx.world.trace(format_args!("** killed"));
             self.end(ctx);
         }
@@ -324,7 +342,12 @@ impl Broker {
     /// Checks at a quiet moment that the state in memory is what the journal says, and that all records are there.
     pub fn audit(&self, ctx: &mut Ctx<'_>) {
         let Some(process) = &self.process else { return };
-        if process.store().last() == process.store().committed() && process.store().poisoned().is_none() {
+        if self.is_upstream() {
+            let verdict = ctx.oracle.replay.compare_state(process.node());
+            ctx.oracle.judge(verdict);
+        } else if process.store().last() == process.store().committed()
+            && process.store().poisoned().is_none()
+        {
             let verdict = ctx.oracle.replay.compare(process.node());
             ctx.oracle.judge(verdict);
             process.audit(ctx);
@@ -333,7 +356,7 @@ impl Broker {
 }
 
 /// Notes what was under way in groups whose members share partitions.
-fn see_restart(ctx: &mut Ctx<'_>) {
+pub(super) fn see_restart(ctx: &mut Ctx<'_>) {
     use anabranch_core::cursor::{ChainState, Cursor};
     use anabranch_core::group::state::Sharing;
     use anabranch_core::queues::Phase;

@@ -1,5 +1,6 @@
 //! The broker as the simulation runs it: the real engine, that is the node, the store and all between them, on a simulated
-//! disk. What the server adds to it (sockets, the lock, threads, the clock) is played by events.
+//! disk. What the server adds to it (sockets, the lock, threads, the clock) is played by events. `upstream` puts a
+//! model Kafka in the place of the disk.
 //!
 //! ```text
 //! request --> handle: the engine, in one step -----------> lane: answers in the order of requests
@@ -20,6 +21,7 @@ mod operating;
 mod planning;
 mod queueing;
 mod transacting;
+mod upstream;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
@@ -27,6 +29,7 @@ use std::sync::{Arc, Mutex};
 
 pub use intruder::Intrusion;
 pub use life::node_options;
+pub use upstream::{Happening, Mutant, Trouble, Upstream};
 
 use fetch::Fetching;
 use journal::Watched;
@@ -78,6 +81,8 @@ pub struct Settings {
     pub focus: Option<Focus>,
     /// A rule that is broken on purpose.
     pub fault: Option<Fault>,
+    /// `None` on the embedded log.
+    pub upstream: Option<Upstream>,
 }
 
 impl Settings {
@@ -136,6 +141,8 @@ struct Process {
     starved: bool,
     /// Last entry at the start: what is older was there before.
     started_at: Lsn,
+    /// Only in upstream mode.
+    owner: Option<Box<upstream::Owner>>,
 }
 
 /// What the store's listeners were told and nobody has looked at.
@@ -156,6 +163,8 @@ pub struct Broker {
     life: u64,
     /// For the next start: the process ends after so many operations of its recovery.
     doom: Option<(u64, crate::disk::End)>,
+    /// Only in upstream mode.
+    cluster: Option<Box<upstream::Cluster>>,
 }
 
 impl std::fmt::Debug for Broker {
@@ -172,6 +181,7 @@ impl Broker {
     pub fn new(seed: u64, settings: Settings) -> Self {
         Self {
             sim: Arc::new(SimDisk::new(seed)),
+            cluster: upstream::Cluster::new(&settings),
             settings,
             process: None,
             life: 0,
@@ -208,16 +218,16 @@ impl Broker {
         self.process.as_ref().map(|process| &process.disk)
     }
 
-    /// Nobody gives orders any more.
+    /// Nobody gives orders any more, and no request to Kafka fails.
     pub fn leave_alone(&mut self) {
         self.settings.operator_ms_max = None;
+        self.calm_down();
     }
 
-    /// How many entries are queued and not committed.
-    pub fn queued(&self) -> u64 {
-        self.process.as_ref().map_or(0, |process| {
-            process.store().last().0 - process.store().committed().0
-        })
+    /// Returns whether all entries are committed, and the state shows all records.
+    pub fn is_at_rest(&self) -> bool {
+        let is_committed = |process: &Process| process.store().last() == process.store().committed();
+        self.process.as_ref().is_none_or(is_committed) && !self.is_unsettled()
     }
 
     /// The state, while a process is running.
@@ -233,6 +243,12 @@ impl Process {
 
     fn node(&self) -> &Node {
         self.engine.node()
+    }
+
+    /// Returns the last durable entry.
+    fn committed(&self) -> Lsn {
+        let owner = self.owner.as_ref();
+        owner.map_or_else(|| self.store().committed(), |owner| owner.committed)
     }
 
     /// Applies and journals what was decided.
@@ -276,6 +292,7 @@ impl Process {
         // What fetches hand out may be noted in the journal.
         self.tell_news(ctx);
         self.think_later(ctx, life);
+        self.follow_up_upstream(ctx);
         if !settings.queues.is_empty() {
             self.count_later(ctx, life);
         }
@@ -303,7 +320,13 @@ impl Process {
             }
             ctx.world
                 .trace(format_args!("group {}: {}", notice.group, notice.text));
-            ctx.oracle.replay.noticed(lsn.0, &notice);
+            match &mut self.owner {
+                Some(owner) => owner.notices.push((lsn, notice)),
+                None => ctx.oracle.replay.noticed(lsn.0, &notice),
+            }
+        }
+        if let Some(owner) = &mut self.owner {
+            return owner.entries.extend(self.engine.journal().news());
         }
         for (lsn, entry) in self.engine.journal().news() {
             ctx.oracle.replay.appended(lsn.0, entry);
@@ -319,7 +342,7 @@ impl Process {
 
     /// Entries were committed, or a moment has come that a fetch waits for.
     fn stir_due(&mut self, ctx: &Ctx<'_>) {
-        let (now_ms, committed) = (ctx.world.now().mono_ms, self.store().committed());
+        let (now_ms, committed) = (ctx.world.now().mono_ms, self.committed());
         for (lane, slots) in &self.lanes {
             let is_due = match slots.front() {
                 Some((_, Slot::Ready(_, after))) => *after <= committed,
@@ -352,7 +375,7 @@ impl Process {
             return false;
         };
         let answer = match slot {
-            Slot::Ready(answer, after) if self.may_leave(after) => *answer,
+            Slot::Ready(answer, after) if self.may_leave(ctx, after) => *answer,
             Slot::Fetch(fetching) if !fetching.looks(ctx.world.now().mono_ms) => {
                 self.unflush(lane, call, Slot::Fetch(fetching));
                 return false;
@@ -361,7 +384,7 @@ impl Process {
                 Some((got, after)) => {
                     let answer = Box::new(Answer::Fetched(got));
                     self.unflush(lane, call, Slot::Ready(answer, after));
-                    return self.may_leave(after);
+                    return self.may_leave(ctx, after);
                 }
                 None => {
                     if !fetching.is_parked {
@@ -379,13 +402,17 @@ impl Process {
                 return false;
             }
         };
+        if let Some(owner) = &mut self.owner {
+            owner.responds(ctx);
+        }
         ctx.net.answer(ctx.world, lane, call, answer);
         true
     }
 
-    /// Whether what an answer tells is durable.
-    fn may_leave(&self, after: Lsn) -> bool {
-        after <= self.store().committed() || self.fault == Some(Fault::AnswersBeforeDurable)
+    /// Whether what an answer tells is durable, and in upstream mode whether the lease holds.
+    fn may_leave(&self, ctx: &Ctx<'_>, after: Lsn) -> bool {
+        (after <= self.committed() || self.fault == Some(Fault::AnswersBeforeDurable))
+            && self.owner.as_ref().is_none_or(|owner| owner.may_respond(ctx))
     }
 
     fn unflush(&mut self, lane: Lane, call: CallId, slot: Slot) {

@@ -74,7 +74,7 @@ impl Process {
             let Some(tasks) = thought.to_count(tasks) else {
                 return ordered.decisions;
             };
-            let counted = counting.count(self.engine.store(), &self.scans, &tasks);
+            let counted = self.read_waiting(|source| counting.count_from(source, &self.scans, &tasks));
             let Ok(more) = counted else { return Vec::new() };
             thought.learn(more);
         }

@@ -8,6 +8,7 @@ use anabranch_core::cursor::Record;
 use anabranch_core::group::state::Sharing;
 use anabranch_engine::counting::{CountTask, Counting, Thought};
 use anabranch_engine::recalling::RecallTask;
+use anabranch_engine::slices::{FromDisk, Source, SourceError};
 
 use super::Process;
 use crate::oracle::Violation;
@@ -64,17 +65,20 @@ impl Process {
             Stage::Recalling { left, read } => self.recall(ctx, life, left, read),
             Stage::Waiting => self.think(ctx, life),
             Stage::Counting { tasks, mut thought } => {
-                match self
-                    .planning
-                    .counting
-                    .count(self.engine.store(), &self.scans, &tasks)
-                {
+                let mut counting = std::mem::take(&mut self.planning.counting);
+                let counted = self.read_waiting(|source| counting.count_from(source, &self.scans, &tasks));
+                self.planning.counting = counting;
+                match counted {
                     Ok(more) => {
                         thought.learn(more);
                         self.ask(ctx, life, thought);
                     }
                     Err((log, error)) => {
-                        self.unreadable(ctx, &format!("records of log {log} cannot be counted: {error}"));
+                        self.unreadable(
+                            ctx,
+                            &error,
+                            &format!("records of log {log} cannot be counted: {error}"),
+                        );
                         self.wait(ctx, life);
                     }
                 }
@@ -96,10 +100,14 @@ impl Process {
         let Some(task) = left.pop_front() else {
             return self.think(ctx, life);
         };
-        let read = match task.read(self.engine.store(), &self.scans) {
+        let read = match self.read_waiting(|source| task.read_from(source, &self.scans)) {
             Ok(records) => Some((task, records)),
             Err(error) => {
-                self.unreadable(ctx, &format!("log {} cannot be read again: {error}", task.log()));
+                self.unreadable(
+                    ctx,
+                    &error,
+                    &format!("log {} cannot be read again: {error}", task.log()),
+                );
                 None
             }
         };
@@ -181,9 +189,20 @@ impl Process {
                 .is_none_or(|at_ms| at_ms > ctx.world.now().mono_ms)
     }
 
-    fn unreadable(&self, ctx: &mut Ctx<'_>, detail: &str) {
-        // Only a process that has just ended may fail to read.
-        if self.disk.ended().is_none() {
+    /// Reads as a thread does that may wait for the disk or for Kafka.
+    pub(super) fn read_waiting<T>(&self, read: impl FnOnce(&dyn Source) -> T) -> T {
+        match &self.owner {
+            Some(owner) => read(&owner.cache.reader(true)),
+            None => read(&FromDisk(self.store())),
+        }
+    }
+
+    fn unreadable(&self, ctx: &mut Ctx<'_>, error: &SourceError, detail: &str) {
+        // Only a process that has just ended may fail to read, and a node that does not get the records from Kafka.
+        if self.owner.is_some() && matches!(error, SourceError::Read(_)) {
+            ctx.saw(Sight::ReadFromKafkaFailed);
+            ctx.world.trace(format_args!("{detail}"));
+        } else if self.disk.ended().is_none() {
             let violation = Violation::new("what is visible can be read", detail.to_owned());
             ctx.oracle.judge(Err(violation));
         }

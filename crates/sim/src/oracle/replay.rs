@@ -54,6 +54,8 @@ pub struct Replay {
     pub transactions: Transactions,
     /// Named resets of divided cursors: the group, and the entry by which each is made.
     resets: VecDeque<(u64, String)>,
+    /// In upstream mode, whether entries that are not in `waiting` may still become durable.
+    pub is_in_doubt: bool,
 }
 
 impl Replay {
@@ -67,6 +69,7 @@ impl Replay {
             tables: Tables::default(),
             transactions: Transactions::default(),
             resets: VecDeque::new(),
+            is_in_doubt: false,
         }
     }
 
@@ -125,11 +128,20 @@ impl Replay {
 
     /// The broker's state, with everything up to the last durable entry and nothing else, must be the shadow's.
     pub fn compare(&self, node: &Node) -> Verdict {
-        let (found, expected) = (node.groups().groups(), self.node.groups().groups());
         // What a snapshot leaves out would be missing from both: state and groups are compared as they are, too.
-        if node.snapshot() == self.node.snapshot() && node.state() == self.node.state() && found == expected {
+        self.compare_state(node)?;
+        if node.snapshot() == self.node.snapshot() {
             return Ok(());
         }
+        let differs = |(a, b): &(_, _)| format!("{a:?}") != format!("{b:?}");
+        let log = node.logs().zip(self.node.logs()).find(differs);
+        let detail = format!("at entry {}: a log is {log:?}", self.upto);
+        Err(Violation::new(SENTENCE, detail))
+    }
+
+    /// The same without the logs, whose bounds are not durable in upstream mode.
+    pub fn compare_state(&self, node: &Node) -> Verdict {
+        let (found, expected) = (node.groups().groups(), self.node.groups().groups());
         let what = if node.state() != self.node.state() {
             format!(
                 "the state is {:?} instead of {:?}",
@@ -144,8 +156,7 @@ impl Replay {
                 expected.keys()
             )
         } else {
-            let differs = |(a, b): &(_, _)| format!("{a:?}") != format!("{b:?}");
-            format!("a log is {:?}", node.logs().zip(self.node.logs()).find(differs))
+            return Ok(());
         };
         Err(Violation::new(
             SENTENCE,
