@@ -88,10 +88,9 @@ pub(super) fn large() -> Vec<Named> {
     all
 }
 
-/// A takeover with a former owner that still answers, and a revocation. One slot, whose last record comes later.
+/// One slot with two records, of which one comes later, and a takeover with a former owner that still answers.
 fn taken_over(change: impl FnOnce(&mut Setting)) -> Setting {
-    revoking(|s| {
-        (s.log, s.slots) = (&[0, 0], 1);
+    one_slot(|s| {
         (s.later, s.budget.takeovers) = (1, 1);
         change(s);
     })
@@ -99,22 +98,22 @@ fn taken_over(change: impl FnOnce(&mut Setting)) -> Setting {
 
 /// The smallest setting in which a former owner without a lease does harm.
 pub(super) fn taken_over_and_revoked() -> Setting {
-    taken_over(|s| s.log = &[0])
+    taken_over(|s| (s.log, s.budget.give_ups) = (&[0], 1)).revoking()
 }
 
 fn takeovers() -> Vec<Named> {
-    let two_slots = |s: &mut Setting| (s.log, s.slots, s.later, s.budget.takeovers) = (&[0, 1], 2, 1, 1);
+    let growing = |s: &mut Setting| (s.later, s.budget.takeovers) = (1, 1);
     vec![
-        ("takeover, revoke", taken_over(|_| {})),
-        ("takeover, revoke, twice", taken_over(|s| s.budget.takeovers = 2)),
-        ("takeover, revoke, restart", taken_over(|s| s.budget.restarts = 1)),
-        ("takeover, revoke, seek", taken_over(|s| s.budget.seeks = 1)),
+        ("takeover", with(growing)),
+        ("takeover, 1 record", taken_over(|s| s.log = &[0])),
         (
-            "takeover, revoke, expulsion",
-            taken_over(|s| s.budget.expulsions = 1),
+            "takeover, revoke",
+            taken_over(|s| s.budget.give_ups = 1).revoking(),
         ),
-        ("takeover, revoke, 2 slots", taken_over(two_slots)),
-        ("takeover, seamless, 2 slots", with(two_slots)),
+        (
+            "takeover, revoke, 2 slots",
+            revoking(|s| (s.log, s.later, s.budget.takeovers) = (&[0, 1], 1, 1)),
+        ),
     ]
 }
 
