@@ -147,7 +147,7 @@ pub(crate) fn fetch_with(
         topics,
     };
     let (answer, after) = look_up(call, &asked, request.require_stable);
-    let response = match answer {
+    let response = match answer.map_err(retried) {
         Ok(topics) => OffsetFetchResponse {
             topics: old_topics(call, topics),
             ..Default::default()
@@ -160,6 +160,18 @@ pub(crate) fn fetch_with(
         },
     };
     call.after(&response, after)
+}
+
+/// Returns the code for an OffsetFetch that has failed. librdkafka does not repeat one whose coordinator has moved or is
+/// unavailable: the member then keeps its partitions and never reads them. Every client repeats one that is told to wait,
+/// and finds the next coordinator when this one closes the connection.
+fn retried(error: ErrorCode) -> ErrorCode {
+    match error {
+        ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable => {
+            ErrorCode::CoordinatorLoadInProgress
+        }
+        other => other,
+    }
 }
 
 fn fetch_many(call: &Call<'_>, request: OffsetFetchRequest, look_up: &Lookup<'_>) -> Result<Pending, Close> {
@@ -181,7 +193,7 @@ fn fetch_many(call: &Call<'_>, request: OffsetFetchRequest, look_up: &Lookup<'_>
         };
         let (answer, after) = look_up(call, &asked, request.require_stable);
         latest = latest.max(after);
-        let (topics, error) = match answer {
+        let (topics, error) = match answer.map_err(retried) {
             Ok(topics) => (topics, ErrorCode::None),
             Err(error) => (Vec::new(), error),
         };
@@ -304,4 +316,25 @@ pub(crate) fn delete(call: Call<'_>, request: OffsetDeleteRequest) -> Result<Pen
         }
     }
     call.after(&response, after)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_offset_fetch_without_a_coordinator_gets_the_code_that_librdkafka_retries() {
+        use ErrorCode::{
+            CoordinatorLoadInProgress, CoordinatorNotAvailable, NotCoordinator, StaleMemberEpoch,
+        };
+        let sent = [NotCoordinator, CoordinatorNotAvailable, StaleMemberEpoch].map(retried);
+        assert_eq!(
+            sent,
+            [
+                CoordinatorLoadInProgress,
+                CoordinatorLoadInProgress,
+                StaleMemberEpoch
+            ]
+        );
+    }
 }
