@@ -217,7 +217,7 @@ mod tests {
         let slow = judge_syncs([times(2, 50), times(300, 10)].concat());
         assert_eq!(slow.level, Level::Warning);
         assert!(
-            slow.message.contains("2.00 ms or less") && slow.message.contains("300.00 ms"),
+            slow.message.contains("median 2.00 ms") && slow.message.contains("300.00 ms"),
             "{}",
             slow.message
         );

@@ -35,7 +35,7 @@ fn write(disk: &Arc<SimDisk>, fault: Option<(u64, Fault)>) -> (Vec<u64>, u64) {
     }
     // After a power cut the store may wait for a next segment, which is no failure.
     while store.committed() < store.last() && store.poisoned().is_none() && !disk.is_off() {
-        std::thread::yield_now();
+        std::thread::sleep(std::time::Duration::from_millis(1));
     }
     let operations = disk.operations() - before;
     drop(store);
