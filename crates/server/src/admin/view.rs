@@ -187,7 +187,7 @@ impl Place<'_> {
         let (form, shares, transits, loose) = match reading {
             Reading::Plain(plain) => {
                 let share = plain.holder.as_ref().map(|holder| Share {
-                    member: self.reader(holder).clone(),
+                    member: holder.clone(),
                     slice: 0,
                     position: committed.unwrap_or(start),
                     end: None,
@@ -223,23 +223,6 @@ impl Place<'_> {
             loose,
             bands: None,
         })
-    }
-
-    /// Returns the member that has a whole partition now. The planner knows `holder`, who may still wait for it.
-    fn reader<'a>(&'a self, holder: &'a String) -> &'a String {
-        let group = self.core.node().groups().groups().get(self.group);
-        let Some(members) = group.and_then(|group| Some(&group.consumer()?.members)) else {
-            return holder;
-        };
-        let mut candidates = members.get_key_value(holder).into_iter().chain(members);
-        let found = candidates.find(|(_, state)| {
-            let mut held = [&state.current.assigned, &state.current.revoking].into_iter();
-            held.any(|held| {
-                held.get(&self.key.0)
-                    .is_some_and(|held| held.contains_key(&self.key.1))
-            })
-        });
-        found.map_or(holder, |(id, _)| id)
     }
 
     /// One share for each slice: what remains is shown at the open one.

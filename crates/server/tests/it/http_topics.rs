@@ -1,6 +1,6 @@
 //! Creating, configuring and deleting topics, producing, and describing the broker over HTTP.
 
-use anabranch_wire::msg::{AlterClientQuotasRequest, ConsumerGroupHeartbeatRequest, alter_client_quotas};
+use anabranch_wire::msg::{AlterClientQuotasRequest, alter_client_quotas};
 use serde_json::{Value, json};
 
 use crate::common::*;
@@ -184,25 +184,4 @@ async fn the_broker_describes_its_listeners_disk_and_settings() {
         json!(["5", "file"])
     );
     assert_eq!(get(&server, "cluster").await["error"]["code"], "not-found");
-}
-
-#[tokio::test]
-async fn a_partition_that_is_to_move_is_shown_with_the_member_that_still_has_it() {
-    let server = TestServer::with(http_too).await;
-    let mut client = Client::connect(server.address()).await;
-    client.create_topic("t", 2, &[]).await;
-    for member in ["first", "second"] {
-        let join = ConsumerGroupHeartbeatRequest {
-            group_id: "g".to_owned(),
-            member_id: member.to_owned(),
-            rebalance_timeout_ms: 60_000,
-            subscribed_topic_names: Some(vec!["t".to_owned()]),
-            topic_partitions: Some(Vec::new()),
-            ..Default::default()
-        };
-        assert_eq!(client.call(1, &join).await.error_code, 0);
-    }
-    let group = get(&server, "groups/g").await;
-    let readers = [0, 1].map(|partition| &group["partitions"][partition]["shares"][0]["member"]);
-    assert_eq!(readers, ["first", "first"], "{group}");
 }
