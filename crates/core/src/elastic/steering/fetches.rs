@@ -111,8 +111,10 @@ impl Steering {
         let is_at_listed_end = watched.end.is_some();
         // Another seek to the beginning would look it up again. A later Fetch there is a repetition, or a retry.
         watched.start.take_if(|start| *start == request.offset);
-        let is_reset =
-            is_new && before.is_some_and(|before| overtaken_slice(model, ownership, before, log.0).is_some());
+        // The slice's position may pass the deleted records between the error and the client's reset.
+        let is_overtaken = |request| overtaken_slice(model, ownership, request, log.0).is_some();
+        let is_reset = is_new && (watched.is_out_of_range || before.is_some_and(is_overtaken));
+        watched.is_out_of_range = at.offset() != log.0 && is_overtaken(request);
         // franz-go resets its offset by a time, which it looks up on another connection.
         watched.has_listed_time |= is_reset && at.slice().is_none();
         self.readers.fetched(connection, request.arrived_ms);

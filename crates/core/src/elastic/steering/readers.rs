@@ -67,6 +67,8 @@ pub(super) struct Reader {
 pub(super) struct Watched {
     /// The latest Fetch, with the log end that it saw.
     pub(super) fetch: Option<(PartitionRequest, Offset)>,
+    /// Whether that Fetch would pass over records of a slice that were deleted unread.
+    pub(super) is_out_of_range: bool,
     /// The owner of the slice that was fetched last.
     pub(super) holder: Option<Holder>,
     /// Since when requests have been outside the slice of a member that may have sent them.

@@ -207,3 +207,21 @@ fn a_reset_is_no_seek_if_the_log_start_moves_on_meanwhile() {
     assert!(world.fetch_at("a", start));
     assert_eq!(world.position("a").slice(), a.slice());
 }
+
+#[test]
+fn a_reset_is_no_seek_if_the_slice_passes_the_deleted_records_meanwhile() {
+    let (mut world, a) = split();
+    world.read(a, &[(150, 5)], 151);
+    world.leave("b");
+    world.live(1);
+    world.commit("a", moved(a, 151));
+    world.delete_below(500);
+    let (start, next) = (moved(a, 500), moved(a, 701));
+    world.fetch_at("a", next.to_wire());
+    assert_eq!(world.deleted(next), DeletedRecords::Unread);
+    assert_eq!(world.deleted(start), DeletedRecords::Skipped);
+    assert_eq!(world.deleted(next), DeletedRecords::None);
+    world.look_up("a", OffsetLookup::Start(start.to_wire()));
+    assert!(world.fetch_at("a", start.to_wire()));
+    assert!(world.position("a").slice().is_some(), "the split goes on");
+}
