@@ -94,10 +94,15 @@ impl<T> TimedLock<T> {
         }
     }
 
+    /// Returns whether a thread waits for the lock.
+    pub(crate) fn is_wanted(&self) -> bool {
+        self.waiting.load(Ordering::Relaxed) > 0
+    }
+
     /// Lets those who wait go first, for a bounded time. A mutex is not fair: who locks again at once would pass them.
     pub(crate) fn let_others_pass(&self) {
         for _ in 0..NAPS_MAX {
-            if self.waiting.load(Ordering::Relaxed) == 0 {
+            if !self.is_wanted() {
                 return;
             }
             std::thread::sleep(NAP);
@@ -147,7 +152,7 @@ mod tests {
         let guard = lock.lock(|| unreachable!());
         std::thread::scope(|scope| {
             scope.spawn(|| *lock.lock(|| unreachable!()) += 1);
-            while lock.waiting.load(Ordering::Relaxed) == 0 {
+            while !lock.is_wanted() {
                 std::thread::yield_now();
             }
             // It gives up although the other still waits.

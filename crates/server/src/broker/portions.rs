@@ -3,6 +3,7 @@
 //! A portion goes on behind the key at which the last one ended. What exists all the time is visited once.
 
 use std::ops::ControlFlow;
+use std::time::Duration;
 
 use anabranch_core::ids::{LogId, Lsn};
 use anabranch_core::log::Log;
@@ -14,6 +15,12 @@ use crate::timed_lock::Times;
 
 /// Units of work in a portion. A unit is about a look at one partition or one committed offset.
 pub(crate) const PORTION: usize = 1_024;
+
+/// Units of work after which a portion may end because somebody waits. An acknowledgement takes the lock several times.
+pub(crate) const SHORT_PORTION: usize = PORTION / 8;
+
+/// Long enough for a request to take the lock as often as it needs, with a sync in between.
+const PAUSE: Duration = Duration::from_millis(1);
 
 /// Items in a portion that may journal an entry for each.
 pub(crate) const CHANGES_PORTION: usize = PORTION / 8;
@@ -28,6 +35,23 @@ impl Broker {
             }
             self.let_others_pass();
         }
+    }
+
+    /// Like [`Self::in_portions`], for long work that is in no hurry: after a portion that somebody waited for, it pauses.
+    #[track_caller]
+    pub(crate) fn in_paced_portions<T>(&self, mut portion: impl FnMut(&mut Core) -> ControlFlow<T>) -> T {
+        loop {
+            match self.with(|core| (portion(core), self.core.is_wanted())) {
+                (ControlFlow::Break(result), _) => return result,
+                (_, true) => std::thread::sleep(PAUSE),
+                (_, false) => {}
+            }
+        }
+    }
+
+    /// Returns whether a portion that has done so many units of work should end.
+    pub(crate) fn ends_portion(&self, done: usize) -> bool {
+        done >= PORTION || (done >= SHORT_PORTION && self.core.is_wanted())
     }
 
     /// To be called between two portions.
@@ -64,7 +88,7 @@ impl Broker {
             let mut work = 0;
             let last = core.node().topics_after(after.as_deref()).find(|topic| {
                 work += visit(core, topic).max(1);
-                work >= PORTION
+                self.ends_portion(work)
             });
             match last {
                 Some(last) => after = Some(last.name.clone()),

@@ -58,7 +58,7 @@ mod tests {
                 Value::Count(count) => *count as f64,
                 Value::Level(level) => *level as f64,
                 Value::Real(real) => *real,
-                Value::Spread(_) => f64::NAN,
+                Value::Spread(_) | Value::ByPartition(_) => f64::NAN,
             }
         };
         assert!(value("process_resident_memory_bytes") > 1e6);

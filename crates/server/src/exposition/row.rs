@@ -55,6 +55,8 @@ pub(super) enum Value {
     Level(i64),
     Real(f64),
     Spread(Spread),
+    /// A level for each partition. It stands for one series each, whose last label is the partition's number.
+    ByPartition(Vec<i64>),
 }
 
 /// Durations by bucket.
@@ -102,7 +104,8 @@ impl Row {
     /// The metric with its series.
     pub(super) fn with(&'static self, series: impl IntoIterator<Item = (Vec<String>, Value)>) -> Family {
         let series = series.into_iter().map(|(labels, value)| {
-            debug_assert_eq!(labels.len(), self.labels.len(), "labels of {}", self.name);
+            let count = labels.len() + usize::from(matches!(value, Value::ByPartition(_)));
+            debug_assert_eq!(count, self.labels.len(), "labels of {}", self.name);
             Series { labels, value }
         });
         Family {

@@ -12,7 +12,7 @@ use anabranch_core::node::is_internal;
 use anabranch_core::node::{Node, Partitions};
 use anabranch_core::queues::Kind as QueueChange;
 
-use crate::broker::portions::PORTION;
+use crate::broker::portions::SHORT_PORTION;
 use crate::broker::{Broker, Core};
 use crate::progress::{self, Progress};
 
@@ -94,11 +94,15 @@ impl Scrape {
     /// Looks under the lock of the core, in portions. What fits into one is of one moment.
     pub(super) fn take(broker: &Broker) -> Self {
         let (mut scrape, mut position) = (Self::default(), Position::default());
-        broker.in_portions(|core| {
+        // Outside the lock: the first large allocation may take milliseconds, to sort what the last scrape has freed.
+        let groups = broker.with(|core| core.node().groups().groups().len());
+        scrape.groups.reserve(groups);
+        broker.in_paced_portions(|core| {
             let now = core.group_clock.now(broker.clock.now());
-            let mut work = PORTION;
-            while work > 0 {
-                let done = match position.has_all_groups {
+            let mut done = 0;
+            while !broker.ends_portion(done) {
+                let work = SHORT_PORTION;
+                done += match position.has_all_groups {
                     false => scrape.more_of_groups(core.node(), now, &mut position, work),
                     true => match scrape.more_of_topics(core.node(), &mut position, work) {
                         Some(done) => done,
@@ -108,7 +112,6 @@ impl Scrape {
                         }
                     },
                 };
-                work = work.saturating_sub(done);
             }
             ControlFlow::Continue(())
         });

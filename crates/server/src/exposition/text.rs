@@ -80,7 +80,15 @@ fn encode_series(metric: &mut MetricEncoder<'_>, family: &Family, series: &Serie
     }
     let values = series.labels.iter().map(String::as_str);
     let labels: Vec<(&str, &str)> = family.row.labels.iter().copied().zip(values).collect();
-    encode_value(&mut metric.encode_family(&labels)?, kind, &series.value)
+    let Value::ByPartition(levels) = &series.value else {
+        return encode_value(&mut metric.encode_family(&labels)?, kind, &series.value);
+    };
+    let name = family.row.labels.last().ok_or(fmt::Error)?;
+    for (partition, level) in levels.iter().enumerate() {
+        let labels = (labels.as_slice(), [(*name, partition)]);
+        metric.encode_family(&labels)?.encode_gauge(level)?;
+    }
+    Ok(())
 }
 
 fn encode_value(metric: &mut MetricEncoder<'_>, kind: Kind, value: &Value) -> fmt::Result {
@@ -94,6 +102,7 @@ fn encode_value(metric: &mut MetricEncoder<'_>, kind: Kind, value: &Value) -> fm
         (_, Value::Count(count)) => metric.encode_gauge(&i64::try_from(*count).unwrap_or(i64::MAX)),
         (_, Value::Level(level)) => metric.encode_gauge(level),
         (_, Value::Real(real)) => metric.encode_gauge(real),
+        (_, Value::ByPartition(_)) => Err(fmt::Error),
     }
 }
 
@@ -106,6 +115,7 @@ mod tests {
         COUNTED: Counter "things_total" ["kind"] "Things seen";
         HELD: Gauge "held_bytes" [] "Bytes held";
         TOOK: Histogram "took_seconds" [] "Time taken";
+        END: Gauge "end" ["topic", "partition"] "Last offset";
     }
 
     fn some() -> Vec<Family> {
@@ -116,6 +126,7 @@ mod tests {
             COUNTED.with([(vec!["a \"b\"\n".to_owned()], Value::Count(3))]),
             HELD.alone(-1_i64),
             TOOK.alone(&histogram),
+            END.with([(vec!["t".to_owned()], Value::ByPartition(vec![7, 9]))]),
         ]
     }
 
@@ -127,6 +138,8 @@ mod tests {
             "# TYPE things_total counter",
             "things_total{kind=\"a \\\"b\\\"\\n\"} 3",
             "held_bytes -1",
+            "end{topic=\"t\",partition=\"0\"} 7",
+            "end{topic=\"t\",partition=\"1\"} 9",
             "took_seconds_bucket{le=\"7.5e-05\"} 1",
             "took_seconds_bucket{le=\"+Inf\"} 2",
             "took_seconds_count 2",
@@ -143,7 +156,7 @@ mod tests {
             values.map(str::to_owned).collect()
         };
         assert_eq!(values(&old).len(), values(&new).len());
-        assert_eq!(ROWS.len(), 3);
+        assert_eq!(ROWS.len(), 4);
     }
 
     #[test]

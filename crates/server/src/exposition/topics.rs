@@ -46,12 +46,8 @@ fn queues(row: &'static Row, scrape: &Scrape, value: impl Fn((u32, u32)) -> u32)
 
 /// A value for each partition, from the bounds of its log.
 fn each(row: &'static Row, scrape: &Scrape, value: impl Fn((i64, i64)) -> i64) -> Family {
-    row.with(scrape.topics.iter().flat_map(|topic| {
-        let value = &value;
-        let logs = topic.logs.iter().enumerate();
-        logs.map(move |(partition, bounds)| {
-            let labels = vec![topic.name.clone(), partition.to_string()];
-            (labels, Value::Level(value(*bounds)))
-        })
+    row.with(scrape.topics.iter().map(|topic| {
+        let levels = topic.logs.iter().map(|bounds| value(*bounds));
+        (vec![topic.name.clone()], Value::ByPartition(levels.collect()))
     }))
 }
