@@ -1,5 +1,10 @@
 //! The process, under the names that every exporter uses.
 
+#![cfg_attr(
+    not(target_os = "linux"),
+    allow(dead_code, reason = "only Linux has the values")
+)]
+
 use super::row::{Family, Value, rows};
 
 rows! {
