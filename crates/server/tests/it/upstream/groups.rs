@@ -193,5 +193,5 @@ async fn a_reset_through_the_node_goes_to_kafka_and_ends_the_split() {
     );
     assert_eq!(committed(&kafka).await.0, 7);
     let page = http_get(node.http_address().unwrap(), "/api/v1/groups/g/offsets").await;
-    assert!(page.contains("\"places\":[]"), "{page}");
+    assert!(page.contains("\"committed\":7,\"lag\":3993}]"), "{page}");
 }
