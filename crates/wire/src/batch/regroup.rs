@@ -1,6 +1,6 @@
 //! Takes a batch apart into the bytes of its records, and puts some of them together again.
 //!
-//! The result is what [`super::sift`] writes for the same records, but with the log's own offsets and leader epoch: it
+//! The result is what [`super::sift()`] writes for the same records, but with the log's own offsets and leader epoch: it
 //! can stand in for the stored batch.
 
 use super::header::{BatchHeader, HEADER_LEN, LENGTH_END, seal};
