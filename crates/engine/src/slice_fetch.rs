@@ -383,6 +383,8 @@ impl<J: Journal> Engine<J> {
         let (groups, topics) = self.node.groups_mut();
         if slice.deleted == DeletedRecords::Skipped {
             groups.note_deleted_skipped(now, &topics, &slice.group, slice.key, slice.plan.chain);
+        } else if slice.deleted == DeletedRecords::Unread {
+            groups.note_deleted_unread(now, &topics, &slice.group, slice.key, &slice.plan);
         }
         let end = seen.bounds.high_watermark;
         if slice.is_at_end(end) && slice.plan.scan_from == end {

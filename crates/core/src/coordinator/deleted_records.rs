@@ -1,7 +1,7 @@
 //! Split partitions whose records are deleted.
 
 use super::Coordinator;
-use crate::cursor::{SliceId, SliceIds, SliceOffset};
+use crate::cursor::{ReadPlan, SliceId, SliceIds, SliceOffset};
 use crate::elastic::delivery;
 use crate::group::elastic::{DeletedRecords, SliceRead};
 use crate::group::model::TopicPartition;
@@ -20,6 +20,22 @@ impl Coordinator {
     ) -> DeletedRecords {
         let group = self.model().view(&read.group);
         delivery::deleted_records(group, &self.elastic().ownership, (key, at), read, log_start)
+    }
+
+    /// Notes a Fetch with [`DeletedRecords::Unread`], so that the group waits for no commit of these records once the
+    /// client has reset its offset.
+    pub fn note_deleted_unread(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        group: &str,
+        key: TopicPartition,
+        plan: &ReadPlan,
+    ) {
+        let ((), effects) = self.edit(now, topics, group, |elastic, group| {
+            delivery::note_out_of_range(group, &mut elastic.ownership, key, plan);
+        });
+        debug_assert!(effects.changes.is_empty(), "the error is volatile");
     }
 
     /// Notes a Fetch with [`DeletedRecords::Skipped`], so that no slice of the chain is out of range for these records.

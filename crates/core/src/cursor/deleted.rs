@@ -41,6 +41,16 @@ fn floor(chain: &Chain, at: usize) -> Offset {
 }
 
 impl Step<'_> {
+    /// Notes that a Fetch gets OFFSET_OUT_OF_RANGE. Changes nothing durable.
+    pub(crate) fn note_out_of_range(&mut self, plan: &ReadPlan) {
+        if let Some(live) = self.live.chains.get_mut(&plan.chain) {
+            // A member that is back in one slice holds no records of the later ones.
+            for (_, found) in live.slices.range_mut(plan.slice..) {
+                found.was_out_of_range = true;
+            }
+        }
+    }
+
     /// Notes that a chain's member goes on at the log start, in all its slices. Changes nothing durable. Returns
     /// whether a slice was overtaken.
     pub fn pass_deleted(&mut self, name: SliceId, log_start: Offset) -> bool {
@@ -64,8 +74,8 @@ impl Step<'_> {
                 .chains
                 .get_mut(&name)
                 .and_then(|live| live.slices.get_mut(id));
-            // A member that was delivered everything up to the log start skips nothing, and has yet to commit it.
-            if let Some(found) = found.filter(|found| found.served != log_start) {
+            // A member that holds everything up to the log start skips nothing, and has yet to commit it.
+            if let Some(found) = found.filter(|found| found.served != log_start || found.was_out_of_range) {
                 found.note_searched(*from, *to, *from);
             }
         }

@@ -66,6 +66,8 @@ pub(super) struct HandedOut {
     pub(super) searched: Option<(Offset, Offset)>,
     /// The end of the part that was deleted before it could be recalled.
     pub(super) unrecalled: Option<Offset>,
+    /// Whether a Fetch was out of range since the last delivery: the member has dropped records, or never got them.
+    pub(super) was_out_of_range: bool,
     sieve: OnceLock<Sieve>,
 }
 
@@ -345,6 +347,7 @@ impl HandedOut {
             block: None,
             searched: None,
             unrecalled: None,
+            was_out_of_range: false,
             sieve: OnceLock::new(),
         }
     }

@@ -226,6 +226,7 @@ impl Step<'_> {
         found.known = found.known.max(floor);
         found.note(plan.from, records, end);
         found.served = found.served.max(end);
+        found.was_out_of_range &= records.is_empty();
         live.bound();
         // Every abort goes back, and a mark costs a slice id.
         let follows_abort = live.is_transactional && plan.from >= floor;
@@ -257,7 +258,9 @@ impl Step<'_> {
         let floor = if at == 0 { chain.pos } else { slice.start };
         let found = self.live.chains.get_mut(&plan.chain);
         if let Some(found) = found.and_then(|live| live.slices.get_mut(&plan.slice)) {
-            found.note_searched(plan.scan_from, to, floor);
+            // Only one range is remembered. One that ends where the member is may cover deleted records, and must stay.
+            let continues = found.searched.is_some_and(|(_, end)| end == plan.from) && to >= plan.scan_from;
+            found.note_searched(if continues { plan.from } else { plan.scan_from }, to, floor);
         }
     }
 

@@ -3,7 +3,7 @@
 use super::Plain;
 use super::change::{Edit, Note};
 use super::divided::{ChainState, Divided};
-use super::live::Block;
+use super::live::{Block, Live};
 use super::offset::{Position, SliceId, SliceOffset};
 use super::pieces::Pieces;
 use super::step::{Refusal, Step};
@@ -13,6 +13,17 @@ impl Divided {
     /// Returns the offset at which the cursor was split, or last [restarted](Step::restart_at).
     pub fn origin(&self) -> Offset {
         self.kept.offset
+    }
+
+    /// Returns the highest offset that a member may have read up to, or `None` once all chains have ended.
+    ///
+    /// A newer slice may start below an older one, and of a closed slice only the positions of its slots are left.
+    pub(crate) fn furthest_read(&self, live: &Live) -> Option<Offset> {
+        let served = self
+            .chains()
+            .flat_map(|(name, chain)| chain.slices.iter().map(move |slice| live.served(name, slice)));
+        let served = served.max()?;
+        self.resume(&Live::default()).highest().max(Some(served))
     }
 }
 

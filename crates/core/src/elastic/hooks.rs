@@ -35,7 +35,11 @@ impl Hooks for Elastic {
                 self.clients.member_joined(group.view(), caller, member_id);
                 self.steering.started(caller);
             }
-            Event::Seen { caller, member_id } => self.clients.member_seen(group.id, caller, member_id),
+            Event::Seen { caller, member_id } => {
+                self.clients.member_seen(group.id, caller, member_id);
+                self.delivery
+                    .member_seen(group.now().mono_ms, group.id, member_id);
+            }
             Event::MemberUpdating(member) => super::clients::log_client_profile(group, member),
             Event::AssignmentChanged { member_id, before } => {
                 self.ownership.assignment_changed(group, member_id, before);

@@ -9,7 +9,7 @@
 //! | `none`, `error` | reports the error | keeps the cursor, so that the next member fails too |
 
 use super::SliceRead;
-use crate::cursor::{ChainState, Divided, SliceId, SliceOffset};
+use crate::cursor::{ChainState, Divided, ReadPlan, SliceId, SliceOffset};
 use crate::elastic::ownership::Ownership;
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::ids::Offset;
@@ -53,6 +53,16 @@ pub(crate) fn deleted_records(
         }
         Some(_) | None => DeletedRecords::None,
     }
+}
+
+/// Notes that a Fetch gets OFFSET_OUT_OF_RANGE.
+pub(crate) fn note_out_of_range(
+    group: &mut GroupEdit<'_, '_>,
+    ownership: &mut Ownership,
+    tp: TopicPartition,
+    plan: &ReadPlan,
+) {
+    ownership.edit_cursor(group, tp, |edit| edit.note_out_of_range(plan));
 }
 
 /// Notes that the member of a chain goes on at the log start. Returns whether it skips unread records by that.

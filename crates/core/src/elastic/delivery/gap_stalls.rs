@@ -13,6 +13,8 @@
 //! | below [`GAPS_CROSSED_MIN`] | all members with uncommitted records, two or more | the same if they commit often |
 //! | 1 or more | a member that has crossed none | `elastic.watchdog.commit.ms` |
 //!
+//! No limit is below [`GAP_STALL_MS_MIN`]. A member that fell silent with its commits may be dead, and is not stalled.
+//!
 //! A commit that passes records because they were deleted, or because the member sought past them, crosses no gap.
 //!
 //! Ending the split redelivers all that was delivered after the gap. So members that commit often get little until
@@ -65,6 +67,8 @@ struct GroupGaps {
     /// The most gaps that each member has crossed in one chain.
     members: BTreeMap<String, usize>,
     chains: BTreeMap<(TopicPartition, SliceId), ChainGaps>,
+    /// When each member that has had uncommitted records last sent a request, in monotonic milliseconds.
+    heard_ms: BTreeMap<String, u64>,
     /// The topics whose handover is seamless, as of the latest planning round.
     seamless: BTreeSet<TopicId>,
 }
@@ -117,6 +121,8 @@ struct Waiting {
     gap: Option<Offset>,
     /// That offset is from before a restart of the broker, which has forgotten the gaps that members had crossed.
     is_recovered: bool,
+    /// It has sent a request well after its commits stopped.
+    is_alive: bool,
     for_ms: u64,
     interval_ms: u64,
     watchdog_ms: u64,
@@ -125,7 +131,12 @@ struct Waiting {
 impl Waiting {
     fn is_stalled(&self, limit_ms: u64) -> bool {
         let limit_ms = limit_ms.max(if self.is_recovered { self.watchdog_ms } else { 0 });
-        self.gap.is_some() && self.for_ms >= limit_ms.max(self.interval_ms.saturating_mul(3))
+        self.gap.is_some()
+            && self.is_alive
+            && self.for_ms
+                >= limit_ms
+                    .max(GAP_STALL_MS_MIN)
+                    .max(self.interval_ms.saturating_mul(3))
     }
 }
 
@@ -316,6 +327,14 @@ impl GapStalls {
 }
 
 impl Delivery {
+    /// Notes a request of a member.
+    pub(in crate::elastic) fn member_seen(&mut self, now_ms: u64, group: &str, member_id: &str) {
+        let gaps = self.gaps.groups.get_mut(group);
+        if let Some(heard_ms) = gaps.and_then(|gaps| gaps.heard_ms.get_mut(member_id)) {
+            *heard_ms = now_ms;
+        }
+    }
+
     /// Stops splitting a group that is stalled at gaps, and relaxes the limits of members that wait for more records.
     pub(crate) fn check_gaps(
         &mut self,
@@ -328,6 +347,8 @@ impl Delivery {
         }
         let gaps = self.gaps.groups.entry(view.id.to_owned()).or_default();
         gaps.members
+            .retain(|member_id, _| view.member(member_id).is_some());
+        gaps.heard_ms
             .retain(|member_id, _| view.member(member_id).is_some());
         gaps.chains.retain(|(tp, name), _| {
             let chain = view.split_cursor(*tp).and_then(|split| split.chain(*name));
@@ -359,11 +380,13 @@ impl Delivery {
                     .committed
                     .or(recovered)
                     .filter(|committed| (*committed < first || may_be_moved) && has_gaps(chain));
+                let heard_ms = *gaps.heard_ms.entry(chain.member().to_owned()).or_default();
                 let one = Waiting {
                     tp,
                     member_id: chain.member().to_owned(),
                     gap: gap.map(|committed| committed.offset),
                     is_recovered: state.committed.is_none(),
+                    is_alive: heard_ms.saturating_sub(state.waiting_since_ms) >= GAP_STALL_MS_MIN / 2,
                     for_ms: now_ms.saturating_sub(state.waiting_since_ms),
                     interval_ms: pace.commit_interval_ms(),
                     watchdog_ms: group.topics().elastic(view.id, tp.0).watchdog_commit_ms,

@@ -30,7 +30,7 @@ mod slow_records;
 pub(super) use activity::Activity;
 pub use deleted_records::DeletedRecords;
 pub(super) use deleted_records::reset_by_commit;
-pub(crate) use deleted_records::{deleted_records, pass_deleted, save_searched};
+pub(crate) use deleted_records::{deleted_records, note_out_of_range, pass_deleted, save_searched};
 pub use fetch::{SliceFetch, SliceRead, SliceRecall};
 pub(crate) use fetch::{note_searched, recall_slice, refresh_fenced};
 #[cfg(test)]

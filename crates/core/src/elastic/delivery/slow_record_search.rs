@@ -25,6 +25,10 @@ use crate::elastic::{SetAside, SlowRecord};
 use crate::ids::Offset;
 use crate::limits::{SLOW_SEARCH_MS, SLOW_SEARCHES_MAX, SLOW_WAIT_MS_MAX};
 
+/// How long a search delays splits unless a member stalls, in milliseconds. A member that commits one portion
+/// after the other for so long can also hand slots over, and other members may be idle meanwhile.
+const SPLIT_DELAY_MS: u64 = SLOW_SEARCH_MS / 3;
+
 /// The searches in one partition of a group, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct Suspects {
@@ -39,6 +43,8 @@ struct Search {
     is_sought: bool,
     /// Whether a member has stalled at a portion.
     is_confirmed: bool,
+    /// Whether a slice is not split while its member has a portion.
+    delays_splits: bool,
     /// Whether their one slot waits for a member that has no other.
     is_set_aside: bool,
     /// When the first portion was delivered, monotonic milliseconds.
@@ -99,6 +105,7 @@ impl Suspects {
             records,
             is_sought: former.is_some() || !departure.session_expired,
             is_confirmed: false,
+            delays_splits: true,
             is_set_aside,
             begun_ms: None,
             gone_ms: now_ms,
@@ -142,7 +149,9 @@ impl Suspects {
         let mut is_freer = false;
         for search in self.searches.iter_mut().filter(|search| search.is_sought) {
             let before = search.records.len();
-            if search.records.iter().any(|record| is_stalled_at(record.offset)) {
+            let is_stalled = search.records.iter().any(|record| is_stalled_at(record.offset));
+            search.delays_splits = is_stalled || now_ms.saturating_sub(search.gone_ms) < SPLIT_DELAY_MS;
+            if is_stalled {
                 search.records.retain(|record| is_stalled_at(record.offset));
                 search.is_confirmed = true;
             }
@@ -156,10 +165,11 @@ impl Suspects {
         is_freer
     }
 
-    /// Returns whether a member has an uncommitted portion.
+    /// Returns whether a member has an uncommitted portion that delays the split of its slice.
     pub(super) fn has_portion(&self, is_uncommitted: impl Fn(Offset) -> bool) -> bool {
         let sought = self.searches.iter().filter(|search| search.is_sought);
         sought
+            .filter(|search| search.delays_splits)
             .flat_map(|search| &search.records)
             .any(|record| is_uncommitted(record.offset))
     }

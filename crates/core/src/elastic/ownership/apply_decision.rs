@@ -149,7 +149,9 @@ impl Ownership {
                 How::Release | How::Grant | How::Return => {}
             }
         }
-        if sharers.values().any(|sharing| *sharing == Sharing::Yields) {
+        // A release revokes nothing, but Kafka would not have assigned the partition to its receiver either.
+        let is_release = moves.iter().any(|one| one.how == How::Release);
+        if is_release || sharers.values().any(|sharing| *sharing == Sharing::Yields) {
             self.note_revocation(group.id, tp);
         }
         if sharers != before {

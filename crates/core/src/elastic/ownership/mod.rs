@@ -153,7 +153,7 @@ impl Ownership {
     }
 
     /// Returns whether assignments of a split partition follow from the broker's own moves, which Kafka would
-    /// not have made. That is so from its first move until all members that have read it are gone.
+    /// not have made. That is so from its first move until all members that have read it, or wait to, are gone.
     pub(super) fn was_revoked(&self, group: &str, tp: TopicPartition) -> bool {
         self.splits.get(group, tp).is_some_and(|split| split.was_revoked)
     }

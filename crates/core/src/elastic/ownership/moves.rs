@@ -7,7 +7,7 @@
 use super::Ownership;
 use crate::cursor::{Fault, Plain, Refusal, SliceId};
 use crate::elastic::Handover;
-use crate::group::model::{GroupEdit, TopicPartition};
+use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::group::state::{Current, Sharers, Sharing};
 use crate::slots::SlotSet;
 
@@ -47,7 +47,7 @@ impl Ownership {
         held: &Current,
     ) {
         self.grants.cancel_member(group.id, member_id);
-        self.forget_reader(group.id, member_id);
+        self.forget_reader(group.view(), member_id, None);
         for tp in held.partitions() {
             if group.view().is_split(tp) {
                 self.edit_cursor(group, tp, |edit| edit.dead(member_id));
@@ -64,16 +64,20 @@ impl Ownership {
         new: &str,
     ) {
         if let Some(held) = group.view().member(new).map(|state| state.current.clone()) {
-            self.forget_reader(group.id, old);
+            self.forget_reader(group.view(), old, Some(new));
             self.renew_chains(group, old, new, &held);
         }
     }
 
-    /// Forgets which slices a process has read.
-    fn forget_reader(&mut self, group: &str, member_id: &str) {
-        self.splits.retain(group, |_, split| {
+    /// Forgets which slices a process has read. `successor` is the process that took a static member's place.
+    fn forget_reader(&mut self, group: GroupView<'_>, member_id: &str, successor: Option<&str>) {
+        self.splits.retain(group.id, |tp, split| {
             split.floors.forget_member(member_id);
-            split.was_revoked &= !split.floors.is_empty();
+            // The receivers of a move may still be waiting for their first slice.
+            let mut sharers = group.sharers(tp).into_iter().flat_map(Sharers::keys);
+            let has_receiver = sharers
+                .any(|id| id != member_id && Some(id.as_str()) != successor && group.member(id).is_some());
+            split.was_revoked &= has_receiver || !split.floors.is_empty();
             true
         });
     }

@@ -45,8 +45,9 @@ impl Ownership {
         mut to: Plain,
     ) -> Rebalance {
         let positions = self.positions(group.view());
-        let chains = positions.chains(tp);
-        if chains.is_empty() || chains.iter().any(|chain| to.offset <= chain.served) {
+        let cursor = self.split(group.view(), tp);
+        let furthest = cursor.and_then(|(split, live)| split.furthest_read(live));
+        if furthest.is_none_or(|furthest| to.offset <= furthest) {
             to.offset = positions
                 .lowest(tp)
                 .map_or(to.offset, |lowest| lowest.min(to.offset));

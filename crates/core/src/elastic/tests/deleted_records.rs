@@ -31,6 +31,10 @@ impl World {
             bench
                 .coordinator
                 .note_deleted_skipped(bench.now, &bench.topics, "g", key, read.plan.chain);
+        } else if deleted == DeletedRecords::Unread {
+            bench
+                .coordinator
+                .note_deleted_unread(bench.now, &bench.topics, "g", key, &read.plan);
         }
         deleted
     }
@@ -98,6 +102,32 @@ fn deleting_up_to_the_first_uncommitted_record_is_no_loss() {
     assert_eq!(world.deleted(a), DeletedRecords::None);
     world.bench.topics.start = 151;
     assert_eq!(world.deleted(a), DeletedRecords::Unread);
+}
+
+#[test]
+fn records_delivered_up_to_the_log_start_need_no_commit_once_their_member_has_reset_its_offset() {
+    for (went_back, position) in [(false, 150), (true, 1_000)] {
+        let (mut world, a) = split();
+        world.read(a, &[(150, 5)], 500);
+        world.search(moved(a, 500), 1_000);
+        world.delete_below(500);
+        // As after an aborted transaction, a retry or a lost response.
+        if went_back {
+            assert_eq!(world.deleted(a), DeletedRecords::Unread);
+        }
+        assert_eq!(world.deleted(moved(a, 500)), DeletedRecords::Skipped);
+        world.search(moved(a, 500), 1_000);
+        let view = world.bench.coordinator.model().view("g");
+        let chains = world
+            .bench
+            .coordinator
+            .elastic()
+            .ownership
+            .positions(view)
+            .chains(world.key());
+        let chain = chains.iter().find(|chain| chain.member == "a").unwrap();
+        assert_eq!(chain.undone_from, Some(position));
+    }
 }
 
 #[test]

@@ -269,3 +269,28 @@ fn the_commit_of_a_seek_forward_crosses_no_gaps() {
     world.commit("a", moved(reader.next, 500));
     assert_stall_is_noticed(&mut world, reader);
 }
+
+#[test]
+fn a_member_that_is_killed_at_the_first_gap_does_not_mark_its_group() {
+    let (mut world, _) = at_first_gap();
+    for _ in 0..30 {
+        world.second_of(&["b"]);
+    }
+    assert_eq!(mark(&world), None);
+    world.live(2);
+    assert!(mark(&world).is_some(), "it is alive after all");
+}
+
+#[test]
+fn a_short_commit_watchdog_does_not_shorten_the_time_of_a_stall() {
+    let (mut world, [mut a, mut b]) = split(100);
+    world.bench.topics.elastic.watchdog_commit_ms = 1_000;
+    for (reader, count) in [(&mut a, 1), (&mut b, 2)] {
+        reader.fetch(&mut world, 500);
+        reader.commit(&mut world, count, 10);
+    }
+    world.live(9);
+    assert_eq!(mark(&world), None);
+    world.live(2);
+    assert!(mark(&world).is_some());
+}

@@ -29,6 +29,7 @@ mod partition_end;
 mod placements;
 mod planning;
 mod revoke;
+mod seeks_during_moves;
 mod sharers;
 mod sibling_fixture;
 mod siblings;

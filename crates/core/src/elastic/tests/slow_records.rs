@@ -374,3 +374,22 @@ fn a_share_is_not_cut_while_its_member_has_a_suspect_in_hand() {
     crew.run(2_100);
     assert_eq!(crew.world.kinds()[before..][..2], ["merge", "split"]);
 }
+
+#[test]
+fn a_search_in_which_no_member_stalls_keeps_a_newcomer_idle_only_for_a_while() {
+    let mut crew = Crew::new();
+    let behind = crew.held().1;
+    crew.fetch(behind, SLOW_SUSPECTS_MIN).unwrap();
+    crew.overrun();
+    crew.slow = None;
+    crew.run(2 * TICK_MS);
+    let key = crew.world.key();
+    crew.world.bench.topics.ends.insert(key, 10 * END);
+    crew.world.join("d");
+    for second in 0..12 {
+        assert!(second > 8 || crew.world.slots("d").is_empty(), "{second} s");
+        crew.world.live(1);
+        crew.run(TICK_MS);
+    }
+    assert!(!crew.world.slots("d").is_empty());
+}
