@@ -8,6 +8,7 @@ use std::sync::{Mutex, mpsc};
 use std::time::Instant;
 
 use anabranch_sim::focus::Focus;
+use anabranch_sim::oracle::exemptions::{Exemption, Exemptions};
 use anabranch_sim::plan::Backend;
 use anabranch_sim::sights::{Sight, Sights};
 use anabranch_sim::world::Keep;
@@ -104,6 +105,7 @@ struct Total {
     /// Of the courses of all runs, in their order: the same for two programs in which all runs are the same.
     course: u64,
     sights: Sights,
+    exemptions: Exemptions,
     violations: Vec<(u64, &'static str)>,
 }
 
@@ -296,6 +298,7 @@ impl Total {
         self.lives += outcome.lives;
         self.course = (self.course.rotate_left(5) ^ outcome.course).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         self.sights.add(&outcome.sights);
+        self.exemptions.add(&outcome.exemptions);
     }
 
     fn report(&self, out: &mut impl Write, backend: Backend) -> std::io::Result<()> {
@@ -303,6 +306,10 @@ impl Total {
         let is_told = |sight: &&Sight| sight.is_required(backend) || self.sights.count(**sight) > 0;
         for sight in Sight::ALL.iter().filter(is_told) {
             writeln!(out, "{:>9}  {}", self.sights.count(*sight), sight.text())?;
+        }
+        writeln!(out, "exemptions that were used:")?;
+        for (exemption, text) in Exemption::ALL {
+            writeln!(out, "{:>9}  {text}", self.exemptions.count(*exemption))?;
         }
         let kinds: BTreeSet<_> = self.violations.iter().map(|(_, invariant)| invariant).collect();
         for kind in kinds {

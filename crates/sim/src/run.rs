@@ -23,6 +23,7 @@ use crate::client::Client;
 use crate::faults::Faults;
 use crate::net::Net;
 use crate::oracle::commits::Key;
+use crate::oracle::exemptions::Exemptions;
 use crate::oracle::{Oracles, Verdict, Violation, delivery, queues};
 use crate::plan::{Backend, Group, Plan};
 use crate::sights::{Sight, Sights};
@@ -49,6 +50,8 @@ pub struct Outcome {
     pub lives: u64,
     /// What was seen.
     pub sights: Sights,
+    /// The exemptions that oracles have used.
+    pub exemptions: Exemptions,
     /// Hash of its course: of when its events came, and of the draws before them.
     pub course: u64,
     /// Hash of the trace, if it was kept.
@@ -132,6 +135,7 @@ impl Run {
         let node = Node::new(options).expect("the configuration of the simulation is valid");
         let mut oracle = Oracles::new(node);
         oracle.callbacks.is_seamless_by_default = plan.broker.is_seamless();
+        oracle.removals.modern_session_ms = plan.broker.session_ms;
         oracle.callbacks.topics_are_joined = plan.groups.iter().any(|group| group.joins);
         oracle.replay.transactions.is_compacted = plan.compacts_output;
         if keep == Keep::Whole {
@@ -181,6 +185,7 @@ impl Run {
             records: (self.oracle.ledger.len(), self.oracle.durability.count()),
             lives: self.broker.lives(),
             sights: self.sights,
+            exemptions: self.oracle.exemptions.clone(),
             course: self.world.course(),
             hash: self.world.trace_hash(),
             violation: self.oracle.violation().cloned(),
@@ -215,7 +220,7 @@ impl Run {
             let detail = format!("{STEPS_MAX} steps have not brought the run to its end");
             self.oracle.judge(Err(Violation::new(delivery::DRAINED, detail)));
         }
-        self.oracle.step = self.world.step();
+        self.oracle.begin_step(self.world.step(), self.world.elapsed_ms());
         self.oracle.slices.rested.clock(self.world.now().wall_ms);
         self.handle(event);
         self.stage != Stage::Done && self.oracle.violation().is_none()

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use anabranch_core::cursor::Fault;
+use anabranch_core::cursor::{Cursor, Fault};
 use anabranch_core::group::{
     Answer as GroupAnswer, Caller, CommitAnswer, Connection, ConsumerHeartbeat, OffsetCommit, Token, TopicRef,
 };
@@ -75,6 +75,11 @@ impl Process {
                 return None;
             }
             Request::Sync(request) => {
+                if request.instance_id.is_some() {
+                    ctx.oracle
+                        .ownership
+                        .kept_up(&request.member_id, ctx.world.elapsed_ms());
+                }
                 let (token, outcome) = self.engine.group_reply(now, |groups, topics, now, token| {
                     groups.sync(now, topics, token, &caller, &request)
                 });
@@ -86,6 +91,11 @@ impl Process {
                 let (error, outcome) = self.engine.group(now, |groups, topics, now| {
                     groups.heartbeat(now, topics, &caller, &request)
                 });
+                if request.instance_id.is_some() && error.is_ok() {
+                    ctx.oracle
+                        .ownership
+                        .kept_up(&request.member_id, ctx.world.elapsed_ms());
+                }
                 (Answer::Heartbeat(error), outcome)
             }
             Request::Leave(request) => {
@@ -193,9 +203,13 @@ impl Process {
         }
     }
 
+    /// Returns the committed offset of an unsplit partition.
     fn position(&self, key: &Key) -> Option<i64> {
         let cursor = self.node().groups().groups().get(&key.0)?.cursors.get(&key.1)?;
-        Some(cursor.outside_view(None).offset)
+        match cursor {
+            Cursor::Plain(plain) => Some(plain.offset),
+            Cursor::Divided(_) => None,
+        }
     }
 
     /// The partitions that a commit names, as far as they exist.

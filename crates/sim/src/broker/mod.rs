@@ -128,7 +128,7 @@ struct Process {
     focus: Option<Focus>,
     fault: Option<Fault>,
     /// What the coordinator has told the operator, with the entry by which it is so; nobody has looked at it.
-    notices: Vec<(Lsn, Notice)>,
+    notices: Vec<Notice>,
     /// What the store is to be told.
     effects: VecDeque<LogEffect>,
     told: Arc<Mutex<Told>>,
@@ -262,8 +262,7 @@ impl Process {
         let after = outcome.after;
         self.wake(&outcome.look_again);
         self.planning.is_wanted |= outcome.plan_soon;
-        let noticed = outcome.notices.into_iter().map(|notice| (after, notice));
-        self.notices.extend(noticed);
+        self.notices.extend(outcome.notices);
         for Reply { token, answer } in outcome.replies {
             let answer = groups::answer_of(self.node(), answer);
             self.deliver(token, answer, after);
@@ -314,16 +313,12 @@ impl Process {
     }
 
     fn tell_news(&mut self, ctx: &mut Ctx<'_>) {
-        for (lsn, notice) in std::mem::take(&mut self.notices) {
+        for notice in std::mem::take(&mut self.notices) {
             if notice.text.contains("expelled") {
                 ctx.saw(crate::sights::Sight::MemberExpelled);
             }
             ctx.world
                 .trace(format_args!("group {}: {}", notice.group, notice.text));
-            match &mut self.owner {
-                Some(owner) => owner.notices.push((lsn, notice)),
-                None => ctx.oracle.replay.noticed(lsn.0, &notice),
-            }
         }
         if let Some(owner) = &mut self.owner {
             return owner.entries.extend(self.engine.journal().news());

@@ -2,7 +2,7 @@
 //! read again, then the planner is asked, counts what it asks for, and is asked again; each step at a moment that chance
 //! chooses, so that anything may happen in between.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use anabranch_core::cursor::Record;
 use anabranch_core::group::state::Sharing;
@@ -13,6 +13,7 @@ use anabranch_engine::slices::{FromDisk, Source, SourceError};
 use super::Process;
 use crate::oracle::Violation;
 use crate::oracle::commits::Key;
+use crate::oracle::exemptions::Exemption;
 use crate::oracle::steering::PAUSE;
 use crate::run::Ctx;
 use crate::sights::Sight;
@@ -123,19 +124,23 @@ impl Process {
     fn ask(&mut self, ctx: &mut Ctx<'_>, life: u64, thought: Thought) {
         let mut pauses = ctx.oracle.steering.evident_pauses(ctx.world.elapsed_ms());
         pauses.retain(|(key, member)| !self.is_revoking(key, member));
+        let marked = self.marked_groups();
         let (wanted, outcome) = self.engine.plan(ctx.world.now(), thought.counted());
         self.pass_on(outcome);
+        let now_marked = self.marked_groups();
+        for group in now_marked.difference(&marked) {
+            ctx.oracle.marking(group);
+        }
         for (key, member) in pauses {
             ctx.saw(Sight::PauseEvident);
-            // A split that has to end is revoked from all members.
-            let group = self.node().groups().groups().get(&key.0);
-            let must_end = group.is_some_and(|group| group.never_split.is_some());
-            if self.is_revoking(&key, &member) && !must_end {
-                let news: Vec<&str> = self
-                    .notices
-                    .iter()
-                    .map(|(_, notice)| notice.text.as_str())
-                    .collect();
+            if !self.is_revoking(&key, &member) {
+                continue;
+            }
+            // A split that has to end is revoked from all members. The mark is checked before a member hears of that.
+            if now_marked.contains(&key.0) {
+                ctx.oracle.exemptions.note(Exemption::PauseCancelled);
+            } else {
+                let news: Vec<&str> = self.notices.iter().map(|notice| notice.text.as_str()).collect();
                 let detail = format!("{key:?} is revoked from {member}: {news:?}");
                 ctx.oracle.judge(Err(Violation::new(PAUSE, detail).about(&key)));
             }
@@ -145,6 +150,12 @@ impl Process {
         };
         self.planning.stage = Stage::Counting { tasks, thought };
         self.soon(ctx, life, READING_MS_MAX);
+    }
+
+    fn marked_groups(&self) -> BTreeSet<String> {
+        let groups = self.node().groups().groups().iter();
+        let marked = groups.filter(|(_, group)| group.never_split.is_some());
+        marked.map(|(id, _)| id.clone()).collect()
     }
 
     /// Returns whether a member is to revoke a partition that it shares or is going to share.

@@ -300,6 +300,7 @@ impl Admin {
             ..OffsetCommit::default()
         };
         ctx.oracle.commits.began(key.clone(), value, step);
+        ctx.oracle.commits.rewinds.reset_by_tool(key.clone(), value);
         let call = self.seat.send(ctx, Line::Group, Request::OffsetCommit(request));
         self.deed = Some((call, Deed::Offset { key, value, step }));
     }
@@ -395,6 +396,7 @@ impl Admin {
             Deed::Offset { key, value, step } => match error {
                 Some(error) if error.is_ok() => {
                     ctx.oracle.commits.ended(&key, value, step, ctx.world.step());
+                    ctx.oracle.commits.rewinds.take_reset(&key, value);
                     let lonely = key.0 == LONELY_GROUP;
                     match (lonely, value) {
                         (_, NONE) => ctx.saw(Sight::OffsetsDeleted),
@@ -402,7 +404,10 @@ impl Admin {
                         _ => {}
                     }
                 }
-                Some(_) => ctx.oracle.commits.refused(&key, value, step),
+                Some(_) => {
+                    ctx.oracle.commits.refused(&key, value, step);
+                    ctx.oracle.commits.rewinds.take_reset(&key, value);
+                }
                 None => {}
             },
             Deed::Records | Deed::Queues => {}

@@ -7,7 +7,8 @@
 
 use std::collections::BTreeMap;
 
-use super::{Verdict, Violation, log_offset, slice_of};
+use super::rewinds::{Rewinds, Scope};
+use super::{Verdict, Violation};
 use crate::message::Tp;
 
 /// The sentence about what is read.
@@ -33,13 +34,14 @@ struct Write {
 #[derive(Debug, Default)]
 pub struct Commits {
     registers: BTreeMap<Key, Vec<Write>>,
-    /// Where members went back of their own will: from here on, up to there.
-    returns: BTreeMap<Key, Vec<(i64, i64)>>,
+    /// The steps back that clients have asked for.
+    pub rewinds: Rewinds,
 }
 
 impl Commits {
     /// A write is sent.
     pub fn began(&mut self, key: Key, value: i64, step: u64) {
+        self.rewinds.commit_sent(&key, value, step);
         self.registers.entry(key).or_default().push(Write {
             value,
             began: step,
@@ -48,10 +50,11 @@ impl Commits {
     }
 
     /// Notes that the broker has set an offset to the log start, as it does for an empty co-partitioned topic without one.
-    /// Does nothing if a client has sent that offset.
-    pub fn set_by_broker(&mut self, key: &Key, value: i64, step: u64) {
+    /// Does nothing, and returns false, if a client has sent that offset.
+    pub fn set_by_broker(&mut self, key: &Key, value: i64, step: u64) -> bool {
         let writes = self.registers.entry(key.clone()).or_default();
-        if writes.iter().all(|write| write.value != value) {
+        let is_new = writes.iter().all(|write| write.value != value);
+        if is_new {
             writes.push(Write {
                 value,
                 began: 0,
@@ -60,10 +63,12 @@ impl Commits {
             // The owner may still be at work on records that were deleted.
             self.may_return(key.clone(), 0, value);
         }
+        is_new
     }
 
     /// The write of this value that was sent at `began` is acknowledged.
     pub fn ended(&mut self, key: &Key, value: i64, began: u64, step: u64) {
+        self.rewinds.commit_acknowledged(key, value, began);
         let Some(writes) = self.registers.get_mut(key) else {
             return;
         };
@@ -112,29 +117,15 @@ impl Commits {
         Err(Violation::new(READ, detail))
     }
 
-    /// A member goes back itself: it has sent an older commit again, or has sought. Its commits may be from here on for a
-    /// while, up to there.
+    /// A member goes back itself: it has sent an older commit again, or has sought. A position may fall once, to
+    /// between `from` and `upto`, where the member was.
     pub fn may_return(&mut self, key: Key, from: i64, upto: i64) {
-        // Log offsets of different slices say nothing about each other.
-        let upto = match slice_of(from) == slice_of(upto) {
-            true => log_offset(upto),
-            false => i64::MAX,
-        };
-        self.returns
-            .entry(key)
-            .or_default()
-            .push((log_offset(from), upto));
+        self.rewinds.asked(key, from, upto);
     }
 
-    /// Returns whether a member has gone back so that a position may fall to this log offset.
-    pub fn is_wanted(&self, key: &Key, offset: i64) -> bool {
-        let mut returns = self.returns.get(key).into_iter().flatten();
-        returns.any(|(from, upto)| (*from..=*upto).contains(&offset))
-    }
-
-    /// The broker replaces a member's committed position.
+    /// The broker replaces a member's committed position. A step back is used up only when that is durable.
     pub fn forward(&self, key: &Key, before: i64, after: i64) -> Verdict {
-        if after >= before || self.is_wanted(key, after) {
+        if after >= before || self.rewinds.allows(key, Scope::Unsplit, Some(after)) {
             return Ok(());
         }
         Err(Violation::new(

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use anabranch_wire::slot::Slot;
 
 use super::commits::Key;
+use super::exemptions::Exemption;
 use super::{Oracles, Verdict, Violation};
 use crate::sights::Sight;
 
@@ -89,13 +90,8 @@ impl Oracles {
             .groups()
             .get(group)
             .and_then(|group| group.consumer());
-        // The oracle of steering judges that mark.
-        if node
-            .groups()
-            .groups()
-            .get(group)
-            .is_some_and(|group| group.never_split.is_some())
-        {
+        if self.marks.is_marked(group) {
+            self.exemptions.note(Exemption::IdleWhileMarked);
             return Ok(());
         }
         let members = consumer.into_iter().flat_map(|consumer| consumer.members.keys());

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use super::exemptions::Exemption;
 use super::work::Worker;
 use super::{Oracles, Violation, log_offset, watch};
 use crate::message::Tp;
@@ -62,7 +63,7 @@ impl Oracles {
         if !lookup.is_some_and(|lookup| lookup.is_judged)
             || !self.replay.is_member(worker.group, worker.member)
         {
-            return;
+            return self.exemptions.note(Exemption::UnprotectedJob);
         }
         self.sights.push(Sight::JobReachedEnd);
         let key = (worker.group.to_owned(), tp);

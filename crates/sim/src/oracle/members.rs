@@ -5,6 +5,7 @@ use anabranch_wire::batch::BatchHeader;
 use anabranch_wire::slot::Slot;
 
 use super::commits::Key;
+use super::exemptions::Exemption;
 use super::{
     Oracles, Verdict, Violation, log_offset, outside, progress, slice_of, slices, truth, watch, work,
 };
@@ -37,9 +38,13 @@ impl Oracles {
         if is_gone || replay.is_shared(group, tp) {
             return self.ownership.share((group, tp), client, member);
         }
-        let verdict = self.ownership.take((group, tp), client, member, |member| {
-            replay.is_member(group, member)
-        });
+        let is_member = |member: &str| replay.is_member(group, member);
+        if let Some(ousted) = self.ownership.oust(group, tp, self.ms_at(self.step), is_member) {
+            self.exemptions.note(Exemption::MissedRebalance);
+            self.callbacks.revoked(&key, ousted, None);
+            self.work.dropped(ousted);
+        }
+        let verdict = self.ownership.take((group, tp), client, member, is_member);
         self.judge(verdict);
     }
 
@@ -51,6 +56,7 @@ impl Oracles {
         });
         self.ownership.give_up(worker.group, tp, client);
         self.steering.revoked(client, tp);
+        self.marks.revoked(client, &key);
         self.replays.revoked(client, Some(tp));
         let is_member = self.replay.is_member(worker.group, worker.member);
         self.callbacks
@@ -61,7 +67,7 @@ impl Oracles {
     pub fn died(&mut self, client: usize) {
         self.ownership.died(client);
         self.callbacks.died(client);
-        self.rising.forget(client);
+        self.rising.died(client);
         self.steering.resumed(client, None);
         self.replays.revoked(client, None);
         self.jobs.forget(Some(client));
@@ -80,7 +86,14 @@ impl Oracles {
             )
         });
         if slice_of(offset).is_none() && self.replays.is_unnoticed(worker.client, tp) {
+            self.exemptions.note(Exemption::UnnoticedSeek);
             return self.handed(worker, tp, offset);
+        }
+        if self.ownership.is_ousted(worker.client, tp) {
+            return self.handed(worker, tp, offset);
+        }
+        if slice_of(offset).is_some() {
+            self.marks.reads_slice(worker.client, &key);
         }
         let since = slice_of(offset).and_then(|id| self.slices.since(tp, id));
         let replay = &self.replay;
@@ -109,14 +122,18 @@ impl Oracles {
             self.delivery.processed(&key, at, at + 1);
             self.replays.delivered(&key, at);
             self.idle.worked(worker.member);
-            let verdict = self.rising.begins(worker.client, &key, slice_of(offset));
-            if !self.slices.may_be_out_of_ids(tp) {
-                self.judge(verdict.map_err(|violation| violation.about(&key)));
+            match self.rising.begins(worker.client, &key, slice_of(offset)) {
+                Ok(None) => {}
+                Ok(Some(exemption)) => self.exemptions.note(exemption),
+                Err(_) if self.slices.may_be_out_of_ids(tp) => self.exemptions.note(Exemption::FallForIds),
+                Err(violation) => self.judge(Err(violation.about(&key))),
             }
             if let Some((_, slot)) = slot {
                 let verdict = self.check_owner(worker, &key, slot, offset);
                 self.judge(verdict.map_err(|violation| violation.about(&key)));
             }
+        } else {
+            self.exemptions.note(Exemption::RemovedMember);
         }
     }
 
@@ -136,6 +153,9 @@ impl Oracles {
         let seen = self
             .callbacks
             .begins(key, worker.client, slot, self.step, is_member)?;
+        if seen == Some(Sight::MovedSeamlessly) {
+            self.exemptions.note(Exemption::SeamlessMove);
+        }
         self.sights.extend(seen);
         Ok(())
     }
@@ -220,6 +240,7 @@ impl Oracles {
     /// A commit of a member is acknowledged.
     pub fn committed_by(&mut self, key: &Key, member: &str, offset: i64, began: u64) {
         self.steering.acknowledged(member, key.1, offset);
+        self.marks.committed(member, key.1, offset, began);
         self.replays.committed(key, member, began);
         let start = watch::start_of(self.replay.node(), &self.log_start, key.1);
         if let Some(at) = SliceOffset::from_wire(offset) {

@@ -2,7 +2,7 @@
 //!
 //! They are told what clients did and learned, and what the broker showed, and compare that with what may be. An
 //! outcome is ok, failed or *unknown*; what is unknown may have happened, or may happen yet, and is never taken for
-//! failed. The first violation ends the run.
+//! failed. The first violation ends the run. `exemptions` lists what they accept all the same.
 //!
 //! | file | invariant |
 //! |---|---|
@@ -19,6 +19,7 @@
 //! | `topics` | acknowledged changes of topics stay |
 //! | `ownership` | one owner at a time; nobody else commits what it owns |
 //! | `delivery` | at least once; and all of it, once faults have healed |
+//! | `removals` | a member that sends its heartbeats stays in its group |
 //! | `epochs` | epochs grow |
 //! | `producer_ids` | unique for ever |
 //! | `replay` | recovery is a function of the journal; what was committed is in it |
@@ -36,7 +37,8 @@
 //! | `callbacks` | with `elastic.handover=revoke`, no slot changes owner without the rebalance callbacks |
 //! | `idle` | no member is idle beside a backlog that could be split |
 //! | `rising` | offsets never fall for a living member |
-//! | `steering` | pauses and seeks on assignment are respected; groups that only poll and commit are not marked |
+//! | `steering` | pauses and seeks on assignment are respected |
+//! | `marks` | a group is marked only for what its members did |
 //! | `replays` | a seek to a time is not cut short |
 //! | `jobs` | a job does not stop before the end offset that it has noted |
 //! | `chains` | a chain keeps no empty slices, and its position does not slip |
@@ -54,11 +56,13 @@ pub mod compaction;
 pub mod delivery;
 pub mod durability;
 pub mod epochs;
+pub mod exemptions;
 pub mod idempotence;
 pub mod idle;
 pub mod jobs;
 pub mod ledger;
 pub mod log_start;
+pub mod marks;
 mod members;
 pub mod order;
 pub mod outside;
@@ -67,9 +71,11 @@ pub mod producer_ids;
 mod programs;
 pub mod progress;
 pub mod queues;
+pub mod removals;
 pub mod replay;
 pub mod replays;
 pub mod rested;
+pub mod rewinds;
 pub mod rising;
 pub mod slices;
 pub mod slots;
@@ -172,6 +178,9 @@ pub struct Oracles {
     pub queues: queues::Queues,
     pub callbacks: callbacks::Callbacks,
     pub idle: idle::Idle,
+    pub removals: removals::Removals,
+    pub marks: marks::Marks,
+    pub exemptions: exemptions::Exemptions,
     pub rising: rising::Rising,
     pub steering: steering::Steering,
     pub replays: replays::Replays,
@@ -179,6 +188,8 @@ pub struct Oracles {
     pub chains: chains::Chains,
     /// The step of the run.
     pub step: u64,
+    /// The time of each step, in milliseconds since the start of the run.
+    times_ms: Vec<u64>,
     sights: Vec<Sight>,
     violation: Option<Violation>,
 }
@@ -229,15 +240,30 @@ impl Oracles {
             queues: queues::Queues::default(),
             callbacks: callbacks::Callbacks::default(),
             idle: idle::Idle::default(),
+            removals: removals::Removals::default(),
+            marks: marks::Marks::default(),
+            exemptions: exemptions::Exemptions::default(),
             rising: rising::Rising::default(),
             steering: steering::Steering::default(),
             replays: replays::Replays::default(),
             jobs: jobs::Jobs::default(),
             chains: chains::Chains::default(),
             step: 0,
+            times_ms: vec![0],
             sights: Vec::new(),
             violation: None,
         }
+    }
+
+    /// Begins a step of the run, `now_ms` after its start.
+    pub fn begin_step(&mut self, step: u64, now_ms: u64) {
+        self.step = step;
+        self.times_ms.resize(step as usize + 1, now_ms);
+    }
+
+    /// Returns the time of a step that has begun, in milliseconds since the start of the run.
+    fn ms_at(&self, step: u64) -> u64 {
+        self.times_ms[step as usize]
     }
 
     /// Takes a judgement in. The first violation counts.
@@ -414,58 +440,6 @@ impl Oracles {
             let verdict = idempotence::audit(&self.ledger, &audit);
             self.judge(verdict);
         }
-    }
-
-    /// Everything up to this entry is durable; after a restart, and nothing else.
-    pub fn committed(&mut self, upto: u64, is_restart: bool) {
-        self.excuse_resets();
-        let step = self.step;
-        let Self {
-            replay,
-            epochs,
-            progress,
-            slices,
-            outside,
-            delivery,
-            log_start,
-            story,
-            strangers,
-            ledger,
-            queues,
-            sights,
-            batches,
-            callbacks,
-            rising,
-            steering,
-            commits,
-            chains,
-            ..
-        } = self;
-        let mut watch = watch::Watch {
-            epochs,
-            progress,
-            slices,
-            outside,
-            delivery,
-            log_start,
-            strangers,
-            ledger,
-            queues,
-            story,
-            sights,
-            batches,
-            callbacks,
-            rising,
-            steering,
-            commits,
-            chains,
-            step,
-        };
-        let verdict = match is_restart {
-            true => replay.recovered(upto, &mut watch),
-            false => replay.committed(upto, &mut watch),
-        };
-        self.judge(verdict);
     }
 
     /// What was seen in what became durable, since the last call.

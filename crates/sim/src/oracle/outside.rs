@@ -99,6 +99,9 @@ mod tests {
     use super::*;
     use crate::message::Tp;
     use crate::oracle::delivery::Delivery;
+    use crate::oracle::exemptions::Exemptions;
+    use crate::oracle::progress::Causes;
+    use crate::oracle::rewinds::Rewinds;
     use crate::oracle::truth::Truth;
     use anabranch_core::cursor::{CursorChange, Edit, Plain};
 
@@ -152,8 +155,14 @@ mod tests {
         };
         let mut cursor = Cursor::Plain(kept(0));
         divide.apply(&mut cursor);
+        let mut causes = Causes {
+            rewinds: &mut Rewinds::default(),
+            must_end: None,
+            may_delete: false,
+            used: &mut Exemptions::default(),
+        };
         progress
-            .edited(&key, &[divide], &cursor, (false, &|_| false), &facts)
+            .edited(&key, &[divide], &cursor, &mut causes, &facts)
             .unwrap();
         outside.durable(&key, Some(&Cursor::Plain(kept(2))), 10, false);
         outside.durable(&key, Some(&Cursor::Plain(kept(0))), 20, false);

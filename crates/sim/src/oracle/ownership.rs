@@ -1,6 +1,9 @@
 //! No two live members of a group own a partition at once. "Live" in the protocol's sense: a member that was expelled
 //! may not know it yet; it owns nothing that counts.
 //!
+//! Nor does a static member that has missed a whole rebalance of the classic protocol. As on Kafka it stays in the group,
+//! and its commits keep its session alive, but the leader may give its partitions away after the rebalance timeout.
+//!
 //! Looked at from both sides: what members believe (a member owns a partition from the answer that assigns it until it
 //! has given it up), and what the broker has in its durable state.
 
@@ -10,6 +13,7 @@ use anabranch_core::group::state::ConsumerGroup;
 use anabranch_core::ids::TopicId;
 
 use super::{Verdict, Violation};
+use crate::client::member::REBALANCE_MS;
 use crate::message::Tp;
 
 /// The sentence.
@@ -29,9 +33,40 @@ pub const COMMIT: &str = "a commit of an older epoch moves nothing that another 
 #[derive(Debug, Default)]
 pub struct Ownership {
     claims: BTreeMap<(String, Tp), Vec<Claim>>,
+    /// When each static classic member last synced or sent a successful heartbeat, in milliseconds of the run.
+    kept_up_ms: BTreeMap<String, u64>,
+    /// The clients that have lost a partition by missing a rebalance, and do not know it yet.
+    ousted: BTreeSet<(usize, Tp)>,
 }
 
 impl Ownership {
+    /// Notes that a static member of the classic protocol is in its group's generation.
+    pub fn kept_up(&mut self, member: &str, now_ms: u64) {
+        self.kept_up_ms.insert(member.to_owned(), now_ms);
+    }
+
+    /// Ends the claim of a static member that has not kept up for a rebalance timeout. Returns its client.
+    pub(super) fn oust(
+        &mut self,
+        group: &str,
+        tp: Tp,
+        now_ms: u64,
+        is_member: impl Fn(&str) -> bool,
+    ) -> Option<usize> {
+        let claims = self.claims.get_mut(&(group.to_owned(), tp))?;
+        let is_overdue = |ms: &u64| ms + u64::from(REBALANCE_MS.unsigned_abs()) <= now_ms;
+        let at = claims.iter().position(|claim| {
+            is_member(&claim.member) && self.kept_up_ms.get(&claim.member).is_some_and(is_overdue)
+        })?;
+        let client = claims.remove(at).client;
+        self.ousted.insert((client, tp));
+        Some(client)
+    }
+
+    pub(super) fn is_ousted(&self, client: usize, tp: Tp) -> bool {
+        self.ousted.contains(&(client, tp))
+    }
+
     /// A member takes a partition. `is_member` tells who is a member at present.
     pub fn take(
         &mut self,
@@ -71,6 +106,7 @@ impl Ownership {
 
     /// A member has given a partition up, or has lost it.
     pub fn give_up(&mut self, group: &str, tp: Tp, client: usize) {
+        self.ousted.remove(&(client, tp));
         if let Some(claims) = self.claims.get_mut(&(group.to_owned(), tp)) {
             claims.retain(|claim| claim.client != client);
         }
@@ -78,6 +114,7 @@ impl Ownership {
 
     /// A client is dead, with all it had.
     pub fn died(&mut self, client: usize) {
+        self.ousted.retain(|(of, _)| *of != client);
         self.claims
             .values_mut()
             .for_each(|claims| claims.retain(|claim| claim.client != client));
@@ -138,6 +175,20 @@ mod tests {
         oracle.take(("g", tp), 2, "b", |member| member != "b").unwrap();
         oracle.died(3);
         oracle.take(("g", tp), 1, "a", all).unwrap();
+    }
+
+    #[test]
+    fn only_a_static_member_that_has_missed_a_whole_rebalance_loses_a_partition_unawares() {
+        let (tp, all, mut oracle) = (Tp::default(), |_: &str| true, Ownership::default());
+        oracle.take(("g", tp), 1, "static", all).unwrap();
+        oracle.kept_up("static", 1_000);
+        assert_eq!(oracle.oust("g", tp, 8_999, all), None);
+        assert_eq!(oracle.oust("g", tp, 9_000, all), Some(1));
+        oracle.take(("g", tp), 2, "dynamic", all).unwrap();
+        assert_eq!(oracle.oust("g", tp, 60_000, all), None);
+        assert!(oracle.is_ousted(1, tp));
+        oracle.give_up("g", tp, 1);
+        assert!(!oracle.is_ousted(1, tp));
     }
 
     #[test]

@@ -5,6 +5,7 @@ use anabranch_core::cursor::{ChainState, Cursor};
 use anabranch_wire::slot::Slot;
 
 use super::commits::Key;
+use super::exemptions::Exemption;
 use super::work::Worker;
 use super::{Oracles, log_offset, slice_of, watch};
 use crate::message::Tp;
@@ -53,6 +54,9 @@ impl Oracles {
                 self.excuse_resets();
             }
         } else {
+            if slice_of(told).is_some() {
+                self.exemptions.note(Exemption::SeekToEnd);
+            }
             self.delivery.processed(&key, 0, log_offset(end));
         }
     }
@@ -63,6 +67,7 @@ impl Oracles {
         self.steering.undone_seeks.retain(|(key, range)| {
             let is_reset = range.start < watch::start_of(self.replay.node(), &self.log_start, key.1);
             if is_reset {
+                self.exemptions.note(Exemption::SeekToEndAsReset);
                 self.delivery.processed(key, 0, range.end);
             }
             !is_reset

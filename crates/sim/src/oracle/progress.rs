@@ -12,6 +12,8 @@ use anabranch_wire::slot::Slot;
 
 use super::commits::{Key, NONE};
 use super::delivery::Delivery;
+use super::exemptions::{Exemption, Exemptions};
+use super::rewinds::{Rewinds, Scope};
 use super::truth::Records;
 use super::{Verdict, Violation};
 use crate::sights::Sight;
@@ -31,6 +33,69 @@ pub struct Facts<'a> {
     pub delivery: &'a Delivery,
     /// Below this, records may be deleted.
     pub start: i64,
+}
+
+/// What clients have done that lets the positions of a cursor fall.
+#[derive(Debug)]
+pub struct Causes<'a> {
+    /// The steps back that they have asked for.
+    pub rewinds: &'a mut Rewinds,
+    /// Why the split must end, even if that repeats records.
+    pub must_end: Option<Exemption>,
+    /// Whether the topic is gone or the group is empty.
+    pub may_delete: bool,
+    /// Counts the causes that were needed.
+    pub used: &'a mut Exemptions,
+}
+
+impl Causes<'_> {
+    /// Checks a change of positions within a split. Returns whether records come again.
+    fn check_move(
+        &mut self,
+        key: &Key,
+        scope: Scope,
+        before: &Pieces,
+        after: &Pieces,
+        facts: &Facts<'_>,
+    ) -> Result<bool, Violation> {
+        // One member's seek must not skip what a slower one has to read, wherever it leads.
+        let asked = |to| Some(to).filter(|to| scope == Scope::Slice || Some(*to) < before.lowest());
+        let is_wanted = |to| self.rewinds.allows(key, scope, asked(to));
+        let Some(to) = forward(key, before, after, &is_wanted, facts)? else {
+            return Ok(false);
+        };
+        self.rewinds.take(key, scope, asked(to));
+        self.used.note(if scope == Scope::Slice {
+            Exemption::SliceFell
+        } else {
+            Exemption::SplitFell
+        });
+        Ok(true)
+    }
+
+    /// Checks the end of a split at the offset `at`. Returns whether it is not exact.
+    fn check_end(
+        &mut self,
+        key: &Key,
+        before: &Pieces,
+        at: i64,
+        facts: &Facts<'_>,
+    ) -> Result<bool, Violation> {
+        let Err(violation) = exact(key, before, at, facts) else {
+            return Ok(false);
+        };
+        let cause = if at == NONE {
+            self.may_delete.then_some(Exemption::EndForDeletion)
+        } else if self.rewinds.take_reset(key, at) {
+            Some(Exemption::EndForTool)
+        } else {
+            // A record that is passed over lies below those that come again, and is found first.
+            self.must_end
+                .filter(|_| violation.invariant == FORWARD && Some(at) >= before.lowest())
+        };
+        self.used.note(cause.ok_or(violation)?);
+        Ok(true)
+    }
 }
 
 /// Where a group goes on in a partition.
@@ -60,9 +125,7 @@ impl Progress {
         }
     }
 
-    /// Edits of a divided cursor are durable and have led to `cursor`. `is_reset`: they were told to the operator as a reset.
-    /// `is_wanted` says whether a member has asked to go back to an offset. Returns how a member has steered the cursor, if
-    /// one has.
+    /// Edits of a divided cursor are durable and have led to `cursor`. Returns how a client has moved the cursor, if one has.
     ///
     /// # Errors
     /// A position has fallen, or has passed a record that was not delivered.
@@ -71,7 +134,7 @@ impl Progress {
         key: &Key,
         edits: &[CursorChange],
         cursor: &Cursor,
-        (is_reset, is_wanted): (bool, &dyn Fn(i64) -> bool),
+        causes: &mut Causes<'_>,
         facts: &Facts<'_>,
     ) -> Result<Option<Sight>, Violation> {
         let (mut place, mut steered) = (self.places.remove(key), None);
@@ -87,20 +150,16 @@ impl Progress {
                     }
                     let after = Pieces::of(kept.offset, &SlotSet::all());
                     if let Some(Place::Divided(before)) = &place {
-                        // One member's seek must not skip what a slower one has to read.
-                        let is_wanted = |to| is_wanted(to) || Some(to) >= before.lowest();
-                        forward(key, before, &after, &is_wanted, facts)?;
+                        causes.check_move(key, Scope::Split, before, &after, facts)?;
                         steered = Some(Sight::SplitRestarted);
                     }
                     place = Some(Place::Divided(after));
                 }
                 Edit::Plain { plain } => {
-                    // Without an offset: the group or the topic goes, and the offset with it.
                     if let Some(Place::Divided(before)) = &place
-                        && !is_reset
-                        && plain.offset != NONE
+                        && causes.check_end(key, before, plain.offset, facts)?
                     {
-                        exact(key, before, plain.offset, facts)?;
+                        steered = Some(Sight::DivisionReset);
                     }
                     place = Some(Place::Plain(plain.offset));
                 }
@@ -113,7 +172,7 @@ impl Progress {
                 let resume = divided.resume(&Live::default());
                 if let Some(Place::Divided(before)) = &place
                     && *before != resume
-                    && forward(key, before, &resume, is_wanted, facts)?
+                    && causes.check_move(key, Scope::Slice, before, &resume, facts)?
                 {
                     steered = Some(Sight::SliceRewound);
                 }
@@ -137,30 +196,29 @@ fn position(pieces: &Pieces, slot: Slot) -> i64 {
     pieces.from_of(slot).unwrap_or(i64::MIN)
 }
 
-/// Checks that no slot is lost or goes back unasked, and that what it leaves behind was delivered. Returns whether a slot
-/// goes back.
+/// Checks that no slot is lost or goes back unasked, and that what it leaves behind was delivered. Returns the lowest
+/// offset from which records come again.
 fn forward(
     key: &Key,
     before: &Pieces,
     after: &Pieces,
     is_wanted: &dyn Fn(i64) -> bool,
     facts: &Facts<'_>,
-) -> Result<bool, Violation> {
+) -> Result<Option<i64>, Violation> {
     let lost = before.slots().difference(&after.slots());
-    let mut goes_back = false;
+    let mut falls = Vec::new();
     for (from, were) in before.iter() {
         for (to, are) in after.iter().chain([(i64::MIN, &lost)]) {
             if from == to || were.is_disjoint(are) {
                 continue;
             }
-            if to < from && is_wanted(to) {
-                goes_back = true;
-            } else {
-                moved(key, &were.intersection(are), (from, to), facts)?;
+            match moved(key, &were.intersection(are), (from, to), facts) {
+                Err(_) if to < from && is_wanted(to) => falls.push(to),
+                verdict => verdict?,
             }
         }
     }
-    Ok(goes_back)
+    Ok(falls.into_iter().min())
 }
 
 /// The same for slots that all go from one position to another.
@@ -226,7 +284,7 @@ mod tests {
             pieces.add(offset, &slot);
             pieces
         };
-        assert_eq!(forward(&key, &at(1), &at(0), &|to| to == 0, &facts), Ok(true));
+        assert_eq!(forward(&key, &at(1), &at(0), &|to| to == 0, &facts), Ok(Some(0)));
         let forward =
             |key, before: &Pieces, after: &Pieces, facts| forward(key, before, after, &|_| false, facts);
         assert!(
@@ -241,5 +299,21 @@ mod tests {
         exact(&key, &at(2), 2, &facts).unwrap();
         assert!(exact(&key, &at(1), 0, &facts).is_err(), "comes again");
         assert!(exact(&key, &at(1), 3, &facts).is_err(), "passed over");
+
+        let mut causes = Causes {
+            rewinds: &mut Rewinds::default(),
+            must_end: None,
+            may_delete: false,
+            used: &mut Exemptions::default(),
+        };
+        let restart = |causes: &mut Causes<'_>| causes.check_move(&key, Scope::Split, &at(1), &at(0), &facts);
+        causes.rewinds.asked(key.clone(), 2, 3);
+        assert_eq!(restart(&mut causes), Ok(true));
+        assert!(restart(&mut causes).is_err(), "one seek, one restart");
+        assert!(causes.check_end(&key, &at(1), 0, &facts).is_err());
+        causes.must_end = Some(Exemption::EndForMark);
+        let ends = [NONE, 0, 3].map(|to| causes.check_end(&key, &at(1), to, &facts).is_ok());
+        assert_eq!(ends, [false, true, false], "a mark excuses only repeats");
+        assert_eq!(causes.used.count(Exemption::EndForMark), 1);
     }
 }

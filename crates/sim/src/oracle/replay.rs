@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 
-use anabranch_core::group::{Coordinator, GroupChange, Notice};
+use anabranch_core::group::{Coordinator, GroupChange};
 use anabranch_core::ids::LogId;
 use anabranch_core::log::BatchFacts;
 use anabranch_core::meta::Command;
@@ -27,9 +27,6 @@ use crate::message::Tp;
 pub const SENTENCE: &str = "the state after a restart is what the surviving entries of the journal lead to";
 /// The sentence about entries.
 pub const SURVIVES: &str = "an entry that was reported as committed survives every crash";
-
-/// What the broker says when it ends a division elsewhere than where it is exact.
-const RESETS: [&str; 2] = ["undivided: ", "its offset was set to"];
 
 /// An entry of the journal.
 #[derive(Clone, Debug)]
@@ -52,8 +49,6 @@ pub struct Replay {
     pub tables: Tables,
     /// What transactions have written; it is in neither.
     pub transactions: Transactions,
-    /// Named resets of divided cursors: the group, and the entry by which each is made.
-    resets: VecDeque<(u64, String)>,
     /// In upstream mode, whether entries that are not in `waiting` may still become durable.
     pub is_in_doubt: bool,
 }
@@ -68,15 +63,7 @@ impl Replay {
             truth: Truth::default(),
             tables: Tables::default(),
             transactions: Transactions::default(),
-            resets: VecDeque::new(),
             is_in_doubt: false,
-        }
-    }
-
-    /// The broker has told its operator something that is so by entry `lsn`.
-    pub fn noticed(&mut self, lsn: u64, notice: &Notice) {
-        if RESETS.iter().any(|words| notice.text.contains(words)) {
-            self.resets.push_back((lsn, notice.group.clone()));
         }
     }
 
@@ -122,7 +109,6 @@ impl Replay {
         }
         self.committed(last, watch)?;
         self.waiting.clear();
-        self.resets.clear();
         Ok(())
     }
 
@@ -203,6 +189,9 @@ impl Replay {
             Some(Command::SetQueues { id, .. }) => self.node.state().queues().get(id).cloned(),
             _ => None,
         };
+        if let Some(Command::Group(change)) = &command {
+            watch.changing(&self.node, change)?;
+        }
         let done = match entry {
             Entry::Batch(log, base_offset, facts, batch) => {
                 let found = self.node.log(*log);
@@ -237,10 +226,7 @@ impl Replay {
                 .decided(&self.node, *id, before, decision, delivery, watch.sights)?;
         }
         if let Some(Command::Group(change)) = command {
-            let before = self.resets.partition_point(|(reset, _)| *reset < lsn);
-            self.resets.drain(..before);
-            let is_reset = self.resets.iter().any(|(_, group)| group == change.group());
-            watch.changed(&self.node, &self.truth, &change, is_reset)?;
+            watch.changed(&self.node, &self.truth, &change)?;
             return self.check_group(&change, watch.epochs, watch.step);
         }
         if matches!(entry, Entry::State(_)) {

@@ -148,7 +148,7 @@ impl Oracles {
                 log_offset(done)
             )
         });
-        self.commits.may_return(key.clone(), to, i64::MAX);
+        self.commits.may_return(key.clone(), to, done);
         if to > log_offset(done) {
             self.delivery.processed(&key, 0, to);
         }

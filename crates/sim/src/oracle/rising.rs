@@ -4,14 +4,15 @@
 //! Kafka. So the rule is that the slice id in a member's offsets never falls, and that it gets no log offsets after a slice.
 //!
 //! The exceptions are those of the documentation: ids have run out, or the partition must be unsplit because of
-//! `elastic.mode`, a member that may not hold slices, or an application that steers.
+//! `elastic.mode`, a member that may not hold slices, or a mark.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use anabranch_core::cursor::SliceId;
 
+use super::Violation;
 use super::commits::Key;
-use super::{Verdict, Violation};
+use super::exemptions::Exemption;
 
 /// The sentence.
 pub const SENTENCE: &str = "offsets never fall for a living member";
@@ -19,21 +20,41 @@ pub const SENTENCE: &str = "offsets never fall for a living member";
 /// The slice in which each client began its last record of a partition.
 #[derive(Debug, Default)]
 pub struct Rising {
-    last: BTreeMap<(usize, Key), Option<SliceId>>,
-    /// Splits that a member has ended by a seek or a commit.
-    restarted: BTreeSet<Key>,
+    last: BTreeMap<(usize, Key), Last>,
     /// How many records each client has yet to begin, up to the first one after its offset reset.
     resets: BTreeMap<(usize, Key), usize>,
 }
 
+#[derive(Debug, Default)]
+struct Last {
+    slice: Option<SliceId>,
+    /// Why the next record may have a lower offset.
+    excuse: Option<Exemption>,
+}
+
 impl Rising {
-    /// Checks a record that a member begins: in a slice, or at a log offset.
-    pub fn begins(&mut self, client: usize, key: &Key, slice: Option<SliceId>) -> Verdict {
-        let before = self.last.insert((client, key.clone()), slice).flatten();
+    /// Checks a record that a member begins: in a slice, or at a log offset. Returns the exemption that it uses up.
+    ///
+    /// # Errors
+    /// Its offset has fallen without one.
+    pub fn begins(
+        &mut self,
+        client: usize,
+        key: &Key,
+        slice: Option<SliceId>,
+    ) -> Result<Option<Exemption>, Violation> {
+        let last = self
+            .last
+            .insert((client, key.clone()), Last { slice, excuse: None });
+        let Last {
+            slice: before,
+            excuse,
+        } = last.unwrap_or_default();
         let left = self.resets.get_mut(&(client, key.clone()));
         let is_reset = left.filter(|left| **left > 0).map(|left| *left -= 1).is_some();
-        if slice >= before || is_reset {
-            return Ok(());
+        let excuse = excuse.or(is_reset.then_some(Exemption::FallAfterReset));
+        if slice >= before || excuse.is_some() {
+            return Ok(excuse.filter(|_| slice < before));
         }
         let detail =
             format!("client {client} gets a record of {key:?} in slice {slice:?}, after one in {before:?}");
@@ -45,20 +66,22 @@ impl Rising {
         self.resets.insert((client, key), taken + 1);
     }
 
-    /// Notes that a member has ended a split by a seek or a commit.
-    pub fn restarted(&mut self, key: &Key) {
-        self.restarted.insert(key.clone());
-    }
-
-    /// Notes that a partition has log offsets again. That is allowed if it `must` have them, or after such a seek.
-    pub fn unsplit(&mut self, key: &Key, must: bool) {
-        if self.restarted.remove(key) || must {
-            self.last.retain(|(_, of), _| of != key);
+    /// Notes that a partition had to get log offsets again. That excuses the next record of each member.
+    pub fn had_to_unsplit(&mut self, key: &Key) {
+        for (_, last) in self.last.iter_mut().filter(|((_, of), _)| of == key) {
+            last.excuse = Some(Exemption::FallAfterEnd);
         }
     }
 
-    /// Forgets what a client has seen: it has died, has lost its membership, or seeks by itself.
+    /// Excuses the next record of a client that has lost its membership, or seeks by itself.
     pub fn forget(&mut self, client: usize) {
+        for (_, last) in self.last.iter_mut().filter(|((of, _), _)| *of == client) {
+            last.excuse = Some(Exemption::FallAfterSeek);
+        }
+    }
+
+    /// Forgets what a process has seen.
+    pub fn died(&mut self, client: usize) {
         self.last.retain(|(of, _), _| *of != client);
     }
 }

@@ -335,8 +335,8 @@ impl Slices {
 
     /// Returns whether a partition has used up the ids that JavaScript clients can represent.
     pub fn may_be_out_of_ids(&self, tp: Tp) -> bool {
-        let last_spare = SliceId::new(SliceId::LAST_EXACT_IN_DOUBLE.get() - 1);
-        last_spare.is_some_and(|id| self.meanings.contains_key(&(tp, id)))
+        let mut spare = (1..SliceId::LAST_EXACT_IN_DOUBLE.get()).filter_map(SliceId::new);
+        spare.all(|id| self.meanings.contains_key(&(tp, id)))
     }
 
     /// The step from which on a slice was there.

@@ -1,8 +1,7 @@
-//! The broker respects what applications do to their position, and suspects no others.
+//! The broker respects what applications do to their position.
 //!
 //! - A revocation cancels `pause()` in most clients, so the planner revokes nothing from a member whose pause is evident.
 //! - A seek to the end on assignment skips nothing if the broker caused that assignment.
-//! - A group whose members only poll and commit is never marked as one that is not split.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -10,13 +9,10 @@ use std::ops::Range;
 use anabranch_core::group::state::{Sharers, Sharing};
 
 use super::commits::Key;
-use super::{Verdict, Violation};
 use crate::message::Tp;
 
 /// The sentence about pauses.
 pub const PAUSE: &str = "the planner revokes nothing from a member whose pause is evident";
-/// The sentence about marks.
-pub const UNSUSPECTED: &str = "a group whose members only poll and commit may still be split";
 
 /// A pause is evident when the broker has seen a client fetch a partition, and then has had no such Fetch and no commit with
 /// progress for so many milliseconds.
@@ -27,8 +23,6 @@ const EVIDENT_MS: u64 = 3_000;
 pub struct Steering {
     /// What seeks to the end would have skipped, had the broker not caused their assignments.
     pub(super) undone_seeks: Vec<(Key, Range<i64>)>,
-    /// Groups in which a member has set its own position.
-    steered: BTreeSet<String>,
     /// The member id of each client that has paused a partition.
     paused: BTreeMap<(usize, Key), String>,
     /// When a request of a client last showed that it consumes a partition, in milliseconds since the start of the run.
@@ -48,21 +42,6 @@ pub struct Steering {
 }
 
 impl Steering {
-    /// Notes that a member of a group seeks, or commits out of turn.
-    pub fn steers(&mut self, group: &str) {
-        if !self.steered.contains(group) {
-            self.steered.insert(group.to_owned());
-        }
-    }
-
-    /// Checks the mark of a group that is not split any more.
-    pub fn marked(&self, group: &str, reason: &str) -> Verdict {
-        match self.steered.contains(group) {
-            true => Ok(()),
-            false => Err(Violation::new(UNSUSPECTED, format!("group {group}: {reason}"))),
-        }
-    }
-
     /// Notes a call of `pause()`.
     pub fn paused(&mut self, client: usize, key: Key, member: &str, now_ms: u64) {
         self.consumed_ms.insert((client, key.1), now_ms);
@@ -229,13 +208,5 @@ mod tests {
         assert!(!oracle.is_caused_by_broker(&key, "a", |_| true));
         oracle.assigned(&key, "a");
         assert!(oracle.is_caused_by_broker(&key, "a", |_| true));
-    }
-
-    #[test]
-    fn a_mark_needs_a_member_that_steers() {
-        let mut oracle = Steering::default();
-        oracle.steers("g");
-        oracle.marked("g", "a seek").unwrap();
-        assert!(oracle.marked("h", "a seek").is_err());
     }
 }

@@ -9,21 +9,25 @@ use anabranch_core::node::Node;
 use super::batches::Batches;
 use super::callbacks::Callbacks;
 use super::chains::Chains;
-use super::commits::{Commits, Key};
+use super::commits::{Commits, FORWARD, Key};
 use super::delivery::Delivery;
 use super::epochs::Epochs;
+use super::exemptions::{Exemption, Exemptions};
 use super::ledger::Ledger;
 use super::log_start::LogStart;
+use super::marks::Marks;
 use super::outside::Outside;
-use super::progress::{Facts, Progress};
+use super::progress::{Causes, Facts, Progress};
 use super::queues::Queues;
+use super::removals::Removals;
+use super::rewinds::Scope;
 use super::rising::Rising;
 use super::slices::Slices;
 use super::steering::Steering;
 use super::story::{self, Story};
 use super::strangers::Strangers;
 use super::truth::{Records, Truth};
-use super::{Verdict, Violation, slots};
+use super::{Oracles, Verdict, Violation, slots};
 use crate::message::Tp;
 use crate::sights::Sight;
 
@@ -50,21 +54,84 @@ pub struct Watch<'a> {
     pub steering: &'a mut Steering,
     pub commits: &'a mut Commits,
     pub chains: &'a mut Chains,
+    pub removals: &'a mut Removals,
+    pub marks: &'a mut Marks,
+    pub exemptions: &'a mut Exemptions,
     /// What is seen.
     pub sights: &'a mut Vec<Sight>,
     /// The step of the run.
     pub step: u64,
+    /// Its time, in milliseconds since the start of the run.
+    pub now_ms: u64,
+}
+
+impl Oracles {
+    /// Everything up to this entry is durable; after a restart, and nothing else.
+    pub fn committed(&mut self, upto: u64, is_restart: bool) {
+        self.excuse_resets();
+        let mut watch = Watch {
+            now_ms: self.ms_at(self.step),
+            removals: &mut self.removals,
+            epochs: &mut self.epochs,
+            progress: &mut self.progress,
+            slices: &mut self.slices,
+            outside: &mut self.outside,
+            queues: &mut self.queues,
+            story: &mut self.story,
+            sights: &mut self.sights,
+            callbacks: &mut self.callbacks,
+            rising: &mut self.rising,
+            steering: &mut self.steering,
+            commits: &mut self.commits,
+            chains: &mut self.chains,
+            marks: &mut self.marks,
+            exemptions: &mut self.exemptions,
+            delivery: &self.delivery,
+            log_start: &self.log_start,
+            strangers: &self.strangers,
+            ledger: &self.ledger,
+            batches: &self.batches,
+            step: self.step,
+        };
+        let verdict = match is_restart {
+            true => self.replay.recovered(upto, &mut watch),
+            false => self.replay.committed(upto, &mut watch),
+        };
+        self.judge(verdict);
+    }
 }
 
 impl Watch<'_> {
+    /// Checks the offsets that a durable change stores in unsplit partitions. `node` is the state before the change.
+    pub(super) fn changing(&mut self, node: &Node, change: &GroupChange) -> Verdict {
+        let GroupChange::Cursors { group, cursors } = change else {
+            return Ok(());
+        };
+        let found = node.groups().groups().get(group);
+        for (topic, partition, cursor) in cursors {
+            let key = (group.clone(), (*topic, *partition));
+            let offset = cursor.outside_view(None).offset;
+            let before = found.and_then(|group| group.cursors.get(&key.1));
+            let before = before.map(|cursor| cursor.outside_view(None).offset);
+            if before <= Some(offset) {
+                if offset <= start_of(node, self.log_start, key.1)
+                    && self.commits.set_by_broker(&key, offset, self.step)
+                {
+                    self.exemptions.note(Exemption::OffsetAtLogStart);
+                }
+            } else if !self.commits.rewinds.take_reset(&key, offset) {
+                if !self.commits.rewinds.take(&key, Scope::Unsplit, Some(offset)) {
+                    let detail = format!("{key:?}: from {before:?} back to {offset}");
+                    return Err(Violation::new(FORWARD, detail).about(&key));
+                }
+                self.exemptions.note(Exemption::CommitFell);
+            }
+        }
+        Ok(())
+    }
+
     /// A change of a group is durable and made.
-    pub(super) fn changed(
-        &mut self,
-        node: &Node,
-        truth: &Truth,
-        change: &GroupChange,
-        is_reset: bool,
-    ) -> Verdict {
+    pub(super) fn changed(&mut self, node: &Node, truth: &Truth, change: &GroupChange) -> Verdict {
         self.story.group_changed(self.step, change);
         match change {
             GroupChange::CursorEdits {
@@ -74,16 +141,13 @@ impl Watch<'_> {
                 changes,
             } => {
                 let key = (group.clone(), (*topic, *partition));
-                let verdict = self.edited(node, truth, &key, changes, is_reset);
+                let verdict = self.edited(node, truth, &key, changes);
                 verdict.map_err(|violation| violation.about(&key))
             }
             GroupChange::Cursors { group, cursors } => {
                 for (topic, partition, cursor) in cursors {
                     let key = (group.clone(), (*topic, *partition));
                     let offset = cursor.outside_view(None).offset;
-                    if offset <= start_of(node, self.log_start, key.1) {
-                        self.commits.set_by_broker(&key, offset, self.step);
-                    }
                     if self.progress.was_divided(&key) {
                         self.progress.set(&key, offset);
                         self.outside.durable(&key, Some(cursor), self.step, false);
@@ -128,17 +192,19 @@ impl Watch<'_> {
                 group,
                 reason: Some(reason),
             } => {
-                // No broker can tell a member that is held up at a gap from one that waits for the missing offset.
-                if reason.contains("gap") {
-                    self.sights.push(Sight::StalledAtGaps);
-                    return Ok(());
-                }
-                self.sights.push(Sight::MarkedNeverSplit);
-                if reason.contains("in transactions, and reads topics that the range assignor") {
-                    return Ok(());
-                }
-                self.steering.marked(group, reason)
+                let cause = self.marks.marked(node, group, reason)?;
+                self.exemptions.note(cause);
+                self.sights.push(match cause {
+                    Exemption::MarkForUnbrokenRuns | Exemption::MarkForStandstill => Sight::StalledAtGaps,
+                    _ => Sight::MarkedNeverSplit,
+                });
+                Ok(())
             }
+            GroupChange::NeverSplit { reason: None, .. } | GroupChange::Gone { .. } => {
+                self.marks.cleared(change.group());
+                Ok(())
+            }
+            GroupChange::MemberGone { member_id, .. } => self.removals.removed(member_id, self.now_ms),
             GroupChange::Decided { group, decision } => {
                 let found = node.groups().groups().get(group);
                 if let Some(consumer) = found.and_then(|group| group.consumer()) {
@@ -159,14 +225,7 @@ impl Watch<'_> {
         }
     }
 
-    fn edited(
-        &mut self,
-        node: &Node,
-        truth: &Truth,
-        key: &Key,
-        edits: &[CursorChange],
-        is_reset: bool,
-    ) -> Verdict {
+    fn edited(&mut self, node: &Node, truth: &Truth, key: &Key, edits: &[CursorChange]) -> Verdict {
         let Some(cursor) = node
             .groups()
             .groups()
@@ -180,7 +239,10 @@ impl Watch<'_> {
         }
         if let Cursor::Divided(divided) = cursor {
             slots::check(key, divided)?;
-            let may_fall = |to| to >= self.log_start.highest(key.1) || self.commits.is_wanted(key, to);
+            let may_fall = |to| {
+                to >= self.log_start.highest(key.1)
+                    || self.commits.rewinds.allows(key, Scope::Slice, Some(to))
+            };
             self.chains.edited(key, edits, divided, may_fall)?;
             if divided.chains().any(|(_, chain)| chain.slices().len() > 2) {
                 self.sights.push(Sight::ChainOfMany);
@@ -193,28 +255,46 @@ impl Watch<'_> {
             delivery: self.delivery,
             start: start_of(node, self.log_start, key.1),
         };
-        let is_wanted = |to| self.commits.is_wanted(key, to);
-        let steered = self
-            .progress
-            .edited(key, edits, cursor, (is_reset, &is_wanted), &facts)?;
+        let is_unsplit = matches!(cursor, Cursor::Plain(_));
+        let must_end = is_unsplit.then(|| self.why_split_must_end(node, key)).flatten();
+        let mut causes = Causes {
+            rewinds: &mut self.commits.rewinds,
+            must_end,
+            may_delete: node.topic_by_id(key.1.0).is_none() || node.groups().groups()[&key.0].is_empty(),
+            used: self.exemptions,
+        };
+        let steered = self.progress.edited(key, edits, cursor, &mut causes, &facts)?;
         self.sights.extend(steered);
         self.outside
-            .durable(key, Some(cursor), self.step, is_reset || steered.is_some());
-        if steered == Some(Sight::SplitRestarted) {
-            self.rising.restarted(key);
+            .durable(key, Some(cursor), self.step, steered.is_some());
+        if is_unsplit && (must_end.is_some() || Self::is_switched_off(node, key)) {
+            self.rising.had_to_unsplit(key);
         }
-        if matches!(cursor, Cursor::Plain(_)) {
-            let must = self.must_be_unsplit(node, key);
-            self.rising.unsplit(key, must);
-        }
+        let is_reset = steered == Some(Sight::DivisionReset);
         for edit in edits.iter().map(|change| &change.edit) {
             self.sights.extend(seen(edit, is_reset));
         }
         Ok(())
     }
 
-    /// Returns whether a partition must have log offsets, even if a member's offsets fall by that.
-    fn must_be_unsplit(&self, node: &Node, (group, tp): &Key) -> bool {
+    /// Returns why a split must end even if that repeats records, or `None` if it need not.
+    fn why_split_must_end(&self, node: &Node, (group, tp): &Key) -> Option<Exemption> {
+        let consumer = node
+            .groups()
+            .groups()
+            .get(group)
+            .and_then(|group| group.consumer());
+        if self.marks.is_marked(group) {
+            Some(Exemption::EndForMark)
+        } else if consumer.is_some_and(|consumer| self.strangers.unfit(consumer).is_some()) {
+            Some(Exemption::EndForClient)
+        } else {
+            self.slices.may_be_out_of_ids(*tp).then_some(Exemption::EndForIds)
+        }
+    }
+
+    /// Returns whether the operator has asked for log offsets in a partition.
+    fn is_switched_off(node: &Node, (group, tp): &Key) -> bool {
         let group = node.groups().groups().get(group);
         let has_mode = |topic, modes: &[&str]| {
             let mode = node
@@ -224,11 +304,7 @@ impl Watch<'_> {
         };
         // A topic that is switched off takes those with it that are co-partitioned with it.
         let mut others = group.into_iter().flat_map(|group| group.cursors.keys());
-        let is_off = has_mode(tp.0, &["off", "queues"]) || others.any(|other| has_mode(other.0, &["off"]));
-        let consumer = group.and_then(|group| group.consumer());
-        is_off
-            || group.is_some_and(|group| group.never_split.is_some())
-            || consumer.is_some_and(|consumer| self.strangers.unfit(consumer).is_some())
+        has_mode(tp.0, &["off", "queues"]) || others.any(|other| has_mode(other.0, &["off"]))
     }
 
     fn decided(&mut self, decision: &Decision) -> Verdict {
@@ -267,8 +343,7 @@ fn seen(edit: &Edit, is_reset: bool) -> Option<Sight> {
         Edit::Divide { .. } => Some(Sight::Divided),
         Edit::Succeed { transit, .. } if !transit.is_empty() => Some(Sight::Released),
         Edit::Advance { opened, .. } if !opened.is_empty() => Some(Sight::FenceOpened),
-        Edit::Plain { .. } if is_reset => Some(Sight::DivisionReset),
-        Edit::Plain { .. } => Some(Sight::PlainAgain),
+        Edit::Plain { .. } if !is_reset => Some(Sight::PlainAgain),
         _ => None,
     }
 }

@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use anabranch_core::group::Notice;
 use anabranch_core::ids::{Lsn, Offset};
 use anabranch_core::log::{BatchFacts, ObservedBounds};
 use anabranch_wire::ErrorCode;
@@ -34,7 +33,6 @@ pub(super) struct Write {
     pub(super) term: i64,
     pub(super) upto: Lsn,
     pub(super) entries: Vec<(Lsn, Entry)>,
-    pub(super) notices: Vec<(Lsn, Notice)>,
 }
 
 /// A partition of a topic.
@@ -192,10 +190,6 @@ impl Kafka {
             write.life, write.upto
         ));
         self.counted.insert(write.life, write.upto);
-        for (lsn, notice) in &write.notices {
-            let before = write.entries.partition_point(|(entry, _)| entry <= lsn);
-            ctx.oracle.replay.noticed(self.told + before as u64, notice);
-        }
         for (_, entry) in &write.entries {
             self.told += 1;
             ctx.oracle.replay.appended(self.told, entry.clone());

@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 
 use anabranch_core::cursor::SliceOffset;
-use anabranch_core::group::Notice;
 use anabranch_core::ids::{LogId, Lsn};
 use anabranch_core::log::ObservedBounds;
 use anabranch_upstream::journal::{Error, Kind, LEASE, RECORD_OVERHEAD_BYTES, Writer, put_entry};
@@ -53,7 +52,6 @@ pub(in crate::broker) struct Owner {
     sent_us: u64,
     stored_bytes: usize,
     pub(in crate::broker) entries: Vec<(Lsn, Entry)>,
-    pub(in crate::broker) notices: Vec<(Lsn, Notice)>,
     pub(in crate::broker) committed: Lsn,
     lease_until_us: u64,
     /// Bounds that are on their way from Kafka.
@@ -92,7 +90,6 @@ impl Owner {
             sent_us: 0,
             stored_bytes,
             entries: Vec::new(),
-            notices: Vec::new(),
             committed: Lsn(0),
             lease_until_us: 0,
             reports: Vec::new(),
@@ -210,7 +207,6 @@ impl Process {
                 term: owner.link.term(),
                 upto: self.engine.journal().take_lsn(),
                 entries: std::mem::take(&mut owner.entries),
-                notices: std::mem::take(&mut owner.notices),
             };
             let mut payload = Vec::new();
             for (_, entry) in &write.entries {

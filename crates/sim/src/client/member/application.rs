@@ -89,6 +89,19 @@ pub(super) fn join(rng: &mut Rng, scene: Scene<'_>, members: &mut [Habits], firs
 impl Member {
     /// Tells the oracles what they must know of the application.
     pub(super) fn announce(&self, ctx: &mut Ctx<'_>) {
+        let (habits, marks) = (&self.habits, &mut ctx.oracle.marks);
+        let offers_range = habits.style == Style::Eager && habits.library.eager.contains(&"range");
+        match habits.application {
+            Application::CommitsUnbrokenRun => {
+                marks.unbroken_run_groups.insert(habits.group.clone());
+            }
+            Application::Transacts { .. } if offers_range => {
+                marks
+                    .ranged_transactions
+                    .insert(habits.group.clone(), habits.topics.clone());
+            }
+            _ => {}
+        }
         if matches!(self.habits.application, Application::CommitsLastOffset) {
             ctx.saw(Sight::LastOffsetCommitted);
             ctx.oracle
@@ -108,7 +121,6 @@ impl Member {
         let key = (self.habits.group.clone(), tp);
         match &self.habits.application {
             Application::SeeksToEnd => {
-                ctx.oracle.steering.steers(&key.0);
                 self.find_edge(ctx, (tp, serial), Why::End(told));
                 true
             }
@@ -119,8 +131,8 @@ impl Member {
                 if slice_of(told).is_some() {
                     ctx.saw(Sight::StoredOffsetInSplit);
                 }
-                ctx.oracle.steering.steers(&key.0);
-                ctx.oracle.commits.may_return(key, offset, i64::MAX);
+                self.note_position(ctx, tp, offset);
+                ctx.oracle.commits.may_return(key, offset, told);
                 self.move_to(tp, offset);
                 true
             }
@@ -133,6 +145,7 @@ impl Member {
         let checks_start = self.habits.library.checks_start;
         ctx.oracle
             .sought_end(&self.worker(), tp, (told, end), checks_start);
+        self.note_position(ctx, tp, end);
         self.move_to(tp, end);
     }
 

@@ -223,12 +223,16 @@ impl Member {
         );
     }
 
-    pub(super) fn beaten_classic(&mut self, ctx: &mut Ctx<'_>, answer: Option<&Answer>) {
+    pub(super) fn beaten_classic(&mut self, ctx: &mut Ctx<'_>, step: u64, answer: Option<&Answer>) {
         let Some(Answer::Heartbeat(error)) = answer else {
             return;
         };
         if self.phase != Phase::In {
             return;
+        }
+        if error.is_ok() && !self.giving_up {
+            ctx.oracle
+                .heartbeat_succeeded(&self.member_id, step, self.habits.style);
         }
         let must_rejoin = error.is_ok() && self.metadata.is_outdated(ctx);
         match if must_rejoin {
@@ -262,6 +266,7 @@ impl Member {
         if self.habits.instance.is_some() {
             return;
         }
+        ctx.oracle.removals.leaves(&self.member_id);
         let leaver = Leaver {
             member_id: self.member_id.clone(),
             instance_id: None,

@@ -52,7 +52,7 @@ impl Client for Member {
             Call::Txn => self.transacted(ctx, answer.as_ref()),
             Call::Sync => self.synced(ctx, answer),
             Call::Beat { step, owned } if self.is_modern() => self.beaten_modern(ctx, step, owned, answer),
-            Call::Beat { .. } => self.beaten_classic(ctx, answer.as_ref()),
+            Call::Beat { step, .. } => self.beaten_classic(ctx, step, answer.as_ref()),
             // Perhaps it never was away, and what it had done since counts.
             Call::Leave if answer.is_none() => self.remembered.clear(),
             Call::Leave | Call::Again => {}
@@ -78,6 +78,7 @@ impl Client for Member {
         ctx.oracle.work.dropped(self.seat.index);
         if self.habits.instance.is_some() {
             ctx.saw(Sight::StaticReplaced);
+            ctx.oracle.removals.leaves(&self.member_id);
         }
         *self = Self {
             seat: self.seat.clone(),

@@ -71,9 +71,9 @@ const TRANSACT: u32 = 10;
 /// Heartbeat interval of classic members, milliseconds.
 const HEARTBEAT_MS: u64 = 1_000;
 /// Session timeout of classic members: the smallest allowed.
-const SESSION_MS: i32 = 6_000;
+pub(crate) const SESSION_MS: i32 = 6_000;
 /// Time to give partitions up.
-const REBALANCE_MS: i32 = 8_000;
+pub(crate) const REBALANCE_MS: i32 = 8_000;
 
 /// Which protocol a member speaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

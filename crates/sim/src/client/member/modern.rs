@@ -96,6 +96,14 @@ impl Member {
                 if !self.giving_up {
                     self.reconcile(ctx);
                 }
+                let has_told = self
+                    .told
+                    .as_ref()
+                    .is_some_and(|told| told.iter().eq(self.owned.keys()));
+                if has_told && !self.giving_up {
+                    ctx.oracle
+                        .heartbeat_succeeded(&self.member_id, step, self.habits.style);
+                }
             }
             Some(Answer::Refused(ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId)) => {
                 ctx.saw(Sight::EpochFenced);
@@ -157,6 +165,7 @@ impl Member {
     }
 
     pub(super) fn leave_modern(&mut self, ctx: &mut Ctx<'_>) {
+        ctx.oracle.removals.leaves(&self.member_id);
         let request = ConsumerHeartbeat {
             version: VERSION,
             group_id: self.habits.group.clone(),

@@ -245,8 +245,8 @@ impl Member {
                     self.begin_at(ctx, tp, told);
                 }
                 Why::Reset | Why::NotBelow(_) | Why::NotAbove(_) => {
-                    // The earliest offset of a chain may lie below what its member has committed.
-                    if why == Why::Reset && slice_of(*offset).is_some() {
+                    // The earliest offset of a chain may lie below what its member has committed. A log offset ends the split.
+                    if why == Why::Reset && slice_of(*offset).or(slice_of(part.done)).is_some() {
                         let key = (self.habits.group.clone(), tp);
                         ctx.oracle.commits.may_return(key, *offset, part.done);
                     }

@@ -59,9 +59,6 @@ impl Member {
             return;
         };
         let now_ms = ctx.world.elapsed_ms();
-        if whim.steers() {
-            ctx.oracle.steering.steers(&self.habits.group);
-        }
         match whim {
             Whim::Resend => self.resend(ctx),
             Whim::Pause => self.pause(ctx),
@@ -138,6 +135,7 @@ impl Member {
         };
         let key = (self.habits.group.clone(), tp);
         ctx.oracle.commits.may_return(key, offset, part.done);
+        self.note_position(ctx, tp, offset);
         self.forget_commit(tp);
         self.send_commit(ctx, self.epoch, vec![(tp, offset)], Then::Nothing);
     }
@@ -155,6 +153,7 @@ impl Member {
             let stands = self.owned.get(tp).map_or(*offset, |part| part.done.max(0));
             let (low, high) = (stands.min(*offset), stands.max(*offset));
             ctx.oracle.commits.may_return(key, low, high);
+            self.note_position(ctx, *tp, *offset);
             self.forget_commit(*tp);
         }
         ctx.saw(Sight::CommitResent);
@@ -248,9 +247,19 @@ impl Member {
         }
     }
 
+    /// Tells the oracle of marks of a position that the application sets. One within a slice is no cause for a mark.
+    pub(super) fn note_position(&self, ctx: &mut Ctx<'_>, tp: Tp, offset: i64) {
+        if slice_of(offset).is_none() {
+            ctx.oracle
+                .marks
+                .sets_position(self.seat.index, (self.habits.group.clone(), tp));
+        }
+    }
+
     /// Drops what it holds of a partition, and reads on at an offset; `None` is the beginning.
     pub(super) fn go_to(&mut self, ctx: &mut Ctx<'_>, tp: Tp, to: Option<i64>) {
         ctx.oracle.rising.forget(self.seat.index);
+        self.note_position(ctx, tp, to.unwrap_or(0));
         self.drop_work(ctx, |work| work.tp == tp, |_| false);
         self.serials += 1;
         let serial = self.serials;
