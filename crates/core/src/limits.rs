@@ -381,7 +381,11 @@ limits! {
         LOGIN_MS_MAX: u64 = 10_000, "login.ms.max", "milliseconds",
             "Time for the TLS handshake and the first SASL exchange together.";
         LOGIN_FRAME_BYTES_MAX: usize = 16 * KIB, "login.frame.bytes.max", "bytes",
-            "Largest request before the SASL login. A SCRAM or PLAIN message has a few hundred bytes.";
+            "Largest request before the SASL login, except for a token. A SCRAM or PLAIN message has a few hundred bytes.";
+        LOGIN_TOKEN_BYTES_MAX: usize = 512 * KIB, "login.token.bytes.max", "bytes",
+            "Largest request with a token of OAUTHBEARER, as in Kafka.";
+        LOGIN_TOKENS_BUDGET_BYTES: usize = 64 * MIB, "login.tokens.budget.bytes", "bytes",
+            "Memory for all such requests that exceed login.frame.bytes.max. Further ones wait.";
         LOGIN_FRAMES_MAX: usize = 8, "login.frames.max", "requests",
             "Requests before the SASL login. A client needs up to five.";
         LOGIN_FAILURE_DELAY_MS: u64 = 100, "login.failure.delay.ms", "milliseconds",

@@ -345,6 +345,7 @@ pub(crate) fn shared(config: &Config, committed: Lsn, metrics: Arc<Metrics>) -> 
     let limits = config.limits.clone();
     Shared {
         requests: RequestBudget::new(limits.request_budget_bytes),
+        login_tokens: Budget::new(anabranch_core::limits::LOGIN_TOKENS_BUDGET_BYTES),
         read_ahead: Budget::new(
             limits
                 .receive_buffer_bytes_max

@@ -1,16 +1,17 @@
 //! A connection before it has logged in: the TLS handshake, then the SASL exchange.
 //!
-//! One small frame is read at a time and nothing beyond it, so a stranger draws on no budget that clients need. The
+//! One frame is read at a time and nothing beyond it, so a stranger draws on no budget that clients need. The
 //! listener bounds the time, and how many connections are at this stage.
 
 use std::io::ErrorKind;
 
-use anabranch_core::limits::{LOGIN_FRAME_BYTES_MAX, LOGIN_FRAMES_MAX};
+use anabranch_core::limits::{LOGIN_FRAME_BYTES_MAX, LOGIN_FRAMES_MAX, LOGIN_TOKEN_BYTES_MAX};
 use bytes::Bytes;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::{Close, Peer, Pending, Service, Shared, Stream};
+use crate::budget::{Budget, Permit};
 use crate::security::Tls;
 
 /// Performs the TLS handshake. Sets the peer's principal and, if `names_host`, the host that it is told.
@@ -61,7 +62,12 @@ pub(crate) async fn log_in<S: Service>(
         if served == LOGIN_FRAMES_MAX {
             break;
         }
-        let frame = read_frame(stream).await?;
+        let bytes_max = if session.uses_tokens() {
+            LOGIN_TOKEN_BYTES_MAX
+        } else {
+            LOGIN_FRAME_BYTES_MAX
+        };
+        let (frame, _permit) = read_frame(stream, bytes_max, &shared.login_tokens).await?;
         shared.metrics.received_bytes.add(frame.len() as u64 + 4);
         let mut reply = match service.call(peer, frame)? {
             Pending::Ready(reply) => reply,
@@ -78,24 +84,34 @@ pub(crate) async fn log_in<S: Service>(
     )))
 }
 
-async fn read_frame(stream: &mut Stream) -> Result<Bytes, Close> {
+/// Reads one frame. A large one comes with its permit from `budget`.
+async fn read_frame(
+    stream: &mut Stream,
+    bytes_max: usize,
+    budget: &Budget,
+) -> Result<(Bytes, Option<Permit>), Close> {
     let mut prefix = [0; 4];
     match stream.read_exact(&mut prefix).await {
         Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Err(Close::Eof),
         read => read?,
     };
     let announced = u32::from_be_bytes(prefix) as usize;
-    if announced > LOGIN_FRAME_BYTES_MAX {
+    if announced > bytes_max {
         return Err(Close::Unauthenticated(format!(
-            "a frame before the SASL login exceeds {LOGIN_FRAME_BYTES_MAX} bytes{}",
+            "a frame before the SASL login exceeds {bytes_max} bytes{}",
             super::reader::hint(&prefix)
         )));
     }
+    let permit = if announced > LOGIN_FRAME_BYTES_MAX {
+        Some(budget.take(announced).await)
+    } else {
+        None
+    };
     // Grows with the bytes that arrive.
     let mut frame = Vec::new();
     let received = stream.take(announced as u64).read_to_end(&mut frame).await?;
     match received == announced {
-        true => Ok(frame.into()),
+        true => Ok((frame.into(), permit)),
         false => Err(Close::Truncated { announced, received }),
     }
 }

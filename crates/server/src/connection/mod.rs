@@ -96,6 +96,8 @@ pub(crate) struct Shared {
     pub(crate) requests: RequestBudget,
     /// Memory for receive buffers beyond the first few KiB.
     pub(crate) read_ahead: Budget,
+    /// Memory for large tokens of clients that have not logged in yet.
+    pub(crate) login_tokens: Budget,
     pub(crate) durable: Durable,
     pub(crate) shutdown: Arc<Shutdown>,
     pub(crate) metrics: Arc<Metrics>,

@@ -76,6 +76,7 @@ struct World {
 async fn world(limits: Limits) -> World {
     let shared = Arc::new(Shared {
         requests: RequestBudget::new(limits.request_budget_bytes),
+        login_tokens: Budget::new(1),
         read_ahead: Budget::new(limits.receive_buffer_bytes_max * 4),
         durable: Durable::default(),
         shutdown: Arc::default(),

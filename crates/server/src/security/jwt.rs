@@ -5,69 +5,23 @@ use std::time::Duration;
 use ::ring::signature as ring;
 use anabranch_core::limits::USER_NAME_BYTES_MAX;
 use jsonwebtoken::crypto::{CryptoProvider, JwtVerifier, KeyUtils};
-use jsonwebtoken::errors::ErrorKind;
-use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk, PublicKeyUse};
+use jsonwebtoken::errors::{Error, ErrorKind};
 use jsonwebtoken::signature::{self, Verifier};
 use jsonwebtoken::{Algorithm, DecodingKey, DecodingKeyKind, Validation};
 use serde_json::Value;
 
 use super::OAuthConfig;
-
-/// A public key for signatures.
-#[derive(Debug)]
-pub(super) struct Key {
-    id: Option<String>,
-    /// The key decides which of them a token may name, so none is an HMAC.
-    algorithms: Vec<Algorithm>,
-    key: DecodingKey,
-}
-
-impl Key {
-    /// Returns `None` for a key of another use or an unsupported kind.
-    fn new(jwk: &Jwk) -> Option<Self> {
-        use Algorithm::{ES256, ES384, PS256, PS384, PS512, RS256, RS384, RS512};
-        let mut algorithms = match &jwk.algorithm {
-            AlgorithmParameters::RSA(_) => vec![RS256, RS384, RS512, PS256, PS384, PS512],
-            AlgorithmParameters::EllipticCurve(key) if key.curve == EllipticCurve::P256 => vec![ES256],
-            AlgorithmParameters::EllipticCurve(key) if key.curve == EllipticCurve::P384 => vec![ES384],
-            _ => return None,
-        };
-        algorithms.retain(|one| {
-            jwk.common
-                .key_algorithm
-                .is_none_or(|named| named == (*one).into())
-        });
-        let signs = matches!(jwk.common.public_key_use, None | Some(PublicKeyUse::Signature));
-        (signs && !algorithms.is_empty()).then_some(Self {
-            id: jwk.common.key_id.clone(),
-            algorithms,
-            key: DecodingKey::from_jwk(jwk).ok()?,
-        })
-    }
-
-    /// Returns whether a token with this key id may be signed by the key.
-    pub(super) fn has_id(&self, id: Option<&str>) -> bool {
-        id.is_none() || self.id.as_deref() == id
-    }
-}
-
-/// Returns the usable keys of a key set. None is no error: an issuer may withdraw all.
-pub(super) fn parse_keys(document: &[u8]) -> Result<Vec<Key>, String> {
-    let mut set: Value =
-        serde_json::from_slice(document).map_err(|error| format!("it is not JSON: {error}"))?;
-    let Some(Value::Array(keys)) = set.get_mut("keys").map(Value::take) else {
-        return Err("it is not a key set, which has a list \"keys\"".to_owned());
-    };
-    let keys = keys
-        .into_iter()
-        .filter_map(|key| serde_json::from_value(key).ok());
-    Ok(keys.filter_map(|jwk| Key::new(&jwk)).collect())
-}
+use super::key_set::{Key, SUPPORTED};
 
 /// Returns the key id that a token names. The error is for the log.
 pub(super) fn key_id(token: &str) -> Result<Option<String>, String> {
-    let header = jsonwebtoken::decode_header(token);
-    Ok(header.map_err(|_| "the token is not a signed JWT")?.kid)
+    Ok(header(token)?.kid)
+}
+
+fn header(token: &str) -> Result<jsonwebtoken::Header, String> {
+    jsonwebtoken::decode_header(token).map_err(|_| {
+        format!("the token is not a signed JWT, or has an unsupported algorithm such as ES512; {SUPPORTED}")
+    })
 }
 
 /// Returns the user name of a valid token, and the time until it expires. The error is for the log, and quotes nothing.
@@ -76,22 +30,28 @@ pub(super) fn check(token: &str, keys: &[Key], config: &OAuthConfig) -> Result<(
     if CryptoProvider::try_get_default().is_none() {
         let _ = RING.install_default();
     }
-    let id = key_id(token)?;
-    let mut matching = keys.iter().filter(|key| key.has_id(id.as_deref()));
-    let key = matching
-        .next()
-        .ok_or("the key of the token is not in the key set")?;
-    if id.is_none() && matching.next().is_some() {
-        return Err("the token has no key id, and the key set has several keys".to_owned());
-    }
-    let mut validation = Validation::default();
-    validation.algorithms.clone_from(&key.algorithms);
+    let header = header(token)?;
+    let mut validation = Validation::new(header.alg);
     (validation.leeway, validation.validate_nbf) = (config.clock_skew_s, true);
     validation.set_required_spec_claims(&["exp", "iss", "aud"]);
     validation.set_issuer(config.issuer.as_slice());
     validation.set_audience(&config.audiences);
-    let decoded = jsonwebtoken::decode::<Value>(token, &key.key, &validation);
-    let claims = decoded.map_err(|error| explain(error.kind()))?.claims;
+    // Several keys match a token without a key id, and keys of different kinds may share an id.
+    let mut matching = keys
+        .iter()
+        .filter(|key| key.has_id(header.kid.as_deref()))
+        .peekable();
+    matching
+        .peek()
+        .ok_or("the key of the token is not in the key set")?;
+    let mut decoded = Err(ErrorKind::InvalidAlgorithm);
+    for key in matching.filter(|key| key.algorithms.contains(&header.alg)) {
+        decoded = jsonwebtoken::decode::<Value>(token, &key.key, &validation).map_err(Error::into_kind);
+        if !matches!(decoded, Err(ErrorKind::InvalidSignature)) {
+            break;
+        }
+    }
+    let claims = decoded.map_err(|kind| explain(&kind))?.claims;
     let name = claims[&config.user_claim].as_str().filter(|name| {
         !name.trim().is_empty() && name.len() <= USER_NAME_BYTES_MAX && !name.contains(char::is_control)
     });
@@ -153,12 +113,11 @@ impl Verifier<Vec<u8>> for RingVerifier {
                     Algorithm::PS512 => &ring::RSA_PSS_2048_8192_SHA512,
                     _ => return Err(signature::Error::new()),
                 };
-                // Issuers written in Java often put a zero before the modulus.
-                let n = n.strip_prefix(&[0]).unwrap_or(n);
-                ring::RsaPublicKeyComponents { n, e: e.as_slice() }.verify(parameters, message, signature)
+                ring::RsaPublicKeyComponents { n, e }.verify(parameters, message, signature)
             }
             DecodingKeyKind::SecretOrDer(point) => {
-                let curve = match self.0 {
+                let curve: &'static dyn ring::VerificationAlgorithm = match self.0 {
+                    Algorithm::EdDSA => &ring::ED25519,
                     Algorithm::ES256 => &ring::ECDSA_P256_SHA256_FIXED,
                     Algorithm::ES384 => &ring::ECDSA_P384_SHA384_FIXED,
                     _ => return Err(signature::Error::new()),
@@ -174,6 +133,7 @@ impl Verifier<Vec<u8>> for RingVerifier {
 mod tests {
     use serde_json::json;
 
+    use super::super::key_set::KeySet;
     use super::*;
 
     /// Made by OpenSSL: the modulus of a key, and its tokens for `ann` that expire in the year 3000.
@@ -203,7 +163,7 @@ mod tests {
             audiences: vec!["kafka".to_owned()],
             ..OAuthConfig::default()
         };
-        check(token, &parse_keys(set.to_string().as_bytes())?, &config).map(|(user, _)| user)
+        check(token, &KeySet::parse(set.to_string().as_bytes())?.keys, &config).map(|(user, _)| user)
     }
 
     #[test]
@@ -219,6 +179,14 @@ mod tests {
             user(RS256, &[("use", "enc")])
                 .unwrap_err()
                 .contains("not in the key set")
+        );
+    }
+
+    #[test]
+    fn a_modulus_may_have_padding_and_leading_zeros() {
+        assert_eq!(
+            user(RS256, &[("n", &format!("AAAA{MODULUS}==")), ("e", "AAEAAQ==")]).unwrap(),
+            "ann"
         );
     }
 

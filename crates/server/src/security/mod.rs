@@ -12,7 +12,7 @@
 //! | `certificate`, `principal_rules` | from a client certificate to a principal |
 //! | `session` | the SASL state of one connection |
 //! | `scram`, `logins` | the cryptography; which logins rest on which credential |
-//! | `oauth`, `jwks`, `jwt` | OAUTHBEARER: the keys in use; reading them; checking a token |
+//! | `oauth`, `jwks`, `key_set`, `jwt` | OAUTHBEARER: the keys in use; reading them; parsing them; checking a token |
 //! | `first_users` | the users of a new data directory; turning ACLs on and off |
 //! | `access` | what a client may do; the rule of each API is in `api::rules` |
 
@@ -24,6 +24,7 @@ mod decisions;
 pub(crate) mod first_users;
 mod jwks;
 mod jwt;
+mod key_set;
 pub(crate) mod logins;
 pub(crate) mod oauth;
 mod principal_rules;

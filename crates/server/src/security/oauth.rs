@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 
 use anabranch_core::limits::{JWKS_GRACE_MS, JWKS_RETRY_MS, JWKS_TIMEOUT_MS};
 
-use super::jwt::{self, Key};
+use super::jwt;
+use super::key_set::{Key, KeySet};
 use super::{OAuthConfig, SaslMechanism, SecurityConfig};
 
 /// The issuers of all listeners. Listeners with the same settings share one.
@@ -118,11 +119,21 @@ impl Issuer {
             return;
         };
         let (source, truststore) = (url.clone(), self.config.truststore.clone());
-        let read = tokio::task::spawn_blocking(move || jwt::parse_keys(&source.read(truststore.as_deref())?));
+        let read = tokio::task::spawn_blocking(move || KeySet::parse(&source.read(truststore.as_deref())?));
         let read = read.await.unwrap_or_else(|error| Err(error.to_string()));
+        let read = read.map(|KeySet { keys, unusable }| {
+            if !unusable.is_empty() {
+                tracing::warn!(
+                    count = unusable.len(),
+                    "{url} has keys that are not used: {:.1000}",
+                    unusable.join(". ")
+                );
+            }
+            keys
+        });
         match &read {
             Ok(keys) if keys.is_empty() => {
-                tracing::error!("{url} has no RSA, P-256 or P-384 key for signatures");
+                tracing::error!("{url} has no usable key for signatures");
             }
             Ok(keys) => tracing::debug!(keys = keys.len(), "read the keys of OAUTHBEARER from {url}"),
             Err(why) => tracing::error!("cannot read the keys of OAUTHBEARER from {url}: {why}"),
@@ -141,8 +152,9 @@ mod tests {
 
     #[test]
     fn keys_are_read_when_they_are_old_or_lacking_but_not_at_every_strangers_wish() {
-        let keys =
-            jwt::parse_keys(br#"{"keys":[{"kty":"RSA","kid":"known","n":"AQAB","e":"AQAB"}]}"#).unwrap();
+        let keys = KeySet::parse(br#"{"keys":[{"kty":"OKP","crv":"Ed25519","kid":"known","x":"AQAB"}]}"#)
+            .unwrap()
+            .keys;
         let (read, refresh) = (Instant::now(), Duration::from_secs(3_600));
         assert!(Cache::default().is_due(read, refresh, None));
         let cache = Cache {

@@ -10,7 +10,7 @@ use anabranch_wire::msg::*;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use ring::rand::SystemRandom;
-use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING as P256, EcdsaKeyPair, KeyPair};
+use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING as P256, EcdsaKeyPair, Ed25519KeyPair, KeyPair};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::{Value, json};
@@ -131,6 +131,39 @@ async fn only_a_valid_token_logs_in() {
     for (acts_as, code) in [("a=root", 58), ("a=ann", 0), ("", 0)] {
         let response = present(&mut connect(&server).await, acts_as, &issuer.token(&json!({}))).await;
         assert_eq!(response.error_code, code);
+    }
+}
+
+#[tokio::test]
+async fn a_token_may_be_as_large_as_on_kafka() {
+    let (issuer, files) = (Issuer::new("one"), Ca::new());
+    let url = format!("file:{}", files.write("keys", issuer.keys()).display());
+    let server = start_with(&url, |_| {}).await;
+    assert!(passes(&server, &issuer.token(&json!({"roles": "r".repeat(390_000)}))).await);
+    let mut client = connect(&server).await;
+    handshake(&mut client, 1, "OAUTHBEARER").await;
+    client.write(&524_289_u32.to_be_bytes()).await;
+    client.expect_end().await;
+}
+
+#[tokio::test]
+async fn a_token_is_checked_against_each_key_that_it_may_mean() {
+    let pairs = [1, 2, 3].map(|seed| Ed25519KeyPair::from_seed_unchecked(&[seed; 32]).unwrap());
+    let mut set: Value = serde_json::from_str(&Issuer::new("one").keys()).unwrap();
+    for pair in &pairs[..2] {
+        let key =
+            json!({"kty": "OKP", "crv": "Ed25519", "kid": "one", "x": BASE64.encode(pair.public_key())});
+        set["keys"].as_array_mut().unwrap().push(key);
+    }
+    let files = Ca::new();
+    let url = format!("file:{}", files.write("keys", set.to_string()).display());
+    let server = start_with(&url, |_| {}).await;
+    for header in [json!({"alg": "EdDSA"}), json!({"alg": "EdDSA", "kid": "one"})] {
+        let signed = unsigned(&header, &json!({}));
+        for (pair, expected) in pairs.iter().zip([true, true, false]) {
+            let token = format!("{signed}.{}", BASE64.encode(pair.sign(signed.as_bytes())));
+            assert_eq!(passes(&server, &token).await, expected);
+        }
     }
 }
 
