@@ -403,6 +403,8 @@ test("with ACLs the console asks for a login, keeps the link, and says which rig
   assert.equal(page.url(), `${secured.url}/#/decisions`);
   await page.getByRole("button", { name: "Log out root" }).click();
   await logIn("ann", "secret");
+  await page.getByText("live", { exact: true }).waitFor();
+  await page.getByRole("link", { name: "Broker" }).click();
   await page.getByText(/User:ann may not Describe the Cluster/).waitFor();
   await page.getByRole("link", { name: "Overview" }).click();
   await page.getByRole("button", { name: "Create topic…" }).click();

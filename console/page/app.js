@@ -50,7 +50,7 @@ const live = new Live({
     showStatus({ open: "live", waiting: "connecting", lost: "no connection" }[now], now);
     if (now === "open") explained = false;
     if (now === "open" && !target.bootstrap) readBroker();
-    if (now === "lost") get(["counters"]).catch(explain);
+    if (now === "lost") get(["decisions"], { group: view?.watch?.group, limit: 1 }).catch(explain);
   },
   overview(news) {
     ahead = news.time_ms - Date.now();

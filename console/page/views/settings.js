@@ -49,6 +49,7 @@ export function settingsPanel(command, edit) {
     },
     /** @param {string} message */
     fail(message) {
+      change?.remove();
       box.body.replaceChildren(h("p", { class: "empty" }, message));
     },
   };

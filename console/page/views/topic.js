@@ -93,6 +93,7 @@ export function topicView(app, name) {
     partitionRows.update(topic.partitions);
     partitions.note(topic.partitions_left_out > 0 ? `and ${text.count(topic.partitions_left_out)} more` : "");
     readerRows.update(topic.readers);
+    if (topic.configs.length === 0) configs.fail("Settings need DescribeConfigs on the topic.");
     configs.update(topic.configs.filter((one) => !isInKafka || one.name.startsWith("elastic.")));
     badges.replaceChildren(badge(`elastic.mode=${topic.mode}`, topic.mode === "off" ? "" : "accent"));
     const sum = (value) => topic.partitions.reduce((total, one) => total + value(one), 0);

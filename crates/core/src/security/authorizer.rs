@@ -122,6 +122,22 @@ impl Authorizer {
         is_allowed || (!has_acl && settings.allow_without_acl)
     }
 
+    /// Returns whether a Deny rule forbids `operation` to `subject`, as opposed to no rule allowing it.
+    pub fn denies(
+        &self,
+        subject: Subject<'_>,
+        operation: Operation,
+        resource_type: ResourceType,
+        name: &str,
+    ) -> bool {
+        let mut acls = self
+            .matching(resource_type, name)
+            .flat_map(|entries| of_subject(entries, subject));
+        acls.any(|acl| {
+            acl.permission == Permission::Deny && [operation, Operation::All].contains(&acl.operation)
+        }) && !self.allows(subject, operation, resource_type, name)
+    }
+
     /// Returns whether `subject` may perform `operation` on at least one resource of a type. Takes time in proportion to
     /// the number of patterns.
     pub fn allows_any(

@@ -22,6 +22,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use super::routes::{broker, refused};
 use super::sessions::secret_of;
 use super::state::Admin;
+use super::visibility::Visibility;
 use crate::broker::Broker;
 use crate::security::logins::{Login, check_password};
 use crate::security::{Access, Principal};
@@ -40,11 +41,41 @@ pub(super) struct Identity {
 /// An operation on a resource.
 pub(super) type Right<'a> = (Operation, ResourceType, &'a str);
 
-pub(super) const DESCRIBE_CLUSTER: Right<'static> = (Describe, ResourceType::Cluster, CLUSTER_NAME);
+const DESCRIBE_CLUSTER: Right<'static> = (Describe, ResourceType::Cluster, CLUSTER_NAME);
 
 impl Identity {
     pub(super) fn principal(&self) -> &Principal {
         &self.principal
+    }
+
+    /// Returns what the principal may see now, for a response that is limited to `group`, if any. The error is the
+    /// response: the login has ended, or the group is hidden.
+    pub(super) fn visibility(
+        identity: Option<&Self>,
+        broker: &Broker,
+        group: Option<&str>,
+    ) -> Result<Visibility, Box<Response>> {
+        let Some(identity) = identity else {
+            return Ok(Visibility::All);
+        };
+        if !identity.is_valid() {
+            return Err(Box::new(refused(
+                StatusCode::FORBIDDEN,
+                "forbidden",
+                "the login has ended",
+            )));
+        }
+        if let Some(group) = group {
+            identity.require(broker, (Describe, ResourceType::Group, group))?;
+        }
+        let access = broker.rights.of(&identity.principal, identity.peer);
+        Ok(access.map_or(Visibility::All, Visibility::Restricted))
+    }
+
+    fn is_valid(&self) -> bool {
+        let is_live =
+            |(admin, secret): &(Admin, String)| admin.sessions().find(secret, Instant::now()).is_some();
+        !self.login.as_ref().is_some_and(Login::is_revoked) && self.session.as_ref().is_none_or(is_live)
     }
 
     /// Checks a right against the rules as they are now. The error is the response.
@@ -60,11 +91,7 @@ impl Identity {
         allows: impl FnOnce(Access) -> bool,
     ) -> Result<(), Box<Response>> {
         let access = broker.rights.of(&self.principal, self.peer);
-        let is_live =
-            |(admin, secret): &(Admin, String)| admin.sessions().find(secret, Instant::now()).is_some();
-        let is_valid =
-            !self.login.as_ref().is_some_and(Login::is_revoked) && self.session.as_ref().is_none_or(is_live);
-        if is_valid && access.is_none_or(allows) {
+        if self.is_valid() && access.is_none_or(allows) {
             return Ok(());
         }
         let text = format!(
@@ -76,8 +103,8 @@ impl Identity {
 }
 
 /// Returns the rights that a route needs; `None` for a route without a rule, which no client may use. `name` is the group or
-/// topic in the path. Views that name other topics and groups need Describe on the cluster. The handlers check what is named
-/// in a body or a query: the topic of `reset` and `skip`, and the group of `events`.
+/// topic in the path. The handlers check a topic or group that is named in a body or a query, and filter what
+/// else they show by [`Visibility`].
 fn rights<'a>(path: &str, name: &'a str) -> Option<Vec<Right<'a>>> {
     let group = |operation| (operation, ResourceType::Group, name);
     let topic = |operation| (operation, ResourceType::Topic, name);
@@ -88,8 +115,8 @@ fn rights<'a>(path: &str, name: &'a str) -> Option<Vec<Right<'a>>> {
         .skip(1)
         .collect();
     Some(match segments[..] {
-        [""] => Vec::new(),
-        ["metrics" | "overview" | "events" | "counters" | "decisions" | "broker" | "cluster"] => {
+        ["" | "overview" | "events" | "decisions"] => Vec::new(),
+        ["metrics" | "counters" | "broker" | "cluster"] => {
             vec![DESCRIBE_CLUSTER]
         }
         ["broker", "configs"] => vec![(DescribeConfigs, ResourceType::Cluster, CLUSTER_NAME)],
@@ -102,9 +129,9 @@ fn rights<'a>(path: &str, name: &'a str) -> Option<Vec<Right<'a>>> {
         ["topics", _, "configure"] => vec![topic(AlterConfigs)],
         ["topics", _, "partitions"] => vec![topic(Alter)],
         ["topics", _, "delete"] => vec![topic(Delete)],
-        ["topics", _] | ["topics", _, "queues"] => vec![topic(Describe), DESCRIBE_CLUSTER],
-        ["topics", _, "queues", "wish"] => vec![topic(AlterConfigs), DESCRIBE_CLUSTER],
-        ["topics", _, "queues", "force"] => vec![topic(AlterConfigs), topic(Delete), DESCRIBE_CLUSTER],
+        ["topics", _] | ["topics", _, "queues"] => vec![topic(Describe)],
+        ["topics", _, "queues", "wish"] => vec![topic(AlterConfigs)],
+        ["topics", _, "queues", "force"] => vec![topic(AlterConfigs), topic(Delete)],
         _ => return None,
     })
 }
@@ -122,6 +149,7 @@ pub(crate) async fn authorize(
         || path.starts_with("/console/")
         || (path == "/metrics" && admin.guard().opens_metrics)
     {
+        request.extensions_mut().insert(Visibility::All);
         return next.run(request).await;
     }
     let credentials = request.headers().get(AUTHORIZATION).cloned();
@@ -186,10 +214,10 @@ pub(crate) async fn authorize(
             };
             checked.map_err(denied)?;
         }
-        Ok(identity)
+        Ok((Identity::visibility(Some(&identity), &broker, None)?, identity))
     };
-    let identity = match identity.await {
-        Ok(identity) => identity,
+    let (visible, identity) = match identity.await {
+        Ok(allowed) => allowed,
         Err(response) => return *response,
     };
     // Before the handler, which a client that disconnects would cancel after its change.
@@ -197,6 +225,7 @@ pub(crate) async fn authorize(
         tracing::info!(target: "audit", principal = %identity.principal, %peer, ?path, "allowed an HTTP request");
     }
     request.extensions_mut().insert(identity);
+    request.extensions_mut().insert(visible);
     next.run(request).await
 }
 
@@ -261,7 +290,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_route_needs_a_right() {
+    fn every_route_needs_a_right_or_is_a_filtered_list() {
+        let filtered = ["/api/v1/overview", "/api/v1/events", "/api/v1/decisions"];
         for (path, _) in reads()
             .into_iter()
             .chain(gauges())
@@ -270,7 +300,7 @@ mod tests {
             .chain(crate::admin::routes::topic_orders())
         {
             assert!(
-                rights(path, "x").is_some_and(|rights| !rights.is_empty()),
+                rights(path, "x").is_some_and(|rights| rights.is_empty() == filtered.contains(&path)),
                 "{path}"
             );
         }

@@ -1,10 +1,12 @@
 //! Decisions as documents of the administration API.
 
-use anabranch_core::elastic::{self, Change, Entry};
-use anabranch_core::queues;
+use anabranch_core::elastic::{self, Change, Entry, Inputs};
+use anabranch_core::group::Ordered;
+use anabranch_core::queues::{self, Blocked, Why};
 
 use super::model::{Decision, Decisions, Move, Verdict};
 use super::view::runs;
+use super::visibility::Visibility;
 use crate::broker::{Broker, Core};
 
 /// A decision where the core keeps it.
@@ -22,7 +24,16 @@ impl Kept<'_> {
         }
     }
 
-    fn to_document(&self, core: &Core) -> Decision {
+    /// Returns whether all topics that the decision is about are visible.
+    fn is_visible(&self, visible: &Visibility) -> bool {
+        match self {
+            Self::Group(_, _, Entry::Decided(decision), _) => shows_decision(visible, decision),
+            Self::Group(_, _, Entry::Refused { refusal, .. }, _) => shows_refusal(visible, refusal),
+            Self::Queues(topic, ..) => visible.topic(topic),
+        }
+    }
+
+    fn to_document(&self, core: &Core, visible: &Visibility) -> Decision {
         match self {
             Self::Group(id, number, Entry::Decided(decision), _) => {
                 let settled = core.node().groups().settled(id, *number);
@@ -32,18 +43,53 @@ impl Kept<'_> {
                     ..decided(id, *number, decision)
                 }
             }
-            Self::Group(id, number, Entry::Refused { refusal, times, .. }, again) => {
-                refused(id, *number, refusal, times.saturating_add(*again))
-            }
-            Self::Queues(topic, number, decision) => queue_decision(topic, *number, decision),
+            Self::Group(id, number, Entry::Refused { refusal, times, .. }, again) => visible.redacted(
+                core.node(),
+                refused(id, *number, refusal, times.saturating_add(*again)),
+            ),
+            Self::Queues(topic, number, decision) => queue_decision(topic, *number, decision, visible),
         }
     }
 }
 
+fn shows_decision(visible: &Visibility, decision: &elastic::Decision) -> bool {
+    decision
+        .change
+        .moves
+        .iter()
+        .all(|one| visible.topic(&one.of.name))
+}
+
+fn shows_refusal(visible: &Visibility, refusal: &elastic::Refusal) -> bool {
+    let place = match &refusal.inputs {
+        Inputs::Slow(inputs) => Some(&inputs.offer.of),
+        Inputs::Grant(inputs) => Some(&inputs.of),
+        _ => refusal.about.as_ref().map(|(place, _)| place),
+    };
+    place.is_none_or(|place| visible.topic(&place.name))
+}
+
+/// Returns the visible part of what the planner made of an admin request.
+pub(super) fn of_request(core: &Core, visible: &Visibility, group: &str, ordered: &Ordered) -> Decisions {
+    let decisions = ordered
+        .decisions
+        .iter()
+        .filter(|one| shows_decision(visible, one));
+    let refusals = ordered.refusals.iter().filter(|one| shows_refusal(visible, one));
+    let refusals = refusals.map(|one| visible.redacted(core.node(), refused(group, 0, one, 1)));
+    Decisions {
+        decisions: decisions
+            .map(|one| decided(group, 0, one))
+            .chain(refusals)
+            .collect(),
+        next: None,
+    }
+}
+
 /// What was decided about the queues of a topic.
-pub(super) fn of_queues(core: &Core, topic: &str) -> Vec<Decision> {
+pub(super) fn of_queues(core: &Core, visible: &Visibility, topic: &str) -> Vec<Decision> {
     let all = kept_of_queues(core).filter(|kept| matches!(kept, Kept::Queues(name, ..) if *name == topic));
-    all.map(|kept| kept.to_document(core)).collect()
+    all.map(|kept| kept.to_document(core, visible)).collect()
 }
 
 fn kept_of_queues(core: &Core) -> impl Iterator<Item = Kept<'_>> {
@@ -60,13 +106,19 @@ fn kept_of_queues(core: &Core) -> impl Iterator<Item = Kept<'_>> {
 
 /// The decisions behind `after`, of one group or of all, in the order in which they were taken. Only those that are
 /// answered are made into documents: the logs of many groups have a hundred thousand.
-pub(super) fn list(broker: &Broker, group: Option<&str>, after: Option<u64>, limit: usize) -> Decisions {
+pub(super) fn list(
+    broker: &Broker,
+    visible: &Visibility,
+    group: Option<&str>,
+    after: Option<u64>,
+    limit: usize,
+) -> Decisions {
     let decisions: Vec<Decision> = broker.with(|core| {
         let core = &*core;
         let groups = core.node().groups();
         let wanted = groups
             .groups_with_decisions()
-            .filter(|id| group.is_none_or(|group| group == *id));
+            .filter(|id| group.is_none_or(|group| group == *id) && visible.group(id));
         let of_groups = wanted.flat_map(|id| {
             let entries = groups.decisions_of(id);
             entries.map(move |(number, entry, again)| Kept::Group(id, number, entry, again))
@@ -83,12 +135,16 @@ pub(super) fn list(broker: &Broker, group: Option<&str>, after: Option<u64>, lim
             .collect();
         found.sort_by_key(|(seq, _)| *seq);
         // Without a place to go on from, the newest are wanted; else those that follow it.
-        let extra = found.len().saturating_sub(limit);
-        match after {
-            None => drop(found.drain(..extra)),
-            Some(_) => found.truncate(limit),
-        }
-        found.iter().map(|(_, kept)| kept.to_document(core)).collect()
+        let shown = found.into_iter().filter(|(_, kept)| kept.is_visible(visible));
+        let mut found: Vec<_> = match after {
+            None => shown.rev().take(limit).collect(),
+            Some(_) => shown.take(limit).collect(),
+        };
+        found.sort_by_key(|(seq, _)| *seq);
+        found
+            .iter()
+            .map(|(_, kept)| kept.to_document(core, visible))
+            .collect()
     });
     let next = decisions.last().map(|decision| decision.seq).or(after);
     Decisions {
@@ -98,7 +154,20 @@ pub(super) fn list(broker: &Broker, group: Option<&str>, after: Option<u64>, lim
 }
 
 /// A decision about the queues of a topic as a document.
-fn queue_decision(topic: &str, number: u64, decision: &queues::Decision) -> Decision {
+fn queue_decision(topic: &str, number: u64, decision: &queues::Decision, visible: &Visibility) -> Decision {
+    let mut decision = decision.clone();
+    let shown_group = decision
+        .why
+        .group()
+        .filter(|id| visible.group(id))
+        .unwrap_or_default()
+        .to_owned();
+    if let Why::LargestGroup { group, .. }
+    | Why::Unread(Blocked { group, .. })
+    | Why::Forced(Some(Blocked { group, .. })) = &mut decision.why
+    {
+        *group = visible.group_id(group);
+    }
     let counts = |(write, read): (u32, u32)| {
         vec![
             ("write".to_owned(), u64::from(write)),
@@ -108,7 +177,7 @@ fn queue_decision(topic: &str, number: u64, decision: &queues::Decision) -> Deci
     Decision {
         seq: number,
         time_ms: decision.at_ms,
-        group: decision.why.group().unwrap_or_default().to_owned(),
+        group: shown_group,
         topic: topic.to_owned(),
         partition: -1,
         kind: decision.kind.code().to_owned(),
@@ -128,7 +197,7 @@ fn queue_decision(topic: &str, number: u64, decision: &queues::Decision) -> Deci
 }
 
 /// A decision as a document.
-pub(super) fn decided(group: &str, number: u64, decision: &elastic::Decision) -> Decision {
+fn decided(group: &str, number: u64, decision: &elastic::Decision) -> Decision {
     let change: &Change = &decision.change;
     let place = change.moves.first().map(|one| &one.of);
     let mut to: Vec<String> = change.moves.iter().map(|one| one.to.clone()).collect();
@@ -179,7 +248,7 @@ fn one_move(one: &elastic::Move) -> Move {
 }
 
 /// A refusal as a document.
-pub(super) fn refused(group: &str, number: u64, refusal: &elastic::Refusal, times: u64) -> Decision {
+fn refused(group: &str, number: u64, refusal: &elastic::Refusal, times: u64) -> Decision {
     let place = refusal.about.as_ref();
     Decision {
         seq: number,

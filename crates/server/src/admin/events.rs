@@ -17,7 +17,6 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use anabranch_core::limits::ADMIN_STREAMS_MAX;
-use anabranch_core::security::{Operation, ResourceType};
 use axum::Extension;
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
@@ -28,11 +27,12 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::Instant;
 
-use super::access::{DESCRIBE_CLUSTER, Identity};
+use super::access::Identity;
 use super::durably::seen_is_durable;
 use super::model::{Decisions, Verdict};
 use super::routes::{broker, refused};
 use super::state::{Admin, Wish};
+use super::visibility::Visibility;
 use super::{decisions, groups};
 use crate::broker::Broker;
 use crate::shutdown::Phase;
@@ -93,7 +93,7 @@ pub(super) async fn events(
         last_group: String::new(),
         to_reader,
     };
-    if let Err(response) = feed.authorize() {
+    if let Err(response) = feed.authorize(&broker) {
         return *response;
     }
     tokio::spawn(feed.run(broker));
@@ -136,17 +136,14 @@ struct Feed {
 }
 
 impl Feed {
-    /// Checks the reader's rights, at the start and for each event.
-    fn authorize(&self) -> Result<(), Box<Response>> {
-        let Some(identity) = &self.identity else {
-            return Ok(());
-        };
-        let broker = broker(self.admin.door())?;
-        identity.require(&broker, DESCRIBE_CLUSTER)?;
-        let mut groups = self.group.iter().map(|wish| wish.group.as_str());
-        groups.try_for_each(|group| {
-            identity.require(&broker, (Operation::Describe, ResourceType::Group, group))
-        })
+    /// Checks the reader's login and permissions, at the start and for each event. Returns what it may see.
+    fn authorize(&self, broker: &Broker) -> Result<Visibility, Box<Response>> {
+        let group = self.group.as_ref().map(|wish| wish.group.as_str());
+        Identity::visibility(self.identity.as_ref(), broker, group)
+    }
+
+    fn visibility(&self, broker: &Broker) -> Result<Visibility, Ended> {
+        self.authorize(broker).map_err(|_| Ended)
     }
 
     async fn run(mut self, broker: Arc<Broker>) {
@@ -171,7 +168,7 @@ impl Feed {
         let began = Instant::now();
         if began >= *next_overview {
             *next_overview = began + EVERY;
-            let overview = self.admin.overview(broker);
+            let overview = self.admin.overview(broker, &self.visibility(broker)?);
             self.tell("overview", &*overview).await?;
         }
         self.tell_group(broker).await?;
@@ -182,7 +179,7 @@ impl Feed {
             loop {
                 decided.as_mut().await;
                 let news = self.decisions(broker, self.decided, 1);
-                if !news.decisions.is_empty() {
+                if !news.is_ok_and(|news| news.decisions.is_empty()) {
                     break;
                 }
                 decided.set(broker.decided.notified());
@@ -200,7 +197,7 @@ impl Feed {
         let Some(wish) = &self.group else {
             return Ok(());
         };
-        let Ok(group) = groups::take(&self.admin, broker, wish).await else {
+        let Ok(group) = groups::take(&self.admin, broker, &self.visibility(broker)?, wish).await else {
             return Ok(());
         };
         if seen_is_durable(broker).await.is_err() {
@@ -234,7 +231,7 @@ impl Feed {
         let after = self
             .decided
             .map(|decided| from_open.unwrap_or(decided).min(decided));
-        let mut news = self.decisions(broker, after, limit);
+        let mut news = self.decisions(broker, after, limit)?;
         if seen_is_durable(broker).await.is_err() {
             return Ok(());
         }
@@ -268,9 +265,15 @@ impl Feed {
         self.tell("decisions", &news).await
     }
 
-    fn decisions(&self, broker: &Broker, after: Option<u64>, limit: usize) -> Decisions {
+    fn decisions(&self, broker: &Broker, after: Option<u64>, limit: usize) -> Result<Decisions, Ended> {
         let group = self.group.as_ref().map(|wish| wish.group.as_str());
-        decisions::list(broker, group, after, limit)
+        Ok(decisions::list(
+            broker,
+            &self.visibility(broker)?,
+            group,
+            after,
+            limit,
+        ))
     }
 
     async fn tell(&self, name: &str, document: &impl Serialize) -> Result<(), Ended> {
@@ -278,7 +281,6 @@ impl Feed {
     }
 
     async fn send(&self, name: &str, text: &str) -> Result<(), Ended> {
-        self.authorize().map_err(|_| Ended)?;
         let event = Event::default().event(name).data(text);
         self.to_reader.send(event).await.map_err(|_| Ended)
     }

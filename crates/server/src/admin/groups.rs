@@ -10,15 +10,16 @@ use anabranch_core::group::Topics;
 use anabranch_core::ids::TopicId;
 use anabranch_engine::counting::{CountTask, Counted};
 use anabranch_wire::slot::SlotRule;
-use axum::Json;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 use serde::Deserialize;
 
 use super::model::{Form, Group, Partition};
 use super::routes::{broker, refused};
 use super::state::{Admin, Wish};
+use super::visibility::Visibility;
 use super::{offsets, view};
 use crate::broker::Broker;
 use crate::upstream::shown::{KafkaOffsets, kafka_offsets};
@@ -39,6 +40,7 @@ pub(super) struct How {
 pub(super) async fn group(
     State(admin): State<Admin>,
     Path(group): Path<String>,
+    Extension(visible): Extension<Visibility>,
     Query(how): Query<How>,
 ) -> Response {
     let broker = match broker(admin.door()) {
@@ -50,7 +52,7 @@ pub(super) async fn group(
         topic: how.topic,
         bands: how.bands.unwrap_or(0),
     };
-    match take(&admin, &broker, &wish).await {
+    match take(&admin, &broker, &visible, &wish).await {
         Ok(Some(group)) => Json(&*group).into_response(),
         Ok(None) => no_group(&wish.group),
         Err(why) => refused(StatusCode::SERVICE_UNAVAILABLE, "unavailable", &why),
@@ -62,13 +64,24 @@ pub(super) fn no_group(group: &str) -> Response {
     refused(StatusCode::NOT_FOUND, "not-found", &text)
 }
 
-/// A group as it is now; what is left of divided partitions, and of those shown by bands, is counted. Bands are for
-/// people and may be a moment old. Fails in upstream mode if Kafka does not give the group's offsets.
+/// Returns the view of a group without the hidden topics; see [`take_whole`].
 pub(super) async fn take(
     admin: &Admin,
     broker: &Arc<Broker>,
+    visible: &Visibility,
     wish: &Wish,
 ) -> Result<Option<Arc<Group>>, String> {
+    let mut group = take_whole(admin, broker, wish).await?;
+    if let (Some(group), Visibility::Restricted(_)) = (&mut group, visible) {
+        let group = Arc::make_mut(group);
+        broker.with(|core| visible.filter_group(core.node(), group));
+    }
+    Ok(group)
+}
+
+/// A group as it is now; what is left of divided partitions, and of those shown by bands, is counted. Bands are for
+/// people and may be a moment old. Fails in upstream mode if Kafka does not give the group's offsets.
+async fn take_whole(admin: &Admin, broker: &Arc<Broker>, wish: &Wish) -> Result<Option<Arc<Group>>, String> {
     if wish.bands > 0
         && let Some(kept) = admin.group_kept(wish)
     {

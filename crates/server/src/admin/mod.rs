@@ -11,11 +11,12 @@
 //! |---|---|
 //! | `routes` | which path is answered by whom; orders to the planner |
 //! | `guard` | who may ask and order |
+//! | `access`, `visibility` | with ACLs: the permissions that a route needs; the resources that its response may show |
 //! | `durably` | when an answer may leave |
 //! | `overview`, `rates` | everything in a few numbers, and how fast they grow |
 //! | `groups`, `view`, `bands` | one group: who holds which slots, what is left where |
 //! | `decisions` | what was decided and refused |
-//! | `topics`, `messages`, `offsets` | one topic, its records, what groups have committed |
+//! | `topics`, `queues`, `messages`, `offsets` | one topic, its queues, its records, what groups have committed |
 //! | `search` | records of all partitions, by key, value and header |
 //! | `topic_changes` | creating, configuring and deleting a topic; producing a record |
 //! | `broker_info` | the broker's disk, listeners and settings |
@@ -42,6 +43,7 @@ mod offsets;
 #[cfg(test)]
 mod openapi;
 mod overview;
+mod queues;
 mod rates;
 pub(crate) mod routes;
 mod search;
@@ -51,3 +53,4 @@ pub(crate) mod state;
 mod topic_changes;
 mod topics;
 mod view;
+pub(crate) mod visibility;

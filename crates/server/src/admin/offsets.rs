@@ -19,6 +19,7 @@ use super::messages::first_offset_at;
 use super::model::{Offsets, Place, Reset, ResetOrder, ResetStep, ResetTo};
 use super::routes::{Door, broker, refused};
 use super::topics::{no_partition, no_topic};
+use super::visibility::Visibility;
 use crate::broker::{Broker, Core};
 use crate::progress::{self, Progress};
 use crate::upstream::shown::{KafkaOffsets, kafka_offsets};
@@ -26,7 +27,11 @@ use crate::upstream::shown::{KafkaOffsets, kafka_offsets};
 /// The last version of OffsetCommit that names topics by name.
 const COMMIT_VERSION: i16 = 9;
 
-pub(super) async fn offsets(State(door): State<Door>, Path(group): Path<String>) -> Response {
+pub(super) async fn offsets(
+    State(door): State<Door>,
+    Extension(visible): Extension<Visibility>,
+    Path(group): Path<String>,
+) -> Response {
     let broker = match broker(&door) {
         Ok(broker) => broker,
         Err(response) => return *response,
@@ -35,7 +40,7 @@ pub(super) async fn offsets(State(door): State<Door>, Path(group): Path<String>)
         Ok(in_kafka) => in_kafka,
         Err(why) => return refused(StatusCode::SERVICE_UNAVAILABLE, "unavailable", &why),
     };
-    let Some((offsets, after)) = broker.with(|core| see(core, &group, &in_kafka)) else {
+    let Some((offsets, after)) = broker.with(|core| see(core, &visible, &group, &in_kafka)) else {
         return no_group(&group);
     };
     match durable(&broker, after).await {
@@ -70,7 +75,7 @@ pub(super) fn places_in_kafka(core: &Core, group: &str, in_kafka: &KafkaOffsets)
     in_kafka.iter().filter_map(place).collect()
 }
 
-fn see(core: &Core, group: &str, in_kafka: &KafkaOffsets) -> Option<(Offsets, Lsn)> {
+fn see(core: &Core, visible: &Visibility, group: &str, in_kafka: &KafkaOffsets) -> Option<(Offsets, Lsn)> {
     let node = core.node();
     let described = node.groups().describe(&node.partitions(), group);
     if !described.exists {
@@ -86,6 +91,7 @@ fn see(core: &Core, group: &str, in_kafka: &KafkaOffsets) -> Option<(Offsets, Ls
     };
     let mut places: Vec<Place> = progress::of(node, group, ..).map(place).collect();
     places.extend(places_in_kafka(core, group, in_kafka));
+    places.retain(|place| visible.topic(&place.topic));
     places.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
     let left_out = places.len().saturating_sub(ADMIN_PLACES_MAX);
     places.truncate(ADMIN_PLACES_MAX);

@@ -15,6 +15,7 @@ use anabranch_engine::counting::Counted;
 use super::model::{GroupRow, OpenTransaction, Overview, TopicRow, Totals};
 use super::rates::{Numbers, Rates};
 use super::view::mode_name;
+use super::visibility::Visibility;
 use crate::broker::{Broker, Core};
 use crate::clock::wall_ms;
 use crate::progress;
@@ -38,21 +39,34 @@ struct Seen {
     looks: usize,
     totals: Totals,
     numbers: Numbers,
+    /// Groups that are hidden, or whose rate includes a hidden topic.
+    hidden_rates: BTreeSet<String>,
     open_transactions: u64,
     oldest_transaction: Option<OpenTransaction>,
 }
 
-/// Takes it: topics and groups with `part` in their names, at most `rows_max` of each.
-pub(super) fn take(broker: &Arc<Broker>, rates: &mut Rates, part: &str, rows_max: usize) -> Overview {
+/// Which topics and groups an overview has.
+pub(super) struct Filter<'a> {
+    /// Hidden ones have no row, and count in no sum.
+    pub(super) visible: &'a Visibility,
+    /// Only those with this in their names have a row.
+    pub(super) part: &'a str,
+    /// The most rows of topics, and of groups.
+    pub(super) rows_max: usize,
+}
+
+/// Takes an overview. `rates` is shared by all principals, and gets the numbers of hidden resources too.
+pub(super) fn take(broker: &Arc<Broker>, rates: &mut Rates, filter: &Filter<'_>) -> Overview {
+    let visible = filter.visible;
     let mut seen = Seen::default();
     broker.each_topic(|core, one| {
-        topic(core, one, &mut seen, part, rows_max);
+        topic(core, one, &mut seen, filter);
         one.logs.len()
     });
     let mut after = None;
     broker.in_portions(|core| {
         let now = core.group_clock.now(broker.clock.now());
-        after = groups(core, now, after.as_deref(), &mut seen, (part, rows_max));
+        after = groups(core, now, after.as_deref(), &mut seen, filter);
         after
             .as_ref()
             .map_or(ControlFlow::Break(()), |_| ControlFlow::Continue(()))
@@ -60,7 +74,12 @@ pub(super) fn take(broker: &Arc<Broker>, rates: &mut Rates, part: &str, rows_max
     let now = broker.clock.now();
     broker.with(|core| {
         let now = core.group_clock.now(now);
-        let open = || core.node().transactions().open();
+        let open = || {
+            core.node()
+                .transactions()
+                .open()
+                .filter(|(id, _)| visible.transaction(id))
+        };
         seen.open_transactions = open().count() as u64;
         seen.oldest_transaction =
             open()
@@ -70,7 +89,13 @@ pub(super) fn take(broker: &Arc<Broker>, rates: &mut Rates, part: &str, rows_max
                     open_ms: u64::try_from(now.wall_ms.saturating_sub(one.started_ms)).unwrap_or(0),
                 });
     });
-    let told = rates.tell(now.mono_ms, seen.numbers);
+    let mut told = rates.tell(now.mono_ms, seen.numbers);
+    told.topics.retain(|name, _| visible.topic(name));
+    told.groups.retain(|id, _| !seen.hidden_rates.contains(id));
+    let mut disk = crate::disk_space::status(broker);
+    if !visible.cluster() {
+        (disk.free_bytes, disk.reserve_bytes) = (None, 0);
+    }
     for (row, logs) in &mut seen.topics {
         row.bytes = logs.iter().map(|log| broker.store.log_stats(*log).bytes).sum();
         row.in_rate = told.topics.get(&row.topic).copied();
@@ -94,7 +119,7 @@ pub(super) fn take(broker: &Arc<Broker>, rates: &mut Rates, part: &str, rows_max
         topics_left_out: seen.left_out.0,
         groups: seen.groups,
         groups_left_out: seen.left_out.1,
-        disk: crate::disk_space::status(broker),
+        disk,
         open_transactions: seen.open_transactions,
         oldest_transaction: seen.oldest_transaction,
     }
@@ -104,7 +129,7 @@ fn sum(rates: &HashMap<String, f64>) -> Option<f64> {
     (!rates.is_empty()).then(|| rates.values().sum())
 }
 
-fn topic(core: &Core, topic: &Topic, seen: &mut Seen, part: &str, rows_max: usize) {
+fn topic(core: &Core, topic: &Topic, seen: &mut Seen, filter: &Filter<'_>) {
     let node = core.node();
     let partitions = node.partitions();
     if is_internal(&topic.name) {
@@ -116,12 +141,15 @@ fn topic(core: &Core, topic: &Topic, seen: &mut Seen, part: &str, rows_max: usiz
         records = records.saturating_add(log.high_watermark() - log.start());
     }
     seen.numbers.topics.insert(topic.name.clone(), end);
-    seen.totals.topics += 1;
-    seen.totals.partitions += topic.logs.len() as u64;
-    if !topic.name.contains(part) {
+    if !filter.visible.topic(&topic.name) {
         return;
     }
-    if seen.topics.len() >= rows_max {
+    seen.totals.topics += 1;
+    seen.totals.partitions += topic.logs.len() as u64;
+    if !topic.name.contains(filter.part) {
+        return;
+    }
+    if seen.topics.len() >= filter.rows_max {
         seen.left_out.0 += 1;
         return;
     }
@@ -141,29 +169,43 @@ fn groups(
     now: Now,
     after: Option<&str>,
     seen: &mut Seen,
-    (part, rows_max): (&str, usize),
+    filter: &Filter<'_>,
 ) -> Option<String> {
     let portion = core.node().groups().list_after(after, GROUPS_PORTION);
     let last = portion.last()?.group_id.clone();
     for listed in portion {
-        let (mut row, done) = group(core, now, &listed);
-        let mut ahead = 0;
+        let (id, visible) = (&listed.group_id, filter.visible);
+        let (mut row, done) = group(core, now, &listed, &Visibility::All);
+        let mut snapshot = None;
         if row.divided > 0 && seen.looks < LOOKS_MAX {
             seen.looks += 1;
-            if let Some(snapshot) = core.engine.look_at(now, &listed.group_id, &Counted::default()) {
-                row.unread = unread(&snapshot).min(row.lag);
-                ahead = row.lag - row.unread;
-            }
+            snapshot = core.engine.look_at(now, id, &Counted::default());
         }
+        let unread = |lag, visible| {
+            snapshot
+                .as_ref()
+                .map_or(lag, |snapshot| unread(snapshot, visible).min(lag))
+        };
+        let ahead = row.lag - unread(row.lag, &Visibility::All);
         let done = done.saturating_add(i64::try_from(ahead).unwrap_or(i64::MAX));
-        seen.numbers.groups.insert(listed.group_id, done);
+        seen.numbers.groups.insert(id.clone(), done);
+        if !visible.group(id) {
+            seen.hidden_rates.insert(id.clone());
+            continue;
+        }
+        if row.topics.iter().any(|name| !visible.topic(name)) {
+            seen.hidden_rates.insert(id.clone());
+            (row, _) = group(core, now, &listed, visible);
+        }
+        row.unread = unread(row.lag, visible);
+        row.topics.truncate(NAMES_MAX);
         seen.totals.groups += 1;
         seen.totals.members += u64::from(row.members);
         seen.totals.unread = seen.totals.unread.saturating_add(row.unread);
-        if !row.group.contains(part) {
+        if !row.group.contains(filter.part) {
             continue;
         }
-        if seen.groups.len() >= rows_max {
+        if seen.groups.len() >= filter.rows_max {
             seen.left_out.1 += 1;
         } else {
             seen.groups.push(row);
@@ -173,7 +215,7 @@ fn groups(
 }
 
 /// The row of a group, and the sum of its committed offsets.
-fn group(core: &Core, now: Now, listed: &Listed) -> (GroupRow, i64) {
+fn group(core: &Core, now: Now, listed: &Listed, visible: &Visibility) -> (GroupRow, i64) {
     let node = core.node();
     let groups = node.groups();
     let id = &listed.group_id;
@@ -194,7 +236,7 @@ fn group(core: &Core, now: Now, listed: &Listed) -> (GroupRow, i64) {
     };
     let mut names = BTreeSet::new();
     let mut done = 0_i64;
-    for progress in progress::of(node, id, ..) {
+    for progress in progress::of(node, id, ..).filter(|one| visible.topic(&one.topic.name)) {
         if !names.contains(&progress.topic.name) {
             names.insert(progress.topic.name.clone());
         }
@@ -208,15 +250,15 @@ fn group(core: &Core, now: Now, listed: &Listed) -> (GroupRow, i64) {
             row.moving_slots += held.map(|chain| chain.transit_slots().len() as u32).sum::<u32>();
         }
     }
-    row.unread = row.lag;
-    row.topics = names.into_iter().take(NAMES_MAX).collect();
+    row.topics = names.into_iter().collect();
     (row, done)
 }
 
-fn unread(snapshot: &Snapshot) -> u64 {
+fn unread(snapshot: &Snapshot, visible: &Visibility) -> u64 {
     let partitions = snapshot
         .topics
         .values()
+        .filter(|topic| visible.topic(&topic.name))
         .flat_map(|topic| topic.partitions.values());
     partitions
         .map(PartitionView::remaining)

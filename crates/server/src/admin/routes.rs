@@ -6,10 +6,10 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use anabranch_core::Refused;
-use anabranch_core::group::{Order, Ordered};
+use anabranch_core::group::Order;
 use anabranch_core::ids::TopicId;
 use anabranch_core::limits::ADMIN_ROWS_MAX;
-use anabranch_core::node::QueueOrder;
+use anabranch_core::security::{Operation, ResourceType};
 use anabranch_engine::counting::Thought;
 use anabranch_wire::ErrorCode;
 use axum::body::to_bytes;
@@ -19,16 +19,18 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::middleware;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get, post};
-use axum::{Json, Router};
+use axum::{Extension, Json, Router};
 use serde::Deserialize;
 
+use super::access::Identity;
 use super::durably::{durable, when_durable};
 use super::groups::{count, no_group};
-use super::model::{Counters, Decisions, Order as OrderBody, QueueWish, Refusal, RefusalDetail};
+use super::model::{Counters, Decisions, Order as OrderBody, Refusal, RefusalDetail};
+use super::queues::{force_queues, queues, wish_queues};
 use super::state::Admin;
+use super::visibility::Visibility;
 use super::{
     broker_info, decisions, events, groups, guard, messages, offsets, search, skip, topic_changes, topics,
-    view,
 };
 use crate::broker::Broker;
 
@@ -225,7 +227,11 @@ pub(super) struct Rows {
     limit: Option<usize>,
 }
 
-async fn overview(State(admin): State<Admin>, Query(rows): Query<Rows>) -> Response {
+async fn overview(
+    State(admin): State<Admin>,
+    Extension(visible): Extension<Visibility>,
+    Query(rows): Query<Rows>,
+) -> Response {
     let broker = match broker(admin.door()) {
         Ok(broker) => broker,
         Err(response) => return *response,
@@ -234,10 +240,11 @@ async fn overview(State(admin): State<Admin>, Query(rows): Query<Rows>) -> Respo
         Rows {
             contains: None,
             limit: None,
-        } => Json(&*admin.overview(&broker)).into_response(),
+        } => Json(&*admin.overview(&broker, &visible)).into_response(),
         Rows { contains, limit } => {
             let rows_max = limit.unwrap_or(ADMIN_ROWS_MAX).min(ADMIN_ROWS_MAX);
-            Json(admin.overview_of(&broker, &contains.unwrap_or_default(), rows_max)).into_response()
+            Json(admin.overview_of(&broker, &visible, &contains.unwrap_or_default(), rows_max))
+                .into_response()
         }
     }
 }
@@ -257,20 +264,35 @@ async fn counters(State(door): State<Door>) -> Response {
     .into_response()
 }
 
-async fn plan(State(door): State<Door>, Path(group): Path<String>) -> Response {
-    order(&door, &group, Order::Plan, true).await
+async fn plan(
+    State(door): State<Door>,
+    Extension(visible): Extension<Visibility>,
+    Path(group): Path<String>,
+) -> Response {
+    order(&door, &visible, &group, Order::Plan, true).await
 }
 
-async fn split(State(door): State<Door>, Path(group): Path<String>, Json(body): Json<OrderBody>) -> Response {
-    ordered(&door, &group, &body, Order::Split).await
+async fn split(
+    State(door): State<Door>,
+    identity: Option<Extension<Identity>>,
+    Path(group): Path<String>,
+    Json(body): Json<OrderBody>,
+) -> Response {
+    ordered(&door, identity.as_deref(), &group, &body, Order::Split).await
 }
 
-async fn merge(State(door): State<Door>, Path(group): Path<String>, Json(body): Json<OrderBody>) -> Response {
-    ordered(&door, &group, &body, Order::Merge).await
+async fn merge(
+    State(door): State<Door>,
+    identity: Option<Extension<Identity>>,
+    Path(group): Path<String>,
+    Json(body): Json<OrderBody>,
+) -> Response {
+    ordered(&door, identity.as_deref(), &group, &body, Order::Merge).await
 }
 
 async fn ordered(
     door: &Door,
+    identity: Option<&Identity>,
     group: &str,
     body: &OrderBody,
     kind: impl Fn((TopicId, i32)) -> Order,
@@ -286,8 +308,15 @@ async fn ordered(
             "the planner chooses the members; omit the field `member`",
         );
     }
-    match key_of(&broker, &body.topic, body.partition) {
-        Ok(key) => order(door, group, kind(key), body.dry_run).await,
+    let authorized = || -> Result<_, Box<Response>> {
+        if let Some(identity) = identity {
+            identity.require(&broker, (Operation::Describe, ResourceType::Topic, &body.topic))?;
+        }
+        let visible = Identity::visibility(identity, &broker, None)?;
+        Ok((visible, key_of(&broker, &body.topic, body.partition)?))
+    };
+    match authorized() {
+        Ok((visible, key)) => order(door, &visible, group, kind(key), body.dry_run).await,
         Err(response) => *response,
     }
 }
@@ -302,7 +331,7 @@ pub(super) fn key_of(broker: &Broker, topic: &str, partition: i32) -> Result<(To
 }
 
 /// Gives an order, counting for the planner what it asks for.
-async fn order(door: &Door, group: &str, order: Order, dry_run: bool) -> Response {
+async fn order(door: &Door, visible: &Visibility, group: &str, order: Order, dry_run: bool) -> Response {
     let broker = match broker(door) {
         Ok(broker) => broker,
         Err(response) => return *response,
@@ -314,7 +343,8 @@ async fn order(door: &Door, group: &str, order: Order, dry_run: bool) -> Respons
         };
         if tasks.is_empty() {
             return match durable(&broker, after).await {
-                Ok(()) => Json(told(group, &ordered)).into_response(),
+                Ok(()) => Json(broker.with(|core| decisions::of_request(core, visible, group, &ordered)))
+                    .into_response(),
                 Err(response) => *response,
             };
         }
@@ -331,21 +361,6 @@ async fn order(door: &Door, group: &str, order: Order, dry_run: bool) -> Respons
         "uncounted",
         "the remaining records could not be counted in time; retry",
     )
-}
-
-fn told(group: &str, ordered: &Ordered) -> Decisions {
-    let decided = ordered
-        .decisions
-        .iter()
-        .map(|decision| decisions::decided(group, 0, decision));
-    let refused = ordered
-        .refusals
-        .iter()
-        .map(|refusal| decisions::refused(group, 0, refusal, 1));
-    Decisions {
-        decisions: decided.chain(refused).collect(),
-        next: None,
-    }
 }
 
 async fn pause(State(door): State<Door>, Path(group): Path<String>) -> Response {
@@ -374,53 +389,6 @@ async fn set_paused(door: &Door, group: &str, paused: bool) -> Response {
     .into_response()
 }
 
-async fn queues(State(door): State<Door>, Path(topic): Path<String>) -> Response {
-    match broker(&door) {
-        Ok(broker) => shown_queues(&broker, &topic),
-        Err(response) => *response,
-    }
-}
-
-fn shown_queues(broker: &Broker, topic: &str) -> Response {
-    match view::queues(broker, topic) {
-        Some(queues) => Json(queues).into_response(),
-        None => {
-            let text = format!("there is no topic {topic:?} in queue mode (elastic.mode=queues)");
-            refused(StatusCode::NOT_FOUND, "not-found", &text)
-        }
-    }
-}
-
-async fn wish_queues(
-    State(door): State<Door>,
-    Path(topic): Path<String>,
-    Json(body): Json<QueueWish>,
-) -> Response {
-    order_queues(&door, &topic, QueueOrder::Wish(body.count)).await
-}
-
-async fn force_queues(State(door): State<Door>, Path(topic): Path<String>) -> Response {
-    order_queues(&door, &topic, QueueOrder::Force).await
-}
-
-/// Gives an operator's order about queues; the answer is how they are then.
-async fn order_queues(door: &Door, topic: &str, order: QueueOrder) -> Response {
-    let broker = match broker(door) {
-        Ok(broker) => broker,
-        Err(response) => return *response,
-    };
-    match broker.order_queues(topic, order) {
-        Ok(after) => match durable(&broker, after).await {
-            Ok(()) => shown_queues(&broker, topic),
-            Err(response) => *response,
-        },
-        Err(why) if why.code() == ErrorCode::UnknownTopicOrPartition => {
-            refused(StatusCode::NOT_FOUND, "not-found", why.message())
-        }
-        Err(why) => refused(StatusCode::BAD_REQUEST, "not-possible", why.message()),
-    }
-}
-
 /// Which decisions are asked for.
 #[derive(Debug, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -435,7 +403,11 @@ pub(super) struct Wanted {
     wait_ms: Option<u64>,
 }
 
-async fn decided(State(door): State<Door>, Query(wanted): Query<Wanted>) -> Response {
+async fn decided(
+    State(door): State<Door>,
+    identity: Option<Extension<Identity>>,
+    Query(wanted): Query<Wanted>,
+) -> Response {
     let broker = match broker(&door) {
         Ok(broker) => broker,
         Err(response) => return *response,
@@ -448,7 +420,11 @@ async fn decided(State(door): State<Door>, Query(wanted): Query<Wanted>) -> Resp
         let news = broker.decided.notified();
         tokio::pin!(news);
         news.as_mut().enable();
-        let found = decisions::list(&broker, wanted.group.as_deref(), wanted.after, limit);
+        let visible = match Identity::visibility(identity.as_deref(), &broker, wanted.group.as_deref()) {
+            Ok(visible) => visible,
+            Err(response) => return *response,
+        };
+        let found = decisions::list(&broker, &visible, wanted.group.as_deref(), wanted.after, limit);
         if !found.decisions.is_empty() || tokio::time::Instant::now() >= deadline {
             return Json(found).into_response();
         }

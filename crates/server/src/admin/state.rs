@@ -13,6 +13,7 @@ use super::overview;
 use super::rates::Rates;
 use super::routes::Door;
 use super::sessions::Sessions;
+use super::visibility::Visibility;
 use crate::broker::Broker;
 use crate::log_limit::LogLimit;
 
@@ -38,7 +39,7 @@ struct Inner {
     guard: Arc<Guard>,
     at_start: BrokerInfo,
     rates: Mutex<Rates>,
-    overview: Mutex<Option<(Instant, Arc<Overview>)>>,
+    overview: Mutex<Vec<(Instant, Visibility, Arc<Overview>)>>,
     groups: Mutex<Vec<(Instant, Wish, Arc<Group>)>>,
     streams: Arc<Semaphore>,
     failed_logins: LogLimit,
@@ -85,23 +86,38 @@ impl Admin {
         Arc::clone(&self.0.streams)
     }
 
-    /// The overview of everything, at most [`FRESH`] old.
-    pub(super) fn overview(&self, broker: &Arc<Broker>) -> Arc<Overview> {
+    /// The overview of everything visible, at most [`FRESH`] old.
+    pub(super) fn overview(&self, broker: &Arc<Broker>, visible: &Visibility) -> Arc<Overview> {
         let mut kept = self.0.overview.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((at, overview)) = &*kept
-            && at.elapsed() < FRESH
-        {
+        kept.retain(|(at, ..)| at.elapsed() < FRESH);
+        if let Some((.., overview)) = kept.iter().find(|(_, of, _)| of.is_same(visible)) {
             return Arc::clone(overview);
         }
-        let overview = Arc::new(self.overview_of(broker, "", ADMIN_ROWS_MAX));
-        *kept = Some((Instant::now(), Arc::clone(&overview)));
+        let overview = Arc::new(self.overview_of(broker, visible, "", ADMIN_ROWS_MAX));
+        if kept.len() < ADMIN_VIEWS_MAX {
+            kept.push((Instant::now(), visible.clone(), Arc::clone(&overview)));
+        }
         overview
     }
 
     /// The overview of what has `part` in its name.
-    pub(super) fn overview_of(&self, broker: &Arc<Broker>, part: &str, rows_max: usize) -> Overview {
+    pub(super) fn overview_of(
+        &self,
+        broker: &Arc<Broker>,
+        visible: &Visibility,
+        part: &str,
+        rows_max: usize,
+    ) -> Overview {
         let mut rates = self.0.rates.lock().unwrap_or_else(PoisonError::into_inner);
-        overview::take(broker, &mut rates, part, rows_max)
+        overview::take(
+            broker,
+            &mut rates,
+            &overview::Filter {
+                visible,
+                part,
+                rows_max,
+            },
+        )
     }
 
     /// A view of a group that is still fresh.

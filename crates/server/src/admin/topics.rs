@@ -9,16 +9,17 @@ use anabranch_core::ids::{LogId, Lsn, TopicId};
 use anabranch_core::limits::ADMIN_ROWS_MAX;
 use anabranch_core::log::Log;
 use anabranch_core::node::ConfigEntry;
-use axum::Json;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 use serde::Deserialize;
 
 use super::durably::durable;
 use super::model::{Config, Reader, Topic, TopicPartition};
 use super::routes::{Door, broker, refused};
 use super::view::mode_name;
+use super::visibility::Visibility;
 use crate::broker::{Broker, Core};
 use crate::progress;
 
@@ -38,13 +39,14 @@ pub(super) struct Part {
 pub(super) async fn topic(
     State(door): State<Door>,
     Path(name): Path<String>,
+    Extension(visible): Extension<Visibility>,
     Query(part): Query<Part>,
 ) -> Response {
     let broker = match broker(&door) {
         Ok(broker) => broker,
         Err(response) => return *response,
     };
-    let Some((topic, after)) = look(&broker, &name, &part) else {
+    let Some((topic, after)) = look(&broker, &visible, &name, &part) else {
         return no_topic(&name);
     };
     match durable(&broker, after).await {
@@ -71,9 +73,10 @@ pub(super) fn id_text(id: TopicId) -> String {
     id.0.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-fn look(broker: &Arc<Broker>, name: &str, part: &Part) -> Option<(Topic, Lsn)> {
+fn look(broker: &Arc<Broker>, visible: &Visibility, name: &str, part: &Part) -> Option<(Topic, Lsn)> {
     let limit = part.limit.unwrap_or(ADMIN_ROWS_MAX).min(ADMIN_ROWS_MAX);
-    let (mut topic, logs, after) = broker.with(|core| see(core, name, part.from.unwrap_or(0), limit))?;
+    let (mut topic, logs, after) =
+        broker.with(|core| see(core, visible, name, part.from.unwrap_or(0), limit))?;
     for (partition, log) in topic.partitions.iter_mut().zip(logs) {
         partition.bytes = broker.store.log_stats(log).bytes;
         let newest = broker.store.max_timestamp(log).map(|newest| newest.timestamp);
@@ -82,7 +85,13 @@ fn look(broker: &Arc<Broker>, name: &str, part: &Part) -> Option<(Topic, Lsn)> {
     Some((topic, after))
 }
 
-fn see(core: &Core, name: &str, from: usize, limit: usize) -> Option<(Topic, Vec<LogId>, Lsn)> {
+fn see(
+    core: &Core,
+    visible: &Visibility,
+    name: &str,
+    from: usize,
+    limit: usize,
+) -> Option<(Topic, Vec<LogId>, Lsn)> {
     let node = core.node();
     let found = node.topic_by_name(name)?;
     let topics = node.partitions();
@@ -99,7 +108,9 @@ fn see(core: &Core, name: &str, from: usize, limit: usize) -> Option<(Topic, Vec
     let entries = node
         .resource(TOPIC, name)
         .and_then(|topic| node.describe_configs(&topic, None));
-    let readers = readers(core, found.id);
+    let entries = entries.ok().filter(|_| visible.topic_configs(name));
+    let mut readers = readers(core, found.id);
+    readers.retain(|id, _| visible.group(id));
     let shown = readers.len().min(ADMIN_ROWS_MAX);
     let topic = Topic {
         topic: found.name.clone(),

@@ -15,6 +15,7 @@ use super::model::{
     Queues, Share, Transit, Unread,
 };
 use super::state::Wish;
+use super::visibility::Visibility;
 use super::{bands, decisions};
 use crate::broker::{Broker, Core};
 
@@ -303,14 +304,15 @@ fn loose_slots(loose: &elastic::Loose) -> Loose {
 }
 
 /// A topic in queue mode; `None` if it is not.
-pub(super) fn queues(broker: &Broker, topic: &str) -> Option<Queues> {
+pub(super) fn queues(broker: &Broker, visible: &Visibility, topic: &str) -> Option<Queues> {
     let view = broker.queues_view(topic)?;
     let (queues, settings) = (&view.queues, &view.settings);
     let unread = |(queue, records): &(u32, u64)| QueueUnread {
         queue: *queue,
         records: *records,
     };
-    let groups = view.groups.iter().map(|one| QueueGroup {
+    let groups = view.groups.iter().filter(|one| visible.group(&one.group));
+    let groups = groups.map(|one| QueueGroup {
         group: one.group.clone(),
         instances: one.instances,
         counts: one.counts,
@@ -330,7 +332,7 @@ pub(super) fn queues(broker: &Broker, topic: &str) -> Option<Queues> {
         next_in_ms: view.next_in_ms,
         fewer_for_ms: view.fewer_for_ms,
         blocked: view.blocked.as_ref().map(|blocked| Unread {
-            group: blocked.group.clone(),
+            group: visible.group_id(&blocked.group),
             queue: blocked.queue,
             records: blocked.unread,
         }),
@@ -343,6 +345,6 @@ pub(super) fn queues(broker: &Broker, topic: &str) -> Option<Queues> {
             shrink_grace_ms: settings.shrink_grace_ms,
             group_ttl_ms: settings.group_ttl_ms,
         },
-        decisions: broker.with(|core| decisions::of_queues(core, topic)),
+        decisions: broker.with(|core| decisions::of_queues(core, visible, topic)),
     })
 }

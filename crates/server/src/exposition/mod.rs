@@ -42,11 +42,14 @@ pub use reference::metrics_page;
 
 use std::sync::Arc;
 
+use anabranch_core::security::ResourceType;
+use axum::Extension;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
 use crate::admin::routes::{Door, broker};
+use crate::admin::visibility::Visibility;
 use crate::background::on_thread;
 use crate::broker::Broker;
 use row::{Family, Row};
@@ -73,7 +76,11 @@ const ROWS: [&[Row]; 11] = [
 const KAFKA_WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(3);
 
 /// Answers a scrape.
-pub(crate) async fn handle(State(door): State<Door>, headers: HeaderMap) -> Response {
+pub(crate) async fn handle(
+    State(door): State<Door>,
+    Extension(visible): Extension<Visibility>,
+    headers: HeaderMap,
+) -> Response {
     let broker = match broker(&door) {
         Ok(broker) => broker,
         Err(response) => return *response,
@@ -101,13 +108,32 @@ pub(crate) async fn handle(State(door): State<Door>, headers: HeaderMap) -> Resp
     };
     let render = move || {
         let outlook = Insight::look(&broker, &scrape);
-        let text = text::render(families(&broker, &scrape, &outlook, is_serving), format);
+        let mut families = families(&broker, &scrape, &outlook, is_serving);
+        remove_denied(&mut families, &visible);
+        let text = text::render(families, format);
         text.inspect_err(|error| tracing::error!(%error, "the metrics cannot be written"))
             .ok()
     };
     match on_thread(render).await.flatten() {
         Some(text) => ([(header::CONTENT_TYPE, format.content_type())], text).into_response(),
         None => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
+    }
+}
+
+/// Removes the series of topics and groups that a Deny rule hides from the scraper.
+fn remove_denied(families: &mut [Family], visible: &Visibility) {
+    for family in families {
+        for (at, label) in family.row.labels.iter().enumerate() {
+            let resource_type = match *label {
+                "topic" => ResourceType::Topic,
+                "consumergroup" => ResourceType::Group,
+                _ => continue,
+            };
+            let is_denied = |name: &String| visible.is_denied(resource_type, name);
+            family
+                .series
+                .retain(|one| !one.labels.get(at).is_some_and(is_denied));
+        }
     }
 }
 

@@ -112,6 +112,27 @@ impl Access {
         }
     }
 
+    /// Returns whether a Deny rule forbids the operation. Kafka does not say why it forbids one.
+    pub(crate) fn denies(&self, operation: Operation, resource_type: ResourceType, name: &str) -> bool {
+        match &self.authority {
+            Authority::Own(rules, _) => {
+                rules
+                    .authorizer
+                    .denies(self.subject(), operation, resource_type, name)
+            }
+            Authority::Kafka(relay) => !relay.allows(operation, resource_type, name),
+        }
+    }
+
+    /// Returns whether `other` has the same principal, host and version of the rules.
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        let (Authority::Own(rules, _), Authority::Own(others, _)) = (&self.authority, &other.authority)
+        else {
+            return false;
+        };
+        Arc::ptr_eq(rules, others) && self.principal == other.principal && self.peer.ip() == other.peer.ip()
+    }
+
     pub(crate) fn allows_on_cluster(&self, operation: Operation) -> bool {
         self.allows(operation, ResourceType::Cluster, CLUSTER_NAME)
     }

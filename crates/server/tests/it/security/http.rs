@@ -18,26 +18,23 @@ use crate::common::*;
 const CLUSTER: Right = (Cluster, Describe);
 
 /// Method, path, and the rights that are needed.
-const ROUTES: &[(&str, &str, &[Right])] = &[
+pub(super) const ROUTES: &[(&str, &str, &[Right])] = &[
     ("GET", "/", &[]),
     ("GET", "/metrics", &[CLUSTER]),
-    ("GET", "/api/v1/overview", &[CLUSTER]),
+    ("GET", "/api/v1/overview", &[]),
     ("GET", "/api/v1/broker", &[CLUSTER]),
     ("GET", "/api/v1/broker/configs", &[(Cluster, DescribeConfigs)]),
     ("GET", "/api/v1/cluster", &[CLUSTER]),
     ("GET", "/api/v1/counters", &[CLUSTER]),
-    ("GET", "/api/v1/decisions", &[CLUSTER]),
-    ("GET", "/api/v1/events", &[CLUSTER]),
-    ("GET", "/api/v1/events?group=g", &[CLUSTER, (Group, Describe)]),
+    ("GET", "/api/v1/decisions", &[]),
+    ("GET", "/api/v1/decisions?group=g", &[(Group, Describe)]),
+    ("GET", "/api/v1/events", &[]),
+    ("GET", "/api/v1/events?group=g", &[(Group, Describe)]),
     ("GET", "/api/v1/groups/{group}", &[(Group, Describe)]),
     ("GET", "/api/v1/groups/{group}/offsets", &[(Group, Describe)]),
     ("GET", "/api/v1/groups/{group}/plan", &[(Group, Describe)]),
-    ("GET", "/api/v1/topics/{topic}", &[CLUSTER, (Topic, Describe)]),
-    (
-        "GET",
-        "/api/v1/topics/{topic}/queues",
-        &[CLUSTER, (Topic, Describe)],
-    ),
+    ("GET", "/api/v1/topics/{topic}", &[(Topic, Describe)]),
+    ("GET", "/api/v1/topics/{topic}/queues", &[(Topic, Describe)]),
     ("GET", "/api/v1/topics/{topic}/messages", &[(Topic, Read)]),
     ("POST", "/api/v1/topics/{topic}/search", &[(Topic, Read)]),
     ("POST", "/api/v1/topics/{topic}/produce", &[(Topic, Write)]),
@@ -49,8 +46,16 @@ const ROUTES: &[(&str, &str, &[Right])] = &[
     ),
     ("POST", "/api/v1/topics/{topic}/partitions", &[(Topic, Alter)]),
     ("POST", "/api/v1/topics/{topic}/delete", &[(Topic, Delete)]),
-    ("POST", "/api/v1/groups/{group}/split", &[(Group, AlterConfigs)]),
-    ("POST", "/api/v1/groups/{group}/merge", &[(Group, AlterConfigs)]),
+    (
+        "POST",
+        "/api/v1/groups/{group}/split",
+        &[(Group, AlterConfigs), (Topic, Describe)],
+    ),
+    (
+        "POST",
+        "/api/v1/groups/{group}/merge",
+        &[(Group, AlterConfigs), (Topic, Describe)],
+    ),
     ("POST", "/api/v1/groups/{group}/pause", &[(Group, AlterConfigs)]),
     ("POST", "/api/v1/groups/{group}/resume", &[(Group, AlterConfigs)]),
     (
@@ -66,16 +71,16 @@ const ROUTES: &[(&str, &str, &[Right])] = &[
     (
         "POST",
         "/api/v1/topics/{topic}/queues/wish",
-        &[CLUSTER, (Topic, AlterConfigs)],
+        &[(Topic, AlterConfigs)],
     ),
     (
         "POST",
         "/api/v1/topics/{topic}/queues/force",
-        &[CLUSTER, (Topic, AlterConfigs), (Topic, Delete)],
+        &[(Topic, AlterConfigs), (Topic, Delete)],
     ),
 ];
 
-fn basic(password: &str) -> String {
+pub(super) fn basic(password: &str) -> String {
     format!(
         "Authorization: Basic {}\r\n",
         BASE64.encode(format!("ann:{password}"))
@@ -210,9 +215,9 @@ async fn a_login_is_a_password_or_the_token_and_other_origins_stay_out() {
 #[tokio::test]
 async fn an_event_stream_ends_with_its_right_or_its_user() {
     let (server, mut admin) = start_with_admin(|_| {}).await;
-    for deletes_user in [false, true] {
-        grant(&mut admin, &[CLUSTER]).await;
-        let (status, mut events) = open(&server, "GET", "/api/v1/events", &basic(PASSWORD)).await;
+    for (deletes_user, path) in [(false, "/api/v1/events?group=g"), (true, "/api/v1/events")] {
+        grant(&mut admin, &[(Group, Describe)]).await;
+        let (status, mut events) = open(&server, "GET", path, &basic(PASSWORD)).await;
         assert_eq!(status, 200);
         let mut deletion = alter_user("ann", None);
         deletion.deletions[0].mechanism = 2;

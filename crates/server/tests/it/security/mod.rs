@@ -13,3 +13,4 @@ mod sasl;
 mod secured;
 mod slices;
 mod tls;
+mod visibility;
