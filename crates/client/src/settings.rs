@@ -3,9 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use anabranch_tls::CONVERT_STORE;
 use rustls::version::{TLS12, TLS13};
 
-use crate::tls::{CONVERT, Pem, TlsSettings};
+use crate::tls::{Pem, TlsSettings};
 use crate::{Config, Credentials, Family, Scram, Secret, Tls, Token, jaas};
 
 const MECHANISMS: &str = "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER";
@@ -112,7 +113,7 @@ impl Settings {
             "ssl.key.location" => tls.key = file,
             "ssl.key.pem" | "ssl.keystore.key" => tls.key = inline,
             "ssl.keystore.type" | "ssl.truststore.type" if lower == "pem" => {}
-            "ssl.keystore.type" | "ssl.truststore.type" => self.reject(Effect::Tls, name, CONVERT),
+            "ssl.keystore.type" | "ssl.truststore.type" => self.reject(Effect::Tls, name, CONVERT_STORE),
             "ssl.endpoint.identification.algorithm" => {
                 tls.skips_host_name = match lower.as_str() {
                     "https" => false,

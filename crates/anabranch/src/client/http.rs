@@ -11,10 +11,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use ureq::http::header::AUTHORIZATION;
 use ureq::http::{HeaderValue, StatusCode};
-use ureq::unversioned::resolver::DefaultResolver;
-use ureq::unversioned::transport::{Connector, TcpConnector};
 
-use super::https::Https;
 use crate::failure::{Failure, Outcome, reason};
 
 /// Longest wait for the listener to accept a connection.
@@ -104,13 +101,7 @@ impl AdminApi {
             .user_agent(concat!("anabranch/", env!("CARGO_PKG_VERSION")))
             .build();
         let (scheme, agent) = match tls {
-            Some(tls) => {
-                let connector = ().chain(TcpConnector::default()).chain(Https(tls));
-                (
-                    "https",
-                    ureq::Agent::with_parts(config, connector, DefaultResolver::default()),
-                )
-            }
+            Some(tls) => ("https", anabranch_tls::https_agent(config, tls.rustls())),
             None => ("http", config.into()),
         };
         AdminApi {

@@ -3,7 +3,7 @@
 //! ```text
 //! Connection (flags), file  ->  Properties  ->  Admin: administrative requests, through anabranch-client
 //!                                           ->  config(): librdkafka, for produce and consume; tunnel gives it TLS and SASL
-//! AdminUrl (flag)           ->  AdminApi: slices and decisions, from the broker's HTTP listener; https gives it TLS
+//! AdminUrl (flag)           ->  AdminApi: slices and decisions, from the broker's HTTP listener
 //! retried, watch                what librdkafka tries again without a word, and what it says of its connections
 //! ```
 
@@ -12,7 +12,6 @@ mod admin_url;
 mod connection;
 mod file;
 mod http;
-mod https;
 mod message;
 mod properties;
 mod retried;

@@ -9,8 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anabranch_core::limits::{JWKS_BYTES_MAX, JWKS_TIMEOUT_MS};
+use anabranch_tls::{ServerVerifier, Truststore, explain_certificate_error, https_agent, provider};
+use rustls::ClientConfig;
 use ureq::http::{StatusCode, Uri};
-use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
 use super::tls;
 
@@ -67,36 +68,49 @@ impl JwksUrl {
         if let Some(path) = self.path() {
             return read_bounded(std::fs::File::open(path).map_err(|error| error.to_string())?);
         }
-        let tls = TlsConfig::builder()
-            .unversioned_rustls_crypto_provider(Arc::new(tls::provider(&[])))
-            .root_certs(self.roots(truststore)?);
         let config = ureq::Agent::config_builder()
             .proxy(None)
             .max_redirects(0)
             .http_status_as_error(false)
             .timeout_global(Some(Duration::from_millis(JWKS_TIMEOUT_MS)))
-            .tls_config(tls.build());
-        let response = ureq::Agent::new_with_config(config.build()).get(&self.0).call();
-        let response = response.map_err(|error| error.to_string())?;
+            .build();
+        let agent = if self
+            .0
+            .parse()
+            .is_ok_and(|uri: Uri| uri.scheme_str() == Some("http"))
+        {
+            config.into()
+        } else {
+            https_agent(config, Arc::new(tls_config(truststore)?))
+        };
+        let response = agent.get(&self.0).call().map_err(|error| {
+            let error = error.into_io();
+            let of_tls = error.get_ref().and_then(|cause| cause.downcast_ref());
+            of_tls
+                .and_then(explain_certificate_error)
+                .unwrap_or_else(|| error.to_string())
+        })?;
         match response.status() {
             StatusCode::OK => read_bounded(response.into_body().into_reader()),
             status => Err(format!("the server responded with {status}")),
         }
     }
+}
 
-    fn roots(&self, truststore: Option<&Path>) -> Result<RootCerts, String> {
-        let roots = match truststore {
-            _ if self.0.starts_with("http:") => Vec::new(),
-            Some(path) => tls::read_certificates(path, TRUSTSTORE)?,
-            None => Some(rustls_native_certs::load_native_certs().certs)
-                .filter(|roots| !roots.is_empty())
-                .ok_or(format!(
-                    "the operating system has no CA certificates; set {TRUSTSTORE}"
-                ))?,
-        };
-        let roots = Vec::from_iter(roots.iter().map(|root| Certificate::from_der(root).to_owned()));
-        Ok(RootCerts::new_with_certs(&roots))
-    }
+fn tls_config(truststore: Option<&Path>) -> Result<ClientConfig, String> {
+    let trusted = match truststore {
+        Some(path) => Truststore::of_parsable(tls::read_certificates(path, TRUSTSTORE)?)
+            .ok_or(format!("{TRUSTSTORE} has no certificate that can be used"))?,
+        None => Truststore::of_parsable(rustls_native_certs::load_native_certs().certs).ok_or(format!(
+            "the operating system has no CA certificates; set {TRUSTSTORE}"
+        ))?,
+    };
+    Ok(ClientConfig::builder_with_provider(Arc::new(provider()))
+        .with_safe_default_protocol_versions()
+        .map_err(|error| error.to_string())?
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(ServerVerifier::Full(trusted)))
+        .with_no_client_auth())
 }
 
 fn read_bounded(source: impl Read) -> Result<Vec<u8>, String> {

@@ -1,4 +1,4 @@
-//! TLS for one listener: loads its files, reloads them, and accepts connections. The only user of rustls's provider.
+//! TLS for one listener: loads its files, reloads them, and accepts connections.
 
 use std::io;
 use std::net::IpAddr;
@@ -6,12 +6,16 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use anabranch_core::limits::{TLS_FILE_BYTES_MAX, TLS_SEND_BUFFER_BYTES_MAX};
+use anabranch_tls::{
+    ClientVerifier, KeyError, Truststore, certified_key, explain_certificate_error, pem_sections, verify_host,
+};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, ServerName};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
-use rustls::{RootCertStore, ServerConfig, SupportedCipherSuite};
+use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::sign::SingleCertAndKey;
+use rustls::{ServerConfig, SupportedCipherSuite};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
@@ -85,14 +89,7 @@ impl Tls {
 
     /// Returns whether the broker's certificate is valid for `host`, a name or an address.
     pub(crate) fn covers(&self, host: &str) -> bool {
-        let current = self.current();
-        match (
-            ParsedCertificate::try_from(&current.certificate),
-            ServerName::try_from(host),
-        ) {
-            (Ok(certificate), Ok(name)) => rustls::client::verify_server_name(&certificate, &name).is_ok(),
-            _ => false,
-        }
+        ServerName::try_from(host).is_ok_and(|host| verify_host(&self.current().certificate, &host).is_ok())
     }
 
     /// Returns the host to advertise to a client that dialled `local` and sent no server name. Java sends none for a
@@ -102,9 +99,12 @@ impl Tls {
         if self.covers(&address) {
             return address;
         }
+        if local.is_loopback() && self.covers("localhost") {
+            return "localhost".to_owned();
+        }
         let current = self.current();
         let names = current.facts.dns_names.iter().filter(|name| !name.contains('*'));
-        let best = names.min_by_key(|name| (*name == "localhost") != local.is_loopback());
+        let best = names.min_by_key(|name| *name == "localhost");
         best.cloned().unwrap_or(address)
     }
 
@@ -178,18 +178,11 @@ impl File {
     /// Returns all PEM sections of one kind, at least one. No error quotes the file, which may hold a key.
     fn sections<T: PemObject>(&self, kind: &str, hint: &str) -> Result<Vec<T>, String> {
         let name = &self.name;
-        let sections: Result<Vec<T>, _> = T::pem_slice_iter(&self.content).collect();
-        match (sections, std::str::from_utf8(&self.content)) {
-            (Ok(sections), _) if !sections.is_empty() => Ok(sections),
-            (_, Err(_)) => Err(format!(
-                "{name} is not PEM; convert JKS, PKCS#12 and DER files to PEM"
-            )),
-            (_, Ok(text)) if text.contains("ENCRYPTED") => Err(format!(
-                "{name} has an encrypted key; decrypt it with `openssl pkey`, and make the file private"
-            )),
-            (Err(_), _) => Err(format!("{name} has a malformed PEM section")),
-            (Ok(_), _) => Err(format!("{name} has no {kind}{hint}")),
+        let sections = pem_sections(&self.content).map_err(|why| format!("{name} {why}"))?;
+        if sections.is_empty() {
+            return Err(format!("{name} has no {kind}{hint}"));
         }
+        Ok(sections)
     }
 }
 
@@ -198,12 +191,18 @@ impl Loaded {
         let keystore = &files.keystore;
         let chain: Vec<CertificateDer<'static>> = keystore.sections("certificate", "")?;
         let hint = format!("; append it, or name its file in {KEY}");
-        let mut keys: Vec<PrivateKeyDer<'static>> = match &files.key {
+        let keys: Vec<PrivateKeyDer<'static>> = match &files.key {
             Some(file) => file.sections("private key", "")?,
             None => keystore.sections("private key", &hint)?,
         };
-        let certificate = chain[0].clone();
         let in_keystore = |why: String| format!("{}: {why}", keystore.name);
+        let certified = certified_key(chain, &keys[0]).map_err(|error| match error {
+            KeyError::Mismatch => {
+                in_keystore("the private key does not belong to any of its certificates".to_owned())
+            }
+            KeyError::Unsupported(why) => format!("{}: {why}", files.key.as_ref().unwrap_or(keystore).name),
+        })?;
+        let certificate = certified.cert[0].clone();
         let facts = CertificateFacts::parse(&certificate).map_err(in_keystore)?;
         let provider = Arc::new(provider(&config.cipher_suites));
         let versions = [
@@ -221,12 +220,11 @@ impl Loaded {
             })
             .map(|(_, version)| version)
             .collect();
-        let mut server = ServerConfig::builder_with_provider(Arc::clone(&provider))
+        let mut server = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&versions)
             .map_err(|_| no_cipher_suite())?
-            .with_client_cert_verifier(verifier(config.client_auth, &files, provider)?)
-            .with_single_cert(chain, keys.swap_remove(0))
-            .map_err(|error| in_keystore(explain(&error)))?;
+            .with_client_cert_verifier(verifier(config.client_auth, &files)?)
+            .with_cert_resolver(Arc::new(SingleCertAndKey::from(certified)));
         // No resumption: every connection is checked against the CAs and revocation lists that are loaded now.
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
@@ -248,12 +246,8 @@ fn is_allowed(names: &[String], name: &str) -> bool {
     names.is_empty() || names.iter().any(|one| one.eq_ignore_ascii_case(name))
 }
 
-pub(super) fn provider(cipher_suites: &[String]) -> CryptoProvider {
-    #[expect(
-        deprecated,
-        reason = "ring has no post-quantum key exchange; the ADR on TLS accepts that"
-    )]
-    let mut provider = rustls::crypto::ring::default_provider();
+fn provider(cipher_suites: &[String]) -> CryptoProvider {
+    let mut provider = anabranch_tls::provider();
     provider
         .cipher_suites
         .retain(|suite| is_allowed(cipher_suites, &iana_name(suite)));
@@ -276,33 +270,26 @@ fn no_cipher_suite() -> String {
     )
 }
 
-fn verifier(
-    client_auth: ClientAuth,
-    files: &Files,
-    provider: Arc<CryptoProvider>,
-) -> Result<Arc<dyn ClientCertVerifier>, String> {
+fn verifier(client_auth: ClientAuth, files: &Files) -> Result<Arc<dyn ClientCertVerifier>, String> {
     if client_auth == ClientAuth::None {
         return Ok(WebPkiClientVerifier::no_client_auth());
     }
     let truststore = files.truststore.as_ref();
     let truststore = truststore.ok_or(format!("ssl.client.auth needs {TRUSTSTORE}"))?;
-    let mut roots = RootCertStore::empty();
-    for certificate in truststore.sections::<CertificateDer<'static>>("certificate", "")? {
-        let added = roots.add(certificate);
-        added.map_err(|error| format!("{}: {}", truststore.name, explain(&error)))?;
+    let mut trusted = match &files.revocation_lists {
+        Some(file) => Truststore::with_revocation_lists(&file.sections("revocation list", "")?)
+            .map_err(|why| format!("{}: {why}", file.name))?,
+        None => Truststore::default(),
+    };
+    for certificate in truststore.sections("certificate", "")? {
+        trusted
+            .add(certificate)
+            .map_err(|why| format!("{}: {why}", truststore.name))?;
     }
-    let mut builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
-    if let Some(file) = &files.revocation_lists {
-        let lists = file.sections::<CertificateRevocationListDer<'static>>("revocation list", "")?;
-        builder = builder.with_crls(lists).only_check_end_entity_revocation();
-    }
-    if client_auth == ClientAuth::Requested {
-        builder = builder.allow_unauthenticated();
-    }
-    let culprit = files.revocation_lists.as_ref().unwrap_or(truststore);
-    builder
-        .build()
-        .map_err(|error| format!("{}: {error}", culprit.name))
+    Ok(Arc::new(ClientVerifier::new(
+        trusted,
+        client_auth == ClientAuth::Required,
+    )))
 }
 
 /// Adds the usual cause to an error of rustls.
@@ -312,17 +299,13 @@ fn explain(error: &rustls::Error) -> String {
         rustls::Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType) => {
             "the client does not speak TLS; set its security.protocol to SSL or SASL_SSL"
         }
-        rustls::Error::InconsistentKeys(_) => "the private key does not belong to the first certificate",
+        rustls::Error::NoCertificatesPresented => {
+            "the client needs one from a trusted CA, with an RSA, P-256, P-384, P-521 or Ed25519 key"
+        }
         rustls::Error::AlertReceived(_) => {
             "the client gave up; check that it trusts the broker's CA and host name"
         }
-        _ if text.contains("UnsupportedCertVersion") => {
-            "X.509 v1 certificates are not accepted; issue it again with an extension, such as subjectAltName"
-        }
-        _ if text.contains("CaUsedAsEndEntity") => {
-            "a client certificate must not be a CA; issue it with CA:FALSE"
-        }
-        _ => return text,
+        _ => return explain_certificate_error(error).unwrap_or(text),
     };
     format!("{text}: {cause}")
 }

@@ -262,12 +262,14 @@ async fn serve_keys(ca: &Ca, keys: String) -> u16 {
 #[tokio::test]
 async fn keys_come_from_a_trusted_server_without_a_redirect() {
     let (issuer, ca, other) = (Issuer::new("one"), Ca::new(), Ca::new());
-    let port = serve_keys(&ca, issuer.keys()).await;
-    for (path, trusted, expected) in [
-        ("keys", &ca, true),
-        ("keys", &other, false),
-        ("moved", &ca, false),
+    let no_ca = Ca::without_authority();
+    for (path, signer, trusted, expected) in [
+        ("keys", &ca, &ca, true),
+        ("keys", &ca, &other, false),
+        ("keys", &no_ca, &no_ca, false),
+        ("moved", &ca, &ca, false),
     ] {
+        let port = serve_keys(signer, issuer.keys()).await;
         let url = format!("https://127.0.0.1:{port}/{path}");
         let server = start_with(&url, |oauth| oauth.truststore = trusted.listener().truststore).await;
         assert_eq!(

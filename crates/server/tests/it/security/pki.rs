@@ -26,8 +26,22 @@ pub(super) struct Ca {
 
 impl Ca {
     pub(super) fn new() -> Self {
+        Self::with(IsCa::Ca(BasicConstraints::Unconstrained))
+    }
+
+    /// Returns an issuer whose own certificate has CA:FALSE.
+    pub(super) fn without_authority() -> Self {
+        Self::with(IsCa::ExplicitNoCa)
+    }
+
+    /// Returns the issuer's own certificate and key, as PEM.
+    pub(super) fn identity(&self) -> String {
+        self.issuer.pem() + &self.issuer.key().serialize_pem()
+    }
+
+    fn with(is_ca: IsCa) -> Self {
         let mut params = CertificateParams::default();
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.is_ca = is_ca;
         Self {
             issuer: CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap(),
             directory: tempfile::tempdir().unwrap(),

@@ -117,10 +117,35 @@ async fn a_client_certificate_must_be_trusted_mapped_and_not_revoked() {
         assert!(!is_served(&ca, &server, Some(&foreign)).await);
         assert!(!is_served(&ca, &server, Some(&unmapped)).await);
         assert!(is_served(&ca, &server, Some(&bob)).await);
-        ca.write("crl.pem", ca.revoke(&["bob"]));
+        ca.write("crl.pem", ca.revoke(&["old"]) + &ca.revoke(&["bob"]));
         server.running.reload_certificates().await;
         assert!(!is_served(&ca, &server, Some(&bob)).await);
         assert!(is_served(&ca, &server, Some(&ann)).await);
+    }
+}
+
+#[tokio::test]
+async fn a_pinned_client_certificate_admits_only_itself() {
+    let (ca, partner) = (Ca::new(), Ca::without_authority());
+    let server = start(TlsConfig {
+        client_auth: ClientAuth::Required,
+        truststore: partner.listener().truststore,
+        ..ca.listener()
+    })
+    .await;
+    assert!(is_served(&ca, &server, Some(&partner.identity())).await);
+    assert!(!is_served(&ca, &server, Some(&partner.issue("admin", &[]))).await);
+}
+
+#[test]
+fn keystores_of_keytool_and_openssl_are_loaded() {
+    for name in ["keytool-p256", "keytool-p521", "v1"] {
+        let path = format!("{}/../tls/tests/fixtures/{name}.pem", env!("CARGO_MANIFEST_DIR"));
+        let config = TlsConfig {
+            keystore: Some(path.into()),
+            ..TlsConfig::default()
+        };
+        assert_eq!(check_tls(&config, Some("localhost")), Ok(Vec::new()), "{name}");
     }
 }
 

@@ -1,17 +1,25 @@
 //! TLS for the HTTP client, with the same trust and client certificate as for Kafka's protocol.
 
 use std::io::{Read, Write};
+use std::sync::Arc;
 
-use anabranch_client::Tls;
 use rustls::pki_types::ServerName;
-use rustls::{ClientConnection, StreamOwned};
+use rustls::{ClientConfig, ClientConnection, StreamOwned};
+use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{
-    Buffers, ConnectionDetails, Connector, LazyBuffers, NextTimeout, Transport, TransportAdapter,
+    Buffers, ConnectionDetails, Connector, LazyBuffers, NextTimeout, TcpConnector, Transport,
+    TransportAdapter,
 };
+
+/// Returns an HTTP client whose connections all use `tls`.
+pub fn https_agent(config: ureq::config::Config, tls: Arc<ClientConfig>) -> ureq::Agent {
+    let connector = ().chain(TcpConnector::default()).chain(Https(tls));
+    ureq::Agent::with_parts(config, connector, DefaultResolver::default())
+}
 
 /// Wraps each connection in TLS.
 #[derive(Debug)]
-pub(super) struct Https(pub(super) Tls);
+struct Https(Arc<ClientConfig>);
 
 impl<In: Transport> Connector<In> for Https {
     type Out = Encrypted;
@@ -24,7 +32,7 @@ impl<In: Transport> Connector<In> for Https {
         let Some(tcp) = tcp else { return Ok(None) };
         let host = details.uri.host().unwrap_or_default().trim_matches(['[', ']']);
         let name = ServerName::try_from(host.to_owned()).map_err(|_| ureq::Error::HostNotFound)?;
-        let session = ClientConnection::new(self.0.rustls(), name).map_err(std::io::Error::other)?;
+        let session = ClientConnection::new(Arc::clone(&self.0), name).map_err(std::io::Error::other)?;
         let config = details.config;
         Ok(Some(Encrypted {
             buffers: LazyBuffers::new(config.input_buffer_size(), config.output_buffer_size()),
@@ -36,7 +44,7 @@ impl<In: Transport> Connector<In> for Https {
     }
 }
 
-pub(super) struct Encrypted {
+struct Encrypted {
     buffers: LazyBuffers,
     stream: StreamOwned<ClientConnection, TransportAdapter>,
 }
