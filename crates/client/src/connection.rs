@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anabranch_wire::ErrorCode;
 use anabranch_wire::api::ApiKey;
@@ -27,13 +28,17 @@ pub(crate) const SETUP_BYTES_MAX: usize = 1 << 20;
 /// Memory that is reserved for a response before it arrives.
 const RESERVED_BYTES_MAX: usize = 9 << 20;
 
+/// Bytes of a request that must leave within one silence timeout.
+const WRITE_BYTES_MAX: usize = 128 << 10;
+
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 
 /// A connection that has negotiated versions and has logged in.
 ///
-/// It has no timeouts. After an error, or a call that was cancelled, it must be dropped.
+/// It has no timeouts, unless [one is set](Self::set_silence_timeout). After an error, or a call that was cancelled,
+/// it must be dropped.
 pub struct Connection {
     pub(crate) stream: Box<dyn Stream>,
     pub(crate) address: Address,
@@ -42,6 +47,7 @@ pub struct Connection {
     pub(crate) login_due: Option<Instant>,
     versions: BTreeMap<i16, RangeInclusive<i16>>,
     correlation_id: i32,
+    silence_timeout: Option<Duration>,
 }
 
 impl Connection {
@@ -70,6 +76,7 @@ impl Connection {
             login_due: None,
             versions: BTreeMap::new(),
             correlation_id: 0,
+            silence_timeout: None,
         };
         match connection.negotiate().await {
             Ok(()) => Ok(connection),
@@ -78,6 +85,12 @@ impl Connection {
             }
             Err(kind) => Err(kind),
         }
+    }
+
+    /// Makes a call fail with [`ErrorKind::Timeout`] when no byte was sent or received for so long. A large response
+    /// on a slow link may take longer in total.
+    pub fn set_silence_timeout(&mut self, time: Duration) {
+        self.silence_timeout = Some(time);
     }
 
     /// Sends a request in the newest of `versions` that the broker has, and returns its response.
@@ -121,9 +134,12 @@ impl Connection {
 
     /// Sends a frame, and returns the response without its length.
     pub(crate) async fn exchange(&mut self, id: i32, frame: &[u8], limit: usize) -> Result<Bytes, ErrorKind> {
-        self.stream.write_all(frame).await?;
-        self.stream.flush().await?;
-        let claimed = self.stream.read_i32().await?;
+        let silence = self.silence_timeout;
+        for part in frame.chunks(WRITE_BYTES_MAX) {
+            within(silence, self.stream.write_all(part)).await?;
+        }
+        within(silence, self.stream.flush()).await?;
+        let claimed = within(silence, self.stream.read_i32()).await?;
         let is_first = self.versions.is_empty();
         let length = match usize::try_from(claimed) {
             Ok(length) if (4..=limit).contains(&length) => length,
@@ -133,16 +149,13 @@ impl Connection {
                 return Err(ErrorKind::Protocol(text));
             }
         };
-        // Beyond that the buffer grows with the bytes that arrive, not with the length that is claimed. With one spare
-        // byte the read that finds the end does not enlarge it.
-        let mut response = Vec::with_capacity(length.min(RESERVED_BYTES_MAX) + 1);
-        if (&mut self.stream)
-            .take(length as u64)
-            .read_to_end(&mut response)
-            .await?
-            < length
-        {
-            return Err(std::io::Error::from(std::io::ErrorKind::UnexpectedEof).into());
+        // Beyond that the buffer grows with the bytes that arrive, not with the length that is claimed.
+        let mut response = Vec::with_capacity(length.min(RESERVED_BYTES_MAX));
+        let mut rest = (&mut self.stream).take(length as u64);
+        while response.len() < length {
+            if within(silence, rest.read_buf(&mut response)).await? == 0 {
+                return Err(std::io::Error::from(std::io::ErrorKind::UnexpectedEof).into());
+            }
         }
         match response.starts_with(&id.to_be_bytes()) {
             true => Ok(response.into()),
@@ -214,6 +227,17 @@ impl Connection {
             }
         }
     }
+}
+
+/// Waits for one read or write, without a limit if `time` is `None`.
+async fn within<T>(
+    time: Option<Duration>,
+    io: impl Future<Output = std::io::Result<T>>,
+) -> Result<T, ErrorKind> {
+    Ok(match time {
+        Some(time) => timeout(time, io).await.map_err(|_| ErrorKind::Timeout)??,
+        None => io.await?,
+    })
 }
 
 /// Connects to the first address of the host that accepts.

@@ -9,6 +9,7 @@
 //! - `steering`: what Fetch and ListOffsets show of seeks and pauses.
 //! - `transactions`: offsets that are committed in transactions.
 //! - `planning`: planning rounds, the decision log, and admin requests.
+//! - `upstream`: what only a node in front of Kafka needs.
 
 mod deleted_records;
 mod planning;
@@ -16,6 +17,7 @@ mod requests;
 mod slices;
 mod steering;
 mod transactions;
+mod upstream;
 
 pub use planning::PlanningPass;
 

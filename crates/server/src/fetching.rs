@@ -42,6 +42,10 @@ use crate::upstream::{self, Relay};
 /// In upstream mode, the first and the longest wait for batches that the cache lacks. Their arrival ends it early.
 const MISS_WAIT: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(100));
 
+/// In upstream mode, how long a fetch that would be empty waits for such batches, even beyond its own deadline. Kafka
+/// waits for its disk likewise, and clients rely on a batch below the high watermark.
+const LOAD_WAIT: Duration = Duration::from_secs(5);
+
 /// Who sent a fetch.
 pub(crate) struct Client {
     pub(crate) caller: Caller,
@@ -81,6 +85,7 @@ pub(crate) async fn run(
     mut deadline: Instant,
     read_committed: bool,
 ) -> Result<Done, Close> {
+    let mut load_deadline = deadline.max(Instant::now() + LOAD_WAIT);
     let withheld = match broker.upstream {
         Some(_) => upstream::fetch::prepare(broker, &fetch, client.relay.as_deref()).await?,
         None => None,
@@ -95,10 +100,12 @@ pub(crate) async fn run(
     };
     let mut before = Look::new();
     loop {
-        let final_look = deadline <= Instant::now() || broker.shared.shutdown.phase() >= Phase::Draining;
-        let (look, ticket) = look(broker, &fetch, &mut sender, None, final_look);
+        let is_draining = broker.shared.shutdown.phase() >= Phase::Draining;
+        let final_look = deadline <= Instant::now() || is_draining;
+        let (mut look, ticket) = look(broker, &fetch, &mut sender, None, final_look);
         if !final_look && Fetch::has_lost_slice(&before, &look) {
             deadline = Instant::now();
+            load_deadline = deadline;
             continue;
         }
         if Fetch::has_slices(&look) {
@@ -121,11 +128,19 @@ pub(crate) async fn run(
                     _ => read(broker, &fetch, &look, meter).await,
                 };
                 let is_searched = Fetch::has_slices(&look) && broker.note_searches(&look, &reads);
-                if final_look || allowed == 0 || fetch.is_enough(&reads) || fetch.is_cut_short(&look, &reads)
-                {
+                let is_unloaded = has_missed && size(&reads) == 0 && reads.iter().all(Result::is_ok);
+                let is_due = if is_unloaded {
+                    is_draining || load_deadline <= Instant::now()
+                } else {
+                    final_look || allowed == 0 || fetch.is_enough(&reads) || fetch.is_cut_short(&look, &reads)
+                };
+                if is_due {
                     match broker.reserve(&look, &reads) {
                         Some(after) => {
                             let delay = charge(broker, &sender.client, &look, &reads);
+                            if is_unloaded {
+                                upstream::fetch::reject_unloaded(&fetch, &mut look);
+                            }
                             return Ok(finish(broker, &fetch, look, reads, (after, permit, delay)));
                         }
                         None => continue,
@@ -137,7 +152,8 @@ pub(crate) async fn run(
                     continue;
                 }
                 if has_missed {
-                    wake_at = deadline.min(Instant::now() + miss_wait);
+                    let limit = if is_unloaded { load_deadline } else { deadline };
+                    wake_at = limit.min(Instant::now() + miss_wait);
                     miss_wait = MISS_WAIT.1.min(2 * miss_wait);
                 }
                 // Parks only if nothing has moved since; else there is something to read.
@@ -234,7 +250,7 @@ fn look(
             broker.pass_on(core, outcome);
         }
         let is_same = before.is_some_and(|before| *before == look);
-        if is_last || fetch.bytes_min == 0 || !(is_same || fetch.finds_nothing(&look)) {
+        if is_last || !(is_same || (fetch.bytes_min > 0 && fetch.finds_nothing(&look))) {
             return (look, None);
         }
         let logs: Vec<LogId> = look.iter().flatten().map(|seen| seen.log).collect();

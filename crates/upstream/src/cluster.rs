@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::{Failure, error_code, lock};
 
-/// The time for a request that the broker does not hold back on purpose.
+/// How long a broker may be silent after a request that it does not hold back on purpose.
 pub const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The time for one broker to respond where any other would do.
@@ -140,7 +140,8 @@ impl Cluster {
         }
     }
 
-    /// Sends a request once, in the newest of `versions` that the broker has.
+    /// Sends a request once, in the newest of `versions` that the broker has. `timeout` bounds the wait for a
+    /// connection, and each silence on it: a response that keeps arriving may take longer.
     ///
     /// # Errors
     /// [`Failure`]. Error codes in the response are the caller's; after one that says "moved", call [`Self::forget`].
@@ -171,8 +172,8 @@ impl Cluster {
             return Err(Failure::NotSent(timed_out(address)));
         };
         let mut connection = self.connection(address, R::KEY, &versions, deadline).await?;
-        let response = timeout_at(deadline, connection.call(versions, request)).await;
-        match response.unwrap_or_else(|_| Err(timed_out(address))) {
+        connection.set_silence_timeout(timeout);
+        match connection.call(versions, request).await {
             Ok(response) => {
                 let mut idle = lock(&self.idle);
                 idle.entry(address.clone())

@@ -34,6 +34,52 @@ pub type Partitions = BTreeMap<String, BTreeSet<i32>>;
 /// An offset and its metadata, by topic name, topic id and partition.
 pub type Offsets = BTreeMap<(String, Uuid, i32), (i64, String)>;
 
+/// The leader epoch to commit with an offset, by topic id and partition; -1 for those that are missing.
+pub type LeaderEpochs = BTreeMap<(Uuid, i32), i32>;
+
+/// Kafka's error for each offset that it did not store, under its key in [`Offsets`].
+pub type Rejections = BTreeMap<(String, Uuid, i32), ErrorCode>;
+
+/// What a partition's error code in an OffsetCommit response calls for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Remedy {
+    None,
+    /// Commit fewer offsets at once, or a single one without its metadata.
+    Shrink,
+    /// The other offsets and the lock are not affected.
+    Report,
+    /// The error concerns the coordinator or the placeholder.
+    Fail,
+}
+
+fn remedy(error: ErrorCode) -> Remedy {
+    match error {
+        // The offsets of a deleted topic have nowhere to go.
+        ErrorCode::None | ErrorCode::UnknownTopicId | ErrorCode::UnknownTopicOrPartition => Remedy::None,
+        // Kafka 4 has the last of these for a commit that is larger than a batch of its offsets topic.
+        ErrorCode::OffsetMetadataTooLarge
+        | ErrorCode::InvalidCommitOffsetSize
+        | ErrorCode::UnknownServerError => Remedy::Shrink,
+        ErrorCode::TopicAuthorizationFailed => Remedy::Report,
+        _ => Remedy::Fail,
+    }
+}
+
+/// Returns smaller commits of the same offsets; none if there is only one offset, without metadata.
+fn shrink(mut offsets: Offsets) -> Vec<Offsets> {
+    if let Some(middle) = offsets
+        .keys()
+        .nth(offsets.len() / 2)
+        .filter(|_| offsets.len() > 1)
+        .cloned()
+    {
+        let upper = offsets.split_off(&middle);
+        return vec![offsets, upper];
+    }
+    offsets.retain(|_, (_, metadata)| !std::mem::take(metadata).is_empty());
+    Vec::from_iter((!offsets.is_empty()).then_some(offsets))
+}
+
 /// Who is in a group in Kafka.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Occupants {
@@ -50,6 +96,7 @@ pub struct Placeholder {
     member: Member,
     /// What its subscription and assignment list. Kafka does not expire the offsets of these topics.
     listed: Partitions,
+    has_dropped_metadata: bool,
 }
 
 impl Placeholder {
@@ -68,6 +115,7 @@ impl Placeholder {
         Self {
             member,
             listed: Partitions::new(),
+            has_dropped_metadata: false,
         }
     }
 
@@ -177,6 +225,48 @@ impl Placeholder {
         if offsets.is_empty() {
             return self.member.heartbeat(TIMEOUT).await;
         }
+        let rejected = self.commit_each(offsets, &LeaderEpochs::new()).await?;
+        rejected
+            .into_values()
+            .next()
+            .map_or(Ok(()), |error| Err(Failure::Rejected(error)))
+    }
+
+    /// Commits as many of these offsets as Kafka accepts, and returns the others. An offset whose metadata is too large
+    /// for Kafka is committed without it. Before its first join the placeholder commits as a tool does.
+    ///
+    /// # Errors
+    /// [`Failure`]. One that is not transient may mean that the group is no longer locked.
+    pub async fn commit_each(
+        &mut self,
+        offsets: &Offsets,
+        epochs: &LeaderEpochs,
+    ) -> Result<Rejections, Failure> {
+        let (mut parts, mut rejected) = (vec![offsets.clone()], Rejections::new());
+        while let Some(mut part) = parts.pop().filter(|part| !part.is_empty()) {
+            let errors = self.send_commit(&part, epochs).await?;
+            for key in part.keys() {
+                rejected.remove(key);
+            }
+            part.retain(|key, _| {
+                errors
+                    .get(key)
+                    .is_some_and(|error| remedy(*error) == Remedy::Shrink)
+            });
+            let smaller = shrink(part);
+            if smaller.len() == 1 && !std::mem::replace(&mut self.has_dropped_metadata, true) {
+                tracing::warn!(
+                    group = self.member.group,
+                    "Kafka rejects the metadata of a commit, and gets the offset without it; check its offset.metadata.max.bytes"
+                );
+            }
+            parts.extend(smaller);
+            rejected.extend(errors);
+        }
+        Ok(rejected)
+    }
+
+    async fn send_commit(&mut self, offsets: &Offsets, epochs: &LeaderEpochs) -> Result<Rejections, Failure> {
         let (mut topics, mut unlisted) = (Vec::<OffsetCommitRequestTopic>::new(), Partitions::new());
         for ((name, topic_id, index), (offset, metadata)) in offsets {
             if !self.listed.get(name).is_some_and(|listed| listed.contains(index)) {
@@ -185,7 +275,7 @@ impl Placeholder {
             let partition = OffsetCommitRequestPartition {
                 partition_index: *index,
                 committed_offset: *offset,
-                committed_leader_epoch: -1,
+                committed_leader_epoch: epochs.get(&(*topic_id, *index)).copied().unwrap_or(-1),
                 committed_metadata: Some(metadata.clone()),
             };
             match topics.last_mut().filter(|topic| topic.name == *name) {
@@ -206,7 +296,7 @@ impl Placeholder {
             group_id: member.group.clone(),
             generation_id_or_member_epoch: member.generation,
             member_id: member.id.clone(),
-            group_instance_id: Some(member.instance.clone()),
+            group_instance_id: (member.generation >= 0).then(|| member.instance.clone()),
             topics,
             ..Default::default()
         };
@@ -214,17 +304,31 @@ impl Placeholder {
             .cluster
             .call(member.target(), 7..=10, &request, 2 * TIMEOUT)
             .await?;
-        let mut codes = response
-            .topics
-            .iter()
-            .flat_map(|topic| &topic.partitions)
-            .map(|one| one.error_code);
-        // The offsets of a deleted topic have nowhere to go.
-        let is_error = |code: &i16| {
-            use ErrorCode::{UnknownTopicId, UnknownTopicOrPartition};
-            *code != 0 && !matches!(error_code(*code), UnknownTopicId | UnknownTopicOrPartition)
-        };
-        self.member.check(codes.find(is_error).unwrap_or(0))
+        let mut rejected = Rejections::new();
+        for topic in &response.topics {
+            // The response has either the name or the id, by its version.
+            let is_same = |sent: &&OffsetCommitRequestTopic| {
+                sent.name == topic.name || (topic.name.is_empty() && sent.topic_id == topic.topic_id)
+            };
+            for one in &topic.partitions {
+                let error = error_code(one.error_code);
+                if remedy(error) == Remedy::None {
+                    continue;
+                }
+                match request
+                    .topics
+                    .iter()
+                    .find(is_same)
+                    .filter(|_| remedy(error) != Remedy::Fail)
+                {
+                    Some(sent) => {
+                        rejected.insert((sent.name.clone(), sent.topic_id, one.partition_index), error);
+                    }
+                    None => self.member.check(one.error_code)?,
+                }
+            }
+        }
+        Ok(rejected)
     }
 
     /// Unlocks the group.
@@ -241,6 +345,24 @@ impl Placeholder {
 /// # Errors
 /// [`Failure`]
 pub async fn committed(
+    cluster: &Cluster,
+    group: &str,
+    partitions: Option<&Partitions>,
+    require_stable: bool,
+) -> Result<InheritedOffsets, Failure> {
+    let mut offsets = committed_with_epochs(cluster, group, partitions, require_stable).await?;
+    offsets
+        .values_mut()
+        .flat_map(BTreeMap::values_mut)
+        .for_each(|one| one.leader_epoch = -1);
+    Ok(offsets)
+}
+
+/// Returns a group's [`committed`] offsets with Kafka's leader epochs, which a node's clients must not see.
+///
+/// # Errors
+/// [`Failure`]
+pub async fn committed_with_epochs(
     cluster: &Cluster,
     group: &str,
     partitions: Option<&Partitions>,
@@ -265,7 +387,7 @@ pub async fn committed(
             let fetched = FetchedOffset {
                 partition: one.partition_index,
                 offset: one.committed_offset,
-                leader_epoch: -1,
+                leader_epoch: one.committed_leader_epoch,
                 metadata: one.metadata.unwrap_or_default(),
                 error: error_code(one.error_code),
             };
@@ -274,4 +396,24 @@ pub async fn committed(
         (topic.name, partitions.collect())
     });
     Ok(topics.collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_commit_that_is_too_large_is_halved_and_loses_its_metadata_last() {
+        let offsets = |indexes: std::ops::Range<i32>, metadata: &str| {
+            Offsets::from_iter(
+                indexes.map(|index| (("t".to_owned(), [1; 16], index), (7, metadata.to_owned()))),
+            )
+        };
+        assert_eq!(
+            shrink(offsets(0..3, "m")),
+            [offsets(0..1, "m"), offsets(1..3, "m")]
+        );
+        assert_eq!(shrink(offsets(0..1, "m")), [offsets(0..1, "")]);
+        assert!(shrink(offsets(0..1, "")).is_empty() && shrink(Offsets::new()).is_empty());
+    }
 }

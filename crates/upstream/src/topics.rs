@@ -6,8 +6,13 @@ use std::sync::Arc;
 use anabranch_core::log::ObservedBounds;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::describe_configs::DescribeConfigsResource;
-use anabranch_wire::msg::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
-use anabranch_wire::msg::{DescribeConfigsRequest, ListOffsetsRequest};
+use anabranch_wire::msg::list_offsets::{
+    ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsTopic,
+};
+use anabranch_wire::msg::offset_for_leader_epoch::{
+    EpochEndOffset, OffsetForLeaderPartition, OffsetForLeaderTopic,
+};
+use anabranch_wire::msg::{DescribeConfigsRequest, ListOffsetsRequest, OffsetForLeaderEpochRequest};
 use tokio::task::JoinSet;
 
 use crate::Failure;
@@ -33,28 +38,51 @@ pub async fn list_offsets(
     asked: &BTreeMap<Partition, i64>,
     read_committed: bool,
 ) -> Listed {
-    let partitions: Vec<_> = asked
-        .keys()
-        .map(|(topic, index)| (topic.as_str(), *index))
-        .collect();
-    let mut listed = Listed::new();
-    let mut by_leader: BTreeMap<i32, BTreeMap<String, Vec<ListOffsetsPartition>>> = BTreeMap::new();
-    for ((at, timestamp), leader) in asked.iter().zip(cluster.leaders(&partitions).await) {
-        let unanswered = Failure::Rejected(ErrorCode::LeaderNotAvailable);
-        listed.insert(at.clone(), Err(leader.clone().err().unwrap_or(unanswered)));
+    let listed = list_with_epochs(cluster, asked, read_committed).await.into_iter();
+    listed
+        .map(|(at, found)| (at, found.map(|one| (one.offset, one.timestamp))))
+        .collect()
+}
+
+type Results<T> = BTreeMap<Partition, Result<T, Failure>>;
+
+/// The entries of requests, by leader and topic.
+type ByLeader<P> = BTreeMap<i32, BTreeMap<String, Vec<P>>>;
+
+/// Sorts the entries of a request by leader. Also returns the failure that each partition has until its leader responds.
+async fn by_leader<P, T>(cluster: &Cluster, asked: BTreeMap<Partition, P>) -> (ByLeader<P>, Results<T>) {
+    let partitions = Vec::from_iter(asked.keys().map(|(topic, index)| (topic.as_str(), *index)));
+    let leaders = cluster.leaders(&partitions).await;
+    let (mut sorted, mut results) = (ByLeader::new(), Results::new());
+    for ((at, entry), leader) in asked.into_iter().zip(leaders) {
         if let Ok(leader) = leader {
-            let of_topic = by_leader
+            sorted
                 .entry(leader)
                 .or_default()
                 .entry(at.0.clone())
-                .or_default();
-            of_topic.push(ListOffsetsPartition {
-                partition_index: at.1,
-                timestamp: *timestamp,
-                ..Default::default()
-            });
+                .or_default()
+                .push(entry);
         }
+        let unanswered = Failure::Rejected(ErrorCode::LeaderNotAvailable);
+        results.insert(at, Err(leader.err().unwrap_or(unanswered)));
     }
+    (sorted, results)
+}
+
+async fn list_with_epochs(
+    cluster: &Arc<Cluster>,
+    asked: &BTreeMap<Partition, i64>,
+    read_committed: bool,
+) -> Results<ListOffsetsPartitionResponse> {
+    let entries = BTreeMap::from_iter(asked.iter().map(|(at, timestamp)| {
+        let entry = ListOffsetsPartition {
+            partition_index: at.1,
+            timestamp: *timestamp,
+            ..Default::default()
+        };
+        (at.clone(), entry)
+    }));
+    let (by_leader, mut listed) = by_leader(cluster, entries).await;
     let mut calls = JoinSet::new();
     for (leader, topics) in by_leader {
         let request = ListOffsetsRequest {
@@ -81,7 +109,7 @@ pub async fn list_offsets(
                     cluster.forget_leaders(&topic.name);
                 }
                 if let Some(found) = listed.get_mut(&(topic.name.clone(), one.partition_index)) {
-                    *found = Failure::check(one.error_code).map(|()| (one.offset, one.timestamp));
+                    *found = Failure::check(one.error_code).map(|()| one.clone());
                 }
             }
         }
@@ -89,35 +117,91 @@ pub async fn list_offsets(
     listed
 }
 
+/// Asks the leaders where an earlier leader epoch of each partition ends in their logs (KIP-320).
+pub(crate) async fn epoch_ends(
+    cluster: &Cluster,
+    asked: BTreeMap<Partition, OffsetForLeaderPartition>,
+) -> Results<EpochEndOffset> {
+    let (by_leader, mut ends) = by_leader(cluster, asked).await;
+    for (leader, topics) in by_leader {
+        let request = OffsetForLeaderEpochRequest {
+            replica_id: -1,
+            topics: Vec::from_iter(
+                topics
+                    .into_iter()
+                    .map(|(topic, partitions)| OffsetForLeaderTopic { topic, partitions }),
+            ),
+        };
+        let response = cluster
+            .call(Target::Broker(leader), 3..=4, &request, TIMEOUT)
+            .await;
+        for topic in response.into_iter().flat_map(|response| response.topics) {
+            for one in topic.partitions {
+                ends.insert(
+                    (topic.topic.clone(), one.partition),
+                    Failure::check(one.error_code).map(|()| one),
+                );
+            }
+        }
+    }
+    ends
+}
+
+/// The bounds of a partition under one leader.
+#[derive(Clone, Copy, Debug)]
+pub struct LeaderReport {
+    /// The bounds.
+    pub bounds: ObservedBounds,
+    pub(crate) leader_epoch: i32,
+}
+
 /// Returns the current bounds of each of these partitions.
 pub async fn bounds(
     cluster: &Arc<Cluster>,
     partitions: &[Partition],
 ) -> BTreeMap<Partition, Result<ObservedBounds, Failure>> {
+    let reports = reports(cluster, partitions).await.into_iter();
+    reports
+        .map(|(at, report)| (at, report.map(|report| report.bounds)))
+        .collect()
+}
+
+/// Returns the current bounds and leader epoch of each of these partitions.
+pub async fn reports(
+    cluster: &Arc<Cluster>,
+    partitions: &[Partition],
+) -> BTreeMap<Partition, Result<LeaderReport, Failure>> {
     let at = |timestamp| partitions.iter().map(|one| (one.clone(), timestamp)).collect();
     let (earliest, latest) = (at(EARLIEST), at(LATEST));
     let (starts, stable, ends) = tokio::join!(
-        list_offsets(cluster, &earliest, false),
-        list_offsets(cluster, &latest, true),
-        list_offsets(cluster, &latest, false),
+        list_with_epochs(cluster, &earliest, false),
+        list_with_epochs(cluster, &latest, true),
+        list_with_epochs(cluster, &latest, false),
     );
     let all = starts
         .into_iter()
         .zip(stable.into_values())
         .zip(ends.into_values());
-    let one = |(((partition, start), stable), end): (((Partition, _), _), _)| {
-        let offset = |found: Result<(i64, i64), Failure>| found.map(|(offset, _)| offset);
-        let bounds = || {
-            Ok(ObservedBounds::default().merged(ObservedBounds {
-                start: offset(start)?,
-                last_stable: offset(stable)?,
-                high_watermark: offset(end)?,
+    all.map(|(((partition, start), stable), end)| {
+        let report = || {
+            let (start, stable, end) = (start?, stable?, end?);
+            if stable.leader_epoch != end.leader_epoch {
+                return Err(Failure::Rejected(ErrorCode::NotLeaderOrFollower));
+            }
+            let bounds = ObservedBounds::default().merged(ObservedBounds {
+                start: start.offset,
+                last_stable: stable.offset,
+                high_watermark: end.offset,
                 end: 0,
-            }))
+            });
+            Ok(LeaderReport {
+                bounds,
+                leader_epoch: end.leader_epoch,
+            })
         };
-        (partition, bounds())
-    };
-    all.map(one).collect()
+        (partition, report())
+    })
+    .collect()
 }
 
 /// The values of some configuration keys of one topic.

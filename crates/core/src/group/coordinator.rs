@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anabranch_wire::ErrorCode;
 
+use super::api::Caller;
 use super::broker_assigned::{Holds, Parked, PendingIds, Regexes};
 use super::client_assigned::{Barrier, Phase};
 use super::hooks::{Event, Hooks};
@@ -168,6 +169,17 @@ impl<H: Hooks> GroupCoordinator<H> {
         for (group, member) in members {
             self.restart_session(now.mono_ms, &group, &member);
             self.watch_release(now.mono_ms, &group, &member);
+        }
+        self.timers.note_recovered();
+    }
+
+    /// Shortens the sessions of the members like `caller` that have been silent since the recovery.
+    pub(crate) fn end_session_grace(&mut self, now: Now, group: &str, caller: &Caller, grace_ms: u64) {
+        for member in self.members(now, group) {
+            if member.client_id == caller.client_id && member.client_host == caller.host {
+                let session = TimerKey::new(group, &member.member_id, TimerKind::Session);
+                self.timers.shorten_recovered(session, grace_ms);
+            }
         }
     }
 

@@ -49,11 +49,14 @@ impl TimerKey {
 pub(crate) struct Timers {
     at: BTreeMap<TimerKey, u64>,
     queue: BTreeSet<(u64, TimerKey)>,
+    /// The deadlines that a recovery has set, and that have not moved since.
+    recovered: BTreeSet<TimerKey>,
 }
 
 impl Timers {
     /// Sets or moves a deadline.
     pub(crate) fn set(&mut self, key: TimerKey, at_ms: u64) {
+        self.recovered.remove(&key);
         if let Some(old) = self.at.insert(key.clone(), at_ms) {
             let mut entry = (old, key);
             self.queue.remove(&entry);
@@ -71,8 +74,21 @@ impl Timers {
         }
     }
 
+    /// Notes that all present deadlines were set by a recovery.
+    pub(crate) fn note_recovered(&mut self) {
+        self.recovered = self.at.keys().cloned().collect();
+    }
+
+    /// Brings a deadline forward, if it has not moved since the recovery.
+    pub(crate) fn shorten_recovered(&mut self, key: TimerKey, by_ms: u64) {
+        if let Some(at_ms) = self.get(&key).filter(|_| self.recovered.contains(&key)) {
+            self.set(key, at_ms.saturating_sub(by_ms));
+        }
+    }
+
     /// Forgets a deadline.
     pub(crate) fn cancel(&mut self, key: &TimerKey) {
+        self.recovered.remove(key);
         if let Some(at) = self.at.remove(key) {
             self.queue.remove(&(at, key.clone()));
         }
@@ -122,6 +138,7 @@ impl Timers {
         }
         let (_, key) = self.queue.pop_first()?;
         self.at.remove(&key);
+        self.recovered.remove(&key);
         Some(key)
     }
 }

@@ -77,6 +77,8 @@ pub(super) struct Inner {
     pub(super) bytes: usize,
     /// Logs that somebody is loading.
     loading: BTreeSet<LogId>,
+    /// Those of them that were forgotten meanwhile. Their load may have read what is gone, and is not kept.
+    outdated: BTreeSet<LogId>,
 }
 
 /// A log, and the first offset of a stretch.
@@ -153,7 +155,10 @@ struct Loading<'a> {
 
 impl Drop for Loading<'_> {
     fn drop(&mut self) {
-        self.cache.lock().loading.remove(&self.log);
+        let mut inner = self.cache.lock();
+        inner.loading.remove(&self.log);
+        inner.outdated.remove(&self.log);
+        drop(inner);
         self.cache.loaded.notify_all();
     }
 }
@@ -204,9 +209,12 @@ impl ScanCache {
         self.totals.add(cost);
     }
 
-    /// Forgets a log that is deleted, or was compacted.
+    /// Forgets a log that is deleted, or was compacted or truncated.
     pub fn forget(&self, log: LogId) {
         let mut inner = self.lock();
+        if inner.loading.contains(&log) {
+            inner.outdated.insert(log);
+        }
         let keys: Vec<_> = inner
             .stretches
             .range((log, Offset::MIN)..=(log, Offset::MAX))
@@ -293,6 +301,9 @@ impl ScanCache {
                 let opens = load.opens && stretch.opens_cheaply();
                 let extra = if opens { stretch.open(cost).1 } else { 0 };
                 let mut inner = self.lock();
+                if inner.outdated.contains(&log) {
+                    return Ok(first.or(Some(stretch)));
+                }
                 // From here on another reader has loaded it.
                 if first.is_some() && inner.find(log, stretch.first).is_some() {
                     return Ok(first);

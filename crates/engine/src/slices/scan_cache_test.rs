@@ -174,3 +174,33 @@ fn bytes_that_are_no_batch_are_named() {
             .is_some()
     );
 }
+
+#[test]
+fn a_load_from_before_a_truncation_is_not_kept() {
+    struct Truncated<'a>(Fake, &'a ScanCache);
+    impl Source for Truncated<'_> {
+        fn read(
+            &self,
+            log: LogId,
+            from: Offset,
+            upto: Offset,
+            most: usize,
+        ) -> Result<Vec<Bytes>, SourceError> {
+            self.0.read(log, from, upto, most).inspect(|_| self.1.forget(log))
+        }
+        fn bytes_between(&self, log: LogId, from: Offset, upto: Offset) -> u64 {
+            self.0.bytes_between(log, from, upto)
+        }
+        fn may_wait(&self) -> bool {
+            true
+        }
+    }
+    let cache = ScanCache::new(8 << 20);
+    let source = Truncated(small_batches(2), &cache);
+    cache
+        .stretch_at(&source, LOG, 0, 10, &mut Cost::default())
+        .unwrap();
+    assert_eq!(cache.bytes(), 0);
+    pass(&cache, &source.0);
+    assert!(cache.bytes() > 0);
+}

@@ -6,12 +6,13 @@ use std::time::Duration;
 use anabranch_core::cursor::SliceOffset;
 use anabranch_core::ids::{LogId, Offset};
 use anabranch_core::security::ResourceType;
-use anabranch_engine::fetch::{Fetch, Place};
+use anabranch_engine::fetch::{Fetch, Look, Place};
 use anabranch_engine::rights::Denied;
+use anabranch_engine::slice_fetch::Part;
 use anabranch_upstream::cluster::metadata_request;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::metadata::MetadataRequestTopic;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use super::relay::Resource;
 use super::{Relay, shard, topics};
@@ -21,7 +22,14 @@ use crate::connection::Close;
 /// Partitions of one Fetch that are probed. The client asks again for the others.
 const PROBES_MAX: usize = 8;
 
-const REFRESH_WAIT_MAX: Duration = Duration::from_secs(1);
+/// How long a Fetch waits for leaders if it has no partition that can be served without them.
+const CONFIRM_WAIT: Duration = Duration::from_secs(3);
+
+/// A leader that has owed its response for so long no longer holds up other partitions.
+const SILENT_AFTER: Duration = Duration::from_secs(1);
+
+/// The least wait before an error for such a leader, since some clients ask again at once.
+const ERROR_PAUSE: Duration = Duration::from_millis(20);
 
 /// Makes every client refresh its metadata and ask again at the same offset.
 const ASK_AGAIN: ErrorCode = ErrorCode::NotLeaderOrFollower;
@@ -33,12 +41,27 @@ struct Obstacles {
     errors: Vec<(usize, ErrorCode)>,
     /// Above the known bounds, or without any.
     beyond: Vec<(usize, LogId, Offset)>,
-    /// Read at an end that may be seconds old. The client would take it for the end of the partition.
-    unwatched: Vec<LogId>,
+    /// Not served before their leader has confirmed them. A slice is served even if its leader stays silent: its
+    /// high watermark is its own, and a loss of records ends its split.
+    unconfirmed: Vec<usize>,
+    /// The latest time since which a leader owes a confirmation, of a slice too.
+    owed_since: Option<Instant>,
     resources: BTreeSet<Resource>,
 }
 
-fn find_obstacles(broker: &Broker, fetch: &Fetch, lists_resources: bool) -> Obstacles {
+impl Obstacles {
+    /// Returns until when a Fetch of so many partitions waits for leaders; `None` if it need not.
+    fn confirm_deadline(&self, arrived: Instant, partitions: usize) -> Option<Instant> {
+        let (silent_at, latest) = (self.owed_since? + SILENT_AFTER, arrived + CONFIRM_WAIT);
+        Some(match self.unconfirmed.len() {
+            0 => silent_at.min(latest),
+            count if count < partitions => silent_at.clamp(arrived + ERROR_PAUSE, latest),
+            _ => latest,
+        })
+    }
+}
+
+fn find_obstacles(broker: &Broker, fetch: &Fetch, arrived: Instant, lists_resources: bool) -> Obstacles {
     let (shard, mut found, mut position) = (shard(broker), Obstacles::default(), 0);
     let distrusts_slices = shard
         .distrusts_slices_until
@@ -83,21 +106,23 @@ fn find_obstacles(broker: &Broker, fetch: &Fetch, lists_resources: bool) -> Obst
                         .filter(|_| lists_resources)
                         .map(|group| (ResourceType::Group, group.to_owned())),
                 );
-                match shard.logs.fetched(log.id(), slice.is_some()) {
+                let owed_since =
+                    shard
+                        .logs
+                        .unconfirmed_since(log.id(), slice.is_none().then_some(want.offset), arrived);
+                let fetched = shard.logs.fetched(log.id(), slice.is_some());
+                found.owed_since = found.owed_since.max(owed_since.filter(|_| fetched.is_ok()));
+                match fetched {
                     Err(error) => found.errors.push((position - 1, error)),
                     // OFFSET_OUT_OF_RANGE would make a member of a lost journal skip records.
                     Ok(_) if slice.is_some() && group.is_none() && distrusts_slices => {
                         found.errors.push((position - 1, ASK_AGAIN));
                     }
+                    Ok(_) if slice.is_none() && owed_since.is_some() => found.unconfirmed.push(position - 1),
                     Ok(Some(bounds)) if slice.is_some() || want.offset <= bounds.end => {
-                        if slice.is_none()
-                            && want.offset >= bounds.last_stable
-                            && !shard.logs.is_watched(log.id())
-                        {
-                            found.unwatched.push(log.id());
-                        }
                         if (log.start(), log.next_offset(), log.last_stable_offset())
                             != (bounds.start, bounds.end, bounds.last_stable)
+                            || log.high_watermark() != bounds.high_watermark
                         {
                             outdated.push(log.id());
                         }
@@ -121,7 +146,9 @@ pub(crate) async fn prepare(
     relay: Option<&Relay>,
 ) -> Result<Option<Denied>, Close> {
     let logs = &shard(broker).logs;
-    let mut found = find_obstacles(broker, fetch, relay.is_some());
+    let (arrived, mut confirmations) = (Instant::now(), logs.confirmations());
+    let find = || find_obstacles(broker, fetch, arrived, relay.is_some());
+    let mut found = find();
     // Kafka ignores the names in a request that has ids.
     let (by_name, by_id): (Vec<_>, Vec<_>) = found.unknown.drain(..).partition(|topic| topic.name.is_some());
     for unknown in [by_name, by_id].into_iter().filter(|unknown| !unknown.is_empty()) {
@@ -129,18 +156,22 @@ pub(crate) async fn prepare(
         request.topics = Some(unknown);
         // The topic stays unknown otherwise, and the client asks again.
         let _ = topics::adopt_requested(broker, &request).await;
-        found = find_obstacles(broker, fetch, relay.is_some());
+        found = find();
+    }
+    while let Some(deadline) = found.confirm_deadline(arrived, fetch.wants().count())
+        && Instant::now() < deadline
+    {
+        let _ = timeout_at(deadline, confirmations.changed()).await;
+        found = find();
     }
     if !found.beyond.is_empty() {
         logs.refresh(&Vec::from_iter(found.beyond.iter().map(|(_, log, _)| *log)))
             .await;
-        found = find_obstacles(broker, fetch, relay.is_some());
+        found = find();
     }
-    if !found.unwatched.is_empty() {
-        // A leader that does not respond must not hold up the other partitions for long.
-        let _ = tokio::time::timeout(REFRESH_WAIT_MAX, logs.refresh(&found.unwatched)).await;
-        broker.with(|core| topics::publish(broker, core, &found.unwatched));
-    }
+    found
+        .errors
+        .extend(found.unconfirmed.iter().map(|position| (*position, ASK_AGAIN)));
     if let Some(relay) = relay {
         relay.learn(std::mem::take(&mut found.resources)).await?;
     }
@@ -153,4 +184,36 @@ pub(crate) async fn prepare(
         }
     }
     Ok(Denied::with_errors(fetch, found.errors))
+}
+
+/// Gives an error to the unsplit partitions of an empty response that have records: those did not arrive in time.
+pub(crate) fn reject_unloaded(fetch: &Fetch, look: &mut Look) {
+    for (seen, want) in look.iter_mut().zip(fetch.wants()) {
+        if seen
+            .as_ref()
+            .is_ok_and(|seen| seen.part == Part::Whole && want.offset < seen.end())
+        {
+            *seen = Err(ASK_AGAIN);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_silent_leader_holds_up_other_partitions_only_once() {
+        let since = Instant::now();
+        let found = Obstacles {
+            unconfirmed: vec![0],
+            owed_since: Some(since),
+            ..Obstacles::default()
+        };
+        let later = since + 2 * SILENT_AFTER;
+        assert_eq!(found.confirm_deadline(since, 2), Some(since + SILENT_AFTER));
+        assert_eq!(found.confirm_deadline(later, 2), Some(later + ERROR_PAUSE));
+        assert_eq!(found.confirm_deadline(later, 1), Some(later + CONFIRM_WAIT));
+        assert_eq!(Obstacles::default().confirm_deadline(since, 1), None);
+    }
 }

@@ -32,7 +32,7 @@ use crate::security::{Tls, first_users};
 use crate::shutdown::Phase;
 use crate::{Config, StartError, http, server};
 
-/// How long an owner that hands over waits for its clients' requests in flight.
+/// How long an owner that hands over waits for its clients' requests in flight, and then for its mirrors.
 const DRAIN_TIME: Duration = Duration::from_secs(1);
 
 /// What a shard keeps through all its roles.
@@ -198,11 +198,12 @@ impl Instance {
         }
     }
 
-    /// Responds to the requests in flight, and closes the connections.
+    /// Responds to the requests in flight, commits the last offsets to Kafka, and closes the connections.
     pub(super) async fn drain(&self) {
         self.broker.shared.shutdown.enter(Phase::Draining);
         self.broker.release_parked();
         let _ = tokio::time::timeout(DRAIN_TIME, self.door.empty()).await;
+        let _ = tokio::time::timeout(DRAIN_TIME, super::shard(&self.broker).locks.flush()).await;
         self.broker.shared.shutdown.enter(Phase::Cut);
     }
 }

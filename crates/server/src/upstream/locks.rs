@@ -11,7 +11,7 @@ use anabranch_core::Refused;
 use anabranch_core::cursor::Cursor;
 use anabranch_upstream::cluster::Cluster;
 use anabranch_wire::ErrorCode;
-use tokio::sync::{Notify, OwnedRwLockReadGuard, RwLock, oneshot};
+use tokio::sync::{Notify, OwnedRwLockReadGuard, RwLock, mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 
 use super::mirror::Mirror;
@@ -47,6 +47,8 @@ pub(super) struct Lock {
     pub(super) is_held: Arc<RwLock<bool>>,
     /// Wakes its [`Mirror`].
     pub(super) wake: Notify,
+    /// Its [`Mirror`] drops these after its next round.
+    pub(super) flushes: Mutex<Vec<mpsc::Sender<()>>>,
     notes: Mutex<Notes>,
 }
 
@@ -130,10 +132,18 @@ impl Locks {
             .for_each(|lock| lock.wake.notify_one());
     }
 
-    pub(super) fn wake_all(&self) {
-        lock(&self.groups)
-            .values()
-            .for_each(|lock| lock.wake.notify_one());
+    /// Waits until the mirror of each held group has tried to commit its present offsets.
+    pub(super) async fn flush(&self) {
+        let (flushing, mut flushed) = mpsc::channel(1);
+        for group in lock(&self.groups).values() {
+            if group.is_held.try_read().is_ok_and(|is_held| !*is_held) {
+                continue;
+            }
+            lock(&group.flushes).push(flushing.clone());
+            group.wake.notify_one();
+        }
+        drop(flushing);
+        flushed.recv().await;
     }
 
     /// Forgets the groups that are neither held nor waiting.
@@ -240,13 +250,13 @@ pub(super) async fn resume(broker: &Arc<Broker>) {
         });
         Vec::from_iter(held.map(|(id, _)| id.clone()))
     });
-    let (checking, mut checked) = tokio::sync::mpsc::channel::<()>(1);
+    let (checking, mut checked) = mpsc::channel::<()>(1);
     for group in held {
         let group_lock = shard(broker).locks.of(&group);
         *group_lock.is_held.write().await = true;
         let (mut mirror, checking) = (Mirror::new(broker, &group, &group_lock), checking.clone());
         spawn(broker, async move {
-            let is_held = mirror.confirm().await;
+            let is_held = mirror.confirm(true).await;
             drop(checking);
             if is_held {
                 mirror.keep().await;

@@ -8,8 +8,10 @@
 //! | `node` | the process: its sockets, and its place in the nodes' group |
 //! | `roles`, `instance` | one shard's way from standby to owner and back; the broker of one role |
 //! | `writing` | the journal's writes, snapshots and the lease |
-//! | `topics` | the upstream topics in the state, and their bounds |
+//! | `topics`, `topic_usage` | the upstream topics in the state, and their bounds; which of them are watched and kept |
+//! | `truncation` | where groups resume after Kafka has lost records |
 //! | `locks`, `mirror` | which groups are taken over; the task that keeps one locked and mirrored |
+//! | `split_mark` | whether an offset in Kafka still stands for a split cursor |
 //! | `fetch` | what a Fetch must know of Kafka first |
 //! | `relay` | a client's login and rights, as Kafka judges them |
 //! | `shown` | the nodes, and Kafka's offsets, for the HTTP API |
@@ -27,7 +29,10 @@ mod node;
 pub(crate) mod relay;
 mod roles;
 pub(crate) mod shown;
+mod split_mark;
+mod topic_usage;
 mod topics;
+mod truncation;
 mod writing;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -73,6 +78,8 @@ pub(crate) struct Shard {
     topics: topics::Directory,
     /// Until when an unknown slice id may be from a journal that was lost.
     distrusts_slices_until: Option<Instant>,
+    /// What the takeover has added to the first sessions of the members.
+    session_grace_ms: u64,
 }
 
 impl Shard {
@@ -81,9 +88,8 @@ impl Shard {
         format!("anabranch-{}-{}", self.node.config.name, self.index)
     }
 
-    /// Returns the commit metadata by which an offset in Kafka is known to be that of a split cursor of this shard.
-    fn split_mark(&self) -> String {
-        format!("anabranch:{}:{}", self.node.config.name, self.index)
+    fn split_mark(&self) -> split_mark::SplitMark {
+        split_mark::SplitMark::new(&self.node.config.name, self.index)
     }
 }
 

@@ -59,10 +59,9 @@ async fn call<R: Request>(
     versions: RangeInclusive<i16>,
     request: &R,
 ) -> Result<R::Response, Close> {
-    match tokio::time::timeout(TIMEOUT, connection.call(versions, request)).await {
-        Ok(response) => response.map_err(|error| Close::Upstream(error.to_string())),
-        Err(_) => Err(Close::Upstream("no response in time".to_owned())),
-    }
+    connection.set_silence_timeout(TIMEOUT);
+    let response = connection.call(versions, request).await;
+    response.map_err(|error| Close::Upstream(error.to_string()))
 }
 
 impl Relay {

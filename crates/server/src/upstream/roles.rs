@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anabranch_core::cursor::Cursor;
-use anabranch_core::ids::{LogId, Lsn, Now, Offset};
+use anabranch_core::ids::{LogId, Lsn, Now};
 use anabranch_core::meta::Command;
 use anabranch_engine::Engine;
 use anabranch_upstream::Failure;
@@ -17,7 +17,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use super::instance::{Instance, Sockets, recover};
-use super::{Auth, Context, Shard, locks, mirror, topics, writing};
+use super::{Auth, Context, Shard, locks, mirror, topics, truncation, writing};
 use crate::background;
 use crate::clock::Clock;
 use crate::journal::BrokerJournal;
@@ -29,6 +29,7 @@ const RETRY: Duration = Duration::from_millis(250);
 const PATIENCE: Duration = Duration::from_secs(15);
 
 /// Added to the members' first sessions if the former owner may be frozen. Clients need up to 70 s to leave it.
+/// It ends early for a member whose client joins again as a new member.
 const FROZEN_OWNER_GRACE_MS: u64 = 45_000;
 
 /// After a start without state, members of a lost journal may fetch slices for so long.
@@ -142,6 +143,7 @@ impl Supervisor {
             locks: locks::Locks::new(&self.node.cluster),
             topics: topics::Directory::default(),
             distrusts_slices_until: None,
+            session_grace_ms: 0,
         }
     }
 
@@ -248,6 +250,7 @@ impl Supervisor {
             recover(&self.node, &self.sockets.config, state, sessions_from).map_err(Error::Unusable)?;
         self.has_followed = true;
         let mut shard = self.shard(true);
+        shard.session_grace_ms = grace_ms;
         if state.snapshot.is_none() && state.entries.is_empty() {
             shard.distrusts_slices_until = Some(Instant::now() + LOST_JOURNAL_TIME);
         }
@@ -260,12 +263,7 @@ impl Supervisor {
         broker.chore(Engine::note_retention_clock);
         broker.chore(Engine::resume_slices);
         for log in unknown {
-            mirror::end_splits(
-                &broker,
-                log,
-                Offset::MAX,
-                "its topic is deleted, or it has no leader in Kafka",
-            );
+            truncation::end_splits(&broker, log);
         }
         let mut owner = Owner {
             writing: tokio::spawn(writing::run(Arc::clone(&broker), writer, state.stored_bytes)),
@@ -314,7 +312,6 @@ impl Supervisor {
         match lost {
             Some(why) => tracing::warn!(shard = self.index, "this node is no longer the owner: {why}"),
             None => {
-                super::shard(&broker).locks.wake_all();
                 owner.instance.drain().await;
                 let _ = tokio::time::timeout(Duration::from_secs(3), &mut owner.writing).await;
                 tracing::info!(shard = self.index, "this node has handed the shard over");

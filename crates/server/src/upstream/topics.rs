@@ -1,19 +1,21 @@
 //! Keeps the topics in the shard's state, and the bounds of their logs, in step with Kafka.
 //!
 //! A topic is adopted, with Kafka's id, when a client first names it. It counts as deleted when its name has another id,
-//! or has been unknown for a minute; never because one broker's Metadata lacks it.
+//! or has been unknown for a minute; never because one broker's Metadata lacks it. An unused topic is looked at only
+//! every five minutes, until it is dropped.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use anabranch_core::config::Values;
-use anabranch_core::group::Kind;
+use anabranch_core::group::{Effects, Kind};
 use anabranch_core::ids::{LogId, Offset, TopicId};
 use anabranch_core::log::{Log, ObservedBounds};
 use anabranch_core::meta::{Command, Resource, Topic};
 use anabranch_upstream::cluster::metadata_request;
 use anabranch_upstream::logs::{self, Logs};
+use anabranch_upstream::topics::LeaderReport;
 use anabranch_upstream::{Failure, topics};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::MetadataRequest;
@@ -21,6 +23,7 @@ use anabranch_wire::msg::metadata::MetadataResponseTopic;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
+use super::topic_usage::TopicUsage;
 use super::{RESERVED_PREFIX, lock, shard};
 use crate::broker::{Broker, Core, Update};
 
@@ -28,6 +31,9 @@ const POLICY: &str = "cleanup.policy";
 
 /// For so long a topic must be unknown to count as deleted, and the id of a deleted one is not adopted again.
 const DELETED_AFTER: Duration = Duration::from_secs(60);
+
+/// How often the topics are looked at that are not watched.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(300);
 
 /// What groups see of a log until its leader has reported. It must not look empty, or a split could skip it.
 pub(super) const UNKNOWN_BOUNDS: ObservedBounds = ObservedBounds {
@@ -43,6 +49,7 @@ pub(super) struct Directory {
     missing_since: Mutex<BTreeMap<TopicId, Instant>>,
     deleted_at: Mutex<BTreeMap<TopicId, Instant>>,
     doubted: Notify,
+    usage: Mutex<TopicUsage>,
 }
 
 /// Adds a topic's partitions from index `first` on to the upstream logs.
@@ -50,11 +57,14 @@ pub(super) fn register(
     logs: &Logs,
     topic: &Topic,
     first: usize,
-    bounds: impl Fn(i32) -> Option<ObservedBounds>,
+    report: impl Fn(i32) -> Option<LeaderReport>,
 ) {
     let name = topic.name.as_str().into();
     for (index, log) in (0..).zip(&topic.logs).skip(first) {
-        logs.add(*log, (&name, topic.id.0), index, bounds(index));
+        match report(index) {
+            Some(report) => logs.add_reported(*log, (&name, topic.id.0), index, report),
+            None => logs.add(*log, (&name, topic.id.0), index, None),
+        }
     }
 }
 
@@ -82,7 +92,7 @@ impl logs::Observer for Observer {
     fn truncated(&self, log: LogId, offset: Offset) {
         if let Some(broker) = self.0.upgrade() {
             broker.scans.forget(log);
-            super::mirror::end_splits(&broker, log, offset, "Kafka has lost records of it");
+            super::truncation::rewind_groups(&broker, log, offset);
             self.changed(&[log]);
             tokio::task::spawn_blocking(move || broker.forget_counts(log));
         }
@@ -106,6 +116,45 @@ pub(super) fn missing<'a>(broker: &Broker, names: impl IntoIterator<Item = &'a s
     })
 }
 
+/// Returns those of these names that the state has no topic for, or one that may be outdated.
+pub(super) fn unwatched(broker: &Broker, names: &[String]) -> Vec<String> {
+    broker.with(|core| {
+        let (now, usage) = (Instant::now(), lock(&shard(broker).topics.usage));
+        let is_unwatched = |name: &&String| {
+            core.node()
+                .topic_by_name(name)
+                .is_none_or(|topic| !usage.is_watched(now, topic.id))
+        };
+        BTreeSet::from_iter(names)
+            .into_iter()
+            .filter(is_unwatched)
+            .cloned()
+            .collect()
+    })
+}
+
+/// Adopts the topics that one of these subscription patterns matches.
+pub(super) async fn adopt_matching(broker: &Broker, patterns: &[String]) -> Result<(), Failure> {
+    if patterns.is_empty() {
+        return Ok(());
+    }
+    let all = MetadataRequest {
+        topics: None,
+        ..metadata_request(&[])
+    };
+    let mut described = shard(broker).node.cluster.metadata(&all).await?.topics;
+    let (settings, _) = broker.group_read(|groups, _| groups.settings().clone());
+    let names = Vec::from_iter(described.iter().filter_map(|topic| topic.name.as_deref()));
+    let matching = BTreeSet::from_iter(
+        patterns
+            .iter()
+            .flat_map(|pattern| settings.matching_topics(pattern, &names))
+            .map(str::to_owned),
+    );
+    described.retain(|topic| topic.name.as_ref().is_some_and(|name| matching.contains(name)));
+    take(broker, &described).await
+}
+
 /// Adopts these topics, as far as they exist.
 pub(super) async fn adopt(broker: &Broker, names: &[String]) -> Result<(), Failure> {
     match names {
@@ -114,14 +163,21 @@ pub(super) async fn adopt(broker: &Broker, names: &[String]) -> Result<(), Failu
     }
 }
 
-/// Adopts the topics that a Metadata request names; all if it names none.
+/// Adopts the topics that a Metadata request names.
 pub(super) async fn adopt_requested(broker: &Broker, request: &MetadataRequest) -> Result<(), Failure> {
     let described = shard(broker).node.cluster.metadata(request).await?;
     take(broker, &described.topics).await
 }
 
-/// Brings the state up to what Kafka has said of these topics.
+/// Adopts the topics that Kafka has described for a client, and counts them as used.
 pub(super) async fn take(broker: &Broker, described: &[MetadataResponseTopic]) -> Result<(), Failure> {
+    let exist = described.iter().filter(|topic| topic.error_code == 0);
+    lock(&shard(broker).topics.usage).note_used(Instant::now(), exist.map(|topic| TopicId(topic.topic_id)));
+    update_from(broker, described).await
+}
+
+/// Brings the state up to what Kafka has said of these topics.
+async fn update_from(broker: &Broker, described: &[MetadataResponseTopic]) -> Result<(), Failure> {
     let (shard, cluster) = (shard(broker), &shard(broker).node.cluster);
     let news: Vec<(String, TopicId, usize)> = broker.with(|core| {
         let deleted = lock(&shard.topics.deleted_at);
@@ -154,7 +210,7 @@ pub(super) async fn take(broker: &Broker, described: &[MetadataResponseTopic]) -
     let partitions: Vec<_> = partitions.collect();
     let (policies, bounds) = tokio::join!(
         topics::configs(cluster, &names, &[POLICY]),
-        topics::bounds(cluster, &partitions)
+        topics::reports(cluster, &partitions)
     );
     let mut policies = policies?;
     broker.update(|update| {
@@ -174,7 +230,7 @@ pub(super) async fn take(broker: &Broker, described: &[MetadataResponseTopic]) -
             let known = |index| bounds.get(&(name.clone(), index)).and_then(|found| found.clone().ok());
             register(&shard.logs, &topic, first, known);
             for (index, log) in (0..).zip(&topic.logs).skip(first) {
-                update.node_mut().observe(*log, known(index).unwrap_or(UNKNOWN_BOUNDS));
+                update.node_mut().observe(*log, known(index).map_or(UNKNOWN_BOUNDS, |report| report.bounds));
             }
         }
     });
@@ -224,6 +280,12 @@ fn add(
 
 /// Removes a topic that Kafka has deleted.
 pub(super) fn delete(broker: &Broker, update: &mut Update<'_>, id: TopicId) {
+    lock(&shard(broker).topics.deleted_at).insert(id, Instant::now());
+    remove(broker, update, id);
+}
+
+/// Removes a topic from the state and the caches.
+fn remove(broker: &Broker, update: &mut Update<'_>, id: TopicId) {
     let Some(topic) = update.node().topic_by_id(id) else {
         return;
     };
@@ -231,19 +293,71 @@ pub(super) fn delete(broker: &Broker, update: &mut Update<'_>, id: TopicId) {
         shard(broker).logs.remove(*log);
         broker.scans.forget(*log);
     }
-    lock(&shard(broker).topics.deleted_at).insert(id, Instant::now());
     update.run(vec![Command::DeleteTopic {
         id,
         deleted_ms: update.now.wall_ms,
     }]);
 }
 
-/// Asks for the bounds of the logs that are read each second, and of the others every 15 s.
+/// Notes which topics have readers, subscribers, cursors or settings, and drops those that have had none for long.
+fn review_usage(broker: &Broker) {
+    let (shard, now) = (shard(broker), Instant::now());
+    let adopted = broker.with(|core| Vec::from_iter(core.node().topics().map(|topic| topic.id)));
+    let (mut subscribed, _) =
+        broker.group(|groups, topics, _| (groups.queue_readers(topics, adopted.iter()), Effects::default()));
+    subscribed.retain(|_, groups| !groups.is_empty());
+    broker.update(|update| {
+        let (node, mut used) = (update.node(), BTreeSet::from_iter(subscribed.into_keys()));
+        let cursors = node
+            .groups()
+            .groups()
+            .values()
+            .flat_map(|group| group.cursors.keys());
+        used.extend(cursors.map(|(topic, _)| *topic));
+        used.extend(
+            shard
+                .logs
+                .list(true)
+                .into_iter()
+                .filter_map(|log| Some(node.log(log)?.topic())),
+        );
+        let configured = node
+            .topics()
+            .filter(|topic| topic.configs.keys().any(|key| key != POLICY));
+        used.extend(configured.map(|topic| topic.id));
+        // These are watched until they count as deleted.
+        used.extend(lock(&shard.topics.missing_since).keys());
+        let mut usage = lock(&shard.topics.usage);
+        usage.note_used(now, used);
+        for id in usage.expired(now, &adopted) {
+            remove(broker, update, id);
+        }
+    });
+}
+
+/// Returns the watched topics, or all topics for a sweep.
+fn watched<'a>(broker: &Broker, core: &'a Core, is_sweep: bool) -> Vec<&'a Topic> {
+    let (now, usage) = (Instant::now(), lock(&shard(broker).topics.usage));
+    core.node()
+        .topics()
+        .filter(|topic| is_sweep || usage.is_watched(now, topic.id))
+        .collect()
+}
+
+/// Asks for the bounds of the logs that are read each second, and of the other watched ones every 15 s.
 pub(super) async fn watch_bounds(broker: Arc<Broker>) {
     let logs = &shard(&broker).logs;
-    for second in (1..=15).cycle() {
+    for second in (1..=SWEEP_INTERVAL.as_secs()).cycle() {
         sleep(Duration::from_secs(1)).await;
-        logs.refresh(&logs.list(second != 15)).await;
+        let due = if second % 15 == 0 {
+            broker.with(|core| {
+                let topics = watched(&broker, core, second == SWEEP_INTERVAL.as_secs());
+                topics.iter().flat_map(|topic| &topic.logs).copied().collect()
+            })
+        } else {
+            logs.list(true)
+        };
+        logs.refresh(&due).await;
         logs.relax();
     }
 }
@@ -251,27 +365,32 @@ pub(super) async fn watch_bounds(broker: Arc<Broker>) {
 /// Looks for new partitions, for deleted topics and for those that members wait for, every 5 s.
 pub(super) async fn watch_topics(broker: Arc<Broker>) {
     let shard = shard(&broker);
+    let mut swept_at = Instant::now();
     loop {
-        let _ = tokio::time::timeout(Duration::from_secs(4), shard.topics.doubted.notified()).await;
-        if let Err(failure) = look_at_topics(&broker).await {
+        review_usage(&broker);
+        let is_sweep = swept_at.elapsed() >= SWEEP_INTERVAL;
+        if is_sweep {
+            swept_at = Instant::now();
+        }
+        if let Err(failure) = look_at_topics(&broker, is_sweep).await {
             tracing::debug!(%failure, "the topics were not looked at");
         }
         lock(&shard.topics.deleted_at).retain(|_, at| at.elapsed() < DELETED_AFTER);
         shard.locks.sweep();
         forget_compacted(&broker);
         sleep(Duration::from_secs(1)).await;
+        let _ = tokio::time::timeout(Duration::from_secs(4), shard.topics.doubted.notified()).await;
     }
 }
 
-async fn look_at_topics(broker: &Broker) -> Result<(), Failure> {
+async fn look_at_topics(broker: &Broker, is_sweep: bool) -> Result<(), Failure> {
     let shard = shard(broker);
-    let (adopted, mut names, has_pattern) = broker.with(|core| {
-        let adopted: BTreeMap<String, TopicId> = core
-            .node()
-            .topics()
+    let (adopted, mut names, patterns) = broker.with(|core| {
+        let adopted: BTreeMap<String, TopicId> = watched(broker, core, is_sweep)
+            .into_iter()
             .map(|topic| (topic.name.clone(), topic.id))
             .collect();
-        let (mut names, mut has_pattern) = (BTreeSet::new(), false);
+        let (mut names, mut patterns) = (BTreeSet::new(), BTreeSet::new());
         for group in core.node().groups().groups().values() {
             let Kind::Consumer(group) = &group.kind else {
                 continue;
@@ -285,27 +404,18 @@ async fn look_at_topics(broker: &Broker) -> Result<(), Failure> {
                         .filter(|name| !adopted.contains_key(*name))
                         .cloned(),
                 );
-                has_pattern |= state.member.regex.is_some();
+                patterns.extend(state.member.regex.clone());
             }
         }
-        (adopted, Vec::from_iter(names), has_pattern)
+        (adopted, Vec::from_iter(names), Vec::from_iter(patterns))
     });
     names.extend(adopted.keys().cloned());
-    if has_pattern {
-        adopt_requested(
-            broker,
-            &MetadataRequest {
-                topics: None,
-                ..metadata_request(&[])
-            },
-        )
-        .await?;
-    }
+    adopt_matching(broker, &patterns).await?;
     if names.is_empty() {
         return Ok(());
     }
     let described = shard.node.cluster.describe(&names).await?.topics;
-    take(broker, &described).await?;
+    update_from(broker, &described).await?;
     let unknown = described
         .iter()
         .filter(|topic| topic.error_code == ErrorCode::UnknownTopicOrPartition.code());

@@ -32,8 +32,8 @@ pub(super) struct Chunk {
 pub(super) struct Received {
     pub(super) chunks: Vec<Chunk>,
     pub(super) batches: usize,
-    /// The leader epoch of the last batch.
-    pub(super) last_epoch: i32,
+    /// The leader epochs of the batches, each with its first offset among them.
+    pub(super) epochs: Vec<(i32, Offset)>,
 }
 
 pub(crate) fn has_valid_checksum(batch: &[u8], header: &BatchHeader) -> bool {
@@ -75,7 +75,7 @@ pub(super) fn receive(
         });
         offsets.start = offsets.end;
     };
-    let (mut batches, mut last_epoch, mut error) = (0, NO_EPOCH, None);
+    let (mut batches, mut epochs, mut error) = (0, Vec::new(), None);
     for found in BatchIter::new(records) {
         let (at, header) = match found {
             Ok(found) => found,
@@ -117,7 +117,13 @@ pub(super) fn receive(
             if is_aborted { ABORTED } else { NO_EPOCH },
         ));
         open_bytes += batch.len();
-        (offsets.end, last_epoch) = (header.next_offset(), header.leader_epoch);
+        offsets.end = header.next_offset();
+        if epochs
+            .last()
+            .is_none_or(|(epoch, _)| *epoch != header.leader_epoch)
+        {
+            epochs.push((header.leader_epoch, header.base_offset));
+        }
         batches += 1;
     }
     close(&mut open, &mut offsets);
@@ -125,7 +131,7 @@ pub(super) fn receive(
         Some(error) => Err(error),
         None => Ok(Received {
             batches,
-            last_epoch,
+            epochs,
             ..received
         }),
     }
@@ -205,7 +211,7 @@ pub(super) mod tests {
         let [chunk] = &received.chunks[..] else {
             panic!("{received:?}")
         };
-        assert_eq!((chunk.offsets.clone(), received.last_epoch), (10..22, 7));
+        assert_eq!((chunk.offsets.clone(), received.epochs), (10..22, vec![(7, 10)]));
         assert_eq!(epochs(&chunk.bytes), [-2, -1, -1, -1, -1, -2, -1]);
         let mut slices = [chunk.bytes.clone()];
         assert_eq!(unmark(&mut slices), [(1, 10), (1, 18)]);

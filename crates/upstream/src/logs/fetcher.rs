@@ -11,7 +11,6 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::Logs;
-use super::ranges::Lane;
 use super::responses::{FETCH_VERSIONS, RESPONSE_BYTES_MAX, Sent, fetch_request};
 use super::table::Table;
 use crate::Failure;
@@ -26,10 +25,29 @@ const TICK: Duration = Duration::from_millis(100);
 /// The pause after a load that brought nothing.
 const EMPTY_PAUSE: Duration = Duration::from_millis(20);
 
+/// The size of the first load from a broker, and of the smallest.
+const LOAD_BYTES_MIN: usize = 1 << 20;
+
+/// The time that a load should take at most. Its readers get nothing of it before its last byte.
+const LOAD_TIME: Duration = Duration::from_secs(1);
+
+/// Returns the size of the next load, after one of size `asked` whose `received` bytes took so long.
+fn next_load_bytes(asked: usize, received: usize, took: Duration) -> usize {
+    let fitting = (received as f64 * LOAD_TIME.div_duration_f64(took)) as usize;
+    // A small response that was quick says nothing about the link.
+    let next = if took <= LOAD_TIME {
+        fitting.max(asked)
+    } else {
+        fitting
+    };
+    next.clamp(LOAD_BYTES_MIN, RESPONSE_BYTES_MAX as usize)
+}
+
 /// Something that is in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Job {
     FindLeaders,
+    Confirm(i32),
     Tail(i32),
     /// From this broker; `None` is the disk tier.
     Load(Option<i32>),
@@ -56,7 +74,7 @@ impl Logs {
     /// Starts what can be started. Returns whether any partition has a reader.
     fn start_jobs(self: &Arc<Self>, jobs: &mut JoinSet<Job>, running: &mut BTreeMap<Job, usize>) -> bool {
         let (now, mut table) = (Instant::now(), self.table());
-        table.expire_tails(now);
+        table.expire(now);
         let mut admit = |job, most| {
             let count = running.entry(job).or_default();
             let has_room = *count < most;
@@ -72,6 +90,29 @@ impl Logs {
                 None => leaderless.push(*log),
                 Some(leader) => tails.extend(partition.tail.map(|_| leader)),
             }
+        }
+        let mut unconfirmed = BTreeMap::<i32, Vec<LogId>>::new();
+        for log in &table.unconfirmed {
+            match table
+                .partitions
+                .get(log)
+                .filter(|one| one.may_fetch(now))
+                .map(|one| one.leader)
+            {
+                Some(Some(leader)) => unconfirmed.entry(leader).or_default().push(*log),
+                Some(None) => leaderless.push(*log),
+                None => {}
+            }
+        }
+        for (leader, of_leader) in unconfirmed
+            .into_iter()
+            .filter(|(leader, _)| admit(Job::Confirm(*leader), 1))
+        {
+            let logs = Arc::clone(self);
+            jobs.spawn(async move {
+                logs.confirm_at(leader, &of_leader).await;
+                Job::Confirm(leader)
+            });
         }
         if !leaderless.is_empty() && admit(Job::FindLeaders, 1) {
             let logs = Arc::clone(self);
@@ -109,7 +150,7 @@ impl Logs {
                 Job::Load(from)
             });
         }
-        !(table.demanded.is_empty() && table.followed.is_empty())
+        !(table.demanded.is_empty() && table.followed.is_empty() && table.unconfirmed.is_empty())
     }
 
     /// Returns the first open demand of each partition, by where it is loaded from and whether it is unstable. One load
@@ -189,7 +230,16 @@ impl Logs {
     }
 
     async fn load_from_broker(self: &Arc<Self>, leader: i32, all: &[Sent]) {
-        let request = fetch_request(all.iter(), all.iter().any(|sent| sent.lane.is_unstable));
+        let mut request = fetch_request(all.iter(), all.iter().any(|sent| sent.lane.is_unstable));
+        let asked = {
+            let mut table = self.table();
+            let asked = table.load_bytes.get(&leader).copied().unwrap_or(LOAD_BYTES_MIN);
+            let first = all.first().and_then(|sent| sent.partition(&mut table));
+            let rounded = first.map_or(asked, |partition| partition.whole_batches(asked));
+            request.max_bytes = rounded.min(RESPONSE_BYTES_MAX as usize) as i32;
+            asked
+        };
+        let sent_at = Instant::now();
         let response = self
             .cluster
             .call(Target::Broker(leader), FETCH_VERSIONS, &request, 2 * TIMEOUT)
@@ -197,9 +247,14 @@ impl Logs {
         match response.and_then(|response| Failure::check(response.error_code).map(|()| response)) {
             Ok(response) => {
                 let sent = all.iter().map(|sent| (sent.key, *sent)).collect();
-                match self.take(&sent, response).await {
+                let took = sent_at.elapsed();
+                let received = self.take(&sent, sent_at, response).await;
+                self.table()
+                    .load_bytes
+                    .insert(leader, next_load_bytes(asked, received, took));
+                match received {
                     0 => tokio::time::sleep(EMPTY_PAUSE).await,
-                    bytes if bytes < RESPONSE_BYTES_MAX as usize / 2 => self.note_left_out(all),
+                    bytes if bytes < request.max_bytes as usize / 2 => self.note_left_out(all),
                     _ => {}
                 }
             }
@@ -221,27 +276,8 @@ impl Logs {
     }
 
     async fn find_leaders(&self, logs: &[LogId]) {
-        let asked: Vec<(Arc<str>, Sent)> = {
-            let table = self.table();
-            let found = logs
-                .iter()
-                .filter_map(|log| Some((*log, table.partitions.get(log)?)));
-            let sent = |log, one| {
-                Sent::new(
-                    Lane {
-                        log,
-                        is_unstable: false,
-                    },
-                    one,
-                    0,
-                    0,
-                )
-            };
-            found
-                .map(|(log, one)| (Arc::clone(&one.topic), sent(log, one)))
-                .collect()
-        };
-        let names: Vec<(&str, i32)> = asked.iter().map(|(topic, sent)| (&**topic, sent.key.1)).collect();
+        let asked = self.named(logs);
+        let names = Vec::from_iter(asked.iter().map(|((topic, index), _)| (topic.as_str(), *index)));
         for ((_, sent), leader) in asked.iter().zip(self.cluster.leaders(&names).await) {
             match leader {
                 Ok(leader) => {
@@ -259,5 +295,19 @@ impl Logs {
         let read = self.list(true).len();
         let mut table = self.table();
         table.breadth = table.breadth.min(read).max(1);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_load_is_as_large_as_the_link_carries_in_a_second() {
+        let next = |asked: usize, received: usize, ms| {
+            next_load_bytes(asked << 20, received << 20, Duration::from_millis(ms)) >> 20
+        };
+        assert_eq!([next(1, 1, 0), next(1, 1, 250), next(8, 0, 5)], [8, 4, 8]);
+        assert_eq!([next(8, 8, 4_000), next(8, 8, 60_000)], [2, 1]);
     }
 }

@@ -7,11 +7,15 @@
 //! ```
 //!
 //! Plain and split reads of all groups share this one path. No read waits for the network under a lock: a miss leaves
-//! a demand, and the [`Observer`] hears when batches have arrived.
+//! a demand, and the [`Observer`] hears when batches have arrived. `freshness` bounds the age of what is served, and
+//! `epochs` finds the records that a new leader lacks.
 
 mod batches;
+mod bounds;
 mod cache;
+mod epochs;
 mod fetcher;
+mod freshness;
 mod ranges;
 mod responses;
 mod spill;
@@ -31,7 +35,7 @@ use anabranch_wire::ErrorCode;
 use anabranch_wire::batch::BatchHeader;
 use anabranch_wire::prim::Uuid;
 use bytes::Bytes;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 pub(crate) use batches::has_valid_checksum;
@@ -41,6 +45,7 @@ use table::{ACTIVE_FOR, Partition, Table};
 
 use crate::cluster::Cluster;
 use crate::lock;
+use crate::topics::LeaderReport;
 
 /// The longest that a count or a recall waits for batches.
 const WAIT_MAX: Duration = Duration::from_secs(10);
@@ -90,6 +95,8 @@ pub struct Logs {
     news: Notify,
     /// Wakes the threads that wait for batches.
     filled: Condvar,
+    /// Wakes the fetches that wait for a leader to confirm a log.
+    confirmations: watch::Sender<()>,
     read_bytes: AtomicU64,
     bytes_per_second: u64,
     /// When the bytes that were read so far are paid for, by `bytes_per_second`.
@@ -115,6 +122,7 @@ impl Logs {
             observer: OnceLock::new(),
             news: Notify::new(),
             filled: Condvar::new(),
+            confirmations: watch::Sender::new(()),
             read_bytes: AtomicU64::new(0),
             bytes_per_second: sizes.bytes_per_second,
             paid_at: Mutex::new(Instant::now()),
@@ -153,10 +161,18 @@ impl Logs {
         self.table().partitions.insert(log, partition);
     }
 
+    /// Adds a partition with what its leader has reported.
+    pub fn add_reported(&self, log: LogId, topic: (&Arc<str>, Uuid), index: i32, report: LeaderReport) {
+        let mut partition = Partition::new(Arc::clone(topic.0), topic.1, index, Some(report.bounds));
+        partition.epochs = epochs::Epochs::new(report.leader_epoch);
+        self.table().partitions.insert(log, partition);
+    }
+
     /// Removes a partition whose topic is deleted.
     pub fn remove(&self, log: LogId) {
         self.table().partitions.remove(&log);
         self.forget_batches(log);
+        self.confirmations.send_replace(());
     }
 
     /// Drops the cached batches of a log.

@@ -18,7 +18,7 @@ use super::batches::{self, Chunk};
 use super::ranges::Lane;
 use super::table::{ACTIVE_FOR, Partition, Table};
 use crate::cluster::{TIMEOUT, Target};
-use crate::{Failure, error_code, topics};
+use crate::{Failure, error_code};
 
 /// Fetch names topics by id from version 13 on. By name it would silently read a topic that was created again.
 pub(super) const FETCH_VERSIONS: std::ops::RangeInclusive<i16> = 13..=15;
@@ -37,7 +37,7 @@ pub(super) struct Sent {
     pub(super) key: (Uuid, i32),
     pub(super) generation: u64,
     pub(super) offset: Offset,
-    pub(super) last_epoch: i32,
+    pub(super) leader_epoch: i32,
     pub(super) bytes: usize,
 }
 
@@ -48,12 +48,25 @@ impl Sent {
             key: (partition.topic_id, partition.index),
             generation: partition.generation,
             offset,
-            last_epoch: -1,
+            leader_epoch: partition.epochs.current(),
             bytes,
         }
     }
 
-    /// Returns its partition, unless that was truncated or removed since.
+    /// Describes a partition in a request that is no Fetch.
+    pub(super) fn without_records(log: LogId, partition: &Partition) -> Self {
+        Self::new(
+            Lane {
+                log,
+                is_unstable: false,
+            },
+            partition,
+            0,
+            0,
+        )
+    }
+
+    /// Returns its partition, unless that was truncated, removed or given another leader epoch since.
     pub(super) fn partition<'a>(&self, table: &'a mut Table) -> Option<&'a mut Partition> {
         let partition = table.partitions.get_mut(&self.lane.log);
         partition.filter(|partition| partition.generation == self.generation)
@@ -73,7 +86,7 @@ pub(super) fn fetch_request<'a>(sent: impl Iterator<Item = &'a Sent>, is_unstabl
         let partition = FetchPartition {
             partition: one.key.1,
             fetch_offset: one.offset,
-            last_fetched_epoch: one.last_epoch,
+            current_leader_epoch: one.leader_epoch,
             partition_max_bytes: i32::try_from(one.bytes).unwrap_or(i32::MAX),
             ..Default::default()
         };
@@ -97,6 +110,7 @@ impl Logs {
     pub(super) async fn take(
         self: &Arc<Self>,
         sent: &BTreeMap<(Uuid, i32), Sent>,
+        sent_at: Instant,
         response: FetchResponse,
     ) -> usize {
         let (mut changed, mut evicted, mut out_of_range) = (Vec::new(), Vec::new(), Vec::new());
@@ -107,7 +121,7 @@ impl Logs {
                     continue;
                 };
                 bytes += data.records.as_ref().map_or(0, Records::len);
-                match self.take_partition(sent, data, &mut evicted) {
+                match self.take_partition(sent, sent_at, data, &mut evicted) {
                     Ok(false) => continue,
                     Ok(true) => {}
                     Err(ErrorCode::OffsetOutOfRange) => out_of_range.push(*sent),
@@ -144,15 +158,12 @@ impl Logs {
     fn take_partition(
         &self,
         sent: &Sent,
+        sent_at: Instant,
         data: PartitionData,
         evicted: &mut Vec<(Lane, Chunk)>,
     ) -> Result<bool, ErrorCode> {
         if data.error_code != 0 {
             return Err(error_code(data.error_code));
-        }
-        if data.diverging_epoch.end_offset >= 0 {
-            self.truncate(sent, data.diverging_epoch.end_offset.min(sent.offset));
-            return Ok(false);
         }
         let aborted = data.aborted_transactions.into_iter().flatten();
         let aborted = aborted.map(|one| (one.producer_id, one.first_offset)).collect();
@@ -171,6 +182,12 @@ impl Logs {
             high_watermark: data.high_watermark,
             end: sent.offset,
         });
+        if partition.freshness.confirm(Instant::now(), sent_at) {
+            self.confirmations.send_replace(());
+        }
+        for (epoch, offset) in received.epochs {
+            partition.epochs.note_read(epoch, offset);
+        }
         let (Some(first), Some(last)) = (received.chunks.first(), received.chunks.last()) else {
             return Ok(is_news);
         };
@@ -188,7 +205,7 @@ impl Logs {
             && !sent.lane.is_unstable
             && offsets.contains(&tail.offset)
         {
-            (tail.offset, tail.epoch) = (offsets.end, received.last_epoch);
+            tail.offset = offsets.end;
         }
         for chunk in received.chunks {
             table.cache.insert(sent.lane, chunk, evicted);
@@ -259,8 +276,16 @@ impl Logs {
         partition.retry_at = Some(Instant::now() + pause);
         partition.tail.iter_mut().for_each(|tail| tail.is_live = false);
         self.cluster.forget_leaders(&partition.topic);
+        use ErrorCode::{FencedLeaderEpoch, InconsistentTopicId, UnknownTopicId, UnknownTopicOrPartition};
+        if let Failure::Rejected(FencedLeaderEpoch | UnknownTopicId) = failure {
+            partition.freshness.revoke(Instant::now());
+            table.unconfirmed.insert(sent.lane.log);
+            self.news.notify_one();
+        }
         drop(table);
-        use ErrorCode::{InconsistentTopicId, UnknownTopicId, UnknownTopicOrPartition};
+        if error.is_some() {
+            self.confirmations.send_replace(());
+        }
         if let Failure::Rejected(UnknownTopicId | InconsistentTopicId | UnknownTopicOrPartition) = failure
             && let Some(observer) = self.observer.get()
         {
@@ -276,82 +301,24 @@ impl Logs {
         for (sent, known) in all.iter().zip(known) {
             let end = |bounds: &ObservedBounds| bounds.high_watermark;
             let fresh = fresh.get(&sent.lane.log).and_then(|fresh| fresh.as_ref().ok());
-            if let Some((fresh, _)) = fresh.zip(known).filter(|(fresh, known)| end(fresh) < end(known)) {
-                self.truncate(sent, fresh.last_stable);
-            }
             let mut table = self.table();
             let Some(partition) = sent.partition(&mut table) else {
                 continue;
             };
+            if let Some((fresh, _)) = fresh.zip(known).filter(|(fresh, known)| end(fresh) < end(known)) {
+                self.truncate(&mut table, sent.lane.log, fresh.last_stable);
+                drop(table);
+                self.tell_truncated(sent.lane.log, fresh.last_stable);
+                continue;
+            }
             let start = partition.bounds.map_or(0, |bounds| bounds.start);
             if let Some(tail) = &mut partition.tail {
-                (tail.offset, tail.epoch) = (tail.offset.max(start), -1);
+                tail.offset = tail.offset.max(start);
             }
             if sent.bytes > 0 {
                 partition.retry_at = Some(Instant::now() + RETRY);
             }
         }
-    }
-
-    fn truncate(&self, sent: &Sent, offset: Offset) {
-        let log = sent.lane.log;
-        {
-            let mut table = self.table();
-            let Some(partition) = sent.partition(&mut table) else {
-                return;
-            };
-            let known = partition.bounds.unwrap_or_default();
-            partition.bounds = Some(ObservedBounds {
-                start: known.start.min(offset),
-                last_stable: known.last_stable.min(offset),
-                high_watermark: offset,
-                end: offset,
-            });
-            let (topic, index) = (&partition.topic, partition.index);
-            tracing::warn!("Kafka has lost the records of {topic}-{index} from offset {offset} on");
-            partition.generation += 1;
-            partition.tail = None;
-            partition.demands.clear();
-            table.cache.forget(log);
-            self.spill.iter().for_each(|spill| spill.forget(log, true));
-        }
-        self.observer
-            .get()
-            .into_iter()
-            .for_each(|observer| observer.truncated(log, offset));
-    }
-
-    /// Asks the leaders for the bounds of these logs, and returns what each has reported.
-    pub async fn refresh(&self, logs: &[LogId]) -> BTreeMap<LogId, Result<ObservedBounds, Failure>> {
-        let (asked, names): (Vec<_>, Vec<_>) = {
-            let table = self.table();
-            let found = logs
-                .iter()
-                .filter_map(|log| Some((*log, table.partitions.get(log)?)));
-            found
-                .map(|(log, one)| ((log, one.generation), (one.topic.to_string(), one.index)))
-                .unzip()
-        };
-        let reported = topics::bounds(&self.cluster, &names).await;
-        let (mut results, mut changed) = (BTreeMap::new(), Vec::new());
-        {
-            let mut table = self.table();
-            for ((log, generation), name) in asked.into_iter().zip(&names) {
-                let (Some(result), Some(partition)) = (reported.get(name), table.partitions.get_mut(&log))
-                else {
-                    continue;
-                };
-                if result
-                    .as_ref()
-                    .is_ok_and(|bounds| partition.generation == generation && partition.observe(*bounds))
-                {
-                    changed.push(log);
-                }
-                results.insert(log, result.clone());
-            }
-        }
-        self.tell(&changed);
-        results
     }
 
     /// Asks the leader whether it accepts a Fetch at an offset above the known bounds, and updates them. Only Kafka may
@@ -377,7 +344,7 @@ impl Logs {
             .await
             .pop()
             .ok_or(missing.clone())??;
-        let request = fetch_request([sent].iter(), false);
+        let (request, sent_at) = (fetch_request([sent].iter(), false), Instant::now());
         let response = self
             .cluster
             .call(Target::Broker(leader), FETCH_VERSIONS, &request, TIMEOUT)
@@ -389,7 +356,8 @@ impl Logs {
             .and_then(|topic| topic.partitions.first());
         // A throttled response has no partitions.
         let code = data.map_or(ErrorCode::RequestTimedOut.code(), |data| data.error_code);
-        self.take(&BTreeMap::from([(sent.key, sent)]), response).await;
+        self.take(&BTreeMap::from([(sent.key, sent)]), sent_at, response)
+            .await;
         match error_code(code) {
             ErrorCode::OffsetOutOfRange => Ok(()),
             _ => Failure::check(code),

@@ -12,6 +12,8 @@ use bytes::Bytes;
 use tokio::time::Instant;
 
 use super::cache::Cache;
+use super::epochs::Epochs;
+use super::freshness::Freshness;
 use super::ranges::Lane;
 
 /// The end of a log is followed for so long after a reader was there.
@@ -38,8 +40,6 @@ pub(super) struct Demand {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Tail {
     pub(super) offset: Offset,
-    /// The leader epoch of the batch before `offset`, or -1.
-    pub(super) epoch: i32,
     pub(super) until: Instant,
     /// Whether its last poll succeeded.
     pub(super) is_live: bool,
@@ -51,7 +51,9 @@ pub(super) struct Partition {
     pub(super) topic_id: Uuid,
     pub(super) index: i32,
     pub(super) bounds: Option<ObservedBounds>,
-    /// Counts truncations. A response to a request from before one is dropped.
+    pub(super) epochs: Epochs,
+    pub(super) freshness: Freshness,
+    /// Counts truncations and changes of the leader epoch. A response to a request from before one is dropped.
     pub(super) generation: u64,
     pub(super) leader: Option<i32>,
     /// No fetch is sent before this moment, after one that failed.
@@ -80,6 +82,8 @@ impl Partition {
             topic_id,
             index,
             bounds,
+            epochs: Epochs::new(-1),
+            freshness: Freshness::default(),
             generation: 0,
             leader: None,
             retry_at: None,
@@ -139,6 +143,10 @@ pub(super) struct Table {
     pub(super) demanded: BTreeSet<LogId>,
     /// Those with a tail.
     pub(super) followed: BTreeSet<LogId>,
+    /// Those whose leader is to confirm them.
+    pub(super) unconfirmed: BTreeSet<LogId>,
+    /// The size of the next load from each broker.
+    pub(super) load_bytes: BTreeMap<i32, usize>,
     pub(super) loads: u64,
     /// Whether there is something to do for the task that sends fetches.
     pub(super) has_news: bool,
@@ -153,6 +161,8 @@ impl Table {
             cache: Cache::new(cache_bytes),
             demanded: BTreeSet::new(),
             followed: BTreeSet::new(),
+            unconfirmed: BTreeSet::new(),
+            load_bytes: BTreeMap::new(),
             loads: 0,
             has_news: false,
             breadth: 1,
@@ -235,7 +245,6 @@ impl Table {
         let Some(bounds) = partition.bounds else { return };
         let tail = partition.tail.get_or_insert(Tail {
             offset: bounds.last_stable,
-            epoch: -1,
             until,
             is_live: false,
         });
@@ -243,8 +252,13 @@ impl Table {
         self.has_news |= self.followed.insert(log);
     }
 
-    /// Stops following the logs that have no reader at their end.
-    pub(super) fn expire_tails(&mut self, now: Instant) {
+    /// Stops following the logs that have no reader at their end, and confirming those that no Fetch waits for.
+    pub(super) fn expire(&mut self, now: Instant) {
+        self.unconfirmed.retain(|log| {
+            self.partitions
+                .get_mut(log)
+                .is_some_and(|partition| partition.freshness.is_wanted(now))
+        });
         self.followed.retain(|log| {
             self.partitions.get_mut(log).is_some_and(|partition| {
                 partition.tail.take_if(|tail| tail.until <= now);

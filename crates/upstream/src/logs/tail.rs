@@ -52,6 +52,7 @@ impl Logs {
                     partitions: vec![*index],
                     ..Default::default()
                 }));
+            let sent_at = Instant::now();
             let response = self
                 .cluster
                 .call(Target::Broker(leader), FETCH_VERSIONS, &request, TIMEOUT)
@@ -60,8 +61,10 @@ impl Logs {
                 Ok(response) if response.error_code == 0 => {
                     session_id = response.session_id;
                     epoch = if session_id == 0 { 0 } else { epoch % i32::MAX + 1 };
-                    self.take(&wanted, response).await;
-                    self.note_polled(&wanted, leader);
+                    // A session leaves out the partitions that have not changed, and a throttled response all of them.
+                    let confirmed_at = (response.throttle_time_ms == 0).then_some(sent_at);
+                    self.take(&wanted, sent_at, response).await;
+                    self.note_polled(&wanted, leader, confirmed_at);
                     in_session = wanted;
                     continue;
                 }
@@ -92,13 +95,16 @@ impl Logs {
         }
     }
 
-    fn note_polled(&self, polled: &BTreeMap<(Uuid, i32), Sent>, leader: i32) {
+    fn note_polled(&self, polled: &BTreeMap<(Uuid, i32), Sent>, leader: i32, confirmed_at: Option<Instant>) {
         let mut table = self.table();
         for sent in polled.values() {
-            if let Some(partition) = table.partitions.get_mut(&sent.lane.log)
+            if let Some(partition) = sent.partition(&mut table)
                 && let Some(tail) = &mut partition.tail
             {
                 tail.is_live = partition.leader == Some(leader);
+                if let Some(sent_at) = confirmed_at.filter(|_| tail.is_live) {
+                    self.confirm(&mut table, sent.lane.log, sent_at);
+                }
             }
         }
     }
@@ -120,13 +126,7 @@ impl Logs {
                 tail.offset,
                 PARTITION_BYTES.max(partition.whole_batches(0)),
             );
-            Some((
-                sent.key,
-                Sent {
-                    last_epoch: tail.epoch,
-                    ..sent
-                },
-            ))
+            Some((sent.key, sent))
         });
         tails.collect()
     }

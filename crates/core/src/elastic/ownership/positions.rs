@@ -66,7 +66,7 @@ impl<'a> Positions<'a> {
 
     /// Returns the lowest offset that the group still needs, which is negative if it committed "no offset".
     /// Returns `None` if it has no cursor in the partition.
-    pub(in crate::elastic) fn lowest(self, tp: TopicPartition) -> Option<Offset> {
+    pub(crate) fn lowest(self, tp: TopicPartition) -> Option<Offset> {
         Some(self.lowest_of(tp, self.group.cursor(tp)?))
     }
 

@@ -33,6 +33,13 @@ fn the_lag_is_one_and_the_slices_merge() {
 }
 
 #[test]
+fn the_offset_for_another_cluster_does_not_pass_the_committed_record() {
+    let coordinator = all_fetched(&[160, 161]).0.bench.coordinator;
+    let key = *coordinator.groups()["g"].cursors.keys().next().unwrap();
+    assert_eq!(coordinator.resume_offset("g", key), Some(161));
+}
+
+#[test]
 fn the_last_record_is_delivered_again_when_the_split_ends() {
     let (mut world, _) = all_fetched(&[160, 161]);
     world.stop_splitting("of a test");

@@ -99,6 +99,20 @@ impl Regexes {
     }
 }
 
+impl GroupSettings {
+    /// Returns those of these topic names that a subscription pattern matches; none if the pattern is rejected.
+    pub fn matching_topics<'a>(&self, pattern: &str, names: &[&'a str]) -> Vec<&'a str> {
+        let Some(Ok(regex)) = (pattern.len() <= self.regex_bytes_max).then(|| compile(pattern, self)) else {
+            return Vec::new();
+        };
+        names
+            .iter()
+            .copied()
+            .filter(|name| regex.is_match(name))
+            .collect()
+    }
+}
+
 /// Kafka matches the whole name. The bare pattern must be valid, too, so that it cannot break out of the frame.
 fn compile(pattern: &str, settings: &GroupSettings) -> Result<Regex, regex::Error> {
     let pattern = re2::translate(pattern);

@@ -8,5 +8,6 @@ pub(crate) mod fixture;
 mod hooks;
 mod offsets;
 mod requests;
+mod session_grace;
 mod topics_fixture;
 mod walk;

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anabranch_core::Refused;
-use anabranch_core::group::Kind;
+use anabranch_core::group::{Effects, Kind};
 use anabranch_upstream::Failure;
-use anabranch_upstream::cluster::{TIMEOUT, Target, metadata_request};
+use anabranch_upstream::cluster::{TIMEOUT, Target};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::consumer_protocol::ConsumerProtocolSubscription;
 use anabranch_wire::msg::*;
@@ -16,30 +16,49 @@ use crate::connection::{Close, Pending};
 use crate::dispatch::{Call, OwnedCall};
 use crate::upstream::{RESERVED_PREFIX, locks, topics};
 
-/// Takes a group over and adopts the topics that its member subscribes to; all topics if `None`.
-async fn admit(
-    call: &OwnedCall,
-    id: &str,
-    subscribed: Option<Vec<String>>,
-) -> Result<locks::Entered, Refused> {
+/// What a join needs before the coordinator sees it.
+struct Admission {
+    group: String,
+    topics: Vec<String>,
+    pattern: Option<String>,
+    is_new_member: bool,
+}
+
+impl Admission {
+    /// Lets `handle` see the join of a held group.
+    fn complete<R>(
+        &self,
+        call: Call<'_>,
+        entered: &locks::Entered,
+        request: R,
+        handle: super::Handler<R>,
+    ) -> Result<Pending, Close> {
+        let (broker, grace_ms) = (call.broker, shard(call.broker).session_grace_ms);
+        let returned = (self.is_new_member && grace_ms > 0).then(|| api::groups::caller(&call));
+        let pending = handle(call, request);
+        entered.joined(broker, &self.group);
+        if let Some(caller) = returned {
+            broker.group(|groups, _, now| {
+                groups.end_session_grace(now, &self.group, &caller, grace_ms);
+                ((), Effects::default())
+            });
+        }
+        pending
+    }
+}
+
+/// Takes a group over and adopts the topics that its member subscribes to.
+async fn admit(call: &OwnedCall, admission: &Admission) -> Result<locks::Entered, Refused> {
+    let id = &admission.group;
     if id.is_empty() || id.starts_with(RESERVED_PREFIX) {
         let text = format!("a group id must not be empty or begin with {RESERVED_PREFIX}");
         return Err(Refused::new(ErrorCode::InvalidGroupId, text));
     }
-    let adopted = match subscribed {
-        Some(names) => topics::adopt(&call.broker, &names).await,
-        None => {
-            topics::adopt_requested(
-                &call.broker,
-                &MetadataRequest {
-                    topics: None,
-                    ..metadata_request(&[])
-                },
-            )
-            .await
-        }
+    let adopted = async {
+        topics::adopt(&call.broker, &admission.topics).await?;
+        topics::adopt_matching(&call.broker, admission.pattern.as_slice()).await
     };
-    adopted.map_err(|failure| {
+    adopted.await.map_err(|failure| {
         Refused::new(
             ErrorCode::CoordinatorLoadInProgress,
             format!("the topics cannot be looked up: {failure}"),
@@ -51,27 +70,24 @@ async fn admit(
 /// Lets `handle` see a join while the group is held, at once if nothing must be asked of Kafka.
 fn when_held<R: Send + 'static>(
     call: Call<'_>,
-    (id, subscribed): (String, Option<Vec<String>>),
+    mut admission: Admission,
     request: R,
     handle: super::Handler<R>,
     reject: fn(Call<'_>, R, Refused) -> Result<Pending, Close>,
 ) -> Result<Pending, Close> {
     let broker = call.broker;
-    check_names(subscribed.as_ref().map_or(0, Vec::len))?;
-    let missing = subscribed.map(|names| topics::missing(broker, names.iter().map(String::as_str)));
-    let entered = shard(broker).locks.try_enter(&id).filter(locks::Entered::is_held);
-    if let Some(entered) = entered.filter(|_| missing.as_ref().is_some_and(Vec::is_empty)) {
-        let pending = handle(call, request);
-        entered.joined(broker, &id);
-        return pending;
+    check_names(admission.topics.len())?;
+    admission.topics = topics::unwatched(broker, &admission.topics);
+    let entered = shard(broker)
+        .locks
+        .try_enter(&admission.group)
+        .filter(locks::Entered::is_held);
+    if let Some(entered) = entered.filter(|_| admission.topics.is_empty() && admission.pattern.is_none()) {
+        return admission.complete(call, &entered, request, handle);
     }
     call.prepare(|mut call| async move {
-        match admit(&call, &id, missing).await {
-            Ok(entered) => {
-                let pending = handle(call.call(), request);
-                entered.joined(&call.broker, &id);
-                pending
-            }
+        match admit(&call, &admission).await {
+            Ok(entered) => admission.complete(call.call(), &entered, request, handle),
             Err(refused) => reject(call.call(), request, refused),
         }
     })
@@ -89,7 +105,12 @@ pub(super) fn join(call: Call<'_>, request: JoinGroupRequest) -> Result<Pending,
         .unwrap_or_default();
     when_held(
         call,
-        (request.group_id.clone(), Some(subscribed)),
+        Admission {
+            group: request.group_id.clone(),
+            topics: subscribed,
+            pattern: None,
+            is_new_member: request.member_id.is_empty(),
+        },
         request,
         api::groups::join,
         |call, request, refused| {
@@ -142,14 +163,13 @@ pub(super) fn heartbeat(call: Call<'_>, request: ConsumerGroupHeartbeatRequest) 
     if request.member_epoch == 0
         || (request.member_epoch > 0 && (has_pattern || request.subscribed_topic_names.is_some()))
     {
-        let subscribed = (!has_pattern).then(|| request.subscribed_topic_names.clone().unwrap_or_default());
-        return when_held(
-            call,
-            (id, subscribed),
-            request,
-            api::consumer_groups::heartbeat,
-            reject,
-        );
+        let admission = Admission {
+            group: id,
+            topics: request.subscribed_topic_names.clone().unwrap_or_default(),
+            pattern: request.subscribed_topic_regex.clone().filter(|_| has_pattern),
+            is_new_member: request.member_epoch == 0,
+        };
+        return when_held(call, admission, request, api::consumer_groups::heartbeat, reject);
     }
     let leaves = request.member_epoch < 0;
     let pending = api::consumer_groups::heartbeat(call, request);

@@ -10,6 +10,7 @@ mod offsets;
 mod records;
 mod topics;
 mod transactions;
+mod unserved;
 
 use std::collections::BTreeSet;
 use std::ops::{ControlFlow, RangeInclusive};
@@ -113,9 +114,7 @@ pub(crate) fn route<'a>(
     use ApiKey as Key;
     let (shard, key, version) = (shard(call.broker), call.header.api_key, call.version());
     if newest_version(shard, key).is_none_or(|newest| version > newest) {
-        return ControlFlow::Break(Err(Close::Hostile(format!(
-            "{key} version {version} is not served in upstream mode; ask Kafka"
-        ))));
+        return ControlFlow::Break(unserved::reject(&call, incoming));
     }
     if matches!(key, Key::ApiVersions | Key::SaslHandshake | Key::SaslAuthenticate) {
         return ControlFlow::Continue(call);

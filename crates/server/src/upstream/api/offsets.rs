@@ -22,7 +22,7 @@ use crate::broker::Broker;
 use crate::connection::{Close, Pending};
 use crate::dispatch::{Call, OwnedCall};
 use crate::upstream::locks::Entered;
-use crate::upstream::{mirror, topics};
+use crate::upstream::{mirror, topics, truncation};
 
 /// What clients retry after they have looked the coordinator up again.
 const UNAVAILABLE: ErrorCode = ErrorCode::CoordinatorNotAvailable;
@@ -229,8 +229,11 @@ async fn look_up(
     if entered.is_held() && has_cursors(broker, id, partitions) {
         return Ok((entered, InheritedOffsets::new()));
     }
-    let offsets = placeholder::committed(&shard(broker).node.cluster, id, partitions, require_stable).await;
-    Ok((entered, offsets.map_err(|failure| failure.code_or(UNAVAILABLE))?))
+    let cluster = &shard(broker).node.cluster;
+    let offsets = placeholder::committed_with_epochs(cluster, id, partitions, require_stable).await;
+    let mut offsets = offsets.map_err(|failure| failure.code_or(UNAVAILABLE))?;
+    truncation::apply_leader_epochs(broker, &mut offsets);
+    Ok((entered, offsets))
 }
 
 fn of_kafka(asked: &OffsetFetch, offsets: &InheritedOffsets) -> FetchAnswer {

@@ -18,6 +18,7 @@ use tokio::task::JoinSet;
 
 use super::{patience, sender, shard, versions};
 use crate::api::{self, check_partitions};
+use crate::broker::Broker;
 use crate::connection::{Close, Pending, Reply};
 use crate::dispatch::Call;
 use crate::upstream::topics;
@@ -179,6 +180,7 @@ pub(super) fn produce(call: Call<'_>, request: ProduceRequest) -> Result<Pending
                 ..Default::default()
             });
         }
+        note_written(&call.broker, &results);
         let mut first_error = None;
         for (name, all) in &mut results {
             for one in all.iter_mut().filter(|one| one.error_code != 0) {
@@ -207,6 +209,20 @@ pub(super) fn produce(call: Call<'_>, request: ProduceRequest) -> Result<Pending
             ..Default::default()
         })
     })
+}
+
+/// Makes the high watermark of the next Fetch cover the batches that Kafka has acknowledged.
+fn note_written(broker: &Broker, results: &ByTopic<PartitionProduceResponse>) {
+    broker.with(|core| {
+        for (name, all) in results {
+            let topic = core.node().topic_by_name(name);
+            for one in all.iter().filter(|one| one.error_code == 0) {
+                if let Some(log) = topic.and_then(|topic| topic.log(one.index)) {
+                    shard(broker).logs.written(log, one.base_offset);
+                }
+            }
+        }
+    });
 }
 
 pub(super) fn delete(call: Call<'_>, request: DeleteRecordsRequest) -> Result<Pending, Close> {

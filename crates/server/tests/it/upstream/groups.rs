@@ -31,7 +31,7 @@ pub(super) async fn committed(at: &impl Endpoint) -> (i64, String) {
     (one.committed_offset, one.metadata.unwrap_or_default())
 }
 
-async fn leave(mut member: Member) {
+pub(super) async fn leave(mut member: Member) {
     let request = LeaveGroupRequest {
         group_id: "g".to_owned(),
         member_id: member.joined.member_id,
@@ -48,7 +48,7 @@ async fn join_error(at: &impl Endpoint) -> Option<ErrorCode> {
     ErrorCode::from_i16(joined.error_code)
 }
 
-async fn members_in(kafka: &TestServer) -> Vec<describe_groups::DescribedGroupMember> {
+pub(super) async fn members_in(kafka: &TestServer) -> Vec<describe_groups::DescribedGroupMember> {
     let request = DescribeGroupsRequest {
         groups: vec!["g".to_owned()],
         ..Default::default()
@@ -107,7 +107,7 @@ async fn a_split_outlives_its_members_unless_an_offset_is_committed_in_kafka() {
     for (member, _) in divided(&node, LIBRDKAFKA).await {
         leave(member).await;
     }
-    assert_eq!(committed(&node).await, (0, "anabranch:default:0".to_owned()));
+    assert_eq!(committed(&node).await, (0, "anabranch:default:0:0".to_owned()));
     let mut member = Member::enter(&node, LIBRDKAFKA).await;
     let position = soon(async {
         loop {

@@ -2,8 +2,12 @@
 
 mod groups;
 mod journal;
+mod link;
+mod mirror;
 mod owners;
 mod records;
+mod requests;
+mod truncation;
 
 use std::net::SocketAddr;
 

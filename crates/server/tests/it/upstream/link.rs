@@ -1,0 +1,182 @@
+//! A relay in front of the broker that stands in for Kafka. It adds what that broker never does.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use anabranch_server::Advertised;
+use anabranch_wire::ErrorCode;
+use anabranch_wire::api::ApiKey;
+use anabranch_wire::frame::{Incoming, encode_response};
+use anabranch_wire::msg::*;
+use anabranch_wire::prim::{Request, Uuid};
+use bytes::Bytes;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+
+use super::*;
+
+/// From now on topic `t` has leader epoch 1, and the log of topic `replica`.
+#[derive(Clone, Copy)]
+pub(super) struct Election {
+    pub(super) topic_id: Uuid,
+    pub(super) replica_id: Uuid,
+    /// Where epoch 0 ends in that log.
+    pub(super) epoch_end: i64,
+}
+
+#[derive(Clone, Copy, Default)]
+pub(super) struct Faults {
+    pub(super) election: Option<Election>,
+    /// Returns the error for a commit that is not to be stored.
+    pub(super) commit_error: Option<fn(&offset_commit::OffsetCommitRequestPartition) -> Option<ErrorCode>>,
+    /// The pause before each 100 bytes of a Fetch response.
+    pub(super) fetch_pause: Option<Duration>,
+}
+
+pub(super) struct Link {
+    /// Tests reach it directly, and nodes through the relay.
+    pub(super) kafka: TestServer,
+    pub(super) address: SocketAddr,
+    faults: Arc<Mutex<Faults>>,
+}
+
+impl Link {
+    pub(super) async fn start() -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let kafka = TestServer::with(|config| {
+            config.broker.insert("elastic.mode".to_owned(), "off".to_owned());
+            let (host, port) = (address.ip().to_string(), address.port());
+            config.listeners[0].advertise = Some(Advertised { host, port });
+        })
+        .await;
+        let (behind, faults) = (kafka.address(), Arc::default());
+        let shared = Arc::clone(&faults);
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                tokio::spawn(relay(stream, behind, Arc::clone(&shared)));
+            }
+        });
+        Self {
+            kafka,
+            address,
+            faults,
+        }
+    }
+
+    pub(super) async fn node(&self) -> Node {
+        Node::start(node_config(), in_front_of(self.address))
+            .await
+            .unwrap()
+    }
+
+    pub(super) fn set(&self, change: impl FnOnce(&mut Faults)) {
+        change(&mut self.faults.lock().unwrap());
+    }
+}
+
+async fn relay(mut node: TcpStream, kafka: SocketAddr, faults: Arc<Mutex<Faults>>) -> Option<()> {
+    let mut kafka = Client::connect(kafka).await;
+    loop {
+        let mut frame = vec![0; node.read_u32().await.ok()? as usize];
+        node.read_exact(&mut frame).await.ok()?;
+        let incoming = Incoming::parse(frame.clone().into()).unwrap();
+        let faults = *faults.lock().unwrap();
+        let response = match alter(&mut kafka, &incoming, faults).await {
+            Some(response) => response,
+            None => {
+                kafka.write(&with_length(&frame)).await;
+                with_length(&kafka.frame().await?)
+            }
+        };
+        let Some(pause) = faults
+            .fetch_pause
+            .filter(|_| incoming.header.api_key == ApiKey::Fetch)
+        else {
+            node.write_all(&response).await.ok()?;
+            continue;
+        };
+        for part in response.chunks(100) {
+            tokio::time::sleep(pause).await;
+            node.write_all(part).await.ok()?;
+        }
+    }
+}
+
+fn with_length(frame: &[u8]) -> Bytes {
+    [&(frame.len() as u32).to_be_bytes()[..], frame].concat().into()
+}
+
+async fn exchange<R: Request>(
+    kafka: &mut Client,
+    incoming: &Incoming,
+    before: impl FnOnce(&mut R),
+    after: impl FnOnce(&mut R::Response),
+) -> Bytes {
+    let (header, mut request) = (&incoming.header, incoming.decode().unwrap());
+    before(&mut request);
+    let mut response = kafka.call(header.api_version, &request).await;
+    after(&mut response);
+    encode_response(header.correlation_id, &response, header.api_version)
+        .unwrap()
+        .to_bytes()
+}
+
+/// Returns the response to a request that the faults concern.
+async fn alter(kafka: &mut Client, incoming: &Incoming, faults: Faults) -> Option<Bytes> {
+    Some(match (incoming.header.api_key, faults.election) {
+        (ApiKey::OffsetCommit, _) => {
+            let request: OffsetCommitRequest = incoming.decode().unwrap();
+            let error = faults.commit_error?(&request.topics[0].partitions[0])?;
+            let void = |request: &mut OffsetCommitRequest| request.member_id.push('?');
+            exchange(kafka, incoming, void, |response| {
+                response.topics[0].partitions[0].error_code = error.code();
+            })
+            .await
+        }
+        (ApiKey::Fetch, election) => {
+            let before = |request: &mut FetchRequest| {
+                (request.session_id, request.session_epoch) = (0, -1);
+                if let (Some(election), [topic]) = (election, &mut request.topics[..])
+                    && topic.topic_id == election.topic_id
+                {
+                    topic.topic_id = election.replica_id;
+                    // The broker's own epoch is 0, and it rejects 1.
+                    let epoch = &mut topic.partitions[0].current_leader_epoch;
+                    *epoch = i32::from(*epoch == 0);
+                }
+            };
+            let after = |response: &mut FetchResponse| {
+                if let (Some(election), [topic]) = (election, &mut response.responses[..])
+                    && topic.topic_id == election.replica_id
+                {
+                    topic.topic_id = election.topic_id;
+                    if topic.partitions[0].error_code == ErrorCode::UnknownLeaderEpoch.code() {
+                        topic.partitions[0].error_code = ErrorCode::FencedLeaderEpoch.code();
+                    }
+                }
+            };
+            exchange(kafka, incoming, before, after).await
+        }
+        (ApiKey::ListOffsets, Some(_))
+            if incoming.decode::<ListOffsetsRequest>().unwrap().topics[0].name == "t" =>
+        {
+            let before = |request: &mut ListOffsetsRequest| request.topics[0].name = "replica".to_owned();
+            exchange(kafka, incoming, before, |response| {
+                response.topics[0].name = "t".to_owned();
+                response.topics[0].partitions[0].leader_epoch = 1;
+            })
+            .await
+        }
+        (ApiKey::OffsetForLeaderEpoch, Some(election)) => {
+            let before = |request: &mut OffsetForLeaderEpochRequest| {
+                request.topics[0].partitions[0].current_leader_epoch = -1;
+            };
+            exchange(kafka, incoming, before, |response| {
+                response.topics[0].partitions[0].end_offset = election.epoch_end;
+            })
+            .await
+        }
+        _ => return None,
+    })
+}

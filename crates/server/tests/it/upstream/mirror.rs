@@ -1,0 +1,107 @@
+//! The offsets that Kafka has when a group is given back, and those that the node takes from it.
+
+use anabranch_wire::ErrorCode;
+use anabranch_wire::msg::*;
+
+use super::groups::{committed, leave, members_in};
+use super::link::Link;
+use super::*;
+use crate::common::group::*;
+use crate::divided::divided;
+
+/// Commits in `t-0` as a member, or as a tool.
+async fn commit(at: &impl Endpoint, member: Option<&Member>, offset: i64, metadata: &str) {
+    let partitions = vec![offset_commit::OffsetCommitRequestPartition {
+        committed_offset: offset,
+        committed_metadata: Some(metadata.to_owned()),
+        ..Default::default()
+    }];
+    let request = OffsetCommitRequest {
+        group_id: "g".to_owned(),
+        generation_id_or_member_epoch: member.map_or(-1, |member| member.joined.generation_id),
+        member_id: member
+            .map(|member| member.joined.member_id.clone())
+            .unwrap_or_default(),
+        topics: vec![offset_commit::OffsetCommitRequestTopic {
+            name: "t".to_owned(),
+            partitions,
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    let response = Client::connect(at.endpoint()).await.call(7, &request).await;
+    assert_eq!(response.topics[0].partitions[0].error_code, 0);
+}
+
+/// Returns a node with one member of a group that is at offset 40 in Kafka.
+async fn held(link: &Link) -> (Node, Member) {
+    link.kafka.client().await.create_topic("t", 1, &[]).await;
+    commit(&link.kafka, None, 40, "").await;
+    let node = link.node().await;
+    let member = Member::enter(&node, LIBRDKAFKA).await;
+    (node, member)
+}
+
+/// Has a member commit and leave. Returns what Kafka has when the group is free.
+async fn given_back(link: &Link, offset: i64) -> (i64, String) {
+    let (node, member) = held(link).await;
+    commit(&node, Some(&member), offset, "note").await;
+    leave(member).await;
+    until(async || members_in(&link.kafka).await.is_empty()).await;
+    committed(&link.kafka).await
+}
+
+#[tokio::test]
+async fn a_negative_offset_reaches_kafka() {
+    assert_eq!(given_back(&Link::start().await, -1).await.0, -1);
+}
+
+#[tokio::test]
+async fn a_group_is_given_back_although_kafka_rejects_its_last_commit() {
+    let (denied, unexpected) = (Link::start().await, Link::start().await);
+    denied.set(|faults| faults.commit_error = Some(|_| Some(ErrorCode::TopicAuthorizationFailed)));
+    unexpected.set(|faults| faults.commit_error = Some(|_| Some(ErrorCode::PolicyViolation)));
+    let (denied, unexpected) = tokio::join!(given_back(&denied, 70), given_back(&unexpected, 70));
+    assert_eq!((denied.0, unexpected.0), (40, 40));
+}
+
+#[tokio::test]
+async fn an_offset_reaches_kafka_without_metadata_that_is_too_large() {
+    let link = Link::start().await;
+    link.set(|faults| {
+        faults.commit_error = Some(|one| {
+            (one.committed_metadata.as_deref() != Some("")).then_some(ErrorCode::OffsetMetadataTooLarge)
+        });
+    });
+    assert_eq!(given_back(&link, 70).await, (70, String::new()));
+}
+
+#[tokio::test]
+async fn a_node_that_stops_commits_the_last_offsets() {
+    let link = Link::start().await;
+    let (node, mut member) = held(&link).await;
+    member.commit(70).await;
+    node.shutdown().await;
+    until(async || committed(&link.kafka).await.0 == 70).await;
+}
+
+#[tokio::test]
+async fn a_reset_that_keeps_the_metadata_ends_the_split() {
+    let bare = Some("anabranch:default:0");
+    for (offset, metadata) in [(700, None), (700, bare), (0, bare)] {
+        let kafka = kafka().await;
+        let node = node(&kafka).await;
+        for (member, _) in divided(&node, LIBRDKAFKA).await {
+            leave(member).await;
+        }
+        let (_, mark) = committed(&node).await;
+        commit(&kafka, None, offset, metadata.unwrap_or(&mark)).await;
+        let mut member = Member::enter(&node, LIBRDKAFKA).await;
+        if offset == 0 {
+            // Nothing was reset: the node still has its cursor, and commits it.
+            until(async || committed(&kafka).await.1 != "anabranch:default:0").await;
+        } else {
+            assert_eq!(member.position().await, Some(offset));
+        }
+    }
+}
