@@ -286,3 +286,26 @@ fn a_client_that_may_be_javascript_needs_small_ids() {
         assert_eq!(member.needs_small_ids(), expected, "{software}");
     }
 }
+
+#[test]
+fn bindings_for_go_dotnet_and_ruby_go_by_their_version_of_librdkafka() {
+    for (software, version) in [
+        ("confluent-kafka-go 2.14.1", Version(2, 14, 1)),
+        ("confluent-kafka-dotnet 2.3.0", Version(2, 3, 0)),
+        (
+            "karafka v2.5.0-rdkafka-ruby-v0.19.5-librdkafka-v2.8.0",
+            Version(2, 8, 0),
+        ),
+    ] {
+        let classic = member(software, "c", 5, "range");
+        assert_eq!(classic.recognised().version, Some(version), "{software}");
+        assert_eq!(classic.eligibility(), Ok(()), "{software}");
+        assert!(!classic.needs_small_ids(), "{software}");
+        let has_kip848 = version >= Version(2, 12, 0);
+        assert_eq!(
+            member(software, "c", 1, "").eligibility().is_ok(),
+            has_kip848,
+            "{software}"
+        );
+    }
+}

@@ -46,13 +46,17 @@ impl ClientSoftware {
 
     /// Returns the version of librdkafka, if the software is that library or is built on it.
     pub(crate) fn librdkafka_version(&self) -> Option<&str> {
-        // Bindings give themselves a name and add the library's version to their own.
+        // Most bindings add the library's version to their own. Karafka puts that of "rdkafka-ruby" in between.
         let after = |separator| self.version().split_once(separator);
-        if let Some((_, library)) = after("-rdkafka-").or_else(|| after("-librdkafka-")) {
+        if let Some((_, library)) = after("-librdkafka-").or_else(|| after("-rdkafka-")) {
             return Some(library);
         }
-        // An application that sets `client.software.name` alone leaves the version as the library's.
-        (self.name() == "librdkafka" || self.name().ends_with("-librdkafka")).then(|| self.version())
+        // A binding or an application that sets `client.software.name` alone leaves the version as the library's.
+        let is_binding = matches!(
+            self.name(),
+            "librdkafka" | "confluent-kafka-go" | "confluent-kafka-dotnet"
+        );
+        (is_binding || self.name().ends_with("-librdkafka")).then(|| self.version())
     }
 }
 
