@@ -258,7 +258,7 @@ impl Hooks for Elastic {
                         *fetched = match positions.slice_position(tp, member_id) {
                             Some(at) => FetchedOffset {
                                 offset: at.to_wire(),
-                                metadata: std::mem::take(&mut fetched.metadata),
+                                metadata: super::delivery::portable_metadata(&fetched.metadata),
                                 ..none_committed(tp.1, ErrorCode::None)
                             },
                             None => none_committed(tp.1, retry_error(view, member_id)),

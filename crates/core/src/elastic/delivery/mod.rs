@@ -8,10 +8,11 @@
 //! - `flow_control`: how many records a member may have delivered and uncommitted; `flow_window` has the rules.
 //! - `gap_stalls`: applications whose commits do not cross the gaps in the offsets of a slice.
 //! - `last_offset_commits`: applications that commit the offset of their last record, not the next one.
+//! - `offset_maps`: commit metadata that must not reach another slice.
 //! - `slow_records`: records that take a member longer than its group waits; `slow_record_search` has the rules.
 //! - `fetch_watchdog`: members that do not fetch the slices that they hold.
 //!
-//! All of it is volatile, and none of it bears on order or loss.
+//! All its state is volatile, and none of that bears on order or loss.
 
 mod activity;
 mod average;
@@ -23,6 +24,7 @@ mod flow_control;
 mod flow_window;
 mod gap_stalls;
 mod last_offset_commits;
+mod offset_maps;
 mod partition_end;
 mod slow_record_search;
 mod slow_records;
@@ -36,6 +38,7 @@ pub(crate) use fetch::{note_searched, recall_slice, refresh_fenced};
 #[cfg(test)]
 pub(super) use flow_window::{Flow, Pace};
 pub use gap_stalls::GapLimit;
+pub(super) use offset_maps::portable_metadata;
 pub(crate) use partition_end::shows_end;
 
 use super::ownership::Ownership;
@@ -80,7 +83,7 @@ impl Delivery {
         commit: &Plain,
     ) {
         let note = Note {
-            metadata: commit.metadata.clone(),
+            metadata: portable_metadata(&commit.metadata),
             commit_ms: commit.commit_ms,
             expires_ms: commit.expires_ms,
         };

@@ -54,3 +54,23 @@ fn members_and_outsiders_get_the_latest_metadata() {
     world.restart();
     assert_eq!(metadata(&mut world, Some("a")), "same position");
 }
+
+#[test]
+fn an_offset_map_is_returned_only_with_the_unsplit_offset_that_it_describes() {
+    // One record in work, and nine finished ones.
+    let map = "bgABAAk=";
+    let mut world = World::new(&["a", "b"]);
+    commit(&mut world, "a", SliceOffset::new(None, 100).unwrap(), map);
+    assert_eq!(metadata(&mut world, Some("a")), map);
+    world.split("a", "b");
+    assert_eq!(metadata(&mut world, Some("b")), "");
+    let a = world.position("a");
+    world.read(a, &[(150, 5)], 151);
+    commit(&mut world, "a", moved(a, 151), map);
+    assert_eq!(metadata(&mut world, Some("b")), "");
+    assert_eq!(
+        metadata(&mut world, None),
+        "",
+        "the end of the split would keep it"
+    );
+}
