@@ -287,6 +287,14 @@ impl Coordinator {
     fn snapshot(&mut self, step: &mut Step<'_>, group: &str, counts: &dyn Counts) -> Option<Snapshot> {
         let subscriptions = self.inner.subscriptions(step.topics, group)?;
         Some(self.inner.with_hooks(step, group, |elastic, group| {
+            // While a client leads, a topic that is created or grows does not raise the group epoch.
+            if group
+                .view()
+                .consumer()
+                .is_some_and(|consumer| consumer.led.is_some())
+            {
+                elastic.ownership.update_siblings(group, subscriptions.iter());
+            }
             let parts = (&elastic.clients, &elastic.ownership, &mut elastic.delivery);
             let mut snapshot = elastic.control.snapshot(group, parts, subscriptions, counts);
             let parts = (&elastic.clients, &elastic.ownership);

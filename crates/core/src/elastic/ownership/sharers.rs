@@ -14,6 +14,8 @@
 //! A sharer that leaves the group or unsubscribes is dropped from the list at the next epoch. An empty list
 //! returns the partition to the assignor, so the list of a split partition is never empty while it has owners.
 
+use std::collections::BTreeSet;
+
 use super::Ownership;
 use crate::cursor::{ChainState, Cursor, Fault};
 use crate::elastic::Handover;
@@ -21,6 +23,7 @@ use crate::group::assign::{self, Plan, Problem};
 use crate::group::hooks::Rebalance;
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::group::state::{Sharers, Sharing};
+use crate::ids::TopicId;
 use crate::slots::SlotSet;
 
 impl Ownership {
@@ -33,11 +36,7 @@ impl Ownership {
     ) -> Plan {
         self.drop_unsubscribed(group, problem);
         let subscriptions = problem.members.iter().map(|(id, member)| (id, &member.topics));
-        self.siblings
-            .update(group.view(), (group.topics(), group.now().mono_ms), subscriptions);
-        if self.is_planted(Fault::SiblingsIgnored) {
-            self.siblings.forget_group(group.id);
-        }
+        self.update_siblings(group, subscriptions);
         // This is the new epoch that a consolidation asks for.
         let _ = self.align_siblings(group);
         let group = group.view();
@@ -53,6 +52,19 @@ impl Ownership {
             }
         }
         assignment
+    }
+
+    /// Finds which topics of a group are co-partitioned, given the topics that each member subscribes to.
+    pub(crate) fn update_siblings<'a>(
+        &mut self,
+        group: &GroupEdit<'_, '_>,
+        subscriptions: impl Iterator<Item = (&'a String, &'a BTreeSet<TopicId>)>,
+    ) {
+        self.siblings
+            .update(group.view(), (group.topics(), group.now().mono_ms), subscriptions);
+        if self.is_planted(Fault::SiblingsIgnored) {
+            self.siblings.forget_group(group.id);
+        }
     }
 
     /// Drops the sharers that have left the group or no longer subscribe to the topic.

@@ -4,7 +4,8 @@
 //! member, and applications rely on that to join records by key. Those partitions are *siblings*. Topics in queue
 //! mode have none, since a key is not tied to one of their queues.
 //!
-//! All of this follows from the subscriptions. It is computed at each group epoch and after a restart.
+//! All of this follows from the subscriptions. It is computed at each group epoch, after a restart, and for each
+//! planning round of a group that a client leads.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -102,6 +102,23 @@ fn a_split_is_decided_while_the_newcomer_waits_at_the_barrier() {
 }
 
 #[test]
+fn the_planner_knows_a_co_partitioned_topic_that_was_created_after_the_members_joined() {
+    let mut group = Consumers::new(1);
+    group.topics.push("u");
+    group.add(&["range"]);
+    group.add(&["range"]);
+    group.run();
+    let all = [group.bench.topics.id("t"), group.bench.topics.create("u", 1)];
+    group.bench.topics_changed();
+    group.plan();
+    assert!(group.is_led());
+    assert_eq!(
+        group.bench.coordinator.elastic().ownership.siblings().sets("g"),
+        [all]
+    );
+}
+
+#[test]
 fn a_noted_end_offset_holds_at_every_point_of_a_rebalance() {
     for protocol in ["range", "cooperative-sticky"] {
         let mut group = Consumers::with_backlog(protocol, 2, &[0, 1]);

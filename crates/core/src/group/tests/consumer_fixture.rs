@@ -37,6 +37,8 @@ pub(crate) struct Consumer {
 pub(crate) struct Consumers {
     pub(crate) bench: Bench,
     pub(crate) all: Vec<Consumer>,
+    /// What they subscribe to. Their leader assigns only "t".
+    pub(crate) topics: Vec<&'static str>,
     tokens: u64,
 }
 
@@ -49,6 +51,7 @@ impl Consumers {
         Self {
             bench: Bench::as_shipped(settings, &[("t", partitions)]),
             all: Vec::new(),
+            topics: vec!["t"],
             tokens: 1 << 32,
         }
     }
@@ -128,7 +131,7 @@ impl Consumers {
             consumer.owned.clear();
         }
         let owned: Vec<i32> = consumer.owned.iter().copied().collect();
-        let metadata = subscription(&["t"], &[("t", &owned)], None);
+        let metadata = subscription(&self.topics, &[("t", &owned)], None);
         let protocols = consumer.protocols.iter();
         let request = JoinGroup {
             version: 5,
