@@ -348,8 +348,7 @@ def beside(context):
     crew.spread(2)
     readers = [context.consumer("plain", group=context.name("plain"), topics=[crew.topic])]
     if context.client.can("assign"):
-        # kafka-go and sarama ask where a partition begins before they say more than a client id, which has to be its own.
-        readers.append(context.consumer("assigned", assign=[[crew.topic, 0, -2]], client_id=context.name("reader")))
+        readers.append(context.consumer("assigned", assign=[[crew.topic, 0, -2]]))
     for reader in readers:
         got = []
         crew.until(40, f"{reader.name} has read all", lambda: got.extend(reader.take(50, 5000)) or len(got) >= RECORDS)

@@ -364,7 +364,9 @@ limits! {
         CONSUMING_SIGN_MS: u64 = 1_000, "consuming.sign.ms", "milliseconds",
             "How long a Fetch shows that a member has not paused a partition. A commit with progress counts half a planning interval longer.";
         STRAY_FETCH_MS: u64 = 3_000, "stray.fetch.ms", "milliseconds",
-            "A member that fetches outside its new slice for so long, and never the slice, keeps its position elsewhere. Its group is not split any more.";
+            "How long a Fetch outside a member's new slice waits for that member to fetch the slice, if it has the member's client id, address and library.";
+        LOOKALIKE_WAIT_MS_MAX: u64 = 15_000, "lookalike.wait.ms.max", "milliseconds",
+            "How long such a Fetch waits for that member to revoke the partition. It then gets the whole log.";
         SLICES_SEEN_MAX: usize = 512, "slices.seen.max", "partitions",
             "Partitions of which a connection's last fetched slice is remembered; for others the slice is found by the member.";
         INTRODUCTIONS_MAX: usize = 20_000, "introductions.max", "clients",

@@ -267,6 +267,9 @@ impl Fetch {
                 Ok(seen) => match &seen.part {
                     Part::Slice(slice) => slice.read(from, scans, (seen, bytes_max)),
                     Part::First(_) => crate::first_record::read(from, scans, (seen, want.offset)),
+                    Part::WholeFrom(at) => {
+                        read_one(from, seen, (at.offset(), seen.end()), bytes_max, is_first)
+                    }
                     Part::Whole | Part::Later(_) | Part::Nothing => {
                         read_one(from, seen, (want.offset, seen.end()), bytes_max, is_first)
                     }
@@ -304,7 +307,7 @@ impl Fetch {
                 .batches
                 .last()
                 .and_then(|slice| BatchIter::new(slice).map_while(Result::ok).last());
-            seen.part == Part::Whole
+            matches!(seen.part, Part::Whole | Part::WholeFrom(_))
                 && bytes < want.bytes_max / 2
                 && last.is_some_and(|(_, header)| header.last_offset() + 1 < seen.end())
         })
@@ -338,6 +341,7 @@ pub fn check_leader_epoch(log: &Log, epoch: i32) -> Result<(), ErrorCode> {
 fn is_at_end((seen, want): (&Result<Seen, ErrorCode>, &Want)) -> bool {
     seen.as_ref().is_ok_and(|seen| match &seen.part {
         Part::Whole | Part::First(_) => want.offset >= seen.end(),
+        Part::WholeFrom(at) => at.offset() >= seen.end(),
         Part::Later(_) | Part::Nothing => true,
         Part::Slice(slice) => slice.is_at_end(seen.bounds.high_watermark),
     })

@@ -46,6 +46,7 @@ pub mod fetch_sessions;
 mod first_record;
 pub mod isolation;
 mod observed;
+mod outside_reader;
 pub mod produce;
 pub mod recalling;
 mod recovery;

@@ -19,6 +19,8 @@ use anabranch_wire::ErrorCode;
 
 use crate::fetch::{Batches, Fetch, FetchError, Look, Read, Reads, Seen, Source};
 use crate::isolation::Stability;
+pub use crate::outside_reader::renumbered;
+use crate::outside_reader::see_log_from;
 use crate::slices::{
     CommittedOnly, FromDisk, InMemory, ReadLimits, ScanCache, SliceQuery, SourceError, Stop, read_slice,
 };
@@ -37,6 +39,8 @@ pub enum Part {
     Nothing,
     /// Only the one at the requested log offset of this partition; see [`Screening::FirstRecord`].
     First((TopicId, i32)),
+    /// All from this offset on, for a reader outside the group; see [`Screening::WholeLog`].
+    WholeFrom(SliceOffset),
 }
 
 /// One look at a slice.
@@ -84,6 +88,7 @@ impl PartialEq for Part {
                     && (a.until, a.deleted) == (b.until, b.deleted)
             }
             (Self::First(a), Self::First(b)) => a == b,
+            (Self::WholeFrom(a), Self::WholeFrom(b)) => a == b,
             (Self::Later(a), Self::Later(b)) => a.is_same(&b.plan),
             _ => false,
         }
@@ -247,6 +252,12 @@ pub(crate) fn into_read(
 pub fn bounds_seen(seen: &Seen, asked: Offset, is_empty: bool) -> FetchBounds {
     let slice = match &seen.part {
         Part::Whole | Part::First(_) => return seen.bounds,
+        Part::WholeFrom(_) => {
+            return FetchBounds {
+                start: seen.bounds.start.saturating_add(seen.part.id_bits()),
+                high_watermark: seen.bounds.high_watermark.saturating_add(seen.part.id_bits()),
+            };
+        }
         Part::Slice(slice) if !is_empty => Some(slice.plan.slice),
         Part::Slice(_) | Part::Later(_) | Part::Nothing => {
             SliceOffset::from_wire(asked).and_then(SliceOffset::slice)
@@ -319,6 +330,8 @@ impl<J: Journal> Engine<J> {
                         look[at] = see_slice(&self.node, log, key, to);
                     }
                 }
+                (Screening::WholeLog(from), seen) => *seen = see_log_from(&self.node, key, from),
+                (Screening::Reject, seen) => *seen = Err(ErrorCode::InvalidRequest),
                 (Screening::Serve, _) | (_, Err(_)) => {}
             }
         }

@@ -24,7 +24,7 @@ use anabranch_core::log::FetchBounds;
 use anabranch_core::security::QuotaKind;
 use anabranch_engine::fetch::{Fetch, FetchError, Look, Read, Reads, Source, size};
 use anabranch_engine::rights::Denied;
-use anabranch_engine::slice_fetch::{Part, bounds_seen};
+use anabranch_engine::slice_fetch::{Part, bounds_seen, renumbered};
 use anabranch_upstream::logs::unmark;
 use anabranch_wire::ErrorCode;
 use bytes::Bytes;
@@ -347,7 +347,8 @@ fn finish(
             let of_log = seen
                 .as_ref()
                 .ok()
-                .filter(|seen| matches!(seen.part, Part::Whole | Part::First(_)));
+                .filter(|seen| matches!(seen.part, Part::Whole | Part::First(_) | Part::WholeFrom(_)));
+            let id_bits = of_log.map_or(0, |seen| seen.part.id_bits());
             let stability = of_log.map(|seen| seen.stability.clone());
             let (bounds, mut batches) = match (seen, read) {
                 (Ok(seen), Ok(Read { batches, .. })) => {
@@ -366,17 +367,21 @@ fn finish(
             let slice_end = bounds.map_or(-1, |bounds| bounds.high_watermark);
             Found {
                 partition: want.partition,
-                last_stable_offset: stability
-                    .as_ref()
-                    .map_or(slice_end, |found| found.last_stable_offset),
+                last_stable_offset: stability.as_ref().map_or(slice_end, |found| {
+                    found.last_stable_offset.saturating_add(id_bits)
+                }),
                 aborted: match stability {
                     Some(stability) if stability.is_read_committed => {
-                        marked.unwrap_or_else(|| stability.aborted_among(&batches))
+                        let aborted = marked.unwrap_or_else(|| stability.aborted_among(&batches));
+                        aborted
+                            .into_iter()
+                            .map(|(id, first)| (id, first.saturating_add(id_bits)))
+                            .collect()
                     }
                     _ => Vec::new(),
                 },
                 bounds,
-                batches,
+                batches: renumbered(batches, id_bits),
             }
         });
     Done {

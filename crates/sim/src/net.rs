@@ -74,6 +74,8 @@ pub struct Net {
     lanes: BTreeMap<Lane, Connection>,
     /// By the clients' numbers.
     introductions: BTreeMap<usize, Introduction>,
+    /// The client that introduces itself as others do.
+    pub script: Option<usize>,
     last_call: CallId,
     /// Whether there is a broker, whose machine may still have what came over a connection that has broken.
     is_broker_up: bool,

@@ -8,6 +8,7 @@ use crate::client::member::Member;
 use crate::client::member::cast::{self, Scene};
 use crate::client::outsider::Outsider;
 use crate::client::producer::Producer;
+use crate::client::script::Script;
 use crate::client::table::TableUser;
 use crate::client::transaction_user::TransactionUser;
 use crate::client::{Client, Clock, Seat};
@@ -140,6 +141,9 @@ impl Plan {
         let names = groups.iter().map(|group| group.name.clone());
         let looked_at = names.chain([LONELY_GROUP.to_owned()]).collect();
         clients.push(Box::new(Outsider::new(clients.len(), looked_at)));
+        if focus.is_none() && of_table.percent(SCRIPT_PERCENT) {
+            clients.push(Box::new(Script::new(clients.len(), !has_backlog)));
+        }
         let mut faults = Faults::draw(rng);
         if has_slow_records {
             // It takes two poll intervals to find one, and a restart forgets the search.
@@ -173,6 +177,8 @@ const JOINED: [&str; 2] = [STEADY, SHRINKING];
 
 /// How many of a hundred runs without a backlog or a focus have a compacted topic.
 const TABLE_PERCENT: u64 = 25;
+/// How many runs of a hundred have a reader that looks like a member.
+const SCRIPT_PERCENT: u64 = 40;
 
 /// How many of a hundred runs without a backlog, a focus or a join have transactions.
 const TRANSACTIONS_PERCENT: u64 = 25;

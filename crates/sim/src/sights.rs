@@ -67,6 +67,7 @@ sights! {
     RecordsDeleted: "records were deleted up to an offset",
     RetentionDeleted: "retention deleted records",
     OffsetOutOfRange: "a member found its position deleted",
+    ScriptRead: "a reader that looks like a member read a split partition",
     OutsiderRead: "an outsider read records again",
     OffsetsReset: "the offsets of an empty group were set back",
     OffsetsDeleted: "offsets were deleted",

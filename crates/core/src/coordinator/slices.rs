@@ -67,10 +67,14 @@ impl Coordinator {
     /// Finds how to number the offsets of a partition in the response to a request that carries none.
     ///
     /// # Errors
-    /// A code that makes every client retry, if the caller cannot be identified yet. A member that got log offsets
-    /// would read the others' records instead of its own.
+    /// None: a caller that is no member for certain gets log offsets.
     pub fn numbering(&self, caller: &Caller, key: TopicPartition) -> Result<Numbering, ErrorCode> {
-        self.elastic().clients.numbering(self.model(), caller, key)
+        let elastic = self.elastic();
+        Ok(elastic
+            .clients
+            .numbering(self.model(), caller, key, |group, member_id, chain| {
+                elastic.steering.fetches_until_ms(group, key, member_id, chain)
+            }))
     }
 
     /// Returns the largest id that names or named a slice of a partition, in any group.

@@ -3,7 +3,7 @@
 use super::Coordinator;
 use crate::cursor::{Record, SliceOffset};
 use crate::elastic::control::{Ration, Surroundings};
-use crate::elastic::steering::{OffsetLookup, PartitionRequest, Screened, Screening, Steering};
+use crate::elastic::steering::{FetchContext, OffsetLookup, PartitionRequest, Screened, Screening, Steering};
 use crate::group::elastic::{ClientFacts, recognise};
 use crate::group::model::TopicPartition;
 use crate::group::step::Step;
@@ -29,30 +29,41 @@ impl Coordinator {
         // After a seek is carried out the request is either in its slice, or has none.
         for _ in 0..2 {
             let (model, elastic) = self.inner.parts_mut();
-            let parts = (&elastic.clients, &elastic.ownership);
-            match elastic.steering.screen(model, parts, caller, request, log) {
-                Screened::Serve => {
-                    let at = SliceOffset::from_wire(request.offset);
-                    match at.map(|at| self.ration(&mut step, caller, request.key, at)) {
-                        None | Some(Ration::All) => return (Screening::Serve, step.effects),
-                        Some(Ration::FirstRecord) => return (Screening::FirstRecord, step.effects),
-                        Some(Ration::Nothing) => break,
-                    }
-                }
+            let Some(at) = SliceOffset::from_wire(request.offset) else {
+                return (Screening::Serve, step.effects);
+            };
+            let fetch = FetchContext {
+                model,
+                ownership: &elastic.ownership,
+                caller,
+                request,
+                at,
+                log_start: log.0,
+                log_end: log.1,
+                now_ms: now.mono_ms,
+            };
+            match elastic.steering.screen(&mut elastic.clients, &fetch) {
+                Screened::Serve => match self.ration(&mut step, caller, request.key, at) {
+                    Ration::All => return (Screening::Serve, step.effects),
+                    Ration::FirstRecord => return (Screening::FirstRecord, step.effects),
+                    Ration::Nothing => break,
+                },
                 Screened::Redirect(at) => {
                     if self.ration(&mut step, caller, request.key, at) == Ration::Nothing {
                         break;
                     }
                     return (Screening::Redirect(at), step.effects);
                 }
-                Screened::Bystander(bystander) => {
-                    self.inner
-                        .with_hooks(&mut step, &bystander.group, |elastic, group| {
-                            Steering::keep_unread(group, &mut elastic.ownership, &bystander);
-                        });
+                Screened::WholeLog(at) => return (Screening::WholeLog(at), step.effects),
+                Screened::Reject => return (Screening::Reject, step.effects),
+                Screened::Reassign(reassignment) => {
+                    self.change(&mut step, &reassignment.group, |elastic, group| {
+                        reassignment.start(group, &mut elastic.ownership)
+                    });
+                    break;
                 }
                 Screened::Withhold => break,
-                Screened::Steer(steer) => self.change(&mut step, &steer.group(), |elastic, group| {
+                Screened::Steer(steer) => self.change(&mut step, steer.by.group(), |elastic, group| {
                     Steering::follow(group, &mut elastic.ownership, &steer)
                 }),
             }

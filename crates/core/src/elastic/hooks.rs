@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anabranch_wire::ErrorCode;
 
 use super::Elastic;
-use super::clients::{Family, Identity};
+use super::clients::{Certain, Family, Identity};
 use super::steering::Verdict;
 use crate::cursor::{Fault, Plain, SliceOffset};
 use crate::group::assign::{Plan, Problem};
@@ -204,6 +204,12 @@ impl Hooks for Elastic {
             view.is_committable(*tp, commit.offset)
                 || self.steering.last_commit(view.id, *tp, committer.member_id) != Some(commit.offset)
         });
+        if view.has_transactional_slices() {
+            let by = Certain::by_member_id(group.id, committer);
+            *rebalance |= self
+                .steering
+                .confirm_seeks(group, &mut self.ownership, &by, offsets);
+        }
         let result = self
             .ownership
             .stage_offsets(group, (committer, transactional_id), offsets, rebalance);

@@ -129,20 +129,33 @@ async fn offsets_are_listed_in_the_numbers_of_whoever_asks() {
     let unknown = wire(SliceId::new(99), 0);
     assert_eq!(outsider.fetch("t", 0, unknown, 0).await.error_code, 1);
     assert_eq!(all_listed(&mut outsider).await, PLAIN);
-    // One has died, and is a member until its session is over: who comes now is the other.
+    // One has died, and is a member until its session is over. A new connection need not be the other's.
     let [(mut alive, at), dead] = members;
     drop((dead, readers));
-    soon(async {
-        loop {
-            let mut unknown = LIBRDKAFKA.connect(&server).await;
-            if all_listed(&mut unknown).await == of(at.slice()) {
-                return;
-            }
-            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-        }
-    })
-    .await;
     assert_eq!(all_listed(&mut alive.client).await, of(at.slice()));
+    assert_eq!(all_listed(&mut LIBRDKAFKA.connect(&server).await).await, PLAIN);
+}
+
+#[tokio::test]
+async fn a_reader_at_a_slice_offset_gets_all_records_from_that_one_on() {
+    let server = TestServer::start().await;
+    let [(mut member, at), _other] = divided(&server, LIBRDKAFKA).await;
+    assert!(!values(&member.client.fetch("t", 0, at.to_wire(), 0).await).is_empty());
+    let logged = wire(at.slice(), 500);
+    let fetched = server.client().await.fetch("t", 0, logged, 0).await;
+    assert!(
+        values(&fetched)
+            .into_iter()
+            .eq((500..RECORDS).map(|number| number.to_string()))
+    );
+    let end = wire(at.slice(), RECORDS);
+    assert_eq!((fetched.high_watermark, fetched.last_stable_offset), (end, end));
+    let bytes = fetched.records.unwrap().into_bytes();
+    assert_eq!(
+        BatchIter::new(&bytes).next().unwrap().unwrap().1.base_offset,
+        logged
+    );
+    assert_eq!(member.position().await, Some(at.to_wire()));
 }
 
 #[tokio::test]
@@ -152,6 +165,8 @@ async fn clients_that_check_where_they_begin_find_it_within_bounds() {
         let members = divided(&server, library).await;
         let mut fresh = library.connect(&server).await;
         let [first, last, ..] = all_listed(&mut fresh).await;
+        // It may be a reader without a group: neither end leads it into a slice.
+        assert_eq!((first, fresh.fetch("t", 0, last, 0).await.error_code), (0, 42));
         for (mut member, at) in members {
             assert!((first..=last).contains(&at.to_wire()), "{}", library.client_id);
             assert_eq!(all_listed(&mut member.client).await, of(at.slice()));

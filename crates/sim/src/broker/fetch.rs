@@ -7,12 +7,13 @@ use anabranch_core::group::{Caller, OffsetLookup};
 use anabranch_core::ids::{LogId, Lsn};
 use anabranch_core::node::TopicRef;
 use anabranch_engine::fetch::{Fetch, FetchError, Look, Place, Read, Reads, Seen, Source, Want, WantTopic};
-use anabranch_engine::slice_fetch::{Part, bounds_seen};
+use anabranch_engine::slice_fetch::{Part, bounds_seen, renumbered};
 use anabranch_wire::ErrorCode;
 
 use super::Process;
 use crate::focus::Focus;
 use crate::message::{Answer, Edge, Got, Tp};
+use crate::oracle::scripts::Standing;
 use crate::oracle::transactions::OUTPUT;
 use crate::run::Ctx;
 use crate::sights::Sight;
@@ -29,6 +30,8 @@ pub(super) struct Fetching {
     /// When it is answered with what there is, monotonic milliseconds.
     pub(super) until_ms: u64,
     pub(super) is_parked: bool,
+    /// Whether a reader outside the groups has sent it. Only the oracles know.
+    pub(super) is_script: bool,
     /// What was read and has not been reserved: the server reads without its lock, so that anything may happen in between.
     held: Option<(Look, Reads)>,
     held_until_ms: u64,
@@ -56,6 +59,7 @@ impl Fetching {
             arrived_ms: None,
             until_ms: now_ms + wait_ms,
             is_parked: false,
+            is_script: false,
             held: None,
             held_until_ms: 0,
             before: Look::new(),
@@ -199,7 +203,7 @@ impl Process {
         let (now, fetch) = (ctx.world.now(), &fetching.fetch);
         let arrived_ms = *fetching.arrived_ms.get_or_insert(now.mono_ms);
         let waits = (arrived_ms, arrived_ms + fetching.wait_ms);
-        for topic in &fetch.topics {
+        for topic in fetch.topics.iter().filter(|_| !fetching.is_script) {
             if let (Place::Id(id), [want]) = (&topic.place, topic.partitions.as_slice()) {
                 let (groups, connection) = (self.node().groups(), fetching.caller.connection);
                 ctx.oracle
@@ -207,7 +211,12 @@ impl Process {
                     .fetched(groups, connection, (*id, want.partition), want.offset);
             }
         }
+        let before = fetching.is_script.then(|| Standing::of(self.node().groups()));
         let (mut look, outcome) = self.engine.screen_fetch(now, &fetching.caller, fetch, waits);
+        if let Some(before) = before {
+            ctx.oracle
+                .screened_for_script(&before, &Standing::of(self.node().groups()), &look);
+        }
         if self.fault == Some(Fault::StrayFetchServed) {
             look = fetch.look(self.node());
         }
@@ -272,7 +281,7 @@ impl Process {
                     error: ErrorCode::None,
                     start: bounds.start,
                     high_watermark: bounds.high_watermark,
-                    batches,
+                    batches: renumbered(batches, seen.part.id_bits()),
                 }
             }
             Err(FetchError::Refused(error @ ErrorCode::OffsetOutOfRange)) => refused(topic, error),

@@ -93,7 +93,9 @@ impl Process {
                 }
                 let (caller, now_ms) = (self.caller(ctx, lane, call), ctx.world.now().mono_ms);
                 let fetch = fetch::understood(&wants, bytes_max);
-                Slot::Fetch(Box::new(fetch::Fetching::new(fetch, caller, now_ms, wait_ms)))
+                let mut fetching = fetch::Fetching::new(fetch, caller, now_ms, wait_ms);
+                fetching.is_script = ctx.net.script == Some(lane.0);
+                Slot::Fetch(Box::new(fetching))
             }
             Request::ListOffsets { tp, edge } => {
                 let caller = self.caller(ctx, lane, call);

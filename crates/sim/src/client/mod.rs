@@ -5,6 +5,7 @@ pub mod idempotent;
 pub mod member;
 pub mod outsider;
 pub mod producer;
+pub mod script;
 pub mod table;
 pub mod transaction_user;
 pub mod transactor;

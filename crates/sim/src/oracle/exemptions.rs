@@ -43,6 +43,8 @@ exemptions! {
     SeekToEnd: "a seek to the end skipped records of a slice: the membership had changed",
     SeekToEndAsReset: "a seek to the end skipped records of a slice: the member's position was deleted",
     UnnoticedSeek: "a record was not checked for its owner: its member had sought to a time on a new connection",
+    BeginningOnNewConnection: "a record was not checked for its owner: its member had sought to the beginning, and got a log offset",
+    StoredOffsetBesideSlices: "a record was not checked for its owner: its member had sought to a stored offset, while others read slices",
     RemovedMember: "a record was not checked for its owner: its member had been removed",
     MissedRebalance: "a partition got a second owner: a static member had missed a whole rebalance",
     SeamlessMove: "a slot moved without callbacks: the operator had set `seamless`",

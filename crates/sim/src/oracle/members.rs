@@ -28,6 +28,7 @@ impl Oracles {
         self.story.add(self.step, Some(&key), || {
             format!("client {client} ({member}) is assigned the partition")
         });
+        self.unproven.end(client, tp);
         self.replays.assigned(client, tp, self.step);
         self.callbacks.assigned(&key, client, member, self.step);
         self.steering.assigned(&key, member);
@@ -87,6 +88,12 @@ impl Oracles {
         });
         if slice_of(offset).is_none() && self.replays.is_unnoticed(worker.client, tp) {
             self.exemptions.note(Exemption::UnnoticedSeek);
+            return self.handed(worker, tp, offset);
+        }
+        if slice_of(offset).is_some() {
+            self.unproven.end(worker.client, tp);
+        } else if let Some(exemption) = self.unproven.exemption(worker.client, &key) {
+            self.exemptions.note(exemption);
             return self.handed(worker, tp, offset);
         }
         if self.ownership.is_ousted(worker.client, tp) {

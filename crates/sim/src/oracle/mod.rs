@@ -43,6 +43,7 @@
 //! | `jobs` | a job does not stop before the end offset that it has noted |
 //! | `chains` | a chain keeps no empty slices, and its position does not slip |
 //! | `strangers` | who cannot live with shares stays out of it |
+//! | `scripts` | a reader that looks like a member gets all records, and changes no group |
 //! | `outside` | 5: outsiders see a plain offset, the lowest |
 //! | `agreement`, `durability`, and the bytes below | 6 and 7: the log stays as it is, also for those who read slices |
 
@@ -77,6 +78,7 @@ pub mod replays;
 pub mod rested;
 pub mod rewinds;
 pub mod rising;
+pub mod scripts;
 pub mod slices;
 pub mod slots;
 pub mod steering;
@@ -174,6 +176,7 @@ pub struct Oracles {
     pub slices: slices::Slices,
     pub outside: outside::Outside,
     pub story: story::Story,
+    pub unproven: scripts::UnprovenSeeks,
     pub strangers: strangers::Strangers,
     pub queues: queues::Queues,
     pub callbacks: callbacks::Callbacks,
@@ -236,6 +239,7 @@ impl Oracles {
             slices: slices::Slices::default(),
             outside: outside::Outside::default(),
             story: story::Story::default(),
+            unproven: scripts::UnprovenSeeks::default(),
             strangers: strangers::Strangers::default(),
             queues: queues::Queues::default(),
             callbacks: callbacks::Callbacks::default(),

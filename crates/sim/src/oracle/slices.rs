@@ -221,7 +221,8 @@ impl Slices {
             let Some((there, slot)) = records.at(at) else {
                 return Err(of(format!("a record at {at}, where nothing is durable")));
             };
-            let is_its = meaning.pieces.from_of(slot).is_some_and(|from| from <= at);
+            // A removed member on a new connection is a reader outside the group, and gets all keys as on Kafka.
+            let is_its = !reader.is_member || meaning.pieces.from_of(slot).is_some_and(|from| from <= at);
             if there != *number || at <= last || !is_its {
                 return Err(of(format!(
                     "record {number} at {at}, of slot {}, behind {last}; the log has record {there}, the slice {:?}",

@@ -37,8 +37,8 @@ impl Absences {
         }
     }
 
-    /// Returns whether a member has been without a connection for longer than a client needs to reconnect.
-    pub(super) fn is_presumed_dead(&self, group: &str, member_id: &str) -> bool {
+    /// Returns whether a member has been absent for its whole grace period.
+    pub(super) fn is_overdue(&self, group: &str, member_id: &str) -> bool {
         let absence = self.members.get(&(group.to_owned(), member_id.to_owned()));
         absence.is_some_and(|absence| absence.is_overdue)
     }

@@ -13,7 +13,8 @@
 //! ```
 //!
 //! After a restart of the broker a member is bound by its first heartbeat. Until then, an OffsetFetch that could be
-//! its own has to be retried. A member that is presumed dead (`absence`) makes no other client retry.
+//! its own has to be retried. A member that is presumed dead (`absence`) makes no other client retry, and
+//! neither does one that leaves its position unused for a while and still sends heartbeats on its own connection.
 //!
 //! A member of a group that commits in transactions also asks after each abort, often on a new connection. With a log
 //! offset it would repeat committed output. So there a lookalike retries until the member has shown which connection is its own.
@@ -89,7 +90,11 @@ impl Clients {
             .map(|state| (&state.member, &state.current.assigned));
         let lookalikes = members
             .filter(|(member, _)| is_same_client(member, caller) && !member.recognised().names_itself())
-            .filter(|(member, _)| !self.absences.is_presumed_dead(group.id, &member.member_id))
+            .filter(|(member, _)| !self.is_presumed_dead(group.id, &member.member_id))
+            .filter(|(member, _)| {
+                !(self.unstarted.is_overdue(group.id, &member.member_id)
+                    && self.has_stayed(group.id, &member.member_id, caller.connection))
+            })
             .map(|(member, assigned)| Lookalike {
                 member,
                 assigned,

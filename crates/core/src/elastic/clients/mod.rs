@@ -9,6 +9,7 @@
 //! - `framework`: the frameworks whose default client id tells more than their library does.
 //! - Here: which members use each connection. A connection is *bound* to a member by each group request that the
 //!   coordinator accepts from that member on it.
+//! - `certain`: the proof that a request is a member's.
 //! - `absence`: the members that have been without a connection for so long that they are presumed dead.
 //! - `introductions`: the software that clients reported, for those of their connections on which they report none.
 //! - `throttled`: the clients whose fetches a quota has delayed.
@@ -20,6 +21,7 @@
 
 mod absence;
 mod asker;
+mod certain;
 mod client_profile;
 mod eligibility;
 mod framework;
@@ -35,14 +37,16 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 pub use asker::{Asker, Identity};
+pub(crate) use certain::Certain;
 pub use client_profile::{Family, Habits, Recognised, Rejoin, Since, recognise};
+#[cfg(test)]
+pub(super) use eligibility::Indistinct;
 pub use eligibility::{Ineligible, Reason};
 pub(super) use eligibility::{check_rights, member_eligibility};
+pub(super) use numbering::END_OF_ANY_SLICE;
 pub use numbering::Numbering;
 pub(super) use stateful_groups::check_stateless;
 pub(super) use transactional::Obstacle;
-#[cfg(test)]
-pub(super) use {eligibility::Indistinct, numbering::Space};
 
 use crate::cursor::SliceId;
 use crate::group::model::client::ClientSoftware;
@@ -52,6 +56,7 @@ use crate::group::state::Member;
 use crate::group::{Caller, Connection, GroupChange, OffsetFetch};
 use crate::limits::{
     CONNECTION_MEMBERS_MAX, CONNECTIONS_KNOWN_MAX, MEMBER_RECONNECT_AFTER_RESTART_MS, MEMBER_RECONNECT_MS,
+    STRAY_FETCH_MS,
 };
 use absence::Absences;
 use introductions::{Fingerprint, Introductions};
@@ -70,6 +75,10 @@ pub(crate) struct Clients {
     /// To how many of these each member is bound.
     connection_counts: BTreeMap<MemberKey, usize>,
     absences: Absences,
+    /// The members that have a position to fetch. One that has paused may never do so.
+    unstarted: Absences,
+    /// The time of the latest planning round, in monotonic milliseconds.
+    planned_ms: u64,
     introductions: Introductions,
     pending_fetches: PendingOffsetFetches,
     pub(crate) throttled: throttled::Throttled,
@@ -83,6 +92,8 @@ struct ConnectionState {
     noted: Option<(Fingerprint, Option<ClientSoftware>)>,
     /// The members that are bound to the connection, the latest last. They may have left their groups since.
     bound: Vec<MemberKey>,
+    /// The members whose slices it has fetched, the latest last.
+    slice_holders: Vec<Certain>,
     last_fetches: LastFetches,
 }
 
@@ -156,11 +167,24 @@ impl Clients {
         if let GroupChange::MemberGone { group, member_id } = change {
             self.absences.end(group, member_id);
         }
+        if let GroupChange::MemberGone { group, member_id } | GroupChange::Current { group, member_id, .. } =
+            change
+        {
+            self.unstarted.end(group, member_id);
+        }
     }
 
     /// Notes which members of a group have no connection at `now_ms`. Call it in each planning round.
     pub(crate) fn note_absences(&mut self, group: GroupView<'_>, now_ms: u64) {
+        self.planned_ms = now_ms;
         for member_id in group.members().map(|state| &state.member.member_id) {
+            match self.pending_fetches.of_member(group.id, member_id) {
+                Pending::Partitions(Some(_)) => {
+                    self.unstarted
+                        .note((group.id.to_owned(), member_id.clone()), now_ms, STRAY_FETCH_MS);
+                }
+                Pending::Partitions(None) | Pending::Unknown => self.unstarted.end(group.id, member_id),
+            }
             if !self.is_connected(group.id, member_id) {
                 let grace_ms = match self.pending_fetches.of_member(group.id, member_id) {
                     Pending::Unknown => MEMBER_RECONNECT_AFTER_RESTART_MS,
@@ -170,6 +194,11 @@ impl Clients {
                     .note((group.id.to_owned(), member_id.clone()), now_ms, grace_ms);
             }
         }
+    }
+
+    /// Returns whether a member has been without a connection for longer than a client needs to reconnect.
+    pub(super) fn is_presumed_dead(&self, group: &str, member_id: &str) -> bool {
+        self.absences.is_overdue(group, member_id)
     }
 
     /// Returns whether any member of a group is bound to an open connection.

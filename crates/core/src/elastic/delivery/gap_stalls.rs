@@ -25,6 +25,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Delivery;
 use crate::cursor::{Chain, ChainState, Divided, Live, Position, ReadPlan, SliceId};
+use crate::elastic::clients::Certain;
 use crate::elastic::ownership::Ownership;
 use crate::elastic::{Handover, Snapshot};
 use crate::group::hooks::Rebalance;
@@ -412,9 +413,11 @@ impl Delivery {
                 one.tp.1
             )
         });
+        let chain = stalled.and_then(|one| view.held_chain(one.tp, &one.member_id));
+        let by = chain.map(|(_, chain)| Certain::by_commits_of(view.id, chain));
         group.effects().moved.extend(woken);
-        reason.map_or(Rebalance::NotNeeded, |reason| {
-            ownership.stop_splitting(group, &reason)
+        reason.zip(by).map_or(Rebalance::NotNeeded, |(reason, by)| {
+            ownership.stop_splitting(group, &by, &reason)
         })
     }
 }

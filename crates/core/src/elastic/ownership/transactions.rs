@@ -12,7 +12,7 @@ use anabranch_wire::ErrorCode;
 
 use super::Ownership;
 use crate::cursor::{Plain, SliceOffset};
-use crate::elastic::clients::Obstacle;
+use crate::elastic::clients::{Certain, Obstacle};
 use crate::group::GroupChange;
 use crate::group::hooks::{Committer, Rebalance};
 use crate::group::model::{GroupEdit, TopicPartition};
@@ -54,7 +54,7 @@ impl Ownership {
             });
         }
         if let Some(reason) = obstacle.map(Obstacle::reason) {
-            *rebalance |= self.stop_splitting(group, &reason);
+            *rebalance |= self.stop_splitting(group, &Certain::by_member_id(group.id, committer), &reason);
             if !is_set {
                 self.end_unowned_splits(group, &reason);
             }

@@ -6,6 +6,7 @@
 use super::Ownership;
 use super::sharers::shared;
 use crate::cursor::{Fault, Plain};
+use crate::elastic::clients::Certain;
 use crate::group::GroupChange;
 use crate::group::hooks::Rebalance;
 use crate::group::model::{GroupEdit, TopicPartition};
@@ -18,8 +19,10 @@ impl Ownership {
     pub(in crate::elastic) fn stop_splitting(
         &mut self,
         group: &mut GroupEdit<'_, '_>,
+        by: &Certain,
         reason: &str,
     ) -> Rebalance {
+        debug_assert!(by.may_end_splits(group.view()));
         if group.view().never_split().is_none() {
             group.notice(format!(
                 "the group is not split any more: {reason}; `anabranch group resume` allows it again"
@@ -41,9 +44,11 @@ impl Ownership {
     pub(in crate::elastic) fn restart_at(
         &mut self,
         group: &mut GroupEdit<'_, '_>,
+        by: &Certain,
         tp: TopicPartition,
         mut to: Plain,
     ) -> Rebalance {
+        debug_assert!(by.may_end_splits(group.view()));
         let positions = self.positions(group.view());
         let cursor = self.split(group.view(), tp);
         let furthest = cursor.and_then(|(split, live)| split.furthest_read(live));
@@ -59,6 +64,48 @@ impl Ownership {
         let rebalance = self.revoke_from_all(group, tp);
         self.edit_cursor(group, tp, |edit| edit.restart_at(to).is_ok());
         rebalance
+    }
+
+    /// Marks a group, and ends a split at the commit of its only holder. That member reads the log already, and a
+    /// revocation would only make it seek again.
+    pub(in crate::elastic) fn unsplit_in_place(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        by: &Certain,
+        tp: TopicPartition,
+        commit: Plain,
+        reason: &str,
+    ) -> Rebalance {
+        let _ = self.stop_splitting(group, by, reason);
+        self.edit_cursor(group, tp, |edit| edit.restart_at(commit.clone()).is_ok());
+        self.reset_offset(group, tp, commit);
+        group.set_sharers(tp, Sharers::new());
+        Rebalance::Needed
+    }
+
+    /// Makes a member revoke a partition and get its slots again. Without a member, one gets all slots. No slot's
+    /// position changes.
+    pub(in crate::elastic) fn assign_again(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        tp: TopicPartition,
+        member_id: Option<&str>,
+    ) -> Rebalance {
+        let Some(member_id) = member_id else {
+            let mut rebalance = Rebalance::NotNeeded;
+            for sibling in self.siblings.of(group.id, tp) {
+                rebalance |= self.revoke_from_all(group, sibling);
+            }
+            return rebalance;
+        };
+        let own = group
+            .view()
+            .held_chain(tp, member_id)
+            .map(|(_, chain)| chain.slots());
+        let kept = own
+            .unwrap_or_default()
+            .difference(&self.grants.of_others(group.id, tp, member_id));
+        self.regrant(group, tp, member_id, &kept)
     }
 
     /// Starts to end each split of a marked group that is not ending yet.

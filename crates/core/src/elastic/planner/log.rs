@@ -340,8 +340,9 @@ fn get_entry<'a>(
 
 /// Whether it says the same, but for numbers and times.
 fn is_same(old: &Refusal, new: &Refusal) -> bool {
-    // One reason to exclude a topic can follow another, and each has its own cure.
-    let is_other_exclusion = matches!(old.why_not, WhyNot::Excluded { .. }) && old.why_not != new.why_not;
+    // One reason to exclude a topic or a member can follow another, and each has its own cure.
+    let is_other_exclusion = matches!(old.why_not, WhyNot::Excluded { .. } | WhyNot::Ineligible { .. })
+        && old.why_not != new.why_not;
     old.why_not.code() == new.why_not.code()
         && !is_other_exclusion
         && old.about == new.about

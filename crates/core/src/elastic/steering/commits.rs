@@ -5,18 +5,25 @@
 //! | a lower offset in its slice | moves its position back |
 //! | an offset below its slice | moves the group there |
 //! | the offset of a time that it has sought to | changes nothing: its Fetch has moved the group |
+//! | the log offset of an offset reset, or of a seek forward on assignment | changes nothing: its slice is served |
 //! | a log offset | moves the group there, and splits it no more |
 //! | the slice of another member, or "no offset" | rejects the commit, and splits the group no more |
 //! | the same again, or records from before its last assignment | changes nothing: they are delivered again |
 
 use anabranch_wire::ErrorCode;
 
-use super::fetches::{skips, undo_skip};
+use super::bystanders::keep_unread;
+use super::lookalikes::{is_alone, lowest_offset};
+use super::progress::IgnoredCommit;
+use super::seeks::{skips, undo_skip};
 use super::{Steering, name_of};
 use crate::cursor::{ChainState, Note, Plain, Position, SliceId, SliceOffset};
+use crate::elastic::Mode;
+use crate::elastic::clients::Certain;
 use crate::elastic::ownership::Ownership;
 use crate::group::hooks::{Committer, Rebalance};
-use crate::group::model::{GroupEdit, TopicPartition};
+use crate::group::model::{GroupEdit, GroupView, TopicPartition};
+use crate::group::state::Member;
 use crate::ids::Offset;
 
 /// What is left to do about a commit.
@@ -56,24 +63,43 @@ impl Steering {
         if last < Some(commit.offset) {
             progress.advanced_ms = Some(group.now().mono_ms);
         }
+        if !ownership.has_splits(group.id) {
+            return Verdict::Ordinary;
+        }
+        let by = &Certain::by_member_id(group.id, committer);
+        // A slice that has to end at once would only bring the next assignment.
+        let may_split = group.view().never_split().is_none()
+            && group.topics().elastic_mode(group.id, tp.0) == Mode::Slices;
+        if may_split
+            && !group.view().is_split(tp)
+            && self.commits_skip(group.view(), member_id, tp, commit.offset)
+        {
+            keep_unread(group, ownership, tp, by);
+        }
         if !group.view().is_split(tp) {
             return Verdict::Ordinary;
         }
         match at.and_then(|at| Some((at.slice()?, at))) {
             Some((slice, at)) => {
-                progress.owned_whole = false;
+                self.progress.get_or_default(group.id, tp, member_id).owned_whole = false;
                 let goes_back = highest > Some(commit.offset) && before != Some(commit.offset);
-                self.commit_in_slice(group, ownership, member_id, tp, (slice, at, goes_back), commit)
+                self.commit_in_slice(group, ownership, by, tp, (slice, at, goes_back), commit)
             }
             None if commit.offset < 0 => {
                 let name = name_of(group.topics(), tp);
                 let reason = format!("member {member_id} removes the committed offset of {name}");
                 Verdict::Handled(
                     ErrorCode::InvalidRequest,
-                    ownership.stop_splitting(group, &reason),
+                    ownership.stop_splitting(group, by, &reason),
                 )
             }
-            None if before == Some(commit.offset)
+            None if self.repeats_own_offset(group.view(), member_id, tp, commit.offset) => {
+                let name = name_of(group.topics(), tp);
+                let reason = format!("member {member_id} sets its own position in {name} by a seek");
+                Verdict::Handled(ErrorCode::None, ownership.stop_splitting(group, by, &reason))
+            }
+            None if self.is_undone(group, ownership, by, tp, commit.offset)
+                || before == Some(commit.offset)
                 || self.waits_at_time(group.view(), member_id, tp, commit.offset)
                 || self.is_late(group, member_id, tp, before, commit.offset) =>
             {
@@ -83,16 +109,124 @@ impl Steering {
             None if commit.offset <= group.topics().log_start(tp.0, tp.1)
                 && group.view().held_chain(tp, member_id).is_none() =>
             {
-                Verdict::Handled(ErrorCode::None, ownership.restart_at(group, tp, commit.clone()))
+                Verdict::Handled(
+                    ErrorCode::None,
+                    ownership.restart_at(group, by, tp, commit.clone()),
+                )
             }
             None => {
                 let name = name_of(group.topics(), tp);
                 let reason = format!("member {member_id} sets its own position in {name} by a commit");
-                let mut rebalance = ownership.stop_splitting(group, &reason);
-                rebalance |= ownership.restart_at(group, tp, commit.clone());
+                if self.reads_log_alone(group.view(), member_id, tp) {
+                    return Verdict::Handled(
+                        ErrorCode::None,
+                        ownership.unsplit_in_place(group, by, tp, commit.clone(), &reason),
+                    );
+                }
+                let mut rebalance = ownership.stop_splitting(group, by, &reason);
+                rebalance |= ownership.restart_at(group, by, tp, commit.clone());
                 Verdict::Handled(ErrorCode::None, rebalance)
             }
         }
+    }
+
+    /// Returns whether a log offset is a position that a member has not read up to, and for which it is served its
+    /// slice: that of an offset reset, or of a seek forward after an assignment that the broker caused.
+    fn is_undone(
+        &mut self,
+        group: &GroupEdit<'_, '_>,
+        ownership: &Ownership,
+        by: &Certain,
+        tp: TopicPartition,
+        offset: Offset,
+    ) -> bool {
+        let (view, member_id) = (group.view(), by.member_id());
+        let (Some((name, chain)), Some(state)) = (view.held_chain(tp, member_id), view.member(member_id))
+        else {
+            let is_reassigned = view
+                .sharers(tp)
+                .is_some_and(|sharers| sharers.contains_key(member_id));
+            return is_reassigned
+                && !view.is_owner(tp, member_id)
+                && Some(offset) > ownership.positions(view).lowest(tp);
+        };
+        let is_unconfirmed = self.is_unconfirmed(view.id, tp, name, chain);
+        let is_end = self.is_listed_end(&state.member, tp, offset);
+        let is_held_back = self.readers.like(&state.member, tp).any(|(_, watched)| {
+            let is_there = watched.fetch.is_some_and(|(request, _)| request.offset == offset);
+            (is_there || watched.is_end(offset)) && watched.wait.is_none_or(|wait| !wait.is_over)
+        });
+        let progress = self.progress.get_or_default(view.id, tp, member_id);
+        if progress.redirected.is_some_and(|(from, _)| from == offset)
+            || (lowest_offset(chain) + 1..=group.topics().log_start(tp.0, tp.1)).contains(&offset)
+        {
+            return true;
+        }
+        // A second, higher offset shows that the member reads the log, also where it does not look like itself.
+        let has_advanced = progress
+            .ignored_commit
+            .as_ref()
+            .is_some_and(|first| first.chain == name && first.offset < offset);
+        let may_have_read = has_advanced || (progress.log_served == Some(name) && !is_held_back);
+        if !is_unconfirmed
+            || may_have_read
+            || offset < lowest_offset(chain)
+            || !ownership.was_revoked(view.id, tp)
+        {
+            return false;
+        }
+        let was_end = progress
+            .ignored_commit
+            .as_ref()
+            .is_some_and(|first| first.offset == offset && first.is_end);
+        progress.ignored_commit = Some(IgnoredCommit {
+            chain: name,
+            offset,
+            is_end: is_end || was_end,
+        });
+        true
+    }
+
+    /// Returns whether a client like a member was last told that a partition ends at this offset.
+    fn is_listed_end(&self, member: &Member, tp: TopicPartition, offset: Offset) -> bool {
+        self.readers
+            .like(member, tp)
+            .any(|(_, watched)| watched.last_end == Some(offset))
+    }
+
+    /// Returns whether a member has gone to the same log offset, beyond its slice's position, on two assignments.
+    fn repeats_own_offset(
+        &self,
+        group: GroupView<'_>,
+        member_id: &str,
+        tp: TopicPartition,
+        offset: Offset,
+    ) -> bool {
+        let progress = self
+            .progress
+            .get(group.id, tp, member_id)
+            .filter(|progress| !progress.owned_whole);
+        let first = progress.and_then(|progress| progress.ignored_commit.as_ref());
+        let (Some(first), Some((name, chain)), Some(state)) =
+            (first, group.held_chain(tp, member_id), group.member(member_id))
+        else {
+            return false;
+        };
+        first.offset == offset
+            && first.chain != name
+            && offset > lowest_offset(chain)
+            && self.is_fresh(group.id, tp, name, chain)
+            && !(first.is_end || self.is_listed_end(&state.member, tp, offset))
+    }
+
+    /// Returns whether a member that commits a log offset has all slots, and reads the log instead of its slice.
+    fn reads_log_alone(&self, group: GroupView<'_>, member_id: &str, tp: TopicPartition) -> bool {
+        group.held_chain(tp, member_id).is_some_and(|(name, chain)| {
+            let progress = self.progress.get(group.id, tp, member_id);
+            is_alone(group, tp, chain)
+                && self.is_fresh(group.id, tp, name, chain)
+                && progress.is_some_and(|progress| progress.log_served == Some(name))
+        })
     }
 
     /// Returns whether a log offset is one from before the split: that of the split itself, or of a batch that
@@ -123,12 +257,12 @@ impl Steering {
         &self,
         group: &mut GroupEdit<'_, '_>,
         ownership: &mut Ownership,
-        member_id: &str,
+        by: &Certain,
         tp: TopicPartition,
         (slice, at, goes_back): (SliceId, SliceOffset, bool),
         commit: &Plain,
     ) -> Verdict {
-        let view = group.view();
+        let (view, member_id) = (group.view(), by.member_id());
         let Some((name, chain)) = view.split_cursor(tp).and_then(|split| split.chain_with(slice)) else {
             return Verdict::Ordinary;
         };
@@ -141,7 +275,7 @@ impl Steering {
             let reason = format!("member {member_id} commits offsets of {name} that another member has read");
             return Verdict::Handled(
                 ErrorCode::InvalidRequest,
-                ownership.stop_splitting(group, &reason),
+                ownership.stop_splitting(group, by, &reason),
             );
         }
         let (offset, log_start) = (at.offset(), group.topics().log_start(tp.0, tp.1));
@@ -149,7 +283,7 @@ impl Steering {
             && self.is_fresh(view.id, tp, name, chain)
             && skips(ownership, view, tp, chain, at, log_start)
         {
-            undo_skip(group, ownership, tp, name, member_id);
+            undo_skip(group, ownership, tp, by);
             return Verdict::Ordinary;
         }
         let is_below = chain
@@ -165,7 +299,7 @@ impl Steering {
                 offset,
                 ..commit.clone()
             };
-            return Verdict::Handled(ErrorCode::None, ownership.restart_at(group, tp, to));
+            return Verdict::Handled(ErrorCode::None, ownership.restart_at(group, by, tp, to));
         }
         let note = || Note {
             metadata: commit.metadata.clone(),

@@ -7,7 +7,8 @@
 //! - `progress`: what each member was told and has committed.
 //! - `lookups`: end offsets and times that members have looked up.
 //! - `revocation`: whether a partition may be revoked from a member now.
-//! - `fetches`: a Fetch outside the member's slice. `commits`: a commit outside it, or back in it.
+//! - `fetches`: a member's Fetch outside its slice; `seeks` carries it out. `commits`: a commit outside it, or back in it.
+//! - `lookalikes`: a Fetch that may be a member's. `slice_readers`: other clients that fetch a slice offset.
 //! - `bystanders`: a seek to the end in the other partitions of an eager member.
 //!
 //! All state is volatile and bounded.
@@ -15,17 +16,21 @@
 mod bystanders;
 mod commits;
 mod fetches;
+mod lookalikes;
 mod lookups;
 mod progress;
 mod readers;
 mod revocation;
+mod seeks;
+mod slice_readers;
 
 pub(super) use commits::Verdict;
-pub(crate) use fetches::Screened;
 pub use fetches::Screening;
+pub(crate) use fetches::{FetchContext, Screened};
 pub use readers::{OffsetLookup, PartitionRequest};
 
 use super::clients::Clients;
+use crate::cursor::SliceId;
 use crate::group::model::{Model, TopicPartition};
 use crate::group::{Caller, Connection, Topics};
 use crate::ids::Offset;
@@ -70,6 +75,20 @@ impl Steering {
     /// Returns the offset that a member committed last, if that was since the start of the broker.
     pub(super) fn last_commit(&self, group: &str, tp: TopicPartition, member_id: &str) -> Option<Offset> {
         self.progress.get(group, tp, member_id)?.committed
+    }
+
+    /// Returns when a member's latest Fetch of a chain ends, in monotonic milliseconds, if its connection is open.
+    pub(crate) fn fetches_until_ms(
+        &self,
+        group: &str,
+        tp: TopicPartition,
+        member_id: &str,
+        chain: SliceId,
+    ) -> Option<u64> {
+        let last = self.progress.fetched(group, tp, member_id, chain)?;
+        self.readers
+            .get(last.connection, tp)
+            .map(|_| last.request.until_ms)
     }
 
     /// Notes that a Fetch of a log offset waits as if the log ended there.

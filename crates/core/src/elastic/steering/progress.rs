@@ -3,8 +3,11 @@
 use std::collections::BTreeMap;
 
 use super::lookups::ClosedLookup;
-use crate::cursor::SliceId;
+use super::readers::PartitionRequest;
+use super::seeks::SteerKind;
+use crate::cursor::{SliceId, SliceOffset};
 use crate::elastic::partition_map::PartitionMap;
+use crate::group::Connection;
 use crate::group::model::TopicPartition;
 use crate::ids::Offset;
 
@@ -32,11 +35,50 @@ pub(super) struct Progress {
     /// It has committed a log offset after the split.
     pub(super) committed_late: bool,
     pub(super) closed_lookup: ClosedLookup,
-    /// The chain that it fetched last, and when that Fetch arrived.
-    pub(super) fetched: Option<(SliceId, u64)>,
+    pub(super) fetched: Option<SliceRequest>,
+    /// The log offset for which it was last served its slice, and when that Fetch arrived.
+    pub(super) redirected: Option<(Offset, u64)>,
+    /// The chain that it held unread when a client like it was served the log.
+    pub(super) log_served: Option<SliceId>,
+    pub(super) ignored_commit: Option<IgnoredCommit>,
+    /// A seek that takes effect if its next transaction has offsets from there.
+    pub(super) pending_seek: Option<(SliceOffset, SteerKind)>,
+}
+
+/// A member's latest Fetch of a slice.
+#[derive(Debug)]
+pub(super) struct SliceRequest {
+    pub(super) chain: SliceId,
+    pub(super) connection: Connection,
+    pub(super) client_id: String,
+    pub(super) request: PartitionRequest,
+    pub(super) is_out_of_range: bool,
+}
+
+/// A commit of a log offset beyond the position of a chain that its member has not read.
+#[derive(Debug)]
+pub(super) struct IgnoredCommit {
+    pub(super) chain: SliceId,
+    pub(super) offset: Offset,
+    /// Whether a client like the member was told that the log ends there.
+    pub(super) is_end: bool,
 }
 
 impl Progresses {
+    /// Returns a member's latest Fetch of a slice, if that was of the given chain.
+    pub(super) fn fetched(
+        &self,
+        group: &str,
+        tp: TopicPartition,
+        member_id: &str,
+        chain: SliceId,
+    ) -> Option<&SliceRequest> {
+        self.get(group, tp, member_id)?
+            .fetched
+            .as_ref()
+            .filter(|last| last.chain == chain)
+    }
+
     pub(super) fn get(&self, group: &str, tp: TopicPartition, member_id: &str) -> Option<&Progress> {
         self.members.get(group, tp)?.get(member_id)
     }

@@ -1,9 +1,11 @@
 //! What each connection has fetched and looked up.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
-use super::bystanders::Bystander;
-use crate::cursor::SliceId;
+use super::lookalikes::Wait;
+use super::slice_readers::Visit;
+use crate::cursor::{SliceId, SliceOffset};
 use crate::elastic::clients::Clients;
 use crate::group::model::TopicPartition;
 use crate::group::model::client::ClientSoftware;
@@ -69,34 +71,43 @@ pub(super) struct Watched {
     pub(super) fetch: Option<(PartitionRequest, Offset)>,
     /// Whether that Fetch would pass over records of a slice that were deleted unread.
     pub(super) is_out_of_range: bool,
-    /// The owner of the slice that was fetched last.
-    pub(super) holder: Option<Holder>,
-    /// Since when requests have been outside the slice of a member that may have sent them.
-    pub(super) stray_since_ms: Option<u64>,
+    /// The chain that was served last.
+    pub(super) chain: Option<SliceId>,
+    /// The latest offset that was fetched as the holder of a slice.
+    pub(super) held_at: Option<SliceOffset>,
+    pub(super) wait: Option<Wait>,
+    /// The chain that was assigned again while this connection waited.
+    pub(super) reassigned: Option<SliceId>,
+    /// Whether one member got all slots while it waited.
+    pub(super) was_merged: bool,
+    /// A log offset, and the slice offset that is served for it.
+    pub(super) redirect: Option<(Offset, SliceOffset)>,
+    pub(super) visit: Option<Visit>,
     /// The earliest offset, if it was looked up.
     pub(super) start: Option<Offset>,
     /// The log end when it, or a time, was looked up for the only time so far.
     pub(super) noted_end: Option<Offset>,
     /// The log end that was looked up once since the client last joined or began an assignment.
     pub(super) renoted_end: Option<Offset>,
-    /// The latest offset that was looked up, until a Fetch asks for another one.
-    pub(super) end: Option<Offset>,
-    /// The member whose slice is served to a Fetch at `end`.
-    pub(super) bystander: Option<Bystander>,
+    /// The first and the last end offset that were looked up since a Fetch asked for another offset.
+    pub(super) ends: Option<RangeInclusive<Offset>>,
+    /// The latest offset that was looked up last.
+    pub(super) last_end: Option<Offset>,
+    /// Since when a Fetch at the end may be that of a member which skips an unsplit partition.
+    pub(super) bystander_since_ms: Option<u64>,
+    /// The end offset at which the broker last tried to prevent that.
+    pub(super) kept_unread_at: Option<Offset>,
     /// [`Client::starts`] when the end was last looked up.
     listed_end_at: Option<u64>,
     pub(super) has_listed_time: bool,
 }
 
-/// A member with one of its chains.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Holder {
-    pub(super) group: String,
-    pub(super) member_id: String,
-    pub(super) chain: SliceId,
-}
-
 impl Watched {
+    /// Returns whether the client may have sought to an offset as the end of the partition.
+    pub(super) fn is_end(&self, offset: Offset) -> bool {
+        self.ends.as_ref().is_some_and(|ends| ends.contains(&offset))
+    }
+
     /// Returns whether the end or a time was looked up.
     pub(super) fn has_listed(&self) -> bool {
         self.listed_end_at.is_some() || self.has_listed_time
@@ -110,7 +121,8 @@ impl Watched {
                 let before = self.listed_end_at.replace(starts);
                 self.noted_end = before.is_none().then_some(end);
                 self.renoted_end = before.is_some_and(|before| before != starts).then_some(end);
-                (self.end, self.bystander) = (Some(end), None);
+                self.ends = Some(self.ends.as_ref().map_or(end, |ends| end.min(*ends.start()))..=end);
+                self.last_end = Some(end);
             }
             OffsetLookup::Time(end) => {
                 self.noted_end = (!self.has_listed_time).then_some(end);
@@ -200,15 +212,8 @@ impl Readers {
             .is_some_and(|reader| reader.is_like(member))
     }
 
-    /// Returns whether a connection has fetched a slice of a member, in any partition.
-    pub(super) fn is_of(&self, connection: Connection, group: &str, member_id: &str) -> bool {
-        let partitions = self
-            .connections
-            .get(&connection)
-            .into_iter()
-            .flat_map(|reader| reader.partitions.values());
-        let mut holders = partitions.filter_map(|watched| watched.holder.as_ref());
-        holders.any(|holder| holder.group == group && holder.member_id == member_id)
+    pub(super) fn is_waiting(&self, connection: Connection) -> bool {
+        self.connections.get(&connection).is_some_and(Reader::is_waiting)
     }
 
     /// Iterates over the connections that may be a member's and have asked for a partition.
@@ -263,6 +268,13 @@ impl Readers {
 }
 
 impl Reader {
+    /// Returns whether the connection waits for a member's slice, or is being taken there, in any partition.
+    pub(super) fn is_waiting(&self) -> bool {
+        self.partitions
+            .values()
+            .any(|watched| watched.reassigned.is_some() || watched.wait.is_some_and(|wait| !wait.is_over))
+    }
+
     /// Some clients name their software on their first connection only.
     fn is_like(&self, member: &Member) -> bool {
         self.client.0 == member.client_id

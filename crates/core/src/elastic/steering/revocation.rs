@@ -197,9 +197,8 @@ impl Sources<'_> {
             let Some((request, log_end)) = watched.fetch else {
                 continue;
             };
-            let holder = watched.holder.as_ref().map(|holder| holder.chain);
             let is_own = match chain {
-                Some(_) => holder == chain,
+                Some(_) => watched.chain == chain,
                 None => request.offset <= log_end,
             };
             if !is_own {

@@ -181,10 +181,14 @@ fn a_reset_to_a_log_offset_does_not_mark_the_group() {
     let (mut world, a) = split();
     world.delete_below(500);
     world.fetch_at("a", a.to_wire());
-    world.fetch_at("a", 500);
+    let key = world.key();
+    let screening = super::steering::fetch_at(&mut world.bench, "a", key, 500);
+    assert_eq!(
+        screening,
+        crate::group::elastic::Screening::Redirect(moved(a, 500))
+    );
     world.calm();
-    assert!(!world.is_marked());
-    assert_eq!(world.bench.committed("t", 0), 500);
+    assert!(!world.is_marked() && world.position("a") == a);
 }
 
 #[test]

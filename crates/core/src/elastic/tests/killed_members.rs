@@ -34,6 +34,14 @@ impl World {
         }
     }
 
+    fn is_presumed_dead(&self, member: &str) -> bool {
+        self.bench
+            .coordinator
+            .elastic()
+            .clients
+            .is_presumed_dead("g", member)
+    }
+
     /// Returns whether ListOffsets gives log offsets to a new connection with the members' client id.
     fn lists_log_offsets(&self) -> Result<bool, ErrorCode> {
         let numbering = self.bench.coordinator.numbering(&lookalike(), self.key());
@@ -57,17 +65,18 @@ fn a_new_group_with_the_client_id_of_killed_members_starts_at_once() {
 }
 
 #[test]
-fn a_reader_without_a_group_waits_only_while_the_members_may_be_reconnecting() {
+fn a_reader_without_a_group_gets_log_offsets_while_the_members_may_be_reconnecting() {
     let mut world = World::killed_while_split();
-    world.pass_silently(MEMBER_RECONNECT_MS);
-    assert_eq!(world.lists_log_offsets(), Err(ErrorCode::NotLeaderOrFollower));
-    world.pass_silently(1_000);
     assert_eq!(world.lists_log_offsets(), Ok(true));
+    world.pass_silently(MEMBER_RECONNECT_MS);
+    assert!(!world.is_presumed_dead("a"));
+    world.pass_silently(1_000);
+    assert!(world.is_presumed_dead("a"));
     // They were alive after all, and get the whole time again when they next lose their connections.
     world.beat();
     world.close_connections();
     world.pass_silently(1_000);
-    assert_eq!(world.lists_log_offsets(), Err(ErrorCode::NotLeaderOrFollower));
+    assert!(!world.is_presumed_dead("a"));
 }
 
 #[test]
@@ -88,9 +97,9 @@ fn members_have_longer_to_reconnect_after_a_restart() {
     let mut world = World::killed_while_split();
     world.bench.restart();
     world.pass_silently(MEMBER_RECONNECT_AFTER_RESTART_MS);
-    assert_eq!(world.lists_log_offsets(), Err(ErrorCode::NotLeaderOrFollower));
+    assert!(!world.is_presumed_dead("a"));
     world.pass_silently(1_000);
-    assert_eq!(world.lists_log_offsets(), Ok(true));
+    assert!(world.is_presumed_dead("a"));
 }
 
 #[test]

@@ -198,9 +198,11 @@ fn a_marked_group_is_spared_the_rebalances_of_a_hand_back() {
     let bench = &mut group.bench;
     let mut step = Step::new(bench.now, &bench.topics);
     bench.coordinator.change(&mut step, "g", |elastic, group| {
-        elastic
-            .ownership
-            .stop_splitting(group, "a member stalls at a gap")
+        elastic.ownership.stop_splitting(
+            group,
+            &crate::elastic::clients::Certain::for_test(),
+            "a member stalls at a gap",
+        )
     });
     let effects = step.effects;
     bench.take(effects);

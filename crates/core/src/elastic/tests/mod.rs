@@ -25,6 +25,7 @@ mod lulls;
 mod moves;
 mod number_space;
 mod numbering;
+mod outside_readers;
 mod partition_end;
 mod placements;
 mod planning;

@@ -3,8 +3,7 @@
 use anabranch_wire::ErrorCode;
 
 use super::client_fixture::{Client, Room, range, slice};
-use crate::elastic::clients::{Indistinct, Space};
-use crate::group::Coordinator;
+use crate::elastic::clients::Indistinct;
 use crate::group::api::{Connection, JoinGroup};
 use crate::group::elastic::*;
 use crate::group::tests::fixture::classic;
@@ -103,135 +102,6 @@ fn members_of_kafkajs_on_one_machine_are_not_given_shares_of_one_partition() {
         refused.to_string().contains("give each a client id of its own"),
         "{refused}"
     );
-}
-
-/// Client by client: on which connection ListOffsets comes, and what it must be answered in.
-#[test]
-fn offsets_are_listed_in_the_space_of_the_slice_that_is_read() {
-    let mut room = Room::new();
-    let java = Client::new("apache-kafka-java 4.3.1", "c", 10);
-    let id = room.enter(&java.on(0), range());
-    let member = room.member(&id).clone();
-    let (t, holders) = (room.t, [("g", &member)]);
-    let coordinator = &mut room.bench.coordinator;
-    // Before its first fetch of a slice: the only client of its name and address.
-    assert_eq!(
-        coordinator.elastic().clients.space(&java.on(1), t, 0, &holders),
-        Space::Members(vec![("g", id.as_str())])
-    );
-    coordinator.slice_fetched(Connection(11), (t, 0), slice(5), 0);
-    assert_eq!(
-        coordinator.elastic().clients.space(&java.on(1), t, 0, &holders),
-        Space::Slice(slice(5))
-    );
-    assert_eq!(
-        coordinator.elastic().clients.space(&java.on(1), t, 1, &[]),
-        Space::Plain
-    );
-    // Another program on the machine, and one with the same client id that is another software.
-    let other = Client::new("apache-kafka-java 4.3.1", "adminclient-1", 50);
-    assert_eq!(
-        coordinator.elastic().clients.space(&other.on(0), t, 0, &holders),
-        Space::Plain
-    );
-    let borrowed = Client::new("librdkafka 2.16.0", "c", 50);
-    assert_eq!(
-        coordinator
-            .elastic()
-            .clients
-            .space(&borrowed.on(0), t, 0, &holders),
-        Space::Plain
-    );
-    coordinator.connection_closed(Connection(11));
-    assert_eq!(
-        coordinator
-            .elastic()
-            .clients
-            .space(&borrowed.on(0), t, 0, &holders),
-        Space::Plain
-    );
-    // The connection of the group requests: kafkajs.
-    assert_eq!(
-        coordinator.elastic().clients.space(&java.on(0), t, 0, &holders),
-        Space::Members(vec![("g", id.as_str())])
-    );
-}
-
-/// sarama and kafka-go reject a start outside of what ListOffsets says, so with several of them the answer is widened;
-/// for others a plain answer is the honest one.
-#[test]
-fn several_look_alikes_get_the_widened_range_only_if_they_check_their_start() {
-    for (software, client_id, widens) in [
-        ("sarama v1.60.1", "sarama", true),
-        ("", "app@host (github.com/segmentio/kafka-go)", true),
-        ("librdkafka 2.16.0", "rdkafka", false),
-    ] {
-        let mut room = Room::new();
-        let client = Client::new(software, client_id, 10);
-        let a = room.enter(&client.on(0), range());
-        let b = room.enter(&client.on(1), range());
-        let (a, b) = (room.member(&a).clone(), room.member(&b).clone());
-        let holders = [("g", &a), ("g", &b)];
-        let expected = if widens {
-            Space::Members(vec![("g", a.member_id.as_str()), ("g", b.member_id.as_str())])
-        } else {
-            Space::Plain
-        };
-        assert_eq!(
-            room.bench
-                .coordinator
-                .elastic()
-                .clients
-                .space(&client.on(5), room.t, 0, &holders),
-            expected,
-            "{client_id}"
-        );
-        // On the connection of its group requests there is no doubt.
-        let sure = Space::Members(vec![("g", b.member_id.as_str())]);
-        assert_eq!(
-            room.bench
-                .coordinator
-                .elastic()
-                .clients
-                .space(&client.on(1), room.t, 0, &holders),
-            sure
-        );
-    }
-}
-
-/// A consumer was killed and started again: until its session is over the old one is a member, too, with a share and the same
-/// name. The new one must not be told plain offsets: it would read everybody's records, and leave its own share.
-#[test]
-fn one_that_is_alive_is_not_taken_for_what_is_left_of_itself() {
-    let mut room = Room::new();
-    let client = Client::new("apache-kafka-java 3.9.1", "c", 10);
-    let old = room.enter(&client.on(0), range());
-    let new = room.enter(&client.on(1), range());
-    let (old, new) = (room.member(&old).clone(), room.member(&new).clone());
-    let (t, holders) = (room.t, [("g", &old), ("g", &new)]);
-    let coordinator = &mut room.bench.coordinator;
-    let asked = |coordinator: &Coordinator| match coordinator.elastic().clients.space(
-        &client.on(5),
-        t,
-        0,
-        &holders,
-    ) {
-        Space::Members(members) => Ok(members[0].1 == new.member_id && members.len() == 1),
-        other => Err(format!("{other:?}")),
-    };
-    assert_eq!(asked(coordinator), Err("Plain".to_owned()), "two that are alive");
-    coordinator.connection_closed(client.on(0).connection);
-    assert_eq!(asked(coordinator), Ok(true));
-    // After a restart of the broker, before the first heartbeat.
-    coordinator.connection_closed(client.on(1).connection);
-    assert_eq!(asked(coordinator), Err("NotYet".to_owned()));
-    coordinator
-        .inner_mut()
-        .parts_mut()
-        .1
-        .clients
-        .member_seen("g", &client.on(2), &new.member_id);
-    assert_eq!(asked(coordinator), Ok(true));
 }
 
 #[test]

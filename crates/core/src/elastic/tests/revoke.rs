@@ -33,7 +33,9 @@ impl World {
     pub(super) fn stop_splitting(&mut self, reason: &str) {
         self.step(|coordinator, step, _| {
             coordinator.change(step, "g", |elastic, group| {
-                elastic.ownership.stop_splitting(group, reason)
+                elastic
+                    .ownership
+                    .stop_splitting(group, &crate::elastic::clients::Certain::for_test(), reason)
             });
         });
     }

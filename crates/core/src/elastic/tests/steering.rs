@@ -89,7 +89,7 @@ impl World {
         }
     }
 
-    fn sole_owner(&self) -> String {
+    pub(super) fn sole_owner(&self) -> String {
         let owners = self
             .bench
             .coordinator
@@ -107,7 +107,7 @@ pub(super) fn log_offset(offset: Offset) -> SliceOffset {
 }
 
 /// A backlog that was split at offset 100. Its members have neither fetched nor committed since.
-fn just_split() -> World {
+pub(super) fn just_split() -> World {
     let mut world = World::revoking(&["a", "b"], 20_000);
     world.live(1);
     assert_eq!(world.kinds(), ["split"]);
@@ -187,23 +187,6 @@ fn an_owner_that_does_not_start_at_its_committed_offset_is_not_split() {
                 .last_refusal()
                 .contains("did not start at the committed offset")
     );
-}
-
-#[test]
-fn a_member_that_seeks_to_a_stored_offset_on_assignment_reads_nothing_until_it_is_alone() {
-    let mut world = just_split();
-    world.paused = vec!["a", "b"];
-    for _ in 0..4 {
-        world.bench.pass(1_000);
-        assert!(!world.is_marked());
-        assert!(!world.fetch_at("a", 100) && !world.fetch_at("b", 100));
-    }
-    assert!(world.is_marked());
-    world.restart();
-    world.live(5);
-    let owner = world.sole_owner();
-    assert_eq!(world.position(&owner), log_offset(100));
-    assert!(world.fetch_at(&owner, 100));
 }
 
 #[test]

@@ -294,3 +294,27 @@ fn going_back_after_an_abort_is_no_seek_to_the_beginning() {
     world.calm();
     assert_eq!(world.position("a"), moved(a, 151));
 }
+
+#[test]
+fn a_seek_back_moves_the_group_only_when_a_transaction_has_offsets_from_there() {
+    for (in_slice, is_confirmed) in [(false, false), (false, true), (true, false), (true, true)] {
+        let (mut world, a) = split(Handover::Revoke);
+        let at = |offset| {
+            if in_slice {
+                moved(a, offset)
+            } else {
+                log_offset(offset)
+            }
+        };
+        world.fetch_at("a", moved(a, 161).to_wire());
+        assert!(world.fetch_at("a", at(0).to_wire()));
+        world.calm();
+        assert!(world.position("a") == moved(a, 151) && !world.is_marked());
+        if is_confirmed {
+            assert_eq!(world.stage("a", at(120)), ErrorCode::IllegalGeneration);
+        } else {
+            world.transact("a", moved(a, 161));
+        }
+        assert_eq!(world.bench.committed("t", 0), if is_confirmed { 0 } else { 100 });
+    }
+}

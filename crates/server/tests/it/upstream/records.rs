@@ -126,6 +126,13 @@ async fn aborted_records_are_listed_for_plain_readers_and_left_out_of_slices() {
             !read.is_empty() && read.iter().all(|value| value == "committed"),
             "{read:?}"
         );
+        // A reader outside the group gets the log under the slice's id, with the aborted transactions in the same offsets.
+        let start = at.to_wire() - at.offset();
+        let response = through.call(12, &fetch_committed(start, LONG_MS)).await;
+        let fetched = &response.responses[0].partitions[0];
+        let aborted = fetched.aborted_transactions.iter().flatten();
+        assert!(aborted.map(|one| one.first_offset).eq([start]));
+        assert_eq!(fetched.last_stable_offset, start + 4_102);
     }
 }
 

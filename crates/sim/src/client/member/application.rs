@@ -10,6 +10,7 @@ use super::{Ahead, Habits, Member, Style, Then, Why, Work};
 use crate::client::admin::QUEUED;
 use crate::client::transactor;
 use crate::message::Tp;
+use crate::oracle::exemptions::Exemption;
 use crate::oracle::slice_of;
 use crate::rng::Rng;
 use crate::run::Ctx;
@@ -132,6 +133,9 @@ impl Member {
                     ctx.saw(Sight::StoredOffsetInSplit);
                 }
                 self.note_position(ctx, tp, offset);
+                ctx.oracle
+                    .unproven
+                    .sought(self.seat.index, tp, told, Exemption::StoredOffsetBesideSlices);
                 ctx.oracle.commits.may_return(key, offset, told);
                 self.move_to(tp, offset);
                 true

@@ -208,6 +208,9 @@ impl Member {
             part.committed = part.committed.min(offset);
             let key = (self.habits.group.clone(), tp);
             ctx.oracle.resumed(&key, offset);
+            if slice_of(offset).is_some() {
+                ctx.oracle.unproven.reads_slice(&key);
+            }
         }
     }
 

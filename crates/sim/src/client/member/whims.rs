@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{Call, JOIN, Member, Phase, Then, Whim, Why};
 use crate::message::{Request, Tp};
+use crate::oracle::exemptions::Exemption;
 use crate::oracle::slice_of;
 use crate::run::Ctx;
 use crate::sights::Sight;
@@ -264,6 +265,14 @@ impl Member {
         self.serials += 1;
         let serial = self.serials;
         if let Some(part) = self.owned.get_mut(&tp) {
+            if to.is_none() {
+                ctx.oracle.unproven.sought(
+                    self.seat.index,
+                    tp,
+                    part.done,
+                    Exemption::BeginningOnNewConnection,
+                );
+            }
             self.retries_below = self.retries_below.max(part.done);
             part.serial = serial;
             part.before = None;

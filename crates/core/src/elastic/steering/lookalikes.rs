@@ -1,0 +1,368 @@
+//! A Fetch outside all held slices, while a member that may have sent it is not reading its own.
+//!
+//! A member that seeks on assignment never shows its slice id, and looks like a script with its client id, address and
+//! library. Such a request gives no [`Certain`], so it can move no position and mark no group. It waits:
+//!
+//! 1. until the member fetches its slice, which clears the sender, or for [`STRAY_FETCH_MS`];
+//! 2. for a [`Reassignment`], which skips and repeats nothing, if reading the log would make the
+//!    member skip records or share keys. A connection that seeks to the end again at that assignment gets the slice.
+//!    Each connection causes at most one of each kind.
+//!
+//! Then, and after [`LOOKALIKE_WAIT_MS_MAX`] in any case, it gets the whole log. If it is the member's, the member's
+//! next commit proves that.
+
+use super::fetches::{FetchContext, History, Screened};
+use super::readers::Watched;
+use super::seeks::SteerKind;
+use super::{Steering, name_of};
+use crate::cursor::{Chain, Fault, SliceId};
+use crate::elastic::clients::{Certain, Clients};
+use crate::elastic::ownership::Ownership;
+use crate::group::hooks::Rebalance;
+use crate::group::model::{GroupEdit, GroupView, TopicPartition};
+use crate::group::state::Sharing;
+use crate::ids::Offset;
+use crate::limits::{CONSUMING_SIGN_MS, LOOKALIKE_WAIT_MS_MAX, STRAY_FETCH_MS};
+
+/// The wait of one connection for one partition. Times are monotonic milliseconds.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Wait {
+    since_ms: u64,
+    /// The newest chain whose holder it waits for, and since when.
+    chain: Option<SliceId>,
+    chain_since_ms: u64,
+    /// When its latest request ends.
+    until_ms: u64,
+    pub(super) is_over: bool,
+}
+
+/// A member that holds a chain, as the possible sender of a Fetch.
+#[derive(Clone, Copy)]
+pub(super) struct Holder<'a> {
+    group: GroupView<'a>,
+    name: SliceId,
+    chain: &'a Chain,
+    /// It has sent no offset of the chain yet.
+    is_unconfirmed: bool,
+    /// The request is at the log start, where the member's offset reset leads if it loses its connection meanwhile.
+    may_reset: bool,
+}
+
+/// Slots whose members have not read them, to be assigned again at the same positions.
+#[derive(Debug)]
+pub(crate) struct Reassignment {
+    pub(crate) group: String,
+    tp: TopicPartition,
+    /// The member that gets its own slots again. `None`: one member gets all slots.
+    member_id: Option<String>,
+}
+
+impl Reassignment {
+    /// Revokes the partition.
+    pub(crate) fn start(&self, group: &mut GroupEdit<'_, '_>, ownership: &mut Ownership) -> Rebalance {
+        let name = name_of(group.topics(), self.tp);
+        group.notice(format!(
+            "{name} is assigned again at the same positions: a member does not fetch its slice, and a client with its \
+             client id and address fetches the log"
+        ));
+        ownership.assign_again(group, self.tp, self.member_id.as_deref())
+    }
+}
+
+impl Holder<'_> {
+    /// Returns whether the member may be at an offset outside its chain without having sought there from it.
+    pub(super) fn may_be_elsewhere(&self) -> bool {
+        self.is_unconfirmed || self.may_reset
+    }
+
+    fn is_revoking(&self, tp: TopicPartition) -> bool {
+        let sharing = self
+            .group
+            .sharers(tp)
+            .and_then(|sharers| sharers.get(self.chain.member()));
+        sharing != Some(&Sharing::Holds)
+    }
+
+    /// Returns whether the Fetch would take the member past unread records after an assignment that the broker caused.
+    fn would_skip(&self, fetch: &FetchContext<'_>) -> bool {
+        self.is_unconfirmed
+            && fetch.at.slice().is_none()
+            && fetch.at.offset() > lowest_offset(self.chain)
+            && fetch.ownership.was_revoked(self.group.id, fetch.request.key)
+            && !fetch.ownership.is_planted(Fault::SkipNotUndone)
+    }
+}
+
+/// Returns the lowest offset at which a slice of a chain is still to be read.
+pub(super) fn lowest_offset(chain: &Chain) -> Offset {
+    let later = chain.slices().iter().skip(1).map(|slice| slice.start);
+    later.fold(chain.position().offset, Offset::min)
+}
+
+/// Returns whether a chain has all slots of its partition, and no other member is about to get some.
+pub(super) fn is_alone(group: GroupView<'_>, tp: TopicPartition, chain: &Chain) -> bool {
+    chain.slots().is_all() && group.sharers(tp).is_none_or(|sharers| sharers.len() == 1)
+}
+
+impl Steering {
+    /// Decides about a Fetch that is no member's for certain.
+    pub(super) fn screen_lookalike(
+        &mut self,
+        clients: &Clients,
+        fetch: &FetchContext<'_>,
+        history: History,
+    ) -> Screened {
+        let (tp, connection) = (fetch.request.key, fetch.caller.connection);
+        let is_like = |group: GroupView<'_>, id: &str| {
+            group
+                .member(id)
+                .is_some_and(|state| self.readers.is_like(connection, &state.member))
+                && !clients.is_presumed_dead(group.id, id)
+        };
+        let (mut holders, mut is_revoking) = (Vec::new(), false);
+        for group in fetch
+            .ownership
+            .groups_splitting(tp)
+            .map(|id| fetch.model.view(id))
+        {
+            for id in group
+                .owners(tp)
+                .into_iter()
+                .flatten()
+                .filter(|id| is_like(group, id))
+            {
+                match group.held_chain(tp, id) {
+                    Some((name, chain)) => holders.push(self.holder(fetch, group, name, chain)),
+                    None => is_revoking = true,
+                }
+            }
+        }
+        holders.retain(|holder| holder.may_be_elsewhere() && !self.is_redirected(holder, fetch));
+        // The owner in a group that has not split the partition must not wait for other groups.
+        if fetch.at.slice().is_none() && (is_revoking || !holders.is_empty()) {
+            let mut unsplit = fetch.model.views().filter(|group| !group.is_split(tp));
+            if unsplit.any(|group| {
+                group
+                    .owners(tp)
+                    .into_iter()
+                    .flatten()
+                    .any(|id| is_like(group, id))
+            }) {
+                return Screened::Serve;
+            }
+        }
+        let Some(watched) = self.readers.get_mut(connection, tp) else {
+            return fetch.whole_log();
+        };
+        // A member that was removed fetches its old slice until it finds out.
+        if watched
+            .held_at
+            .is_some_and(|last| last.slice() == fetch.at.slice() && last <= fetch.at)
+        {
+            return Screened::Withhold;
+        }
+        is_revoking |= fetch.at.slice().is_some() && watched.chain.is_some();
+        if holders.is_empty() && !is_revoking {
+            watched.wait.iter_mut().for_each(|wait| wait.is_over = true);
+            return fetch.whole_log();
+        }
+        if let Some(screened) = self.wait_for(&holders, is_revoking, fetch, history) {
+            return screened;
+        }
+        for holder in holders {
+            let progress = self
+                .progress
+                .get_or_default(holder.group.id, tp, holder.chain.member());
+            progress.log_served = Some(holder.name);
+        }
+        fetch.whole_log()
+    }
+
+    /// Decides about such a Fetch on a connection of the member. It waits too: it may be from before the assignment.
+    pub(super) fn screen_waiting_member(
+        &mut self,
+        by: Certain,
+        holder: Holder<'_>,
+        fetch: &FetchContext<'_>,
+        history: History,
+    ) -> Screened {
+        if holder.is_revoking(fetch.request.key) {
+            return Screened::Withhold;
+        }
+        self.undo_seek_to_end(&holder, fetch)
+            .or_else(|| self.wait_for(&[holder], false, fetch, history))
+            .or_else(|| self.steer(by, fetch, SteerKind::OnAssignment))
+            .unwrap_or_else(|| fetch.whole_log())
+    }
+
+    /// Returns the response to a Fetch that waits for some holders, or `None` once it has waited enough.
+    /// `is_revoking`: it may also be of a member that has lost its chain and has yet to revoke the partition.
+    fn wait_for(
+        &mut self,
+        holders: &[Holder<'_>],
+        is_revoking: bool,
+        fetch: &FetchContext<'_>,
+        history: History,
+    ) -> Option<Screened> {
+        let (request, tp) = (fetch.request, fetch.request.key);
+        let is_revoking = is_revoking || holders.iter().any(|holder| holder.is_revoking(tp));
+        let newest = holders.iter().map(|holder| holder.name).max();
+        let watched = self.readers.get_mut(fetch.caller.connection, tp)?;
+        let mut wait = Wait::resume(watched.wait, newest, fetch);
+        watched.wait = Some(wait);
+        let (reassigned, next) = (watched.reassigned, reassignment(holders, watched, fetch));
+        let has_waited =
+            |since_ms: u64, ms| history.is_new && request.arrived_ms >= since_ms.saturating_add(ms);
+        if !wait.is_over && !has_waited(wait.since_ms, LOOKALIKE_WAIT_MS_MAX) {
+            let patience_ms = if reassigned.is_some() {
+                CONSUMING_SIGN_MS
+            } else {
+                STRAY_FETCH_MS
+            };
+            if is_revoking || !has_waited(wait.chain_since_ms, patience_ms) {
+                return Some(Screened::Withhold);
+            }
+            if let ([holder], Some(chain)) = (holders, reassigned)
+                && chain != holder.name
+                && let Some(screened) = self.undo_seek_to_end(holder, fetch)
+            {
+                return Some(screened);
+            }
+            if let Some(reassignment) = next {
+                for holder in holders {
+                    // By now none of its commits is a late one from before the split.
+                    self.progress
+                        .get_or_default(holder.group.id, tp, holder.chain.member())
+                        .owned_whole = false;
+                }
+                let watched = self.readers.get_mut(fetch.caller.connection, tp)?;
+                (watched.reassigned, watched.ends) = (newest, None);
+                watched.was_merged |= reassignment.member_id.is_none();
+                watched.wait.take_if(|_| reassigned.is_none());
+                return Some(Screened::Reassign(reassignment));
+            }
+        }
+        wait.is_over = true;
+        self.readers.get_mut(fetch.caller.connection, tp)?.wait = Some(wait);
+        None
+    }
+
+    /// Serves a member its slice from its position, if it fetches at the end offset that it has just looked up.
+    fn undo_seek_to_end(&mut self, holder: &Holder<'_>, fetch: &FetchContext<'_>) -> Option<Screened> {
+        let tp = fetch.request.key;
+        let is_at_end = self
+            .readers
+            .get(fetch.caller.connection, tp)?
+            .is_end(fetch.request.offset);
+        let position = fetch
+            .ownership
+            .positions(holder.group)
+            .slice_position(tp, holder.chain.member())?;
+        (is_at_end && holder.is_unconfirmed && fetch.ownership.was_revoked(holder.group.id, tp))
+            .then(|| self.redirect(fetch, position))
+    }
+
+    /// Returns whether a holder has been served its slice for a log offset since a connection began to wait for it.
+    fn is_redirected(&self, holder: &Holder<'_>, fetch: &FetchContext<'_>) -> bool {
+        let tp = fetch.request.key;
+        let wait = self
+            .readers
+            .get(fetch.caller.connection, tp)
+            .and_then(|watched| watched.wait);
+        let progress = self.progress.get(holder.group.id, tp, holder.chain.member());
+        let redirected = progress.and_then(|progress| progress.redirected);
+        wait.zip(redirected)
+            .is_some_and(|(wait, (_, at_ms))| wait.chain >= Some(holder.name) && at_ms > wait.chain_since_ms)
+    }
+
+    pub(super) fn holder<'a>(
+        &self,
+        fetch: &FetchContext<'_>,
+        group: GroupView<'a>,
+        name: SliceId,
+        chain: &'a Chain,
+    ) -> Holder<'a> {
+        let tp = fetch.request.key;
+        let last = self.progress.fetched(group.id, tp, chain.member(), name);
+        Holder {
+            group,
+            name,
+            chain,
+            is_unconfirmed: self.is_unconfirmed(group.id, tp, name, chain),
+            may_reset: fetch.request.offset == fetch.log_start
+                && last.map_or(lowest_offset(chain) < fetch.log_start, |last| {
+                    last.is_out_of_range
+                }),
+        }
+    }
+
+    /// Returns whether the member of a chain is not known to have fetched or committed any offset of it.
+    pub(super) fn is_unconfirmed(
+        &self,
+        group: &str,
+        tp: TopicPartition,
+        name: SliceId,
+        chain: &Chain,
+    ) -> bool {
+        let position = chain.position();
+        let has_moved = position.slice != name || position.offset > chain.front().start;
+        !(chain.was_read() && has_moved) && self.progress.fetched(group, tp, chain.member(), name).is_none()
+    }
+}
+
+impl Wait {
+    /// Continues the wait of a connection, or begins one if it is about another assignment and the last one has ended.
+    fn resume(before: Option<Self>, chain: Option<SliceId>, fetch: &FetchContext<'_>) -> Self {
+        let new = Self {
+            since_ms: fetch.now_ms,
+            chain,
+            chain_since_ms: fetch.now_ms,
+            until_ms: fetch.request.until_ms,
+            is_over: false,
+        };
+        match before {
+            Some(before) if before.chain == chain => Self {
+                until_ms: new.until_ms,
+                ..before
+            },
+            Some(before)
+                if !before.is_over && fetch.now_ms <= before.until_ms.saturating_add(STRAY_FETCH_MS) =>
+            {
+                Self {
+                    since_ms: before.since_ms,
+                    ..new
+                }
+            }
+            Some(_) | None => new,
+        }
+    }
+}
+
+/// Returns what has to be assigned again before a Fetch that may be a holder's gets the log.
+fn reassignment(holders: &[Holder<'_>], watched: &Watched, fetch: &FetchContext<'_>) -> Option<Reassignment> {
+    let (tp, offset, holder) = (fetch.request.key, fetch.request.offset, holders.first()?);
+    let (group, is_first) = (holder.group, watched.reassigned.is_none());
+    // A seek on an assignment that Kafka would have made too takes effect.
+    let was_revoked = fetch.ownership.was_revoked(group.id, tp);
+    let is_unread = group
+        .split_cursor(tp)?
+        .chains()
+        .all(|(_, chain)| !chain.was_read());
+    let is_replay = offset == fetch.log_start && offset < lowest_offset(holder.chain);
+    let alone = if is_first && was_revoked && watched.is_end(offset) && holders.len() == 1 {
+        Some(holder)
+    } else if is_unread && !watched.was_merged && !is_replay && !is_alone(group, tp, holder.chain) {
+        None
+    } else {
+        Some(
+            holders
+                .iter()
+                .find(|one| is_first && (one.may_reset || one.would_skip(fetch)))?,
+        )
+    };
+    Some(Reassignment {
+        group: alone.unwrap_or(holder).group.id.to_owned(),
+        tp,
+        member_id: alone.map(|holder| holder.chain.member().to_owned()),
+    })
+}

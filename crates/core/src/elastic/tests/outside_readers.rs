@@ -1,0 +1,202 @@
+//! Readers outside a split group that have a member's client id, address and library, and members that look like them.
+
+use super::moves::{World, moved};
+use super::steering::{at_work, fetch_at, fetcher, just_split, log_offset};
+use crate::cursor::{Cursor, SliceOffset};
+use crate::group::elastic::{Identity, Screening};
+use crate::group::{Caller, OffsetLookup, PartitionRequest};
+use crate::ids::Offset;
+
+const END: Offset = 20_000;
+const WITHHELD: Screening = Screening::Withhold { shows_end: false };
+
+impl World {
+    fn screened(&mut self, client: &str, offset: Offset) -> Screening {
+        let key = self.key();
+        fetch_at(&mut self.bench, client, key, offset)
+    }
+
+    /// Repeats a Fetch every second, while the members heartbeat, until it is not withheld.
+    fn screened_at_last(&mut self, client: &str, offset: Offset) -> Screening {
+        for _ in 0..20 {
+            match self.screened(client, offset) {
+                WITHHELD => {}
+                other => return other,
+            }
+            self.bench.pass(1_000);
+            self.calm();
+        }
+        panic!("{client} waits for ever at {offset}");
+    }
+
+    fn whole_cursor(&self) -> Option<Cursor> {
+        self.bench.coordinator.cursor_of("g", self.key()).cloned()
+    }
+
+    fn screened_for_tool(&mut self, at: SliceOffset) -> Screening {
+        let caller = Caller {
+            client_id: "tool".to_owned(),
+            ..fetcher("tool")
+        };
+        let (key, bench) = (self.key(), &mut self.bench);
+        let now_ms = bench.now.mono_ms;
+        let request = PartitionRequest {
+            key,
+            offset: at.to_wire(),
+            arrived_ms: now_ms,
+            until_ms: now_ms,
+        };
+        let (screening, effects) = bench
+            .coordinator
+            .screen_fetch(bench.now, &bench.topics, &caller, request);
+        assert_eq!(effects.changes, []);
+        screening
+    }
+}
+
+#[test]
+fn a_script_like_the_only_holder_gets_log_offsets_and_changes_nothing() {
+    let mut world = at_work();
+    world.leave("b");
+    world.live(3);
+    let before = world.whole_cursor();
+    assert!(
+        world
+            .bench
+            .coordinator
+            .numbering(&fetcher("script"), world.key())
+            .unwrap()
+            .is_plain()
+    );
+    world.look_up("script", OffsetLookup::Start(0));
+    assert_eq!(world.screened_at_last("script", 0), Screening::Serve);
+    assert_eq!(world.whole_cursor(), before);
+}
+
+#[test]
+fn a_script_beside_members_that_paused_on_assignment_moves_and_marks_nothing() {
+    for (offset, is_a_reading) in [0, 50, 100, 5_000, END]
+        .into_iter()
+        .flat_map(|at| [(at, false), (at, true)])
+    {
+        let mut world = just_split();
+        if is_a_reading {
+            let at = world.position("a");
+            world.fetch_at("a", at.to_wire());
+            world.work("a", 200);
+        }
+        world.look_up("script", OffsetLookup::End(END));
+        assert_eq!(
+            world.screened_at_last("script", offset),
+            Screening::Serve,
+            "{offset}"
+        );
+        assert!(!world.is_marked());
+        assert_eq!(world.bench.committed("t", 0), 100);
+    }
+}
+
+#[test]
+fn a_script_does_not_wait_for_ever_for_a_member_that_never_revokes() {
+    let mut world = at_work();
+    world.commit("b", log_offset(50));
+    assert_eq!(world.screened("script", 0), WITHHELD);
+    world.bench.pass(crate::limits::LOOKALIKE_WAIT_MS_MAX);
+    assert_eq!(world.screened("script", 0), Screening::Serve);
+}
+
+#[test]
+fn a_tool_gets_the_committed_offset_beside_a_member_that_never_asks_for_its_own() {
+    use super::client_fixture::{Client, Room, range};
+    let mut room = Room::new();
+    let client = Client::new("librdkafka 2.16.0", "rdkafka", 10);
+    let id = room.enter(&client.on(0), range());
+    room.bench.coordinator.introduced(&client.on(1));
+    for (now_ms, is_outsider) in [(0, false), (crate::limits::STRAY_FETCH_MS, true)] {
+        room.heartbeat(&client.on(0), &id);
+        let (model, elastic) = room.bench.coordinator.inner_mut().parts_mut();
+        elastic.clients.note_absences(model.view("g"), now_ms);
+        let asker = room.bench.coordinator.asker("g", &client.on(1), None);
+        assert_eq!(asker.of(room.t, 0) == Identity::Outsider, is_outsider);
+    }
+}
+
+#[test]
+fn members_that_seek_to_a_stored_offset_read_alone_and_are_marked_by_their_commit() {
+    let mut world = just_split();
+    assert_eq!(world.screened("b", 100), WITHHELD);
+    assert_eq!(world.screened_at_last("a", 100), Screening::Serve);
+    assert!(world.sole_owner() == "a" && !world.is_marked());
+    let assigned_at = world.assigned_at("a");
+    world.commit("a", log_offset(150));
+    world.calm();
+    assert!(world.is_marked() && world.is_plain());
+    assert_eq!(
+        (world.bench.committed("t", 0), world.assigned_at("a")),
+        (150, assigned_at)
+    );
+}
+
+#[test]
+fn a_member_that_seeks_to_the_end_at_each_assignment_gets_its_slice() {
+    let mut world = just_split();
+    let at = world.position("a");
+    world.fetch_at("a", at.to_wire());
+    let first = world.position("b");
+    world.look_up("b", OffsetLookup::End(END));
+    for _ in 0..4 {
+        assert_eq!(world.screened("b", END), WITHHELD);
+        world.commit("b", log_offset(END));
+        world.bench.pass(1_000);
+    }
+    world.calm();
+    let second = world.position("b");
+    assert!(second > first && second.offset() == 100);
+    world.look_up("b", OffsetLookup::End(END));
+    assert_eq!(world.screened_at_last("b", END), Screening::Redirect(second));
+    assert!(!world.is_marked());
+}
+
+#[test]
+fn an_offset_reset_on_a_new_connection_leads_back_into_the_slice() {
+    let mut world = at_work();
+    world.delete_below(5_000);
+    let before = world.position("b");
+    world.fetch_at("b", before.to_wire());
+    world.bench.coordinator.connection_closed(fetcher("b").connection);
+    for _ in 0..4 {
+        assert_eq!(world.screened("b", 5_000), WITHHELD);
+        world.commit("b", log_offset(5_000));
+        world.bench.pass(1_000);
+    }
+    world.calm();
+    assert!(world.position("b").slice() > before.slice() && !world.is_marked());
+}
+
+#[test]
+fn a_reader_at_a_logged_offset_gets_the_log_from_there_while_the_slice_lives_and_after() {
+    let mut world = at_work();
+    let position = world.position("a");
+    let (logged, before) = (moved(position, 150), world.whole_cursor());
+    for at in [logged, position] {
+        assert_eq!(world.screened_for_tool(at), Screening::WholeLog(at));
+    }
+    assert_eq!(
+        world.screened_at_last("script", logged.to_wire()),
+        Screening::WholeLog(logged)
+    );
+    assert_eq!(
+        world.screened("script", 0),
+        Screening::Serve,
+        "it has not become a member's"
+    );
+    assert_eq!(world.whole_cursor(), before);
+    world.leave("a");
+    assert_eq!(
+        world.screened("a", position.to_wire()),
+        WITHHELD,
+        "it may not know yet"
+    );
+    world.leave("b");
+    assert_eq!(world.screened_for_tool(logged), Screening::WholeLog(logged));
+}
