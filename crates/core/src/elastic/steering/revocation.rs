@@ -141,6 +141,11 @@ impl Steering {
             }
         }
         sources.annotate_noted_ends(snapshot);
+        for (&topic, view) in &mut snapshot.topics {
+            for (&partition, state) in &mut view.partitions {
+                state.awaits_yield |= self.is_merge_unconfirmed(group, (topic, partition));
+            }
+        }
     }
 }
 
