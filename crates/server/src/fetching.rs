@@ -86,13 +86,10 @@ pub(crate) async fn run(
     read_committed: bool,
 ) -> Result<Done, Close> {
     let mut load_deadline = deadline.max(Instant::now() + LOAD_WAIT);
-    let withheld = match broker.upstream {
-        Some(_) => upstream::fetch::prepare(broker, &fetch, client.relay.as_deref()).await?,
-        None => None,
-    };
+    let mut prepared_at = None;
     let mut miss_wait = MISS_WAIT.0;
     let mut sender = Sender {
-        withheld,
+        withheld: None,
         read_committed,
         client,
         wait_ms: ms_until(deadline),
@@ -100,6 +97,17 @@ pub(crate) async fn run(
     };
     let mut before = Look::new();
     loop {
+        // In upstream mode: at first, and again after Kafka has lost records.
+        while let Some(shard) = &broker.upstream
+            && prepared_at != Some(shard.logs.truncations())
+        {
+            prepared_at = Some(shard.logs.truncations());
+            sender.withheld =
+                upstream::fetch::prepare(broker, &fetch, sender.client.relay.as_deref()).await?;
+            if sender.arrived_ms.is_none() {
+                sender.wait_ms = ms_until(deadline);
+            }
+        }
         let is_draining = broker.shared.shutdown.phase() >= Phase::Draining;
         let final_look = deadline <= Instant::now() || is_draining;
         let (mut look, ticket) = look(broker, &fetch, &mut sender, None, final_look);

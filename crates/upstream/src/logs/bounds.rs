@@ -1,6 +1,7 @@
 //! Asks leaders for the bounds of logs, and checks each new leader's log against what is known.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
 
 use anabranch_core::ids::{LogId, Offset};
 use anabranch_core::log::ObservedBounds;
@@ -145,6 +146,8 @@ impl Logs {
         let (topic, index) = (&partition.topic, partition.index);
         tracing::warn!("Kafka has lost the records of {topic}-{index} from offset {offset} on");
         partition.generation += 1;
+        partition.freshness.note_lost(Instant::now(), offset);
+        self.truncations.fetch_add(1, Ordering::SeqCst);
         partition.tail = None;
         partition.demands.clear();
         table.cache.forget(log);
@@ -193,6 +196,7 @@ impl Logs {
 
     /// Checks whether a log is known recently enough for a client's Fetch that arrived at `arrived`, and asks its leader
     /// if not. `offset` is `None` for a slice. Returns since when the leader's response is owed; `None` if none is needed.
+    /// A Fetch beyond a recent loss of records counts as unconfirmed since that loss.
     pub fn unconfirmed_since(&self, log: LogId, offset: Option<Offset>, arrived: Instant) -> Option<Instant> {
         self.edit(|table| {
             let partition = table.partitions.get_mut(&log)?;
@@ -204,8 +208,13 @@ impl Logs {
             if partition.freshness.is_wanted(arrived) {
                 table.has_news |= table.unconfirmed.insert(log) || since == Some(arrived);
             }
-            since
+            since.or_else(|| partition.freshness.paused_since(Instant::now(), offset?))
         })
+    }
+
+    /// Counts the truncations of all logs. A Fetch that has waited through one must check its logs again.
+    pub fn truncations(&self) -> u64 {
+        self.truncations.load(Ordering::SeqCst)
     }
 
     /// Returns a receiver that changes when a Fetch that waits for a leader is to check its logs again.

@@ -14,6 +14,10 @@ const AGE_MAX: Duration = Duration::from_secs(1);
 /// A leader that does not respond is asked for so long after the last Fetch.
 const WANTED_FOR: Duration = Duration::from_secs(10);
 
+/// After a loss of records, no Fetch above the first lost offset is served for so long. By then a heartbeat has told the
+/// members of groups to join again. They would otherwise reset their positions, or read new records out of order.
+const LOSS_PAUSE: Duration = Duration::from_secs(8);
+
 #[derive(Clone, Copy, Debug)]
 struct Wanted {
     /// The request must be sent at this time or later.
@@ -27,6 +31,8 @@ pub(super) struct Freshness {
     /// The highest base offset of a forwarded write, and when the last write was acknowledged.
     written: Option<(Offset, Instant)>,
     wanted: Option<Wanted>,
+    /// The first offset of the last loss, and when it was found.
+    lost: Option<(Offset, Instant)>,
 }
 
 impl Freshness {
@@ -55,6 +61,16 @@ impl Freshness {
         self.wanted
             .filter(|_| self.confirmed_at < Some(needed))
             .map(|wanted| wanted.since)
+    }
+
+    pub(super) fn note_lost(&mut self, now: Instant, from: Offset) {
+        self.lost = Some((from, now));
+    }
+
+    /// Returns since when a Fetch at `offset` is held back after a loss; `None` if it is not.
+    pub(super) fn paused_since(&self, now: Instant, offset: Offset) -> Option<Instant> {
+        let (from, at) = self.lost?;
+        (offset > from && now < at + LOSS_PAUSE).then_some(at)
     }
 
     /// Voids the last confirmation, after a sign of another leader or topic.

@@ -97,6 +97,7 @@ pub struct Logs {
     filled: Condvar,
     /// Wakes the fetches that wait for a leader to confirm a log.
     confirmations: watch::Sender<()>,
+    truncations: AtomicU64,
     read_bytes: AtomicU64,
     bytes_per_second: u64,
     /// When the bytes that were read so far are paid for, by `bytes_per_second`.
@@ -123,6 +124,7 @@ impl Logs {
             news: Notify::new(),
             filled: Condvar::new(),
             confirmations: watch::Sender::new(()),
+            truncations: AtomicU64::new(0),
             read_bytes: AtomicU64::new(0),
             bytes_per_second: sizes.bytes_per_second,
             paid_at: Mutex::new(Instant::now()),
