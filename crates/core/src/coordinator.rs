@@ -14,6 +14,7 @@
 mod deleted_records;
 mod planning;
 mod requests;
+mod restore;
 mod slices;
 mod steering;
 mod transactions;

@@ -4,6 +4,8 @@
 //! is named by the configuration key in `key`, and the constant is then its default (a test of the server holds the keys
 //! against the constants). Whatever is sized by a peer has a row here; memory that no row bounds is a defect.
 
+pub mod reached;
+
 /// One bound, as people see it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limit {
@@ -58,6 +60,12 @@ use anabranch_wire::prim::DECODE_MEMORY_MAX;
 
 /// No longer a bound: the broker limits only the size of a decompressed batch ([`DECOMPRESSED_BATCH_BYTES_MAX`]).
 pub const DECOMPRESSION_RATIO_MAX: usize = usize::MAX;
+
+/// No longer a bound: producers are limited only over all partitions ([`PRODUCERS_TOTAL_MAX`]).
+pub const PRODUCERS_PER_LOG_MAX: usize = 2_000;
+
+/// No longer a bound, like [`PRODUCERS_PER_LOG_MAX`].
+pub const PRODUCERS_PER_LOG_MIN: usize = 50;
 
 const KIB: usize = 1024;
 const MIB: usize = 1024 * KIB;
@@ -122,12 +130,12 @@ limits! {
     "Appending" {
         MESSAGE_BYTES_MAX: usize = 1_048_588, "message.bytes.max", "bytes", key "message.max.bytes",
             "Largest batch, compressed as it comes: 1 MiB and the 12 bytes of Kafka's log overhead, as in Kafka.";
-        PRODUCERS_PER_LOG_MAX: usize = 2_000, "producers.per.log.max", "producers",
-            "Idempotent producers whose sequence numbers a partition remembers; the one whose last batch is oldest is forgotten first. A forgotten producer may go on: its next sequence number is accepted.";
         PRODUCERS_TOTAL_MAX: usize = 200_000, "producers.total.max", "producers",
-            "The same over all partitions (about 200 bytes each). When it is reached, the partition that is written to makes room among its own.";
-        PRODUCERS_PER_LOG_MIN: usize = 50, "producers.per.log.min", "producers",
-            "What every partition may keep even when the total is used up.";
+            "Idempotent producers whose sequence numbers are remembered until they expire, counted once in each partition (200 to 400 bytes each).";
+        PRODUCERS_ACTIVE_MAX: usize = 1_000_000, "producers.active.max", "producers",
+            "Producers that are remembered while they may still retry a batch, counted in the same way.";
+        PRODUCER_ACTIVE_MS: u64 = 900_000, "producer.active.ms", "milliseconds",
+            "How long a producer is never evicted after its last batch, or after a start: three times the delivery timeout of librdkafka.";
         PRODUCER_BATCHES_KEPT: usize = 5, "producer.batches.kept", "batches",
             "Batches per producer and partition that are recognised when they come again: as many as a client may have in flight.";
         PRODUCER_EXPIRATION_MS: u64 = 86_400_000, "producer.expiration.ms", "milliseconds", key "producer.id.expiration.ms",
@@ -222,7 +230,7 @@ limits! {
 
     "Transactions" {
         TRANSACTIONAL_IDS_MAX: usize = 100_000, "transactional.ids.max", "ids", key "transactional.ids.max",
-            "Transactional ids that the broker remembers, at about 400 bytes each. InitProducerId of a further one gets POLICY_VIOLATION.";
+            "Transactional ids that the broker remembers, at about 400 bytes each.";
         TRANSACTIONAL_ID_BYTES_MAX: usize = 1_024, "transactional.id.bytes.max", "bytes",
             "Length of a transactional id. A longer one gets INVALID_REQUEST.";
         TRANSACTION_PARTITIONS_MAX: usize = 10_000, "transaction.partitions.max", "partitions",
@@ -352,7 +360,7 @@ limits! {
 
     "Members and their connections" {
         CONNECTIONS_KNOWN_MAX: usize = 20_000, "connections.known.max", "connections",
-            "Connections of which it is known which member speaks on them; the oldest is forgotten first. Twice the connections that can be open.";
+            "Connections of which it is known which member speaks on them; the oldest is forgotten first. As many as can be open by default.";
         CONNECTION_MEMBERS_MAX: usize = 4, "connection.members.max", "members",
             "Members that are known by their connection, the latest of them. Client libraries have one on a connection.";
         MEMBER_RECONNECT_MS: u64 = 5_000, "member.reconnect.ms", "milliseconds",

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use anabranch_core::elastic::{SlotCounts, Snapshot};
 use anabranch_core::group::{CountWanted, Counts, Order, Ordered, Topics};
 use anabranch_core::ids::{LogId, Now, Offset, TopicId};
-use anabranch_core::limits::{SURVEY_BYTES_MAX, TALLIES_MAX, TALLY_BYTES_MAX, TALLY_STEP_BYTES};
+use anabranch_core::limits::{SURVEY_BYTES_MAX, TALLIES_MAX, TALLY_BYTES_MAX, TALLY_STEP_BYTES, reached};
 use anabranch_core::log::AbortedRanges;
 use anabranch_core::sieve::Sieve;
 use anabranch_core::slots::SlotSet;
@@ -190,7 +190,7 @@ impl Counting {
     }
 
     fn tally(&mut self, key: (LogId, SlotRule), lowest: Offset) -> &mut Tally {
-        if !self.tallies.contains_key(&key) && self.tallies.len() >= TALLIES_MAX {
+        if !self.tallies.contains_key(&key) && reached::TALLIES_MAX.when(self.tallies.len() >= TALLIES_MAX) {
             self.tallies.pop_first();
         }
         let fresh = || Tally::by_rule(key.0, key.1, lowest, TALLY_BYTES_MAX);

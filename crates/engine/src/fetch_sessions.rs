@@ -18,7 +18,7 @@ use std::sync::Arc;
 use anabranch_core::group::Connection;
 use anabranch_core::limits::{
     FETCH_PARTITIONS_MAX, FETCH_SESSION_BYTES_MAX, FETCH_SESSION_EVICTION_MS,
-    FETCH_SESSIONS_PER_CONNECTION_MAX,
+    FETCH_SESSIONS_PER_CONNECTION_MAX, reached,
 };
 use anabranch_core::log::FetchBounds;
 use anabranch_wire::ErrorCode;
@@ -255,7 +255,9 @@ impl FetchSessions {
             return false;
         }
         let mut victims = Vec::new();
-        if self.of_connection(new.connection).count() >= FETCH_SESSIONS_PER_CONNECTION_MAX {
+        if reached::FETCH_SESSIONS_PER_CONNECTION_MAX
+            .when(self.of_connection(new.connection).count() >= FETCH_SESSIONS_PER_CONNECTION_MAX)
+        {
             let used_ms = |id: &i32| self.sessions.get(id).map(|session| session.used_ms);
             victims.extend(self.of_connection(new.connection).min_by_key(used_ms));
         }
@@ -263,6 +265,9 @@ impl FetchSessions {
         let mut bytes = self.stats.bytes + new.bytes - victims.iter().map(bytes_of).sum::<usize>();
         let fits = |evicted, bytes| self.sessions.len() - evicted < self.slots && bytes <= self.bytes_max;
         if !fits(victims.len(), bytes) {
+            if !reached::FETCH_SESSION_BYTES_MAX.when(bytes > self.bytes_max) {
+                reached::FETCH_SESSIONS_MAX.count();
+            }
             let is_past = |since_ms: u64| now_ms.saturating_sub(since_ms) > FETCH_SESSION_EVICTION_MS;
             let rank = |(id, session): (&i32, &Session)| {
                 let size = session.partitions.len();

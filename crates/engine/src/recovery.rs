@@ -7,7 +7,7 @@ use anabranch_core::node::{Node, Options};
 use anabranch_store::{Partition, Replay, ReplayError};
 use anabranch_wire::batch::BatchIter;
 
-use crate::{Engine, Journal};
+use crate::{Engine, Journal, Outcome};
 
 /// The node while the store replays into it.
 #[derive(Debug)]
@@ -44,6 +44,21 @@ impl Recovery {
             }
         }
         Engine::new(self.node, journal)
+    }
+}
+
+impl<J: Journal> Engine<J> {
+    /// Fences the clients that know a later state than the backup's. Call it after [`Self::resume_slices`] if the store
+    /// [is restoring](anabranch_store::Store::is_restoring), and serve no request before the store has finished that.
+    pub fn restore(&mut self, now: Now) -> Outcome {
+        let mut outcome = Outcome::nothing(self.node.state_lsn());
+        self.node.skip_producer_ids(now);
+        for commands in self.node.plan_restore(now) {
+            outcome.absorb(self.run_bundle(now, commands));
+        }
+        let ((), fenced) = self.group(now, |groups, topics, now| ((), groups.fence_members(now, topics)));
+        outcome.absorb(fenced);
+        outcome
     }
 }
 

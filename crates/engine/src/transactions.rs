@@ -186,7 +186,7 @@ impl<J: Journal> Engine<J> {
     }
 
     /// Applies commands and journals them as one bundle, with the offsets and markers of a transaction that they end.
-    fn run_bundle(&mut self, now: Now, commands: Vec<Command>) -> Outcome {
+    pub(crate) fn run_bundle(&mut self, now: Now, commands: Vec<Command>) -> Outcome {
         let mut outcome = Outcome::nothing(self.node.state_lsn());
         let mut bundle = Bundle::default();
         for command in commands {

@@ -4,7 +4,7 @@
 //! allows, so that the caller can choose the thread and the memory for a large batch.
 
 use anabranch_core::config::TimestampType;
-use anabranch_core::limits::DECOMPRESSED_BATCH_BYTES_MAX;
+use anabranch_core::limits::{DECOMPRESSED_BATCH_BYTES_MAX, reached};
 use anabranch_wire::batch::{
     BatchError, BatchHeader, Compression, DecompressLimits, InvalidBatch, ProduceLimits, RecordRules,
     check_produced, recompress, set_max_timestamp, validate_records,
@@ -107,6 +107,9 @@ impl Produced {
             self.bytes.len() + growth_max.min(self.growth_max()),
         );
         if size > bytes_max {
+            if !reached::RECOMPRESSION_GROWTH_BYTES_MAX.when(growth_max < self.growth_max()) {
+                reached::MESSAGE_BYTES_MAX.count();
+            }
             return Err(BatchError::TooLarge { size, bytes_max });
         }
         self.header = BatchHeader::parse(&converted)?;
@@ -124,7 +127,7 @@ impl Produced {
 pub fn validate(batch: &mut Produced, now_ms: i64, allowance: Allowance) -> Result<usize, InvalidBatch> {
     let settings = &batch.target.settings;
     let (size, bytes_max) = (batch.bytes.len(), settings.message_bytes_max);
-    if size > bytes_max {
+    if reached::MESSAGE_BYTES_MAX.when(size > bytes_max) {
         return Err(BatchError::TooLarge { size, bytes_max }.into());
     }
     if !batch.is_opened() {

@@ -14,6 +14,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use anabranch_core::limits::reached;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Requests up to this size are "small", bytes.
@@ -114,6 +115,7 @@ impl RequestBudget {
 
     /// A wait for room, to be polled by the connection.
     pub(crate) fn waiting(&self, bytes: usize) -> Waiting {
+        reached::REQUEST_MEMORY_BYTES_MAX.count();
         let pool = self.pool(bytes).clone();
         Box::pin(async move { pool.take(bytes).await })
     }

@@ -115,7 +115,7 @@ pub(crate) async fn run(broker: Arc<Broker>, upkeep: Arc<Notify>) {
         resting.retain(|_, until| *until > Instant::now());
         let mut has_cleaned = false;
         for log in due {
-            if resting.contains_key(&log) || broker.is_short_of_space() {
+            if resting.contains_key(&log) {
                 continue;
             }
             let began = Instant::now();

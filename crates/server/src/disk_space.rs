@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anabranch_core::ids::Lsn;
-use anabranch_core::limits::DISK_FULL_WAIT_MS_MAX;
+use anabranch_core::limits::{DISK_FULL_WAIT_MS_MAX, reached};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -48,7 +48,7 @@ pub(crate) async fn watch(broker: Arc<Broker>) {
         stalled_since = space.stalled.then(|| stalled_since.unwrap_or_else(Instant::now));
         // The stall began up to a tick before it was seen, and the next look is a tick away.
         let bound = Duration::from_millis(DISK_FULL_WAIT_MS_MAX).saturating_sub(2 * TICK);
-        if stalled_since.is_some_and(|since| since.elapsed() >= bound) {
+        if reached::DISK_FULL_WAIT_MS_MAX.when(stalled_since.is_some_and(|since| since.elapsed() >= bound)) {
             tracing::error!(
                 folder = %broker.data_dir.display(),
                 "the disk is full and the reserve is used up: requests that wait for a write fail; free space on this file system"

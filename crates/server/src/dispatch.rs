@@ -20,10 +20,12 @@ use std::time::{Duration, Instant};
 
 use anabranch_core::group::Connection;
 use anabranch_core::ids::Lsn;
+use anabranch_core::limits::reached;
 use anabranch_core::security::QuotaKind;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::api::ApiKey;
 use anabranch_wire::frame::{FrameError, Incoming, RequestHeader, encode_response};
+use anabranch_wire::prim::DecodeErrorKind;
 use anabranch_wire::unserved;
 use bytes::Bytes;
 
@@ -334,6 +336,7 @@ fn run<R: Rule<Response: Response> + 'static>(
 
 pub(crate) fn decode<R: Rule>(call: &Call<'_>, incoming: &Incoming) -> Result<R, Close> {
     incoming.decode().map_err(|error| {
+        reached::REQUEST_ELEMENTS_BYTES_MAX.when(matches!(error.kind, DecodeErrorKind::Memory(_)));
         let (name, version) = (R::NAME, call.version());
         let client = call.header.client_id.as_deref().unwrap_or("unnamed");
         Close::Hostile(format!(

@@ -20,6 +20,7 @@ use std::time::Duration;
 use anabranch_core::group::Caller;
 use anabranch_core::ids::LogId;
 use anabranch_core::ids::{Lsn, Offset};
+use anabranch_core::limits::reached;
 use anabranch_core::log::FetchBounds;
 use anabranch_core::security::QuotaKind;
 use anabranch_engine::fetch::{Fetch, FetchError, Look, Read, Reads, Source, size};
@@ -287,7 +288,10 @@ async fn read(
     };
     let permit = match broker.responses.try_take(expected) {
         Some(permit) => permit,
-        None => broker.responses.take(expected).await,
+        None => {
+            reached::RESPONSE_MEMORY_BYTES_MAX.count();
+            broker.responses.take(expected).await
+        }
     };
     let (reads, has_missed) = match timed_read(broker, fetch, look, Source::Memory, meter) {
         Some(reads) => reads,

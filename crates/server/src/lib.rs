@@ -55,6 +55,7 @@ pub mod metrics;
 pub mod offline;
 mod progress;
 mod queues;
+mod restore;
 mod retention;
 pub mod security;
 mod server;

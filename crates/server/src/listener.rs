@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anabranch_core::group::Connection as ConnectionId;
-use anabranch_core::limits::{LOGIN_MS_MAX, LOGINS_PENDING_MAX, LOGINS_PENDING_PER_ADDRESS_MAX};
+use anabranch_core::limits::{LOGIN_MS_MAX, LOGINS_PENDING_MAX, LOGINS_PENDING_PER_ADDRESS_MAX, reached};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
@@ -177,6 +177,12 @@ fn admit<S: Service>(bound: &Bound, stream: TcpStream, addr: SocketAddr, service
             Ok(stream) => Connection::new(stream, peer, service, shared).run().await,
             Err(close) => (peer, close),
         };
+        match close {
+            Close::Idle => reached::CONNECTION_IDLE_MS_MAX.count(),
+            Close::Stalled => reached::REQUEST_STALL_MS_MAX.count(),
+            Close::NotRead => reached::RESPONSE_WRITE_MS_MAX.count(),
+            _ => {}
+        }
         if close.is_expulsion() {
             visitor.door.shared.metrics.connections_expelled.inc();
             visitor.door.report(peer.addr, &close);
@@ -207,9 +213,12 @@ async fn authenticate<S: Service>(
     };
     tokio::select! {
         stream = steps => stream,
-        () = tokio::time::sleep(Duration::from_millis(LOGIN_MS_MAX)) => Err(Close::Unauthenticated(format!(
-            "the TLS handshake or the SASL login was not complete after {LOGIN_MS_MAX} ms"
-        ))),
+        () = tokio::time::sleep(Duration::from_millis(LOGIN_MS_MAX)) => {
+            reached::LOGIN_MS_MAX.count();
+            Err(Close::Unauthenticated(format!(
+                "the TLS handshake or the SASL login was not complete after {LOGIN_MS_MAX} ms"
+            )))
+        }
         () = shared.shutdown.reached(Phase::Draining) => Err(Close::Drained),
     }
 }
@@ -290,15 +299,18 @@ impl Door {
     fn enter(self: &Arc<Self>, ip: IpAddr, logs_in: bool) -> Result<Visitor, &'static str> {
         let limits: &Limits = &self.shared.limits;
         let mut inside = self.inside.lock().unwrap_or_else(PoisonError::into_inner);
-        if inside.all.total >= limits.connections_max {
+        if reached::CONNECTIONS_MAX.when(inside.all.total >= limits.connections_max) {
             return Err("refused: max.connections is reached");
         }
-        if inside.all.of(ip) >= limits.connections_per_ip_max {
+        if reached::CONNECTIONS_PER_ADDRESS_MAX.when(inside.all.of(ip) >= limits.connections_per_ip_max) {
             return Err("refused: max.connections.per.ip is reached");
         }
         if logs_in {
             let pending = &mut inside.logging_in;
-            if pending.total >= LOGINS_PENDING_MAX || pending.of(ip) >= LOGINS_PENDING_PER_ADDRESS_MAX {
+            if reached::LOGINS_PENDING_MAX.when(pending.total >= LOGINS_PENDING_MAX)
+                || reached::LOGINS_PENDING_PER_ADDRESS_MAX
+                    .when(pending.of(ip) >= LOGINS_PENDING_PER_ADDRESS_MAX)
+            {
                 return Err("refused: too many connections have not logged in yet");
             }
             pending.add(ip);

@@ -150,6 +150,7 @@ impl Server {
         let metrics = Arc::new(Metrics::default());
         let disk = Arc::new(TimedDisk::new(disk, Arc::clone(&metrics)));
         let mut engine = open(&config, disk, clock.now()).await?;
+        let is_restoring = crate::restore::prepare(&mut engine, &clock).await?;
         let (prepared, _) = engine.update(clock.now(), |update| {
             first_users::prepare(update, &config.security)
         });
@@ -189,6 +190,10 @@ impl Server {
         listen_to_store(&broker, &upkeep);
         broker.chore(Engine::note_retention_clock);
         broker.chore(Engine::resume_slices);
+        if is_restoring {
+            let restored = crate::restore::run(&broker).await;
+            restored.inspect_err(|_| tasks.iter().for_each(JoinHandle::abort))?;
+        }
         crate::compaction::start(&broker);
         crate::api::topics::warn_of_replication_settings(&broker.at_start);
         tasks.extend(background::spawn(&broker, effects, upkeep));

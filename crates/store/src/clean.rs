@@ -20,8 +20,8 @@ use bytes::Bytes;
 
 use crate::disk::Access;
 use crate::error::{CREATE, MaintainError, ReadError};
-use crate::format::batch;
 use crate::format::header::SegmentKind;
+use crate::format::{BLOCK_BYTES, batch};
 use crate::index::{CleanEntry, Run};
 use crate::layout::CleanName;
 use crate::options::Durability;
@@ -54,8 +54,8 @@ pub struct CleanUsage {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum CleanError {
-    /// Space is low ([`Space::low`](crate::Space::low)).
-    #[error("the disk is almost full")]
+    /// The file does not fit into the free space.
+    #[error("the disk has no room for the records that survive")]
     LowSpace,
     /// The log was dropped, or the store takes no more writes.
     #[error("the log was deleted, or the store has stopped")]
@@ -119,7 +119,7 @@ impl CleanWriter {
         let found = batch::view(batch)
             .filter(|found| found.bytes == batch.len() && found.last_offset >= self.name.to)
             .ok_or(CleanError::Invalid("not one whole batch after the previous one"))?;
-        self.unfinished.shared.check_clean_space()?;
+        self.unfinished.shared.check_clean_space(batch.len() as u64)?;
         let run = Run {
             base_offset: found.base_offset,
             last_offset: found.last_offset,
@@ -214,7 +214,7 @@ impl Store {
     pub fn begin_clean_file(&self, log: LogId, from: Offset) -> Result<CleanWriter, CleanError> {
         let shared = &self.shared;
         let (disk, layout) = (&shared.disk, &shared.layout);
-        shared.check_clean_space()?;
+        shared.check_clean_space(BLOCK_BYTES as u64)?;
         shared.remove_stray_clean_files()?;
         if self.clean_files(log).is_empty() {
             disk.create_dir_all(&layout.clean)
@@ -296,11 +296,9 @@ impl Store {
 }
 
 impl Shared {
-    fn check_clean_space(&self) -> Result<(), CleanError> {
-        self.budget
-            .available_bytes()
-            .map(drop)
-            .ok_or(CleanError::LowSpace)
+    fn check_clean_space(&self, bytes: u64) -> Result<(), CleanError> {
+        let has_room = self.budget.has_room_to_compact(bytes);
+        has_room.then_some(()).ok_or(CleanError::LowSpace)
     }
 
     /// Checks that a new file leaves no gap and cuts no other file in two.

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! LOCK                        held while a store is open; names the process
-//! META                        format version, cluster id, time of creation
+//! META                        format version, cluster id, time of creation; in a backup its last entry
 //! STARTED                     empty; exists once the first segment is durable
 //! LOST                        offsets whose loss the operator has accepted
 //! wal/<seq>.seg               segments, numbered in hexadecimal

@@ -1,6 +1,7 @@
 //! The store as its owner sees it.
 
 mod bundle;
+mod restore;
 mod spare;
 
 use std::path::Path;

@@ -300,7 +300,7 @@ pub const KEYS: &[ConfigKey] = &[
         "A transactional id without a transaction for so many milliseconds is forgotten, at the next retention check.")
         .read_only(),
     ConfigKey::new("transactional.ids.max", Int, Some("100000"), Check::AtLeast(1),
-        "The most transactional ids that the broker remembers. A producer with a further one cannot start."),
+        "The most transactional ids that the broker remembers. A further one evicts an idle one."),
     ConfigKey::new("unclean.leader.election.enable", Boolean, Some("false"), Check::Any,
         "Accepted without effect: a single node elects nobody.")
         .accepted_only(),

@@ -32,6 +32,7 @@ pub use value::Check;
 pub(crate) use value::words_of;
 
 use crate::Refused;
+use crate::limits::reached;
 use anabranch_wire::ErrorCode;
 
 /// The type of a value, with the numbers of DescribeConfigs v3+ (KIP-569).
@@ -141,7 +142,7 @@ impl ConfigKey {
 
     /// Checks a value; the refusal names the key, the value and what is allowed.
     pub fn check(&self, value: &str) -> Result<(), Refused> {
-        if value.len() > crate::limits::CONFIG_VALUE_BYTES_MAX {
+        if reached::CONFIG_VALUE_BYTES_MAX.when(value.len() > crate::limits::CONFIG_VALUE_BYTES_MAX) {
             let most = crate::limits::CONFIG_VALUE_BYTES_MAX;
             let message = format!(
                 "the value of `{}` has {} bytes; {most} are allowed",

@@ -41,7 +41,7 @@ pub struct SliceIds {
     /// The same, by that time.
     by_time: BTreeSet<(i64, SliceId)>,
     /// The id taken last, among the low ones and among the others.
-    last: [Option<SliceId>; 2],
+    pub(super) last: [Option<SliceId>; 2],
 }
 
 /// One durable change of the pool, in absolute values: making it twice is making it once.

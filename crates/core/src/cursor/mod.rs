@@ -80,6 +80,7 @@ mod offset;
 mod pieces;
 mod plain;
 mod read;
+mod restore;
 mod seek;
 mod skip;
 mod step;

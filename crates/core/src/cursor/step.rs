@@ -100,6 +100,8 @@ pub struct Step<'a> {
     pub(super) live: &'a mut Live,
     pub(super) ids: &'a mut SliceIds,
     pub(super) world: World<'a>,
+    /// New ids are above this one, if such an id is free.
+    pub(super) prefers_above: Option<SliceId>,
     changes: Changes,
 }
 
@@ -111,6 +113,7 @@ impl<'a> Step<'a> {
             live,
             ids,
             world,
+            prefers_above: None,
             changes: Changes::default(),
         }
     }
@@ -144,10 +147,11 @@ impl<'a> Step<'a> {
         } else {
             ids_up_to
         };
-        let mut free = match is_whole {
+        let find = |above| match is_whole {
             true => self.ids.free(above, ids_up_to, now.wall_ms),
             false => self.ids.spare(above, ids_up_to, now.wall_ms),
         };
+        let mut free = find(above.max(self.prefers_above)).or_else(|| find(above));
         if self.live.is_broken(Fault::SmallerId) && above.is_some() {
             let is_taken = |id: &SliceId| matches!(self.ids.get(*id), Some(IdUse::Taken { .. }));
             free = (1..).map_while(SliceId::new).find(|id| !is_taken(id));

@@ -17,6 +17,7 @@ use super::topics::Topics;
 use crate::config::ConsumerGroupSettings;
 use crate::cursor::Planted;
 use crate::ids::Now;
+use crate::limits::reached;
 
 /// Membership, assignment and committed offsets of all groups, extended by the hooks `H`.
 ///
@@ -225,7 +226,9 @@ impl<H: Hooks> GroupCoordinator<H> {
 
     /// Refuses group ids that Kafka or our bounds refuse.
     pub(super) fn check_group_id(&self, group: &str) -> Result<(), ErrorCode> {
-        if group.is_empty() || group.len() > self.settings.group_id_bytes_max {
+        if group.is_empty()
+            || reached::GROUP_ID_BYTES_MAX.when(group.len() > self.settings.group_id_bytes_max)
+        {
             return Err(ErrorCode::InvalidGroupId);
         }
         Ok(())
@@ -247,7 +250,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         let groups = self.model.groups().len().max(self.barriers.len());
         self.model.groups().contains_key(group)
             || self.barriers.contains_key(group)
-            || groups < self.settings.groups_max
+            || !reached::GROUPS_MAX.when(groups >= self.settings.groups_max)
     }
 }
 

@@ -17,6 +17,7 @@ use super::state::ConsumerGroup;
 use super::step::{Effects, Step};
 use super::topics::Topics;
 use crate::ids::Now;
+use crate::limits::reached;
 
 /// The protocol type of consumers.
 pub(super) const CONSUMER: &str = "consumer";
@@ -143,8 +144,10 @@ impl<H: Hooks> GroupCoordinator<H> {
     fn check_join(&self, request: &JoinGroup) -> Result<(), ErrorCode> {
         let settings = &self.settings;
         self.check_group_id(&request.group_id)?;
-        let bounds = settings.session_timeout_ms_min..=settings.session_timeout_ms_max;
-        if !bounds.contains(&request.session_timeout_ms) {
+        if reached::SESSION_TIMEOUT_MS_MIN.when(request.session_timeout_ms < settings.session_timeout_ms_min)
+            || reached::SESSION_TIMEOUT_MS_MAX
+                .when(request.session_timeout_ms > settings.session_timeout_ms_max)
+        {
             return Err(ErrorCode::InvalidSessionTimeout);
         }
         if request.protocol_type.is_empty() || request.protocols.is_empty() {
@@ -160,8 +163,8 @@ impl<H: Hooks> GroupCoordinator<H> {
             .map(|(name, bytes)| name.len() + bytes.len())
             .sum();
         let is_unnamed = request.instance_id.as_ref().is_some_and(String::is_empty);
-        if longest > settings.member_id_bytes_max
-            || metadata > settings.member_metadata_bytes_max
+        if reached::MEMBER_ID_BYTES_MAX.when(longest > settings.member_id_bytes_max)
+            || reached::MEMBER_METADATA_BYTES_MAX.when(metadata > settings.member_metadata_bytes_max)
             || is_unnamed
         {
             return Err(ErrorCode::InvalidRequest);

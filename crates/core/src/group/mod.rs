@@ -44,6 +44,7 @@ pub(crate) mod offsets;
 pub mod protocol;
 mod queues;
 mod re2;
+mod restore;
 mod settings;
 pub(crate) mod step;
 mod timers;

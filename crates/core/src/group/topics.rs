@@ -36,6 +36,10 @@ pub trait Topics {
     fn allows(&self, _origin: &str, _operation: Operation, _topic: TopicId) -> bool {
         true
     }
+    /// Returns the leader epoch that the latest restore began; 0 if there was none.
+    fn leader_epoch(&self) -> i32 {
+        0
+    }
     /// Returns whether the `cleanup.policy` of a topic includes `compact`.
     fn is_compacted(&self, _topic: TopicId) -> bool {
         false

@@ -54,8 +54,8 @@ fn new(base_offset: Offset) -> Result<Append, AppendError> {
 #[test]
 fn offsets_are_consecutive_and_visible_once_durable() {
     let mut log = log(&[]);
-    assert_eq!(log.append(NOW, &plain(3), 10), new(0));
-    assert_eq!(log.append(NOW, &plain(1), 10), new(3));
+    assert_eq!(log.append(NOW, &plain(3)), new(0));
+    assert_eq!(log.append(NOW, &plain(1)), new(3));
     assert_eq!((log.next_offset(), log.high_watermark()), (4, 0));
     assert!(log.committed(3));
     assert_eq!(
@@ -72,7 +72,7 @@ fn offsets_are_consecutive_and_visible_once_durable() {
 #[test]
 fn a_fetch_may_wait_at_the_end_but_not_beyond() {
     let mut log = log(&[]);
-    assert_eq!(log.append(NOW, &plain(5), 10), new(0));
+    assert_eq!(log.append(NOW, &plain(5)), new(0));
     log.committed(5);
     log.decide_start(2);
     assert!(log.fetch_bounds(0).is_ok(), "not before it is durable");
@@ -111,19 +111,19 @@ fn retries_wait_for_the_last_append() {
         base_sequence: 0,
         ..plain(2)
     };
-    assert_eq!(log.append(NOW, &batch, 10), new(0));
+    assert_eq!(log.append(NOW, &batch), new(0));
     log.appended(Lsn(5));
-    assert_eq!(log.append(NOW, &plain(1), 10), new(2));
+    assert_eq!(log.append(NOW, &plain(1)), new(2));
     log.appended(Lsn(9));
     let again = Append::Duplicate {
         base_offset: 0,
         log_append_time_ms: None,
         lsn: Lsn(9),
     };
-    assert_eq!(log.append(NOW, &batch, 10), Ok(again));
+    assert_eq!(log.append(NOW, &batch), Ok(again));
     // A retry is acknowledged even if the batch would be refused by now.
     log.set_settings(settings(&[("max.message.bytes", "10")]));
-    assert_eq!(log.append(NOW, &batch, 10), Ok(again));
+    assert_eq!(log.append(NOW, &batch), Ok(again));
     assert_eq!(log.next_offset(), 3);
 }
 
@@ -137,12 +137,12 @@ fn large_batches_are_refused_and_so_are_those_behind_them() {
         size,
         ..plain(1)
     };
-    let refused = log.append(NOW, &batch(0, 101), 10).unwrap_err();
+    let refused = log.append(NOW, &batch(0, 101)).unwrap_err();
     assert_eq!(refused, AppendError::TooLarge { size: 101, max: 100 });
     assert_eq!(refused.code(), ErrorCode::MessageTooLarge);
-    let behind = log.append(NOW, &batch(1, 50), 10).unwrap_err();
+    let behind = log.append(NOW, &batch(1, 50)).unwrap_err();
     assert_eq!(behind.code(), ErrorCode::OutOfOrderSequenceNumber);
-    assert_eq!(log.append(NOW, &batch(0, 50), 10), new(0));
+    assert_eq!(log.append(NOW, &batch(0, 50)), new(0));
 }
 
 #[test]
@@ -157,7 +157,7 @@ fn timestamps_are_held_to_the_bounds_of_the_topic() {
             max_timestamp: max,
             ..plain(1)
         };
-        log.append(NOW, &batch, 10).map_err(|error| error.code()).is_ok()
+        log.append(NOW, &batch).map_err(|error| error.code()).is_ok()
     };
     let now = NOW.wall_ms;
     assert!(at(now - 1000, now + 500));
@@ -195,7 +195,7 @@ fn the_broker_can_be_the_one_who_sets_the_time() {
         leader_epoch: 0,
         log_append_time_ms: time,
     };
-    assert_eq!(log.append(NOW, &batch, 10), Ok(first));
+    assert_eq!(log.append(NOW, &batch), Ok(first));
     let later = Now {
         wall_ms: NOW.wall_ms + 60_000,
         ..NOW
@@ -206,30 +206,10 @@ fn the_broker_can_be_the_one_who_sets_the_time() {
         lsn: Lsn(0),
     };
     assert_eq!(
-        log.append(later, &batch, 10),
+        log.append(later, &batch),
         Ok(again),
         "a retry is told the first time"
     );
-}
-
-#[test]
-fn producers_are_bounded() {
-    let mut log = log(&[]);
-    for id in 0..20 {
-        let batch = BatchFacts {
-            producer_id: id,
-            producer_epoch: 0,
-            base_sequence: 0,
-            ..plain(1)
-        };
-        assert!(log.append(NOW, &batch, 8).is_ok());
-    }
-    let known: Vec<i64> = log
-        .producers()
-        .iter()
-        .map(|producer| producer.producer_id)
-        .collect();
-    assert_eq!(known, (12..20).collect::<Vec<_>>());
 }
 
 #[test]

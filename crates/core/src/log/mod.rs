@@ -19,15 +19,18 @@
 //! After a restart the same state comes from a snapshot and a replay of the batch headers behind it.
 
 mod aborted;
+mod epochs;
 mod error;
 mod facts;
 mod observed;
 pub mod producers;
+mod rejections;
 pub mod retention;
 mod skipped;
 mod transactions;
 
 pub use aborted::{AbortedRange, AbortedRanges};
+pub use epochs::LeaderEpochs;
 pub use error::{AppendError, ReplayError};
 pub use facts::BatchFacts;
 pub use observed::ObservedBounds;
@@ -38,6 +41,7 @@ pub(crate) use transactions::TransactionsImage;
 use crate::codec::{CodecError, Decoder, Encoder};
 use crate::config::{TimestampType, TopicSettings};
 use crate::ids::{LogId, Lsn, Now, Offset, TopicId};
+use crate::limits::reached;
 use anabranch_wire::ErrorCode;
 pub(crate) use producers::Place;
 use producers::{Kept, Producers, Sequenced};
@@ -93,7 +97,7 @@ pub struct Log {
     next_offset: Offset,
     /// Batches below this offset may have dated records and no max timestamp: release 0.1.0 stored them so.
     undated_below: Offset,
-    leader_epoch: i32,
+    epochs: LeaderEpochs,
     last_append: Lsn,
     producers: Producers,
     /// Derived from the configuration by the node.
@@ -119,7 +123,7 @@ impl Log {
             high_watermark: 0,
             next_offset: 0,
             undated_below: 0,
-            leader_epoch: 0,
+            epochs: LeaderEpochs::default(),
             last_append: Lsn(0),
             producers: Producers::default(),
             settings,
@@ -177,9 +181,9 @@ impl Log {
         }
     }
 
-    /// The epoch of the leader. A single node never changes it. It is -1 if another cluster stores the log.
+    /// The epoch of the leader. Only a restore raises it. It is -1 if another cluster stores the log.
     pub fn leader_epoch(&self) -> i32 {
-        self.leader_epoch
+        self.epochs.current
     }
 
     /// The last append of a batch that is stored here or was addressed here, as the store reported it; `Lsn(0)` if there was
@@ -215,22 +219,17 @@ impl Log {
         })
     }
 
-    /// Decides about a batch and, if it is new, assigns its offsets. `producers_max` bounds the producers remembered.
+    /// Decides about a batch and, if it is new, assigns its offsets.
     ///
     /// A batch that is here already is acknowledged again before anything else is checked, so that a retry succeeds
     /// even if a setting has changed in between. After a refusal the batches that the producer had sent behind it are
     /// refused as well (OUT_OF_ORDER_SEQUENCE_NUMBER), until the refused one comes again: clients rely on it.
-    pub(crate) fn append(
-        &mut self,
-        now: Now,
-        batch: &BatchFacts,
-        producers_max: usize,
-    ) -> Result<Append, AppendError> {
+    pub(crate) fn append(&mut self, now: Now, batch: &BatchFacts) -> Result<Append, AppendError> {
         if let Some(duplicate) = self.admit(now, batch)? {
             return Ok(duplicate);
         }
         let (append, place) = self.place(now, batch);
-        self.remember(now.mono_ms, batch, place, producers_max);
+        self.remember(now.mono_ms, batch, place);
         Ok(append)
     }
 
@@ -255,17 +254,16 @@ impl Log {
         let append = Append::New {
             log: self.id,
             base_offset: place.base_offset,
-            leader_epoch: self.leader_epoch,
+            leader_epoch: self.epochs.current,
             log_append_time_ms,
         };
         (append, place)
     }
 
     /// The third part, done by the log that the batch is addressed to: what a retry needs.
-    pub(crate) fn remember(&mut self, mono_ms: u64, batch: &BatchFacts, place: Place, producers_max: usize) {
+    pub(crate) fn remember(&mut self, mono_ms: u64, batch: &BatchFacts, place: Place) {
         if batch.producer_id >= 0 && !batch.is_marker() {
             self.producers.accept(mono_ms, batch, place);
-            self.producers.shrink_to(producers_max);
         }
     }
 
@@ -336,7 +334,7 @@ impl Log {
 
     fn check_content(&self, now: Now, batch: &BatchFacts) -> Result<(), AppendError> {
         let max = self.settings.message_bytes_max;
-        if batch.size > max {
+        if reached::MESSAGE_BYTES_MAX.when(batch.size > max) {
             return Err(AppendError::TooLarge {
                 size: batch.size,
                 max,
@@ -414,6 +412,16 @@ impl Log {
         self.producers.expire(now.mono_ms, started_ms, expiration_ms);
     }
 
+    /// Returns when the longest idle producer that may be forgotten last wrote, in monotonic milliseconds.
+    pub(crate) fn idlest_producer_ms(&self) -> Option<u64> {
+        self.producers.idlest_ms()
+    }
+
+    /// Forgets the longest idle producer without an open transaction.
+    pub(crate) fn forget_idlest_producer(&mut self) {
+        self.producers.forget_idlest();
+    }
+
     /// How far retention may advance the start at the time of the retention clock; see [`retention`].
     pub(crate) fn plan_retention(&mut self, now: Now, clock_ms: i64, stats: &LogStats) -> Option<Offset> {
         let bounds = FetchBounds {
@@ -437,9 +445,10 @@ impl Log {
         // By the time the snapshot is used, the deletions in it are durable.
         e.ivar(self.decided_start);
         e.ivar(self.next_offset);
-        e.ivar(i64::from(self.leader_epoch));
+        e.ivar(i64::from(self.epochs.current));
         self.producers.put(e);
         e.ivar(self.undated_below);
+        self.put_restores(e);
     }
 
     /// Reads a log of a snapshot of this format version.
@@ -456,9 +465,10 @@ impl Log {
         }
         log.decided_start = log.start;
         log.high_watermark = log.next_offset;
-        log.leader_epoch = d.ivar32()?;
+        log.epochs.current = d.ivar32()?;
         log.producers = Producers::get(d, version)?;
         log.undated_below = if version > 2 { d.ivar()? } else { log.next_offset };
+        log.get_restores(d)?;
         Ok(log)
     }
 }

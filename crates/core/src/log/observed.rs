@@ -42,6 +42,6 @@ impl Log {
         (self.start, self.decided_start) = (bounds.start, bounds.start);
         (self.high_watermark, self.next_offset) = (bounds.high_watermark, bounds.end);
         self.observed_stable = Some(bounds.last_stable);
-        self.leader_epoch = -1;
+        self.epochs = super::LeaderEpochs::NONE;
     }
 }

@@ -6,6 +6,7 @@
 //! | producer here | epoch of the batch | first sequence | |
 //! |---|---|---|---|
 //! | unknown | any | any | accepted (KIP-360: it may have been forgotten) |
+//! | known only from a backup | same or newer | any later one | accepted: the batches in between were lost by the restore |
 //! | known | older | any | INVALID_PRODUCER_EPOCH |
 //! | known | same | the one after the last | accepted; after 2^31-1 comes 0 |
 //! | known | same | another | OUT_OF_ORDER_SEQUENCE_NUMBER |
@@ -16,13 +17,13 @@
 //! would be taken as its first; the client renumbers it after the refusal, and the renumbered retry would be lost as a
 //! duplicate. So a refusal of an unknown producer is remembered for a while: only the refused sequence may come next.
 //!
-//! Who is forgotten first is decided by the order of the last batches, not by a clock, so that a replay of the same
-//! batches forgets the same producers. Idle time is counted on the monotonic clock and starts anew after a restart.
+//! Only idle producers are forgotten. Idle time is counted on the monotonic clock and starts anew after a restart.
 //!
 //! A client counts its sequence numbers for the partition that it addresses. In queue mode ([`crate::queues`]) the batch may
 //! be stored in another one; its sequence numbers are kept here, where it was addressed, and it is marked.
 
 use super::BatchFacts;
+use super::rejections::Rejections;
 use crate::codec::{CodecError, Decoder, Encoder};
 use crate::ids::Offset;
 use crate::limits;
@@ -53,6 +54,16 @@ pub enum SequenceError {
         /// The epoch of the batch.
         found: i16,
     },
+    /// The broker could not keep the producer's batches in order and free of duplicates. The client retries.
+    #[error(
+        "the broker has no room for the sequence numbers of producer {producer_id} ({limit}); retry, and reuse producers"
+    )]
+    NoRoom {
+        /// The producer.
+        producer_id: i64,
+        /// The name of the limit.
+        limit: &'static str,
+    },
 }
 
 impl SequenceError {
@@ -61,6 +72,7 @@ impl SequenceError {
         match self {
             Self::OutOfOrder { .. } => ErrorCode::OutOfOrderSequenceNumber,
             Self::OldEpoch { .. } => ErrorCode::InvalidProducerEpoch,
+            Self::NoRoom { .. } => ErrorCode::KafkaStorageError,
         }
     }
 }
@@ -124,10 +136,8 @@ const KEPT_MAX: usize = limits::PRODUCER_BATCHES_KEPT;
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Producer {
     epoch: i16,
-    /// How many of `kept` are in use; at least one.
-    count: usize,
-    /// The last batches, oldest first.
-    kept: [Kept; KEPT_MAX],
+    /// The last batches, oldest first; at least one.
+    kept: Vec<Kept>,
     /// Monotonic time of the last batch; 0 if it came from before the start.
     seen_ms: u64,
     /// Place of the last batch in the order of all.
@@ -138,15 +148,14 @@ impl Producer {
     fn new(epoch: i16) -> Self {
         Self {
             epoch,
-            count: 0,
-            kept: Default::default(),
+            kept: Vec::new(),
             seen_ms: 0,
             turn: 0,
         }
     }
 
     fn batches(&self) -> &[Kept] {
-        self.kept.get(..self.count).unwrap_or(&self.kept)
+        &self.kept
     }
 
     fn last(&self) -> Kept {
@@ -154,23 +163,13 @@ impl Producer {
     }
 
     fn push(&mut self, batch: Kept) {
-        if self.count == KEPT_MAX {
-            self.kept.rotate_left(1);
-            self.count -= 1;
+        if self.kept.len() == KEPT_MAX {
+            self.kept.remove(0);
         }
-        if let Some(slot) = self.kept.get_mut(self.count) {
-            *slot = batch;
-            self.count += 1;
-        }
+        // Where producers are many, most have written one batch.
+        self.kept.reserve_exact(1);
+        self.kept.push(batch);
     }
-}
-
-/// The first batch of an unknown producer was refused: that sequence must come next.
-#[derive(Clone, Copy, Debug)]
-struct RefusedFirst {
-    epoch: i16,
-    sequence: i32,
-    at_ms: u64,
 }
 
 /// The producers of one log.
@@ -180,8 +179,9 @@ pub(super) struct Producers {
     /// Turn of the last batch -> producer: the longest idle comes first.
     by_turn: BTreeMap<u64, i64>,
     next_turn: u64,
-    /// Volatile.
-    refused: BTreeMap<i64, RefusedFirst>,
+    /// The producers with a turn below this one have not written since the latest restore.
+    restored_below: u64,
+    refused: Rejections,
     /// Producers with an open transaction, which are not forgotten. Derived from the table of transactional ids.
     spared: BTreeSet<i64>,
 }
@@ -235,11 +235,9 @@ impl Producers {
                 found,
             })
         };
+        let first = || self.refused.check(mono_ms, batch).map(|()| Sequenced::New);
         let Some(producer) = self.by_id.get(&producer_id) else {
-            return match self.awaited(mono_ms, batch) {
-                Some(expected) if expected != found => out_of_order(expected),
-                _ => Ok(Sequenced::New),
-            };
+            return first();
         };
         if batch.producer_epoch < producer.epoch {
             let (current, found) = (producer.epoch, batch.producer_epoch);
@@ -249,8 +247,11 @@ impl Producers {
                 found,
             });
         }
+        let is_restored = producer.turn < self.restored_below;
         if batch.producer_epoch > producer.epoch {
-            return if found == 0 {
+            return if is_restored {
+                first()
+            } else if found == 0 {
                 Ok(Sequenced::New)
             } else {
                 out_of_order(0)
@@ -264,42 +265,28 @@ impl Producers {
         let expected = add_wrapping(producer.last().last_sequence, 1);
         if found == expected {
             Ok(Sequenced::New)
+        } else if is_restored && add_wrapping(found, -expected) <= i32::MAX / 2 {
+            first()
         } else {
             out_of_order(expected)
         }
     }
 
-    fn awaited(&self, mono_ms: u64, batch: &BatchFacts) -> Option<i32> {
-        let refused = self.refused.get(&batch.producer_id)?;
-        let fresh = mono_ms.saturating_sub(refused.at_ms) < limits::REFUSED_PRODUCER_MS;
-        (fresh && refused.epoch == batch.producer_epoch).then_some(refused.sequence)
+    /// Notes that the `count` longest idle producers are known only from a backup.
+    pub(super) fn mark_restored(&mut self, count: usize) {
+        self.restored_below = self.by_turn.keys().nth(count).copied().unwrap_or(self.next_turn);
+    }
+
+    pub(super) fn restored_count(&self) -> usize {
+        self.by_turn.range(..self.restored_below).count()
     }
 
     /// The batch was refused for another reason than its sequence; nothing to do if the producer is known, since then
     /// its next sequence stays the expected one.
     pub(super) fn note_refused(&mut self, mono_ms: u64, batch: &BatchFacts) {
-        if batch.producer_id < 0 || self.by_id.contains_key(&batch.producer_id) {
-            return;
-        }
-        if self
-            .awaited(mono_ms, batch)
-            .is_some_and(|sequence| sequence != batch.base_sequence)
-        {
-            return;
-        }
-        let first = RefusedFirst {
-            epoch: batch.producer_epoch,
-            sequence: batch.base_sequence,
-            at_ms: mono_ms,
-        };
-        self.refused.insert(batch.producer_id, first);
-        if self.refused.len() > limits::REFUSED_PRODUCERS_PER_LOG_MAX {
-            let oldest = self
-                .refused
-                .iter()
-                .min_by_key(|(_, refused)| refused.at_ms)
-                .map(|(id, _)| *id);
-            oldest.and_then(|id| self.refused.remove(&id));
+        let known = self.by_id.get(&batch.producer_id);
+        if batch.producer_id >= 0 && known.is_none_or(|producer| producer.turn < self.restored_below) {
+            self.refused.note(mono_ms, batch);
         }
     }
 
@@ -313,17 +300,17 @@ impl Producers {
             timestamp: place.timestamp,
             is_elsewhere: place.is_elsewhere,
         };
-        self.refused.remove(&batch.producer_id);
+        self.refused.by_id.remove(&batch.producer_id);
         let turn = self.next_turn;
         self.next_turn += 1;
         let fresh = || Producer::new(batch.producer_epoch);
         let producer = self.by_id.entry(batch.producer_id).or_insert_with(fresh);
-        if producer.count > 0 {
+        if !producer.kept.is_empty() {
             self.by_turn.remove(&producer.turn);
         }
         if producer.epoch != batch.producer_epoch {
             producer.epoch = batch.producer_epoch;
-            producer.count = 0;
+            producer.kept.clear();
         }
         producer.seen_ms = mono_ms;
         producer.turn = turn;
@@ -331,12 +318,12 @@ impl Producers {
         self.by_turn.insert(turn, batch.producer_id);
     }
 
-    /// Forgets the longest idle producers until at most `max` are left.
-    pub(super) fn shrink_to(&mut self, max: usize) {
-        while self.by_id.len() > max {
-            let Some((turn, id)) = self.idlest() else {
-                return;
-            };
+    pub(super) fn idlest_ms(&self) -> Option<u64> {
+        Some(self.by_id.get(&self.idlest()?.1)?.seen_ms)
+    }
+
+    pub(super) fn forget_idlest(&mut self) {
+        if let Some((turn, id)) = self.idlest() {
             self.by_turn.remove(&turn);
             self.by_id.remove(&id);
         }
@@ -344,19 +331,11 @@ impl Producers {
 
     /// Forgets producers that were idle for `expiration_ms`.
     pub(super) fn expire(&mut self, now_ms: u64, started_ms: u64, expiration_ms: u64) {
-        while let Some((turn, id)) = self.idlest() {
-            let seen_ms = self
-                .by_id
-                .get(&id)
-                .map_or(0, |producer| producer.seen_ms.max(started_ms));
-            if now_ms.saturating_sub(seen_ms) < expiration_ms {
-                break;
-            }
-            self.by_turn.remove(&turn);
-            self.by_id.remove(&id);
+        let is_expired = |seen_ms: u64| now_ms.saturating_sub(seen_ms.max(started_ms)) >= expiration_ms;
+        while self.idlest_ms().is_some_and(is_expired) {
+            self.forget_idlest();
         }
-        self.refused
-            .retain(|_, refused| now_ms.saturating_sub(refused.at_ms) < limits::REFUSED_PRODUCER_MS);
+        self.refused.expire(now_ms);
     }
 
     /// The producers in the order of their last batches.

@@ -172,7 +172,7 @@ fn refusals_take_bounded_memory() {
             .note_refused(id.unsigned_abs(), &batch(id, 0, 0, 1));
     }
     assert_eq!(
-        bench.producers.refused.len(),
+        bench.producers.refused.by_id.len(),
         limits::REFUSED_PRODUCERS_PER_LOG_MAX
     );
     assert_eq!(
@@ -183,7 +183,36 @@ fn refusals_take_bounded_memory() {
     bench
         .producers
         .expire(limits::REFUSED_PRODUCER_MS + 1_000, 0, u64::MAX);
-    assert!(bench.producers.refused.is_empty());
+    assert!(bench.producers.refused.by_id.is_empty());
+}
+
+#[test]
+fn no_batch_overtakes_a_rejected_one_however_many_were_rejected() {
+    let mut bench = Bench::default();
+    for sequence in 0..2 {
+        (0..200).for_each(|id| bench.producers.note_refused(0, &batch(id, 0, sequence, 1)));
+    }
+    for id in 0..200 {
+        assert!(bench.offer(1, batch(id, 0, 1, 1)).is_err(), "{id}");
+        assert_eq!(bench.offer(1, batch(id, 0, 0, 1)), Ok((true, id)));
+    }
+}
+
+#[test]
+fn a_producer_of_a_backup_may_skip_sequence_numbers_once() {
+    let mut bench = Bench::default();
+    for id in 0..3 {
+        assert!(bench.offer(0, batch(id, 1, 5, 1)).is_ok());
+    }
+    bench.producers.mark_restored(3);
+    assert_eq!(bench.offer(0, batch(0, 1, 5, 1)), Ok((false, 0)));
+    assert_eq!(bench.offer(0, batch(0, 1, 4, 1)), OUT_OF_ORDER);
+    assert_eq!(bench.offer(0, batch(0, 0, 9, 1)), OLD_EPOCH);
+    assert_eq!(bench.offer(0, batch(0, 1, 9, 1)), Ok((true, 3)));
+    assert_eq!(bench.offer(0, batch(0, 1, 11, 1)), OUT_OF_ORDER);
+    assert_eq!(bench.offer(0, batch(1, 2, 3, 1)), Ok((true, 4)));
+    bench.producers.note_refused(0, &batch(2, 1, 9, 1));
+    assert_eq!(bench.offer(0, batch(2, 1, 10, 1)), OUT_OF_ORDER);
 }
 
 #[test]
@@ -193,9 +222,9 @@ fn the_longest_idle_are_forgotten_first() {
         let sequence = i32::from(bench.producers.by_id.contains_key(&id));
         assert!(bench.offer(0, batch(id, 0, sequence, 1)).is_ok());
     }
-    bench.producers.shrink_to(2);
+    bench.producers.forget_idlest();
     assert_eq!(bench.producers.by_id.keys().collect::<Vec<_>>(), [&1, &3]);
-    bench.producers.shrink_to(1);
+    bench.producers.forget_idlest();
     assert_eq!(bench.producers.by_id.keys().collect::<Vec<_>>(), [&1]);
 }
 

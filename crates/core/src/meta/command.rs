@@ -116,6 +116,11 @@ pub enum Command {
     Compaction(compaction::Change),
     /// A change of users or access rules.
     Security(SecurityChange),
+    /// The broker has started from a backup, so clients may know of entries that the journal lacks.
+    Restored {
+        /// The leader epoch that begins at the end of each log.
+        leader_epoch: i32,
+    },
 }
 
 impl Command {
@@ -182,6 +187,10 @@ impl Command {
                 e.uvar(u64::from(log.0));
                 e.ivar(i64::from(*partition));
             }
+            Self::Restored { leader_epoch } => {
+                e.u8(11);
+                e.ivar(i64::from(*leader_epoch));
+            }
             Self::Txn(change) => change.put(&mut e),
             Self::Compaction(change) => change.put(&mut e),
         }
@@ -243,6 +252,9 @@ impl Command {
             10 => Self::Addressed {
                 log: LogId(d.uvar32()?),
                 partition: d.ivar32()?,
+            },
+            11 => Self::Restored {
+                leader_epoch: d.ivar32()?,
             },
             tag if txn::TAGS.contains(&tag) => Self::Txn(TxnChange::get(tag, d)?),
             tag if compaction::Change::has_tag(tag) => Self::Compaction(compaction::Change::get(tag, d)?),

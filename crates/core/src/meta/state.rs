@@ -5,7 +5,7 @@ use crate::codec::{CodecError, Decoder, Encoder};
 use crate::compaction::Compaction;
 use crate::config::{Layers, TopicSettings, Values};
 use crate::ids::{LogId, TopicId};
-use crate::limits;
+use crate::limits::{self, reached};
 use crate::queues::{Decision, QueueLog, Queues};
 use crate::security::SecurityState;
 use std::collections::BTreeMap;
@@ -73,6 +73,8 @@ pub struct State {
     /// Topics that are, or were, in queue mode.
     queue_logs: BTreeMap<TopicId, QueueLog>,
     pub(crate) compaction: Compaction,
+    /// The leader epoch of all logs; 0 until the first restore.
+    pub(crate) leader_epoch: i32,
 }
 
 impl State {
@@ -212,6 +214,7 @@ impl State {
             Command::SetConfigs { resource, configs } => self.set_configs(resource, configs),
             Command::AllocateProducerIds { upto } => self.next_producer_id = self.next_producer_id.max(*upto),
             Command::SetRetentionClock { clock_ms } => self.retention_clock_ms = Some(*clock_ms),
+            Command::Restored { leader_epoch } => self.leader_epoch = self.leader_epoch.max(*leader_epoch),
             Command::Compaction(change) => self.compaction.apply(change),
             // The decision is noted when it has its number.
             Command::SetQueues { id, queues, .. } => self.set_queues(*id, queues.as_ref()),
@@ -262,7 +265,7 @@ impl State {
         self.deleted
             .retain(|_, at_ms| deleted_ms.abs_diff(*at_ms) < forgotten.unsigned_abs());
         self.deleted.insert(topic.name, deleted_ms);
-        while self.deleted.len() > limits::DELETED_NAMES_MAX {
+        while reached::DELETED_NAMES_MAX.when(self.deleted.len() > limits::DELETED_NAMES_MAX) {
             let oldest = self
                 .deleted
                 .iter()

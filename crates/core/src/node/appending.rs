@@ -1,9 +1,18 @@
 //! Appends: a batch is checked where it is addressed, and gets its offsets where it is stored.
 
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+
 use super::Node;
 use crate::ids::{LogId, Lsn, Now};
-use crate::limits;
-use crate::log::{Append, AppendError, BatchFacts, Place};
+use crate::limits::{self, reached};
+use crate::log::{Append, AppendError, BatchFacts, Log, Place, SequenceError};
+
+/// Idle producers are evicted at most this often, in milliseconds, since that looks at every log.
+const EVICTION_INTERVAL_MS: u64 = 1_000;
+
+/// The most producers that are evicted at a time.
+const EVICTIONS_MAX: usize = 10_000;
 
 impl Node {
     /// Decides about a batch that is addressed to `log` and, if it is new, assigns its offsets in the log where it is to be
@@ -22,13 +31,13 @@ impl Node {
     }
 
     fn append_checked(&mut self, now: Now, log: LogId, batch: &BatchFacts) -> Result<Append, AppendError> {
-        let producers_max = self.producers_max();
+        self.make_room_for_producer(now, log, batch)?;
         let found = self.logs.get_mut(&log).ok_or(AppendError::UnknownLog)?;
         if let Some(home) = found.home() {
             return self.append_elsewhere(now, log, home, batch);
         }
         let before = found.producer_count();
-        let append = found.append(now, batch, producers_max);
+        let append = found.append(now, batch);
         self.producers_total = self.producers_total + found.producer_count() - before;
         append
     }
@@ -52,10 +61,9 @@ impl Node {
 
     /// Has the log that a batch was addressed to remember where it is.
     pub(super) fn remember(&mut self, mono_ms: u64, log: LogId, batch: &BatchFacts, place: Place) {
-        let producers_max = self.producers_max();
         if let Some(found) = self.logs.get_mut(&log) {
             let before = found.producer_count();
-            found.remember(mono_ms, batch, place, producers_max);
+            found.remember(mono_ms, batch, place);
             self.producers_total = self.producers_total + found.producer_count() - before;
         }
     }
@@ -68,11 +76,51 @@ impl Node {
         self.logs.get_mut(&log)?.note_refused(now, batch)
     }
 
-    fn producers_max(&self) -> usize {
-        if self.producers_total >= limits::PRODUCERS_TOTAL_MAX {
-            limits::PRODUCERS_PER_LOG_MIN
-        } else {
-            limits::PRODUCERS_PER_LOG_MAX
+    /// Makes room for a producer that is new in `log`. A producer that may still retry is never evicted: rather the new
+    /// one is rejected.
+    fn make_room_for_producer(
+        &mut self,
+        now: Now,
+        log: LogId,
+        batch: &BatchFacts,
+    ) -> Result<(), SequenceError> {
+        let producer_id = batch.producer_id;
+        if self.producers_total < limits::PRODUCERS_TOTAL_MAX
+            || producer_id < 0
+            || self.log(log).is_none_or(|log| log.knows_producer(producer_id))
+        {
+            return Ok(());
+        }
+        if now.mono_ms >= self.next_eviction_ms {
+            self.next_eviction_ms = now.mono_ms + EVICTION_INTERVAL_MS;
+            self.evict_idle_producers(now);
+        }
+        if reached::PRODUCERS_ACTIVE_MAX.when(self.producers_total >= limits::PRODUCERS_ACTIVE_MAX) {
+            // A batch of an unknown producer is no duplicate.
+            let _ = self.note_refused(now, log, batch);
+            let limit = "producers.active.max";
+            return Err(SequenceError::NoRoom { producer_id, limit });
+        }
+        Ok(())
+    }
+
+    /// Evicts the longest idle producers of all logs, down to the limit.
+    fn evict_idle_producers(&mut self, now: Now) {
+        let started_ms = self.options.started.mono_ms;
+        let idlest = |log: &Log| {
+            let seen_ms = log.idlest_producer_ms()?.max(started_ms);
+            let is_idle = now.mono_ms.saturating_sub(seen_ms) >= limits::PRODUCER_ACTIVE_MS;
+            is_idle.then_some(Reverse((seen_ms, log.id())))
+        };
+        let mut logs: BinaryHeap<_> = self.logs.values().filter_map(idlest).collect();
+        for _ in (limits::PRODUCERS_TOTAL_MAX..=self.producers_total).take(EVICTIONS_MAX) {
+            let Some(log) = logs.pop().and_then(|Reverse((_, log))| self.logs.get_mut(&log)) else {
+                return;
+            };
+            log.forget_idlest_producer();
+            logs.extend(idlest(log));
+            self.producers_total -= 1;
+            reached::PRODUCERS_TOTAL_MAX.count();
         }
     }
 

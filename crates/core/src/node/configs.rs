@@ -6,7 +6,7 @@ use crate::config::{
     Candidate, ConfigKey, ConfigType, Layers, Reader, Scope, Source, Update, Values, candidates, effective,
     find, lookup,
 };
-use crate::limits;
+use crate::limits::{self, reached};
 use crate::meta::Command;
 use crate::meta::Resource;
 use anabranch_wire::ErrorCode;
@@ -267,7 +267,9 @@ impl Node {
     /// Group values must lie between the bounds that the broker sets for them.
     fn check_group(&self, id: &str, configs: &Values) -> Result<(), Refused> {
         let max = limits::GROUP_CONFIGS_MAX;
-        if self.state.group_configs(id).is_none() && self.state.configured_groups() >= max {
+        if self.state.group_configs(id).is_none()
+            && reached::GROUP_CONFIGS_MAX.when(self.state.configured_groups() >= max)
+        {
             let message =
                 format!("{max} groups have configurations, which is the most; delete those of another group");
             return Err(Refused::new(ErrorCode::PolicyViolation, message));

@@ -9,7 +9,8 @@
 //! appending.rs  where a batch goes, and its offsets
 //! here          apply (the only way state changes), commit, lookups
 //! snapshot.rs   a snapshot, at once or in portions
-//! recovery.rs   restore, replay
+//! recovery.rs   reading a snapshot, replay
+//! restore.rs    the first start from a backup
 //! ```
 //!
 //! Groups have a coordinator of their own ([`crate::group`]), which the node owns and lends out together with the topics
@@ -38,6 +39,7 @@ mod partitions;
 mod queues;
 mod records;
 mod recovery;
+mod restore;
 mod retention_clock;
 mod snapshot;
 mod topics;
@@ -49,6 +51,7 @@ pub use partitions::Partitions;
 pub use queues::{QueueGroup, QueueOrder, QueuesView};
 pub use records::ProducerId;
 pub use recovery::RestoreError;
+pub(crate) use restore::restored_at_ms;
 pub use snapshot::SnapshotDraft;
 pub use topics::{CreateTopic, TopicRef, check_name, duplicates};
 
@@ -115,6 +118,10 @@ pub struct Node {
     settings: BrokerSettings,
     /// Producers remembered by all logs.
     producers_total: usize,
+    /// When idle producers may be evicted next, in monotonic milliseconds.
+    next_eviction_ms: u64,
+    /// No lower producer id is reserved; volatile.
+    producer_id_floor: i64,
     /// Reserved producer ids that are not handed out yet; volatile.
     producer_ids: Range<i64>,
     state_lsn: Lsn,
@@ -161,6 +168,8 @@ impl Node {
             transactions: Transactions::default(),
             settings,
             producers_total,
+            next_eviction_ms: 0,
+            producer_id_floor: 0,
             producer_ids: 0..0,
             state_lsn: Lsn(0),
             uncommitted: VecDeque::new(),
@@ -310,6 +319,7 @@ impl Node {
                 self.refresh(resource);
                 self.modes_changed = true;
             }
+            Command::Restored { leader_epoch } => self.apply_restored(*leader_epoch),
             Command::Group(change) => self.groups.apply(change),
             Command::Txn(change) => self.apply_transaction(change),
             Command::Compaction(Change::Cleaned(cleaned)) => self.apply_cleaned(cleaned),
@@ -378,7 +388,8 @@ impl Node {
             if found.log(partition) == Some(*log) {
                 self.logs
                     .entry(*log)
-                    .or_insert_with(|| Log::new(*log, topic, partition, settings));
+                    .or_insert_with(|| Log::new(*log, topic, partition, settings))
+                    .begin_epoch(self.state.leader_epoch);
             }
         }
     }

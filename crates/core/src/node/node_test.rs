@@ -216,22 +216,37 @@ fn new_partitions_are_logs_of_the_topic() {
 }
 
 #[test]
-fn when_producers_are_too_many_in_total_a_log_makes_room_among_its_own() {
+fn a_producer_that_may_retry_is_never_evicted() {
     let mut node = node(&[]);
     let log = create(&mut node, "orders", 1, 1)[0];
-    for id in 0..100 {
+    node.producers_total = limits::PRODUCERS_ACTIVE_MAX - 3_000;
+    for id in 0..3_000 {
         node.append(at(0), log, &sequenced(id, 0)).unwrap();
     }
+    let (soon, later) = (
+        at(limits::PRODUCER_ACTIVE_MS - 1_000),
+        at(limits::PRODUCER_ACTIVE_MS),
+    );
+    let rejected = node.append(soon, log, &sequenced(3_000, 0)).unwrap_err();
+    assert_eq!(rejected.code(), ErrorCode::KafkaStorageError);
+    assert!(limits::reached::PRODUCERS_ACTIVE_MAX.get() > 0);
+    let retry = node.append(soon, log, &sequenced(0, 0));
+    assert!(matches!(retry, Ok(Append::Duplicate { .. })), "{retry:?}");
+    assert!(node.append(later, log, &sequenced(3_000, 1)).is_err());
+    node.append(later, log, &sequenced(3_000, 0)).unwrap();
+}
+
+#[test]
+fn the_longest_idle_producer_of_all_logs_makes_room() {
+    let mut node = node(&[]);
+    let logs = create(&mut node, "orders", 2, 1);
+    node.append(at(0), logs[1], &sequenced(1, 0)).unwrap();
+    node.append(at(1), logs[0], &sequenced(2, 0)).unwrap();
     node.producers_total = limits::PRODUCERS_TOTAL_MAX;
-    node.append(at(0), log, &sequenced(100, 0)).unwrap();
-    assert_eq!(
-        node.log(log).map(Log::producer_count),
-        Some(limits::PRODUCERS_PER_LOG_MIN)
-    );
-    assert_eq!(
-        node.producers_total,
-        limits::PRODUCERS_TOTAL_MAX - 100 + limits::PRODUCERS_PER_LOG_MIN
-    );
+    node.append(at(2 * limits::PRODUCER_ACTIVE_MS), logs[0], &sequenced(3, 0))
+        .unwrap();
+    assert_eq!(node.logs().map(Log::producer_count).collect::<Vec<_>>(), [2, 0]);
+    assert_eq!(node.producers_total, limits::PRODUCERS_TOTAL_MAX);
 }
 
 #[test]

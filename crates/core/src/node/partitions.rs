@@ -67,6 +67,10 @@ impl Topics for Partitions<'_> {
         authorizer.settings().is_none() || self.state.topic_by_id(topic).is_some_and(allows)
     }
 
+    fn leader_epoch(&self) -> i32 {
+        self.state.leader_epoch
+    }
+
     fn is_compacted(&self, topic: TopicId) -> bool {
         // Each of its logs has the topic's settings ready. A pattern that matches the empty offsets topic gets no state
         // from it.

@@ -165,7 +165,7 @@ impl Node {
         }
         let mut commands = Vec::new();
         if self.producer_ids.is_empty() {
-            let first = self.state.next_producer_id();
+            let first = self.state.next_producer_id().max(self.producer_id_floor);
             let Some(upto) = first.checked_add(limits::PRODUCER_ID_BLOCK) else {
                 return Err(Refused::new(
                     ErrorCode::UnknownServerError,

@@ -25,6 +25,9 @@ pub(super) const TRANSACTIONS_PART: u8 = 32;
 /// The tag of the optional part of a snapshot that has the state of compaction.
 pub(super) const COMPACTION_PART: u8 = 48;
 
+/// The tag of the optional part with the leader epoch.
+pub(super) const RESTORED_PART: u8 = 56;
+
 /// Why a node could not be restored.
 #[derive(Debug, Error)]
 pub enum RestoreError {
@@ -71,6 +74,10 @@ impl Node {
             let mut section = d.section()?;
             node.state.compaction = Compaction::get(&mut section)?;
             section.finish()?;
+        }
+        if d.clone().u8() == Ok(RESTORED_PART) {
+            d.u8()?;
+            node.state.leader_epoch = d.ivar32()?;
         }
         d.finish()?;
         Ok(node)

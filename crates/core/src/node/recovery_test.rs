@@ -340,11 +340,13 @@ proptest! {
     }
 }
 
-/// A node with one of everything, and a topic in which these producers have written two records each, one after the other.
+/// A node with one of everything but a restore, and a topic in which these producers have written two records each, in turn.
 fn sample(producers: &[i64]) -> Node {
     let mut node = Node::new(options(&[])).unwrap();
     for (command, _) in samples::every_kind() {
-        node.apply(&command);
+        if !matches!(command, Command::Restored { .. }) {
+            node.apply(&command);
+        }
     }
     let create = Command::CreateTopic {
         name: "a".to_owned(),

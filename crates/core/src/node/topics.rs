@@ -4,7 +4,7 @@ use super::{Node, is_internal, offsets_topic};
 use crate::Refused;
 use crate::config::{Scope, Values, find};
 use crate::ids::{LogId, Now, TopicId};
-use crate::limits;
+use crate::limits::{self, reached};
 use crate::meta::{Command, Topic};
 use anabranch_wire::ErrorCode;
 use std::collections::BTreeSet;
@@ -74,7 +74,7 @@ impl Allowance {
             self.topics = self.topics.saturating_add(earned).min(limits::AUTO_CREATE_BURST);
             self.at_ms = now.mono_ms;
         }
-        let allowed = self.topics > 0;
+        let allowed = !reached::AUTO_CREATE_BURST.when(self.topics == 0);
         self.topics = self.topics.saturating_sub(1);
         allowed
     }
@@ -317,12 +317,12 @@ impl Node {
     /// Ids for `count` further logs of a topic that has `current`.
     pub(super) fn fresh_logs(&self, count: usize, current: usize) -> Result<Vec<LogId>, Refused> {
         let per_topic = limits::PARTITIONS_PER_TOPIC_MAX;
-        if current.saturating_add(count) > per_topic {
+        if reached::PARTITIONS_PER_TOPIC_MAX.when(current.saturating_add(count) > per_topic) {
             let message = format!("a topic can have {per_topic} partitions at most");
             return Err(Refused::new(ErrorCode::InvalidPartitions, message));
         }
         let (total, used) = (limits::PARTITIONS_TOTAL_MAX, self.state.partition_count());
-        if used.saturating_add(count) > total {
+        if reached::PARTITIONS_TOTAL_MAX.when(used.saturating_add(count) > total) {
             let message =
                 format!("the broker has {used} partitions of {total} at most; {count} more do not fit");
             return Err(Refused::new(ErrorCode::InvalidPartitions, message));
@@ -348,7 +348,7 @@ pub fn check_name(name: &str) -> Result<(), Refused> {
     let max = limits::TOPIC_NAME_BYTES_MAX;
     let problem = if name.is_empty() {
         "a topic name must not be empty".to_owned()
-    } else if name.len() > max {
+    } else if reached::TOPIC_NAME_BYTES_MAX.when(name.len() > max) {
         format!(
             "a topic name can have {max} characters, this one has {}",
             name.chars().count()

@@ -10,6 +10,7 @@ use crate::Refused;
 use crate::codec::{CodecError, Decoder};
 use crate::group::Connection;
 use crate::ids::{LogId, Now};
+use crate::limits::reached;
 use crate::log::{Append, AppendError, BatchFacts, Log};
 use crate::meta::Command;
 use crate::txn::{
@@ -28,7 +29,8 @@ impl Node {
     /// Decides about InitProducerId with a transactional id. `named` is the pair that the producer has, if any.
     ///
     /// # Errors
-    /// INVALID_REQUEST, INVALID_TRANSACTION_TIMEOUT, PRODUCER_FENCED; POLICY_VIOLATION beyond `transactional.ids.max`.
+    /// INVALID_REQUEST, INVALID_TRANSACTION_TIMEOUT, PRODUCER_FENCED; POLICY_VIOLATION if `transactional.ids.max` ids
+    /// have an open transaction.
     pub fn init_transactions(
         &mut self,
         now: Now,
@@ -51,11 +53,17 @@ impl Node {
         let (producer, commands) = match self.transactions.plan_init(id, named)? {
             InitPlan::Repeat(producer) => return Ok((producer, Vec::new())),
             InitPlan::Create if self.transactions.iter().len() >= ids_max => {
-                let message = format!(
-                    "transactional id {id:?} would be one more than transactional.ids.max, {ids_max}; reuse ids, raise \
-                     that setting or lower transactional.id.expiration.ms"
-                );
-                return Err(Refused::new(ErrorCode::PolicyViolation, message));
+                reached::TRANSACTIONAL_IDS_MAX.count();
+                let Some(evicted) = self.transactions.next_to_evict().map(str::to_owned) else {
+                    let message = format!(
+                        "transactional id {id:?} would be one more than transactional.ids.max, {ids_max}, and all others \
+                         have an open transaction; raise that setting"
+                    );
+                    return Err(Refused::new(ErrorCode::PolicyViolation, message));
+                };
+                let (producer, mut commands) = self.init_producer_id(None)?;
+                commands.push(Command::Txn(TxnChange::Gone { id: evicted }));
+                (producer, commands)
             }
             InitPlan::Create => self.init_producer_id(None)?,
             InitPlan::Raise { current, is_open } => {
@@ -247,7 +255,7 @@ impl Node {
     }
 }
 
-fn end(id: &str, ending: Ending, next: ProducerId, at_ms: i64) -> Command {
+pub(super) fn end(id: &str, ending: Ending, next: ProducerId, at_ms: i64) -> Command {
     Command::Txn(TxnChange::End {
         id: id.to_owned(),
         ending,

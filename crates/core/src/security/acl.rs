@@ -7,7 +7,7 @@ use anabranch_wire::ErrorCode;
 
 use crate::Refused;
 use crate::codec::{CodecError, Decoder, Encoder};
-use crate::limits::ACL_TEXT_BYTES_MAX;
+use crate::limits::{ACL_TEXT_BYTES_MAX, reached};
 
 /// The name of the one resource of type [`ResourceType::Cluster`].
 pub const CLUSTER_NAME: &str = "kafka-cluster";
@@ -129,7 +129,9 @@ impl AclFields {
             principal: self.principal.unwrap_or_default(),
             host: self.host.unwrap_or_default(),
         };
-        if acl.name.is_empty() || acl.name.len().max(acl.principal.len()) > ACL_TEXT_BYTES_MAX {
+        if acl.name.is_empty()
+            || reached::ACL_TEXT_BYTES_MAX.when(acl.name.len().max(acl.principal.len()) > ACL_TEXT_BYTES_MAX)
+        {
             return Err(invalid(format!(
                 "a resource name and a principal have 1 to {ACL_TEXT_BYTES_MAX} bytes"
             )));

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::quotas::{EntityName, QuotaKind, QuotaRate, Quotas};
-use crate::limits::{QUOTA_BUCKETS_MAX, QUOTA_BURST_MS, QUOTA_DEBT_MS_MAX, QUOTA_NAME_BYTES_MAX};
+use crate::limits::{QUOTA_BUCKETS_MAX, QUOTA_BURST_MS, QUOTA_DEBT_MS_MAX, QUOTA_NAME_BYTES_MAX, reached};
 
 /// How often full buckets are dropped, in milliseconds.
 const SWEEP_MS: u64 = 1_000;
@@ -66,7 +66,11 @@ impl Buckets {
             None => {
                 let (kind, user, client_id) = quota.key.clone();
                 // Clients choose their ids, but not their users.
-                let key = (kind, user, client_id.filter(|_| !is_crowded));
+                let key = (
+                    kind,
+                    user,
+                    client_id.filter(|_| !reached::QUOTA_BUCKETS_MAX.when(is_crowded)),
+                );
                 self.buckets.entry(key).or_insert(Bucket {
                     tokens: full,
                     at_ms: now_ms,
@@ -75,7 +79,12 @@ impl Buckets {
             }
         };
         let earned = per_ms * now_ms.saturating_sub(bucket.at_ms) as f64;
-        bucket.tokens = ((bucket.tokens + earned).min(full) - amount).max(-per_ms * QUOTA_DEBT_MS_MAX as f64);
+        let (left, lowest) = (
+            (bucket.tokens + earned).min(full) - amount,
+            -per_ms * QUOTA_DEBT_MS_MAX as f64,
+        );
+        reached::QUOTA_DEBT_MS_MAX.when(left < lowest);
+        bucket.tokens = left.max(lowest);
         bucket.at_ms = bucket.at_ms.max(now_ms);
         bucket.full_ms = bucket
             .at_ms

@@ -8,7 +8,7 @@ use anabranch_wire::ErrorCode;
 use super::SecurityChange;
 use crate::Refused;
 use crate::codec::{CodecError, Decoder, Encoder};
-use crate::limits::{QUOTA_ENTITIES_MAX, QUOTA_NAME_BYTES_MAX};
+use crate::limits::{QUOTA_ENTITIES_MAX, QUOTA_NAME_BYTES_MAX, reached};
 
 const USER: &str = "user";
 const CLIENT_ID: &str = "client-id";
@@ -142,7 +142,9 @@ impl QuotaEntity {
             if *part != EntityName::Absent {
                 return invalid(format!("the entity has the type {entity_type} twice"));
             }
-            if name.is_some_and(|name| !(1..=QUOTA_NAME_BYTES_MAX).contains(&name.len())) {
+            if name.is_some_and(|name| {
+                name.is_empty() || reached::QUOTA_NAME_BYTES_MAX.when(name.len() > QUOTA_NAME_BYTES_MAX)
+            }) {
                 return invalid(format!("a {entity_type} has 1 to {QUOTA_NAME_BYTES_MAX} bytes"));
             }
             *part = name.map_or(EntityName::Default, |name| EntityName::Named(name.to_owned()));
@@ -306,7 +308,10 @@ impl Quotas {
         }
         let current = self.0.get(entity);
         rates.retain(|kind, rate| current.and_then(|current| current.get(kind)) != rate.as_ref());
-        if current.is_none() && !rates.is_empty() && self.0.len() >= QUOTA_ENTITIES_MAX {
+        if current.is_none()
+            && !rates.is_empty()
+            && reached::QUOTA_ENTITIES_MAX.when(self.0.len() >= QUOTA_ENTITIES_MAX)
+        {
             let why = format!("{QUOTA_ENTITIES_MAX} entities have quotas, which is the limit; use defaults");
             return Err(Refused::new(ErrorCode::PolicyViolation, why));
         }

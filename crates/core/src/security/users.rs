@@ -9,7 +9,7 @@ use super::SecurityChange;
 use crate::Refused;
 use crate::codec::{CodecError, Decoder, Encoder};
 use crate::limits::{
-    SCRAM_ITERATIONS_MAX, SCRAM_ITERATIONS_MIN, SCRAM_SALT_BYTES_MAX, USER_NAME_BYTES_MAX, USERS_MAX,
+    SCRAM_ITERATIONS_MAX, SCRAM_ITERATIONS_MIN, SCRAM_SALT_BYTES_MAX, USER_NAME_BYTES_MAX, USERS_MAX, reached,
 };
 
 /// Bytes that `Debug` does not print. Its `==` does not take constant time: do not check a login with it.
@@ -130,7 +130,10 @@ impl Users {
             credential,
         } = alteration;
         let unacceptable = |why: String| Err(Refused::new(ErrorCode::UnacceptableCredential, why));
-        if user.is_empty() || user.len() > USER_NAME_BYTES_MAX || user.contains(char::is_control) {
+        if user.is_empty()
+            || reached::USER_NAME_BYTES_MAX.when(user.len() > USER_NAME_BYTES_MAX)
+            || user.contains(char::is_control)
+        {
             return unacceptable(format!(
                 "a user name has 1 to {USER_NAME_BYTES_MAX} bytes and no control characters"
             ));
@@ -141,15 +144,21 @@ impl Users {
                 return Err(Refused::new(ErrorCode::ResourceNotFound, why));
             }
             None => {}
-            Some(new) if !(SCRAM_ITERATIONS_MIN..=SCRAM_ITERATIONS_MAX).contains(&new.iterations) => {
+            Some(new)
+                if reached::SCRAM_ITERATIONS_MIN.when(new.iterations < SCRAM_ITERATIONS_MIN)
+                    || reached::SCRAM_ITERATIONS_MAX.when(new.iterations > SCRAM_ITERATIONS_MAX) =>
+            {
                 return unacceptable(format!(
                     "iterations must be from {SCRAM_ITERATIONS_MIN} to {SCRAM_ITERATIONS_MAX}"
                 ));
             }
-            Some(new) if !(1..=SCRAM_SALT_BYTES_MAX).contains(&new.salt.0.len()) => {
+            Some(new)
+                if reached::SCRAM_SALT_BYTES_MAX
+                    .when(!(1..=SCRAM_SALT_BYTES_MAX).contains(&new.salt.0.len())) =>
+            {
                 return unacceptable(format!("a salt has 1 to {SCRAM_SALT_BYTES_MAX} bytes"));
             }
-            Some(_) if self.0.len() >= USERS_MAX && !self.0.contains_key(&user) => {
+            Some(_) if reached::USERS_MAX.when(self.0.len() >= USERS_MAX && !self.0.contains_key(&user)) => {
                 let why = format!("the broker has {USERS_MAX} users, which is the limit; delete one first");
                 return Err(Refused::new(ErrorCode::PolicyViolation, why));
             }

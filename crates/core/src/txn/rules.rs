@@ -16,6 +16,7 @@ use crate::Refused;
 use crate::ids::LogId;
 use crate::limits::{
     GROUP_ID_BYTES_MAX, TRANSACTION_GROUPS_MAX, TRANSACTION_PARTITIONS_MAX, TRANSACTIONAL_ID_BYTES_MAX,
+    reached,
 };
 use crate::node::ProducerId;
 
@@ -46,7 +47,7 @@ pub(crate) enum EndPlan {
 /// # Errors
 /// INVALID_REQUEST if it is empty or too long.
 pub fn check_id(id: &str) -> Result<(), Refused> {
-    if (1..=TRANSACTIONAL_ID_BYTES_MAX).contains(&id.len()) {
+    if !id.is_empty() && !reached::TRANSACTIONAL_ID_BYTES_MAX.when(id.len() > TRANSACTIONAL_ID_BYTES_MAX) {
         return Ok(());
     }
     let message = format!(
@@ -143,10 +144,14 @@ impl Transactions {
             );
             Err(Refused::new(ErrorCode::PolicyViolation, message))
         };
-        if found.partitions.len() + logs.len() > TRANSACTION_PARTITIONS_MAX {
+        if reached::TRANSACTION_PARTITIONS_MAX
+            .when(found.partitions.len() + logs.len() > TRANSACTION_PARTITIONS_MAX)
+        {
             return beyond("partitions", TRANSACTION_PARTITIONS_MAX);
         }
-        if group.is_some() && found.groups.len() >= TRANSACTION_GROUPS_MAX {
+        if group.is_some()
+            && reached::TRANSACTION_GROUPS_MAX.when(found.groups.len() >= TRANSACTION_GROUPS_MAX)
+        {
             return beyond("groups", TRANSACTION_GROUPS_MAX);
         }
         let is_news = found.state != TxnState::Ongoing || !logs.is_empty() || group.is_some();

@@ -1,5 +1,6 @@
 //! The table of transactional ids: what their changes have led to, and the volatile timers beside it.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::change::{get_ending, get_producer, put_ending, put_producer};
@@ -7,6 +8,9 @@ use super::{Claim, Transaction, TxnChange, TxnState};
 use crate::codec::{CodecError, Decoder, Encoder};
 use crate::group::Connection;
 use crate::ids::LogId;
+
+/// How many of the longest idle ids an eviction chooses among, at most.
+const EVICTION_CANDIDATES_MAX: usize = 256;
 
 /// The requests of the first protocol that would harm a later transaction if they came late.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +37,8 @@ pub struct Transactions {
     by_producer: BTreeMap<i64, String>,
     /// Deadline and producer id of each open transaction.
     deadlines: BTreeSet<(u64, i64)>,
+    /// [`Transaction::updated_ms`] and producer id of each id without an open transaction.
+    idle: BTreeSet<(i64, i64)>,
 }
 
 impl Transactions {
@@ -56,6 +62,26 @@ impl Transactions {
     pub fn open(&self) -> impl Iterator<Item = (&str, &Transaction)> {
         let deadlines = self.deadlines.iter();
         deadlines.filter_map(|(_, producer_id)| self.of_producer(*producer_id))
+    }
+
+    /// Returns the id to forget when the table is full; `None` if all have an open transaction.
+    ///
+    /// Among the longest idle ids it is the oldest of the largest series, which are ids that agree up to their first digit.
+    /// So an application that numbers an id for each transaction evicts its own, not that of a quiet neighbour.
+    pub(crate) fn next_to_evict(&self) -> Option<&str> {
+        let candidates = self
+            .idle
+            .iter()
+            .take(self.idle.len().div_ceil(2).min(EVICTION_CANDIDATES_MAX));
+        let mut series = BTreeMap::new();
+        for (rank, id) in candidates
+            .filter_map(|(_, id)| self.by_producer.get(id))
+            .enumerate()
+        {
+            let stem = id.split(|sign: char| sign.is_ascii_digit()).next();
+            series.entry(stem).or_insert((0, Reverse(rank), id.as_str())).0 += 1;
+        }
+        series.into_values().max().map(|(_, _, id)| id)
     }
 
     /// Returns when the next transaction times out, in monotonic milliseconds.
@@ -130,6 +156,7 @@ impl Transactions {
                     return;
                 };
                 if durable.state != TxnState::Ongoing {
+                    self.idle.remove(&(durable.updated_ms, durable.producer.id));
                     (durable.state, durable.started_ms) = (TxnState::Ongoing, *at_ms);
                 }
                 durable.updated_ms = *at_ms;
@@ -145,6 +172,8 @@ impl Transactions {
                 let Some(row) = self.rows.get_mut(id) else { return };
                 let (durable, before) = (&mut row.durable, row.deadline_ms.take());
                 let old = std::mem::replace(&mut durable.producer, *next);
+                self.idle.remove(&(durable.updated_ms, old.id));
+                self.idle.insert((*at_ms, next.id));
                 if let Some(deadline_ms) = before {
                     self.deadlines.remove(&(deadline_ms, old.id));
                 }
@@ -168,6 +197,9 @@ impl Transactions {
     fn insert(&mut self, id: &str, durable: Transaction) {
         self.remove(id);
         self.by_producer.insert(durable.producer.id, id.to_owned());
+        if durable.state != TxnState::Ongoing {
+            self.idle.insert((durable.updated_ms, durable.producer.id));
+        }
         let row = Row {
             durable,
             deadline_ms: None,
@@ -179,6 +211,8 @@ impl Transactions {
     fn remove(&mut self, id: &str) {
         let Some(row) = self.rows.remove(id) else { return };
         self.by_producer.remove(&row.durable.producer.id);
+        self.idle
+            .remove(&(row.durable.updated_ms, row.durable.producer.id));
         if let Some(deadline_ms) = row.deadline_ms {
             self.deadlines.remove(&(deadline_ms, row.durable.producer.id));
         }

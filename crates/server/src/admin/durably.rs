@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use anabranch_core::ids::Lsn;
-use anabranch_core::limits::ADMIN_DISK_WAIT_MS_MAX;
+use anabranch_core::limits::{ADMIN_DISK_WAIT_MS_MAX, reached};
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -34,6 +34,7 @@ pub(super) async fn seen_is_durable(broker: &Broker) -> Result<(), Box<Response>
     let wait = Duration::from_millis(ADMIN_DISK_WAIT_MS_MAX.saturating_sub(waited_ms));
     let waited = tokio::time::timeout(wait, durable(broker, seen)).await;
     waited.unwrap_or_else(|_| {
+reached::ADMIN_DISK_WAIT_MS_MAX.count();
         let text = format!(
             "disk write pending for more than {ADMIN_DISK_WAIT_MS_MAX} ms; the API only returns durable state. Check \
              whether the disk is full or stalled, then retry"

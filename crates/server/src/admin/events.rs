@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use anabranch_core::limits::ADMIN_STREAMS_MAX;
+use anabranch_core::limits::{ADMIN_STREAMS_MAX, reached};
 use axum::Extension;
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
@@ -74,6 +74,7 @@ pub(super) async fn events(
         Err(response) => return *response,
     };
     let Ok(permit) = admin.streams().try_acquire_owned() else {
+        reached::ADMIN_STREAMS_MAX.count();
         let text = format!("{ADMIN_STREAMS_MAX} event streams are already open; close some console tabs");
         return refused(StatusCode::SERVICE_UNAVAILABLE, "too-many", &text);
     };

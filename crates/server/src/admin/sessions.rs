@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use anabranch_core::limits::{CONSOLE_SESSION_MS, CONSOLE_SESSIONS_MAX, LOGIN_FRAME_BYTES_MAX};
+use anabranch_core::limits::{CONSOLE_SESSION_MS, CONSOLE_SESSIONS_MAX, LOGIN_FRAME_BYTES_MAX, reached};
 use axum::body::Bytes;
 use axum::extract::{ConnectInfo, DefaultBodyLimit, State};
 use axum::http::header::{CACHE_CONTROL, COOKIE, ORIGIN, SET_COOKIE};
@@ -56,7 +56,7 @@ impl Sessions {
         let own = all
             .iter()
             .filter(|(_, (other, _))| other.principal == login.principal);
-        if own.clone().count() >= CONSOLE_SESSIONS_MAX
+        if reached::CONSOLE_SESSIONS_MAX.when(own.clone().count() >= CONSOLE_SESSIONS_MAX)
             && let Some(oldest) = own
                 .min_by_key(|(_, (_, begun))| *begun)
                 .map(|(key, _)| key.clone())

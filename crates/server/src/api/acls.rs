@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use anabranch_core::Refused;
 use anabranch_core::ids::Lsn;
-use anabranch_core::limits::{ACL_FILTERS_MAX, ACLS_MAX};
+use anabranch_core::limits::{ACL_FILTERS_MAX, ACLS_MAX, reached};
 use anabranch_core::meta::Command;
 use anabranch_core::security::{Acl, AclFields, Authorizer, SecurityChange};
 use anabranch_wire::ErrorCode;
@@ -71,7 +71,7 @@ pub(crate) fn create(call: Call<'_>, request: CreateAclsRequest) -> Result<Pendi
         let authorizer = update.node().state().security().authorizer();
         added.retain(|acl| !authorizer.contains(acl));
         // All or none: a permission must not come into force without the denial that was sent with it.
-        let fits = authorizer.count() + added.len() <= ACLS_MAX;
+        let fits = !reached::ACLS_MAX.when(authorizer.count() + added.len() > ACLS_MAX);
         if fits {
             apply(&call, update, added.iter().cloned().map(SecurityChange::AddAcl));
         }
@@ -120,7 +120,7 @@ pub(crate) fn delete(call: Call<'_>, request: DeleteAclsRequest) -> Result<Pendi
             Refused::new(ErrorCode::InvalidRequest, why)
         };
         let found = filter.check_filter().and_then(|()| {
-            if count > ACL_FILTERS_MAX {
+            if reached::ACL_FILTERS_MAX.when(count > ACL_FILTERS_MAX) {
                 return Err(too_much());
             }
             let found: Vec<&Acl> = authorizer.acls().filter(|acl| filter.selects(acl)).collect();

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anabranch_core::group::Connection;
 use anabranch_core::ids::{Lsn, TopicId};
-use anabranch_core::limits::FETCH_PARTITIONS_MAX;
+use anabranch_core::limits::{FETCH_PARTITIONS_MAX, reached};
 use anabranch_engine::fetch::{Fetch, Place, Want, WantTopic};
 use anabranch_engine::fetch_sessions::{
     FINAL_EPOCH, NO_SESSION, PartitionResult, SessionFetch, SessionRequest,
@@ -39,6 +39,7 @@ pub(crate) fn handle(call: Call<'_>, request: FetchRequest) -> Result<Pending, C
         return call.now(&refused(&call, request, error));
     }
     let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
+    reached::FETCH_WAIT_MS_MAX.when(wait > call.broker.shared.limits.fetch_wait_max);
     let deadline = tokio::time::Instant::now() + wait.min(call.broker.shared.limits.fetch_wait_max);
     let bytes_min = usize::try_from(request.min_bytes).unwrap_or(0);
     let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0);
@@ -110,7 +111,9 @@ fn refuse(request: &FetchRequest, version: i16) -> Option<ErrorCode> {
         request.topics.len(),
     ];
     let is_too_large = counts.iter().any(|count: &usize| *count > FETCH_PARTITIONS_MAX);
-    is_too_large.then_some(ErrorCode::InvalidRequest)
+    reached::FETCH_PARTITIONS_MAX
+        .when(is_too_large)
+        .then_some(ErrorCode::InvalidRequest)
 }
 
 fn whole_error(broker: &Broker, error: ErrorCode) -> FetchResponse {

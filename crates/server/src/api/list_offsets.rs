@@ -12,7 +12,7 @@ use anabranch_core::cursor::SliceOffset;
 use anabranch_core::group::{Caller, Numbering, OffsetLookup};
 use anabranch_core::ids::{LogId, Offset, TopicId};
 use anabranch_core::limits::DECOMPRESSED_BATCH_BYTES_MAX;
-use anabranch_core::log::Log;
+use anabranch_core::log::{LeaderEpochs, Log};
 use anabranch_engine::fetch::check_leader_epoch;
 use anabranch_upstream::topics::Listed;
 use anabranch_wire::ErrorCode;
@@ -66,7 +66,7 @@ struct Range {
     log: LogId,
     start: Offset,
     end: Offset,
-    leader_epoch: i32,
+    epochs: LeaderEpochs,
     numbering: Numbering,
 }
 
@@ -185,12 +185,12 @@ fn range(
 ) -> Result<Range, ErrorCode> {
     let (log, key) = log_of(core, topic, one.partition_index)?;
     let numbering = core.node().groups().numbering(caller, key)?;
-    let leader_epoch = match numbering.is_plain() {
+    let epochs = match numbering.is_plain() {
         true => {
             check_leader_epoch(log, one.current_leader_epoch)?;
-            log.leader_epoch()
+            log.leader_epochs().clone()
         }
-        false => -1,
+        false => LeaderEpochs::NONE,
     };
     Ok(Range {
         key,
@@ -200,7 +200,7 @@ fn range(
             true => log.last_stable_offset(),
             false => log.high_watermark(),
         },
-        leader_epoch,
+        epochs,
         numbering,
     })
 }
@@ -211,7 +211,7 @@ impl Range {
             Place::Known(Ok(Spot {
                 offset,
                 timestamp: -1,
-                leader_epoch: self.leader_epoch,
+                leader_epoch: self.epochs.at(offset),
             }))
         };
         match timestamp {
@@ -229,7 +229,7 @@ impl Range {
     /// What was found, as it is told.
     fn told(&self, spot: Option<Spot>) -> Spot {
         spot.map_or(NOWHERE, |spot| Spot {
-            leader_epoch: self.leader_epoch,
+            leader_epoch: self.epochs.at(spot.offset),
             ..spot
         })
     }
@@ -340,9 +340,10 @@ pub(crate) fn for_leader_epoch(
     request: OffsetForLeaderEpochRequest,
 ) -> Result<Pending, Close> {
     check_partitions(request.topics.iter().map(|topic| topic.partitions.len()))?;
+    let caller = caller(&call);
     let topics = call.broker.with(|core| {
         let partition = |topic: &str, one: &OffsetForLeaderPartition| {
-            let end = end_of_epoch(core, topic, one);
+            let end = end_of_epoch(core, &caller, topic, one);
             end.unwrap_or_else(|error| EpochEndOffset {
                 error_code: call.code(error),
                 partition: one.partition,
@@ -368,12 +369,26 @@ pub(crate) fn for_leader_epoch(
 /// The largest epoch that is not above the one asked for, and where it ends: the present one ends at the log's end.
 /// Never less than what a client has been shown, or it would believe that the log was cut (KIP-320). So while the partition
 /// is divided for any group, the answer is the end of the log in the largest slice, and epochs are not compared.
+///
+/// A restore has cut the log, so a reader of log offsets gets the true end of an earlier epoch.
 fn end_of_epoch(
     core: &Core,
+    caller: &Caller,
     topic: &str,
     one: &OffsetForLeaderPartition,
 ) -> Result<EpochEndOffset, ErrorCode> {
     let (log, key) = log_of(core, topic, one.partition)?;
+    if let Some((leader_epoch, end_offset)) = log.end_of_earlier_epoch(one.leader_epoch)
+        && core.node().groups().numbering(caller, key)?.is_plain()
+    {
+        check_leader_epoch(log, one.current_leader_epoch)?;
+        return Ok(EpochEndOffset {
+            partition: one.partition,
+            leader_epoch,
+            end_offset,
+            ..Default::default()
+        });
+    }
     let end = log.high_watermark();
     let end_offset = match core.node().groups().largest_slice(key) {
         Some(slice) => SliceOffset::new(Some(slice), end).map_or(end, SliceOffset::to_wire),

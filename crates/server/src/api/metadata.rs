@@ -8,7 +8,7 @@
 use std::collections::HashSet;
 
 use anabranch_core::ids::TopicId;
-use anabranch_core::limits::METADATA_TOPICS_MAX;
+use anabranch_core::limits::{METADATA_TOPICS_MAX, reached};
 use anabranch_core::meta::Topic;
 use anabranch_core::node::is_internal;
 use anabranch_core::security::Operation::Describe;
@@ -32,7 +32,7 @@ pub(crate) fn handle(call: Call<'_>, request: MetadataRequest) -> Result<Pending
     let asked = request.topics.filter(|topics| version > 0 || !topics.is_empty());
     if asked
         .as_ref()
-        .is_some_and(|topics| topics.len() > METADATA_TOPICS_MAX)
+        .is_some_and(|topics| reached::METADATA_TOPICS_MAX.when(topics.len() > METADATA_TOPICS_MAX))
     {
         return Err(Close::Hostile(format!(
             "Metadata for more than {METADATA_TOPICS_MAX} topics"
@@ -41,6 +41,7 @@ pub(crate) fn handle(call: Call<'_>, request: MetadataRequest) -> Result<Pending
     let operations_of_topic = operations(request.include_topic_authorized_operations, TOPIC_OPERATIONS);
     let shape = Shape {
         node_id: call.broker.node_id,
+        leader_epoch: call.broker.with(|core| core.node().leader_epoch()),
         operations: operations_of_topic,
         access: call.access.as_ref(),
     };
@@ -91,6 +92,7 @@ type Outline = (MetadataResponseTopic, i32);
 #[derive(Clone, Copy)]
 struct Shape<'a> {
     node_id: i32,
+    leader_epoch: i32,
     operations: i32,
     access: Option<&'a Access>,
 }
@@ -125,7 +127,7 @@ impl Shape<'_> {
         MetadataResponsePartition {
             partition_index,
             leader_id: self.node_id,
-            leader_epoch: 0,
+            leader_epoch: self.leader_epoch,
             replica_nodes: vec![self.node_id],
             isr_nodes: vec![self.node_id],
             ..Default::default()

@@ -24,7 +24,7 @@ pub(crate) mod transaction_admin;
 pub(crate) mod transactions;
 pub(crate) mod users;
 
-use anabranch_core::limits::{FETCH_PARTITIONS_MAX, TOPICS_PER_REQUEST_MAX};
+use anabranch_core::limits::{FETCH_PARTITIONS_MAX, TOPICS_PER_REQUEST_MAX, reached};
 
 use crate::connection::Close;
 
@@ -36,7 +36,7 @@ pub(crate) fn check_partitions(counts: impl Iterator<Item = usize>) -> Result<()
         // A topic without partitions costs a lookup, too.
         total = total.saturating_add(count.max(1));
     }
-    if total > FETCH_PARTITIONS_MAX {
+    if reached::FETCH_PARTITIONS_MAX.when(total > FETCH_PARTITIONS_MAX) {
         return Err(Close::Hostile(format!(
             "a request for more than {FETCH_PARTITIONS_MAX} partitions"
         )));
@@ -46,7 +46,7 @@ pub(crate) fn check_partitions(counts: impl Iterator<Item = usize>) -> Result<()
 
 /// The same for topics, groups and other things with a name.
 pub(crate) fn check_names(count: usize) -> Result<(), Close> {
-    if count > TOPICS_PER_REQUEST_MAX {
+    if reached::TOPICS_PER_REQUEST_MAX.when(count > TOPICS_PER_REQUEST_MAX) {
         return Err(Close::Hostile(format!(
             "a request for more than {TOPICS_PER_REQUEST_MAX} names"
         )));

@@ -57,6 +57,7 @@ pub(crate) fn describe(call: Call<'_>, request: DescribeTopicPartitionsRequest) 
         let node = update.node();
         let mut pages = Pages {
             node_id: node.node_id(),
+            leader_epoch: node.leader_epoch(),
             left: limit,
             topics: Vec::new(),
             next: None,
@@ -99,6 +100,7 @@ pub(crate) fn describe(call: Call<'_>, request: DescribeTopicPartitionsRequest) 
 /// An answer that is being filled.
 struct Pages {
     node_id: i32,
+    leader_epoch: i32,
     left: usize,
     topics: Vec<DescribeTopicPartitionsResponseTopic>,
     next: Option<Cursor>,
@@ -160,7 +162,7 @@ impl Pages {
         DescribeTopicPartitionsResponsePartition {
             partition_index,
             leader_id: self.node_id,
-            leader_epoch: 0,
+            leader_epoch: self.leader_epoch,
             replica_nodes: vec![self.node_id],
             isr_nodes: vec![self.node_id],
             eligible_leader_replicas: Some(Vec::new()),

@@ -5,7 +5,7 @@
 
 use std::io::ErrorKind;
 
-use anabranch_core::limits::{LOGIN_FRAME_BYTES_MAX, LOGIN_FRAMES_MAX, LOGIN_TOKEN_BYTES_MAX};
+use anabranch_core::limits::{LOGIN_FRAME_BYTES_MAX, LOGIN_FRAMES_MAX, LOGIN_TOKEN_BYTES_MAX, reached};
 use bytes::Bytes;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -59,7 +59,7 @@ pub(crate) async fn log_in<S: Service>(
             peer.principal = principal.clone();
             return Ok(());
         }
-        if served == LOGIN_FRAMES_MAX {
+        if reached::LOGIN_FRAMES_MAX.when(served == LOGIN_FRAMES_MAX) {
             break;
         }
         let bytes_max = if session.uses_tokens() {
@@ -97,6 +97,10 @@ async fn read_frame(
     };
     let announced = u32::from_be_bytes(prefix) as usize;
     if announced > bytes_max {
+        match bytes_max {
+            LOGIN_TOKEN_BYTES_MAX => reached::LOGIN_TOKEN_BYTES_MAX.count(),
+            _ => reached::LOGIN_FRAME_BYTES_MAX.count(),
+        }
         return Err(Close::Unauthenticated(format!(
             "a frame before the SASL login exceeds {bytes_max} bytes{}",
             super::reader::hint(&prefix)

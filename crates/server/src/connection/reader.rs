@@ -12,6 +12,7 @@
 use std::pin::pin;
 use std::task::{Context, Poll};
 
+use anabranch_core::limits::reached;
 use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::AsyncReadExt;
 use tokio::time::Instant;
@@ -217,7 +218,9 @@ fn announced(buffer: &[u8], limits: &Limits) -> Result<Option<usize>, Close> {
     };
     let len = i32::from_be_bytes(*prefix);
     match usize::try_from(len) {
-        Ok(len) if len > 0 && len <= limits.request_bytes_max => Ok(Some(len)),
+        Ok(len) if len > 0 && !reached::REQUEST_BYTES_MAX.when(len > limits.request_bytes_max) => {
+            Ok(Some(len))
+        }
         _ => Err(Close::Hostile(format!(
             "frame of {len} bytes is not between 1 and the limit of {}{}",
             limits.request_bytes_max,

@@ -1,5 +1,6 @@
 //! Connections, requests, and what goes through them.
 
+use anabranch_core::limits::reached;
 use anabranch_engine::fetch_sessions::SessionStats;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::api::ApiKey;
@@ -26,6 +27,7 @@ rows! {
     SESSIONS: Gauge "anabranch_fetch_sessions" [] "Open fetch sessions";
     SESSION_PARTITIONS: Gauge "anabranch_fetch_session_partitions" [] "Partitions in all fetch sessions";
     SESSION_EVICTIONS: Counter "anabranch_fetch_session_evictions_total" [] "Fetch sessions removed for lack of room";
+    LIMITS: Counter "anabranch_limit_reached_total" ["limit"] "Times that a limit rejected, evicted or delayed something; `anabranch config limits` says what happens at each";
     AUTO_CREATED: Counter "anabranch_topics_auto_created_total" [] "Topics created because a client asked for them";
 }
 
@@ -49,6 +51,11 @@ pub(super) fn families(metrics: &Metrics, sessions: SessionStats) -> Vec<Family>
         SESSIONS.alone(sessions.sessions as u64),
         SESSION_PARTITIONS.alone(sessions.partitions as u64),
         SESSION_EVICTIONS.alone(sessions.evictions),
+        LIMITS.with(
+            reached::ALL
+                .iter()
+                .map(|counter| (vec![counter.limit()], Value::Count(counter.get()))),
+        ),
         AUTO_CREATED.alone(metrics.topics_auto_created.get()),
     ]
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use anabranch_core::limits::METRIC_SERIES_MAX;
+use anabranch_core::limits::{METRIC_SERIES_MAX, reached};
 
 use super::row::{Family, Row, Value, level, rows};
 use super::scrape::{Group, Place, Scrape};
@@ -32,6 +32,7 @@ pub(super) fn families(scrape: &Scrape, outlook: &Outlook) -> Vec<Family> {
         .iter()
         .map(|group| group.places.len())
         .sum::<usize>();
+    reached::METRIC_SERIES_MAX.when(all > METRIC_SERIES_MAX);
     let shown = all.min(METRIC_SERIES_MAX);
     let topics = outlook.topics.len();
     let of_group = |group: &Group| vec![group.id.clone()];

@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
+use anabranch_core::limits::reached;
 use axum::extract::connect_info::Connected;
 use axum::extract::{ConnectInfo, Request};
 use axum::http::header::CONTENT_TYPE;
@@ -73,6 +74,7 @@ impl BoundedListener {
         if let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() {
             return Some(permit);
         }
+        reached::HTTP_CONNECTIONS_MAX.count();
         self.close_longest_idle()?;
         let freed = tokio::time::timeout(REPLACE_WAIT, Arc::clone(&self.permits).acquire_owned());
         freed.await.ok()?.ok()
@@ -181,7 +183,7 @@ impl TimedStream {
         activity.waker = Some(cx.waker().clone());
         while self.timer.as_mut().poll(cx).is_ready() {
             let deadline = activity.last + self.idle_timeout;
-            if deadline <= Instant::now() {
+            if reached::HTTP_IDLE_MS_MAX.when(deadline <= Instant::now()) {
                 return Err(io::ErrorKind::TimedOut.into());
             }
             self.timer.as_mut().reset(deadline);

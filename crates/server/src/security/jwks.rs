@@ -8,7 +8,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anabranch_core::limits::{JWKS_BYTES_MAX, JWKS_TIMEOUT_MS};
+use anabranch_core::limits::{JWKS_BYTES_MAX, JWKS_TIMEOUT_MS, reached};
 use anabranch_tls::{ServerVerifier, Truststore, explain_certificate_error, https_agent, provider};
 use rustls::ClientConfig;
 use ureq::http::{StatusCode, Uri};
@@ -116,7 +116,7 @@ fn tls_config(truststore: Option<&Path>) -> Result<ClientConfig, String> {
 fn read_bounded(source: impl Read) -> Result<Vec<u8>, String> {
     let mut content = Vec::new();
     let read = source.take(JWKS_BYTES_MAX as u64 + 1).read_to_end(&mut content);
-    match read.map_err(|error| error.to_string())? > JWKS_BYTES_MAX {
+    match reached::JWKS_BYTES_MAX.when(read.map_err(|error| error.to_string())? > JWKS_BYTES_MAX) {
         true => Err(format!("it has more than {JWKS_BYTES_MAX} bytes")),
         false => Ok(content),
     }

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use anabranch_core::limits::{TLS_FILE_BYTES_MAX, TLS_SEND_BUFFER_BYTES_MAX};
+use anabranch_core::limits::{TLS_FILE_BYTES_MAX, TLS_SEND_BUFFER_BYTES_MAX, reached};
 use anabranch_tls::{
     ClientVerifier, KeyError, Truststore, certified_key, explain_certificate_error, pem_sections, verify_host,
 };
@@ -169,7 +169,7 @@ impl File {
         std::fs::File::open(path)
             .and_then(|file| file.take(TLS_FILE_BYTES_MAX as u64 + 1).read_to_end(&mut content))
             .map_err(|error| format!("cannot read {name}: {error}"))?;
-        if content.len() > TLS_FILE_BYTES_MAX {
+        if reached::TLS_FILE_BYTES_MAX.when(content.len() > TLS_FILE_BYTES_MAX) {
             return Err(format!("{name} has more than {TLS_FILE_BYTES_MAX} bytes"));
         }
         Ok(Self { name, content })

@@ -1,6 +1,6 @@
 //! The reference page of limits: core's table of bounds, and the settings that change them.
 
-use anabranch_core::limits::{ALL, Limit};
+use anabranch_core::limits::{ALL, Limit, reached};
 
 use super::value::{format_duration_ms, format_size_bytes};
 use super::{kafka, table};
@@ -10,9 +10,11 @@ const INTRODUCTION: &str = "\
 
 <!-- Made by `anabranch config limits`; a test holds this page against the table of limits. -->
 
-What a client can make the broker spend has a bound, which is checked before the memory or the time is spent. What lies
-beyond is refused with an error of the protocol, shortened (a wait, say), left in the socket until there is room, or
-costs the connection. A limit with a setting can be changed ([all settings](config.md)); the others are fixed.
+What a client can make the broker spend has a bound, which is checked before the memory or the time is spent.
+A limit with a setting can be changed ([all settings](config.md)); the others are fixed.
+
+The last column says what happens when a limit is reached; it is empty for timings and thresholds. Each event marked † is counted
+in `anabranch_limit_reached_total`, whose label `limit` is the name in the first column.
 ";
 
 /// The page, in Markdown.
@@ -23,11 +25,13 @@ pub fn limits_page() -> String {
         if limit.group != group {
             group = limit.group;
             page.push_str(&format!(
-                "\n## {group}\n\n| limit | value | setting | why |\n|---|---|---|---|\n"
+                "\n## {group}\n\n| limit | value | setting | why | at the limit |\n|---|---|---|---|---|\n"
             ));
         }
+        let (effect, is_counted) = reached::effect(limit.name).unwrap_or_default();
+        let mark = if is_counted { " †" } else { "" };
         page.push_str(&format!(
-            "| `{}` | {} | {} | {} |\n",
+            "| `{}` | {} | {} | {} | {effect}{mark} |\n",
             limit.name,
             value(limit),
             limit.key.map(setting).unwrap_or_default(),

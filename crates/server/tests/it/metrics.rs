@@ -230,3 +230,14 @@ async fn what_takes_several_portions_under_the_lock_is_shown_whole() {
     let totals = ["partitions", "groups", "unread"].map(|name| overview["totals"][name].as_u64());
     assert_eq!(totals, [2_503, 41, 3].map(Some));
 }
+
+#[tokio::test]
+async fn a_limit_that_is_reached_is_counted() {
+    let server = TestServer::with_http().await;
+    let mut client = server.client().await;
+    client.create_topic("t", 1, &[("max.message.bytes", "10")]).await;
+    let key = "anabranch_limit_reached_total{limit=\"message.bytes.max\"}";
+    let before = scrape(&server).await[key];
+    assert_eq!(client.produce("t", 0, batch(&["a"])).await.error_code, 10);
+    assert!(scrape(&server).await[key] > before);
+}

@@ -8,6 +8,9 @@ pub(crate) struct Meta {
     pub(crate) version: u32,
     pub(crate) cluster: ClusterId,
     pub(crate) created_ms: i64,
+    /// The last entry of a backup, or of a log whose lost end was accepted. Clients may have seen later ones. `None`
+    /// once a start has fenced those clients.
+    pub(crate) backup_lsn: Option<u64>,
 }
 
 /// Why META cannot be used.
@@ -65,11 +68,13 @@ pub(crate) fn cluster_id_from(high: u64, low: u64) -> ClusterId {
 
 impl Meta {
     pub(crate) fn encode(&self) -> String {
+        let backup = self.backup_lsn.map(|lsn| format!("backup.lsn={lsn}\n"));
         let body = format!(
-            "# Anabranch data folder. Do not edit.\nformat.version={}\ncluster.id={}\ncreated.ms={}\n",
+            "# Anabranch data folder. Do not edit.\nformat.version={}\ncluster.id={}\ncreated.ms={}\n{}",
             self.version,
             uuid_text(&self.cluster),
-            self.created_ms
+            self.created_ms,
+            backup.unwrap_or_default()
         );
         format!("{body}crc32c={:08x}\n", crc32c::crc32c(body.as_bytes()))
     }
@@ -101,10 +106,12 @@ impl Meta {
         let created_ms = value("created.ms")
             .and_then(|text| text.parse().ok())
             .ok_or(MetaError::Damaged("no created.ms"))?;
+        let backup_lsn = value("backup.lsn").map(str::parse).transpose();
         Ok(Meta {
             version,
             cluster,
             created_ms,
+            backup_lsn: backup_lsn.map_err(|_| MetaError::Damaged("backup.lsn is not a number"))?,
         })
     }
 }
@@ -115,6 +122,7 @@ mod tests {
 
     fn meta() -> Meta {
         Meta {
+            backup_lsn: None,
             version: 1,
             cluster: cluster_id_from(1 << 60, 77),
             created_ms: 1_700_000_000_000,

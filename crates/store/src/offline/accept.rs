@@ -2,6 +2,7 @@
 //!
 //! Holes are listed in the file `LOST`. If the log breaks off, the segments after the break are renamed, and a new segment
 //! continues from the last usable entry. That segment comes last, so after a crash in between a start is still rejected.
+//! A directory whose log has lost its end is marked like a backup, since clients may have seen that end.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use crate::disk::{Access, Disk};
 use crate::error::{CREATE, OpenError};
 use crate::format::group::GroupHeader;
 use crate::format::header::{SegmentHeader, SegmentKind};
+use crate::format::meta::Meta;
 use crate::format::{BLOCK_BYTES, ClusterId, seed};
 use crate::layout::Layout;
 use crate::loss::{Accepted, Cutoff, Loss};
@@ -36,7 +38,25 @@ pub fn accept_loss(root: &Path, disk: &dyn Disk, replay: &mut dyn Replay) -> Res
         .map_err(|error| lock_error(&layout, error))?;
     let found = inventory::take(disk, &layout, &meta.cluster)?;
     let snapshots = snapshot::load(disk, &layout, &meta.cluster)?;
-    let loss = match recovery::rebuild(disk, &layout, Access::Write, (&found, &snapshots), replay) {
+    let end_at = |lsn| {
+        let backup_lsn = Some(lsn);
+        folder::write_meta(disk, &layout, &Meta { backup_lsn, ..meta })
+    };
+    let loss = match recovery::rebuild(disk, &layout, Access::Write, (&found, &snapshots), None, replay) {
+        Ok((_, end)) if Some(end.chain.last_lsn) < meta.backup_lsn => {
+            end_at(end.chain.last_lsn)?;
+            let cutoff = Cutoff {
+                lsn: end.chain.last_lsn,
+                segment: end.next_seq - 1,
+                partitions: replay.partitions(),
+                stranded: Vec::new(),
+            };
+            return Ok(Some(Loss {
+                directory: root.to_owned(),
+                cutoff: Some(cutoff),
+                ..Loss::default()
+            }));
+        }
         Ok(_) => return Ok(None),
         Err(OpenError::Lost(loss)) => *loss,
         Err(error) => return Err(error),
@@ -47,6 +67,7 @@ pub fn accept_loss(root: &Path, disk: &dyn Disk, replay: &mut dyn Replay) -> Res
     if let Some(cutoff) = &loss.cutoff {
         // A number is left out, so that the new segment is not expected to follow the one before it.
         let seq = found.segments.last().map_or(0, |last| last.header.seq) + 2;
+        end_at(cutoff.lsn)?;
         set_aside(disk, &layout, cutoff)?;
         backdate_clean_files(disk, &found.clean, cutoff)?;
         continue_log(disk, &layout, meta.cluster, (seq, found.next_epoch), cutoff.lsn)

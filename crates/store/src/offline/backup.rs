@@ -9,7 +9,8 @@
 //! broker frees, packs or reuses a listed file before it is copied, another round follows and copies only the difference.
 //! With clean files, the active segment is copied only as far as it reached when they were listed: a later entry may speak
 //! of a later file.
-//! `META` is written at the very end: no broker starts on an unfinished copy.
+//! `META` is written at the very end: no broker starts on an unfinished copy. It names the last entry, so that a lost
+//! end is not taken for a torn write.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -55,11 +56,11 @@ type GroupsEnd = (u64, Option<Chain>);
 const FIRST_GROUP: GroupsEnd = (BLOCK_BYTES as u64, None);
 
 /// How much of a segment is copied.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 enum Extent {
     Whole,
     IntactGroups,
-    Upto(u64),
+    Upto(GroupsEnd),
 }
 
 /// The files of the source at about one moment.
@@ -68,7 +69,7 @@ struct Listing {
     sealed: Vec<Found>,
     active: Found,
     /// The clean files, and where the groups of the active segment ended then; `None` if nothing was ever compacted.
-    clean: Option<(Vec<CleanName>, u64)>,
+    clean: Option<(Vec<CleanName>, GroupsEnd)>,
 }
 
 /// A backup in progress.
@@ -81,6 +82,8 @@ struct Backup<'a> {
     copied: BTreeMap<u64, Option<u64>>,
     /// The clean files in the target.
     copied_clean: BTreeSet<CleanName>,
+    /// The last entry in the copy of the active segment; 0 if that has none.
+    active_lsn: u64,
     buffer: Buffer,
     progress: Progress<'a>,
     done_bytes: u64,
@@ -116,6 +119,7 @@ pub fn backup(
         cluster,
         copied: BTreeMap::new(),
         copied_clean: BTreeSet::new(),
+        active_lsn: 0,
         buffer: Buffer::zeroed(HUGE_PAGE_BYTES),
         progress,
         done_bytes: 0,
@@ -198,7 +202,7 @@ impl Backup<'_> {
     }
 
     /// Returns the clean files and the end of the active segment's groups at one moment; `None` if either moved on.
-    fn list_clean(&self, active: &Found) -> Result<Option<(Vec<CleanName>, u64)>, OpenError> {
+    fn list_clean(&self, active: &Found) -> Result<Option<(Vec<CleanName>, GroupsEnd)>, OpenError> {
         let names = || {
             let entries = clean_files::list(self.disk, &self.source)?;
             Ok::<_, OpenError>(clean_files::current(&entries.unwrap_or_default()))
@@ -215,7 +219,7 @@ impl Backup<'_> {
         // Most of the scan comes first, so that the files must stand still only for the rest.
         let scanned = scan(FIRST_GROUP)?;
         let before = names()?;
-        let (end, _) = scan(scanned)?;
+        let end = scan(scanned)?;
         let is_settled = names()? == before;
         let read = || read_segment(self.disk, &self.source, &self.cluster, active.header.seq);
         let again = read().or_else(|_| read())?;
@@ -305,16 +309,18 @@ impl Backup<'_> {
         }
         // The active segment may have grown for a large entry.
         let file_bytes = file.len().map_err(io(&found.path, "read"))?;
-        let end = match extent {
-            Extent::Whole => file_bytes,
-            Extent::IntactGroups => groups_end(&*file, found, file_bytes, FIRST_GROUP)?.0,
+        let (end, chain) = match extent {
+            Extent::Whole => (file_bytes, None),
+            Extent::IntactGroups => groups_end(&*file, found, file_bytes, FIRST_GROUP)?,
             Extent::Upto(end) => end,
         };
+        // The active segment is copied last.
+        self.active_lsn = chain.map_or(0, |chain| chain.last_lsn);
         let path = self.target.segment(found.header.seq);
         self.copied.insert(found.header.seq, None);
         self.copy_bytes((&*file, &found.path), &path, end, file_bytes)?;
         let is_whole = self.holds(&*file, found)?;
-        if is_whole && extent == Extent::Whole {
+        if is_whole && matches!(extent, Extent::Whole) {
             self.copied.insert(found.header.seq, Some(found.header.epoch));
         }
         Ok(is_whole)
@@ -363,13 +369,18 @@ impl Backup<'_> {
         {
             disk.sync_dir(directory).map_err(io(directory, "sync"))?;
         }
-        for name in [Layout::lost, Layout::started, Layout::meta] {
+        for name in [Layout::lost, Layout::started] {
             let (from, to) = (name(source), name(target));
             if let Some(bytes) = unless_gone(read_file(disk, &from).map_err(io(&from, "read")))? {
                 write_file(disk, &to, &[&bytes]).map_err(io(&to, "write"))?;
             }
         }
-        Ok(())
+        let footers = listing.sealed.iter().filter_map(|found| found.footer.as_ref());
+        let lsn = footers.fold(self.active_lsn, |lsn, (trailer, _)| lsn.max(trailer.last_lsn));
+        let mut meta = folder::read_meta(disk, source)?;
+        // The copy of a backup that has lost its end must not pass for whole.
+        meta.backup_lsn = meta.backup_lsn.max(Some(lsn));
+        folder::write_meta(disk, target, &meta)
     }
 }
 
@@ -391,7 +402,9 @@ fn groups_end(
         return Ok((end, chain));
     }
     let next_lsn = chain.map_or(0, |chain: Chain| chain.last_lsn + 1);
-    if scanner.proof_of(next_lsn, end).map_err(read())?.is_some() {
+    // The header of the torn group itself proves nothing.
+    let after = end + BLOCK_BYTES as u64;
+    if scanner.proof_of(next_lsn, after).map_err(read())?.is_some() {
         // A later group exists, so the one at `end` is complete by now.
         let mut again = Scanner::new(file, file_bytes, found.seed);
         if again.group(end, chain).map_err(read())?.is_none() {

@@ -13,6 +13,7 @@ use crate::error::{Damage, OpenError};
 use crate::format::footer::{Summary, decode_runs};
 use crate::format::frame::Frame;
 use crate::format::header::SegmentKind;
+use crate::format::meta::Meta;
 use crate::format::{BLOCK_BYTES, ClusterId};
 use crate::layout::{CleanName, Layout, WalFile, parse_snapshot_name, parse_wal_name};
 use crate::loss::{Accepted, Loss, Partition};
@@ -103,13 +104,15 @@ pub fn verify(
     progress: Progress<'_>,
 ) -> Result<Report, OpenError> {
     let layout = Layout::new(root);
-    let cluster = folder::read_meta(disk, &layout)?.cluster;
+    let Meta {
+        cluster, backup_lsn, ..
+    } = folder::read_meta(disk, &layout)?;
     let _guard = disk
         .lock_shared(&layout.lock())
         .map_err(|error| lock_error(&layout, error))?;
     let disk = &DryDisk(disk);
     let mut report = Report::default();
-    match dry_start(disk, &layout, cluster, replay) {
+    match dry_start(disk, &layout, cluster, backup_lsn, replay) {
         Ok(warnings) => (report.starts, report.corruption) = (true, warnings),
         Err(error) => report.note(error)?,
     }
@@ -156,11 +159,19 @@ fn dry_start(
     disk: &dyn Disk,
     layout: &Layout,
     cluster: ClusterId,
+    backup_lsn: Option<u64>,
     replay: &mut dyn Replay,
 ) -> Result<Vec<String>, OpenError> {
     let snapshots = snapshot::load(disk, layout, &cluster)?;
     let found = inventory::take(disk, layout, &cluster)?;
-    let (rebuild, _) = recovery::rebuild(disk, layout, Access::Read, (&found, &snapshots), replay)?;
+    let (rebuild, _) = recovery::rebuild(
+        disk,
+        layout,
+        Access::Read,
+        (&found, &snapshots),
+        backup_lsn,
+        replay,
+    )?;
     let pending =
         |warning: &String| warning.replace("was damaged and is rebuilt", "is damaged; a start rebuilds it");
     Ok(rebuild.warnings.iter().map(pending).collect())

@@ -84,13 +84,18 @@ pub(super) fn upgrade(disk: &dyn Disk, layout: &Layout, meta: &Meta) -> Result<(
         version: FORMAT_VERSION,
         ..meta.clone()
     };
-    let file = layout.meta();
-    write_file(disk, &file, &[upgraded.encode().as_bytes()]).map_err(io(&file, "write"))?;
+    write_meta(disk, layout, &upgraded)?;
     tracing::info!(
         "upgraded the data directory from format {} to {FORMAT_VERSION}; older versions cannot open it any more",
         meta.version
     );
     Ok(())
+}
+
+/// Replaces META, atomically and durably.
+pub(crate) fn write_meta(disk: &dyn Disk, layout: &Layout, meta: &Meta) -> Result<(), OpenError> {
+    let file = layout.meta();
+    write_file(disk, &file, &[meta.encode().as_bytes()]).map_err(io(&file, "write"))
 }
 
 /// Reads and checks META.
@@ -135,8 +140,8 @@ fn create(disk: &dyn Disk, layout: &Layout, options: &Options) -> Result<Meta, O
         version: FORMAT_VERSION,
         cluster,
         created_ms: options.now_ms,
+        backup_lsn: None,
     };
-    let file = layout.meta();
-    write_file(disk, &file, &[meta.encode().as_bytes()]).map_err(io(&file, "write"))?;
+    write_meta(disk, layout, &meta)?;
     Ok(meta)
 }

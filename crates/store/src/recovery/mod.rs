@@ -99,7 +99,14 @@ pub(crate) fn open(
     };
     let preparer = Preparer::new(start, &options);
 
-    let (mut rebuild, end) = rebuild(&**disk, &layout, access, (&inventory, &loaded), replay)?;
+    let (mut rebuild, end) = rebuild(
+        &**disk,
+        &layout,
+        access,
+        (&inventory, &loaded),
+        meta.backup_lsn,
+        replay,
+    )?;
     folder::upgrade(&**disk, &layout, &meta)?;
     snapshot::quarantine(&**disk, &layout, &loaded.damaged)?;
     let mut recovered = Recovered {
@@ -159,12 +166,13 @@ pub(crate) fn open(
     })
 }
 
-/// Replays the newest snapshot and the segments, and checks that nothing is missing.
+/// Replays the newest snapshot and the segments, and checks that nothing is missing. The log must reach `backup_lsn`.
 pub(crate) fn rebuild<'a>(
     disk: &'a dyn Disk,
     layout: &'a Layout,
     access: Access,
     (inventory, snapshots): (&inventory::Inventory, &snapshot::Loaded),
+    backup_lsn: Option<u64>,
     replay: &mut dyn Replay,
 ) -> Result<(Rebuild<'a>, End), OpenError> {
     let segments = inventory.segments.as_slice();
@@ -181,6 +189,7 @@ pub(crate) fn rebuild<'a>(
     let broken = missing::find_break(disk, layout, segments, snapshots)?;
     let usable = &segments[..broken.as_ref().map_or(segments.len(), |broken| broken.usable)];
     let mut rebuild = Rebuild::new(disk, layout, snapshot_lsn, access);
+    rebuild.backup_lsn = backup_lsn;
     rebuild.snapshot_damage = snapshots.damaged.first().cloned();
     let end = rebuild.take_all(usable, replay)?;
     let partitions = replay.partitions();

@@ -67,19 +67,27 @@ impl Rebuild<'_> {
         Ok(proof.map(tell))
     }
 
-    pub(super) fn check_reaches_snapshot(
+    /// Checks that the log reaches the snapshot, and the entry that a backup ended with.
+    pub(super) fn check_reaches_known_end(
         &self,
         chain: Chain,
         file: PathBuf,
         position: u64,
     ) -> Result<(), OpenError> {
-        if chain.last_lsn >= self.snapshot_lsn {
+        let last = chain.last_lsn;
+        let what = if last < self.snapshot_lsn {
+            format!(
+                "the log ends with entry {last}, but the snapshot of entry {} shows that more was acknowledged",
+                self.snapshot_lsn
+            )
+        } else if let Some(lsn) = self.backup_lsn.filter(|lsn| last < *lsn) {
+            format!(
+                "the log ends with entry {last}, but the backup was made up to entry {lsn} (`anabranch accept-loss` \
+                 gives up the rest)"
+            )
+        } else {
             return Ok(());
-        }
-        let what = format!(
-            "the log ends with entry {}, but the snapshot of entry {} shows that more was acknowledged",
-            chain.last_lsn, self.snapshot_lsn
-        );
+        };
         Err(OpenError::Damaged { file, position, what })
     }
 

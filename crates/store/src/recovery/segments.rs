@@ -33,10 +33,10 @@ pub(crate) struct End {
     pub(super) position: Option<u64>,
     /// First entry of the active segment, if it holds one.
     pub(super) first_lsn: Option<u64>,
-    pub(super) chain: Chain,
+    pub(crate) chain: Chain,
     pub(super) clean: bool,
     /// Number for a segment that has to be made.
-    pub(super) next_seq: u64,
+    pub(crate) next_seq: u64,
     /// The segment behind the active one, if an earlier run had prepared it.
     pub(super) prepared: Option<Prepared>,
 }
@@ -56,6 +56,8 @@ pub(crate) struct Rebuild<'a> {
     pub(super) disk: &'a dyn Disk,
     layout: &'a Layout,
     pub(super) snapshot_lsn: u64,
+    /// The last entry, if the directory is a backup.
+    pub(super) backup_lsn: Option<u64>,
     pub(super) access: Access,
     pub(super) index: Index,
     sealed: Sealed,
@@ -76,6 +78,7 @@ impl<'a> Rebuild<'a> {
             disk,
             layout,
             snapshot_lsn,
+            backup_lsn: None,
             access,
             index: Index::default(),
             sealed: Sealed::new(),
@@ -128,7 +131,7 @@ impl<'a> Rebuild<'a> {
             (None, true) => Chain::START,
             (None, false) => return Err(self.nothing_follows(next_seq)),
         };
-        self.check_reaches_snapshot(chain, self.layout.segment(next_seq), 0)?;
+        self.check_reaches_known_end(chain, self.layout.segment(next_seq), 0)?;
         Ok(End {
             active: None,
             position: None,
@@ -317,7 +320,7 @@ impl<'a> Rebuild<'a> {
             return Ok(None);
         }
         self.check_end_is_torn(found, later, &scanned, chain)?;
-        self.check_reaches_snapshot(chain, found.path.clone(), scanned.end)?;
+        self.check_reaches_known_end(chain, found.path.clone(), scanned.end)?;
         self.end(found, later, &scanned, chain).map(Some)
     }
 

@@ -3,6 +3,7 @@
 //! | user | may take |
 //! |---|---|
 //! | records | free space and spares, down to [`Options::free_bytes_min`] |
+//! | compaction | free space and spares, as long as the reserve is whole |
 //! | the next segment, for state entries | those, and the reserve's segments but for the last |
 //! | the next segment, while a snapshot waits for it | the last one too |
 //! | snapshots and packing, which give space back | everything |
@@ -101,6 +102,18 @@ impl Budget {
         self.free_bytes()
             .saturating_add(spares)
             .checked_sub(self.wanted_free_bytes())
+    }
+
+    /// Returns whether compaction may write `bytes` more. It may while space is low, since it gives space back, and then
+    /// each call asks the file system.
+    pub(crate) fn has_room_to_compact(&self, bytes: u64) -> bool {
+        if self.available_bytes().is_some() {
+            return true;
+        }
+        self.remove_spares(0);
+        self.measure();
+        let missing = self.reserve_target().saturating_sub(self.reserve_bytes());
+        !self.is_exhausted() && self.free_bytes() >= missing + bytes
     }
 
     /// Returns whether freed files should go back to the file system instead of being kept as spares.

@@ -142,6 +142,7 @@ fn any_missing_segments_are_named_and_can_be_done_without() {
                 let accepted = accept_loss(Path::new(FOLDER), &*disk, &mut Orders::default()).unwrap();
                 assert_eq!(accepted.as_ref(), Some(&loss));
                 let (store, next) = open(&disk).unwrap();
+                assert_eq!(store.is_restoring().unwrap(), loss.cutoff.is_some());
                 assert_eq!(
                     next,
                     loss.cutoff.map_or(40, |cutoff| cutoff.partitions[0].offsets.end)
@@ -268,6 +269,34 @@ fn a_backup_is_consistent_while_segments_are_written_freed_packed_and_reused() {
         ledger.acked = acknowledged;
         let store = open_checked(&restored, &small(), &mut ledger);
         ledger.check_reads(&store);
+    }
+}
+
+#[test]
+fn a_backup_that_has_lost_its_end_is_rejected_until_the_loss_is_accepted() {
+    let (source, copy) = (killed(20), SimDisk::new(1));
+    backup(Path::new(FOLDER), Path::new("/copy"), &*source, &mut |_, _| {}).unwrap();
+    restore(&source, &copy);
+    let newest = segments(&copy).pop().unwrap();
+    let whole = copy.content(&newest).unwrap();
+    for kept in (4096..whole.iter().rposition(|byte| *byte == BODY[0]).unwrap()).step_by(2048) {
+        let (disk, mut content) = (Arc::new(copy.duplicate()), whole[..kept].to_vec());
+        for bytes in [kept, whole.len()] {
+            content.resize(bytes, 0);
+            disk.replace(&newest, &content);
+            assert!(!verified(&disk, FOLDER, &mut Orders::default()).is_intact());
+            assert!(matches!(open(&disk), Err(OpenError::Damaged { .. })));
+            assert_eq!(disk.content(&newest).unwrap(), content);
+        }
+        backup(Path::new(FOLDER), Path::new("/copy"), &*disk, &mut |_, _| {}).unwrap();
+        assert!(!verified(&disk, "/copy", &mut Orders::default()).is_intact());
+        let loss = accept_loss(Path::new(FOLDER), &*disk, &mut Orders::default()).unwrap();
+        let (store, next) = open(&disk).unwrap();
+        assert!(next < 40 && store.is_restoring().unwrap());
+        assert_eq!(
+            loss.unwrap().offsets(),
+            [format!("orders-0: any offsets from {next} on")]
+        );
     }
 }
 

@@ -1,6 +1,7 @@
 //! The two compatibility guarantees of `docs/compatibility.md`: the release's data directory opens whole, and
 //! its interface is still there. What the release wrote and listed is in `tests/released`.
 
+mod backup;
 mod compaction;
 mod fixture;
 mod format_2;

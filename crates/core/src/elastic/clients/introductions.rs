@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use crate::group::api::Caller;
 use crate::group::model::client::ClientSoftware;
-use crate::limits::{CLIENT_ID_BYTES_REMEMBERED_MAX, INTRODUCTIONS_MAX};
+use crate::limits::{CLIENT_ID_BYTES_REMEMBERED_MAX, INTRODUCTIONS_MAX, reached};
 
 /// Client id and address.
 pub(super) type Fingerprint = (String, String);
@@ -37,7 +37,9 @@ struct Said {
 impl Introductions {
     /// Notes what a client said on a new connection; returns under what, or nothing if it is not remembered.
     pub(super) fn note(&mut self, caller: &Caller) -> Option<Fingerprint> {
-        if caller.client_id.len() > CLIENT_ID_BYTES_REMEMBERED_MAX {
+        if reached::CLIENT_ID_BYTES_REMEMBERED_MAX
+            .when(caller.client_id.len() > CLIENT_ID_BYTES_REMEMBERED_MAX)
+        {
             return None;
         }
         let key = (caller.client_id.clone(), caller.host.clone());
@@ -92,6 +94,7 @@ impl Introductions {
         if self.known.len() < INTRODUCTIONS_MAX {
             return true;
         }
+        reached::INTRODUCTIONS_MAX.count();
         match self.parted.pop_first() {
             Some((_, key)) => self.known.remove(&key).is_some(),
             None => false,

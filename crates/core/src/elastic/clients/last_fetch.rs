@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use crate::cursor::SliceId;
 use crate::ids::TopicId;
-use crate::limits::SLICES_SEEN_MAX;
+use crate::limits::{SLICES_SEEN_MAX, reached};
 
 /// Slices by partition, each with the time of its last fetch, counted in fetches.
 #[derive(Debug, Default)]
@@ -22,7 +22,9 @@ impl LastFetches {
     pub(super) fn note(&mut self, topic: TopicId, partition: i32, slice: SliceId) {
         self.clock += 1;
         let key = (topic, partition);
-        if !self.slices.contains_key(&key) && self.slices.len() >= SLICES_SEEN_MAX {
+        if !self.slices.contains_key(&key)
+            && reached::SLICES_SEEN_MAX.when(self.slices.len() >= SLICES_SEEN_MAX)
+        {
             let oldest = self.slices.iter().min_by_key(|(_, (_, at))| *at);
             if let Some(oldest) = oldest.map(|(key, _)| *key) {
                 self.slices.remove(&oldest);

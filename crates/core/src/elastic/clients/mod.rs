@@ -269,7 +269,8 @@ impl Clients {
     /// Returns the state of a connection, evicting the oldest one if there are too many.
     fn connection(&mut self, connection: Connection) -> &mut ConnectionState {
         if !self.connections.contains_key(&connection)
-            && self.connections.len() >= CONNECTIONS_KNOWN_MAX
+            && crate::limits::reached::CONNECTIONS_KNOWN_MAX
+                .when(self.connections.len() >= CONNECTIONS_KNOWN_MAX)
             && let Some((_, oldest)) = self.connections.pop_first()
         {
             self.forget(oldest);
@@ -304,7 +305,7 @@ impl Clients {
             true => bound.extract_if(.., |(g, _)| g == group).collect(),
             false => Vec::new(),
         };
-        if bound.len() >= CONNECTION_MEMBERS_MAX {
+        if crate::limits::reached::CONNECTION_MEMBERS_MAX.when(bound.len() >= CONNECTION_MEMBERS_MAX) {
             replaced.push(bound.remove(0));
         }
         let member = (group.to_owned(), member_id.to_owned());

@@ -23,7 +23,7 @@ use anabranch_wire::slot::Slot;
 use crate::cursor::{ReadPlan, Record};
 use crate::elastic::{SetAside, SlowRecord};
 use crate::ids::Offset;
-use crate::limits::{SLOW_SEARCH_MS, SLOW_SEARCHES_MAX, SLOW_WAIT_MS_MAX};
+use crate::limits::{SLOW_SEARCH_MS, SLOW_SEARCHES_MAX, SLOW_WAIT_MS_MAX, reached};
 
 /// How long a search delays splits unless a member stalls, in milliseconds. A member that commits one portion
 /// after the other for so long can also hand slots over, and other members may be idle meanwhile.
@@ -98,7 +98,7 @@ impl Suspects {
         let first = *records.first()?;
         let is_one_slot = records.iter().all(|record| record.slot == first.slot);
         let is_set_aside = is_one_slot && former.as_ref().is_some_and(Search::is_live);
-        if self.searches.len() >= SLOW_SEARCHES_MAX {
+        if reached::SLOW_SEARCHES_MAX.when(self.searches.len() >= SLOW_SEARCHES_MAX) {
             self.searches.remove(0);
         }
         self.searches.push(Search {

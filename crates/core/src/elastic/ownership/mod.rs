@@ -191,7 +191,9 @@ impl Ownership {
         };
         let was_split = self.splits.get(group.id, tp).is_some();
         let live = &mut self.split_mut(group.id, tp).live;
-        let (result, has_changed) = group.edit_cursor(tp, live, world, operations)?;
+        let epoch = group.topics().leader_epoch();
+        let (result, has_changed) =
+            group.edit_cursor(tp, live, world, |step| operations(step.after_restore(epoch)))?;
         if !group.view().is_split(tp) {
             self.splits.remove(group.id, tp);
             if was_split {

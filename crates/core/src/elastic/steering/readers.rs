@@ -12,7 +12,7 @@ use crate::group::model::client::ClientSoftware;
 use crate::group::state::Member;
 use crate::group::{Caller, Connection};
 use crate::ids::Offset;
-use crate::limits::{CLIENT_ID_BYTES_REMEMBERED_MAX, FETCHES_WATCHED_MAX};
+use crate::limits::{CLIENT_ID_BYTES_REMEMBERED_MAX, FETCHES_WATCHED_MAX, reached};
 
 /// One partition of a Fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -141,7 +141,8 @@ impl Readers {
         tp: TopicPartition,
     ) -> Option<&mut Watched> {
         if self.get(caller.connection, tp).is_none() {
-            if self.watched >= FETCHES_WATCHED_MAX || caller.client_id.len() > CLIENT_ID_BYTES_REMEMBERED_MAX
+            if reached::FETCHES_WATCHED_MAX.when(self.watched >= FETCHES_WATCHED_MAX)
+                || caller.client_id.len() > CLIENT_ID_BYTES_REMEMBERED_MAX
             {
                 return None;
             }

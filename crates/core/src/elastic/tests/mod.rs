@@ -29,6 +29,7 @@ mod outside_readers;
 mod partition_end;
 mod placements;
 mod planning;
+mod restore;
 mod revoke;
 mod seeks_during_moves;
 mod sharers;

@@ -30,6 +30,7 @@ use crate::group::state::{ClassicMember, Held, Member, MemberState, Partitions, 
 use crate::group::step::Step;
 use crate::group::timers::{TimerKey, TimerKind};
 use crate::group::topics::Topics;
+use crate::limits::reached;
 
 /// From this version on, a new dynamic member must come again with the id it is given (KIP-394).
 const MEMBER_ID_REQUIRED_SINCE: i16 = 4;
@@ -151,7 +152,7 @@ impl<H: Hooks> GroupCoordinator<H> {
                 .instance_id
                 .as_ref()
                 .is_some_and(|id| consumer.instances.contains_key(id));
-        if !known && consumer.members.len() >= self.settings.size_max {
+        if !known && reached::GROUP_MEMBERS_MAX.when(consumer.members.len() >= self.settings.size_max) {
             return Err(ErrorCode::GroupMaxSizeReached);
         }
         Ok(())

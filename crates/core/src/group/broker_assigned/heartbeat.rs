@@ -18,6 +18,7 @@ use crate::group::step::{Effects, Step};
 use crate::group::timers::{TimerKey, TimerKind};
 use crate::group::topics::Topics;
 use crate::ids::{Now, TopicId};
+use crate::limits::reached;
 
 /// Joins, or joins again.
 const JOIN: i32 = 0;
@@ -73,12 +74,12 @@ impl<H: Hooks> GroupCoordinator<H> {
             .member_id
             .len()
             .max(request.instance_id.as_ref().map_or(0, String::len));
-        if longest > self.settings.member_id_bytes_max {
+        if reached::MEMBER_ID_BYTES_MAX.when(longest > self.settings.member_id_bytes_max) {
             return invalid("the member id or instance id is too long");
         }
         let names = request.topic_names.iter().flatten().map(String::len);
         let subscription = names.sum::<usize>() + request.rack_id.as_ref().map_or(0, String::len);
-        if subscription > self.settings.member_metadata_bytes_max {
+        if reached::MEMBER_METADATA_BYTES_MAX.when(subscription > self.settings.member_metadata_bytes_max) {
             return invalid("the subscription is too long: it names too many topics");
         }
         if is_empty(&request.instance_id) || is_empty(&request.rack_id) {
@@ -210,7 +211,7 @@ impl<H: Hooks> GroupCoordinator<H> {
             self.ensure_consumer(step, group);
         } else if self.consumer(group).is_none() {
             let text = format!("there is no group {group:?}: join with epoch 0");
-            return Err(Refused::new(ErrorCode::GroupIdNotFound, text));
+            return Err(Refused::new(step.missing_group_error(), text));
         }
         Ok(())
     }
@@ -224,7 +225,7 @@ impl<H: Hooks> GroupCoordinator<H> {
                 .instance_id
                 .as_ref()
                 .is_some_and(|id| consumer.instances.contains_key(id));
-        if !known && consumer.members.len() >= self.settings.size_max {
+        if !known && reached::GROUP_MEMBERS_MAX.when(consumer.members.len() >= self.settings.size_max) {
             let text = format!("the group has its maximum of {} members", self.settings.size_max);
             return Err(Refused::new(ErrorCode::GroupMaxSizeReached, text));
         }

@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 
 use crate::group::ids::fresh_part;
-use crate::limits::MEMBER_IDS_OFFERED_MAX;
+use crate::limits::{MEMBER_IDS_OFFERED_MAX, reached};
 
 /// The newest ids that were offered, oldest first. Volatile: after a restart a client that comes with one begins anew.
 #[derive(Debug, Default)]
@@ -17,7 +17,7 @@ pub(in crate::group) struct PendingIds {
 impl PendingIds {
     /// This id is handed out. The oldest one is forgotten if there are too many.
     pub(in crate::group) fn offer(&mut self, id: &str) {
-        if self.ids.len() >= MEMBER_IDS_OFFERED_MAX {
+        if reached::MEMBER_IDS_OFFERED_MAX.when(self.ids.len() >= MEMBER_IDS_OFFERED_MAX) {
             self.ids.pop_front();
         }
         self.ids.extend(fresh_part(id));

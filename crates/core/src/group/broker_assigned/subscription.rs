@@ -10,6 +10,7 @@ use crate::group::settings::GroupSettings;
 use crate::group::state::Member;
 use crate::group::topics::Topics;
 use crate::ids::TopicId;
+use crate::limits::reached;
 use crate::security::Operation;
 use anabranch_wire::ErrorCode;
 
@@ -24,7 +25,7 @@ impl Regexes {
     /// Refuses a pattern that is no regular expression or too large.
     pub(crate) fn check(pattern: &str, settings: &GroupSettings) -> Result<(), Refused> {
         let refused = |reason: String| Refused::new(ErrorCode::InvalidRegularExpression, reason);
-        if pattern.len() > settings.regex_bytes_max {
+        if reached::SUBSCRIPTION_REGEX_BYTES_MAX.when(pattern.len() > settings.regex_bytes_max) {
             let (len, max) = (pattern.len(), settings.regex_bytes_max);
             return Err(refused(format!(
                 "the regular expression has {len} bytes, at most {max} are allowed"
@@ -125,4 +126,8 @@ fn build(pattern: &str, settings: &GroupSettings) -> Result<Regex, regex::Error>
         .size_limit(settings.regex_compiled_bytes_max)
         .dfa_size_limit(settings.regex_compiled_bytes_max)
         .build()
+        .inspect_err(|error| {
+            reached::SUBSCRIPTION_REGEX_COMPILED_BYTES_MAX
+                .when(matches!(error, regex::Error::CompiledTooBig(_)));
+        })
 }

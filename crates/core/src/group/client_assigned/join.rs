@@ -14,6 +14,7 @@ use crate::group::join::refused_join;
 use crate::group::state::GenerationMember;
 use crate::group::step::Step;
 use crate::group::timers::TimerKind;
+use crate::limits::reached;
 
 /// From this version on, a new dynamic member must come again with the id it is given (KIP-394).
 const MEMBER_ID_REQUIRED_SINCE: i16 = 4;
@@ -57,7 +58,7 @@ impl Barrier {
         request: &JoinGroup,
     ) -> Result<String, ErrorCode> {
         let id = request.member_id.as_str();
-        if !self.accepts(id, context.settings.size_max) {
+        if reached::GROUP_MEMBERS_MAX.when(!self.accepts(id, context.settings.size_max)) {
             return Err(ErrorCode::GroupMaxSizeReached);
         }
         if !self.supports(request) {

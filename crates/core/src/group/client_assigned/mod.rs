@@ -356,6 +356,15 @@ impl<H: Hooks> GroupCoordinator<H> {
         step.effects
     }
 
+    /// Removes all members of a group with a client leader.
+    pub(super) fn empty_barrier(&mut self, step: &mut Step<'_>, group: &str) {
+        self.at_barrier(step, group, |barrier, context| {
+            for id in barrier.members.keys().cloned().collect::<Vec<_>>() {
+                barrier.remove_member(context, &id);
+            }
+        });
+    }
+
     /// A deadline of a group with a client leader.
     pub(super) fn barrier_timer(&mut self, step: &mut Step<'_>, key: &TimerKey) {
         self.at_barrier(step, &key.group, |barrier, context| match key.kind {

@@ -11,6 +11,7 @@ use crate::group::coordinator::GroupCoordinator;
 use crate::group::hooks::Hooks;
 use crate::group::step::Step;
 use crate::group::timers::TimerKind;
+use crate::limits::reached;
 
 impl<H: Hooks> GroupCoordinator<H> {
     /// SyncGroup.
@@ -112,7 +113,8 @@ impl Barrier {
     ) -> Result<(), ErrorCode> {
         let is_leader = self.leader.as_deref() == Some(request.member_id.as_str());
         let size: usize = request.assignments.iter().map(|(_, bytes)| bytes.len()).sum();
-        if is_leader && size > context.settings.assignment_bytes_max {
+        if is_leader && reached::GROUP_ASSIGNMENT_BYTES_MAX.when(size > context.settings.assignment_bytes_max)
+        {
             return Err(ErrorCode::InvalidRequest);
         }
         if let Some(player) = self.members.get_mut(&request.member_id)

@@ -23,6 +23,7 @@ use crate::group::step::{Effects, Step};
 use crate::group::timers::{TimerKey, TimerKind};
 use crate::group::topics::{TopicView, Topics};
 use crate::ids::Now;
+use crate::limits::reached;
 
 /// Members of the consumer protocol may commit from this version on: the field then means a member epoch.
 const MEMBER_EPOCH_SINCE: i16 = 9;
@@ -229,7 +230,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         let length = partition.metadata.as_ref().map_or(0, String::len);
         if !(0..found.partitions).contains(&partition.partition) {
             ErrorCode::UnknownTopicOrPartition
-        } else if length > self.settings.offset_metadata_bytes_max {
+        } else if reached::COMMIT_METADATA_BYTES_MAX.when(length > self.settings.offset_metadata_bytes_max) {
             ErrorCode::OffsetMetadataTooLarge
         } else if partition.offset < -2 {
             // kafkajs commits -1 (latest) or -2 (earliest) to reset an offset that is out of range.

@@ -20,6 +20,7 @@ use crate::group::state::PendingOffset;
 use crate::group::step::{Effects, Step};
 use crate::group::topics::Topics;
 use crate::ids::Now;
+use crate::limits::reached;
 use crate::txn::Claim;
 
 impl<H: Hooks> GroupCoordinator<H> {
@@ -56,7 +57,7 @@ impl<H: Hooks> GroupCoordinator<H> {
                 .iter()
                 .all(|one| one.producer_id != producer_id)
         };
-        if staged.keys().filter(is_new).count() > room {
+        if reached::TRANSACTION_OFFSETS_MAX.when(staged.keys().filter(is_new).count() > room) {
             return (
                 answer_all(request, ErrorCode::InvalidCommitOffsetSize),
                 step.effects,

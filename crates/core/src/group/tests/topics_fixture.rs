@@ -7,6 +7,7 @@ use crate::ids::TopicId;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TestTopics {
     rows: Vec<(String, TopicId, i32)>,
+    pub(crate) leader_epoch: i32,
     /// Ends of logs.
     pub(crate) ends: std::collections::BTreeMap<(TopicId, i32), i64>,
     /// The start of all logs.
@@ -59,6 +60,10 @@ impl TestTopics {
 }
 
 impl Topics for TestTopics {
+    fn leader_epoch(&self) -> i32 {
+        self.leader_epoch
+    }
+
     fn by_name(&self, name: &str) -> Option<TopicView<'_>> {
         self.rows.iter().find(|row| row.0 == name).map(view)
     }

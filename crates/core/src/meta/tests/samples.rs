@@ -114,6 +114,7 @@ pub(crate) fn every_kind() -> Vec<(Command, &'static str)> {
             },
             "Addressed",
         ),
+        (Command::Restored { leader_epoch: 1_000 }, "Restored"),
     ]
 }
 

@@ -236,3 +236,20 @@ fn a_disk_that_fills_up_during_a_pass_pauses_it_and_keeps_no_unfinished_file() {
         assert_compacted(rig, "with space again");
     });
 }
+
+#[test]
+fn a_pass_whose_output_fits_frees_a_disk_that_is_low_on_space() {
+    let mut rig = Rig::new(EAGER);
+    write_some(&mut rig, &mut Rng::new(1), 100);
+    rig.disk.set_capacity(1 << 30);
+    rig.store().tick();
+    let used = (1 << 30) - rig.store().space().free_bytes;
+    rig.disk.set_capacity(used + (56 << 10));
+    rig.store().tick();
+    assert!(rig.store().space().low);
+    rig.clean_after(1);
+    assert_compacted(&rig, "with little space");
+    rig.maintain();
+    rig.store().tick();
+    assert!(!rig.store().space().low);
+}

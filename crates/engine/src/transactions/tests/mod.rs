@@ -2,6 +2,7 @@
 
 mod offsets;
 mod reads;
+mod restore;
 mod rules;
 
 use std::collections::BTreeMap;

@@ -1,6 +1,6 @@
 //! Fencing, retries, timeouts and limits.
 
-use anabranch_core::limits::{PRODUCERS_PER_LOG_MAX, TRANSACTION_PARTITIONS_MAX};
+use anabranch_core::limits::TRANSACTION_PARTITIONS_MAX;
 use anabranch_core::meta::Command;
 use anabranch_core::txn::Protocol::{V1, V2};
 use anabranch_core::txn::{Ending, TxnChange};
@@ -227,13 +227,40 @@ fn limits_are_named() {
 }
 
 #[test]
+fn an_application_with_an_id_for_each_transaction_evicts_its_own() {
+    let (mut disk, mut engine, logs) = start(&[]);
+    let limit = Command::SetConfigs {
+        resource: anabranch_core::meta::Resource::Broker,
+        configs: [("transactional.ids.max".to_owned(), "10".to_owned())].into(),
+    };
+    let ((), _) = engine.update(at(1), |update| update.run(vec![limit]));
+    let mut quiet = Producer::new(&mut engine, "quiet", V1);
+    let mut open = Producer::new(&mut engine, "sink-0", V2);
+    let mut used = Producer::new(&mut engine, "sink-1", V2);
+    open.send(&mut engine, logs[0], 1, 1);
+    used.send(&mut engine, logs[0], 1, 1);
+    used.end(&mut engine, true).unwrap();
+    for checkpoint in 2..30 {
+        init(&mut engine, &format!("sink-{checkpoint}"), 1, None).unwrap();
+        if checkpoint % 10 == 0 {
+            engine = restart(&mut disk, engine, checkpoint == 20);
+        }
+    }
+    assert_eq!(engine.node().transactions().iter().len(), 10);
+    assert_eq!(used.end(&mut engine, false), Err(InvalidProducerIdMapping));
+    assert_eq!(open.end(&mut engine, true), Ok(()));
+    quiet.send(&mut engine, logs[0], 1, 1);
+    assert_eq!(quiet.end(&mut engine, true), Ok(()));
+}
+
+#[test]
 fn idle_ids_expire_but_an_open_transaction_keeps_its_id_and_its_sequence_numbers() {
     let (_, mut engine, logs) = start(&[]);
     let mut idle = Producer::new(&mut engine, "idle", V1);
     let mut busy = Producer::new(&mut engine, "busy", V1);
     let mut retry = busy.clone();
     busy.send(&mut engine, logs[0], 1, 1);
-    for id in 0..=PRODUCERS_PER_LOG_MAX as i64 {
+    for id in 0..=2_000 {
         let (header, bytes) = batch(1, 1, Some((5_000 + id, 0)));
         engine.append(at(3), logs[0], &header, bytes).unwrap();
     }

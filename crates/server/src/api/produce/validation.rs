@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use anabranch_core::limits::{
     DECOMPRESSED_BATCH_BYTES_MAX, RECOMPRESSION_GROWTH_BYTES_MAX, RECORD_ERRORS_MAX,
-    VALIDATION_INLINE_BYTES_MAX, VALIDATION_STEP_BYTES_MAX, VALIDATION_THREADS_MAX,
+    VALIDATION_INLINE_BYTES_MAX, VALIDATION_STEP_BYTES_MAX, VALIDATION_THREADS_MAX, reached,
 };
 use anabranch_engine::validation::{Allowance, Produced, validate};
 use anabranch_wire::batch::{BatchError, Compression, InvalidBatch};
@@ -175,6 +175,11 @@ impl Validation {
                         return true;
                     }
                     Err(error) => {
+                        let is_too_large = matches!(
+                            error,
+                            InvalidBatch::Batch(BatchError::DecompressedTooLarge { .. })
+                        );
+                        reached::DECOMPRESSED_BATCH_BYTES_MAX.when(is_too_large);
                         if let InvalidBatch::Records(violations) = &error {
                             self.record_errors_left -= violations.listed.len();
                         }
