@@ -44,3 +44,11 @@ test("words follow the number", () => {
   assert.equal(text.plural(2048, "slot"), "2,048 slots");
   assert.equal(text.stamp(-1), "–");
 });
+
+test("a slice offset keeps its log offset, also where a double would round it", () => {
+  assert.deepEqual(text.offset("3001"), { value: 3001, note: "" });
+  for (const slice of [1n, 131_071n]) {
+    const typed = String((slice << 46n) + 3001n);
+    assert.deepEqual(text.offset(typed), { value: 2 ** 46 + 3001, note: "A slice offset: its log offset is 3,001." });
+  }
+});

@@ -3,7 +3,7 @@ long, a record that cannot be worked on."""
 
 import time
 
-from ..errors import Failure, Late
+from ..errors import Late
 from ..workers import FENCED_SECONDS, SOON_SECONDS, Workers, now_us
 from . import console
 from .elastic import PLAIN, RECORDS, SESSION, SESSION_MS, elastic
@@ -201,18 +201,7 @@ def poison(context):
     crew.until(10, "the group is seen to stand at that record", lambda: committed() == at)
     check(crew.moves() <= 8, lambda: f"{crew.moves()} moves: {crew.story()}")
     admin = f"http://{context.broker.host}:{context.broker.port + 1}"
-
-    def skip():
-        try:
-            console.run(context, "group", "skip", crew.group, crew.topic, str(at), "--admin", admin)
-        except Failure as failure:
-            # Its member was just removed. The manual says to ask again when the next one stalls at it.
-            if "no member has an uncommitted record of it" in str(failure):
-                return False
-            raise
-        return True
-
-    crew.until(FENCED_SECONDS, "the record is skipped", skip)
+    console.run(context, "group", "skip", crew.group, crew.topic, str(at), "--admin", admin)
     crew.until(FENCED_SECONDS, "all but that record is done", lambda: crew.judge().missing() == [(0, at)])
     del crew.written[0, at]
     crew.check()

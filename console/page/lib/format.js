@@ -110,3 +110,16 @@ export function brief(whole, length = 18) {
   if (id.length <= length) return id;
   return `${id.slice(0, length - 7)}…${id.slice(-6)}`;
 }
+
+/**
+ * Reads an offset that was typed. A double cannot hold every slice offset, so a large slice id is replaced by 1.
+ * @param {string} typed
+ * @returns {{ value: number, note: string }} The number for the API, and how a slice offset is understood.
+ */
+export function offset(typed) {
+  const first = 1n << 46n;
+  const exact = /^\d+$/.test(typed) ? BigInt(typed) : 0n;
+  if (exact < first) return { value: Number(typed), note: "" };
+  const value = Number.isSafeInteger(Number(exact)) ? exact : first + (exact % first);
+  return { value: Number(value), note: `A slice offset: its log offset is ${whole.format(exact % first)}.` };
+}

@@ -159,7 +159,7 @@ export async function resetDialog(app, name) {
     const wanted = order(executing);
     put(command, cli.reset(name, wanted));
     const reset = await post(["groups", name, "reset"], wanted, askToken);
-    result.replaceChildren(steps(reset.steps));
+    result.replaceChildren(to.value === "offset" ? text.offset(value.value).note : "", steps(reset.steps));
     return reset.steps;
   }
 
@@ -194,6 +194,7 @@ export async function resetDialog(app, name) {
 function target(kind, value) {
   if (kind === "earliest" || kind === "latest") return kind;
   if (value === "") throw new Error("enter a value to reset to");
+  if (kind === "offset") return { offset: text.offset(value).value };
   return { [kind]: kind === "time_ms" ? new Date(value).getTime() : Number(value) };
 }
 

@@ -162,19 +162,22 @@ function searchForm(submit) {
   const header = h("input", { placeholder: "name or name=text" });
   const partition = h("input", { type: "number", min: 0, placeholder: "all", class: "small" });
   const from = select(STARTS, { on: { change: () => showStart() } });
-  const offset = h("input", { type: "number", min: 0, required: true, class: "small" });
+  const offset = h("input", { type: "number", min: 0, required: true, class: "small", on: { input: () => showStart() } });
+  const note = h("span", { class: "quiet" });
   const time = h("input", { type: "datetime-local", step: 1, required: true });
   const [offsetField, timeField] = [field("First offset", offset), field("First time", time)];
   const element = h(
     "form",
     { class: "fields", on: { submit: (event) => { event.preventDefault(); submit(); } } },
     field("Key contains", key), h("label", { class: "check" }, exact, "whole key"), field("Value contains", value), field("Header", header),
-    field("Partition", partition), field("Start at", from), offsetField, timeField,
+    field("Partition", partition), field("Start at", from), offsetField, note, timeField,
     h("button", { class: "action main", type: "submit" }, "Search"),
   );
 
   function showStart() {
     offsetField.hidden = offset.disabled = from.value !== "offset";
+    put(note, offset.disabled ? "" : text.offset(offset.value).note);
+    note.hidden = note.textContent === "";
     timeField.hidden = time.disabled = from.value !== "time_ms";
   }
 
@@ -191,7 +194,7 @@ function searchForm(submit) {
         header_value: contains || undefined,
         partition: partition.value === "" ? undefined : Number(partition.value),
         oldest_first: from.value !== "newest",
-        offset: offset.disabled ? undefined : Number(offset.value),
+        offset: offset.disabled ? undefined : text.offset(offset.value).value,
         time_ms: time.disabled ? undefined : new Date(time.value).getTime(),
       };
     },

@@ -182,8 +182,10 @@ impl Bundle {
 
 fn gather(bundle: &mut Bundle, subject: &Subject) {
     bundle.json("version.json", &version());
+    let mut url = subject.admin.clone();
     match subject.settings() {
         Ok(resolved) => {
+            url = subject.addresses(&resolved.settings);
             bundle.json("settings.json", &shown(&resolved));
             let report = doctor::examine(&resolved, subject);
             bundle.json("doctor.json", &report);
@@ -193,7 +195,7 @@ fn gather(bundle: &mut Bundle, subject: &Subject) {
             bundle.missing.push(missing);
         }
     }
-    match Admin::connect(&subject.connection) {
+    match url.connect_broker(true) {
         Ok(admin) => {
             bundle.take("cluster.json", cluster(&admin));
             bundle.take("topics.json", topics(&admin));
@@ -202,7 +204,7 @@ fn gather(bundle: &mut Bundle, subject: &Subject) {
             .missing
             .push(format!("cluster.json, topics.json: {}", failure.message)),
     }
-    match subject.admin.open() {
+    match url.open() {
         Ok(api) => ask(bundle, &api),
         Err(failure) => bundle.missing.push(format!(
             "groups, decisions.json, metrics.txt: {}",

@@ -3,7 +3,7 @@
 use clap::builder::styling::{AnsiColor, Style, Styles};
 use clap::{Parser, Subcommand};
 
-use crate::client::{AdminUrl, ClientFile, Connection, Early};
+use crate::client::{AdminUrl, ClientFile, Connection, Early, Invocation};
 use crate::failure::{Failure, Outcome};
 use crate::output::Format;
 use crate::{
@@ -124,13 +124,21 @@ impl Cli {
     ///
     /// # Errors
     /// A broker was named for a command that talks to none.
-    pub(crate) fn settled(mut self) -> Outcome<Cli> {
-        if let Command::Demo(args) = &mut self.command {
-            args.complete(&self.early)?;
-            return Ok(self);
-        }
+    pub(crate) fn settled(mut self, matches: &clap::ArgMatches) -> Outcome<Cli> {
         let file = self.command.file_for_http();
         let is_over_http = file.is_some();
+        let invocation = Invocation {
+            has_flag: matches.subcommand().is_some_and(|(_, command)| {
+                command.ids().any(|id| id == "admin")
+                    && command.value_source("admin") == Some(clap::parser::ValueSource::CommandLine)
+            }),
+            is_http_only: is_over_http,
+            format: self.format,
+        };
+        if let Command::Demo(args) = &mut self.command {
+            args.complete(&self.early, invocation)?;
+            return Ok(self);
+        }
         let mut for_http = file
             .filter(|_| self.early.suits_http())
             .map(|file| Connection::of(None, Vec::new(), file));
@@ -142,7 +150,7 @@ impl Cli {
                 connection.complete(&self.early, &Connection::of_environment())?;
                 let connection = connection.clone();
                 if let Some(admin) = self.command.admin() {
-                    admin.complete(&connection);
+                    admin.complete(&connection, invocation);
                 }
             }
             (None, Some(flag)) if is_over_http => {

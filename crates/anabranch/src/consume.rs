@@ -52,7 +52,7 @@ const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct Args {
     /// The topic to read.
     topic: String,
-    /// Where to start: start, end, an offset, -N for the last N of each partition, or a time: 2026-01-31T12:00 (UTC unless it has an offset), -1h30m, @SECONDS or @MILLISECONDS since 1970.
+    /// Where to start: start, end, a log offset or slice offset, -N for the last N of each partition, or a time: 2026-01-31T12:00 (UTC unless it has an offset), -1h30m, @SECONDS or @MILLISECONDS since 1970.
     #[arg(
         short = 'o',
         long,
@@ -110,7 +110,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
     if let From::Time(ms) = args.from {
         output::note(&crate::time::understood(ms), format);
     }
-    let mut reader = Reader::start(args, layout)?;
+    let mut reader = Reader::start(args, layout, format)?;
     let read = reader.read().and_then(|()| reader.all_was_read());
     let closed = reader.close();
     read.and(closed)
@@ -136,9 +136,9 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    fn start(args: &'a Args, layout: Layout) -> Outcome<Reader<'a>> {
+    fn start(args: &'a Args, layout: Layout, format: Format) -> Outcome<Reader<'a>> {
         let admin = Admin::open(&args.connection)??;
-        let plan = position::plan(&admin, &args.topic, &args.partitions, args.from)?;
+        let plan = position::plan(&admin, &args.topic, &args.partitions, args.from, format)?;
         let consumer = connect(args)?;
         let remaining = match &args.group {
             Some(_) => {
@@ -297,6 +297,8 @@ impl<'a> Reader<'a> {
                     "offset out of range in topic \"{topic}\": older records were deleted"
                 )))
             }
+            // librdkafka looks up the coordinator of its group id even if it never joins or commits.
+            Some(RDKafkaErrorCode::GroupAuthorizationFailed) if self.args.group.is_none() => Ok(()),
             _ => Err(failed("read", error)),
         }
     }

@@ -42,7 +42,7 @@ use self::play::{Played, Script};
 use self::report::{Facts, Report};
 use self::screen::Screen;
 use self::workload::Workload;
-use crate::client::{AdminUrl, ClientFile, Connection, Early, property};
+use crate::client::{AdminUrl, ClientFile, Connection, Early, Invocation, property};
 use crate::failure::{Failure, Outcome};
 use crate::number::number;
 use crate::output::grouped;
@@ -158,11 +158,22 @@ pub(crate) struct Args {
 impl Args {
     /// Takes in the flags before the command. The environment's broker is left alone: nobody wants a demo there by
     /// accident.
-    pub(crate) fn complete(&mut self, early: &Early) -> Outcome {
+    pub(crate) fn complete(&mut self, early: &Early, invocation: Invocation) -> Outcome {
         let properties = std::mem::take(&mut self.properties);
         self.connection = Connection::of(self.running_broker.take(), properties, self.file.clone());
         self.connection.complete(early, &Connection::default())?;
-        self.admin.complete(&self.connection);
+        self.admin.complete(&self.connection, invocation);
+        if self.connection.is_named() && !self.upstream.is_empty() {
+            return Err(Failure::usage(
+                "--upstream starts a node, and does not go with a running broker",
+            ));
+        }
+        if invocation.has_flag && !self.connection.is_named() {
+            return Err(
+                Failure::usage("--admin is for a running broker, and the demo would start its own")
+                    .hint("name that broker with --bootstrap HOST:PORT"),
+            );
+        }
         Ok(())
     }
 

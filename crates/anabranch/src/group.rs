@@ -79,7 +79,7 @@ enum GroupCommand {
     Pause(elastic::GroupArgs),
     /// Split a group again where that helps: ends a pause, and clears the broker's mark that it is not to be split.
     Resume(elastic::GroupArgs),
-    /// Skip a record at which a member of the group is stalled.
+    /// Keep one record from a group, with or without members.
     Skip(elastic::SkipArgs),
     /// Show what would be decided about a group now, without doing it.
     Plan(elastic::GroupArgs),
@@ -88,22 +88,25 @@ enum GroupCommand {
 }
 
 pub(crate) fn run(args: &Args, format: Format) -> Outcome {
-    let kafka = || Admin::connect(&args.connection);
+    let only_reads = matches!(
+        args.command,
+        GroupCommand::List { .. } | GroupCommand::Describe(_)
+    );
+    let kafka = || args.admin.connect_broker(only_reads);
     let api = || args.admin.open();
     match &args.command {
         GroupCommand::List { regex } => list::run(&kafka()?, regex.as_deref(), format),
         GroupCommand::Describe(what) => {
-            let slices = shares::Slices::of(&args.admin, &args.connection)?;
-            describe::run(&kafka()?, &slices, what, format)
+            describe::run(&kafka()?, &shares::Slices::of(&args.admin)?, what, format)
         }
-        GroupCommand::Reset(args) => reset::run(&kafka()?, args, format),
+        GroupCommand::Reset(what) => reset::run(&kafka()?, &args.admin, what, format),
         GroupCommand::Delete { groups } => delete(&kafka()?, groups, format),
         GroupCommand::Config { group, changes } => config(&kafka()?, group, changes, format),
         GroupCommand::Split(what) => elastic::move_slots(&api()?, "split", what, format),
         GroupCommand::Merge(what) => elastic::move_slots(&api()?, "merge", what, format),
         GroupCommand::Pause(what) => elastic::switch(&api()?, "pause", what.name(), format),
         GroupCommand::Resume(what) => elastic::switch(&api()?, "resume", what.name(), format),
-        GroupCommand::Skip(what) => elastic::skip(&api()?, what, format),
+        GroupCommand::Skip(what) => elastic::skip(&args.admin, what, format),
         GroupCommand::Plan(what) => elastic::plan(&api()?, what, format),
         GroupCommand::Explain(what) => elastic::explain(&api()?, what, format),
     }

@@ -20,6 +20,11 @@ where
     }
 }
 
+/// Says how a slice offset was understood.
+pub(crate) fn slice_offset_note(given: i64, log_offset: i64) -> String {
+    format!("note: {given} is a slice offset; its log offset, the lower 46 bits, is {log_offset}")
+}
+
 fn expected<T: Display>(what: &str, range: &impl RangeBounds<T>) -> String {
     match (range.start_bound(), range.end_bound()) {
         (Bound::Included(from), Bound::Included(upto)) => {

@@ -128,12 +128,15 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
         | TopicCommand::Delete { names } => check_count(names)?,
         _ => {}
     }
-    let admin = Admin::connect(&args.connection)?;
+    let admin = args.admin.connect_broker(matches!(
+        args.command,
+        TopicCommand::Describe(_) | TopicCommand::List(_)
+    ))?;
     match &args.command {
         TopicCommand::Queues(_) => Ok(()),
         TopicCommand::Create(args) => create(&admin, args, format),
         TopicCommand::List(args) => list(&admin, args, format),
-        TopicCommand::Describe(what) => describe::run((&args.connection, &args.admin), &admin, what, format),
+        TopicCommand::Describe(what) => describe::run(&args.admin, &admin, what, format),
         TopicCommand::Alter(args) => alter(&admin, args, format),
         TopicCommand::Delete { names } => {
             let results = admin.delete_topics(names)?;

@@ -20,6 +20,8 @@ pub struct Sieve {
     start: Offset,
     to: Offset,
     rule: SlotRule,
+    /// Single records that are left out, in ascending order.
+    skipped: Option<Arc<[Offset]>>,
 }
 
 impl Sieve {
@@ -31,7 +33,13 @@ impl Sieve {
             start: NEVER,
             to,
             rule: SlotRule::ByBatch,
+            skipped: None,
         }
+    }
+
+    /// Leaves out the records at these offsets, which must ascend.
+    pub(crate) fn leave_out(&mut self, offsets: impl Iterator<Item = Offset>) {
+        self.skipped = Some(offsets.collect::<Arc<[_]>>()).filter(|all| !all.is_empty());
     }
 
     /// Returns the slice with `rule` for the slots of records without a key.
@@ -59,7 +67,11 @@ impl Sieve {
     /// Whether the record belongs to the slice.
     #[inline]
     pub fn keeps(&self, slot: Slot, offset: Offset) -> bool {
-        (self.from[slot.index()] <= offset) & (offset < self.to)
+        let is_skipped = self
+            .skipped
+            .as_ref()
+            .is_some_and(|all| all.binary_search(&offset).is_ok());
+        (self.from[slot.index()] <= offset) & (offset < self.to) & !is_skipped
     }
 
     /// The offset from which on the slot belongs to the slice; [`Offset::MAX`] if it never does.

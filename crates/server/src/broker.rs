@@ -40,6 +40,7 @@ use crate::budget::Budget;
 use crate::clock::Clock;
 use crate::compaction::CleanerTotals;
 use crate::connection::Shared;
+use crate::discovery::Discovery;
 use crate::exposition::Insight;
 use crate::fetch_wait::FetchWaits;
 use crate::group_clock::GroupClock;
@@ -84,6 +85,7 @@ pub(crate) struct Broker {
     pub(crate) clock: Clock,
     pub(crate) cluster_id: String,
     pub(crate) node_id: i32,
+    pub(crate) discovery: Discovery,
     /// The settings at the start, for those that cannot change: they are read without the lock.
     pub(crate) at_start: BrokerSettings,
     pub(crate) data_dir: PathBuf,
@@ -175,6 +177,7 @@ impl Broker {
                 armed: None,
             }),
             store,
+            discovery: Discovery::new(upstream.as_ref().map(|_| cluster_id.as_str())),
             upstream,
             scans,
             fetch_sessions: Mutex::new(FetchSessions::new(at_start.fetch_sessions_max)),

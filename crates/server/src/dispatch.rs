@@ -352,6 +352,9 @@ fn route(mut call: Call<'_>, incoming: &Incoming) -> Result<Pending, Close> {
         metadata, offsets, partitions, produce, producers, quorum, quotas, sasl, topics, transaction_admin,
         transactions, users,
     };
+    if let Some(response) = crate::discovery::respond(&call, incoming) {
+        return response;
+    }
     if call.broker.upstream.is_some() {
         call = match upstream::api::route(call, incoming) {
             ControlFlow::Break(handled) => return handled,

@@ -6,8 +6,10 @@ mod connections;
 use std::sync::Arc;
 
 use axum::Router;
+use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::middleware;
+use axum::response::IntoResponse;
 use axum::routing::get;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
@@ -47,6 +49,7 @@ fn routes(shared: Arc<Shared>, admin: Admin) -> Router {
         let ready = readiness(&shared, &broker, uri.query() == Some("verbose"));
         async move { ready }
     };
+    let alive = get(liveness).with_state(Arc::clone(admin.door()));
     let metrics = get(exposition::handle).with_state(Arc::clone(admin.door()));
     let restrict = middleware::from_fn_with_state(Arc::clone(admin.door()), crate::upstream::http::restrict);
     let known_host = middleware::from_fn_with_state(admin.guard(), known_host);
@@ -59,10 +62,18 @@ fn routes(shared: Arc<Shared>, admin: Admin) -> Router {
         .route_layer(authorize.clone())
         .layer(known_host);
     Router::new()
-        .route("/healthz", get(|| async { "ok\n" }))
+        .route("/healthz", alive)
         .route("/readyz", get(ready))
         .route("/metrics", metrics.route_layer(authorize))
         .merge(pages)
+}
+
+async fn liveness(State(door): State<Door>) -> impl IntoResponse {
+    let broker = admin::routes::broker(&door).ok();
+    (
+        broker.map(|broker| [(crate::discovery::ID_HEADER, broker.discovery.id.clone())]),
+        "ok\n",
+    )
 }
 
 /// Answers `/readyz`. A broker that only rejects records is ready: it serves consumers, and the requests that free space.

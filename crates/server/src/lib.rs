@@ -39,6 +39,7 @@ mod compaction;
 mod config;
 mod connection;
 mod console;
+pub mod discovery;
 mod disk_space;
 mod dispatch;
 mod durable;

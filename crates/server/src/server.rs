@@ -186,6 +186,7 @@ impl Server {
         // Only set once: this is the one broker of this server.
         let _ = door.set(Arc::downgrade(&broker));
         broker.logins.issuers.start(&config.security);
+        broker.discovery.set_http(&config, http_address);
         let upkeep = Arc::new(Notify::new());
         listen_to_store(&broker, &upkeep);
         broker.chore(Engine::note_retention_clock);

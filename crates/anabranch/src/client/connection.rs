@@ -24,6 +24,16 @@ const BOOTSTRAP_DEFAULT: &str = "127.0.0.1:9092";
 /// Patience with the broker if nobody says more.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 
+/// Where an address was named, from weak to strong.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum NamedBy {
+    #[default]
+    Nothing,
+    Environment,
+    File,
+    Flag,
+}
+
 /// The flags that say which broker to talk to; the same for all client commands.
 #[derive(Debug, Clone, Default, clap::Args)]
 #[command(next_help_heading = "Connection")]
@@ -50,6 +60,8 @@ pub(crate) struct Connection {
     /// The properties of the file and of `-X`, once [`Connection::complete`] has read them.
     #[arg(skip)]
     all: Arc<Properties>,
+    #[arg(skip)]
+    pub(super) named_by: NamedBy,
 }
 
 /// The same flags before the command: `anabranch -b HOST:PORT topic list`. They are arguments of their own and not
@@ -141,9 +153,18 @@ impl Connection {
         self.timeout = self.timeout.or(early.timeout);
         let flag = self.bootstrap.take().or_else(|| early.bootstrap.clone());
         // A file's login is not sent to the broker of the environment.
-        self.bootstrap = match self.all.last(&BOOTSTRAP) {
-            Some(listed) if listed.line.is_none() || flag.is_none() => Some(bootstrap_of(listed)?),
-            _ => flag.or_else(|| environment.bootstrap.clone()),
+        (self.bootstrap, self.named_by) = match (self.all.last(&BOOTSTRAP), flag) {
+            (Some(listed), flag) if listed.line.is_none() => {
+                let servers = bootstrap_of(listed)?;
+                if let Some(flag) = flag.filter(|flag| *flag != servers) {
+                    output::say(&format!("note: -X {} replaces --bootstrap {flag}", listed.name));
+                }
+                (Some(servers), NamedBy::Flag)
+            }
+            (_, Some(flag)) => (Some(flag), NamedBy::Flag),
+            (Some(listed), None) => (Some(bootstrap_of(listed)?), NamedBy::File),
+            (None, None) if environment.is_named() => (environment.bootstrap.clone(), NamedBy::Environment),
+            (None, None) => (None, NamedBy::Nothing),
         };
         Ok(())
     }
@@ -218,6 +239,15 @@ impl Connection {
     pub(crate) fn is_local(&self) -> bool {
         self.servers()
             .is_ok_and(|servers| servers.iter().all(|server| is_loopback(&server.host)))
+    }
+
+    /// Returns whether this is the broker that commands use if none is named.
+    pub(super) fn is_default(&self) -> bool {
+        self.servers().is_ok_and(|servers| {
+            servers
+                .iter()
+                .all(|server| server.to_string().replace("localhost", "127.0.0.1") == BOOTSTRAP_DEFAULT)
+        })
     }
 
     pub(super) fn servers(&self) -> Outcome<Vec<Address>> {

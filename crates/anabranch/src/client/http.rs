@@ -42,6 +42,7 @@ pub(crate) struct Wanted<'a> {
 }
 
 /// The address of an HTTP listener.
+#[derive(PartialEq, Eq)]
 pub(super) struct Origin {
     pub(super) is_https: bool,
     /// `HOST:PORT`.
@@ -127,6 +128,15 @@ impl AdminApi {
     /// Where requests go.
     pub(crate) fn base(&self) -> &str {
         &self.base
+    }
+
+    /// Returns the id of the broker behind the listener; `None` for releases up to 0.2.0 and other servers.
+    pub(super) fn instance_id(&self) -> Outcome<Option<String>> {
+        let request = self.agent.get(format!("{}/healthz", self.base)).config();
+        let response = request.timeout_global(Some(self.patience)).build().call();
+        let response = response.map_err(|error| self.unreachable(&error))?;
+        let id = response.headers().get(anabranch_server::discovery::ID_HEADER);
+        Ok(id.and_then(|id| id.to_str().ok()).map(str::to_owned))
     }
 
     /// The metrics in Prometheus's text format.

@@ -23,7 +23,7 @@ pub(crate) use admin::{
     Node, OffsetSpec, PartitionDescription, PartitionOffset, Rule, RuleFilter, TopicDescription,
     TopicPartition, Transaction,
 };
-pub(crate) use admin_url::AdminUrl;
+pub(crate) use admin_url::{AdminUrl, Invocation};
 pub(crate) use connection::{Connection, Early, is_loopback, property};
 pub(crate) use file::{ClientFile, read_text};
 pub(crate) use http::{AdminApi, Wanted};

@@ -3,8 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 
+use anabranch_core::cursor::SliceOffset;
+
 use crate::client::{Admin, OffsetSpec, TopicPartition};
 use crate::failure::{Failure, Outcome};
+use crate::number::slice_offset_note;
+use crate::output::{self, Format};
 use crate::time::{now_ms, parse_time_ms};
 
 /// A place in a partition as a person names it.
@@ -70,10 +74,16 @@ impl Plan {
 }
 
 /// Finds out where to start and where the end is; of all partitions if none is named.
-pub(crate) fn plan(admin: &Admin, topic: &str, partitions: &[i32], from: From) -> Outcome<Plan> {
+pub(crate) fn plan(
+    admin: &Admin,
+    topic: &str,
+    partitions: &[i32],
+    mut from: From,
+    format: Format,
+) -> Outcome<Plan> {
     let all = existing(admin, topic)?;
     if let Some(missing) = partitions.iter().find(|one| !all.contains(one)) {
-        let count = crate::output::plural(all.len() as u64, "partition");
+        let count = output::plural(all.len() as u64, "partition");
         return Err(
             Failure::not_found(format!("topic \"{topic}\" has {count} and none is {missing}"))
                 .hint("the first partition is 0"),
@@ -86,6 +96,12 @@ pub(crate) fn plan(admin: &Admin, topic: &str, partitions: &[i32], from: From) -
     };
     let starts = offsets(admin, topic, wanted, OffsetSpec::Earliest)?;
     let ends = offsets(admin, topic, wanted, OffsetSpec::Latest)?;
+    if let (From::Offset(given), Some(end)) = (from, ends.values().max())
+        && let Some(offset) = SliceOffset::log_offset(given, *end)
+    {
+        output::note(&slice_offset_note(given, offset), format);
+        from = From::Offset(offset);
+    }
     let times = match from {
         From::Time(ms) => offsets(admin, topic, wanted, OffsetSpec::AtTime(ms))?,
         _ => BTreeMap::new(),

@@ -50,8 +50,7 @@ impl Place {
         }
         let is_private = !connection.is_named() && !upstream.is_on();
         let (connection, api, own) = if connection.is_named() {
-            let told = admin.is_given() || connection.is_local();
-            (connection.clone(), told.then(|| admin.open()).transpose()?, None)
+            (connection.clone(), admin.open_if_found()?, None)
         } else {
             let own = Own::start(upstream)?;
             let api = own.http.as_deref().map(AdminApi::at).transpose()?;

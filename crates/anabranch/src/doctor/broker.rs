@@ -3,7 +3,7 @@
 use anabranch_server::settings::{HostPort, Settings};
 
 use super::finding::Finding;
-use super::network::{Bound, judge_listener, local, try_bind};
+use super::network::{Bound, judge_listener, try_bind};
 use crate::client::{AdminApi, AdminUrl};
 use crate::failure::{Exit, Outcome};
 use crate::top::series::samples;
@@ -25,8 +25,7 @@ pub(super) fn examine(settings: &Settings, admin: &AdminUrl) -> Vec<Finding> {
             bound => findings.push(judge_listener(CHECK, address, &bound)),
         }
     }
-    let own = listener.map(|address| local(&address).to_string());
-    match admin.or_at(own).open().and_then(|api| ask(&api)) {
+    match admin.open().and_then(|api| ask(&api)) {
         Ok(found) => findings.extend(found),
         Err(failure) if failure.exit == Exit::Unreachable && !admin.is_given() => {}
         Err(failure) => {

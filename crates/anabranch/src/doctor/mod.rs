@@ -22,7 +22,7 @@ mod network;
 mod security;
 mod upstream;
 
-use anabranch_server::settings::Resolved;
+use anabranch_server::settings::{HostPort, Resolved, Settings};
 use serde::Serialize;
 
 use crate::client::{AdminUrl, Connection};
@@ -65,6 +65,16 @@ pub(crate) struct Subject {
 }
 
 impl Subject {
+    /// Returns the addresses that were named, with those of the settings in the place of the defaults.
+    pub(crate) fn addresses(&self, settings: &Settings) -> AdminUrl {
+        let local = |address: &HostPort| network::local(address).to_string();
+        let http: Option<HostPort> = settings.server.http.as_ref().and_then(|http| http.parse().ok());
+        self.admin.or_at(
+            settings.listen.first().map(|first| local(&first.address)),
+            http.as_ref().map(local),
+        )
+    }
+
     pub(crate) fn settings(&self) -> Outcome<Resolved> {
         self.sourcing.resolve(&self.flags)
     }
@@ -115,7 +125,7 @@ pub(crate) fn examine(resolved: &Resolved, subject: &Subject) -> Report {
     });
     findings.extend(network::examine(settings, &subject.connection));
     findings.extend(security::examine(settings));
-    findings.extend(broker::examine(settings, &subject.admin));
+    findings.extend(broker::examine(settings, &subject.addresses(settings)));
     Report::of(findings)
 }
 

@@ -2,12 +2,12 @@
 
 use anabranch_server::admin::model::{Decisions, Form, Group, Order, Partition, Skip};
 
-use super::status;
-use crate::client::{AdminApi, Wanted};
+use super::{reset, status};
+use crate::client::{AdminApi, AdminUrl, Wanted};
 use crate::decisions;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Exit, Failure, Outcome};
 use crate::names::{name_of, with_names};
-use crate::number::number;
+use crate::number::{number, slice_offset_note};
 use crate::output::{self, Format, plural};
 
 /// Which part of which group is to be divided or united.
@@ -31,7 +31,7 @@ pub(crate) struct SkipArgs {
     /// The topic; with the partition if it has several.
     #[arg(value_name = "TOPIC[:PARTITION]")]
     at: String,
-    /// The record's offset; it must be the next record of a member.
+    /// The record's log offset, or the slice offset at which a member got it.
     #[arg(allow_negative_numbers = true, value_parser = number("an offset", 0i64..))]
     offset: i64,
 }
@@ -83,18 +83,36 @@ pub(super) fn switch(api: &AdminApi, verb: &str, group: &str, format: Format) ->
     }
 }
 
-pub(super) fn skip(api: &AdminApi, args: &SkipArgs, format: Format) -> Outcome {
-    let (topic, partition) = place(&api.group(&args.group)?, &args.at)?;
+pub(super) fn skip(url: &AdminUrl, args: &SkipArgs, format: Format) -> Outcome {
+    let api = url.open()?;
+    let (topic, partition) = match args
+        .at
+        .split_once(':')
+        .map(|(topic, number)| (topic, number.parse()))
+    {
+        Some((topic, Ok(partition))) => (topic.to_owned(), partition),
+        _ => place(&api.group(&args.group)?, &args.at)?,
+    };
     let order = Skip {
         topic,
         partition,
         offset: args.offset,
     };
-    let done = api.skip(&args.group, &order)?;
+    let done = match api.skip(&args.group, &order) {
+        // In upstream mode only Kafka knows a group that has long been without members.
+        Err(unknown) if unknown.exit == Exit::NotFound => match url.broker_of(&api) {
+            Some(admin) => reset::past_next_record(&admin, &args.group, order)?.ok_or(unknown)?,
+            None => return Err(unknown),
+        },
+        result => result?,
+    };
+    if done.offset != args.offset {
+        output::note(&slice_offset_note(args.offset, done.offset), format);
+    }
     match format {
         Format::Json => output::print_json(&done),
         Format::Text => output::print(&format!(
-            "skipped offset {} of {}-{}. A consumer that already fetched this record keeps it until it rejoins the group\n",
+            "skipped offset {} of {}-{}. A member that has fetched it is assigned the partition again; restart one that no longer polls\n",
             done.offset, done.topic, done.partition
         )),
     }

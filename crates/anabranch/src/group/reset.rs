@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use anabranch_core::cursor::SliceOffset;
+use anabranch_server::admin::model::{Form, Skip};
 use anabranch_wire::ErrorCode;
 use serde::Serialize;
 
 use super::{find, group_failure};
-use crate::client::{Admin, OffsetSpec, PartitionOffset, TopicPartition};
-use crate::failure::{Failure, Outcome};
-use crate::number::number;
+use crate::client::{Admin, AdminUrl, OffsetSpec, PartitionOffset, TopicPartition};
+use crate::failure::{Exit, Failure, Outcome};
+use crate::number::{number, slice_offset_note};
 use crate::output::{self, Format, Table};
 use crate::time::{format_time_ms, now_ms, parse_time_ms, understood};
 
@@ -46,7 +48,7 @@ struct TargetArgs {
     /// To the log end offset.
     #[arg(long)]
     to_latest: bool,
-    /// To this offset, or the nearest that exists.
+    /// To this offset, or the nearest that exists. A slice offset counts as its log offset, and is rejected if that passes records of other slices.
     #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = number("an offset", 0i64..))]
     to_offset: Option<i64>,
     /// To the first record at or after this time: 2026-01-31T12:00 (UTC unless it has an offset), seconds or milliseconds since 1970, now, or -1h30m.
@@ -86,8 +88,8 @@ struct Plan<'a> {
     partitions: &'a [Step],
 }
 
-pub(crate) fn run(admin: &Admin, args: &Args, format: Format) -> Outcome {
-    let target = target(&args.target, now_ms())?;
+pub(crate) fn run(admin: &Admin, url: &AdminUrl, args: &Args, format: Format) -> Outcome {
+    let mut target = target(&args.target, now_ms())?;
     if let Target::Time(ms) = target {
         output::note(&understood(ms), format);
     }
@@ -103,11 +105,82 @@ pub(crate) fn run(admin: &Admin, args: &Args, format: Format) -> Outcome {
         .map(|one| (one.at, one.offset))
         .collect();
     let scope = scope(admin, args, &current)?;
+    if let Target::Offset(given) = target
+        && given >= SliceOffset::OFFSET_END
+        && let Some(end) = bounds(admin, &scope, OffsetSpec::Latest)?.into_values().max()
+        && let Some(offset) = SliceOffset::log_offset(given, end)
+    {
+        output::note(&slice_offset_note(given, offset), format);
+        let passed = scope
+            .iter()
+            .filter(|at| current.get(at).is_some_and(|committed| offset - 1 > *committed));
+        require_unsplit(url, &args.group, passed, offset)?;
+        target = Target::Offset(offset);
+    }
     let steps = plan(admin, &args.group, &scope, &current, target)?;
     if args.execute {
         execute(admin, &args.group, &steps)?;
     }
     print_plan(&steps, args, target, format)
+}
+
+/// Skips a record by committing the offset after it. Returns `None` if the group has no offset in the partition.
+pub(super) fn past_next_record(admin: &Admin, group: &str, record: Skip) -> Outcome<Option<Skip>> {
+    let mut all = admin.committed(group)?.unwrap_or_default().into_iter();
+    let Some(current) = all.find(|one| one.at.topic == record.topic && one.at.partition == record.partition)
+    else {
+        return Ok(None);
+    };
+    let scope = std::slice::from_ref(&current.at);
+    let start = bounds(admin, scope, OffsetSpec::Earliest)?.remove(&current.at);
+    let end = bounds(admin, scope, OffsetSpec::Latest)?.remove(&current.at);
+    let Some((_, end)) = start.zip(end).filter(|(start, _)| *start <= current.offset) else {
+        return Ok(None);
+    };
+    let offset = SliceOffset::log_offset(record.offset, end).unwrap_or(record.offset);
+    if offset != current.offset || offset >= end {
+        return Err(Failure::failed(format!(
+            "offset {offset} is not the next record of group \"{group}\": it has committed {}, and the log ends before {end}",
+            current.offset
+        ))
+        .hint("to skip a later record, start a member first"));
+    }
+    require_no_members(admin, group)?;
+    let step = Step {
+        group: group.to_owned(),
+        topic: current.at.topic,
+        partition: record.partition,
+        new_offset: offset + 1,
+        current_offset: Some(offset),
+    };
+    execute(admin, group, &[step])?;
+    Ok(Some(Skip { offset, ..record }))
+}
+
+/// Fails if one of the partitions that a slice offset moves forward may be split: it tells how far only one member has come.
+fn require_unsplit<'a>(
+    url: &AdminUrl,
+    group: &str,
+    passed: impl Iterator<Item = &'a TopicPartition>,
+    offset: i64,
+) -> Outcome {
+    let described = std::cell::LazyCell::new(|| url.open()?.group(group));
+    for TopicPartition { topic, partition } in passed {
+        let may_be_split = match &*described {
+            Ok(found) => found
+                .partitions
+                .iter()
+                .any(|one| (&one.topic, one.partition, one.form) == (topic, *partition, Form::Divided)),
+            Err(failure) => failure.exit != Exit::NotFound,
+        };
+        if may_be_split {
+            return Err(Failure::failed(format!(
+                "a reset of {topic}-{partition} to this slice offset could skip unprocessed records of other slices"
+            ))
+            .hint(format!("`anabranch group skip` skips one record; --to-offset {offset} skips all before that offset")));
+        }
+    }
+    Ok(())
 }
 
 fn target(args: &TargetArgs, now_ms: i64) -> Outcome<Target> {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anabranch_server::admin::model::{self, Form};
 
-use crate::client::{AdminApi, AdminUrl, Connection, GroupMember};
+use crate::client::{AdminApi, AdminUrl, GroupMember};
 use crate::failure::Outcome;
 use crate::names::name_of;
 use crate::output;
@@ -21,15 +21,12 @@ pub(super) struct Slices {
 }
 
 impl Slices {
-    /// The listener that was named, else the usual one if the broker is on this machine, too.
-    pub(super) fn of(admin: &AdminUrl, connection: &Connection) -> Outcome<Slices> {
+    /// The listener that was named, else the broker's if that is on this machine.
+    pub(super) fn of(admin: &AdminUrl) -> Outcome<Slices> {
         let given = admin.is_given();
-        let api = if given || connection.is_local() {
-            let api = admin.open()?;
-            Some(if given { api } else { api.with_patience(PATIENCE) })
-        } else {
-            None
-        };
+        let api = admin
+            .open_if_found()?
+            .map(|api| if given { api } else { api.with_patience(PATIENCE) });
         Ok(Slices { api, given })
     }
 

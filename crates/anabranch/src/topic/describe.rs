@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::{merge, topic_failure};
 use crate::client::{
-    Admin, AdminUrl, ConfigEntry, Connection, OffsetSpec, PartitionOffset, TopicDescription, TopicPartition,
+    Admin, AdminUrl, ConfigEntry, OffsetSpec, PartitionOffset, TopicDescription, TopicPartition,
 };
 use crate::failure::Outcome;
 use crate::output::{self, Format, Table, or_dash};
@@ -55,12 +55,7 @@ struct Partition {
     bytes: Option<i64>,
 }
 
-pub(crate) fn run(
-    (connection, url): (&Connection, &AdminUrl),
-    admin: &Admin,
-    args: &Args,
-    format: Format,
-) -> Outcome {
+pub(crate) fn run(url: &AdminUrl, admin: &Admin, args: &Args, format: Format) -> Outcome {
     let mut failures = Vec::new();
     let mut found = Vec::new();
     for (name, described) in admin.describe_topics(&args.names)? {
@@ -75,7 +70,7 @@ pub(crate) fn run(
         complete(admin, found, args.all_configs)?
     };
     for topic in topics.iter_mut().filter(|topic| topic.is_queued) {
-        topic.queues = queues(connection, url, topic)?;
+        topic.queues = queues(url, topic)?;
     }
     match format {
         Format::Json => output::print_json(&topics)?,
@@ -153,11 +148,11 @@ fn complete(admin: &Admin, found: Vec<TopicDescription>, all_configs: bool) -> O
 
 /// The queues of a topic as the administration API shows them: that of the listener that was named, else the usual one if the
 /// broker is on this machine, too. An addition, never a condition.
-fn queues(connection: &Connection, url: &AdminUrl, topic: &Topic) -> Outcome<Option<model::Queues>> {
-    if !url.is_given() && !connection.is_local() {
+fn queues(url: &AdminUrl, topic: &Topic) -> Outcome<Option<model::Queues>> {
+    let Some(api) = url.open_if_found()? else {
         return Ok(None);
-    }
-    match url.open()?.with_patience(PATIENCE).queues(&topic.name) {
+    };
+    match api.with_patience(PATIENCE).queues(&topic.name) {
         // The usual listener may be that of another broker on this machine, with a topic of the same name.
         Ok(found) => {
             let same = usize::try_from(found.facade) == Ok(topic.partitions.len());

@@ -4,6 +4,7 @@
 //! another broker, to see whether an expectation holds for Kafka as well.
 
 #[cfg(test)]
+mod addressing;
 mod broker;
 #[cfg(test)]
 mod care;

@@ -396,6 +396,18 @@ fn a_user_is_created_given_rights_and_deleted() {
     broker.admin("acl add --user shop --producer --prefixed --topic ord");
     broker.run("shop", "produce orders", "x\n").expect(0);
     broker.admin("acl add --user shop --consumer --topic orders --group g");
+    assert!(
+        !broker
+            .run("shop", "consume orders -e", "")
+            .expect(0)
+            .out
+            .is_empty()
+    );
+    let without_url = std::fs::read_to_string(broker.path("shop"))
+        .unwrap()
+        .replace("anabranch.admin", "#");
+    broker.write("without-url", &without_url);
+    assert_eq!(broker.run("without-url", "health", "").expect(0).err, "");
     assert_eq!(
         broker.run("shop", "consume orders -g g -e", "").expect(0).text(),
         "x\n"

@@ -10,10 +10,10 @@ use super::Coordinator;
 use crate::elastic::control::{self, Control};
 use crate::elastic::{self, Decision, Elastic, Entry, Gain, Settled, Snapshot, Totals};
 use crate::group::hooks::Rebalance;
-use crate::group::model::{GroupEdit, TopicPartition};
+use crate::group::model::GroupEdit;
 use crate::group::step::Step;
-use crate::group::{CountWanted, Counts, Effects, NotSkipped, Order, Ordered, Topics};
-use crate::ids::{Now, Offset};
+use crate::group::{CountWanted, Counts, Effects, Order, Ordered, Topics};
+use crate::ids::Now;
 
 /// Units of work of a planning round, and more for each of its members and partitions.
 const ROUND_UNITS: usize = 32;
@@ -169,22 +169,6 @@ impl Coordinator {
     ) -> (bool, Effects) {
         self.edit(now, topics, group, |elastic, group| {
             elastic.control.set_paused(group, paused)
-        })
-    }
-
-    /// Marks a member's first uncommitted record as processed. A client that has fetched it keeps it until it
-    /// fetches its position again.
-    pub fn skip_record(
-        &mut self,
-        now: Now,
-        topics: &dyn Topics,
-        group: &str,
-        key: TopicPartition,
-        offset: Offset,
-    ) -> (Result<(), NotSkipped>, Effects) {
-        self.edit(now, topics, group, |elastic, group| {
-            let parts = (&mut elastic.ownership, &elastic.delivery);
-            elastic.control.skip_record(group, parts, key, offset)
         })
     }
 

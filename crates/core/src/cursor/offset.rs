@@ -66,6 +66,13 @@ impl SliceOffset {
         })
     }
 
+    /// Returns the log offset in a number that has left a member's application, such as one from its log. Returns `None`
+    /// unless the number is a slice offset: one that lies billions of records after `log_end` is only a large number.
+    pub fn log_offset(value: i64, log_end: Offset) -> Option<Offset> {
+        let at = Self::from_wire(value).filter(|at| at.slice.is_some() && value > log_end)?;
+        (at.offset <= log_end.saturating_add(1 << 32)).then_some(at.offset)
+    }
+
     /// The number for the client.
     pub fn to_wire(self) -> i64 {
         let id = self.slice.map_or(0, SliceId::get);
@@ -122,6 +129,14 @@ mod tests {
         assert_eq!(SliceOffset::new(Some(SliceId::FIRST), 1 << 46), None);
         assert_eq!(SliceOffset::from_wire(-1), None);
         assert_eq!(SliceOffset::from_wire(i64::MIN), None);
+    }
+
+    #[test]
+    fn only_a_slice_offset_has_a_log_offset() {
+        assert_eq!(SliceOffset::log_offset((200 << 46) + 7, 100), Some(7));
+        for other in [-2, 7, 101, i64::MAX, 999_999_999_999_999_999] {
+            assert_eq!(SliceOffset::log_offset(other, 100), None, "{other}");
+        }
     }
 
     proptest! {

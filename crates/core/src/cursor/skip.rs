@@ -35,6 +35,31 @@ impl Divided {
 }
 
 impl Step<'_> {
+    /// Moves each chain past `offset` that has nothing left to process before it. Unlike [`Step::skip`] it relies on
+    /// no list of delivered records, which is incomplete after a restart or a seek.
+    pub(crate) fn pass_skipped(&mut self, offset: Offset) {
+        let Ok(split) = self.divided() else { return };
+        let at_record = split.chains().filter(|(name, chain)| {
+            // The member of an unread chain was told its position, and would seem to seek back.
+            (chain.was_read() || chain.state() != ChainState::Held)
+                && self
+                    .live
+                    .first_undone(*name, chain.front(), chain.position().offset)
+                    == Some(offset)
+        });
+        let fronts: Vec<_> = at_record.map(|(name, chain)| (name, chain.front().id)).collect();
+        for (name, slice) in fronts {
+            self.advance(
+                name,
+                Position {
+                    slice,
+                    offset: offset + 1,
+                },
+                None,
+            );
+        }
+    }
+
     /// Counts the record at `offset` as done. It must be the first that some member has in hand: what lies before it would be
     /// skipped with it. It proves nothing about other records, as a commit would.
     ///

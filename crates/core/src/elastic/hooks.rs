@@ -67,6 +67,7 @@ impl Hooks for Elastic {
             Event::Recording(GroupChange::Gone { .. }) => self.forget_group(group.id),
             Event::Recording(change) => self.clients.observe(group.model(), change),
         }
+        self.ownership.review_skips(group, &self.clients, event);
         self.forget_ended_splits();
     }
 
@@ -138,9 +139,22 @@ impl Hooks for Elastic {
         }
     }
 
+    fn offset_of_tool(&self, group: &mut GroupEdit<'_, '_>, tp: TopicPartition, sent: i64) -> i64 {
+        let Some(offset) = self
+            .ownership
+            .reset_target(group.view(), group.topics(), tp, sent)
+        else {
+            return sent;
+        };
+        if group.view().is_split(tp) {
+            group.notice(format!("slice offset {sent} is committed as log offset {offset}"));
+        }
+        offset
+    }
+
     /// Handles a commit to a split partition, or of a slice offset.
     ///
-    /// Others than members may commit only while the group has none, and no slice offset. That ends the split.
+    /// Others than members may commit only while the group has none. That ends the split.
     fn commit_offset(
         &mut self,
         group: &mut GroupEdit<'_, '_>,
@@ -151,6 +165,14 @@ impl Hooks for Elastic {
     ) -> Option<ErrorCode> {
         let owner = (tp, committer.member_id);
         if super::delivery::reset_by_commit(group, &mut self.ownership, owner, commit.offset) {
+            return Some(ErrorCode::None);
+        }
+        if let Some(needed) = self
+            .ownership
+            .reset_by_only_member(group, tp, committer.member_id, commit)
+        {
+            *rebalance |= needed;
+            self.forget_ended_splits();
             return Some(ErrorCode::None);
         }
         let verdict = self
@@ -183,7 +205,7 @@ impl Hooks for Elastic {
                     self.delivery
                         .unsplit_commit(group, committer.member_id, tp, commit.offset);
                 }
-                return None;
+                *rebalance |= self.ownership.commit_with_skips(group, committer, tp, commit)?;
             }
         }
         self.forget_ended_splits();

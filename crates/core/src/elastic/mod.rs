@@ -13,7 +13,7 @@
 //!
 //! All that state is volatile. Durable state is in the group model, which the parts read and change through
 //! `GroupView` and `GroupEdit`. No part calls the group coordinator: one that needs a new group epoch returns
-//! `Rebalance::Needed`. `hooks` routes the coordinator's events to the parts, and
+//! `Rebalance::Needed`. `hooks` routes the coordinator's events to the parts, `skip` an operator's skip, and
 //! [`Coordinator`](crate::group::Coordinator) routes everything else.
 //!
 //! The items of this module are the planner's, and those of `gain` and `caveats`, which inform the operator.
@@ -28,6 +28,7 @@ mod hooks;
 pub(crate) mod ownership;
 mod partition_map;
 mod planner;
+pub(crate) mod skip;
 pub(crate) mod steering;
 #[cfg(test)]
 mod tests;

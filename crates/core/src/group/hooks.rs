@@ -75,6 +75,11 @@ pub(crate) trait Hooks {
         configured_ms
     }
 
+    /// Returns the offset that is meant by one that is committed to a group without members.
+    fn offset_of_tool(&self, _group: &mut GroupEdit<'_, '_>, _tp: TopicPartition, sent: i64) -> i64 {
+        sent
+    }
+
     /// Sees an offset commit that passed Kafka's checks. Returns the partition's error code if the hook has
     /// handled the commit, or `None` if the coordinator is to store it. Sets `rebalance` if the group epoch must rise.
     fn commit_offset(

@@ -83,7 +83,8 @@ pub mod elastic {
     pub use crate::elastic::clients::{
         Asker, Family, Habits, Identity, Ineligible, Numbering, Reason, Recognised, Rejoin, Since, recognise,
     };
-    pub use crate::elastic::control::{CountWanted, Counts, NotSkipped, Order, Ordered};
+    pub use crate::elastic::control::{CountWanted, Counts, Order, Ordered};
     pub use crate::elastic::delivery::{DeletedRecords, GapLimit, SliceFetch, SliceRead, SliceRecall};
+    pub use crate::elastic::skip::NotSkipped;
     pub use crate::elastic::steering::{OffsetLookup, PartitionRequest, Screening};
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use anabranch_core::cursor::Cursor;
+use anabranch_core::cursor::{Cursor, SliceOffset};
 use anabranch_core::ids::{LogId, Offset};
 use anabranch_core::limits::{
     ADMIN_ANSWER_BYTES_MAX, ADMIN_SEARCH_BYTES_MAX, ADMIN_SEARCH_RECORDS_MAX, DECOMPRESSED_BATCH_BYTES_MAX,
@@ -43,7 +43,7 @@ const HEADERS_MAX: usize = 32;
 pub(super) struct Wanted {
     /// The partition. If absent, the one that Kafka's Java client chooses for `key`, or 0.
     partition: Option<i32>,
-    /// Start at this offset, or the nearest that exists.
+    /// Start at this offset, or the nearest that exists. A slice offset counts as its log offset.
     offset: Option<i64>,
     /// Start at the first record that is not older than this, in milliseconds since 1970.
     time_ms: Option<i64>,
@@ -195,7 +195,10 @@ impl Search {
         let latest = range.end.saturating_sub(self.limit as i64);
         // Records of a key may lie anywhere: without a place to begin they are looked for from the first on.
         let usual = if wanted.key.is_some() { range.start } else { latest };
-        Ok(wanted.offset.unwrap_or(usual).clamp(range.start, range.end))
+        let offset = wanted.offset.unwrap_or(usual);
+        Ok(SliceOffset::log_offset(offset, range.end)
+            .unwrap_or(offset)
+            .clamp(range.start, range.end))
     }
 
     fn run(mut self, broker: &Broker, wanted: &Wanted, range: &Range) -> Result<Messages, ReadError> {

@@ -358,7 +358,7 @@ pub struct Skip {
     pub topic: String,
     /// Number of the partition.
     pub partition: i32,
-    /// Offset of the record: the next one that a member has to process.
+    /// Log offset or slice offset of the record. The response has its log offset.
     pub offset: i64,
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use anabranch_core::cursor::SliceOffset;
 use anabranch_core::group::{Caller, CommitPartition, OffsetCommit, TopicRef};
 use anabranch_core::ids::{LogId, Lsn, Offset, TopicId};
 use anabranch_core::limits::ADMIN_PLACES_MAX;
@@ -185,6 +186,20 @@ fn targets(core: &Core, group: &str, order: &ResetOrder) -> Result<BTreeMap<i32,
             end: log.high_watermark(),
             current: node.groups().committed(group, (topic.id, partition)),
         };
+        if let ResetTo::Offset(sent) = order.to
+            && let Some(offset) = SliceOffset::log_offset(sent, target.end)
+            && node
+                .groups()
+                .reset_target(&node.partitions(), group, (topic.id, partition), sent)
+                .is_none()
+        {
+            let text = format!(
+                "the slice offset is log offset {offset}, and a reset of {}-{partition} to it would skip unprocessed \
+                 records of other slices. Skip one record with `anabranch group skip`, or give {offset} to skip all before it",
+                order.topic
+            );
+            return Err(Box::new(refused(StatusCode::CONFLICT, "slice-offset", &text)));
+        }
         Ok((partition, target))
     };
     wanted.into_iter().map(target).collect()
@@ -205,7 +220,7 @@ fn steps(
         let wanted = match to {
             ResetTo::Earliest => target.start,
             ResetTo::Latest => target.end,
-            ResetTo::Offset(offset) => offset,
+            ResetTo::Offset(offset) => SliceOffset::log_offset(offset, target.end).unwrap_or(offset),
             ResetTo::TimeMs(time_ms) => {
                 let found = first_offset_at(broker, target.log, time_ms, target.start..target.end);
                 found.map_err(|error| {

@@ -109,7 +109,7 @@ fn operations() -> Vec<Operation> {
             "Reset the committed offsets of a group without members, or show what that would do",
         )
         .body::<model::ResetOrder>(),
-        post::<model::Skip>("/api/v1/groups/{group}/skip", "Skip the record at which a member of a split group is stalled")
+        post::<model::Skip>("/api/v1/groups/{group}/skip", "Keep one record from a group")
             .body::<model::Skip>(),
         post::<Queues>("/api/v1/topics/{topic}/queues/wish", "Override a topic's queue count")
             .body::<model::QueueWish>(),

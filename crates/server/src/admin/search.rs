@@ -11,6 +11,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};
 use std::sync::Arc;
 
+use anabranch_core::cursor::SliceOffset;
 use anabranch_core::limits::ADMIN_ANSWER_BYTES_MAX;
 use anabranch_core::node::Node;
 use anabranch_store::ReadError;
@@ -92,7 +93,7 @@ fn scans_of(
             .collect(),
     };
     let (mut scans, mut tail, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
-    for range in ranges {
+    for mut range in ranges {
         let log = topic.log(range.partition).and_then(|log| node.log(log));
         let log = log.ok_or_else(|| no_partition(name, range.partition))?;
         if !seen.insert(range.partition) {
@@ -100,6 +101,9 @@ fn scans_of(
         }
         if range.end.is_none() {
             tail.push(open(range.partition, log.high_watermark()));
+        }
+        for offset in std::iter::once(&mut range.start).chain(&mut range.end) {
+            *offset = SliceOffset::log_offset(*offset, log.high_watermark()).unwrap_or(*offset);
         }
         scans.push(PartitionScan::new(log, range));
     }

@@ -1,6 +1,8 @@
 //! A record that no member can process: the group goes on without it.
 
+use anabranch_core::cursor::SliceOffset;
 use anabranch_core::group::NotSkipped;
+use anabranch_core::limits::SKIPPED_RECORDS_MAX;
 use anabranch_core::security::{Operation, ResourceType};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -11,12 +13,13 @@ use super::access::Identity;
 use super::durably::durable;
 use super::model::Skip;
 use super::routes::{Door, broker, key_of, refused};
+use crate::upstream::skip::HeldGroup;
 
 pub(super) async fn skip(
     State(door): State<Door>,
     Path(group): Path<String>,
     identity: Option<Extension<Identity>>,
-    Json(order): Json<Skip>,
+    Json(mut order): Json<Skip>,
 ) -> Response {
     let done = async {
         let broker = broker(&door)?;
@@ -26,9 +29,18 @@ pub(super) async fn skip(
                 (Operation::Read, ResourceType::Topic, order.topic.as_str()),
             )?;
         }
+        let held = HeldGroup::take(&broker, &group, &order.topic, order.partition).await;
+        let held =
+            held.map_err(|why| Box::new(refused(StatusCode::SERVICE_UNAVAILABLE, "unavailable", &why)))?;
         let key = key_of(&broker, &order.topic, order.partition)?;
-        let after = broker.skip_record(&group, key, order.offset);
-        durable(&broker, after.map_err(|why| not_skipped(&group, &order, &why))?).await
+        let inherited = held.as_ref().and_then(|held| held.committed.clone());
+        let (result, after) = broker.group(|groups, topics, now| {
+            let end = topics.high_watermark(key.0, key.1);
+            order.offset = SliceOffset::log_offset(order.offset, end).unwrap_or(order.offset);
+            groups.skip_inheriting(now, topics, &group, key, order.offset, inherited)
+        });
+        result.map_err(|why| not_skipped(&group, &order, &why))?;
+        durable(&broker, after).await
     };
     match done.await {
         Ok(()) => Json(order).into_response(),
@@ -37,34 +49,56 @@ pub(super) async fn skip(
 }
 
 fn not_skipped(group: &str, order: &Skip, why: &NotSkipped) -> Box<Response> {
-    let place = format!("{}-{}", order.topic, order.partition);
-    let (status, code, text) = match why {
+    let (place, offset) = (format!("{}-{}", order.topic, order.partition), order.offset);
+    let (code, text) = match why {
         NotSkipped::Unknown => (
-            StatusCode::NOT_FOUND,
             "not-found",
-            format!("group {group:?} has no committed offset in {place}"),
-        ),
-        NotSkipped::NotDivided => (
-            StatusCode::CONFLICT,
-            "not-divided",
             format!(
-                "{place} is not split, so its consumer would commit its old offset again; stop the group and reset its \
-                 offset to {}",
-                order.offset.saturating_add(1)
+                "group {group:?} has no committed offset in {place}; stop its consumers, set where they start with \
+                 `anabranch group reset`, and skip again"
             ),
         ),
-        NotSkipped::NotNext(next) => {
-            let stand = next
-                .iter()
-                .map(|(member, offset)| format!("{member} at {offset}"));
-            let stand: Vec<String> = stand.collect();
-            let stand = match stand.is_empty() {
-                true => "no member has an uncommitted record of it".to_owned(),
-                false => format!("the members are at other offsets: {}", stand.join(", ")),
-            };
-            let text = format!("no member is at offset {} of {place}; {stand}", order.offset);
-            (StatusCode::CONFLICT, "not-next", text)
-        }
+        NotSkipped::NotDivided => (
+            "not-divided",
+            format!(
+                "the members of group {group:?} use an assignor of their own, so the broker cannot make them drop the \
+                 record; stop them, and skip again"
+            ),
+        ),
+        NotSkipped::NeedsSlices { committed, reason } => (
+            "not-divided",
+            format!(
+                "group {group:?} has committed offset {committed} of {place}, and can skip a later record only if it may \
+                 be split: {reason}. Skip again when it has committed {offset}, or stop it and reset its offset to {}, \
+                 which also skips the records between",
+                offset + 1
+            ),
+        ),
+        NotSkipped::NotNext(_) => ("not-next", format!("no member is at offset {offset} of {place}")),
+        NotSkipped::OutOfRange(log) => (
+            "not-next",
+            format!(
+                "{place} has no record at offset {offset}; it starts at {} and ends before {}",
+                log.start, log.end
+            ),
+        ),
+        NotSkipped::Passed(committed) => (
+            "not-next",
+            format!(
+                "group {group:?} is past offset {offset} of {place} already: it has committed {committed}"
+            ),
+        ),
+        NotSkipped::TooMany => (
+            "too-many",
+            format!(
+                "group {group:?} has {SKIPPED_RECORDS_MAX} skipped records of {place} before it; let it pass some first"
+            ),
+        ),
+    };
+    let status = if *why == NotSkipped::Unknown {
+        StatusCode::NOT_FOUND
+    } else {
+        StatusCode::CONFLICT
     };
     Box::new(refused(status, code, &text))
 }

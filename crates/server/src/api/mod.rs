@@ -19,6 +19,7 @@ pub(crate) mod quorum;
 pub(crate) mod quotas;
 pub(crate) mod rules;
 pub(crate) mod sasl;
+pub(crate) mod slice_offsets;
 pub(crate) mod topics;
 pub(crate) mod transaction_admin;
 pub(crate) mod transactions;

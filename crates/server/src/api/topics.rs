@@ -274,6 +274,7 @@ fn grow_one(
 
 pub(crate) fn delete_records(call: Call<'_>, request: DeleteRecordsRequest) -> Result<Pending, Close> {
     check_partitions(request.topics.iter().map(|topic| topic.partitions.len()))?;
+    let request = super::slice_offsets::in_deletion(call.broker, request);
     let (topics, after) = call.broker.update(|update| {
         let mut topics = Vec::with_capacity(request.topics.len());
         for topic in request.topics {

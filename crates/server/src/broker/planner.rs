@@ -4,8 +4,8 @@ use std::sync::PoisonError;
 
 use anabranch_core::cursor::Record;
 use anabranch_core::elastic::Snapshot;
-use anabranch_core::group::{CountWanted, NotSkipped, Order, Ordered, PlanningPass};
-use anabranch_core::ids::{LogId, Lsn, Now, Offset, TopicId};
+use anabranch_core::group::{CountWanted, Order, Ordered, PlanningPass};
+use anabranch_core::ids::{LogId, Lsn, Now};
 use anabranch_engine::counting::{CountTask, Counted};
 use anabranch_engine::recalling::RecallTask;
 use anabranch_engine::slices::SourceError;
@@ -97,20 +97,6 @@ impl Broker {
         let (exists, outcome) = core.engine.set_paused(now, group, paused);
         let after = self.pass_on(&mut core, outcome);
         exists.then_some(after)
-    }
-
-    /// Has a group go on without a record, and the entry to wait for.
-    pub(crate) fn skip_record(
-        &self,
-        group: &str,
-        key: (TopicId, i32),
-        offset: Offset,
-    ) -> Result<Lsn, NotSkipped> {
-        let mut core = self.lock();
-        let now = core.group_clock.now(self.clock.now());
-        let (done, outcome) = core.engine.skip_record(now, group, key, offset);
-        let after = self.pass_on(&mut core, outcome);
-        done.map(|()| after)
     }
 
     /// Takes what a member had been handed before the broker was started.

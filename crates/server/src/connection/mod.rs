@@ -7,8 +7,9 @@
 //! ```
 //!
 //! All four are polled by one hand-written future, so that nothing on the way of a request crosses a thread except the
-//! commit itself. The request's decision is taken the moment it arrives; only its answer waits. The exception is a
-//! Produce whose validation takes long ([`Pending::Undecided`]). Back pressure is always the same: while the pipeline
+//! commit itself. The request's decision is taken the moment it arrives; only its answer waits. The exceptions are a
+//! Produce whose validation takes long ([`Pending::Undecided`]), and a request that would not yet see the effects of
+//! those before it (`Pipeline::holds_up`). Back pressure is always the same: while the pipeline
 //! is full, memory is short, or the client is throttled or does not read its answers, the socket is not read.
 //!
 //! | what | bound by |
@@ -40,7 +41,7 @@ use anabranch_core::group::elastic::ClientSoftware;
 use bytes::Bytes;
 use tokio::time::{Instant, Sleep};
 
-use crate::budget::{Budget, RequestBudget};
+use crate::budget::{Budget, Permit, RequestBudget};
 use crate::config::{Advertised, Limits};
 use crate::durable::Durable;
 use crate::metrics::Metrics;
@@ -110,6 +111,8 @@ pub(crate) struct Connection<S> {
     service: Arc<S>,
     shared: Arc<Shared>,
     reader: Reader,
+    /// A request that was read, and waits for the effects of those before it.
+    waiting: Option<(Bytes, Permit)>,
     pipeline: Pipeline,
     writer: Writer,
     /// The client has sent its last byte; what is durable is still answered.
@@ -133,6 +136,7 @@ impl<S: Service> Connection<S> {
             service,
             shared,
             reader: Reader::new(),
+            waiting: None,
             pipeline: Pipeline::default(),
             writer: Writer::new(now),
             ended: false,
@@ -198,13 +202,21 @@ impl<S: Service> Connection<S> {
     fn poll_requests(&mut self, cx: &mut Context<'_>) -> Result<bool, Close> {
         let mut progress = false;
         self.pipeline.poll_mute(cx);
-        while !self.ended && self.has_room() && !self.is_past_grace() {
+        while !self.ended && self.has_room() && (self.waiting.is_some() || !self.is_past_grace()) {
             if std::mem::take(&mut self.paused) {
                 self.reader.excuse();
             }
-            match self.reader.poll_frame(cx, &mut self.stream, &self.shared)? {
+            let next = match self.waiting.take() {
+                None => self.reader.poll_frame(cx, &mut self.stream, &self.shared)?,
+                waiting => Poll::Ready(waiting),
+            };
+            match next {
                 Poll::Ready(Some((frame, permit))) => {
                     let asked = Asked::now(&frame);
+                    if self.pipeline.holds_up(asked) {
+                        self.waiting = Some((frame, permit));
+                        break;
+                    }
                     let pending = self.service.call(&mut self.peer, frame)?;
                     self.pipeline.push(pending, asked, permit);
                     progress = true;
@@ -216,7 +228,7 @@ impl<S: Service> Connection<S> {
                 Poll::Pending => break,
             }
         }
-        self.paused = !self.has_room();
+        self.paused = !self.has_room() || self.waiting.is_some();
         Ok(progress)
     }
 
@@ -250,7 +262,7 @@ impl<S: Service> Connection<S> {
 
     /// Whether the client is owed nothing.
     fn is_even(&self) -> bool {
-        self.pipeline.is_empty() && self.writer.is_empty()
+        self.waiting.is_none() && self.pipeline.is_empty() && self.writer.is_empty()
     }
 
     fn is_idle(&self) -> bool {

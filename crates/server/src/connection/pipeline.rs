@@ -11,6 +11,7 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use anabranch_core::ids::Lsn;
+use anabranch_wire::api::ApiKey;
 use anabranch_wire::chunks::Chunks;
 use tokio::time::Sleep;
 
@@ -80,6 +81,37 @@ struct InFlight {
     _permit: Permit,
 }
 
+impl InFlight {
+    /// Returns whether a later request of this API could miss an effect of this one, were it decided now.
+    fn holds_up(&self, later: ApiKey) -> bool {
+        use ApiKey as Key;
+        let is_parked = matches!(self.pending, Pending::Later(_));
+        match ApiKey::from_i16(self.asked.api) {
+            Some(Key::Produce) => later != Key::Produce,
+            // These change nothing, and read the log when they are in front.
+            Some(Key::Fetch | Key::ListOffsets) => {
+                is_parked && matches!(later, Key::DeleteRecords | Key::DeleteTopics)
+            }
+            // A client may give up or repeat a join that waits for other members.
+            Some(Key::JoinGroup | Key::SyncGroup) => {
+                is_parked && !matches!(later, Key::JoinGroup | Key::LeaveGroup)
+            }
+            // What these change is visible at once.
+            Some(
+                Key::OffsetCommit
+                | Key::OffsetFetch
+                | Key::Heartbeat
+                | Key::ConsumerGroupHeartbeat
+                | Key::Metadata
+                | Key::FindCoordinator
+                | Key::ApiVersions,
+            )
+            | None => false,
+            Some(_) => true,
+        }
+    }
+}
+
 /// The queue.
 #[derive(Default)]
 pub(crate) struct Pipeline {
@@ -118,6 +150,19 @@ impl Pipeline {
                 && self.queue.len() < limits.in_flight_requests_max
                 && self.bytes < limits.in_flight_bytes_max
                 && self.answer_bytes < QUEUED_BYTES_MAX)
+    }
+
+    /// Returns whether a request must wait for earlier responses to see their effects. The bounds of a log, for one, move
+    /// only when the change is durable.
+    pub(crate) fn holds_up(&self, asked: Asked) -> bool {
+        let Some(api) = ApiKey::from_i16(asked.api).filter(|api| *api != ApiKey::Fetch) else {
+            // A Fetch is not worked on before it is in front.
+            return false;
+        };
+        // An earlier request of the same API has been checked against those before it.
+        let mut earlier = self.queue.iter().rev();
+        let nearest = earlier.find(|one| one.asked.api == asked.api || one.holds_up(api));
+        nearest.is_some_and(|one| one.holds_up(api))
     }
 
     /// Ends a mute that is over, or has the task woken then.

@@ -2,7 +2,8 @@
 //!
 //! The toy's requests: first byte `e` echoes the rest, `d` echoes it once the log is durable up to the second byte,
 //! `p` parks until the test says so, `n` has no answer, `b` answers with as many KiB as the second byte says, once the log
-//! is durable up to the third, `x` is refused.
+//! is durable up to the third, `x` is refused. One that begins with a Kafka API key is echoed once the log is durable up to
+//! its third byte.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -39,6 +40,10 @@ impl Service for Toy {
     fn call(&self, _peer: &mut Peer, frame: Bytes) -> Result<Pending, Close> {
         self.seen.lock().unwrap().push(frame.clone());
         Ok(match frame[0] {
+            0 => Pending::Ready(Reply {
+                after: Lsn(u64::from(frame[2])),
+                ..reply(&frame)
+            }),
             b'e' => Pending::Ready(reply(&frame[1..])),
             b'd' => Pending::Ready(Reply {
                 after: Lsn(u64::from(frame[1])),
@@ -396,4 +401,33 @@ async fn silence_ends_a_connection_only_after_the_idle_time() {
     world.toy.release.notify_one();
     assert_eq!(world.receive().await, b"1");
     assert!(matches!(world.close().await, Close::Idle));
+}
+
+#[tokio::test]
+async fn a_request_waits_for_the_effects_before_it_but_produce_and_commits_are_pipelined() {
+    use anabranch_wire::api::ApiKey::*;
+    for (first, second, decided) in [
+        (Produce, Produce, 2),
+        (OffsetCommit, OffsetCommit, 2),
+        (Produce, ListOffsets, 1),
+        (Produce, DeleteRecords, 1),
+        (DeleteRecords, ListOffsets, 1),
+        (DeleteRecords, Produce, 1),
+        (EndTxn, ListOffsets, 1),
+    ] {
+        let mut world = world(Limits::default()).await;
+        let requests = [first, second].map(|api| [0, api.number() as u8, 1]);
+        world
+            .client
+            .write_all(&requests.map(|one| frame(&one)).concat())
+            .await
+            .unwrap();
+        world.client.shutdown().await.unwrap();
+        world.seen(decided).await;
+        assert_eq!(world.toy.seen.lock().unwrap().len(), decided, "{first} {second}");
+        world.shared.durable.advance(Lsn(1));
+        for request in requests {
+            assert_eq!(world.receive().await, request);
+        }
+    }
 }

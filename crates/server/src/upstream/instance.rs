@@ -173,6 +173,7 @@ impl Instance {
             .push(tokio::spawn(crate::security::certificates::watch(Arc::clone(
                 broker,
             ))));
+        broker.discovery.set_http(&sockets.config, sockets.http_address());
         let dispatch = Arc::new(Dispatch::new(Arc::clone(broker)));
         for (bound, _) in &sockets.kafka {
             self.tasks.push(listener::spawn(

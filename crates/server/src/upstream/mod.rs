@@ -15,6 +15,7 @@
 //! | `fetch` | what a Fetch must know of Kafka first |
 //! | `relay` | a client's login and rights, as Kafka judges them |
 //! | `shown` | the nodes, and Kafka's offsets, for the HTTP API |
+//! | `skip` | holding a group while an operator skips a record |
 //! | `api`, `http` | what is served, forwarded or rejected |
 
 pub(crate) mod api;
@@ -29,6 +30,7 @@ mod node;
 pub(crate) mod relay;
 mod roles;
 pub(crate) mod shown;
+pub(crate) mod skip;
 mod split_mark;
 mod topic_usage;
 mod topics;

@@ -55,6 +55,12 @@ pub trait Endpoint {
     fn endpoint(&self) -> SocketAddr;
 }
 
+impl Endpoint for SocketAddr {
+    fn endpoint(&self) -> SocketAddr {
+        *self
+    }
+}
+
 impl Endpoint for TestServer {
     fn endpoint(&self) -> SocketAddr {
         self.address()

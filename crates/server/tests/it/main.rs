@@ -8,6 +8,7 @@
 mod common;
 
 mod admin;
+mod admin_offsets;
 mod api;
 mod compaction;
 mod compression;

@@ -1,6 +1,7 @@
 //! Configuration of topics, groups and brokers.
 
 use anabranch_client::Route;
+use anabranch_server::discovery;
 use anabranch_wire::msg::describe_configs::{DescribeConfigsResource, DescribeConfigsResourceResult};
 use anabranch_wire::msg::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use anabranch_wire::msg::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
@@ -65,7 +66,35 @@ pub(crate) struct ConfigChange {
     pub(crate) value: Option<String>,
 }
 
+/// An Anabranch broker, as it describes itself; see [`discovery`].
+#[derive(Debug)]
+pub(crate) struct Instance {
+    pub(crate) id: String,
+    /// The URL of its HTTP listener, if it has one.
+    pub(crate) url: Option<String>,
+    /// The URL of the listener that has the groups: at a standby, that of the shard's owner.
+    pub(crate) owner_url: Option<String>,
+}
+
 impl Admin {
+    /// Asks the bootstrap broker for its id and HTTP listener. Returns `None` for Kafka and for releases up to 0.2.0.
+    pub(crate) fn instance(&self) -> Outcome<Option<Instance>> {
+        let request = DescribeConfigsRequest {
+            resources: vec![DescribeConfigsResource {
+                resource_type: BROKER,
+                resource_name: String::new(),
+                configuration_keys: Some(discovery::KEYS.map(str::to_owned).into()),
+            }],
+            ..Default::default()
+        };
+        let results = self.whole(self.call(Route::Any, 1..=4, &request, |_| 0))?.results;
+        let [id, url, owner_url] = discovery::KEYS.map(|key| {
+            let mut entries = results.iter().flat_map(|result| &result.configs);
+            entries.find(|entry| entry.name == key)?.value.clone()
+        });
+        Ok(id.map(|id| Instance { id, url, owner_url }))
+    }
+
     /// The configuration of topics; an unknown one is an error of its own.
     pub(crate) fn topic_configs(&self, names: &[String]) -> Outcome<PerName<Vec<ConfigEntry>>> {
         let mut described = Vec::new();

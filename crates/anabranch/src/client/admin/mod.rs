@@ -20,7 +20,7 @@ use tokio::runtime::Runtime;
 use super::{Connection, is_loopback};
 use crate::failure::{Failure, Outcome};
 
-pub(crate) use configs::{ConfigChange, ConfigEntry, ConfigOwner};
+pub(crate) use configs::{ConfigChange, ConfigEntry, ConfigOwner, Instance};
 pub(crate) use groups::{GroupDescription, GroupMember};
 pub(crate) use offsets::{OffsetSpec, PartitionOffset, TopicPartition};
 pub(crate) use security::{Entity, Rule, RuleFilter};

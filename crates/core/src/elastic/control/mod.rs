@@ -6,7 +6,7 @@
 //! - `revocations`: since when members have been asked to revoke.
 //! - `sibling_view`, `sibling_gate`: co-partitioned topics as one topic, and when they may be split.
 //! - `lulls`, `lull`: holding their records back, so that a backlog is split before it is begun.
-//! - `admin`, `skip`: an operator's requests.
+//! - `admin`: an operator's requests.
 //!
 //! The steps of one planning round are in [`Coordinator::plan`](crate::group::Coordinator::plan), because the group
 //! epoch may have to be raised between them.
@@ -19,7 +19,6 @@ mod planted;
 mod revocations;
 mod sibling_gate;
 mod sibling_view;
-mod skip;
 mod snapshot;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,7 +28,6 @@ use anabranch_wire::slot::SlotRule;
 pub use admin::{Order, Ordered};
 pub(crate) use gains::is_idle_beside_backlog;
 pub(crate) use lull::{Ration, Surroundings};
-pub use skip::NotSkipped;
 pub use snapshot::Counts;
 
 use super::ownership::Ownership;

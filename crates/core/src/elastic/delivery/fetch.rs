@@ -69,9 +69,12 @@ impl Delivery {
             return SliceFetch::Silent;
         };
         ownership.positions(group).with_live(tp, |live| {
-            let Found::Read(plan) = split.locate(live, id, at.offset()) else {
+            let Found::Read(mut plan) = split.locate(live, id, at.offset()) else {
                 return SliceFetch::Silent;
             };
+            if let Some(skipped) = group.skipped(tp) {
+                plan.sieve.leave_out(skipped.range(plan.from..).copied());
+            }
             let (records_max, until, gap_limit) = self.bounds(group, tp, (split, live), &plan);
             let read = Box::new(SliceRead {
                 group: group.id.to_owned(),

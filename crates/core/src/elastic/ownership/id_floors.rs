@@ -81,7 +81,7 @@ impl Ownership {
         tp: TopicPartition,
     ) -> bool {
         let split = self.splits.get(group.id, tp);
-        split.is_none_or(|split| split.floors.is_empty())
+        (split.is_none_or(|split| split.floors.is_empty()) && !self.has_skip_ahead(group, tp))
             || self.is_planted(Fault::UnsplitUnderReaders)
             || self.siblings.of(group.id, tp).into_iter().any(|(topic, _)| {
                 topics.elastic_mode(group.id, topic) != Mode::Slices

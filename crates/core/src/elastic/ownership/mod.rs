@@ -17,6 +17,7 @@
 //! - `apply_decision`: the planner's moves; `id_exhaustion`: a partition without a free slice id;
 //! - `id_floors`: offsets never fall for a living member;
 //! - `unsplit`: ending a split while members are at work;
+//! - `skipped`: records that an operator has skipped; `resets`: offsets that tools commit;
 //! - `sibling_moves`: keeping each slot of co-partitioned topics with one member;
 //! - `recovery`: after a restart. Pending grants are lost then, and the planner makes them again.
 
@@ -29,9 +30,11 @@ mod pending_grants;
 mod placements;
 mod positions;
 mod recovery;
+mod resets;
 mod sharers;
 mod sibling_moves;
 mod siblings;
+mod skipped;
 mod transactions;
 mod unsplit;
 

@@ -185,6 +185,7 @@ impl Ownership {
             "the division of partition {} ends: its offset was set to {}",
             tp.1, commit.offset
         ));
+        group.set_skipped(tp, [].into());
         self.collapse(group, tp, commit);
     }
 

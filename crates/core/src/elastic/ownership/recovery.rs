@@ -45,10 +45,14 @@ impl Ownership {
         &'a self,
         model: &'a Model,
     ) -> impl Iterator<Item = (&'a str, TopicPartition, Recall)> {
-        self.splits.iter().flat_map(|(group, tp, split)| {
+        self.splits.iter().flat_map(move |(group, tp, split)| {
             let cursor = model.view(group).split_cursor(tp).into_iter();
             let recalls = cursor.flat_map(|cursor| cursor.recall_wanted(&split.live));
-            recalls.map(move |recall| (group, tp, recall))
+            recalls.map(move |mut recall| {
+                let skipped = model.view(group).skipped(tp).into_iter().flatten();
+                recall.sieve.leave_out(skipped.copied());
+                (group, tp, recall)
+            })
         })
     }
 

@@ -35,6 +35,7 @@ mod seeks_during_moves;
 mod sharers;
 mod sibling_fixture;
 mod siblings;
+mod skips;
 mod slow_jobs;
 mod slow_records;
 mod stalls;

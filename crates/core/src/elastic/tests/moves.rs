@@ -389,18 +389,15 @@ fn a_client_that_cannot_read_slices_gets_a_plain_offset() {
 }
 
 #[test]
-fn a_reset_of_an_empty_group_ends_the_division_and_a_slice_offset_is_no_reset() {
+fn a_reset_of_an_empty_group_ends_the_division_unless_a_slice_offset_passes_other_slices() {
     let mut world = World::new(&["a", "b"]);
     world.split("a", "b");
     let a = world.position("a");
     for name in ["a", "b"] {
         world.leave(name);
     }
-    let refused = world.bench.send_commit(&simple(t(), at(0, a.to_wire())));
-    assert!(
-        !refused[0].1[0].1.is_ok(),
-        "a slice offset means nothing to an outsider"
-    );
+    let refused = world.bench.send_commit(&simple(t(), at(0, a.to_wire() + 2)));
+    assert!(!refused[0].1[0].1.is_ok(), "record 100 may be of the other slice");
     let reset = world.bench.send_commit(&simple(t(), at(0, 40)));
     assert!(reset[0].1[0].1.is_ok());
     assert_eq!(world.bench.committed("t", 0), 40);

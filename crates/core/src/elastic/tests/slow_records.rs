@@ -277,7 +277,7 @@ fn it_does_not_wait_for_good_nor_in_a_group_that_is_paused() {
 fn a_record_that_is_set_aside_can_be_skipped_and_no_other_with_it() {
     let mut crew = Crew::with_slot_set_aside();
     let (key, bench) = (crew.world.key(), &mut crew.world.bench);
-    for (offset, is_skipped) in [(SLOW + 4_096, false), (SLOW, true), (SLOW, false)] {
+    for (offset, is_skipped) in [(END, false), (SLOW, true), (SLOW, true)] {
         let (skipped, effects) = bench
             .coordinator
             .skip_record(bench.now, &bench.topics, "g", key, offset);

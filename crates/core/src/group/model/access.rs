@@ -132,6 +132,11 @@ impl<'a> GroupView<'a> {
         }
     }
 
+    /// Returns the offsets that an operator has skipped in a partition, or `None` if there are none.
+    pub(crate) fn skipped(self, tp: TopicPartition) -> Option<&'a BTreeSet<Offset>> {
+        self.state?.skipped.get(&tp)
+    }
+
     pub(crate) fn cursor(self, tp: TopicPartition) -> Option<&'a Cursor> {
         self.state?.cursors.get(&tp)
     }

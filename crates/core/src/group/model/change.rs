@@ -3,7 +3,7 @@
 //! Every change sets something to an absolute value. So the state is the fold of all changes, replaying a whole run
 //! of changes over the state that they led to changes nothing, and a snapshot is just a shorter run.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cursor::{Cursor, CursorChange, SliceIdsChange};
 use crate::elastic::{Decision, Refusal, Settled};
@@ -181,6 +181,15 @@ pub enum GroupChange {
         /// Group id.
         group: String,
     },
+    /// Sets [`Group::skipped`] for one partition.
+    Skipped {
+        /// Group id.
+        group: String,
+        /// The topic and partition.
+        key: (TopicId, i32),
+        /// All its skipped offsets.
+        offsets: BTreeSet<i64>,
+    },
 }
 
 impl GroupChange {
@@ -206,6 +215,7 @@ impl GroupChange {
             | Self::NeverSplit { group, .. }
             | Self::Pending { group, .. }
             | Self::TransactionalSlices { group, .. }
+            | Self::Skipped { group, .. }
             | Self::Gone { group } => group,
         }
     }
@@ -280,6 +290,7 @@ pub(crate) fn apply(groups: &mut Groups, change: &GroupChange) {
             if let Some(group) = groups.get_mut(group) {
                 for key in partitions {
                     group.cursors.remove(key);
+                    group.skipped.remove(key);
                 }
             }
         }
@@ -330,6 +341,12 @@ pub(crate) fn apply(groups: &mut Groups, change: &GroupChange) {
         GroupChange::TransactionalSlices { group, is_set } => {
             if let Some(group) = groups.get_mut(group) {
                 group.has_transactional_slices = *is_set;
+            }
+        }
+        GroupChange::Skipped { group, key, offsets } => {
+            if let Some(group) = groups.get_mut(group) {
+                group.skipped.insert(*key, offsets.clone());
+                group.skipped.retain(|_, offsets| !offsets.is_empty());
             }
         }
         GroupChange::SliceIds { .. }
@@ -418,6 +435,10 @@ pub(crate) fn rebuild<'a>(groups: impl IntoIterator<Item = (&'a String, &'a Grou
         if group.has_transactional_slices {
             let group = id.clone();
             changes.push(GroupChange::TransactionalSlices { group, is_set: true });
+        }
+        for (key, offsets) in group.skipped.clone() {
+            let group = id.clone();
+            changes.push(GroupChange::Skipped { group, key, offsets });
         }
         if group.paused {
             changes.push(GroupChange::Paused {

@@ -176,6 +176,12 @@ impl GroupChange {
                 start(e, 33, group);
                 e.bool(*is_set);
             }
+            Self::Skipped { group, key, offsets } => {
+                start(e, 40, group);
+                e.id(&key.0.0);
+                e.ivar(i64::from(key.1));
+                e.list(offsets, |e, offset| e.ivar(*offset));
+            }
             Self::Pending { group, partitions } => {
                 start(e, 32, group);
                 e.list(partitions, |e, ((topic, partition), list)| {
@@ -292,6 +298,11 @@ impl GroupChange {
                     d.list(|d| -> Read<_> { Ok(((TopicId(d.id()?), d.ivar32()?), d.list(one)?)) })?;
                 Self::Pending { group, partitions }
             }
+            40 => Self::Skipped {
+                group,
+                key: (TopicId(d.id()?), d.ivar32()?),
+                offsets: get_map(d, |d| Ok((d.ivar()?, ())))?.into_keys().collect(),
+            },
             tag => {
                 return Err(CodecError::UnknownTag {
                     at,

@@ -37,6 +37,8 @@ pub struct Group {
     pub pending: BTreeMap<(TopicId, i32), Vec<PendingOffset>>,
     /// Whether transactions may have committed positions in its slices, so that a split must end without repeating records.
     pub has_transactional_slices: bool,
+    /// The log offsets of the records that an operator has skipped, by partition. No set is empty.
+    pub skipped: BTreeMap<(TopicId, i32), BTreeSet<i64>>,
 }
 
 /// An offset that is committed if its transaction is.

@@ -72,21 +72,17 @@ impl<H: Hooks> GroupCoordinator<H> {
                 let mut error = self.check_partition(found, topic, partition);
                 if let (true, Some(found)) = (error.is_ok(), found) {
                     let key = (found.id, partition.partition);
-                    let plain = to_plain(now, request, partition);
+                    let mut plain = to_plain(now, request, partition);
                     let mut group = self.model.edit(&mut step, &request.group_id);
+                    if !committer.group_has_members {
+                        plain.offset = self.hooks.offset_of_tool(&mut group, key, plain.offset);
+                    }
                     match self
                         .hooks
                         .commit_offset(&mut group, committer, key, &plain, &mut rebalance)
                     {
                         Some(handled) => error = handled,
-                        None => {
-                            let offset = plain.offset.max(-1);
-                            cursors.push((
-                                found.id,
-                                partition.partition,
-                                Cursor::Plain(Plain { offset, ..plain }),
-                            ));
-                        }
+                        None => cursors.push((found.id, partition.partition, Cursor::Plain(plain))),
                     }
                 }
                 answered.push((partition.partition, error));
@@ -232,9 +228,6 @@ impl<H: Hooks> GroupCoordinator<H> {
             ErrorCode::UnknownTopicOrPartition
         } else if reached::COMMIT_METADATA_BYTES_MAX.when(length > self.settings.offset_metadata_bytes_max) {
             ErrorCode::OffsetMetadataTooLarge
-        } else if partition.offset < -2 {
-            // kafkajs commits -1 (latest) or -2 (earliest) to reset an offset that is out of range.
-            ErrorCode::InvalidRequest
         } else {
             ErrorCode::None
         }

@@ -45,7 +45,7 @@ impl<H: Hooks> GroupCoordinator<H> {
                 let error = self.check_partition(found, topic, partition);
                 if let (true, Some(found)) = (error.is_ok(), found) {
                     let plain = to_plain(now, request, partition);
-                    let offset = plain.offset.max(-1);
+                    let offset = plain.offset.max(PendingOffset::VOID + 1);
                     staged.insert((found.id, partition.partition), Plain { offset, ..plain });
                 }
                 answered.push((partition.partition, error));
@@ -283,5 +283,5 @@ impl<H: Hooks> GroupCoordinator<H> {
 }
 
 fn is_log_offset(pending: &PendingOffset) -> bool {
-    (-1..SliceOffset::OFFSET_END).contains(&pending.offset.offset)
+    (PendingOffset::VOID + 1..SliceOffset::OFFSET_END).contains(&pending.offset.offset)
 }

@@ -55,8 +55,7 @@ fn each_partition_has_its_own_error() {
         .map(|(_, error)| *error)
         .collect();
     use ErrorCode::{
-        InvalidRequest, None as Fine, OffsetMetadataTooLarge, UnknownTopicId,
-        UnknownTopicOrPartition as Unknown,
+        None as Fine, OffsetMetadataTooLarge, UnknownTopicId, UnknownTopicOrPartition as Unknown,
     };
     assert_eq!(
         errors,
@@ -65,7 +64,7 @@ fn each_partition_has_its_own_error() {
             OffsetMetadataTooLarge,
             Unknown,
             Unknown,
-            InvalidRequest,
+            Fine,
             Fine,
             Unknown,
             UnknownTopicId
@@ -315,4 +314,14 @@ fn commits_in_a_group_with_a_leader() {
     bench.leave(&a.member_id, None);
     assert_eq!(bench.commit("", -1, "t", 0, 2), ErrorCode::None);
     assert_eq!(bench.committed("t", 0), 2);
+}
+
+#[test]
+fn a_negative_offset_is_read_back_as_it_was_committed() {
+    let mut bench = Bench::new(&[("t", 1)]);
+    for offset in [-2, -1, -1_001, i64::MIN] {
+        assert!(bench.commit("", -1, "t", 0, offset).is_ok());
+        bench.restart();
+        assert_eq!(bench.committed("t", 0), offset);
+    }
 }

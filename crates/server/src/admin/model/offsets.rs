@@ -61,7 +61,7 @@ pub enum ResetTo {
     Earliest,
     /// To the end offset.
     Latest,
-    /// To this offset.
+    /// To this offset. A slice offset counts as its log offset, and is rejected if that passes records of other slices.
     Offset(i64),
     /// To the first record that is not older than this, milliseconds since 1970; to the end offset if all are older.
     TimeMs(i64),

@@ -23,7 +23,7 @@ pub struct SearchRequest {
     pub oldest_first: bool,
     /// Only this partition.
     pub partition: Option<i32>,
-    /// Only records from this offset on.
+    /// Only records from this offset on. A slice offset counts as its log offset.
     pub offset: Option<i64>,
     /// Only records from the first one on that is not older than this, in milliseconds since 1970.
     pub time_ms: Option<i64>,

@@ -86,6 +86,7 @@ async fn commit_in_kafka(
     call: &OwnedCall,
     request: &OffsetCommitRequest,
 ) -> Result<OffsetCommitResponse, Failure> {
+    let request = &api::slice_offsets::in_commit(&call.broker, request.clone());
     let mut offsets = request
         .topics
         .iter()

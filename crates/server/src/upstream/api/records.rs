@@ -227,6 +227,7 @@ fn note_written(broker: &Broker, results: &ByTopic<PartitionProduceResponse>) {
 
 pub(super) fn delete(call: Call<'_>, request: DeleteRecordsRequest) -> Result<Pending, Close> {
     check_partitions(request.topics.iter().map(|topic| topic.partitions.len()))?;
+    let request = crate::api::slice_offsets::in_deletion(call.broker, request);
     call.prepare(|mut call| async move {
         let (cluster, timeout_ms) = (sender(&call)?, request.timeout_ms);
         let topics = request

@@ -1,0 +1,75 @@
+//! Offsets that operators and tools name: to skip a record, to reset a group, to delete records.
+
+use super::Coordinator;
+use crate::cursor::{IdUse, Plain, SliceOffset};
+use crate::group::hooks::Rebalance;
+use crate::group::model::{GroupView, TopicPartition};
+use crate::group::step::Step;
+use crate::group::{Effects, NotSkipped, Topics};
+use crate::ids::{Now, Offset};
+
+impl Coordinator {
+    /// Keeps the record at a log offset from a group, and no other. A member that may have fetched it is assigned the
+    /// partition again.
+    pub fn skip_record(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        group: &str,
+        key: TopicPartition,
+        offset: Offset,
+    ) -> (Result<(), NotSkipped>, Effects) {
+        self.skip_inheriting(now, topics, group, key, offset, None)
+    }
+
+    /// Skips a record as [`Self::skip_record`] does. If the group has no cursor, its committed offset is `inherited`.
+    pub fn skip_inheriting(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        group: &str,
+        key: TopicPartition,
+        offset: Offset,
+        inherited: Option<Plain>,
+    ) -> (Result<(), NotSkipped>, Effects) {
+        let (mut step, mut result) = (Step::new(now, topics), Ok(()));
+        self.change(&mut step, group, |elastic, group| {
+            elastic
+                .skip_record(group, key, offset, inherited)
+                .unwrap_or_else(|why| {
+                    result = Err(why);
+                    Rebalance::NotNeeded
+                })
+        });
+        (result, step.effects)
+    }
+
+    /// Returns the log offset to which a slice offset resets a group. Returns `None` for any other number, and if the reset
+    /// would pass unprocessed records of other slices.
+    pub fn reset_target(
+        &self,
+        topics: &dyn Topics,
+        group: &str,
+        key: TopicPartition,
+        value: i64,
+    ) -> Option<Offset> {
+        self.elastic()
+            .ownership
+            .reset_target(self.model().view(group), topics, key, value)
+    }
+
+    /// Returns the log offset up to which a slice offset deletes records. Returns `None` unless it names a slice of the
+    /// partition whose group has committed all records before it. A slice that has ended may have been any group's.
+    pub fn deletion_target(&self, key: TopicPartition, value: i64) -> Option<Offset> {
+        let (model, at) = (self.model(), SliceOffset::from_wire(value)?);
+        let has_passed = |group: GroupView<'_>| {
+            let committed = self.elastic().ownership.positions(group).committed(key);
+            committed.is_none_or(|committed| committed >= at.offset())
+        };
+        let is_safe = match model.slice_ids(key)?.get(at.slice()?)? {
+            IdUse::Taken { group } => has_passed(model.view(group)),
+            IdUse::Retired { .. } => model.views().all(has_passed),
+        };
+        is_safe.then_some(at.offset())
+    }
+}

@@ -1,0 +1,126 @@
+//! An operator's request to skip a record that no member can process. `ownership::skipped` carries it out.
+
+use crate::cursor::{Cursor, Plain, Record};
+use crate::elastic::Elastic;
+use crate::group::hooks::Rebalance;
+use crate::group::model::{GroupEdit, TopicPartition};
+use crate::ids::Offset;
+use crate::limits::SKIPPED_RECORDS_MAX;
+
+/// Why a record was not skipped.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum NotSkipped {
+    /// The group does not exist, or has no committed offset in the partition's log.
+    Unknown,
+    /// The members assign partitions in a way of their own, so the broker cannot make the owner fetch its position again.
+    NotDivided,
+    /// Not returned any more: a record need not be a member's first uncommitted one.
+    NotNext(Vec<(String, Offset)>),
+    /// The offset is not among those of the log.
+    OutOfRange(std::ops::Range<Offset>),
+    /// The group has committed this offset, which is after the record.
+    Passed(Offset),
+    /// Uncommitted records lie before the record, and the group cannot be given a slice without it.
+    NeedsSlices {
+        /// The committed offset.
+        committed: Offset,
+        /// Why not, as a clause.
+        reason: String,
+    },
+    /// The group has yet to pass [`SKIPPED_RECORDS_MAX`] skipped records of the partition.
+    TooMany,
+}
+
+impl Elastic {
+    /// Keeps one record from a group. `inherited` counts as its committed offset if it has no cursor.
+    pub(crate) fn skip_record(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        tp: TopicPartition,
+        offset: Offset,
+        inherited: Option<Plain>,
+    ) -> Result<Rebalance, NotSkipped> {
+        let (view, topics) = (group.view(), group.topics());
+        let has_members = !view.state.ok_or(NotSkipped::Unknown)?.is_empty();
+        let log = topics.log_start(tp.0, tp.1)..topics.high_watermark(tp.0, tp.1);
+        if !log.contains(&offset) {
+            return Err(NotSkipped::OutOfRange(log));
+        }
+        let unsplit = match view.cursor(tp) {
+            Some(Cursor::Divided(_)) => None,
+            Some(Cursor::Plain(committed)) => {
+                Some(start_of(group, Some(committed.clone()), log.start, offset)?)
+            }
+            None => Some(start_of(group, inherited, log.start, offset)?),
+        };
+        let lowest = unsplit.as_ref().map(|committed| committed.offset);
+        let lowest = lowest
+            .or_else(|| self.ownership.positions(view).lowest(tp))
+            .unwrap_or(offset);
+        let mut skipped = view.skipped(tp).cloned().unwrap_or_default();
+        // A member that commits on delivery may still be retrying the record before its committed offset.
+        if skipped.insert(offset) && offset + Offset::from(has_members) < lowest {
+            return Err(NotSkipped::Passed(lowest));
+        }
+        if has_members && view.consumer().is_none() {
+            return Err(NotSkipped::NotDivided);
+        }
+        if unsplit.is_some() && view.first_unskipped(tp, lowest) < offset {
+            group
+                .may_read_slices(&self.clients, tp)
+                .map_err(|why| NotSkipped::NeedsSlices {
+                    committed: lowest,
+                    reason: why.to_string(),
+                })?;
+        }
+        if skipped.len() > SKIPPED_RECORDS_MAX {
+            skipped = skipped.split_off(&lowest.min(offset));
+        }
+        if skipped.len() > SKIPPED_RECORDS_MAX {
+            return Err(NotSkipped::TooMany);
+        }
+        group.set_skipped(tp, skipped);
+        match unsplit {
+            Some(committed) => group.store_past_skipped(tp, committed),
+            None => self.free_slot_set_aside(group, tp, offset),
+        }
+        let topic = topics.by_id(tp.0).map_or("", |topic| topic.name);
+        group.notice(format!(
+            "an operator skipped the record at offset {offset} of {topic}-{}",
+            tp.1
+        ));
+        self.control.plan_soon(group);
+        Ok(self.ownership.apply_skip(group, tp, offset))
+    }
+
+    /// Lets the slot of a slow record go on after it, without waiting for a member of its own.
+    fn free_slot_set_aside(&mut self, group: &mut GroupEdit<'_, '_>, tp: TopicPartition, offset: Offset) {
+        let searches = self.delivery.searches(group.view(), &self.ownership, tp);
+        let set_aside = searches.map(|searches| searches.set_aside(group.now().mono_ms));
+        let mut set_aside = set_aside.into_iter().flatten();
+        if let Some((slot, _)) = set_aside.find(|(_, aside)| aside.record.offset == offset) {
+            self.ownership
+                .edit_cursor(group, tp, |edit| edit.skip_loose(Record { offset, slot }).is_ok());
+        }
+    }
+}
+
+/// Returns where the group starts in an unsplit partition. Without a committed offset in the log that depends on its
+/// clients' `auto.offset.reset`, and is known only if they have come to the log's first record.
+fn start_of(
+    group: &GroupEdit<'_, '_>,
+    committed: Option<Plain>,
+    log_start: Offset,
+    skipped: Offset,
+) -> Result<Plain, NotSkipped> {
+    match committed {
+        Some(committed) if committed.offset >= log_start => Ok(committed),
+        _ if skipped == log_start => Ok(Plain {
+            offset: log_start,
+            leader_epoch: -1,
+            commit_ms: group.now().wall_ms,
+            ..Plain::default()
+        }),
+        _ => Err(NotSkipped::Unknown),
+    }
+}

@@ -1,0 +1,172 @@
+//! Offsets that operators and tools name, on both back ends.
+
+use std::net::SocketAddr;
+
+use anabranch_wire::msg::*;
+use serde_json::{Value, json};
+
+use crate::common::group::*;
+use crate::common::*;
+use crate::divided::{divided, wire};
+use crate::upstream::{kafka, node};
+
+async fn post(http: SocketAddr, route: &str, body: Value) -> (u16, Value) {
+    let response = http_post(http, &format!("/api/v1/{route}"), &body.to_string()).await;
+    let (status, body) = parts(&response);
+    (status, serde_json::from_str(body).unwrap())
+}
+
+async fn skip(http: SocketAddr, offset: i64) -> (u16, Value) {
+    post(
+        http,
+        "groups/g/skip",
+        json!({"topic": "t", "partition": 0, "offset": offset}),
+    )
+    .await
+}
+
+async fn leave(mut member: Member) {
+    let request = LeaveGroupRequest {
+        group_id: "g".to_owned(),
+        member_id: member.joined.member_id,
+        ..Default::default()
+    };
+    assert_eq!(member.client.call(1, &request).await.error_code, 0);
+}
+
+/// Returns the first two records at an offset, whose values are their log offsets.
+async fn first_two(client: &mut Client, at: i64) -> [i64; 2] {
+    let found = values(&client.fetch("t", 0, at, 20_000).await);
+    [0, 1].map(|index| found[index].parse().unwrap())
+}
+
+#[tokio::test]
+async fn a_member_that_retries_a_skipped_record_gets_the_next() {
+    let (server, kafka) = (TestServer::with_http().await, kafka().await);
+    let node = node(&kafka).await;
+    for (address, http) in [
+        (server.address(), server.http()),
+        (node.endpoint(), node.http_address().unwrap()),
+    ] {
+        let [(mut member, at), _other] = divided(&address, LIBRDKAFKA).await;
+        let [bad, next] = first_two(&mut member.client, at.to_wire()).await;
+        for offset in [wire(at.slice(), bad), bad] {
+            let (status, body) = skip(http, offset).await;
+            assert_eq!((status, &body["offset"]), (200, &json!(bad)), "{body}");
+        }
+        assert_eq!(member.position().await, Some(wire(at.slice(), bad + 1)));
+        assert_eq!(
+            first_two(&mut member.client, wire(at.slice(), bad)).await[0],
+            next
+        );
+        assert_eq!(skip(http, 4_000).await.0, 409);
+        let elsewhere = json!({"topic": "none", "partition": 0, "offset": 0});
+        assert_eq!(post(http, "groups/g/skip", elsewhere).await.0, 404);
+    }
+}
+
+#[tokio::test]
+async fn a_record_is_skipped_after_the_last_member_of_an_unsplit_group_has_left() {
+    let (server, kafka) = (TestServer::with_http().await, kafka().await);
+    let node = node(&kafka).await;
+    for (address, http) in [
+        (server.address(), server.http()),
+        (node.endpoint(), node.http_address().unwrap()),
+    ] {
+        let mut admin = Client::connect(address).await;
+        admin.create_topic("t", 1, &[]).await;
+        admin.produce("t", 0, numbered(0..10)).await;
+        assert_eq!(skip(http, 4).await.0, 404, "it has committed nothing");
+        let mut member = Member::enter(&address, LIBRDKAFKA).await;
+        member.commit(4).await;
+        leave(member).await;
+        // In upstream mode this waits until Kafka has the group back.
+        admin
+            .call(
+                7,
+                &OffsetFetchRequest {
+                    group_id: "g".to_owned(),
+                    ..Default::default()
+                },
+            )
+            .await;
+        for (offset, expected) in [(3, 409), (4, 200), (6, 200)] {
+            let (status, body) = skip(http, offset).await;
+            assert_eq!(status, expected, "{body}");
+        }
+        let mut member = Member::enter(&address, LIBRDKAFKA).await;
+        let at = member.position().await.unwrap();
+        assert_eq!(first_two(&mut member.client, at).await, [5, 7]);
+    }
+}
+
+#[tokio::test]
+async fn tools_commit_and_delete_by_slice_offsets_that_lose_nothing() {
+    let (server, kafka) = (TestServer::with_http().await, kafka().await);
+    let node = node(&kafka).await;
+    for address in [server.address(), node.endpoint()] {
+        let [(first, at), (second, _)] = divided(&address, LIBRDKAFKA).await;
+        leave(first).await;
+        leave(second).await;
+        let mut tool = Client::connect(address).await;
+        for (offset, expected) in [(50, (42, 1, -1)), (1, (0, 0, 1))] {
+            let offset = wire(at.slice(), offset);
+            let commit = OffsetCommitRequest {
+                group_id: "g".to_owned(),
+                generation_id_or_member_epoch: -1,
+                topics: vec![offset_commit::OffsetCommitRequestTopic {
+                    name: "t".to_owned(),
+                    partitions: vec![offset_commit::OffsetCommitRequestPartition {
+                        committed_offset: offset,
+                        ..Default::default()
+                    }],
+                    ..Default::default()
+                }],
+                ..Default::default()
+            };
+            let error = tool.call(7, &commit).await.topics[0].partitions[0].error_code;
+            let delete = DeleteRecordsRequest {
+                topics: vec![delete_records::DeleteRecordsTopic {
+                    name: "t".to_owned(),
+                    partitions: vec![delete_records::DeleteRecordsPartition {
+                        partition_index: 0,
+                        offset,
+                    }],
+                }],
+                timeout_ms: 30_000,
+            };
+            let deleted = tool.call(1, &delete).await.topics.remove(0).partitions.remove(0);
+            assert_eq!((error, deleted.error_code, deleted.low_watermark), expected);
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_http_api_takes_slice_offsets() {
+    let server = TestServer::with_http().await;
+    let [(first, at), (second, _)] = divided(&server, LIBRDKAFKA).await;
+    leave(first).await;
+    leave(second).await;
+    let (http, logged) = (server.http(), wire(at.slice(), 50));
+    let page = http_get(
+        http,
+        &format!("/api/v1/topics/t/messages?limit=1&offset={logged}"),
+    )
+    .await;
+    assert!(page.contains(r#""offset":50,"#), "{page}");
+    let search = json!({"offset": logged, "oldest_first": true, "limit": 1});
+    assert_eq!(
+        post(http, "topics/t/search", search).await.1["records"][0]["offset"],
+        50
+    );
+    let reset = async |offset: i64| {
+        post(
+            http,
+            "groups/g/reset",
+            json!({"topic": "t", "to": {"offset": offset}}),
+        )
+        .await
+    };
+    assert_eq!(reset(logged).await.1["error"]["code"], "slice-offset");
+    assert_eq!(reset(wire(at.slice(), 1)).await.1["steps"][0]["new_offset"], 1);
+}
