@@ -92,6 +92,18 @@ impl FetchContext<'_> {
         }
     }
 
+    /// Returns the owner of the split partition that this connection belongs to, if its client can seek.
+    fn seeking_owner(&self, clients: &Clients) -> Option<Certain> {
+        let tp = self.request.key;
+        clients.by_connection(self.caller.connection).find(|by| {
+            let group = self.model.view(by.group());
+            // Members of sarama cannot seek, and share their connection with the other consumers of their client.
+            let member = group.member(by.member_id());
+            let seeks = member.is_some_and(|state| !state.member.recognised().habits().checks_start);
+            seeks && group.is_split(tp) && group.is_owner(tp, by.member_id())
+        })
+    }
+
     /// Returns the slice in which a Fetch at `offset` would pass over records that were deleted unread.
     fn overtaken_slice(&self, offset: Offset) -> Option<SliceId> {
         let at = SliceOffset::from_wire(offset).filter(|_| self.log_start > 0)?;
@@ -132,7 +144,9 @@ impl Steering {
             // An offset that does not exist gets its error, and the client resets.
             Some(id) if Some(id) > ids.largest_used() => return Screened::Serve,
             None if !(fetch.log_start..=fetch.log_end).contains(&fetch.at.offset()) => {
-                return Screened::Serve;
+                return self
+                    .seek_to_deleted_time(clients, fetch, history)
+                    .unwrap_or(Screened::Serve);
             }
             Some(_) | None => {}
         }
@@ -144,17 +158,41 @@ impl Steering {
             SliceReader::NotKnownYet => return Screened::Withhold,
             SliceReader::Other => {}
         }
-        let owner = clients.by_connection(connection).find(|by| {
-            let group = fetch.model.view(by.group());
-            // Members of sarama cannot seek, and share their connection with the other consumers of their client.
-            let member = group.member(by.member_id());
-            let seeks = member.is_some_and(|state| !state.member.recognised().habits().checks_start);
-            seeks && group.is_split(tp) && group.is_owner(tp, by.member_id())
-        });
-        match owner {
+        match fetch.seeking_owner(clients) {
             Some(by) => self.screen_out_of_slice(by, fetch, history),
             None => self.screen_lookalike(clients, fetch, history),
         }
+    }
+
+    /// Finds a seek to a time whose offset has been deleted since its lookup. It takes effect before the error, because
+    /// the client's offset reset may come on another connection, or after a restart.
+    fn seek_to_deleted_time(
+        &mut self,
+        clients: &Clients,
+        fetch: &FetchContext<'_>,
+        history: History,
+    ) -> Option<Screened> {
+        let (tp, by) = (fetch.request.key, fetch.seeking_owner(clients)?);
+        let group = fetch.model.view(by.group());
+        let (name, _) = group.held_chain(tp, by.member_id())?;
+        let watched = self.readers.get(fetch.caller.connection, tp)?;
+        let is_seek = watched.has_listed_time
+            && watched.chain == Some(name)
+            && history.is_new
+            && !history.is_reset
+            && !self.was_redirected(&by, fetch);
+        if is_seek && fetch.request.offset < fetch.log_start && by.may_end_splits(group) {
+            return self.steer(by, fetch, SteerKind::Seek);
+        }
+        None
+    }
+
+    /// Returns whether a Fetch names the log offset for which its member was last served its slice.
+    fn was_redirected(&self, by: &Certain, fetch: &FetchContext<'_>) -> bool {
+        let progress = self.progress.get(by.group(), fetch.request.key, by.member_id());
+        progress
+            .and_then(|progress| progress.redirected)
+            .is_some_and(|(from, _)| from == fetch.request.offset)
     }
 
     /// Remembers a Fetch as the latest of its connection. Returns `None` if there is no room for that.
@@ -270,6 +308,16 @@ impl Steering {
         let holder = self.holder(fetch, group, name, chain);
         if holder.may_be_elsewhere() || fetch.at.slice().is_some() {
             return self.screen_waiting_member(by.clone(), holder, fetch, history);
+        }
+        // The Java consumer may fetch once more at the position that it has just left.
+        if !has_listed_time
+            && self.was_redirected(&by, fetch)
+            && let Some(position) = fetch
+                .ownership
+                .positions(group)
+                .slice_position(tp, by.member_id())
+        {
+            return self.redirect(fetch, position);
         }
         let kind = if has_listed_time {
             SteerKind::Seek

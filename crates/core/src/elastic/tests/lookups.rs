@@ -1,6 +1,6 @@
 //! Members that look up a time or an end offset.
 
-use super::moves::{World, moved};
+use super::moves::World;
 use super::steering::{at_work, fetcher, log_offset};
 use crate::group::OffsetLookup;
 use crate::ids::Offset;
@@ -47,15 +47,18 @@ fn a_seek_to_an_earlier_time_counts_while_a_split_ends() {
 }
 
 #[test]
-fn a_seek_to_a_time_that_is_deleted_meanwhile_moves_the_group_to_the_log_start() {
+fn a_seek_to_a_time_that_is_deleted_meanwhile_moves_the_group_before_the_offset_reset() {
     let mut world = at_work();
     world.look_up("a", OffsetLookup::Time(20_000));
     world.delete_below(150);
     assert!(world.fetch_at("a", 120), "it gets OFFSET_OUT_OF_RANGE");
-    let start = moved(world.position("a"), 150).to_wire();
-    world.look_up("a", OffsetLookup::Start(start));
-    assert!(!world.fetch_at("a", start));
-    assert_eq!(world.bench.committed("t", 0), 150);
+    world.restart();
+    assert_eq!(
+        world.bench.committed("t", 0),
+        120,
+        "the next owner resets its own offset"
+    );
+    assert!(!world.is_marked());
 }
 
 #[test]

@@ -154,6 +154,13 @@ fn a_member_that_seeks_to_the_end_at_each_assignment_gets_its_slice() {
     assert!(second > first && second.offset() == 100);
     world.look_up("b", OffsetLookup::End(END));
     assert_eq!(world.screened_at_last("b", END), Screening::Redirect(second));
+    world.fetch_at("b", second.to_wire());
+    world.bench.pass(1_000);
+    assert_eq!(
+        world.screened("b", END),
+        Screening::Redirect(second),
+        "a repeated Fetch is no seek"
+    );
     assert!(!world.is_marked());
 }
 
