@@ -113,6 +113,15 @@ mod tests {
     }
 
     #[test]
+    fn a_loss_pauses_the_readers_that_are_beyond_it() {
+        let (at, mut freshness) = (clock(), Freshness::default());
+        freshness.note_lost(at(0), 9);
+        let paused =
+            [(10, 9), (10, 10), (8_000, 10)].map(|(ms, offset)| freshness.paused_since(at(ms), offset));
+        assert_eq!(paused, [None, Some(at(0)), None]);
+    }
+
+    #[test]
     fn a_confirmation_lasts_a_second_and_is_renewed_before_that() {
         let (at, mut freshness) = (clock(), Freshness::default());
         assert_eq!(freshness.check(at(0), 9, false), Some(at(0)));
