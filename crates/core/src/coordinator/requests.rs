@@ -191,6 +191,11 @@ impl Coordinator {
         self.inner.queue_readers(topics, of)
     }
 
+    /// Stores the offsets that groups need before the queue counts of a topic become `next`.
+    pub(crate) fn prepare_queue_change(&mut self, now: Now, topics: &dyn Topics, topic: TopicId, next: Option<&crate::queues::Queues>) -> Effects {
+        self.inner.prepare_queue_change(now, topics, topic, next)
+    }
+
     /// Rebalances groups that have finished a queue above the read queue count, or that no longer share a partition
     /// of a topic in queue mode. Call it periodically.
     pub fn recheck_queues(&mut self, now: Now, topics: &dyn Topics) -> Effects {

@@ -25,6 +25,9 @@ impl Coordinator {
             topics.log_start(topic, partition),
             topics.high_watermark(topic, partition),
         );
+        if request.offset <= log.0 {
+            self.inner.new_readers.old_records_requested(request.key);
+        }
         let mut step = Step::new(now, topics);
         // After a seek is carried out the request is either in its slice, or has none.
         for _ in 0..2 {
@@ -110,6 +113,11 @@ impl Coordinator {
 
     /// Notes what a ListOffsets has asked for.
     pub fn offset_listed(&mut self, caller: &Caller, key: TopicPartition, listed: OffsetLookup) {
+        match listed {
+            OffsetLookup::End(_) => self.inner.new_readers.end_listed(key),
+            OffsetLookup::Time(_) => self.inner.new_readers.old_records_requested(key),
+            OffsetLookup::Start(_) => {}
+        }
         let elastic = self.inner.parts_mut().1;
         elastic.steering.listed(&elastic.clients, caller, key, listed);
     }

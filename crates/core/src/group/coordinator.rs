@@ -10,6 +10,7 @@ use super::client_assigned::{Barrier, Phase};
 use super::hooks::{Event, Hooks};
 use super::model::change::GroupChange;
 use super::model::{GroupEdit, Model};
+use super::queue_offsets::NewReaders;
 use super::settings::GroupSettings;
 use super::step::{Effects, Step};
 use super::timers::{TimerKey, TimerKind, Timers};
@@ -35,6 +36,7 @@ pub(crate) struct GroupCoordinator<H> {
     pub(super) holds: Holds,
     pub(super) pending_ids: PendingIds,
     pub(super) parked: Parked,
+    pub(crate) new_readers: NewReaders,
     /// Notices about subscriptions that were given already: members repeat their JoinGroup.
     given: BTreeSet<(String, String)>,
     /// The fault that a simulator has injected.

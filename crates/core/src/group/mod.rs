@@ -42,6 +42,7 @@ mod join;
 pub(crate) mod model;
 pub(crate) mod offsets;
 pub mod protocol;
+mod queue_offsets;
 mod queues;
 mod re2;
 mod restore;

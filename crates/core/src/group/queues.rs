@@ -61,6 +61,7 @@ impl<H: Hooks> GroupCoordinator<H> {
     /// topic was not in queue mode is a queue like the others when it is not shared any more. To be called now and then.
     pub(crate) fn recheck_queues(&mut self, now: Now, topics: &dyn Topics) -> Effects {
         let mut step = Step::new(now, topics);
+        self.settle_new_readers(&mut step);
         let has_queues = |group: &Group| {
             let members = group
                 .consumer()

@@ -5,7 +5,7 @@ use super::{Node, Partitions, layers};
 use crate::Refused;
 use crate::config::Values;
 use crate::elastic::{ElasticKeys, Mode};
-use crate::group::{Coordinator, QueueReader, QueueReaders};
+use crate::group::{Coordinator, Effects, QueueReader, QueueReaders};
 use crate::ids::{Now, TopicId};
 use crate::limits::ADMIN_ROWS_MAX;
 use crate::meta::{Command, State, Topic};
@@ -82,6 +82,19 @@ impl Node {
             }
         });
         commands
+    }
+
+    /// Gives the groups of a topic an offset in each queue that they could otherwise skip. Call it before a
+    /// [`Command::SetQueues`] with `next` is applied, and journal the changes before that command.
+    pub fn prepare_queue_change(&mut self, now: Now, topic: TopicId, next: Option<&Queues>) -> Effects {
+        let counts = |queues: &Queues| (queues.write, queues.read);
+        let present = self.state.queues().get(&topic).map(counts);
+        if present.is_none() || present == next.map(counts) {
+            return Effects::default();
+        }
+        let now = self.dated(now);
+        let (groups, topics) = self.groups_mut();
+        groups.prepare_queue_change(now, &topics, topic, next)
     }
 
     /// When [`Self::queues_due`] is to be called next if nothing happens, monotonic milliseconds.
@@ -361,3 +374,7 @@ fn set(id: TopicId, change: Change) -> Command {
 #[cfg(test)]
 #[path = "queues_test.rs"]
 mod tests;
+
+#[cfg(test)]
+#[path = "tests/queue_offsets.rs"]
+mod offset_tests;

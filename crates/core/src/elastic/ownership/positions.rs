@@ -38,7 +38,7 @@ impl Ownership {
     ) -> Option<Blocked> {
         let counts = |group: &GroupView<'_>| {
             readers.contains_key(group.id)
-                || newest_commit_ms(*group, topic).is_some_and(|at_ms| at_ms > oldest_ms)
+                || group.newest_commit_ms(topic).is_some_and(|at_ms| at_ms > oldest_ms)
         };
         let groups: Vec<GroupView<'_>> = model.views().filter(counts).collect();
         ids.into_iter().find_map(|queue| {
@@ -149,12 +149,4 @@ impl<'a> Positions<'a> {
             Cursor::Divided(split) => self.with_live(tp, |live| split.outside_offset(live)),
         }
     }
-}
-
-/// Returns when a group last committed an offset of a topic, in wall-clock milliseconds.
-fn newest_commit_ms(group: GroupView<'_>, topic: TopicId) -> Option<i64> {
-    let of_topic = group.state?.cursors.range((topic, i32::MIN)..=(topic, i32::MAX));
-    of_topic
-        .map(|(_, cursor)| cursor.outside_view(None).commit_ms)
-        .max()
 }

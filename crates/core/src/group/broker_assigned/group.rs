@@ -78,6 +78,7 @@ impl<H: Hooks> GroupCoordinator<H> {
     /// The next epoch: a new target for everybody.
     pub(in crate::group) fn next_epoch(&mut self, step: &mut Step<'_>, group: &str, modern: bool) {
         let mut problem = self.problem(step, group);
+        self.note_new_reader(step.topics, group, &problem.topics);
         let plan = self.with_hooks(step, group, |hooks, group| hooks.assign(group, &mut problem));
         let Some(consumer) = self.consumer(group) else {
             return;
@@ -109,6 +110,9 @@ impl<H: Hooks> GroupCoordinator<H> {
         self.record(step, header(group, &fresh, empty_since_ms));
         for target in targets {
             self.record(step, target);
+        }
+        if !self.has_members(group) {
+            self.drop_unused_queue_offsets(step, group);
         }
     }
 

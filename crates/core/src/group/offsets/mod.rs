@@ -42,6 +42,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         inherited: &InheritedOffsets,
     ) -> (Result<FetchAnswer, ErrorCode>, Effects) {
         let mut step = Step::new(now, topics);
+        self.settle_new_readers(&mut step);
         let mut answer = self.look_up(topics, request);
         if let Ok(response) = &mut answer {
             self.inherit(topics, request, inherited, response);
@@ -357,7 +358,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         }
     }
 
-    fn drop_cursors(&mut self, step: &mut Step<'_>, group: &str, partitions: Vec<(TopicId, i32)>) {
+    pub(super) fn drop_cursors(&mut self, step: &mut Step<'_>, group: &str, partitions: Vec<(TopicId, i32)>) {
         self.emit(step, group, Event::DeletingOffsets(&partitions));
         let group = group.to_owned();
         self.record(step, GroupChange::CursorsGone { group, partitions });
