@@ -4,7 +4,7 @@
 use crate::broker::{Intrusion, Settings, Upstream};
 use crate::client::admin::{AGEING, Admin, FLEETING, LONELY_GROUP, QUEUED, SHRINKING, STEADY, Scope, TOPICS};
 use crate::client::idempotent::Idempotent;
-use crate::client::member::Member;
+use crate::client::member::{Member, ResetPolicy};
 use crate::client::member::cast::{self, Scene};
 use crate::client::outsider::Outsider;
 use crate::client::producer::Producer;
@@ -413,7 +413,12 @@ fn draw_members(
     };
     let members = cast::draw(rng, scene, clients.len());
     let has_slow_records = members.iter().any(|habits| habits.slow.is_some());
-    for habits in members {
+    // Chance of its own, so that other groups are what they would be without it.
+    let policy = ResetPolicy::draw(&mut Rng::new(rng.clone().bits()));
+    for mut habits in members {
+        if group.topics == [QUEUED] {
+            habits.reset_policy = policy;
+        }
         clients.push(Box::new(Member::new(clients.len(), habits)));
     }
     has_slow_records

@@ -148,6 +148,7 @@ sights! {
     QueuesReadAhead: "the read queue count of a topic went up",
     QueuesWritten: "the write queue count followed",
     QueuesDraining: "the write queue count of a topic went down",
+    QueueBegunByPolicy: "a member passed the old records of a queue by its reset policy",
     QueuesGone: "the read queue count followed, since everything was read",
     QueuesPostponed: "queues could not go, since a group had not read them",
     QueuesTurned: "a change of queue counts was turned around before it was over",

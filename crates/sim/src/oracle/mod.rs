@@ -71,6 +71,7 @@ pub mod ownership;
 pub mod producer_ids;
 mod programs;
 pub mod progress;
+mod queue_resets;
 pub mod queues;
 pub mod removals;
 pub mod replay;

@@ -58,6 +58,7 @@ impl Oracles {
                 self.exemptions.note(Exemption::SeekToEnd);
             }
             self.delivery.processed(&key, 0, log_offset(end));
+            self.began_at_end(worker.group, tp.0);
         }
     }
 

@@ -39,6 +39,7 @@ pub struct Queues {
     places: BTreeMap<RecordId, Vec<(Tp, i64)>>,
     /// Of each session, by the partition that it addressed: the ordinal of its next record.
     next: BTreeMap<(u64, i32), u64>,
+    pub(super) resets: super::queue_resets::QueueResets,
 }
 
 impl Queues {

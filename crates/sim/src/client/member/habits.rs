@@ -1,7 +1,7 @@
 //! How a member behaves: its library has some manners, the program that uses it has others, and its machine has a clock.
 
 use super::library::{Ahead, Library, STRANGE, Stands};
-use super::{Application, Style};
+use super::{Application, ResetPolicy, Style};
 use crate::net::Introduction;
 use crate::rng::Rng;
 
@@ -22,6 +22,8 @@ pub struct Habits {
     pub introduction: Introduction,
     /// What the application does with its offsets.
     pub application: Application,
+    /// Where it begins without a committed offset.
+    pub reset_policy: ResetPolicy,
     /// What its commits mean.
     pub ahead: Ahead,
     /// Commits after each batch, and waits for it, instead of now and then.
@@ -157,6 +159,7 @@ impl Habits {
             library,
             introduction: library.introduction(index),
             application: Application::default(),
+            reset_policy: ResetPolicy::Earliest,
             ahead: library.ahead,
             manual: rng.percent(40),
             commits_seeks: true,

@@ -40,6 +40,7 @@ mod pipeline;
 mod plots;
 mod reading;
 mod replaying;
+mod reset_policy;
 mod roles;
 mod whims;
 mod work;
@@ -47,6 +48,7 @@ mod work;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 pub use application::Application;
+pub use reset_policy::ResetPolicy;
 pub use habits::{Habits, SlowRecords, Whim};
 pub use library::{Ahead, Library, Stands};
 
@@ -150,6 +152,8 @@ enum Call {
 enum Why {
     /// To begin there.
     Reset,
+    /// To begin there, by another reset policy than `earliest`.
+    Policy(crate::message::Edge),
     /// To see whether it can begin at the position that it was told: not below the first end, not above the second.
     NotBelow(i64),
     NotAbove(i64),

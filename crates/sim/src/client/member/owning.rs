@@ -175,7 +175,7 @@ impl Member {
                     continue;
                 }
                 if found.offset < 0 {
-                    self.find_edge(ctx, (*tp, *serial), Why::Reset);
+                    self.apply_reset_policy(ctx, (*tp, *serial), step);
                 } else if self.habits.library.checks_start {
                     self.find_edge(ctx, (*tp, *serial), Why::NotBelow(found.offset));
                 } else {
@@ -200,7 +200,7 @@ impl Member {
         ctx.saw(Sight::PositionPutOff);
     }
 
-    fn begin_at(&mut self, ctx: &mut Ctx<'_>, tp: Tp, offset: i64) {
+    pub(super) fn begin_at(&mut self, ctx: &mut Ctx<'_>, tp: Tp, offset: i64) {
         if let Some(part) = self.owned.get_mut(&tp) {
             part.position = Some(offset);
             part.done = offset;
@@ -219,6 +219,7 @@ impl Member {
         let edge = match why {
             Why::Reset | Why::NotBelow(_) => Edge::Earliest,
             Why::NotAbove(_) | Why::End(_) => Edge::Latest,
+            Why::Policy(edge) => edge,
         };
         if let Some(part) = self.owned.get_mut(&tp) {
             part.resets |= why == Why::Reset;
@@ -239,6 +240,7 @@ impl Member {
             && let Some(part) = self.owned.get_mut(&tp).filter(is_open)
         {
             match why {
+                Why::Policy(_) => self.begin_by_policy(ctx, (tp, serial), *offset),
                 Why::End(told) => self.start_at_end(ctx, tp, told, *offset),
                 Why::NotBelow(told) if told >= *offset => {
                     return self.find_edge(ctx, (tp, serial), Why::NotAbove(told));
