@@ -192,7 +192,13 @@ impl Coordinator {
     }
 
     /// Stores the offsets that groups need before the queue counts of a topic become `next`.
-    pub(crate) fn prepare_queue_change(&mut self, now: Now, topics: &dyn Topics, topic: TopicId, next: Option<&crate::queues::Queues>) -> Effects {
+    pub(crate) fn prepare_queue_change(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        topic: TopicId,
+        next: Option<&crate::queues::Queues>,
+    ) -> Effects {
         self.inner.prepare_queue_change(now, topics, topic, next)
     }
 

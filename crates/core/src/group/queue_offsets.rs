@@ -91,7 +91,8 @@ impl<H: Hooks> GroupCoordinator<H> {
         let view = self.model.view(group);
         for topic in subscribed.iter().filter(|topic| topic.is_queued) {
             let is_held = view.members().any(|state| {
-                state.current.assigned.contains_key(&topic.id) || state.current.revoking.contains_key(&topic.id)
+                state.current.assigned.contains_key(&topic.id)
+                    || state.current.revoking.contains_key(&topic.id)
             });
             if is_held || view.newest_commit_ms(topic.id).is_some() {
                 continue;
@@ -124,13 +125,19 @@ impl<H: Hooks> GroupCoordinator<H> {
         let mut step = Step::new(now, topics);
         self.settle_new_readers(&mut step);
         let all = topics.by_id(topic).map_or(0, |found| found.partitions);
-        let (write, read) = next.map_or((all, all), |next| (next.write.cast_signed(), next.read.cast_signed()));
+        let (write, read) = next.map_or((all, all), |next| {
+            (next.write.cast_signed(), next.read.cast_signed())
+        });
         for reader in self.new_readers.of(topic) {
             reader.written = reader.written.max(write);
         }
-        let live = self.queue_readers(topics, [topic].iter()).remove(&topic).unwrap_or_default();
+        let live = self
+            .queue_readers(topics, [topic].iter())
+            .remove(&topic)
+            .unwrap_or_default();
         // A client leader assigns all partitions, and the counts do not make its group rebalance.
-        let follows_counts = |id: &str| live.contains_key(id) && self.consumer(id).is_some() && !self.is_mirrored(id);
+        let follows_counts =
+            |id: &str| live.contains_key(id) && self.consumer(id).is_some() && !self.is_mirrored(id);
         let groups: Vec<(String, bool)> = self
             .model
             .views()
@@ -141,7 +148,8 @@ impl<H: Hooks> GroupCoordinator<H> {
         for (group, has_committed) in groups {
             let starts = (0..read).map(|queue| (queue, topics.log_start(topic, queue)));
             let needed = starts.filter(|&(queue, start)| {
-                let is_empty = topics.records_between(topic, queue, start, topics.next_offset(topic, queue)) == 0;
+                let is_empty =
+                    topics.records_between(topic, queue, start, topics.next_offset(topic, queue)) == 0;
                 is_empty || (has_committed && queue < write)
             });
             self.store_missing(&mut step, &group, topic, needed);

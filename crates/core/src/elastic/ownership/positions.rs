@@ -38,7 +38,9 @@ impl Ownership {
     ) -> Option<Blocked> {
         let counts = |group: &GroupView<'_>| {
             readers.contains_key(group.id)
-                || group.newest_commit_ms(topic).is_some_and(|at_ms| at_ms > oldest_ms)
+                || group
+                    .newest_commit_ms(topic)
+                    .is_some_and(|at_ms| at_ms > oldest_ms)
         };
         let groups: Vec<GroupView<'_>> = model.views().filter(counts).collect();
         ids.into_iter().find_map(|queue| {

@@ -13,7 +13,7 @@ use crate::group::hooks::{Event, Hooks, OwnershipReport};
 use crate::group::ids::member_id;
 use crate::group::model::change::GroupChange;
 use crate::group::model::client::ClientFacts;
-use crate::group::state::{Current, Held, Member, Partitions, Progress};
+use crate::group::state::{Current, Held, Member, MemberState, Partitions, Progress};
 use crate::group::step::{Effects, Step};
 use crate::group::timers::{TimerKey, TimerKind};
 use crate::group::topics::Topics;
@@ -130,9 +130,11 @@ impl<H: Hooks> GroupCoordinator<H> {
         request: &ConsumerHeartbeat,
     ) -> Result<ConsumerHeartbeatAnswer, Refused> {
         let group = request.group_id.as_str();
-        if self.is_keep_alive(caller, request) {
+        let sender = self.member(group, &request.member_id);
+        let repeats = sender.is_some_and(MemberState::may_lose_responses);
+        if self.is_keep_alive(caller, request) || sender.is_some_and(|state| state.has_lost_epoch(request)) {
             self.restart_session(step.now.mono_ms, group, &request.member_id);
-            return self.answer(step.topics, (group, &request.member_id), false, request);
+            return self.answer(step.topics, (group, &request.member_id), repeats, request);
         }
         self.open_to_consumers(step, request)?;
         let caller = &self.with_software(caller);
@@ -170,7 +172,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         self.watch_release_after(step.now.mono_ms, group, &id, released_before);
         let now = self.member(group, &id).map(|state| &state.current.assigned);
         let changed = before.as_ref().map(|old| &old.current.assigned) != now;
-        self.answer(step.topics, (group, &id), changed, request)
+        self.answer(step.topics, (group, &id), changed || repeats, request)
     }
 
     /// The usual heartbeat: a settled member says that it is alive and nothing else.

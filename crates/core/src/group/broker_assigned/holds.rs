@@ -97,6 +97,6 @@ fn can_wait(group_epoch: i32, state: &MemberState, request: &ConsumerHeartbeat) 
 }
 
 /// Confluent's bindings for Go and .NET give only their own name.
-fn is_built_on_librdkafka(software: &ClientSoftware) -> bool {
+pub(super) fn is_built_on_librdkafka(software: &ClientSoftware) -> bool {
     software.librdkafka_version().is_some() || software.name().starts_with("confluent-kafka-")
 }

@@ -12,6 +12,7 @@ mod departures;
 mod group;
 mod heartbeat;
 mod holds;
+mod lost_responses;
 mod parked;
 mod pending_ids;
 mod reconcile;

@@ -41,7 +41,9 @@ impl Bench {
     pub(super) fn run(&mut self, commands: &[Command]) {
         for command in commands {
             if let Command::SetQueues { id, queues, .. } = command {
-                let _ = self.node.prepare_queue_change(at(self.now_ms), *id, queues.as_ref());
+                let _ = self
+                    .node
+                    .prepare_queue_change(at(self.now_ms), *id, queues.as_ref());
             }
         }
         apply_all(&mut self.node, commands);

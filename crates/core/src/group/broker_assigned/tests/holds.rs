@@ -9,7 +9,7 @@ use crate::group::model::client::ClientSoftware;
 use crate::group::tests::fixture::{Bench, alive, modern};
 
 /// Sends the heartbeat as confluent-kafka for Python does.
-fn send(bench: &mut Bench, request: &ConsumerHeartbeat) -> ConsumerHeartbeatAnswer {
+pub(super) fn send(bench: &mut Bench, request: &ConsumerHeartbeat) -> ConsumerHeartbeatAnswer {
     let caller = Caller {
         software: ClientSoftware::new("confluent-kafka-python", "2.16.0-rdkafka-2.16.0"),
         ..Bench::caller_of(&request.member_id)
@@ -31,7 +31,7 @@ fn subscribe(epoch: i32, topic: &str) -> ConsumerHeartbeat {
 }
 
 /// A group in which librdkafka's member `a` has topic `t`, and its epoch.
-fn reading_t() -> (Bench, i32) {
+pub(super) fn reading_t() -> (Bench, i32) {
     let mut bench = Bench::new(&[("t", 2), ("u", 1), ("v", 1)]);
     let epoch = send(&mut bench, &modern("a", &["t"])).member_epoch;
     (bench, epoch)

@@ -5,4 +5,5 @@ mod classic;
 mod heartbeat;
 mod holds;
 mod lifecycle;
+mod lost_responses;
 mod static_members;
