@@ -8,12 +8,15 @@ use anyhow::{Context, Result, ensure};
 use rustdoc_types::{Crate, FORMAT_VERSION};
 
 /// The crates whose items are public. The simulator and the other development tools are not among them.
-const PACKAGES: [&str; 7] = [
+const PACKAGES: [&str; 10] = [
+    "anabranch-checker",
+    "anabranch-client",
     "anabranch-core",
     "anabranch-engine",
     "anabranch-peer",
     "anabranch-server",
     "anabranch-store",
+    "anabranch-upstream",
     "anabranch-wire",
     "anabranch-wire-derive",
 ];

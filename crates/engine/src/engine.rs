@@ -289,7 +289,10 @@ impl<J: Journal> Update<'_, J> {
                 self.prepare_deletion(*log, *offset);
             }
             if let Command::SetQueues { id, queues, .. } = command {
-                let offsets = self.engine.node.prepare_queue_change(self.now, *id, queues.as_ref());
+                let offsets = self
+                    .engine
+                    .node
+                    .prepare_queue_change(self.now, *id, queues.as_ref());
                 // These effects are journal entries only, and the update's own outcome waits for a later one.
                 let _ = self.engine.settle(offsets);
             }

@@ -4,8 +4,8 @@
 use crate::broker::{Intrusion, Settings, Upstream};
 use crate::client::admin::{AGEING, Admin, FLEETING, LONELY_GROUP, QUEUED, SHRINKING, STEADY, Scope, TOPICS};
 use crate::client::idempotent::Idempotent;
-use crate::client::member::{Member, ResetPolicy};
 use crate::client::member::cast::{self, Scene};
+use crate::client::member::{Member, ResetPolicy};
 use crate::client::outsider::Outsider;
 use crate::client::producer::Producer;
 use crate::client::script::Script;

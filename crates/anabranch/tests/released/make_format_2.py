@@ -14,6 +14,7 @@ import os
 import sys
 import tarfile
 import tempfile
+from collections.abc import Callable
 from pathlib import Path
 
 from confluent_kafka import TopicPartition
@@ -81,10 +82,10 @@ def fill(binary: Path, data: Path) -> Json:
     }
 
 
-def main(binary: Path, archive: Path) -> None:
+def write_archive(write: Callable[[Path, Path], Json], binary: Path, archive: Path) -> None:
     with tempfile.TemporaryDirectory() as temporary:
         data, expected = Path(temporary, "data"), Path(temporary, "expected.json")
-        expected.write_text(json.dumps(fill(binary, data), indent=1))
+        expected.write_text(json.dumps(write(binary, data), indent=1))
         with tarfile.open(archive, "w:gz") as output:
             output.add(data, "data", filter=anonymous)
             output.add(expected, "expected.json", filter=anonymous)
@@ -94,4 +95,4 @@ def main(binary: Path, archive: Path) -> None:
 if __name__ == "__main__":
     if len(sys.argv) != 3:
         sys.exit(__doc__)
-    main(Path(sys.argv[1]).resolve(), Path(sys.argv[2]))
+    write_archive(fill, Path(sys.argv[1]).resolve(), Path(sys.argv[2]))

@@ -32,14 +32,22 @@ pub(crate) struct QueueResets {
 impl QueueResets {
     /// Notes a durable change of a topic's write queue count, or the end of queue mode.
     pub(super) fn rerouted(&mut self, node: &Node, topic: TopicId, step: u64) {
-        let written = node.state().queues().get(&topic).map(|counts| counts.write.cast_signed());
+        let written = node
+            .state()
+            .queues()
+            .get(&topic)
+            .map(|counts| counts.write.cast_signed());
         for (id, group) in node.groups().groups() {
             let mut cursors = group.cursors.range((topic, 0)..=(topic, i32::MAX));
             if !cursors.any(|(_, cursor)| cursor.outside_view(None).offset > 0) {
                 continue;
             }
-            for (queue, end) in ends(node, topic).filter(|(queue, _)| written.is_none_or(|count| *queue < count)) {
-                self.openings.entry((id.clone(), (topic, queue))).or_insert(Opening { step, end });
+            for (queue, end) in
+                ends(node, topic).filter(|(queue, _)| written.is_none_or(|count| *queue < count))
+            {
+                self.openings
+                    .entry((id.clone(), (topic, queue)))
+                    .or_insert(Opening { step, end });
             }
         }
     }
@@ -52,14 +60,24 @@ impl QueueResets {
 
 fn ends(node: &Node, topic: TopicId) -> impl Iterator<Item = (i32, i64)> {
     let logs = node.topic_by_id(topic).into_iter().flat_map(|topic| &topic.logs);
-    logs.filter_map(|log| node.log(*log)).map(|log| (log.partition(), log.next_offset()))
+    logs.filter_map(|log| node.log(*log))
+        .map(|log| (log.partition(), log.next_offset()))
 }
 
 impl Oracles {
     /// Checks an OffsetFetch, sent at the step `began`, that found no offset.
     pub(crate) fn found_no_offset(&mut self, key: &Key, began: u64) {
-        if let Some(opening) = self.queues.resets.openings.get(key).filter(|opening| opening.step < began) {
-            let detail = format!("{key:?} has no offset, and is owed the records from {} on", opening.end);
+        if let Some(opening) = self
+            .queues
+            .resets
+            .openings
+            .get(key)
+            .filter(|opening| opening.step < began)
+        {
+            let detail = format!(
+                "{key:?} has no offset, and is owed the records from {} on",
+                opening.end
+            );
             self.judge(Err(Violation::new(HAS_OFFSET, detail).about(key)));
         }
     }

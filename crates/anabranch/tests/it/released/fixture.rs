@@ -79,7 +79,16 @@ impl Fixture {
         let settings = ["wal.segment.bytes=1MiB"].iter().chain(settings);
         let settings = settings.flat_map(|setting| ["--set", *setting]);
         let flags: Vec<&str> = settings.chain(flags.iter().copied()).collect();
-        let (process, started) = serve(&self.path("data"), &flags);
+        self.start("data", &flags)
+    }
+
+    /// Starts a node in upstream mode.
+    pub(super) fn serve_in_front_of(&self, kafka: &Server) -> Server {
+        self.start("node", &["--upstream", &kafka.kafka])
+    }
+
+    fn start(&self, directory: &str, flags: &[&str]) -> Server {
+        let (process, started) = serve(&self.path(directory), flags);
         Server {
             process,
             kafka: text(&started["kafka"][0]["address"]).to_owned(),

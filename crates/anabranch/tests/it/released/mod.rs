@@ -7,4 +7,5 @@ mod fixture;
 mod format_2;
 mod format_3;
 mod interface;
+mod state_topic;
 mod stored_data;

@@ -97,7 +97,16 @@ fn split_groups_go_on_with_exactly_their_uncommitted_records() {
 
 /// Checks that each group gets exactly the records of its topic that it had not committed, in order per key.
 pub(super) fn assert_splits_go_on(fixture: &Fixture, groups: [(&str, &str); 2]) {
-    let server = fixture.serve();
+    assert_splits_go_on_at(|| fixture.serve(), fixture, groups);
+}
+
+/// Checks the splits on a broker that `start` returns, and their committed offsets on a second one.
+pub(super) fn assert_splits_go_on_at(
+    start: impl Fn() -> Server,
+    fixture: &Fixture,
+    groups: [(&str, &str); 2],
+) {
+    let server = start();
     for (group, topic) in groups {
         let uncommitted = uncommitted(&fixture.expected, group, topic);
         let offset = |record: &Value| record["offset"].as_u64().unwrap();
@@ -130,7 +139,7 @@ pub(super) fn assert_splits_go_on(fixture: &Fixture, groups: [(&str, &str); 2]) 
         }
     }
     drop(server);
-    let server = fixture.serve();
+    let server = start();
     for (group, topic) in groups {
         let log_end = elements(&fixture.expected["records"][topic][0]).len();
         wait_for_committed_offset(&server, group, log_end as u64);

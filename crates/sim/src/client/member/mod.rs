@@ -48,9 +48,9 @@ mod work;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 pub use application::Application;
-pub use reset_policy::ResetPolicy;
 pub use habits::{Habits, SlowRecords, Whim};
 pub use library::{Ahead, Library, Stands};
+pub use reset_policy::ResetPolicy;
 
 use super::{Clock, Seat};
 use crate::message::{Request, Tp};

@@ -33,11 +33,14 @@ impl ResetPolicy {
 impl Member {
     /// Applies the policy after an OffsetFetch, sent at the step `began`, has found no offset.
     pub(super) fn apply_reset_policy(&mut self, ctx: &mut Ctx<'_>, part: (Tp, u64), began: u64) {
-        ctx.oracle.found_no_offset(&(self.habits.group.clone(), part.0), began);
+        ctx.oracle
+            .found_no_offset(&(self.habits.group.clone(), part.0), began);
         let why = match self.habits.reset_policy {
             ResetPolicy::Earliest => Why::Reset,
             ResetPolicy::Latest => Why::Policy(Edge::Latest),
-            ResetPolicy::ByDuration(ms) => Why::Policy(Edge::Time((ctx.world.now_us() / 1_000).saturating_sub(ms))),
+            ResetPolicy::ByDuration(ms) => {
+                Why::Policy(Edge::Time((ctx.world.now_us() / 1_000).saturating_sub(ms)))
+            }
             ResetPolicy::None => return self.begin_at(ctx, part.0, 0),
         };
         self.find_edge(ctx, part, why);
@@ -48,7 +51,8 @@ impl Member {
         if offset < 0 {
             return self.find_edge(ctx, (tp, serial), Why::Policy(Edge::Latest));
         }
-        ctx.oracle.began_by_policy(&(self.habits.group.clone(), tp), offset);
+        ctx.oracle
+            .began_by_policy(&(self.habits.group.clone(), tp), offset);
         if self.habits.reset_policy == ResetPolicy::Latest {
             ctx.oracle.began_at_end(&self.habits.group, tp.0);
         }
