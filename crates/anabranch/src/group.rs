@@ -7,6 +7,7 @@
 
 mod describe;
 mod elastic;
+mod enable;
 mod list;
 mod reset;
 mod shares;
@@ -29,6 +30,7 @@ Examples:
   anabranch group reset billing --topic orders --to-earliest       shows what would change
   anabranch group reset billing --topic orders:0 --to-datetime 2026-01-31T12:00:00Z --execute
   anabranch group delete billing
+  anabranch group enable billing                                   split it: it needs only key order
   anabranch group config billing elastic.mode=off                  never split this group
   anabranch group explain billing                                  why it is split as it is, or not at all
   anabranch group split billing orders --dry-run
@@ -71,6 +73,8 @@ enum GroupCommand {
         #[command(flatten)]
         changes: stored_config::Changes,
     },
+    /// Turn splitting on for a group, and declare what its application needs of a partition.
+    Enable(enable::Args),
     /// Split a partition's backlog: give a slice to another member.
     Split(elastic::MoveArgs),
     /// Merge slices: one member's slice goes to the others.
@@ -100,6 +104,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
             describe::run(&kafka()?, &shares::Slices::of(&args.admin)?, what, format)
         }
         GroupCommand::Reset(what) => reset::run(&kafka()?, &args.admin, what, format),
+        GroupCommand::Enable(what) => enable::run(&kafka()?, what, format),
         GroupCommand::Delete { groups } => delete(&kafka()?, groups, format),
         GroupCommand::Config { group, changes } => config(&kafka()?, group, changes, format),
         GroupCommand::Split(what) => elastic::move_slots(&api()?, "split", what, format),

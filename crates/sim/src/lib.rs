@@ -27,6 +27,7 @@
 pub mod broker;
 mod calm;
 pub mod client;
+pub mod declaration;
 pub mod disk;
 pub mod faults;
 pub mod focus;

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, mpsc};
 use std::time::Instant;
 
+use anabranch_sim::declaration::Declaration;
 use anabranch_sim::focus::Focus;
 use anabranch_sim::oracle::exemptions::{Exemption, Exemptions};
 use anabranch_sim::plan::Backend;
@@ -34,6 +35,9 @@ struct Args {
     /// Runs only seeds that have this focus, so many of them.
     #[arg(long)]
     focus: Option<Focus>,
+    /// Runs only seeds that have `elastic.order=key`, so many of them.
+    #[arg(long, conflicts_with = "focus")]
+    declared: bool,
     /// Runs the seeds in upstream mode, in front of a model Kafka.
     #[arg(long)]
     upstream: bool,
@@ -123,7 +127,7 @@ fn main() -> anyhow::Result<ExitCode> {
     } else {
         SEEDS_FOR_ALL_SIGHTS
     };
-    let missing = if args.seeds() >= enough && args.focus.is_none() {
+    let missing = if args.seeds() >= enough && args.focus.is_none() && !args.declared {
         total.sights.missing(args.backend())
     } else {
         Vec::new()
@@ -178,6 +182,7 @@ fn story_of(told: Outcome) -> Vec<String> {
 /// wanted.
 fn run_all(args: &Args, mut take: impl FnMut(Done) -> anyhow::Result<bool>) -> anyhow::Result<()> {
     let seeds = (args.first..u64::MAX).filter(|seed| args.focus.is_none() || Focus::of(*seed) == args.focus);
+    let seeds = seeds.filter(|seed| !args.declared || Declaration::is_in(*seed, args.backend()));
     let (next, over) = (Mutex::new((0..args.seeds()).zip(seeds)), AtomicBool::new(false));
     let jobs = args.jobs();
     std::thread::scope(|scope| {

@@ -12,6 +12,7 @@ use crate::client::script::Script;
 use crate::client::table::TableUser;
 use crate::client::transaction_user::TransactionUser;
 use crate::client::{Client, Clock, Seat};
+use crate::declaration::{Declaration, ORDER};
 use crate::faults::Faults;
 use crate::focus::Focus;
 use crate::oracle::callbacks::HANDOVER;
@@ -93,11 +94,12 @@ impl Plan {
             is_elastic,
             has_queues,
             switches_handover: is_elastic && !is_narrow && rng.percent(SWITCH_PERCENT),
+            switches_order: false,
             keeps_records: has_backlog,
             focus,
             partitions: joins.then(|| rng.between(1, 2) as i32).or(is_narrow.then_some(1)),
         };
-        let mut clients: Vec<Box<dyn Client>> = vec![Box::new(Admin::new(0, names, scope))];
+        let mut clients: Vec<Box<dyn Client>> = vec![Box::new(Admin::new(0, names.clone(), scope))];
         draw_producers(rng, scope, backend, &mut clients);
         broker.upstream = (!is_embedded).then(|| Upstream {
             producers: 1..clients.len(),
@@ -137,6 +139,7 @@ impl Plan {
                 &mut clients,
             ));
         }
+        declare(rng, &mut broker, &mut clients, names, scope);
         broker.intrusion = Intrusion::draw(&mut Rng::new(of_table.bits())).filter(|_| is_embedded);
         let names = groups.iter().map(|group| group.name.clone());
         let looked_at = names.chain([LONELY_GROUP.to_owned()]).collect();
@@ -185,6 +188,23 @@ const TRANSACTIONS_PERCENT: u64 = 25;
 
 /// How many of a hundred runs whose groups divide partitions change `elastic.handover` on the way.
 const SWITCH_PERCENT: u64 = 15;
+
+/// Sets `elastic.order=key` in some of the runs that split and have no focus. `groups` are the administrator's.
+fn declare(
+    rng: &Rng,
+    broker: &mut Settings,
+    clients: &mut [Box<dyn Client>],
+    groups: Vec<String>,
+    mut scope: Scope,
+) {
+    let allowed = clients.iter().map(|client| client.allowed_declaration());
+    let declaration = allowed.fold(Declaration::draw(rng), Declaration::min);
+    if scope.is_elastic && scope.focus.is_none() && declaration != Declaration::Absent {
+        broker.elastic.push((ORDER, "key".to_owned()));
+        scope.switches_order = declaration == Declaration::Switched;
+        clients[0] = Box::new(Admin::new(0, groups, scope));
+    }
+}
 
 fn draw_producers(rng: &mut Rng, scope: Scope, backend: Backend, clients: &mut Vec<Box<dyn Client>>) {
     if scope.keeps_records {

@@ -13,7 +13,8 @@ pub(super) fn lines(group: &Group) -> Vec<String> {
     });
     let gain = elastic.gain.as_ref().map(|gain| {
         let how = match gain.obstacle {
-            None => format!(" `anabranch group config {id} elastic.mode=slices` switches it on."),
+            None => format!(" `anabranch group config {id} elastic.mode=slices` switches it on. If the application needs only \
+                 the order of each key, run `anabranch group enable {id}`."),
             Some(_) => String::new(),
         };
         format!("What splitting would gain now: {}.{how}", gain.text)

@@ -6,6 +6,7 @@ use std::process::Stdio;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use anabranch_core::cursor::SliceOffset;
 use anabranch_core::elastic::UNDETECTABLE_HABITS;
 use anabranch_peer::{Member, Told};
 use serde_json::{Value, json};
@@ -214,4 +215,127 @@ fn the_gain_is_shown_while_the_mode_is_off_and_the_first_split_warns() {
         .lines()
         .filter(|line| line.contains("WARN") && line.contains("group config billing"));
     assert_eq!(warnings.count(), 1, "{log}");
+}
+
+/// Returns a member of the group "billing" that has joined and subscribes to "prices".
+fn join_billing(server: &Server, id: &str) -> Member {
+    let mut member = Member::connect(&server.kafka, "billing", "prices", id).unwrap();
+    member.beat().unwrap();
+    member
+}
+
+#[test]
+fn group_enable_splits_a_compacted_backlog_while_members_run_and_says_what_is_vouched_for() {
+    let data = TempDir::new().unwrap();
+    let server = Server::start(data.path(), &["--set", "elastic.mode=off"]);
+    server
+        .run("topic create prices -p 1 -c cleanup.policy=compact")
+        .expect(0);
+    let prices: Vec<String> = (0..20_000)
+        .map(|n| json!({"key": n.to_string(), "value": "1"}).to_string())
+        .collect();
+    server
+        .run_with(
+            "produce prices --input json -X batch.num.messages=10",
+            prices.join("\n").as_bytes(),
+        )
+        .expect(0);
+    server
+        .run("group reset billing --topic prices --to-earliest --execute")
+        .expect(0);
+    let mut members = ["one", "two"].map(|id| join_billing(&server, id));
+    let group = || server.get("/api/v1/groups/billing");
+    work_until(&mut members, "the advice", || {
+        group().contains("`anabranch group enable billing`")
+    });
+
+    server.run("group enable billing --order any").expect(2);
+    server.run("group config billing elastic.order=any").expect(1);
+    assert_eq!(server.mode("group config billing"), json!(["off", "inherited"]));
+    let text = server.run("group enable billing").expect(0).text();
+    assert!(
+        text.contains("elastic.order=key") && text.contains("no state per partition"),
+        "{text}"
+    );
+    work_until(&mut members, "the split", || group().contains("\"divided\""));
+
+    let later = server
+        .run("group enable later --order key --format json")
+        .expect(0)
+        .json();
+    assert_eq!(
+        (&later["mode"], &later["order"]),
+        (&json!("slices"), &json!("key"))
+    );
+    assert_eq!(server.mode("group config later"), json!(["slices", "group"]));
+}
+
+#[test]
+fn a_stopped_split_group_does_not_hold_up_compaction_and_then_gets_the_latest_of_each_key() {
+    const KEYS: i64 = 3_000;
+    let data = TempDir::new().unwrap();
+    let server = Server::start(data.path(), &["--set", "log.cleaner.backoff.ms=100"]);
+    server
+        .run("topic create prices -p 1 -c cleanup.policy=compact")
+        .expect(0);
+    // Three values of each key, so that only the offsets 2, 5, 8 and so on survive.
+    let prices: Vec<String> = (0..3 * KEYS)
+        .map(|n| json!({"key": (n / 3).to_string(), "value": "1"}).to_string())
+        .collect();
+    server
+        .run_with(
+            "produce prices --input json -X batch.num.messages=50",
+            prices.join("\n").as_bytes(),
+        )
+        .expect(0);
+    server
+        .run("group reset billing --topic prices --to-earliest --execute")
+        .expect(0);
+    server.run("group enable billing").expect(0);
+    let join = |ids: [&str; 2]| ids.map(|id| join_billing(&server, id));
+    let deadline = Instant::now() + Duration::from_secs(120);
+    let poll = |member: &mut Member| {
+        assert!(Instant::now() < deadline, "timed out");
+        if member.beat().unwrap() == Told::GiveUp {
+            member.give_up();
+        }
+        sleep(Duration::from_millis(20));
+        member
+            .read(20_000, Duration::from_millis(10), |offset, _| Some(offset))
+            .unwrap()
+    };
+    let mut members = join(["one", "two"]);
+    while !server.get("/api/v1/groups/billing").contains("\"divided\"") {
+        for member in &mut members {
+            poll(member);
+        }
+    }
+    for member in members {
+        member.leave().unwrap();
+    }
+
+    server
+        .run("topic alter prices --set max.compaction.lag.ms=1")
+        .expect(0);
+    let stored = || {
+        server
+            .run("consume prices --from start --until-end")
+            .expect(0)
+            .text()
+            .lines()
+            .count()
+    };
+    work_until(&mut [], "the compaction", || stored() == KEYS as usize);
+    let (mut members, mut read) = (join(["three", "four"]), Vec::new());
+    while read.len() < KEYS as usize {
+        for member in &mut members {
+            for offset in poll(member) {
+                member.done(offset);
+                read.push(SliceOffset::from_wire(offset).unwrap().offset());
+            }
+            member.commit().unwrap();
+        }
+    }
+    read.sort_unstable();
+    assert_eq!(read, (0..KEYS).map(|key| 3 * key + 2).collect::<Vec<_>>());
 }

@@ -44,6 +44,7 @@ pub const KEYS: &[ConfigKey] = &[
     elastic::HANDOVER.topic,
     elastic::MERGE_DELAY.topic,
     elastic::MODE.topic,
+    elastic::ORDER.topic,
     elastic::QUEUES_DRAIN_DELAY.topic,
     elastic::QUEUES_GROUP_TTL.topic,
     elastic::QUEUES_MAX.topic,

@@ -8,12 +8,13 @@ use std::collections::BTreeSet;
 
 use super::Coordinator;
 use crate::elastic::control::{self, Control};
-use crate::elastic::{self, Decision, Elastic, Entry, Gain, Settled, Snapshot, Totals};
+use crate::elastic::inference::{Inference, exclusion, split_mode};
+use crate::elastic::{self, Decision, Elastic, Entry, Gain, Mode, Settled, Snapshot, Totals};
 use crate::group::hooks::Rebalance;
 use crate::group::model::GroupEdit;
 use crate::group::step::Step;
 use crate::group::{CountWanted, Counts, Effects, Order, Ordered, Topics};
-use crate::ids::Now;
+use crate::ids::{Now, TopicId};
 
 /// Units of work of a planning round, and more for each of its members and partitions.
 const ROUND_UNITS: usize = 32;
@@ -126,6 +127,12 @@ impl Coordinator {
         self.snapshot(&mut Step::new(now, topics), group, counts)
     }
 
+    /// Returns whether the settings of a group and a topic allow splits, whichever clients the members use.
+    pub fn allows_splits(&self, topics: &dyn Topics, group: &str, topic: TopicId) -> bool {
+        let group = self.model().view(group);
+        split_mode(group, topics, topic) == Mode::Slices && exclusion(group, topics, topic).is_none()
+    }
+
     /// Returns the counts that [`Coordinator::look_at`] needs to be exact about split partitions.
     pub fn counts_of_divided(&self, _now: Now, topics: &dyn Topics, group: &str) -> BTreeSet<CountWanted> {
         let group = self.model().view(group);
@@ -215,10 +222,11 @@ impl Coordinator {
         self.change(step, group, |elastic, group| {
             let parts = (&elastic.clients, &elastic.ownership);
             let interval_ms = group.topics().elastic_group(group.id).interval_ms;
-            let silent =
+            let silent = Inference::of(group.view(), group.topics()).map_or_else(Vec::new, |_| {
                 elastic
                     .steering
-                    .silent_receivers(group.view(), parts, group.now().mono_ms, interval_ms);
+                    .silent_receivers(group.view(), parts, group.now().mono_ms, interval_ms)
+            });
             elastic.ownership.set_silent_receivers(group.id, &silent);
             elastic.ownership.repair(group)
         });
@@ -240,7 +248,7 @@ impl Coordinator {
         };
         self.inner.with_hooks(step, group, |elastic, group| {
             elastic.control.observe(group.view(), &snapshot);
-            elastic.delivery.check_fetches(group.id, &snapshot);
+            elastic.delivery.check_fetches(group, &snapshot);
         });
         let snapshot = self.inner.with_hooks(step, group, |elastic, group| {
             elastic
@@ -282,7 +290,12 @@ impl Coordinator {
             let parts = (&elastic.clients, &elastic.ownership, &mut elastic.delivery);
             let mut snapshot = elastic.control.snapshot(group, parts, subscriptions, counts);
             let parts = (&elastic.clients, &elastic.ownership);
-            elastic.steering.annotate(group.view(), parts, &mut snapshot);
+            if let Some(inference) = Inference::of(group.view(), group.topics()) {
+                elastic.steering.annotate(group.view(), parts, &mut snapshot);
+                for reason in snapshot.unrevocable.values_mut() {
+                    *reason = inference.refusal(reason);
+                }
+            }
             snapshot
         }))
     }

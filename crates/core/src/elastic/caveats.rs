@@ -12,13 +12,26 @@ pub const UNDETECTABLE_HABITS: [&str; 6] = [
 
 /// Returns one line with [`UNDETECTABLE_HABITS`] and the command that switches splitting off for `group`.
 pub fn split_warning(group: &str) -> String {
-    // A client chooses the id, and an operator pastes this command into a shell.
-    let is_word = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
-    let is_safe = group.chars().all(is_word) && !group.starts_with('-');
     format!(
         "a split gives wrong results, which the broker cannot detect, in an application that {}. For such an \
          application run `anabranch group config {} elastic.mode=off`",
         UNDETECTABLE_HABITS.join(", or "),
-        if is_safe { group } else { "GROUP" },
+        argument(group),
     )
+}
+
+/// Returns the clause that ends each refusal which `elastic.order=key` lifts.
+pub(super) fn enable_hint(group: &str) -> String {
+    format!(
+        "if the application needs only the order of each key, run `anabranch group enable {}`",
+        argument(group)
+    )
+}
+
+/// Returns a group id as the argument of a command, or a placeholder.
+fn argument(group: &str) -> &str {
+    // A client chooses the id, and an operator pastes this command into a shell.
+    let is_word = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+    let is_safe = group.chars().all(is_word) && !group.starts_with('-');
+    if is_safe { group } else { "GROUP" }
 }

@@ -309,6 +309,6 @@ fn retry_error(group: GroupView<'_>, member_id: &str) -> ErrorCode {
     group
         .member(member_id)
         .map_or(ErrorCode::UnstableOffsetCommit, |state| {
-            state.member.recognised().habits().not_yet
+            state.member.habits().not_yet
         })
 }

@@ -5,6 +5,7 @@
 //! | part | owns | decides |
 //! |---|---|---|
 //! | `planner` | nothing; it is a pure function | which slots move, and why ([`plan`]) |
+//! | `inference` | nothing | whether the broker may guess what a group's application needs (`elastic.order`) |
 //! | `clients` | connections and what their clients said | who sent a request, and whether its group may be split |
 //! | `ownership` | pending grants, placements, open handovers | who holds which slots; all edits of split cursors |
 //! | `delivery` | flow control, slow records, the fetch watchdog | how much of a slice a Fetch may return |
@@ -25,6 +26,7 @@ pub(crate) mod control;
 pub(crate) mod delivery;
 mod gain;
 mod hooks;
+pub(crate) mod inference;
 pub(crate) mod ownership;
 mod partition_map;
 mod planner;

@@ -1,6 +1,6 @@
 //! The coordinator's view of the topics, so that it depends on nobody who keeps them.
 
-use crate::elastic::{CommitEvidence, ElasticSettings, GroupElasticSettings, Handover, Mode};
+use crate::elastic::{CommitEvidence, ElasticSettings, GroupElasticSettings, Handover, Mode, RecordOrder};
 use crate::ids::{Offset, TopicId};
 use crate::security::Operation;
 
@@ -78,6 +78,10 @@ pub trait Topics {
     fn handover(&self, group: &str, topic: TopicId) -> Handover {
         self.elastic(group, topic).handover
     }
+    /// Returns `elastic.order` of a topic in a group.
+    fn record_order(&self, _group: &str, _topic: TopicId) -> RecordOrder {
+        RecordOrder::Auto
+    }
     /// All that a topic goes by when a group divides it.
     fn elastic(&self, group: &str, topic: TopicId) -> ElasticSettings;
     /// Returns `elastic.split.transactional` of a group, if it is set.
@@ -86,6 +90,6 @@ pub trait Topics {
     }
     /// What a group as a whole goes by.
     fn elastic_group(&self, group: &str) -> GroupElasticSettings;
-    /// Why a topic must not be divided whatever the settings, as text for people.
+    /// Returns why a topic is not split for a group without a declared order, as text for people.
     fn excluded_from_division(&self, topic: TopicId) -> Option<String>;
 }

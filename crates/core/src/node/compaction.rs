@@ -85,7 +85,8 @@ impl Node {
         })
     }
 
-    /// Returns the lowest position of the groups that split a log before its topic became compacted.
+    /// Returns the lowest position of the groups whose members read a log in slices: after a restart, the broker
+    /// finds in the log what they were sent. A group without members holds nothing up.
     fn lowest_split_position(&self, log: &Log) -> Offset {
         let key = (log.topic(), log.partition());
         if self.groups.largest_slice(key).is_none() {
@@ -93,7 +94,8 @@ impl Node {
         }
         let is_split =
             |group: &&String| matches!(self.groups.cursor_of(group, key), Some(Cursor::Divided(_)));
-        let split = self.groups.groups().keys().filter(is_split);
+        let running = self.groups.groups().iter().filter(|(_, group)| !group.is_empty());
+        let split = running.map(|(id, _)| id).filter(is_split);
         let positions = split.map(|group| self.groups.committed(group, key).unwrap_or(0));
         positions.min().unwrap_or(Offset::MAX)
     }

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use crate::config::{BrokerSettings, Layers, Values};
-use crate::elastic::{CommitEvidence, ElasticKeys, ElasticSettings, GroupElasticSettings, Handover, Mode};
+use crate::elastic::{
+    CommitEvidence, ElasticKeys, ElasticSettings, GroupElasticSettings, Handover, Mode, RecordOrder,
+};
 use crate::group::{TopicView, Topics};
 use crate::ids::{LogId, Offset, TopicId};
 use crate::log::Log;
@@ -126,6 +128,12 @@ impl Topics for Partitions<'_> {
         own.map_or(self.settings.elastic.handover, |keys| keys.handover())
     }
 
+    fn record_order(&self, group: &str, topic: TopicId) -> RecordOrder {
+        let own = self.own_keys(group, topic);
+        own.unwrap_or_else(|| ElasticKeys::new(&NONE, &NONE, self.layers))
+            .order()
+    }
+
     fn elastic(&self, group: &str, topic: TopicId) -> ElasticSettings {
         let own = self.own_keys(group, topic);
         own.map_or_else(|| self.settings.elastic.clone(), |keys| keys.all())
@@ -152,7 +160,7 @@ impl Topics for Partitions<'_> {
             return Some("it is an internal topic".to_owned());
         }
         self.is_compacted(topic.id)
-            .then(|| "it is compacted: its readers want the latest value of each key".to_owned())
+            .then(|| "it is compacted: its readers may keep a table of all its keys".to_owned())
     }
 }
 

@@ -5,7 +5,7 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::ops::ControlFlow;
 
 use anabranch_core::cursor::{ChainState, Cursor};
-use anabranch_core::elastic::{Gain, Mode, Totals};
+use anabranch_core::elastic::{Gain, Totals};
 use anabranch_core::group::Topics;
 use anabranch_core::ids::{LogId, Lsn, Now, TopicId};
 use anabranch_core::node::is_internal;
@@ -222,16 +222,13 @@ fn room(node: &Node, topics: &Partitions<'_>, group: &str, topic: TopicId, is_em
     let found = topics.by_id(topic);
     let partitions = found.map_or(0, |topic| topic.partitions.unsigned_abs().into());
     // Who is not there is not known to be unable to share.
-    let may_share = || match is_empty {
-        true => topics.excluded_from_division(topic).is_none(),
-        false => node.groups().eligibility(topics, group, topic).is_ok(),
-    };
-    match topics.elastic_mode(group, topic) {
-        Mode::Slices if may_share() => {
-            let sharers = u64::from(topics.elastic(group, topic).slices_max);
-            sharers.saturating_mul(partitions)
-        }
-        Mode::Slices | Mode::Queues | Mode::Off => partitions,
+    let groups = node.groups();
+    if groups.allows_splits(topics, group, topic)
+        && (is_empty || groups.eligibility(topics, group, topic).is_ok())
+    {
+        u64::from(topics.elastic(group, topic).slices_max).saturating_mul(partitions)
+    } else {
+        partitions
     }
 }
 

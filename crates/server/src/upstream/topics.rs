@@ -462,7 +462,8 @@ fn forget_compacted(broker: &Broker) {
         let logs = core.node().logs().filter(|log| log.settings().compact);
         logs.map(Log::id).collect()
     });
-    compacted
-        .into_iter()
-        .for_each(|log| shard(broker).logs.forget_batches(log));
+    for log in compacted {
+        shard(broker).logs.forget_batches(log);
+        broker.scans.forget(log);
+    }
 }

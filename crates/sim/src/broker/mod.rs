@@ -91,6 +91,12 @@ impl Settings {
         self.elastic.contains(&("elastic.mode", "slices".to_owned()))
     }
 
+    /// Returns whether the broker's value of `elastic.order` is `key`.
+    pub fn is_declared(&self) -> bool {
+        self.elastic
+            .contains(&(crate::declaration::ORDER, "key".to_owned()))
+    }
+
     /// Returns whether the broker's value of `elastic.handover` is `seamless`.
     pub fn is_seamless(&self) -> bool {
         self.elastic.contains(&(HANDOVER, "seamless".to_owned()))

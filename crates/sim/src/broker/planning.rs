@@ -139,6 +139,8 @@ impl Process {
             // A split that has to end is revoked from all members. The mark is checked before a member hears of that.
             if now_marked.contains(&key.0) {
                 ctx.oracle.exemptions.note(Exemption::PauseCancelled);
+            } else if ctx.oracle.strangers.is_order_declared {
+                ctx.oracle.exemptions.note(Exemption::PauseUnderDeclaration);
             } else {
                 let news: Vec<&str> = self.notices.iter().map(|notice| notice.text.as_str()).collect();
                 let detail = format!("{key:?} is revoked from {member}: {news:?}");

@@ -8,6 +8,7 @@ use anabranch_core::node::{CreateTopic, QueueOrder};
 use anabranch_wire::ErrorCode;
 
 use super::{Client, Seat};
+use crate::declaration::ORDER;
 use crate::focus::Focus;
 use crate::message::{Answer, Request, Tp};
 use crate::net::{CallId, Line};
@@ -66,6 +67,8 @@ pub struct Scope {
     pub has_queues: bool,
     /// `elastic.handover` of a topic changes while groups read it.
     pub switches_handover: bool,
+    /// `elastic.order` of a topic changes while groups read it.
+    pub switches_order: bool,
     /// No records are deleted, so that a backlog lasts.
     pub keeps_records: bool,
     /// What the run is arranged for.
@@ -118,6 +121,13 @@ impl Admin {
             let value = ctx.world.rng.pick(&values).copied().flatten().map(str::to_owned);
             return self.topic(ctx, STEADY, Change::Set(HANDOVER.to_owned(), value));
         }
+        if self.scope.switches_order && ctx.world.rng.percent(15) {
+            let values = [Some("auto"), Some("key"), None];
+            let value = ctx.world.rng.pick(&values).copied().flatten().map(str::to_owned);
+            let is_of_queues = self.scope.has_queues && ctx.world.rng.percent(50);
+            let topic = if is_of_queues { QUEUED } else { STEADY };
+            return self.topic(ctx, topic, Change::Set(ORDER.to_owned(), value));
+        }
         let deserted = |group: &&String| {
             let found = ctx.oracle.replay.groups().groups().get(*group);
             found.is_some_and(|group| group.is_empty() && !group.cursors.is_empty())
@@ -164,6 +174,7 @@ impl Admin {
                 let key = match key.as_str() {
                     "elastic.mode" => "elastic.mode",
                     HANDOVER => HANDOVER,
+                    ORDER => ORDER,
                     "retention.ms" => "retention.ms",
                     _ => "retention.bytes",
                 };
@@ -370,6 +381,7 @@ impl Admin {
             Change::Create(_) if self.deleted.contains_key(name) => ctx.saw(Sight::TopicReborn),
             Change::Grow(_) => ctx.saw(Sight::TopicGrown),
             Change::Set(key, _) if key == "elastic.mode" => ctx.saw(Sight::QueueModeLeft),
+            Change::Set(key, _) if key == ORDER => ctx.saw(Sight::OrderSwitched),
             Change::Set(key, _) if key == HANDOVER => ctx.saw(Sight::HandoverSwitched),
             _ => {}
         }

@@ -12,6 +12,7 @@ pub mod transactor;
 
 use anabranch_wire::ErrorCode;
 
+use crate::declaration::Declaration;
 use crate::message::{Answer, Request};
 use crate::net::{CallId, Line};
 use crate::run::Ctx;
@@ -33,6 +34,10 @@ pub trait Client {
     fn leave(&mut self, _ctx: &mut Ctx<'_>) {}
     /// Where it sits.
     fn seat(&self) -> &Seat;
+    /// Returns the most that an operator may declare in a run with this client.
+    fn allowed_declaration(&self) -> Declaration {
+        Declaration::Switched
+    }
     /// Its group, while it is a member.
     fn group(&self) -> Option<&str> {
         None

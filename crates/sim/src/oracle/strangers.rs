@@ -14,6 +14,8 @@ pub const SENTENCE: &str = "nothing is divided while a group has a member that m
 /// Addresses of clients that stand in the way.
 #[derive(Debug, Default)]
 pub struct Strangers {
+    /// The run has `elastic.order=key`, which admits the libraries that are only untested.
+    pub is_order_declared: bool,
     strange: BTreeSet<String>,
     twins: BTreeSet<String>,
 }

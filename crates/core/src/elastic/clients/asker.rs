@@ -119,7 +119,7 @@ impl<'a> Asker<'a> {
                 .iter()
                 .find(|one| one.may_rewind || one.pending.may_include(&(topic, partition)))
                 .map_or(Identity::Outsider, |one| {
-                    Identity::NotYet(one.member.recognised().habits().not_yet)
+                    Identity::NotYet(one.member.habits().not_yet)
                 }),
         }
     }
@@ -166,6 +166,6 @@ fn one_that_holds<'a>(states: &[&'a MemberState], topic: TopicId, partition: i32
     match (holders.next(), holders.next()) {
         (None, _) => Identity::Outsider,
         (Some(state), None) => Identity::Member(&state.member.member_id),
-        (Some(state), Some(_)) => Identity::NotYet(state.member.recognised().habits().not_yet),
+        (Some(state), Some(_)) => Identity::NotYet(state.member.habits().not_yet),
     }
 }

@@ -1,7 +1,7 @@
 //! Client libraries: how the broker tells them apart, and the habits that decide how members can share a partition.
 //!
 //! What stands here was found by reading the libraries and by running them. A library that is not here, or an older
-//! version than its row asks for, is never divided.
+//! version than its row asks for, is split only in a declared group, and only if it is not known to break.
 
 use std::fmt;
 
@@ -333,17 +333,29 @@ impl Member {
         recognise(&self.client, &self.client_id, protocols)
     }
 
+    /// Returns the habits that responses to the member must suit. A client that has no name and a client id of its own
+    /// is served like the most demanding library that it can be.
+    pub(in crate::elastic) fn habits(&self) -> &'static Habits {
+        let family = self.recognised().family;
+        let is_nameless = family == Family::Unknown && self.client.software.is_none() && self.is_classic();
+        match self.client.join_version {
+            ..=JOIN_KAFKA_GO if is_nameless => &KAFKA_GO,
+            ..=JOIN_AIOKAFKA if is_nameless => &AIOKAFKA,
+            _ => family.habits(),
+        }
+    }
+
     /// Returns whether the member may hold offsets in JavaScript numbers, which are exact only for slice ids below 128.
     pub fn needs_small_ids(&self) -> bool {
         let habits = self.recognised().habits();
         let mut software = self.client.software.iter();
         habits.needs_small_ids
-            || (habits.family == Family::Librdkafka
+            || (matches!(habits.family, Family::Librdkafka | Family::Unknown)
                 && software.any(|software| may_be_javascript(software.name())))
     }
 }
 
-/// Returns whether a binding of librdkafka with this name may be one for JavaScript. node-rdkafka leaves the
+/// Returns whether a library with this name may be one for JavaScript. node-rdkafka leaves the
 /// library's own name, as C, C++ and Rust applications do.
 fn may_be_javascript(name: &str) -> bool {
     let name = name.to_ascii_lowercase();

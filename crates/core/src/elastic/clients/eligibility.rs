@@ -10,6 +10,8 @@ use super::Clients;
 use super::client_profile::{Recognised, Since};
 use super::framework::{AIOKAFKA_OF_FASTSTREAM, Framework};
 use crate::elastic::Mode;
+use crate::elastic::caveats::enable_hint;
+use crate::elastic::inference::{Inference, exclusion, split_mode};
 use crate::group::Topics;
 use crate::group::assign::Assignor;
 use crate::group::model::GroupView;
@@ -123,6 +125,10 @@ impl MemberState {
     /// Whether the member may hold a share, by its client and by what it has done with what it was given.
     pub fn eligibility(&self) -> Result<(), Ineligible> {
         self.member.eligibility()?;
+        self.check_asks()
+    }
+
+    fn check_asks(&self) -> Result<(), Ineligible> {
         if !self.current.assigned.is_empty() && !self.member.client.asks_position {
             let text =
                 "it has not asked for the group's committed offsets: it may keep its positions elsewhere";
@@ -137,6 +143,38 @@ impl Member {
     /// expression are as good as others: who holds what is the broker's decision in any case.
     pub fn eligibility(&self) -> Result<(), Ineligible> {
         self.check_client().map_err(|ineligible| ineligible.of(self))
+    }
+
+    /// Checks the member's client like [`Self::eligibility`], but admits an untested one to a declared group.
+    pub(in crate::elastic) fn eligibility_under(
+        &self,
+        inference: Option<Inference<'_>>,
+    ) -> Result<(), Ineligible> {
+        match self.eligibility() {
+            Err(why) if self.is_only_untested(why.reason) => inference.map_or(Ok(()), |inference| {
+                Err(Ineligible {
+                    text: inference.refusal(&why.text),
+                    ..why
+                })
+            }),
+            verdict => verdict,
+        }
+    }
+
+    /// Returns whether a client that is rejected for `reason` is not known to break on slices.
+    fn is_only_untested(&self, reason: Reason) -> bool {
+        use super::Family::{JavaClassic, KafkaPython2};
+        let habits = self.recognised().habits();
+        match reason {
+            // With their default client ids, these are versions of sarama and librdkafka from before they had a name.
+            Reason::UnknownClient => {
+                self.client.software.is_some()
+                    || !matches!(self.client_id.as_str(), "sarama" | "watermill" | "rdkafka")
+            }
+            Reason::ClientVersion if self.is_classic() => matches!(habits.family, JavaClassic | KafkaPython2),
+            Reason::ClientVersion => habits.consumer == Since::Never,
+            _ => false,
+        }
     }
 
     fn check_client(&self) -> Result<(), Ineligible> {
@@ -273,16 +311,18 @@ impl Clients {
         group: GroupView<'_>,
         topic: TopicId,
     ) -> Result<(), Ineligible> {
-        match topics.elastic_mode(group.id, topic) {
+        match split_mode(group, topics, topic) {
             Mode::Slices => {}
             Mode::Off => return Err(Ineligible::new(Reason::Mode, "elastic.mode is off")),
             Mode::Queues => {
-                let text = "elastic.mode is queues: the queue count follows the group instead";
+                let hint = enable_hint(group.id);
+                let text =
+                    format!("elastic.mode is queues: the queue count follows the group instead; {hint}");
                 return Err(Ineligible::new(Reason::Mode, text));
             }
         }
         super::check_stateless(group, topics)?;
-        if let Some(text) = topics.excluded_from_division(topic) {
+        if let Some(text) = exclusion(group, topics, topic) {
             let text = format!("the topic is excluded: {text}");
             return Err(Ineligible::new(Reason::Topic, text));
         }
@@ -294,7 +334,13 @@ impl Clients {
         // First: one that is taken for another may seem not to have asked, too.
         match self.indistinct(group).pop_first() {
             Some((id, why)) => Err(why.refuses(id)),
-            None => found.eligibility(),
+            None if group.members().next().is_none() => found.eligibility(),
+            None => {
+                let inference = Inference::of(group, topics);
+                group
+                    .members()
+                    .try_for_each(|state| check_member(state, inference))
+            }
         }
     }
 
@@ -344,13 +390,19 @@ pub(in crate::elastic) fn member_eligibility(
     group: GroupView<'_>,
     state: &MemberState,
     indistinct: &BTreeMap<String, Indistinct>,
+    inference: Option<Inference<'_>>,
 ) -> Result<(), Ineligible> {
     check_mark(group)?;
     let id = &state.member.member_id;
     match indistinct.get(id) {
         Some(why) => Err(why.refuses(id.clone())),
-        None => state.eligibility(),
+        None => check_member(state, inference),
     }
+}
+
+fn check_member(state: &MemberState, inference: Option<Inference<'_>>) -> Result<(), Ineligible> {
+    state.member.eligibility_under(inference)?;
+    state.check_asks()
 }
 
 fn check_mark(group: GroupView<'_>) -> Result<(), Ineligible> {

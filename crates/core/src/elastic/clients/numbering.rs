@@ -107,7 +107,7 @@ impl Clients {
                 let id = &member.member_id;
                 is_same_client(member, caller)
                     && member.client.software == software
-                    && member.recognised().habits().checks_start
+                    && member.habits().checks_start
                     && !self.is_presumed_dead(group.id, id)
                     && group.held_chain(tp, id).is_some_and(|(name, _)| {
                         fetches_until_ms(group.id, id, name)

@@ -17,6 +17,7 @@ use anabranch_wire::slot::Slot;
 use crate::cursor::{Record, SliceOffset};
 use crate::elastic::Handover;
 use crate::elastic::clients::{Clients, Reason};
+use crate::elastic::inference::Inference;
 use crate::elastic::ownership::{Ownership, whole_owner};
 use crate::group::Topics;
 use crate::group::model::{GroupView, TopicPartition};
@@ -249,6 +250,9 @@ impl Lull {
     }
 
     pub(super) fn is_over(&self, group: GroupView<'_>, around: Surroundings<'_>) -> bool {
+        if Inference::of(group, around.topics).is_none() {
+            return true;
+        }
         let has_moved = |(tp, one): (&TopicPartition, &Sibling)| {
             let committed = around.ownership.positions(group).committed(*tp);
             let committed = committed.filter(|_| !group.is_split(*tp));

@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::lull::{Lull, Ration, Stage, Surroundings};
 use crate::cursor::{ChainState, Record, SliceOffset};
 use crate::elastic::clients::Clients;
+use crate::elastic::inference::Inference;
 use crate::elastic::ownership::Ownership;
 use crate::elastic::partition_map::PartitionMap;
 use crate::group::Caller;
@@ -56,7 +57,7 @@ impl Lulls {
         }
     }
 
-    /// Begins a lull in a partition and its siblings, unless they have one.
+    /// Begins a lull in a partition and its siblings, unless they have one or the group is declared.
     pub(super) fn begin(
         &mut self,
         group: &GroupEdit<'_, '_>,
@@ -64,7 +65,7 @@ impl Lulls {
         first: TopicPartition,
         is_start: bool,
     ) {
-        if self.get(group.id, first).is_some() {
+        if self.get(group.id, first).is_some() || Inference::of(group.view(), group.topics()).is_none() {
             return;
         }
         let siblings = ownership.siblings().of(group.id, first);

@@ -30,6 +30,7 @@ pub(crate) use gains::is_idle_beside_backlog;
 pub(crate) use lull::{Ration, Surroundings};
 pub use snapshot::Counts;
 
+use super::inference::{Inference, split_mode};
 use super::ownership::Ownership;
 use super::partition_map::PartitionMap;
 use super::{Change, Decision, DecisionLog, Entry, How, Kind, Mode, Reading, Refusal, Snapshot};
@@ -202,7 +203,8 @@ impl Control {
     ) -> Rebalance {
         let (now_ms, state) = (group.now().mono_ms, self.group_mut(group.id));
         let is_split = matches!(change.kind, Kind::Split | Kind::Steal | Kind::Isolate);
-        if is_split && !std::mem::replace(&mut state.has_warned, true) {
+        let is_guess = Inference::of(group.view(), group.topics()).is_some();
+        if is_split && is_guess && !std::mem::replace(&mut state.has_warned, true) {
             let caveats = super::split_warning(group.id);
             group.warn(format!(
                 "members of this group now share a partition by key; {caveats}"
@@ -304,7 +306,7 @@ pub(crate) fn concerns_planner(group: GroupView<'_>, ownership: &Ownership, topi
     // Every partition that is not shared is in a member's target assignment.
     let read: BTreeSet<&TopicId> = group.members().flat_map(|state| state.target.keys()).collect();
     read.into_iter()
-        .any(|topic| topics.elastic_mode(group.id, *topic) == Mode::Slices)
+        .any(|topic| split_mode(group, topics, *topic) == Mode::Slices)
 }
 
 /// Returns the counts that make a snapshot of these partitions and their siblings exact: one for each offset at which

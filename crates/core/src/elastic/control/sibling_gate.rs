@@ -8,7 +8,7 @@
 //! - from a change of the membership until they are next seen without a backlog. A change during a lull does not
 //!   count, since the split at the lull serves it;
 //! - while only one of them has had records since they last had no backlog;
-//! - at an operator's request, and under `elastic.handover=seamless`.
+//! - at an operator's request, in a declared group, and under `elastic.handover=seamless`.
 //!
 //! Slots without an owner are granted at any time, and merges wait for a quiet time anyway.
 
@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 use super::lull::{Lull, Stage};
 use super::lulls::Lulls;
 use super::sibling_view::combine;
+use crate::elastic::inference::Inference;
 use crate::elastic::ownership::Ownership;
 use crate::elastic::partition_map::PartitionMap;
 use crate::elastic::{ElasticSettings, Handover, Reading, Snapshot};
@@ -128,6 +129,7 @@ impl SiblingGate {
         for set in ownership.siblings().sets(group.id) {
             let views = || set.iter().filter_map(|id| snapshot.topics.get(id));
             let is_allowed = is_ordered || views().all(|view| view.settings.handover == Handover::Seamless);
+            let inference = Inference::of(group.view(), group.topics()).filter(|_| !is_allowed);
             let mut names: Vec<&str> = views().take(NAMES_MAX).map(|view| view.name.as_str()).collect();
             names.extend((set.len() > NAMES_MAX).then_some("..."));
             let subject = format!("{} are co-partitioned by the range assignor", names.join(", "));
@@ -148,9 +150,9 @@ impl SiblingGate {
                 let siblings: Vec<TopicPartition> = set.iter().map(|topic| (*topic, partition)).collect();
                 let obstacle = too_many(&siblings).or_else(|| match stage(partition) {
                     Some(Stage::Ready) => without_offset(group, ownership, &siblings),
-                    Some(Stage::Collecting) if !is_allowed => Some(HELD_BACK.to_owned()),
+                    Some(Stage::Collecting) if inference.is_some() => Some(inference?.refusal(HELD_BACK)),
                     _ => without_offset(group, ownership, &siblings)
-                        .or_else(|| self.in_mid_stream(group, &siblings).filter(|_| !is_allowed)),
+                        .or_else(|| Some(inference?.refusal(&self.in_mid_stream(group, &siblings)?))),
                 });
                 if let (Reading::Plain(unsplit), Some(lull)) = (&mut view.reading, lull(partition)) {
                     unsplit.kept = lull.begun_slots();
@@ -177,8 +179,7 @@ impl SiblingGate {
         (!may_move).then(|| {
             "and moving keys in the middle of their backlog could separate records that the members join; they are \
              split at the start of the group, in a burst after a quiet time, when a member joins or leaves, or by \
-             `anabranch group split`. If the members join nothing, set elastic.handover=seamless or use another \
-             assignor"
+             `anabranch group split`"
                 .to_owned()
         })
     }

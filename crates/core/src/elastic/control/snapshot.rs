@@ -9,10 +9,11 @@ use super::{Control, Revocations};
 use crate::cursor::{ChainState, ChainView, Cursor, Divided, Pieces, Rewound};
 use crate::elastic::clients::{Clients, check_rights, check_stateless, member_eligibility};
 use crate::elastic::delivery::Delivery;
+use crate::elastic::inference::{Inference, exclusion, split_mode};
 use crate::elastic::ownership::{Ownership, places_by_load, whole_owner};
 use crate::elastic::{
-    DividedView, Eligibility, Loose, MemberState, MemberView, PartitionView, PlainView, Reading, SetAside,
-    ShareCounts, ShareView, SlotCounts, Snapshot, TopicView, Transit,
+    DividedView, ElasticSettings, Eligibility, Loose, MemberState, MemberView, Mode, PartitionView,
+    PlainView, Reading, SetAside, ShareCounts, ShareView, SlotCounts, Snapshot, TopicView, Transit,
 };
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::group::state::Sharing;
@@ -62,6 +63,7 @@ impl Control {
                 topic.excluded = Some(why.text.clone());
             }
         }
+        let inference = Inference::of(view, group.topics());
         let indistinct = clients.indistinct(view);
         for (id, topics) in subscriptions {
             let Some(member) = view.member(&id) else {
@@ -86,7 +88,7 @@ impl Control {
                 state: activity.state,
                 since_ms: activity.since_ms,
                 is_static: member.member.instance_id.is_some(),
-                eligibility: match member_eligibility(view, member, &indistinct) {
+                eligibility: match member_eligibility(view, member, &indistinct, inference) {
                     Ok(()) => Eligibility::Yes,
                     Err(why) => Eligibility::No(why.text),
                 },
@@ -124,6 +126,8 @@ impl Sources<'_> {
         let committed = group.state.into_iter().flat_map(|state| state.cursors.keys());
         let subscribed = subscriptions.values().flatten().copied();
         let ids: BTreeSet<TopicId> = subscribed.chain(committed.map(|(topic, _)| *topic)).collect();
+        // Only the assignor places queues.
+        let splits_queues = ids.iter().any(|id| self.splits_queues(*id));
         Snapshot {
             now: self.now,
             settings: self.topics.elastic_group(group.id),
@@ -132,7 +136,7 @@ impl Sources<'_> {
                 .groups
                 .get(group.id)
                 .and_then(|state| state.balanced_ms),
-            dealt_by_number: !places_by_load(group),
+            dealt_by_number: !places_by_load(group) || splits_queues,
             paused: group.state.is_some_and(|state| state.paused),
             topics: ids
                 .into_iter()
@@ -140,6 +144,12 @@ impl Sources<'_> {
                 .collect(),
             ..Snapshot::default()
         }
+    }
+
+    fn splits_queues(&self, topic: TopicId) -> bool {
+        self.topics.read_queues(topic).is_some()
+            && self.topics.elastic_mode(self.group.id, topic) == Mode::Queues
+            && split_mode(self.group, self.topics, topic) == Mode::Slices
     }
 
     fn topic(&self, topic: TopicId) -> Option<TopicView> {
@@ -176,8 +186,11 @@ impl Sources<'_> {
         let state = self.control.groups.get(group.id);
         Some(TopicView {
             name: found.name.to_owned(),
-            settings: self.topics.elastic(group.id, topic),
-            excluded: self.topics.excluded_from_division(topic),
+            settings: ElasticSettings {
+                mode: split_mode(group, self.topics, topic),
+                ..self.topics.elastic(group.id, topic)
+            },
+            excluded: exclusion(group, self.topics, topic),
             divided_ms: state.and_then(|state| state.split_ms.get(&topic).copied()),
             partitions,
         })
@@ -208,6 +221,7 @@ impl Sources<'_> {
         let positions = self.ownership.positions(group);
         let searches = self.delivery.searches(group, self.ownership, tp);
         let count = |pieces: &Pieces| self.count_pieces(tp, pieces);
+        let is_queue = self.splits_queues(tp.0);
         let mut view = DividedView {
             one_position: self.ownership.may_unsplit(group, self.topics, tp)
                 && positions.with_live(tp, |live| split.resume(live).len() <= 1),
@@ -219,6 +233,8 @@ impl Sources<'_> {
             .filter(|chain| chain.state == ChainState::Held)
         {
             let mut slice = slice_view(chain, end, &count);
+            // A drained queue may never get another record, so its merge cannot wait for a further commit.
+            slice.rewound &= !is_queue || slice.remaining > 0;
             slice.returned_ms = self.ownership.returned_ms(group.id, tp, &chain.member);
             if let Some(searches) = &searches {
                 slice.holds_suspect = searches.holds_suspect(chain.chain);

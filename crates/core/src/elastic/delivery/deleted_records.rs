@@ -46,7 +46,7 @@ pub(crate) fn deleted_records(
             let member = split
                 .chain(plan.chain)
                 .and_then(|chain| group.member(chain.member()));
-            match member.is_some_and(|state| state.member.recognised().habits().skips_deleted) {
+            match member.is_some_and(|state| state.member.habits().skips_deleted) {
                 true => DeletedRecords::Skipped,
                 false => DeletedRecords::Unread,
             }

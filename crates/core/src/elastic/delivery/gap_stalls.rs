@@ -20,12 +20,15 @@
 //! Ending the split redelivers all that was delivered after the gap. So members that commit often get little until
 //! their group has shown that it copes ([`GapLimit`]). That idles a member for one commit interval, so it is left out
 //! under `elastic.handover=seamless`, with which the operator vouches for the application.
+//!
+//! A declared group gets no limit and no mark. Its gaps are still counted, in case the declaration is taken back.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Delivery;
 use crate::cursor::{Chain, ChainState, Divided, Live, Position, ReadPlan, SliceId};
 use crate::elastic::clients::Certain;
+use crate::elastic::inference::Inference;
 use crate::elastic::ownership::Ownership;
 use crate::elastic::{Handover, Snapshot};
 use crate::group::hooks::Rebalance;
@@ -70,8 +73,8 @@ struct GroupGaps {
     chains: BTreeMap<(TopicPartition, SliceId), ChainGaps>,
     /// When each member that has had uncommitted records last sent a request, in monotonic milliseconds.
     heard_ms: BTreeMap<String, u64>,
-    /// The topics whose handover is seamless, as of the latest planning round.
-    seamless: BTreeSet<TopicId>,
+    /// The topics in which members get no limit, as of the latest planning round.
+    unlimited: BTreeSet<TopicId>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -158,7 +161,7 @@ impl GroupGaps {
             (..GAPS_CROSSED_MIN, ..GAP_TRIAL_WAIT_MS_MIN) => GAPS_CROSSED_MIN,
             _ => return None,
         };
-        if state.is_exempt || self.seamless.contains(&tp.0) || !has_gaps(split.chain(name)?) {
+        if state.is_exempt || self.unlimited.contains(&tp.0) || !has_gaps(split.chain(name)?) {
             return None;
         }
         let allowed = usual + state.extra;
@@ -238,12 +241,14 @@ impl GapStalls {
     }
 
     /// Notes the topics of a group in which members get no limit.
-    pub(super) fn note_handovers(&mut self, group: &str, snapshot: &Snapshot) {
+    pub(super) fn note_settings(&mut self, group: &GroupEdit<'_, '_>, snapshot: &Snapshot) {
+        let is_declared = Inference::of(group.view(), group.topics()).is_none();
         let topics = snapshot.topics.iter();
-        let seamless = topics.filter(|(_, view)| view.settings.handover == Handover::Seamless);
-        let seamless: BTreeSet<TopicId> = seamless.map(|(id, _)| *id).collect();
-        if !seamless.is_empty() || self.groups.contains_key(group) {
-            self.groups.entry(group.to_owned()).or_default().seamless = seamless;
+        let unlimited =
+            topics.filter(|(_, view)| is_declared || view.settings.handover == Handover::Seamless);
+        let unlimited: BTreeSet<TopicId> = unlimited.map(|(id, _)| *id).collect();
+        if !unlimited.is_empty() || self.groups.contains_key(group.id) {
+            self.groups.entry(group.id.to_owned()).or_default().unlimited = unlimited;
         }
     }
 
@@ -355,6 +360,9 @@ impl Delivery {
             let chain = view.split_cursor(*tp).and_then(|split| split.chain(*name));
             chain.is_some_and(|chain| chain.state() == ChainState::Held)
         });
+        if Inference::of(view, group.topics()).is_none() {
+            return Rebalance::NotNeeded;
+        }
         let (mut waiting, mut woken) = (Vec::new(), Vec::new());
         for (tp, split, live) in ownership.splits(view) {
             for (name, chain) in split

@@ -202,9 +202,9 @@ impl Delivery {
     }
 
     /// Finds the members that have not fetched their slices for too long, and notes the settings that limit fetches.
-    pub(crate) fn check_fetches(&mut self, group: &str, snapshot: &Snapshot) {
-        self.watchdog.check(group, snapshot);
-        self.gaps.note_handovers(group, snapshot);
+    pub(crate) fn check_fetches(&mut self, group: &GroupEdit<'_, '_>, snapshot: &Snapshot) {
+        self.watchdog.check(group.id, snapshot);
+        self.gaps.note_settings(group, snapshot);
     }
 
     /// Notes that a member fetches its slice, and waits for records until `until_ms` (monotonic).

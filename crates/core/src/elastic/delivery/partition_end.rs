@@ -19,7 +19,7 @@ pub(crate) fn shows_end(
     found: &SliceFetch,
     log_end: Offset,
 ) -> bool {
-    let needs_end = |state: &MemberState| state.member.recognised().habits().needs_end_when_empty;
+    let needs_end = |state: &MemberState| state.member.habits().needs_end_when_empty;
     let group = model.group_of_slice(tp, id);
     let split = group.and_then(|group| ownership.split(group, tp));
     let chain = split.and_then(|(split, _)| split.chain_with(id));

@@ -10,6 +10,7 @@ use super::Ownership;
 use crate::cursor::{Divided, Fault, SliceId, SliceIds};
 use crate::elastic::Mode;
 use crate::elastic::clients::check_stateless;
+use crate::elastic::inference::exclusion;
 use crate::group::Topics;
 use crate::group::model::{GroupView, TopicPartition};
 
@@ -73,7 +74,7 @@ impl IdFloors {
 
 impl Ownership {
     /// Returns whether a split partition may go back to log offsets: no member's offsets would fall, or it
-    /// must not be split any more.
+    /// must not be split any more. A queue may always, so that the assignor can spread the queues evenly again.
     pub(in crate::elastic) fn may_unsplit(
         &self,
         group: GroupView<'_>,
@@ -85,7 +86,7 @@ impl Ownership {
             || self.is_planted(Fault::UnsplitUnderReaders)
             || self.siblings.of(group.id, tp).into_iter().any(|(topic, _)| {
                 topics.elastic_mode(group.id, topic) != Mode::Slices
-                    || topics.excluded_from_division(topic).is_some()
+                    || exclusion(group, topics, topic).is_some()
             })
             || check_stateless(group, topics).is_err()
     }

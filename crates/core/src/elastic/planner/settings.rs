@@ -9,7 +9,7 @@ use crate::config::{Layers, Reader, Scope, Source, Values, lookup};
 pub enum Mode {
     /// The unread records of a partition are divided by key: what holds unless something else is set.
     Slices,
-    /// The number of queues follows the largest group; nothing is divided.
+    /// The number of queues follows the largest group. Only a group with a declared order is split.
     Queues,
     /// Not at all.
     Off,
@@ -33,6 +33,17 @@ pub enum Handover {
     Revoke,
     /// By release, fence and grant where possible, without callbacks.
     Seamless,
+}
+
+/// What the operator says that an application needs of a partition (`elastic.order`).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RecordOrder {
+    /// Nothing is said, so the broker looks for signs that a split would do harm.
+    #[default]
+    Auto,
+    /// The order of each key, and nothing else.
+    Key,
 }
 
 impl CommitEvidence {
@@ -174,7 +185,15 @@ impl<'a> ElasticKeys<'a> {
         }
     }
 
-    /// All of them.
+    /// Returns `elastic.order`.
+    pub(crate) fn order(&self) -> RecordOrder {
+        match self.text("elastic.order").trim() {
+            "key" => RecordOrder::Key,
+            _ => RecordOrder::Auto,
+        }
+    }
+
+    /// Returns those that the planner goes by.
     pub fn all(&self) -> ElasticSettings {
         ElasticSettings {
             mode: self.mode(),
@@ -288,6 +307,26 @@ mod tests {
             let adaptive = ElasticKeys::new(of(4), of(5), layers).all().adaptive;
             assert_eq!(adaptive.split_records, scope == 0, "scope {scope}");
             assert!(adaptive.steal_records && adaptive.steal_ms);
+        }
+    }
+
+    #[test]
+    fn the_narrower_scope_declares_the_order_or_takes_it_back() {
+        let none = Values::new();
+        let [auto, key] = ["auto", "key"].map(|text| values(&[("elastic.order", text)]));
+        for (broker, topic, group, expected) in [
+            (&none, &none, &none, RecordOrder::Auto),
+            (&key, &none, &none, RecordOrder::Key),
+            (&key, &auto, &none, RecordOrder::Auto),
+            (&none, &key, &none, RecordOrder::Key),
+            (&none, &key, &auto, RecordOrder::Auto),
+            (&none, &auto, &key, RecordOrder::Key),
+        ] {
+            let layers = Layers {
+                broker,
+                ..nothing_set(&none)
+            };
+            assert_eq!(ElasticKeys::new(topic, group, layers).order(), expected);
         }
     }
 

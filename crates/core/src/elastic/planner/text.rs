@@ -2,6 +2,7 @@
 
 use super::decision::{Change, Decision, How, Kind, Move, Refusal, ShareChange, Why, WhyNot};
 use super::inputs::{Inputs, SlowInputs};
+use crate::elastic::caveats::enable_hint;
 
 /// Most members that a sentence names.
 const NAMES_MAX: usize = 4;
@@ -80,7 +81,7 @@ impl WhyNot {
             Self::NotQuiet => "the partition has unread records".to_owned(),
             Self::EvenEnough => "no move would even out the load enough".to_owned(),
             Self::Off => "elastic.mode is off".to_owned(),
-            Self::Queues => "elastic.mode is queues".to_owned(),
+            Self::Queues => format!("elastic.mode is queues; {}", enable_hint("GROUP")),
             Self::Excluded { text } => text.clone(),
             Self::Ineligible { member, text } => format!("member {member} prevents it: {text}"),
             Self::BelowThreshold { remaining, needed } => format!(

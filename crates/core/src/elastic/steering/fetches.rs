@@ -99,7 +99,7 @@ impl FetchContext<'_> {
             let group = self.model.view(by.group());
             // Members of sarama cannot seek, and share their connection with the other consumers of their client.
             let member = group.member(by.member_id());
-            let seeks = member.is_some_and(|state| !state.member.recognised().habits().checks_start);
+            let seeks = member.is_some_and(|state| !state.member.habits().checks_start);
             seeks && group.is_split(tp) && group.is_owner(tp, by.member_id())
         })
     }

@@ -164,7 +164,7 @@ pub(super) fn skips(
 ) -> bool {
     let (position, tail) = (chain.position(), chain.tail());
     let member = group.member(chain.member());
-    let checks_start = member.is_some_and(|state| state.member.recognised().habits().checks_start);
+    let checks_start = member.is_some_and(|state| state.member.habits().checks_start);
     // Nothing was delivered, so the tail has all records of the chain, and an older id leads to its start.
     let from = if position.slice == tail.id {
         position.offset

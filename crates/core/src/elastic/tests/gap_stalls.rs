@@ -148,6 +148,22 @@ fn under_seamless_no_member_is_held_back_and_a_stall_is_named_all_the_same() {
     assert!(mark(&world).is_some() && world.is_plain());
 }
 
+#[test]
+fn a_declared_group_is_neither_held_back_nor_marked_until_the_declaration_ends() {
+    let (mut world, mut readers) = split(1_000);
+    world.declare();
+    world.live(1);
+    for reader in &mut readers {
+        assert_eq!(reader.fetch(&mut world, 40), 40);
+        reader.commit(&mut world, 1, 10);
+    }
+    world.live(70);
+    assert!(mark(&world).is_none() && !world.is_plain());
+    world.bench.topics.declared.clear();
+    world.live(3);
+    assert!(mark(&world).is_some() && world.is_plain());
+}
+
 /// These requests are those of a member that has processed the record after the gap, and of one that has not.
 #[test]
 fn a_commit_that_is_repeated_at_a_gap_does_not_cover_the_record_after_it() {

@@ -276,7 +276,8 @@ fn a_sibling_that_the_owner_does_not_fetch_is_not_waited_for_long() {
 
 #[test]
 fn nothing_is_held_back_where_no_split_needs_it() {
-    let changes: [fn(&mut Join); 3] = [
+    let changes: [fn(&mut Join); 4] = [
+        |join| join.bench.topics.declared = vec![join.tp("t").0, join.tp("u").0],
         |join| join.bench.topics.elastic.mode = Mode::Off,
         |join| join.bench.topics.elastic.handover = Handover::Seamless,
         |join| join.leave("b"),

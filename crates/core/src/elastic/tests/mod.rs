@@ -5,6 +5,7 @@ mod claims;
 mod client_fixture;
 mod client_profile;
 mod commit_metadata;
+mod declared_order;
 mod deleted_records;
 mod eligibility;
 mod ending_splits;

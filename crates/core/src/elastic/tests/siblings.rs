@@ -59,7 +59,7 @@ fn the_records_of_both_topics_count_towards_the_threshold() {
 fn a_backlog_that_is_begun_in_both_topics_is_split_only_when_a_member_joins() {
     let mut join = burst(Join::empty(), [20_000, 20_000]);
     assert_eq!(join.holders(), 1);
-    assert!(join.has_refused("t, u are co-partitioned") && join.has_refused("elastic.handover=seamless"));
+    assert!(join.has_refused("t, u are co-partitioned") && join.has_refused("`anabranch group enable g`"));
     let mut restarted = join.crashed_after(join.bench.journal.len());
     restarted.live(3);
     assert_eq!(
@@ -104,6 +104,17 @@ fn a_burst_in_both_topics_is_split_on_request_and_under_seamless() {
     let mut seamless = Join::empty();
     seamless.bench.topics.elastic.handover = Handover::Seamless;
     assert_eq!(burst(seamless, [20_000, 20_000]).holders(), 2);
+}
+
+#[test]
+fn a_declared_group_splits_both_topics_in_the_middle_of_a_backlog() {
+    let mut join = burst(Join::empty(), [20_000, 20_000]);
+    for (topic, holders) in [("t", 1), ("u", 2)] {
+        let id = join.bench.topics.id(topic);
+        join.bench.topics.declared.push(id);
+        join.live(3);
+        assert_eq!(join.holders(), holders, "{topic}");
+    }
 }
 
 #[test]

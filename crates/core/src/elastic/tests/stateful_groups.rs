@@ -65,7 +65,12 @@ fn a_compacted_topic_gives_its_own_reason_only_if_the_group_has_no_other_topic()
     let mut world = World::with_backlog(&["a", "b"], 20_000);
     let (id, _) = world.key();
     world.bench.topics.compacted.push(id);
-    assert!(world.reason_against_t().unwrap().ends_with("it is compacted"));
+    assert!(
+        world
+            .reason_against_t()
+            .unwrap()
+            .contains("excluded: it is compacted")
+    );
     world.subscribe_also("orders");
     assert!(world.reason_against_t().unwrap().contains("another group"));
 }

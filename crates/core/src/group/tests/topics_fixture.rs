@@ -24,6 +24,8 @@ pub(crate) struct TestTopics {
     pub(crate) off: Vec<TopicId>,
     /// `elastic.split.transactional` of all groups.
     pub(crate) splits_transactional: Option<bool>,
+    /// Topics with `elastic.order=key`.
+    pub(crate) declared: Vec<TopicId>,
     made: u8,
 }
 
@@ -101,6 +103,12 @@ impl Topics for TestTopics {
         crate::elastic::ElasticSettings {
             mode: self.elastic_mode(group, topic),
             ..self.elastic.clone()
+        }
+    }
+    fn record_order(&self, _: &str, topic: TopicId) -> crate::elastic::RecordOrder {
+        match self.declared.contains(&topic) {
+            true => crate::elastic::RecordOrder::Key,
+            false => crate::elastic::RecordOrder::Auto,
         }
     }
     fn splits_transactional(&self, _: &str) -> Option<bool> {

@@ -5,6 +5,7 @@ use super::{
     Then, WHIM, WORK,
 };
 use crate::client::{Client, Seat};
+use crate::declaration::Declaration;
 use crate::message::Answer;
 use crate::net::{CallId, Line};
 use crate::run::Ctx;
@@ -99,6 +100,10 @@ impl Client for Member {
             self.giving_up = true;
             self.commit(ctx, None, Then::Leave);
         }
+    }
+
+    fn allowed_declaration(&self) -> Declaration {
+        Declaration::allowed_by(&self.habits)
     }
 
     fn seat(&self) -> &Seat {

@@ -241,6 +241,11 @@ pub(super) fn kafkajs() -> &'static Library {
 }
 
 impl Library {
+    /// Returns whether the broker leaves it alone only because it does not know it.
+    pub fn is_untested(&self) -> bool {
+        STRANGE[..2].iter().any(|strange| std::ptr::eq(strange, self))
+    }
+
     /// How it can be a member.
     pub fn styles(&self) -> Vec<Style> {
         let all = [

@@ -342,7 +342,9 @@ impl Member {
             ctx.saw(Sight::Twins);
             ctx.oracle.strangers.twins(&self.habits.introduction.host);
         }
-        if self.habits.is_strange() {
+        if ctx.oracle.strangers.is_order_declared && self.habits.library.is_untested() {
+            ctx.saw(Sight::UntestedClientDeclared);
+        } else if self.habits.is_strange() {
             ctx.saw(Sight::StrangeClient);
             ctx.oracle.strangers.strange(&self.habits.introduction.host);
         }

@@ -1,0 +1,84 @@
+//! Whether the broker may guess that a split would harm an application.
+//!
+//! A group is *declared* while all topics that it subscribes to have `elastic.order=key`. One topic is not enough,
+//! since members use one library for all, and an eager one revokes them together. Each guess below runs only if
+//! [`Inference::of`] returns a value, which it does not for a declared group. The guesses that keep state are in the
+//! part that sees their requests.
+//!
+//! | the broker guesses that | from | in |
+//! |---|---|---|
+//! | members keep state by partition | the group's id; compacted and changelog topics | `partition_state`, [`exclusion`] |
+//! | members need log offsets | queue mode | [`split_mode`] |
+//! | a client cannot read slices | a library or version that was not tested | `clients::eligibility` |
+//! | members join records across topics | the range assignor | `control::sibling_gate`, `control::lulls` |
+//! | commits cannot cross gaps | commits that stand at a gap | `delivery::gap_stalls` |
+//! | a member has paused, would seek, or stops at an end offset | its Fetch and ListOffsets requests | `steering` |
+
+mod partition_state;
+
+use std::collections::BTreeSet;
+
+use super::caveats::enable_hint;
+use super::{Mode, RecordOrder};
+use crate::group::Topics;
+use crate::group::model::GroupView;
+use crate::ids::TopicId;
+
+/// A group about which the broker has to guess.
+#[derive(Clone, Copy)]
+pub(crate) struct Inference<'a> {
+    group: GroupView<'a>,
+    topics: &'a dyn Topics,
+}
+
+impl<'a> Inference<'a> {
+    /// Returns `None` for a declared group. A group without members goes by the topics of its committed offsets.
+    pub(crate) fn of(group: GroupView<'a>, topics: &'a dyn Topics) -> Option<Self> {
+        let names = group.members().flat_map(|state| &state.member.topics);
+        let named = names.filter_map(|name| Some(topics.by_name(name)?.id));
+        // Each partition that a pattern matches is shared or in a target assignment.
+        let with_pattern = group.members().filter(|state| state.member.regex.is_some());
+        let matched = with_pattern.flat_map(|state| state.target.keys().copied());
+        let shared = group
+            .consumer()
+            .into_iter()
+            .flat_map(|consumer| consumer.shared.keys());
+        let empty = group.state.filter(|state| state.is_empty());
+        let committed = empty.into_iter().flat_map(|state| state.cursors.keys());
+        let mut read = named.chain(matched).chain(shared.chain(committed).map(|tp| tp.0));
+        let is_auto = |topic| topics.record_order(group.id, topic) == RecordOrder::Auto;
+        // No topic has the default id, so that gives the value of the group or the broker.
+        let first = read.next().unwrap_or_default();
+        let mut seen = BTreeSet::new();
+        let must_guess =
+            is_auto(first) || read.any(|topic| topic != first && seen.insert(topic) && is_auto(topic));
+        must_guess.then_some(Self { group, topics })
+    }
+
+    /// Returns the sentence for a refusal that rests on a guess: the sign, and the command that lifts the refusal.
+    pub(crate) fn refusal(self, sign: &str) -> String {
+        format!("{sign}; {}", enable_hint(self.group.id))
+    }
+}
+
+/// Returns the mode that splits go by: `elastic.mode`, except that a declared group splits queues too.
+pub(crate) fn split_mode(group: GroupView<'_>, topics: &dyn Topics, topic: TopicId) -> Mode {
+    // As a group's own value, `queues` means `off`.
+    let is_of_topic = || topics.elastic_mode("", topic) == Mode::Queues;
+    match topics.elastic_mode(group.id, topic) {
+        Mode::Queues if is_of_topic() && Inference::of(group, topics).is_none() => Mode::Slices,
+        mode => mode,
+    }
+}
+
+/// Returns why a topic is not split for a group. A declaration lifts that for a compacted topic, unless it is internal.
+pub(crate) fn exclusion(group: GroupView<'_>, topics: &dyn Topics, topic: TopicId) -> Option<String> {
+    let reason = topics.excluded_from_division(topic)?;
+    let is_internal = topics
+        .by_id(topic)
+        .is_some_and(|topic| topic.name.starts_with("__"));
+    if is_internal || !topics.is_compacted(topic) {
+        return Some(reason);
+    }
+    Some(Inference::of(group, topics)?.refusal(&reason))
+}

@@ -1,0 +1,99 @@
+//! Signs in a group's id and topics that its application keeps state or offsets by partition.
+
+use std::collections::BTreeSet;
+
+use super::Inference;
+use crate::elastic::clients::{Family, Reason};
+use crate::group::Topics;
+use crate::group::model::GroupView;
+
+/// Quix Streams names its changelog topics `changelog__GROUP--TOPIC--STORE`.
+const CHANGELOG_PREFIX: &str = "changelog__";
+
+/// Kafka Streams and Faust name theirs `GROUP-STORE-changelog`.
+const CHANGELOG_SUFFIX: &str = "-changelog";
+
+/// Kafka Connect names the group of a sink connector `connect-NAME`.
+const CONNECT_PREFIX: &str = "connect-";
+
+impl Inference<'_> {
+    /// Returns the first such sign, as a refusal.
+    pub(in crate::elastic) fn partition_state(self) -> Option<(Reason, String)> {
+        let (group, topics) = (self.group, self.topics);
+        let (reason, sign) = match connect_sink(group) {
+            Some(sign) => (Reason::Connect, sign),
+            None => (
+                Reason::Topic,
+                state_topic(group, topics).or_else(|| own_changelog(group, topics))?,
+            ),
+        };
+        Some((reason, self.refusal(&sign)))
+    }
+}
+
+fn connect_sink(group: GroupView<'_>) -> Option<String> {
+    let mut families = group
+        .members()
+        .map(|state| state.member.recognised().habits().family);
+    let is_java = |family| matches!(family, Family::JavaClassic | Family::JavaConsumer);
+    let is_sink = group.id.starts_with(CONNECT_PREFIX) && families.any(is_java);
+    is_sink.then(|| {
+        format!(
+            "the group has Java members and an id that begins with {CONNECT_PREFIX:?}, like a Kafka Connect sink, \
+             which keeps offsets of its own"
+        )
+    })
+}
+
+/// Looks for a compacted or changelog topic among those that the members subscribe to.
+fn state_topic(group: GroupView<'_>, topics: &dyn Topics) -> Option<String> {
+    // Each partition of a subscribed topic is shared or in a target assignment, also with a regular expression.
+    let shared = group.consumer()?.shared.keys().map(|(topic, _)| topic);
+    let assigned = group.members().flat_map(|state| state.target.keys());
+    let subscribed: BTreeSet<_> = assigned.chain(shared).collect();
+    if subscribed
+        .iter()
+        .all(|id| topics.excluded_from_division(**id).is_some())
+    {
+        // Each of them has a reason of its own, which another group would not cure.
+        return None;
+    }
+    subscribed.into_iter().find_map(|id| {
+        let name = topics.by_id(*id)?.name;
+        let is_changelog = name.starts_with(CHANGELOG_PREFIX) || name.ends_with(CHANGELOG_SUFFIX);
+        let kind = match is_changelog {
+            true => "changelog",
+            false => topics.is_compacted(*id).then_some("compacted")?,
+        };
+        Some(format!(
+            "the group subscribes to the {kind} topic {name}, so its members may keep state by partition (reading \
+             it with another group allows splits)"
+        ))
+    })
+}
+
+/// Looks for a changelog topic that is named after the group. Its members may read it by `assign()`.
+fn own_changelog(group: GroupView<'_>, topics: &dyn Topics) -> Option<String> {
+    let mut found = None;
+    topics.each_with_prefix(&format!("{CHANGELOG_PREFIX}{}--", group.id), &mut |topic| {
+        found.get_or_insert_with(|| topic.name.to_owned());
+    });
+    topics.each_with_prefix(&format!("{}-", group.id), &mut |topic| {
+        let stem = topic.name.strip_suffix(CHANGELOG_SUFFIX);
+        if stem.is_some_and(|stem| is_named_after(group, stem)) {
+            found.get_or_insert_with(|| topic.name.to_owned());
+        }
+    });
+    found.map(|name| {
+        format!(
+            "the changelog topic {name} is named after the group, so its members may keep state by partition"
+        )
+    })
+}
+
+/// Returns whether `stem`, which begins with the group's id, is `GROUP-STORE` for this group and for none with a
+/// longer id.
+fn is_named_after(group: GroupView<'_>, stem: &str) -> bool {
+    let mut ids = stem.rmatch_indices('-').filter_map(|(at, _)| stem.get(..at));
+    ids.find(|id| group.model.existing(id).is_some()) == Some(group.id)
+}
