@@ -114,7 +114,8 @@ impl Watch<'_> {
             let before = found.and_then(|group| group.cursors.get(&key.1));
             let before = before.map(|cursor| cursor.outside_view(None).offset);
             if before <= Some(offset) {
-                if (offset <= start_of(node, self.log_start, key.1) || self.queues.resets.is_unwanted(&key, offset))
+                if (offset <= start_of(node, self.log_start, key.1)
+                    || self.queues.resets.is_unwanted(&key, offset))
                     && self.commits.set_by_broker(&key, offset, self.step)
                 {
                     self.exemptions.note(Exemption::OffsetAtLogStart);
