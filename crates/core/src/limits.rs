@@ -329,7 +329,7 @@ limits! {
         SLOW_SEARCH_MS: u64 = 30_000, "slow.search.ms", "milliseconds",
             "They are handed out in portions that get a member through all of them in this time. After twice this time nobody is held back for them any more.";
         SKIPPED_RECORDS_MAX: usize = 1_024, "skipped.records.max", "records",
-            "Records that `group skip` keeps from a group in one partition. At the limit, those that the group has passed are forgotten; if there are none, the command fails.";
+            "Records that `group skip` keeps from a group in one partition.";
         SLOW_SEARCHES_MAX: usize = 8, "slow.searches.max", "searches",
             "Slow records that are looked for or known at a time, in one partition of a group. Beyond it the oldest is forgotten.";
         SLOW_WAIT_MS_MAX: u64 = 600_000, "slow.wait.ms.max", "milliseconds",

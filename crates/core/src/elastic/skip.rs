@@ -5,7 +5,7 @@ use crate::elastic::Elastic;
 use crate::group::hooks::Rebalance;
 use crate::group::model::{GroupEdit, TopicPartition};
 use crate::ids::Offset;
-use crate::limits::SKIPPED_RECORDS_MAX;
+use crate::limits::{SKIPPED_RECORDS_MAX, reached};
 
 /// Why a record was not skipped.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,7 +73,7 @@ impl Elastic {
                     reason: why.to_string(),
                 })?;
         }
-        if skipped.len() > SKIPPED_RECORDS_MAX {
+        if reached::SKIPPED_RECORDS_MAX.when(skipped.len() > SKIPPED_RECORDS_MAX) {
             skipped = skipped.split_off(&lowest.min(offset));
         }
         if skipped.len() > SKIPPED_RECORDS_MAX {

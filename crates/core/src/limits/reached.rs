@@ -102,6 +102,7 @@ counters! {
     DISK_FULL_WAIT_MS_MAX: "The request fails; its write may still take effect.";
     ADMIN_STREAMS_MAX, ADMIN_DISK_WAIT_MS_MAX: "Status 503.";
 
+    SKIPPED_RECORDS_MAX: "Those that the group has passed are forgotten; if there are none, the command fails.";
     SLOW_SEARCHES_MAX: "The oldest search ends; no record is skipped.";
     CONNECTIONS_KNOWN_MAX, CONNECTION_MEMBERS_MAX: "The oldest is evicted, until the member's next request shows it again.";
     FETCHES_WATCHED_MAX: "Seeks and pauses in further partitions are seen only in commits.";
