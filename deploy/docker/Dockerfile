@@ -9,6 +9,8 @@ FROM rust:1.95-slim-trixie AS build
 RUN apt-get update && apt-get install -y --no-install-recommends g++ make musl-tools && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .
+# For `anabranch version`: the build context has no .git.
+ARG SOURCE_COMMIT
 RUN target="$(uname -m)-unknown-linux-musl" \
  && rustup target add "$target" \
  && CC="musl-gcc" cargo build --locked --profile dist --target "$target" -p anabranch \

@@ -309,4 +309,25 @@ fn the_versions_are_shown() {
     let version = run(&["version", "--format", "json"]).expect(0).json();
     assert_eq!(version["anabranch"], env!("CARGO_PKG_VERSION"));
     assert!(version["librdkafka"].as_str().unwrap().starts_with('2'));
+    let (commit, profile) = (
+        version["commit"].as_str().unwrap(),
+        version["profile"].as_str().unwrap(),
+    );
+    let directory = std::path::Path::new(env!("CARGO_BIN_EXE_anabranch"))
+        .parent()
+        .unwrap();
+    assert!(
+        directory.ends_with(if profile == "dev" { "debug" } else { profile }),
+        "{profile}"
+    );
+    let is_checkout = std::path::Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../../.git")
+        .exists();
+    let is_hash = commit.len() >= 7 && commit.chars().all(|digit| digit.is_ascii_hexdigit());
+    assert!(is_hash || (!is_checkout && commit == "unknown"), "{commit}");
+    let text = run(&["version"]).expect(0).text();
+    assert!(
+        text.ends_with(&format!("commit {commit}, profile {profile}\n")),
+        "{text}"
+    );
 }

@@ -2,9 +2,9 @@
 
     python3 make_state_topic.py BINARY ARCHIVE
 
-The archive is laid out like that of make_data.py. Its directory is that of a broker which stands in for Kafka. So
-it has the state topic byte for byte, with the topic ids and the mirrored offsets that belong to it. Two nodes
-wrote that topic in turn; the first shut down and the second was killed. Three groups read `clicks`:
+The archive is laid out like that of make_data.py. Its directory is that of a broker which stands in for
+Kafka. So it has the state topic byte for byte, with the topic ids and the mirrored offsets that belong to it.
+Two nodes wrote that topic in turn; the first shut down and the second was killed. Three groups read `clicks`:
 
     analytics   classic, split by the first node
     reports     KIP-848, split by the second node
