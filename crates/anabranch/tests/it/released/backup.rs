@@ -62,6 +62,17 @@ fn only_the_first_start_begins_an_epoch_and_the_earlier_ones_keep_their_ends() {
 }
 
 #[test]
+fn skipped_records_stay_skipped() {
+    let fixture = unpack("restored");
+    let server = fixture.serve();
+    // The first skip is in a snapshot, the last only in the log.
+    for group in ["run-1", "run-3"] {
+        let read = server.run(&format!("consume jobs --group {group} -n 4"));
+        assert_eq!(read.expect(0).text(), "1\n2\n4\n5\n", "{group}");
+    }
+}
+
+#[test]
 fn two_copies_without_the_mark_issue_different_producer_ids() {
     let first_id = || {
         let fixture = unpack("format-1");
