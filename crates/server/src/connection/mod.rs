@@ -180,10 +180,13 @@ impl<S: Service> Connection<S> {
             self.pipeline.poll_decision(cx)?;
             // Answers first: a client should not wait for the checks of what it sent behind.
             let mut progress = self.poll_answers(cx)?;
+            let was_full = !self.writer.has_room();
             let flushed = self
                 .writer
                 .poll_flush(cx, &mut self.stream, &self.shared.metrics)?
                 .is_ready();
+            // The pipeline was not polled for want of room, and nothing else wakes the task for it.
+            progress |= was_full && self.writer.has_room();
             if self.ended && flushed && (self.pipeline.is_empty() || self.pipeline.front_is_parked()) {
                 return Err(Close::Eof);
             }

@@ -2,8 +2,8 @@
 //!
 //! The toy's requests: first byte `e` echoes the rest, `d` echoes it once the log is durable up to the second byte,
 //! `p` parks until the test says so, `n` has no answer, `b` answers with as many KiB as the second byte says, once the log
-//! is durable up to the third, `x` is refused. One that begins with a Kafka API key is echoed once the log is durable up to
-//! its third byte.
+//! is durable up to the third, `m` with as many MiB when it is in front, `x` is refused. One that begins with a Kafka API
+//! key is echoed once the log is durable up to its third byte.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -57,6 +57,9 @@ impl Service for Toy {
                 after: Lsn(frame.get(2).copied().unwrap_or(0).into()),
                 ..reply(&vec![0; usize::from(frame[1]) << 10])
             }),
+            b'm' => Pending::Later(Box::pin(async move {
+                Ok(reply(&vec![0; usize::from(frame[1]) << 20]))
+            })),
             b'p' => {
                 let release = Arc::clone(&self.release);
                 Pending::Later(Box::pin(async move {
@@ -429,5 +432,16 @@ async fn a_request_waits_for_the_effects_before_it_but_produce_and_commits_are_p
         for request in requests {
             assert_eq!(world.receive().await, request);
         }
+    }
+}
+
+#[tokio::test]
+async fn a_response_after_one_that_filled_the_socket_needs_no_further_request() {
+    let mut world = world(Limits::default()).await;
+    let sizes = [16, 9, 5, 1];
+    let requests: Vec<u8> = sizes.iter().flat_map(|mib| frame(&[b'm', *mib])).collect();
+    world.client.write_all(&requests).await.unwrap();
+    for mib in sizes {
+        assert_eq!(world.receive().await.len(), usize::from(mib) << 20);
     }
 }
