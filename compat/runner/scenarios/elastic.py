@@ -242,6 +242,9 @@ def broker_kill(context, **options):
     _kill(crew)
     crew.until_begun("second", seconds=FENCED_SECONDS)
     crew.spread(2)
+    # The broker revokes nothing from owners that it has not seen at work since its start: they may have paused.
+    before = _positions(crew)
+    crew.until(SOON_SECONDS, "both owners commit again", lambda: len(_positions(crew) - before) == 2)
     # A heartbeat or two commits would end the move sooner than anybody can look and kill: so the owners stand still meanwhile.
     crew.until(SOON_SECONDS, "the owners stand still with records in hand", lambda: _stop_at_work(crew, owners))
     crew.join("third")
@@ -256,6 +259,11 @@ def broker_kill(context, **options):
     crew.drain()
     crew.check()
     check(crew.decisions("split", done=True), "no split in the log of decisions")
+
+
+def _positions(crew: Workers) -> set[tuple[str, int]]:
+    """Returns each slice holder with its position."""
+    return {(member, shares[0]["position"]) for member, shares in crew.shares().items()}
 
 
 def _stop_at_work(crew, owners):

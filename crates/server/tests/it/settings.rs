@@ -12,7 +12,11 @@ use anabranch_wire::msg::*;
 use crate::common::*;
 
 /// Settings that change no typed value, and what reads each of them.
-const READ_ELSEWHERE: [(&str, &str); 6] = [
+const READ_ELSEWHERE: [(&str, &str); 7] = [
+    (
+        "elastic.order",
+        "the coordinator, before it infers anything of a group",
+    ),
     (
         "elastic.split.transactional",
         "the coordinator, at TxnOffsetCommit",

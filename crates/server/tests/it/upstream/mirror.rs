@@ -53,7 +53,9 @@ async fn given_back(link: &Link, offset: i64) -> (i64, String) {
 
 #[tokio::test]
 async fn a_negative_offset_reaches_kafka() {
-    assert_eq!(given_back(&Link::start().await, -1).await.0, -1);
+    let (none, earliest) = (Link::start().await, Link::start().await);
+    let (none, earliest) = tokio::join!(given_back(&none, -1), given_back(&earliest, -2));
+    assert_eq!((none.0, earliest.0), (-1, -2));
 }
 
 #[tokio::test]
