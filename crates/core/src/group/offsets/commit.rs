@@ -101,6 +101,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         if rebalance == Rebalance::Needed {
             self.rebalance(&mut step, &request.group_id);
         }
+        self.settle_new_readers(&mut step);
         (answer, step.effects)
     }
 

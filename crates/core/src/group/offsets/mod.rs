@@ -42,7 +42,6 @@ impl<H: Hooks> GroupCoordinator<H> {
         inherited: &InheritedOffsets,
     ) -> (Result<FetchAnswer, ErrorCode>, Effects) {
         let mut step = Step::new(now, topics);
-        self.settle_new_readers(&mut step);
         let mut answer = self.look_up(topics, request);
         if let Ok(response) = &mut answer {
             self.inherit(topics, request, inherited, response);

@@ -184,6 +184,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         if rebalance == Rebalance::Needed {
             self.rebalance(&mut step, group);
         }
+        self.settle_new_readers(&mut step);
         step.effects
     }
 
