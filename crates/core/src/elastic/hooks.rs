@@ -52,7 +52,7 @@ impl Hooks for Elastic {
                 self.delivery
                     .member_removed(group, &mut self.ownership, member_id, held, session_expired);
                 self.ownership.member_removed(group, member_id, held);
-                self.steering.forget_member(group.id, member_id);
+                self.steering.member_removed(group, member_id, held);
             }
             Event::MemberReplaced { old, new } => {
                 self.delivery.member_replaced(group.id, old);

@@ -157,9 +157,11 @@ impl Steering {
             (is_there || watched.is_end(offset)) && watched.wait.is_none_or(|wait| !wait.is_over)
         });
         let progress = self.progress.get_or_default(view.id, tp, member_id);
-        if progress.redirected.is_some_and(|(from, _)| from == offset)
-            || (lowest_offset(chain) + 1..=group.topics().log_start(tp.0, tp.1)).contains(&offset)
-        {
+        if progress.redirected.is_some_and(|(from, _)| from == offset) {
+            return true;
+        }
+        if (lowest_offset(chain) + 1..=group.topics().log_start(tp.0, tp.1)).contains(&offset) {
+            progress.committed_reset = Some(name);
             return true;
         }
         // A second, higher offset shows that the member reads the log, also where it does not look like itself.
@@ -167,6 +169,7 @@ impl Steering {
             .ignored_commit
             .as_ref()
             .is_some_and(|first| first.chain == name && first.offset < offset);
+        let is_held_back = is_held_back && progress.committed_reset != Some(name);
         let may_have_read = has_advanced || (progress.log_served == Some(name) && !is_held_back);
         if !is_unconfirmed
             || may_have_read

@@ -209,11 +209,16 @@ impl Steering {
         // A seek to a log offset that is deleted leads there too, by the client's offset reset.
         let went_to_start = is_at_start
             && before.is_some_and(|before| before.offset > request.offset || before.offset < fetch.log_start);
-        // A parked request is older than the lookup.
-        if is_new {
-            watched.ends = watched
-                .is_end(request.offset)
-                .then_some(request.offset..=request.offset);
+        // A parked request is older than the lookup, and so may be a repetition that was queued behind it.
+        let is_waiting = watched.wait.is_some_and(|wait| !wait.is_over)
+            && before.is_some_and(|before| before.offset == request.offset);
+        if is_new && !is_waiting {
+            // If that end is deleted while the client waits there, its offset reset is a part of the same seek.
+            let has_lost_end = request.offset <= fetch.log_start
+                && before
+                    .is_some_and(|before| before.offset < request.offset && watched.is_end(before.offset));
+            watched.ends =
+                (has_lost_end || watched.is_end(request.offset)).then_some(request.offset..=request.offset);
         }
         watched.redirect.take_if(|(from, _)| *from != request.offset);
         // The slice's position may pass the deleted records between the error and the client's reset.
@@ -303,6 +308,10 @@ impl Steering {
             && offset == fetch.log_start
             && let Some(start) = SliceOffset::new(Some(name), offset)
         {
+            // A reset that has got this slice offset does not lead to a log offset.
+            if watched.is_some_and(|watched| watched.start == Some(start.to_wire())) {
+                return self.steer(by, fetch, SteerKind::Seek).unwrap_or(Screened::Serve);
+            }
             return self.redirect(fetch, start);
         }
         let holder = self.holder(fetch, group, name, chain);

@@ -33,6 +33,8 @@ pub(super) struct Wait {
     chain_since_ms: u64,
     /// When its latest request ends.
     until_ms: u64,
+    /// When a member that held the partition was last removed from its group.
+    removal_ms: Option<u64>,
     pub(super) is_over: bool,
 }
 
@@ -154,10 +156,11 @@ impl Steering {
         let Some(watched) = self.readers.get_mut(connection, tp) else {
             return fetch.whole_log();
         };
-        // A member that was removed fetches its old slice until it finds out.
+        // A member that was removed fetches its old slice, or where it has sought to, until it finds out.
         if watched
             .held_at
             .is_some_and(|last| last.slice() == fetch.at.slice() && last <= fetch.at)
+            || watched.wait.is_some_and(|wait| wait.outlasts_removal(fetch))
         {
             return Screened::Withhold;
         }
@@ -173,7 +176,8 @@ impl Steering {
             let progress = self
                 .progress
                 .get_or_default(holder.group.id, tp, holder.chain.member());
-            progress.log_served = Some(holder.name);
+            // Its next commit may be of these records, and must not pass for a late one from before the split.
+            (progress.log_served, progress.owned_whole) = (Some(holder.name), false);
         }
         fetch.whole_log()
     }
@@ -213,13 +217,15 @@ impl Steering {
         let (reassigned, next) = (watched.reassigned, reassignment(holders, watched, fetch));
         let has_waited =
             |since_ms: u64, ms| history.is_new && request.arrived_ms >= since_ms.saturating_add(ms);
-        if !wait.is_over && !has_waited(wait.since_ms, LOOKALIKE_WAIT_MS_MAX) {
+        // The limit cuts short the waiting, not the steps after it: the client may have stood still meanwhile.
+        let is_overdue = has_waited(wait.since_ms, LOOKALIKE_WAIT_MS_MAX);
+        if !(wait.is_over || (is_overdue && is_revoking)) {
             let patience_ms = if reassigned.is_some() {
                 CONSUMING_SIGN_MS
             } else {
                 STRAY_FETCH_MS
             };
-            if is_revoking || !has_waited(wait.chain_since_ms, patience_ms) {
+            if is_revoking || !(is_overdue || has_waited(wait.chain_since_ms, patience_ms)) {
                 return Some(Screened::Withhold);
             }
             if let ([holder], Some(chain)) = (holders, reassigned)
@@ -228,7 +234,7 @@ impl Steering {
             {
                 return Some(screened);
             }
-            if let Some(reassignment) = next {
+            if let Some(reassignment) = next.filter(|_| !is_overdue || reassigned.is_none()) {
                 for holder in holders {
                     // By now none of its commits is a late one from before the split.
                     self.progress
@@ -327,6 +333,22 @@ impl Steering {
 }
 
 impl Wait {
+    /// Notes that a member which the connection may belong to has been removed.
+    pub(super) fn member_removed(&mut self, now_ms: u64) {
+        if !self.is_over {
+            self.removal_ms = Some(now_ms);
+        }
+    }
+
+    /// Returns whether that member may not know of its removal yet, which a crash can still undo.
+    fn outlasts_removal(self, fetch: &FetchContext<'_>) -> bool {
+        let arrived_ms = fetch.request.arrived_ms;
+        arrived_ms < self.since_ms.saturating_add(LOOKALIKE_WAIT_MS_MAX)
+            && self
+                .removal_ms
+                .is_some_and(|at_ms| arrived_ms < at_ms.saturating_add(STRAY_FETCH_MS))
+    }
+
     /// Continues the wait of a connection, or begins one if it is about another assignment and the last one has ended.
     fn resume(before: Option<Self>, chain: Option<SliceId>, fetch: &FetchContext<'_>) -> Self {
         let new = Self {
@@ -334,6 +356,7 @@ impl Wait {
             chain,
             chain_since_ms: fetch.now_ms,
             until_ms: fetch.request.until_ms,
+            removal_ms: None,
             is_over: false,
         };
         match before {

@@ -31,7 +31,8 @@ pub use readers::{OffsetLookup, PartitionRequest};
 
 use super::clients::Clients;
 use crate::cursor::SliceId;
-use crate::group::model::{Model, TopicPartition};
+use crate::group::model::{GroupEdit, Model, TopicPartition};
+use crate::group::state::Current;
 use crate::group::{Caller, Connection, Topics};
 use crate::ids::Offset;
 use progress::Progresses;
@@ -105,6 +106,20 @@ impl Steering {
     pub(crate) fn connection_closed(&mut self, model: &Model, connection: Connection) {
         self.keep_noted_ends(model, connection);
         self.readers.forget(connection);
+    }
+
+    /// Forgets a member that has left or was removed, with the partitions `held`.
+    pub(super) fn member_removed(&mut self, group: &GroupEdit<'_, '_>, member_id: &str, held: &Current) {
+        for tp in held
+            .partitions()
+            .into_iter()
+            .filter(|tp| group.view().is_split(*tp))
+        {
+            for wait in self.readers.waits_mut(tp) {
+                wait.member_removed(group.now().mono_ms);
+            }
+        }
+        self.forget_member(group.id, member_id);
     }
 
     pub(super) fn forget_member(&mut self, group: &str, member_id: &str) {

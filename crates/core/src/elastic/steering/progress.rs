@@ -40,6 +40,8 @@ pub(super) struct Progress {
     pub(super) redirected: Option<(Offset, u64)>,
     /// The chain that it held unread when a client like it was served the log.
     pub(super) log_served: Option<SliceId>,
+    /// The chain that it held when it committed the log start, so that it does not wait at the end.
+    pub(super) committed_reset: Option<SliceId>,
     pub(super) ignored_commit: Option<IgnoredCommit>,
     /// A seek that takes effect if its next transaction has offsets from there.
     pub(super) pending_seek: Option<(SliceOffset, SteerKind)>,

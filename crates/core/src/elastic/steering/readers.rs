@@ -199,6 +199,12 @@ impl Readers {
         self.connections.get_mut(&connection)?.partitions.get_mut(&tp)
     }
 
+    /// Iterates over the waits of all connections for a partition.
+    pub(super) fn waits_mut(&mut self, tp: TopicPartition) -> impl Iterator<Item = &mut Wait> {
+        let readers = self.connections.values_mut();
+        readers.filter_map(move |reader| reader.partitions.get_mut(&tp)?.wait.as_mut())
+    }
+
     /// Notes that a Fetch has arrived on a connection.
     pub(super) fn fetched(&mut self, connection: Connection, arrived_ms: u64) {
         if let Some(reader) = self.connections.get_mut(&connection) {

@@ -122,13 +122,19 @@ impl Steering {
             let paused_one = held.iter().any(|(_, signs)| is_paused_alone(signs));
             let steers_one = revokes_all && held.iter().any(|(tp, _)| sources.steers(member, *tp));
             for (tp, signs) in &held {
-                let partition = snapshot
-                    .topics
-                    .get(&tp.0)
-                    .and_then(|topic| topic.partitions.get(&tp.1));
-                let has_backlog = partition.is_some_and(|partition| partition.remaining() > 0);
+                let has_records = |tp: &TopicPartition| {
+                    let partition = snapshot
+                        .topics
+                        .get(&tp.0)
+                        .and_then(|topic| topic.partitions.get(&tp.1));
+                    partition.is_some_and(|partition| partition.remaining() > 0)
+                };
+                let has_backlog = has_records(tp);
+                let is_quiet = || !ownership.siblings().of(group.id, *tp).iter().any(has_records);
                 let reason = match () {
-                    // It would be revoked in a merge, or together with a co-partitioned one that has a backlog.
+                    // A merge can wait, even if it is only work on another partition that keeps the member from fetching.
+                    () if has_paused(signs) && is_quiet() => MAY_HAVE_PAUSED,
+                    // It would be revoked together with a co-partitioned one that has a backlog.
                     () if !has_backlog && is_paused_alone(signs) => MAY_HAVE_PAUSED,
                     () if !has_backlog => continue,
                     () if steers_one || sources.steers(member, *tp) => STEERS,

@@ -1,11 +1,14 @@
 //! Readers outside a split group that have a member's client id, address and library, and members that look like them.
 
 use super::moves::{World, moved};
+use super::sharers::moves;
 use super::steering::{at_work, fetch_at, fetcher, just_split, log_offset};
 use crate::cursor::{Cursor, SliceOffset};
+use crate::elastic::How;
 use crate::group::elastic::{Identity, Screening};
 use crate::group::{Caller, OffsetLookup, PartitionRequest};
 use crate::ids::Offset;
+use crate::slots::SlotSet;
 
 const END: Offset = 20_000;
 const WITHHELD: Screening = Screening::Withhold { shows_end: false };
@@ -138,6 +141,36 @@ fn members_that_seek_to_a_stored_offset_read_alone_and_are_marked_by_their_commi
 }
 
 #[test]
+fn the_first_commit_of_a_former_owner_counts_if_it_was_served_the_log_instead_of_its_slice() {
+    let mut world = just_split();
+    world.leave("b");
+    world.act(&moves(
+        world.key(),
+        How::Regrant,
+        Some("a"),
+        &[("a", SlotSet::all())],
+    ));
+    world.calm();
+    assert!(world.slots("a").is_all());
+    assert_eq!(world.screened_at_last("a", 100), Screening::Serve);
+    world.commit("a", log_offset(END));
+    world.calm();
+    assert!(world.is_marked() && world.is_plain());
+    assert_eq!(world.bench.committed("t", 0), END);
+}
+
+#[test]
+fn a_commit_beyond_that_of_an_offset_reset_counts_whatever_a_script_has_looked_up() {
+    let mut world = just_split();
+    world.delete_below(5_000);
+    assert_eq!(world.screened_at_last("a", 5_000), Screening::Serve);
+    world.commit("a", log_offset(5_000));
+    world.look_up("script", OffsetLookup::End(END));
+    world.commit("a", log_offset(END));
+    assert_eq!(world.bench.committed("t", 0), END);
+}
+
+#[test]
 fn a_member_that_seeks_to_the_end_at_each_assignment_gets_its_slice() {
     let mut world = just_split();
     let at = world.position("a");
@@ -164,6 +197,47 @@ fn a_member_that_seeks_to_the_end_at_each_assignment_gets_its_slice() {
     assert!(!world.is_marked());
 }
 
+/// A split in which a reads its slice, and b waits at offset 5,000, which it has looked up as the end.
+fn waiting_at_end() -> World {
+    let mut world = just_split();
+    let at = world.position("a");
+    world.fetch_at("a", at.to_wire());
+    world.look_up("b", OffsetLookup::End(5_000));
+    assert_eq!(world.screened("b", 5_000), WITHHELD);
+    world
+}
+
+#[test]
+fn a_seek_to_the_end_is_undone_although_that_end_is_deleted_meanwhile() {
+    let mut world = waiting_at_end();
+    world.bench.pass(crate::limits::STRAY_FETCH_MS);
+    assert_eq!(world.screened("b", 5_000), WITHHELD);
+    world.calm();
+    let position = world.position("b");
+    assert_eq!(world.screened("b", 5_000), WITHHELD);
+    world.look_up("b", OffsetLookup::End(6_000));
+    world.bench.pass(10);
+    assert_eq!(
+        world.screened("b", 5_000),
+        WITHHELD,
+        "it was sent before the lookup"
+    );
+    assert_eq!(world.screened("b", 6_000), WITHHELD);
+    world.delete_below(7_000);
+    world.look_up("b", OffsetLookup::Start(7_000));
+    assert_eq!(world.screened_at_last("b", 7_000), Screening::Redirect(position));
+}
+
+#[test]
+fn a_member_that_stands_still_after_its_seek_to_the_end_does_not_get_the_log_for_that() {
+    let mut world = waiting_at_end();
+    let before = world.position("b");
+    world.bench.pass(crate::limits::LOOKALIKE_WAIT_MS_MAX);
+    assert_eq!(world.screened("b", 5_000), WITHHELD);
+    world.calm();
+    assert!(world.position("b") > before);
+}
+
 #[test]
 fn an_offset_reset_on_a_new_connection_leads_back_into_the_slice() {
     let mut world = at_work();
@@ -178,6 +252,31 @@ fn an_offset_reset_on_a_new_connection_leads_back_into_the_slice() {
     }
     world.calm();
     assert!(world.position("b").slice() > before.slice() && !world.is_marked());
+}
+
+#[test]
+fn a_seek_to_a_time_at_the_log_start_is_not_taken_for_the_offset_reset_before_it() {
+    let mut world = at_work();
+    world.delete_below(1_000);
+    let before = world.position("b");
+    world.fetch_at("b", before.to_wire());
+    world.look_up("b", OffsetLookup::Start(moved(before, 1_000).to_wire()));
+    world.look_up("b", OffsetLookup::Time(END));
+    assert_eq!(world.screened("b", 1_000), WITHHELD);
+    world.calm();
+    assert!(world.slots(&world.sole_owner()).is_all() && !world.is_marked());
+}
+
+#[test]
+fn a_fetch_that_waits_for_a_member_does_not_get_the_log_the_moment_that_member_is_removed() {
+    let mut world = just_split();
+    let at = world.position("a");
+    world.fetch_at("a", at.to_wire());
+    assert_eq!(world.screened("b", 5_000), WITHHELD);
+    world.leave("b");
+    assert_eq!(world.screened("b", 5_000), WITHHELD);
+    world.bench.pass(crate::limits::STRAY_FETCH_MS);
+    assert_eq!(world.screened("b", 5_000), Screening::Serve);
 }
 
 #[test]

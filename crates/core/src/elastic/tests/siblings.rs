@@ -321,3 +321,26 @@ fn a_paused_sibling_without_a_backlog_is_not_revoked_for_the_other() {
     join.live(2);
     assert_eq!(join.holders(), 2);
 }
+
+#[test]
+fn a_quiet_partition_is_not_merged_against_the_pause_of_a_member_with_a_backlog_elsewhere() {
+    let mut join = Join::with_backlog(&["b"]);
+    join.live(2);
+    for member in ["a", "b"] {
+        join.drain(member, "t");
+    }
+    join.is_checked = false;
+    join.subscribe("b", &["t"]);
+    join.live(2);
+    let is_merged = |join: &Join| {
+        let mut notices = join.bench.notices.iter();
+        notices.any(|notice| notice.text.contains("merged the slices of t-0"))
+    };
+    join.bench.topics.elastic.merge_delay_ms = 2_000;
+    join.bench.pass(3_000);
+    super::steering::poll(&mut join.bench, &["a"]);
+    join.plan_without_fetches();
+    assert!(!is_merged(&join));
+    join.live(1);
+    assert!(is_merged(&join));
+}
