@@ -457,7 +457,13 @@ impl Oracles {
         if slice_of(position).is_some() {
             return;
         }
-        let start = self.log_start.highest(key.1);
+        // The broker commits the start of an empty co-partitioned log, which no client may have been shown.
+        let node = self.replay.node();
+        let log = node
+            .topic_by_id(key.1.0)
+            .and_then(|topic| node.log(topic.log(key.1.1)?));
+        let deleted = log.map_or(0, |log| log.decided_start().min(self.log_start.allowed(key.1)));
+        let start = self.log_start.highest(key.1).max(deleted);
         let verdict = self.delivery.resumed(key, position, start);
         self.judge(verdict);
     }

@@ -60,15 +60,18 @@ impl Causes<'_> {
     ) -> Result<bool, Violation> {
         // One member's seek must not skip what a slower one has to read, wherever it leads.
         let asked = |to| Some(to).filter(|to| scope == Scope::Slice || Some(*to) < before.lowest());
-        let is_wanted = |to| self.rewinds.allows(key, scope, asked(to));
+        // A split that must end may do so in two steps, of which this is the first.
+        let must_end = self.must_end.filter(|_| scope == Scope::Split);
+        let is_wanted =
+            |to| self.rewinds.allows(key, scope, asked(to)) || (must_end.is_some() && asked(to).is_none());
         let Some(to) = forward(key, before, after, &is_wanted, facts)? else {
             return Ok(false);
         };
-        self.rewinds.take(key, scope, asked(to));
-        self.used.note(if scope == Scope::Slice {
-            Exemption::SliceFell
-        } else {
-            Exemption::SplitFell
+        let was_asked = self.rewinds.take(key, scope, asked(to));
+        self.used.note(match must_end {
+            Some(cause) if !was_asked => cause,
+            _ if scope == Scope::Slice => Exemption::SliceFell,
+            _ => Exemption::SplitFell,
         });
         Ok(true)
     }

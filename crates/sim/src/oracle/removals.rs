@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use super::{Oracles, Verdict, Violation};
-use crate::client::member::{SESSION_MS, Style};
+use crate::client::member::{REBALANCE_MS, SESSION_MS, Style};
 
 /// The sentence.
 pub const SENTENCE: &str = "a member is removed only if it has left, was replaced, or has let a timeout pass";
@@ -24,7 +24,9 @@ impl Removals {
             Style::Modern => self.modern_session_ms,
             Style::Eager | Style::Cooperative => u64::from(SESSION_MS.unsigned_abs()),
         };
-        self.sessions.insert(member.to_owned(), sent_ms + session_ms);
+        // The response to its next heartbeat may ask for a revocation, and get lost.
+        let timeout_ms = session_ms.min(u64::from(REBALANCE_MS.unsigned_abs()));
+        self.sessions.insert(member.to_owned(), sent_ms + timeout_ms);
     }
 
     /// Notes that a member leaves, or that another process is going to take its instance id.
@@ -66,5 +68,18 @@ mod tests {
         assert!(oracle.removed("a", 6_999).is_err());
         oracle.removed("b", 7_000).unwrap();
         oracle.removed("c", 1_001).unwrap();
+    }
+
+    #[test]
+    fn a_silent_member_may_be_removed_at_a_rebalance_timeout_that_is_shorter_than_its_session() {
+        let mut oracle = Removals {
+            modern_session_ms: 20_000,
+            ..Removals::default()
+        };
+        for member in ["a", "b"] {
+            oracle.renew(member, 1_000, Style::Modern);
+        }
+        assert!(oracle.removed("a", 8_999).is_err());
+        oracle.removed("b", 9_000).unwrap();
     }
 }

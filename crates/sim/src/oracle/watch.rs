@@ -257,7 +257,11 @@ impl Watch<'_> {
             start: start_of(node, self.log_start, key.1),
         };
         let is_unsplit = matches!(cursor, Cursor::Plain(_));
-        let must_end = is_unsplit.then(|| self.why_split_must_end(node, key)).flatten();
+        let must_end = if is_unsplit {
+            self.why_split_must_end(node, key)
+        } else {
+            self.marks.is_marked(&key.0).then_some(Exemption::EndForMark)
+        };
         let mut causes = Causes {
             rewinds: &mut self.commits.rewinds,
             must_end,
