@@ -134,3 +134,12 @@ fn a_group_that_may_want_old_records_gets_all_of_a_reopened_queue() {
         }
     }
 }
+
+#[test]
+fn the_first_commit_itself_stores_the_offsets_that_follow_from_it() {
+    let mut bench = shrunk();
+    bench.join("g", &["a"]);
+    bench.look_up(OffsetLookup::End(2));
+    bench.commit_without_tick("g", "a", [0]);
+    assert_eq!(bench.offsets("g"), [Some(2), Some(1), Some(1), None]);
+}

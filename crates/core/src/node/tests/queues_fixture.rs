@@ -170,6 +170,16 @@ impl Bench {
 
     /// A member commits the end of some partitions.
     pub(super) fn commit(&mut self, group: &str, member: &str, partitions: impl IntoIterator<Item = i32>) {
+        self.commit_without_tick(group, member, partitions);
+        self.tick();
+    }
+
+    pub(super) fn commit_without_tick(
+        &mut self,
+        group: &str,
+        member: &str,
+        partitions: impl IntoIterator<Item = i32>,
+    ) {
         let partition = |partition| CommitPartition {
             partition,
             offset: self.end(partition),
@@ -193,7 +203,6 @@ impl Bench {
         let (groups, topics) = self.node.groups_mut();
         let (answer, _) = groups.commit(now, &topics, &Caller::default(), &request);
         assert_eq!(answer[0].1[0].1, ErrorCode::None);
-        self.tick();
     }
 
     /// What the members of a group are to hold, in the order of their ids.
