@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import time
 
 from .context import Record
@@ -230,7 +231,8 @@ class Workers(Shown):
         lines = [f"{log.member}: {len(log.deliveries)} records, {len(log.given_up)} given up, failures {log.failures[-2:]}" for log in self.logs]
         try:
             lines += [f"{row['kind']}: {row['text']} ({row['result']})" for row in self.decisions()[-8:]]
-            lines.append(json.dumps({key: value for key, value in self.shown().items() if key != "members"})[:1500])
+            shown = json.dumps({key: value for key, value in self.shown().items() if key != "members"})
+            lines.append(re.sub(r', "slot_runs": [][0-9, ]*]', "", shown)[:3000])
         except OSError as error:
             lines.append(f"the broker's interface: {error}")
         for line in lines:

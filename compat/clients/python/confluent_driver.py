@@ -25,6 +25,9 @@ def translate(error):
 class ConfluentMember(Member):
     """A librdkafka consumer."""
 
+    # One call can return an error among records. The next poll raises it, so that those are not dropped.
+    _deferred = None
+
     def translate(self, error):
         return translate(error)
 
@@ -78,9 +81,13 @@ class ConfluentMember(Member):
 
     def poll(self):
         records = []
+        if self._deferred:
+            error, self._deferred = self._deferred, None
+            raise error
         for message in self._consumer.consume(self.batch, 0.05):
             if message.error():
-                raise KafkaException(message.error())
+                self._deferred = self._deferred or KafkaException(message.error())
+                continue
             kind, timestamp = message.timestamp()
             records.append(
                 {
