@@ -115,6 +115,7 @@ impl Starter {
                 "relaxed"
             };
             let mut launcher = Launcher::new(&places.binary, places.data())?
+                .set("group.consumer.heartbeat.interval.ms", "1000")
                 .args(["--durability", durability])
                 .wrapper(wrapper)
                 .log(places.log());

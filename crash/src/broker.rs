@@ -24,6 +24,7 @@ impl Broker {
             // Members that could not say goodbye are missed soon, and shares are looked at often.
             .set("group.consumer.min.session.timeout.ms", "6000")
             .set("group.consumer.session.timeout.ms", "6000")
+            .set("group.consumer.heartbeat.interval.ms", "500")
             .set("elastic.interval.ms", "200");
         Ok(Self {
             launcher,

@@ -93,7 +93,8 @@ def one_key(context):
 @scenario("elastic-few-keys", who=RAW, others=("librdkafka",), beyond_kafka=PLAIN)
 def few_keys(context):
     """Three keys; a slow member gets two, in a share of two slots: the other takes one of them when it is done with its own."""
-    crew, names = several(context, 1, assignor="cooperative-sticky")
+    # These members commit after the work. Unless that is declared, the owner also keeps the key of its last commit.
+    crew, names = several(context, 1, assignor="cooperative-sticky", settings={"elastic_commit_evidence": "latest"})
     crew.write(RECORDS, key_of=lambda number: "most" if number % 50 == 0 else ("most", "b", "c")[number % 3])
     crew.gather(*names)
     crew.join("slow", record_us=5000)

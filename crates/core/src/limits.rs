@@ -4,7 +4,10 @@
 //! is named by the configuration key in `key`, and the constant is then its default (a test of the server holds the keys
 //! against the constants). Whatever is sized by a peer has a row here; memory that no row bounds is a defect.
 
+mod former;
 pub mod reached;
+
+pub use former::*;
 
 /// One bound, as people see it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,15 +60,6 @@ macro_rules! limits {
 }
 
 use anabranch_wire::prim::DECODE_MEMORY_MAX;
-
-/// No longer a bound: the broker limits only the size of a decompressed batch ([`DECOMPRESSED_BATCH_BYTES_MAX`]).
-pub const DECOMPRESSION_RATIO_MAX: usize = usize::MAX;
-
-/// No longer a bound: producers are limited only over all partitions ([`PRODUCERS_TOTAL_MAX`]).
-pub const PRODUCERS_PER_LOG_MAX: usize = 2_000;
-
-/// No longer a bound, like [`PRODUCERS_PER_LOG_MAX`].
-pub const PRODUCERS_PER_LOG_MIN: usize = 50;
 
 const KIB: usize = 1024;
 const MIB: usize = 1024 * KIB;
@@ -294,70 +288,81 @@ limits! {
             "Ids of finished slices that a member's share remembers, since a paused client may stand on any of them. Beyond half of it the member's next commit makes it forget the oldest; at the limit slots move from or to the member only after that.";
         HANDED_OUT_RECORDS_MAX: usize = 65_536, "handed.out.records.max", "records",
             "Records handed out to a member and not yet committed that are remembered one by one (16 bytes each). Beyond it the oldest half is remembered as a block: slots in it move later, never earlier.";
-        HANDED_OUT_AHEAD_MS: u64 = 1_000, "handed.out.ahead.ms", "milliseconds of work",
-            "What a member is handed beyond what it works off until its next commit. What was handed out cannot move to another member; less than this, and a member would wait for the broker.";
         HANDED_OUT_RECORDS_MIN: u64 = 100, "handed.out.records.min", "records",
             "What a member may have taken and not committed, however slow it is.";
         HANDED_OUT_RECORDS_START: u64 = 1_000, "handed.out.records.start", "records",
             "The same for a member of a group of which nobody's speed is known yet; it doubles every second until the first commit.";
-        COMMIT_INTERVAL_ASSUMED_MS: u64 = 5_000, "commit.interval.assumed.ms", "milliseconds",
-            "Time between two commits of a member that has not been seen to commit twice: the default of Kafka's clients.";
-        SPLIT_FIRST_WORK_MS: u64 = 10_000, "split.first.work.ms", "milliseconds of work",
-            "Unless `elastic.split.min.remaining` is set, a partition with fewer records than that is split too if its owner needs so long for them, plus its time between two commits.";
-        SPLIT_WORK_MS: u64 = 4_000, "split.work.ms", "milliseconds of work",
-            "The same for a slice, and for each further member that gets a part. It applies to steals unless `elastic.steal.min.remaining` is set.";
-        HANDOVER_ASSUMED_MS: u64 = 2_000, "handover.assumed.ms", "milliseconds",
-            "Time that a move by revocation is taken to need until one has been measured in the group. Unless `elastic.steal.min.ms` is set, a steal by revocation needs twice that time in remaining work.";
-        HANDOVER_COUNTED_MS_MAX: u64 = 5_000, "handover.counted.ms.max", "milliseconds",
-            "A longer measured time counts as this, so that one stall does not prevent later steals.";
-        GAP_STALL_MS_MIN: u64 = 10_000, "gap.stall.ms.min", "milliseconds",
-            "A member is stalled at a gap in the offsets of its slice when its commits have stood there for so long, and for three times its usual time between two commits.";
         GAPS_CROSSED_MIN: usize = 64, "gaps.crossed.min", "gaps",
             "Gaps in the offsets of one slice that a member has to commit across before its group is known to cope with them.";
-        GAP_TRIAL_INTERVAL_MS_MAX: u64 = 2_000, "gap.trial.interval.ms.max", "milliseconds",
-            "Members that commit more often than this get one record after the first gap of a slice, until a member of the group has committed across a gap. Not under `elastic.handover=seamless`.";
-        GAP_TRIAL_WAIT_MS_MIN: u64 = 500, "gap.trial.wait.ms.min", "milliseconds",
-            "A member that is held back so gets more when it has not committed for this long, and for twice its usual time. Members that commit more often than this are held to `gaps.crossed.min` uncommitted gaps until their group is known to cope.";
         GAP_TRIAL_STEP: usize = 3, "gap.trial.step", "gaps",
             "Further gaps that are delivered to a member that is held back and has committed up to a gap. It may commit only when another record arrives.";
-        SLOW_STILL_MS_MIN: u64 = 2_000, "slow.still.ms.min", "milliseconds",
-            "A member stands still when it has committed none of its records for so long, and for three times its usual time between two commits.";
         SLOW_SUSPECTS_MIN: usize = 500, "slow.suspects.min", "records",
             "Of a member that stood still and went, at least so many of the first records in its hands are searched for the slow one: one poll of Kafka's clients.";
         SLOW_SUSPECTS_MAX: usize = 16_384, "slow.suspects.max", "records",
             "And at most so many (16 bytes each). Between the two: twice what it did from one commit to the next.";
-        SLOW_SEARCH_MS: u64 = 30_000, "slow.search.ms", "milliseconds",
-            "They are handed out in portions that get a member through all of them in this time. After twice this time nobody is held back for them any more.";
         SKIPPED_RECORDS_MAX: usize = 1_024, "skipped.records.max", "records",
             "Records that `group skip` keeps from a group in one partition.";
         SLOW_SEARCHES_MAX: usize = 8, "slow.searches.max", "searches",
             "Slow records that are looked for or known at a time, in one partition of a group. Beyond it the oldest is forgotten.";
-        SLOW_WAIT_MS_MAX: u64 = 600_000, "slow.wait.ms.max", "milliseconds",
-            "The slot of a slow record waits for a member without a share as long as its last member stood at it: at least `slow.search.ms`, at most this.";
         SIBLING_TOPICS_MAX: usize = 64, "sibling.topics.max", "topics",
             "Co-partitioned topics that are split together; every move is journaled for each. A group with more is not split in those topics.";
-        SIBLING_START_MS: u64 = 3_000, "sibling.start.ms", "milliseconds",
-            "The first members of a group start together while each joins within this time of the one before, as with Kafka's `group.initial.rebalance.delay.ms`. A backlog in several co-partitioned topics is held back for so long, to be split among all of them.";
+        SERVED_CEILING_STEP: u64 = 65_536, "served.ceiling.step", "offsets",
+            "How far ahead the mark of what was handed out is made durable: one journal entry per so many offsets, and at most so many are read again after a restart.";
+        SMALL_SLICE_IDS_RESERVED: u32 = 64, "small.slice.ids.reserved", "ids",
+            "Free slice ids below 128 that a partition keeps for groups whose clients may be JavaScript, which cannot represent the offsets of larger ones. Other groups get one of these only when no larger id is free.";
+    }
+
+    "Times of elastic groups" {
+        COMMIT_INTERVAL_ASSUMED_MS: u64 = 5_000, "commit.interval.assumed.ms", "milliseconds",
+            "Time between two commits of a member that has not been seen to commit twice: the default of Kafka's clients. A longer measured handover counts as this, so that one stall does not prevent later steals.";
+        HANDED_OUT_AHEAD_MS: u64 = 1_000, "handed.out.ahead.ms", "milliseconds of work",
+            "What a member is handed beyond what it works off until its next commit. What was handed out cannot move to another member; less than this, and a member would wait for the broker.";
+        SPLIT_FIRST_WORK_MS: u64 = 10_000, "split.first.work.ms", "milliseconds of work",
+            "Unless `elastic.split.min.remaining` is set, a partition with fewer records than that is split too if its owner needs so long for them, plus its time between two commits. A slow start lasts no longer.";
+        SPLIT_WORK_MS: u64 = 4_000, "split.work.ms", "milliseconds of work",
+            "The same for a slice, and for each further member that gets a part. It applies to steals unless `elastic.steal.min.remaining` is set. A member's first commit shows its speed only after this time.";
+        HANDOVER_ASSUMED_MS: u64 = 2_000, "handover.assumed.ms", "milliseconds",
+            "Time that a move by revocation is taken to need until one has been measured in the group. Unless `elastic.steal.min.ms` is set, a steal by revocation needs twice that time in remaining work. A backlog that is held back after a lull is delivered unsplit if no split is decided within this time.";
+        SLOW_STILL_MS_MIN: u64 = 2_000, "slow.still.ms.min", "milliseconds",
+            "A member stands still when it has committed none of its records for so long, and for three times its usual time between two commits. Members that commit more often get one record after the first gap of a slice, until one has committed across a gap.";
+        SLOW_SEARCH_MS: u64 = 30_000, "slow.search.ms", "milliseconds",
+            "They are handed out in portions that get a member through all of them in this time. After twice this time nobody is held back for them any more. The window of a member that has not committed for this long is twice what its speed asks for.";
+        SLOW_WAIT_MS_MAX: u64 = 600_000, "slow.wait.ms.max", "milliseconds",
+            "The slot of a slow record waits for a member without a share as long as its last member stood at it: at least `slow.search.ms`, at most this.";
+        SLICE_ID_QUARANTINE_MS: u64 = 604_800_000, "slice.id.quarantine.ms", "milliseconds",
+            "How long a retired slice id rests before it names another slice: applications store offsets and come back to them.";
+        MEMBER_RECONNECT_MS: u64 = 5_000, "member.reconnect.ms", "milliseconds",
+            "How long a member may be without a connection before the broker stops taking other clients with its client id and address for it. The member stays in its group until its session expires.";
+        MEMBER_RECONNECT_AFTER_RESTART_MS: u64 = 15_000, "member.reconnect.after.restart.ms", "milliseconds",
+            "The same for a member that has not connected since the broker started: by then clients wait up to 10 s between two attempts.";
+        STRAY_FETCH_MS: u64 = 3_000, "stray.fetch.ms", "milliseconds",
+            "How long a Fetch outside a member's new slice waits for that member to fetch the slice, if it has the member's client id, address and library.";
+        LOOKALIKE_WAIT_MS_MAX: u64 = 15_000, "lookalike.wait.ms.max", "milliseconds",
+            "How long such a Fetch waits for that member to revoke the partition. It then gets the whole log.";
+        CONSUMING_SIGN_MS: u64 = 1_000, "consuming.sign.ms", "milliseconds",
+            "How long a Fetch shows that a member has not paused a partition. A commit with progress counts half a planning interval longer.";
+        GAP_STALL_MS_MIN: u64 = 10_000, "gap.stall.ms.min", "milliseconds",
+            "A member is stalled at a gap in the offsets of its slice when its commits have stood there for so long, and for three times its usual time between two commits.";
         SIBLING_LULL_MS: u64 = 3_000, "sibling.lull.ms", "milliseconds",
-            "Co-partitioned partitions are in a lull once all their records have been committed and none has come for so long. A backlog that follows is split before more than its first record in each topic is delivered.";
+            "Co-partitioned partitions are in a lull once all their records have been committed and none has come for so long. A backlog that follows is split before more than its first record in each topic is delivered. The first members of a group start together while each joins within this time of the one before.";
         SIBLING_LINGER_MS: u64 = 50, "sibling.linger.ms", "milliseconds",
             "While a member of the group has no partition, the records after a lull, except the first of each topic, are held back for so long, to see whether they become a backlog.";
         SIBLING_BURST_MS: u64 = 1_000, "sibling.burst.ms", "milliseconds",
             "Records after a lull are held back further while they come fast enough to be `elastic.split.min.remaining` within this time.";
         SIBLING_SETTLE_MS: u64 = 300, "sibling.settle.ms", "milliseconds",
             "A backlog after a lull is held back for so long before it is split, so that the planner sees all partitions of a burst.";
-        SIBLING_DECIDE_MS_MAX: u64 = 2_000, "sibling.decide.ms.max", "milliseconds",
-            "It is delivered unsplit if no split has been decided this much later, as when its owner does not fetch one of the topics. A group without a committed offset has `commit.interval.assumed.ms` more, to commit its first records.";
         SIBLING_HOLD_MS_MAX: u64 = 30_000, "sibling.hold.ms.max", "milliseconds",
-            "Longest time that such a backlog waits for further members of a starting group, and again for its owner to revoke.";
-        SIBLING_CALM_MS: u64 = 30_000, "sibling.calm.ms", "milliseconds",
-            "Co-partitioned partitions count as caught up once they have had fewer than `elastic.split.min.remaining` records for so long.";
-        SERVED_CEILING_STEP: u64 = 65_536, "served.ceiling.step", "offsets",
-            "How far ahead the mark of what was handed out is made durable: one journal entry per so many offsets, and at most so many are read again after a restart.";
-        SLICE_ID_QUARANTINE_MS: u64 = 604_800_000, "slice.id.quarantine.ms", "milliseconds",
-            "How long a retired slice id rests before it names another slice: applications store offsets and come back to them.";
-        SMALL_SLICE_IDS_RESERVED: u32 = 64, "small.slice.ids.reserved", "ids",
-            "Free slice ids below 128 that a partition keeps for groups whose clients may be JavaScript, which cannot represent the offsets of larger ones. Other groups get one of these only when no larger id is free.";
+            "Longest time that such a backlog waits for further members of a starting group, and again for its owner to revoke. Co-partitioned partitions count as caught up after this time with fewer than `elastic.split.min.remaining` records.";
+        GAP_MARK_MS: u64 = 600_000, "gap.mark.ms", "milliseconds",
+            "How long a group is not split after a stall at a gap. Each further mark lasts eight times as long.";
+        MEASURED_OVER_MS_MIN: u64 = 500, "measured.over.ms.min", "milliseconds",
+            "Shortest time over which a rate is measured. A member that is held back at a gap gets more after this time without a commit. One that commits more often is held to `gaps.crossed.min` uncommitted gaps until its group is known to cope.";
+        LOAD_HORIZON_MS: u64 = 60_000, "load.horizon.ms", "milliseconds",
+            "The records that are expected within this time count beside the backlog, in a split and in `anabranch_group_desired_members`.";
+        COUNT_WAIT_MS: u64 = 50, "count.wait.ms", "milliseconds",
+            "How long slots without an owner wait for their records to be counted before one member gets them all.";
+        HEARTBEAT_WHILE_IDLE_MS: i32 = 500, "heartbeat.while.idle.ms", "milliseconds",
+            "Longest heartbeat interval of KIP-848 members while one is idle; twice this while a partition is split. Not for librdkafka.";
     }
 
     "Members and their connections" {
@@ -365,18 +370,8 @@ limits! {
             "Connections of which it is known which member speaks on them; the oldest is forgotten first. As many as can be open by default.";
         CONNECTION_MEMBERS_MAX: usize = 4, "connection.members.max", "members",
             "Members that are known by their connection, the latest of them. Client libraries have one on a connection.";
-        MEMBER_RECONNECT_MS: u64 = 5_000, "member.reconnect.ms", "milliseconds",
-            "How long a member may be without a connection before the broker stops taking other clients with its client id and address for it. The member stays in its group until its session expires.";
-        MEMBER_RECONNECT_AFTER_RESTART_MS: u64 = 15_000, "member.reconnect.after.restart.ms", "milliseconds",
-            "The same for a member that has not connected since the broker started: by then clients wait up to 10 s between two attempts.";
         FETCHES_WATCHED_MAX: usize = 200_000, "fetches.watched.max", "partitions",
             "Partitions, over all connections, of which the last Fetch is remembered. For others, only commits show seeks and pauses.";
-        CONSUMING_SIGN_MS: u64 = 1_000, "consuming.sign.ms", "milliseconds",
-            "How long a Fetch shows that a member has not paused a partition. A commit with progress counts half a planning interval longer.";
-        STRAY_FETCH_MS: u64 = 3_000, "stray.fetch.ms", "milliseconds",
-            "How long a Fetch outside a member's new slice waits for that member to fetch the slice, if it has the member's client id, address and library.";
-        LOOKALIKE_WAIT_MS_MAX: u64 = 15_000, "lookalike.wait.ms.max", "milliseconds",
-            "How long such a Fetch waits for that member to revoke the partition. It then gets the whole log.";
         SLICES_SEEN_MAX: usize = 512, "slices.seen.max", "partitions",
             "Partitions of which a connection's last fetched slice is remembered; for others the slice is found by the member.";
         INTRODUCTIONS_MAX: usize = 20_000, "introductions.max", "clients",

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use anabranch_core::cursor::Record;
 use anabranch_core::elastic::{SlotCounts, Snapshot};
 use anabranch_core::group::{CountWanted, Counts, Order, Ordered, Topics};
 use anabranch_core::ids::{LogId, Now, Offset, TopicId};
@@ -22,6 +23,9 @@ use crate::{Engine, Journal, Outcome};
 /// Times that records are counted for one thought of the planner, or for one order to it.
 const COUNTS_MAX: usize = 4;
 
+/// Records at the start of a count that are listed one by one; see [`Counts::first_records`].
+const FIRST_RECORDS: Offset = 4_096;
+
 /// What is to be counted, with the log it is in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CountTask {
@@ -29,6 +33,8 @@ pub struct CountTask {
     log: LogId,
     log_start: Offset,
     high_watermark: Offset,
+    /// Whether [`Counts::first_records`] is needed too.
+    lists_records: bool,
 }
 
 impl CountTask {
@@ -41,6 +47,7 @@ impl CountTask {
 #[derive(Debug, Default)]
 pub struct Counted {
     counts: BTreeMap<((TopicId, i32), SlotRule), ByStart>,
+    first_records: BTreeMap<((TopicId, i32), SlotRule), Vec<Record>>,
 }
 
 /// Counts of one partition by the offset that they begin at, each with the offset that it ends at.
@@ -62,11 +69,16 @@ impl Counts for Counted {
         let behind = end.saturating_sub(from).max(0);
         (missed <= behind / 50).then(|| counts.clone())
     }
+
+    fn first_records(&self, tp: (TopicId, i32), rule: SlotRule) -> Vec<Record> {
+        self.first_records.get(&(tp, rule)).cloned().unwrap_or_default()
+    }
 }
 
 impl Counted {
     /// Takes further counts in.
     fn extend(&mut self, other: Self) {
+        self.first_records.extend(other.first_records);
         for (key, counts) in other.counts {
             self.counts.entry(key).or_default().extend(counts);
         }
@@ -158,6 +170,10 @@ impl Counting {
                 .count_one(source, scans, task, low)
                 .map_err(|error| (task.log, error))?;
             let key = ((task.wanted.topic, task.wanted.partition), task.wanted.rule);
+            if task.lists_records {
+                let records = first_records(source, scans, task).map_err(|error| (task.log, error))?;
+                counted.first_records.entry(key).or_default().extend(records);
+            }
             let value = (task.high_watermark, counts);
             counted
                 .counts
@@ -204,6 +220,30 @@ impl Counting {
     }
 }
 
+/// Lists the first records of a count, with the one before them.
+fn first_records(
+    source: &dyn slices::Source,
+    scans: &ScanCache,
+    task: &CountTask,
+) -> Result<Vec<Record>, SourceError> {
+    let from = task.wanted.from.saturating_sub(1).max(task.log_start);
+    let mut sieve = Sieve::empty(Offset::MAX).with_rule(task.wanted.rule);
+    sieve.add(&SlotSet::all(), from);
+    let query = slices::SliceQuery {
+        log: task.log,
+        id_bits: 0,
+        sieve: &sieve,
+        from,
+        upto: from.saturating_add(FIRST_RECORDS).min(task.high_watermark),
+    };
+    let found = slices::recall(source, scans, &query, task.high_watermark, TALLY_STEP_BYTES)?;
+    Ok(found
+        .records
+        .into_iter()
+        .map(|(offset, slot)| Record { offset, slot })
+        .collect())
+}
+
 /// The same counts as the planner takes them.
 fn to_planner(counts: &slices::SlotCounts, records: Offset) -> SlotCounts {
     let each = (0..SLOTS).filter_map(|slot| Slot::new(u16::try_from(slot).ok()?));
@@ -228,7 +268,7 @@ impl<J: Journal> Engine<J> {
         let (wanted, outcome) = self.group(now, |coordinator, topics, now| {
             coordinator.plan(now, topics, counted)
         });
-        (self.count_tasks(wanted), outcome)
+        (self.planning_tasks(wanted), outcome)
     }
 
     /// Gives the planner an order; see [`anabranch_core::group::Coordinator::order`]. What it wants counted first comes as with [`Self::plan`].
@@ -243,7 +283,7 @@ impl<J: Journal> Engine<J> {
             coordinator.order(now, topics, group, counted, order)
         });
         let ordered = ordered.map(|ordered| {
-            let tasks = self.count_tasks(ordered.wanted.clone());
+            let tasks = self.planning_tasks(ordered.wanted.clone());
             (ordered, tasks)
         });
         (ordered, outcome)
@@ -271,9 +311,22 @@ impl<J: Journal> Engine<J> {
                 log,
                 log_start: partitions.log_start(wanted.topic, wanted.partition),
                 high_watermark: partitions.log_end(wanted.topic, wanted.partition),
+                lists_records: false,
             })
         };
         wanted.into_iter().filter_map(task).collect()
+    }
+
+    /// Like [`Self::count_tasks`], for counts that the planner may split by.
+    pub fn planning_tasks(&self, wanted: impl IntoIterator<Item = CountWanted>) -> Vec<CountTask> {
+        let mut tasks = self.count_tasks(wanted);
+        for task in &mut tasks {
+            task.lists_records = self
+                .node
+                .groups()
+                .is_count_of_unsplit(&task.wanted, task.log_start);
+        }
+        tasks
     }
 
     /// Returns the aborted transactions of the logs that are to be counted, for [`Counting::leave_out`].
@@ -305,6 +358,7 @@ mod tests {
                 from,
                 rule: SlotRule::CURRENT,
             },
+            lists_records: false,
             log: LogId::default(),
             log_start: 0,
             high_watermark: 100,
@@ -317,6 +371,7 @@ mod tests {
             .map(|task| (task.wanted.from, (100, SlotCounts::none())));
         Counted {
             counts: BTreeMap::from([(((TopicId::default(), 0), SlotRule::CURRENT), by_offset.collect())]),
+            ..Counted::default()
         }
     }
 

@@ -19,6 +19,7 @@ use anabranch_wire::ErrorCode;
 use anabranch_wire::batch::BatchIter;
 use bytes::Bytes;
 
+use crate::first_record;
 use crate::isolation::Stability;
 use crate::slice_fetch::{OfSlice, Part, see_slice};
 use crate::slices::{self, ScanCache, SourceError};
@@ -88,6 +89,8 @@ pub struct Seen {
     pub shows_end: bool,
     /// Its transactions.
     pub stability: Stability,
+    /// The most records in the response during a slow start.
+    pub records_max: Option<usize>,
 }
 
 impl Seen {
@@ -266,7 +269,13 @@ impl Fetch {
                 Ok(_) if !is_first && bytes_max == 0 => Ok(Read::default()),
                 Ok(seen) => match &seen.part {
                     Part::Slice(slice) => slice.read(from, scans, (seen, bytes_max)),
-                    Part::First(_) => crate::first_record::read(from, scans, (seen, want.offset)),
+                    Part::First(_) => first_record::read(from, scans, (seen, want.offset), (1, usize::MAX)),
+                    Part::Whole
+                        if seen.records_max.is_some() && seen.stability.shows_only_committed(seen.end()) =>
+                    {
+                        let limits = (seen.records_max.unwrap_or(1), bytes_max);
+                        first_record::read(from, scans, (seen, want.offset), limits)
+                    }
                     Part::WholeFrom(at) => {
                         read_one(from, seen, (at.offset(), seen.end()), bytes_max, is_first)
                     }
@@ -365,6 +374,7 @@ fn see<'a>(node: &'a Node, wanted: &'a WantTopic) -> impl Iterator<Item = Result
             part: Part::Whole,
             shows_end: false,
             stability: Stability::of(log),
+            records_max: None,
         })
     })
 }

@@ -31,6 +31,11 @@ impl Stability {
         }
     }
 
+    /// Returns whether a reader that gets records up to `end` sees none of an open or aborted transaction.
+    pub(crate) fn shows_only_committed(&self, end: Offset) -> bool {
+        self.is_read_committed || (self.aborted.is_empty() && self.last_stable_offset >= end)
+    }
+
     /// Lists the aborted transactions with a batch among `batches`, which have log offsets: the producer id and the offset of
     /// the first such batch, ascending. Some clients take one entry per record, so an earlier offset could be taken too early.
     /// That cannot happen to the transaction of the very first batch, which is listed by its own first offset, as on Kafka.

@@ -47,5 +47,6 @@ pub(crate) fn see_log_from(node: &Node, key: (TopicId, i32), at: SliceOffset) ->
         part: Part::WholeFrom(at),
         shows_end: false,
         stability: Stability::of(log),
+        records_max: None,
     })
 }

@@ -139,6 +139,7 @@ pub(crate) fn see_slice(
         part,
         shows_end,
         stability: Stability::of(log),
+        records_max: None,
     })
 }
 
@@ -186,14 +187,15 @@ impl SliceSeen {
             };
             read_from(from, scans, seen, &query, &limits)
         };
-        let read = read_up_to(self.records_max).and_then(|read| {
-            // Where the gaps are is known only after reading.
-            let offsets = read.records.iter().map(|(offset, _)| *offset);
-            match self.gap_limit.map(|limit| limit.allows(offsets)) {
-                Some(allowed) if allowed < read.records.len() => read_up_to(allowed),
-                Some(_) | None => Ok(read),
-            }
-        });
+        let read =
+            read_up_to(self.records_max.min(seen.records_max.unwrap_or(usize::MAX))).and_then(|read| {
+                // Where the gaps are is known only after reading.
+                let offsets = read.records.iter().map(|(offset, _)| *offset);
+                match self.gap_limit.map(|limit| limit.allows(offsets)) {
+                    Some(allowed) if allowed < read.records.len() => read_up_to(allowed),
+                    Some(_) | None => Ok(read),
+                }
+            });
         into_read(read, from)
     }
 }
@@ -307,8 +309,13 @@ impl<J: Journal> Engine<J> {
                 let now = self.node.dated(now);
                 let (groups, topics) = self.node.groups_mut();
                 let (screening, effects) = groups.screen_fetch(now, &topics, caller, request);
-                if screening != Screening::Serve {
-                    screened.push((at - 1, request.key, screening));
+                // A client that sets `fetch.min.bytes` has asked for large responses.
+                let may_limit = screening == Screening::Serve && fetch.bytes_min <= 1;
+                let limit = may_limit
+                    .then(|| groups.response_limit(now, &topics, caller, request))
+                    .flatten();
+                if screening != Screening::Serve || limit.is_some() {
+                    screened.push((at - 1, request.key, screening, limit));
                 }
                 if effects != Effects::default() {
                     let settled = self.settle(effects);
@@ -319,7 +326,7 @@ impl<J: Journal> Engine<J> {
             }
         }
         let mut look = fetch.look(&self.node);
-        for (at, key, screening) in screened {
+        for (at, key, screening, limit) in screened {
             match (screening, &mut look[at]) {
                 (Screening::Withhold { shows_end }, Ok(seen)) => {
                     (seen.part, seen.shows_end) = (Part::Nothing, shows_end);
@@ -332,7 +339,8 @@ impl<J: Journal> Engine<J> {
                 }
                 (Screening::WholeLog(from), seen) => *seen = see_log_from(&self.node, key, from),
                 (Screening::Reject, seen) => *seen = Err(ErrorCode::InvalidRequest),
-                (Screening::Serve, _) | (_, Err(_)) => {}
+                (Screening::Serve, Ok(seen)) => seen.records_max = limit,
+                (_, Err(_)) => {}
             }
         }
         (look, outcome)

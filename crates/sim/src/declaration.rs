@@ -1,4 +1,4 @@
-//! Runs with `elastic.order=key`. As an operator would, a run declares only what is true of its applications.
+//! Runs with `elastic.order=key` or `none`. As an operator would, a run declares only what is true of its applications.
 
 use crate::client::member::{Application, Habits};
 use crate::plan::{Backend, Plan};
@@ -16,7 +16,7 @@ const SALT: u64 = 0x6f72_6465;
 pub enum Declaration {
     /// Not at all.
     Absent,
-    /// The broker has `key` throughout.
+    /// The broker has `key` or `none` throughout.
     Constant,
     /// The broker has `key`, and the value of a topic changes while groups read it.
     Switched,
@@ -26,9 +26,17 @@ impl Declaration {
     /// Draws it, and leaves the run's randomness as it is.
     pub(crate) fn draw(rng: &Rng) -> Self {
         match Rng::new(rng.clone().bits() ^ SALT).below(100) {
-            0..10 => Self::Constant,
-            10..20 => Self::Switched,
+            0..16 => Self::Constant,
+            16..26 => Self::Switched,
             _ => Self::Absent,
+        }
+    }
+
+    /// Draws the broker's value. The oracles give a record one slot for the whole run, so `none` is never switched.
+    pub(crate) fn value(self, rng: &Rng) -> &'static str {
+        match self == Self::Constant && Rng::new(rng.clone().bits() ^ !SALT).percent(50) {
+            true => "none",
+            false => "key",
         }
     }
 

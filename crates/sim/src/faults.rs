@@ -30,6 +30,8 @@ enum Fault {
     WallJump,
     /// A connection breaks.
     Cut,
+    /// All responses are late for a while.
+    Late,
     /// A client dies.
     Death,
     /// A client stands still.
@@ -53,7 +55,7 @@ impl Fault {
     }
 }
 
-const ALL: [(Fault, u64); 13] = [
+const ALL: [(Fault, u64); 14] = [
     (Fault::Crash, 6),
     (Fault::CrashAtOperation, 10),
     (Fault::CrashTwice, 4),
@@ -63,6 +65,7 @@ const ALL: [(Fault, u64); 13] = [
     (Fault::DiskFull, 3),
     (Fault::WallJump, 3),
     (Fault::Cut, 30),
+    (Fault::Late, 2),
     (Fault::Death, 10),
     (Fault::Pause, 10),
     (Fault::Leave, 6),
@@ -192,6 +195,11 @@ impl Faults {
                 broker.set_full(true, left);
             }
             Fault::WallJump => self.jump(ctx),
+            Fault::Late => {
+                ctx.saw(Sight::ResponsesLate);
+                let until_us = ctx.world.now_us() + ctx.world.rng.between(2_000_000, 8_000_000);
+                ctx.net.late_us = (until_us, ctx.world.rng.between(200_000, 1_500_000));
+            }
             Fault::Cut => {
                 let lanes = ctx.net.lanes();
                 if let Some(lane) = ctx.world.rng.pick(&lanes).copied() {
@@ -226,6 +234,7 @@ impl Faults {
         self.full_until_ms = None;
         self.wall_until_ms = None;
         broker.set_full(false, 0);
+        ctx.net.late_us = (0, 0);
         broker.spare();
         broker.leave_alone();
         ctx.world.jump_wall(-ctx.world.wall_skew_ms());

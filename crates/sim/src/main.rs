@@ -35,7 +35,7 @@ struct Args {
     /// Runs only seeds that have this focus, so many of them.
     #[arg(long)]
     focus: Option<Focus>,
-    /// Runs only seeds that have `elastic.order=key`, so many of them.
+    /// Runs only seeds that have `elastic.order=key` or `none`, so many of them.
     #[arg(long, conflicts_with = "focus")]
     declared: bool,
     /// Runs the seeds in upstream mode, in front of a model Kafka.

@@ -76,6 +76,8 @@ pub struct Net {
     introductions: BTreeMap<usize, Introduction>,
     /// The client that introduces itself as others do.
     pub script: Option<usize>,
+    /// Until when all responses are late, and by how much, in microseconds.
+    pub late_us: (u64, u64),
     last_call: CallId,
     /// Whether there is a broker, whose machine may still have what came over a connection that has broken.
     is_broker_up: bool,
@@ -153,7 +155,12 @@ impl Net {
 
     /// Sends an answer, if anybody waits for it. Answers of a connection must be sent in the order of the requests.
     pub fn answer(&mut self, world: &mut World, lane: Lane, call: CallId, answer: Answer) {
-        let delay_us = delay_us(world);
+        let late_us = if world.now_us() < self.late_us.0 {
+            self.late_us.1
+        } else {
+            0
+        };
+        let delay_us = delay_us(world) + late_us;
         let Some(connection) = self.lanes.get_mut(&lane) else {
             return;
         };

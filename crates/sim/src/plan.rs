@@ -189,7 +189,7 @@ const TRANSACTIONS_PERCENT: u64 = 25;
 /// How many of a hundred runs whose groups divide partitions change `elastic.handover` on the way.
 const SWITCH_PERCENT: u64 = 15;
 
-/// Sets `elastic.order=key` in some of the runs that split and have no focus. `groups` are the administrator's.
+/// Sets `elastic.order` in some of the runs that split and have no focus. `groups` are the administrator's.
 fn declare(
     rng: &Rng,
     broker: &mut Settings,
@@ -200,7 +200,7 @@ fn declare(
     let allowed = clients.iter().map(|client| client.allowed_declaration());
     let declaration = allowed.fold(Declaration::draw(rng), Declaration::min);
     if scope.is_elastic && scope.focus.is_none() && declaration != Declaration::Absent {
-        broker.elastic.push((ORDER, "key".to_owned()));
+        broker.elastic.push((ORDER, declaration.value(rng).to_owned()));
         scope.switches_order = declaration == Declaration::Switched;
         clients[0] = Box::new(Admin::new(0, groups, scope));
     }

@@ -137,6 +137,8 @@ impl Run {
         oracle.callbacks.is_seamless_by_default = plan.broker.is_seamless();
         oracle.removals.modern_session_ms = plan.broker.session_ms;
         oracle.strangers.is_order_declared = plan.broker.is_declared();
+        oracle.replay.ignore_keys(plan.broker.ignores_keys());
+        oracle.batches.may_be_cut = plan.broker.is_elastic();
         oracle.callbacks.topics_are_joined = plan.groups.iter().any(|group| group.joins);
         oracle.replay.transactions.is_compacted = plan.compacts_output;
         if keep == Keep::Whole {

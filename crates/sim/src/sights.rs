@@ -126,6 +126,8 @@ sights! {
     MovedSeamlessly: "a slot changed owner without a callback, as `seamless` allows",
     JoinedInSplit: "a member that joins two topics by key processed a record in a slice",
     FirstRecordAlone: "the first record after a lull in co-partitioned topics was read by itself",
+    ResponsesLate: "all responses were late for a while",
+    SlowStart: "a response was kept short because another member could take work",
     OrderSwitched: "`elastic.order` of a topic was changed",
     UntestedClientDeclared: "a declared group had a member whose client the broker does not know",
     HandoverSwitched: "`elastic.handover` of a topic was changed",

@@ -48,19 +48,21 @@ pub enum SlotRule {
     ByBatch,
     /// By its own offset ([`slot_of_offset`]).
     ByOffset,
+    /// By its own offset, and so does a record with a key: the rule under `elastic.order=none`.
+    IgnoringKeys,
 }
 
 impl SlotRule {
-    /// The rule of every new split.
+    /// The rule of every new split that keeps the order of keys.
     pub const CURRENT: Self = Self::ByOffset;
 
     /// Returns the slot of the record at log offset `offset`, in the batch that begins at `base_offset`.
     #[inline]
     pub fn slot(self, key: Option<&[u8]>, base_offset: i64, offset: i64) -> Slot {
         match (key, self) {
+            (None, Self::ByOffset) | (_, Self::IgnoringKeys) => slot_of_offset(offset),
             (Some(key), _) => slot_of_key(key),
             (None, Self::ByBatch) => slot_of_batch(base_offset),
-            (None, Self::ByOffset) => slot_of_offset(offset),
         }
     }
 }

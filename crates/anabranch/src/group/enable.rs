@@ -23,8 +23,8 @@ pub(super) struct Args {
     /// The group. It need not exist yet, and its members may be running.
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     group: String,
-    /// What the application needs of a partition. key: the order of each key, and nothing else.
-    #[arg(long, default_value = "key", value_parser = ["key"])]
+    /// What the application needs of a partition. key: the order of each key, and nothing else. none: nothing, so even one key is spread over the members.
+    #[arg(long, default_value = "key", value_parser = ["key", "none"])]
     order: String,
 }
 
@@ -47,19 +47,23 @@ pub(super) fn run(admin: &Admin, Args { group, order }: &Args, format: Format) -
     admin
         .alter_configs_of(ConfigOwner::Group(group), &changes)?
         .map_err(|error| error.failure(&format!("enable splitting for group \"{group}\"")))?;
+    let mut vouched_for = VOUCHED_FOR;
+    if order == "none" {
+        vouched_for[0] = "needs no order at all, and may process records of one key at the same time";
+    }
     if format == Format::Json {
         return output::print_json(&Declaration {
             group,
             mode: MODE,
             order,
-            vouched_for: &VOUCHED_FOR,
+            vouched_for: &vouched_for,
         });
     }
     let id = output::argument(group);
     let mut lines = vec![format!(
         "Group {group} has elastic.mode={MODE} and elastic.order={order}. You have vouched that its application"
     )];
-    lines.extend(VOUCHED_FOR.map(|claim| format!("- {claim}")));
+    lines.extend(vouched_for.map(|claim| format!("- {claim}")));
     lines.push(format!(
         "`anabranch group explain {id}` shows what may still prevent a split, such as a pause or a mark."
     ));

@@ -83,7 +83,8 @@ pub const KEYS: &[ConfigKey] = &[
         "The assignors that members of KIP-848 groups can choose from; the first is the default.")
         .read_only(),
     ConfigKey::new("group.consumer.heartbeat.interval.ms", Int, Some("1000"), Check::AtLeast(1),
-        "How often KIP-848 members send a heartbeat, in milliseconds.")
+        "How often KIP-848 members send a heartbeat, in milliseconds. While it is not set, librdkafka gets Kafka's 5000, \
+         since it waits no longer than that for a response.")
         .read_only(),
     ConfigKey::new("group.consumer.max.heartbeat.interval.ms", Int, Some("15000"), Check::AtLeast(1),
         "The longest heartbeat interval that a group can be configured with, in milliseconds.")

@@ -49,13 +49,13 @@ rows! {
     MODE: "elastic.mode", String, "slices", Check::OneOf(&["off", "queues", "slices"]),
         "How a topic follows the size of its groups. slices: the unread records of a partition are divided by key among \
          the members, when some have nothing to do. off: as Apache Kafka; nothing is divided any more. \
-         queues: the number of queues of the topic follows the largest group, and only groups with elastic.order=key are split; \
+         queues: the number of queues of the topic follows the largest group, and only groups with a declared elastic.order are split; \
          on a group it is as off.";
-    ORDER: "elastic.order", String, "auto", Check::OneOf(&["auto", "key"]),
+    ORDER: "elastic.order", String, "auto", Check::OneOf(&["auto", "key", "none"]),
         "What the application needs of a partition. auto: that is not known, so the broker does not split while it sees a sign \
          that a split could do harm. key: the order of each key and nothing else; the broker then looks for no such signs, and \
-         also splits compacted topics and topics in queue mode. It applies to a group while all topics that its members \
-         subscribe to have it, and can change while they run.";
+         also splits compacted topics and topics in queue mode. none: as key, but records are independent, so even those of one key \
+         go to several members. It applies to a group while no topic that its members subscribe to has auto, and can change while they run.";
     SLICES_MAX: "elastic.slices.max", Int, "64", Check::Between(1, 4096),
         "The most members that share one partition of a group.";
     SPLIT_COOLDOWN: "elastic.split.cooldown.ms", Long, "1000", Check::AtLeast(0),

@@ -6,15 +6,18 @@
 
 use std::collections::BTreeSet;
 
+use anabranch_wire::slot::SlotRule;
+
 use super::Coordinator;
+use crate::cursor::Cursor;
 use crate::elastic::control::{self, Control};
-use crate::elastic::inference::{Inference, exclusion, split_mode};
-use crate::elastic::{self, Decision, Elastic, Entry, Gain, Mode, Settled, Snapshot, Totals};
+use crate::elastic::inference::{Inference, exclusion, slot_rule, split_mode};
+use crate::elastic::{self, Decision, Elastic, Entry, Gain, Mode, Settled, Snapshot, Totals, Workload};
 use crate::group::hooks::Rebalance;
 use crate::group::model::GroupEdit;
 use crate::group::step::Step;
 use crate::group::{CountWanted, Counts, Effects, Order, Ordered, Topics};
-use crate::ids::{Now, TopicId};
+use crate::ids::{Now, Offset, TopicId};
 
 /// Units of work of a planning round, and more for each of its members and partitions.
 const ROUND_UNITS: usize = 32;
@@ -93,8 +96,8 @@ impl Coordinator {
             if !self.elastic().control.is_due(group, now) {
                 continue;
             }
-            let uncounted = self.plan_group(&mut step, group, counts);
-            self.measure_gain(&mut step, group, counts);
+            let mut uncounted = self.plan_group(&mut step, group, counts);
+            uncounted.extend(self.measure_gain(&mut step, group, counts));
             let wait_ms = match uncounted.is_empty() {
                 true => self.elastic().control.interval_ms(group, topics),
                 false => 0,
@@ -140,6 +143,15 @@ impl Coordinator {
         control::counts_wanted(group, &self.elastic().ownership, topics, split)
     }
 
+    /// Returns whether a count begins where a group reads an unsplit partition, so that a split would need
+    /// [`Counts::first_records`].
+    pub fn is_count_of_unsplit(&self, wanted: &CountWanted, log_start: Offset) -> bool {
+        self.model().views().any(|group| {
+            let cursor = group.cursor((wanted.topic, wanted.partition));
+            matches!(cursor, Some(Cursor::Plain(unsplit)) if unsplit.offset.max(log_start) == wanted.from)
+        })
+    }
+
     /// Plans for an admin request, and applies the decisions unless it is a dry run. Returns `None` if there is no
     /// such broker-assigned group.
     pub fn order(
@@ -159,7 +171,7 @@ impl Coordinator {
         });
         if !dry_run && result.wanted.is_empty() {
             for decision in &result.decisions {
-                self.apply_decision(&mut step, group, decision.clone());
+                self.apply_decision(&mut step, group, decision.clone(), counts);
             }
         }
         (Some(result), step.effects)
@@ -205,28 +217,58 @@ impl Coordinator {
         self.elastic().control.gains.iter()
     }
 
-    /// Measures what splitting would gain where the mode is `off`. Changes nothing durable.
-    fn measure_gain(&mut self, step: &mut Step<'_>, group: &str, counts: &dyn Counts) {
+    /// Returns the records that a member of a group processes in a second, if that was measured under a backlog.
+    pub fn member_rate(&self, group: &str) -> Option<f64> {
+        Some(1e6 / self.elastic().delivery.record_us(group)?.max(1) as f64)
+    }
+
+    /// Iterates over how many members the keys of a backlog have work for, in each counted partition of a topic.
+    pub fn members_for_keys<'a>(&'a self, group: &'a str, topic: TopicId) -> impl Iterator<Item = u64> + 'a {
+        let positions = self.elastic().ownership.positions(self.model().view(group));
+        let counted = self.elastic().control.traffic.hottest(group, topic);
+        let current = counted.filter(move |(tp, (_, until))| positions.lowest(*tp) < Some(*until));
+        current.map(|(_, (share, _))| Workload::members_max(share))
+    }
+
+    /// Returns the rule for the slots of a partition: that of its split, or the one that a split would get.
+    pub fn slot_rule(&self, topics: &dyn Topics, group: &str, key: (TopicId, i32)) -> SlotRule {
+        slot_rule(self.model().view(group), topics, key)
+    }
+
+    /// Measures what splitting would gain where the mode is `off`. Changes nothing durable. Returns the records to count.
+    fn measure_gain(
+        &mut self,
+        step: &mut Step<'_>,
+        group: &str,
+        counts: &dyn Counts,
+    ) -> BTreeSet<CountWanted> {
         let (view, elastic) = (self.model().view(group), self.elastic());
         let is_idle = control::is_idle_beside_backlog(view, &elastic.ownership, step.topics);
         let snapshot = is_idle.then(|| self.snapshot(step, group, counts)).flatten();
-        let gain = snapshot.and_then(|snapshot| snapshot.gain());
-        self.inner.parts_mut().1.control.gains.set(group, gain);
+        let gain = snapshot.as_ref().and_then(Snapshot::gain);
+        let (model, elastic) = self.inner.parts_mut();
+        let has_times = gain.as_ref().is_some_and(|gain| gain.times.is_some());
+        elastic.control.gains.set(group, gain);
+        let uncounted = snapshot
+            .filter(|_| has_times)
+            .and_then(|snapshot| snapshot.uncounted_for_gain());
+        let due = uncounted.filter(|tp| elastic.control.traffic.take_count(group, *tp, step.now.mono_ms));
+        control::counts_wanted(model.view(group), &elastic.ownership, step.topics, due)
     }
 
     /// Runs one planning round. Returns the records to count before the next.
     fn plan_group(&mut self, step: &mut Step<'_>, group: &str, counts: &dyn Counts) -> BTreeSet<CountWanted> {
         if !control::concerns_planner(self.model().view(group), &self.elastic().ownership, step.topics) {
+            self.inner.parts_mut().1.delivery.slow_start.forget_group(group);
             return BTreeSet::new();
         }
         self.change(step, group, |elastic, group| {
-            let parts = (&elastic.clients, &elastic.ownership);
+            let parts = (&elastic.clients, &elastic.ownership, &elastic.steering);
             let interval_ms = group.topics().elastic_group(group.id).interval_ms;
-            let silent = Inference::of(group.view(), group.topics()).map_or_else(Vec::new, |_| {
-                elastic
-                    .steering
-                    .silent_receivers(group.view(), parts, group.now().mono_ms, interval_ms)
+            let silent = Inference::of(group.view(), group.topics()).map_or_else(Vec::new, |inference| {
+                inference.silent_receivers(parts, group.now().mono_ms, interval_ms)
             });
+            elastic.ownership.release_ids(group, &elastic.clients);
             elastic.ownership.set_silent_receivers(group.id, &silent);
             elastic.ownership.repair(group)
         });
@@ -248,7 +290,7 @@ impl Coordinator {
         };
         self.inner.with_hooks(step, group, |elastic, group| {
             elastic.control.observe(group.view(), &snapshot);
-            elastic.delivery.check_fetches(group, &snapshot);
+            elastic.delivery.limit_fetches(group, &snapshot);
         });
         let snapshot = self.inner.with_hooks(step, group, |elastic, group| {
             elastic
@@ -258,7 +300,7 @@ impl Coordinator {
         });
         let plan = elastic::plan(&snapshot);
         for decision in plan.decisions {
-            self.apply_decision(step, group, decision);
+            self.apply_decision(step, group, decision, counts);
         }
         self.inner.with_hooks(step, group, |elastic, group| {
             for refusal in plan.refusals {
@@ -289,24 +331,26 @@ impl Coordinator {
             }
             let parts = (&elastic.clients, &elastic.ownership, &mut elastic.delivery);
             let mut snapshot = elastic.control.snapshot(group, parts, subscriptions, counts);
-            let parts = (&elastic.clients, &elastic.ownership);
             if let Some(inference) = Inference::of(group.view(), group.topics()) {
-                elastic.steering.annotate(group.view(), parts, &mut snapshot);
-                for reason in snapshot.unrevocable.values_mut() {
-                    *reason = inference.refusal(reason);
-                }
+                inference.annotate(
+                    (&elastic.clients, &elastic.ownership, &elastic.steering),
+                    &mut snapshot,
+                );
             }
             snapshot
         }))
     }
 
     /// Logs a decision, starts its moves, and tracks its handover.
-    fn apply_decision(&mut self, step: &mut Step<'_>, group: &str, decision: Decision) {
+    fn apply_decision(&mut self, step: &mut Step<'_>, group: &str, decision: Decision, counts: &dyn Counts) {
         let change = decision.change.clone();
         let number = self
             .inner
             .with_hooks(step, group, |_, group| Control::record_decision(group, decision));
         self.change(step, group, |elastic, group| {
+            elastic
+                .ownership
+                .note_first_records(group, &change, |tp, rule| counts.first_records(tp, rule));
             elastic.control.apply(group, &mut elastic.ownership, &change)
         });
         self.inner.with_hooks(step, group, |elastic, group| {

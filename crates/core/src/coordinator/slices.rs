@@ -162,7 +162,7 @@ impl Coordinator {
     ) {
         let (model, elastic) = self.inner.parts_mut();
         if let Some((group, member_id)) = elastic.clients.slice_fetched(model, connection, key, slice) {
-            elastic.delivery.fetched(group, key, member_id, until_ms);
+            elastic.steering.slice_fetched(group, key, member_id, until_ms);
         }
     }
 

@@ -2,7 +2,7 @@
 
 use super::Coordinator;
 use crate::cursor::{Record, SliceOffset};
-use crate::elastic::control::{Ration, Surroundings};
+use crate::elastic::inference::{Ration, Surroundings};
 use crate::elastic::steering::{FetchContext, OffsetLookup, PartitionRequest, Screened, Screening, Steering};
 use crate::group::elastic::{ClientFacts, recognise};
 use crate::group::model::TopicPartition;
@@ -81,13 +81,26 @@ impl Coordinator {
         (Screening::Withhold { shows_end }, step.effects)
     }
 
+    /// Returns the most records for a response after [`Screening::Serve`], while another member could take work.
+    pub fn response_limit(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        caller: &Caller,
+        request: PartitionRequest,
+    ) -> Option<usize> {
+        let (model, elastic) = self.inner.parts_mut();
+        let limit = elastic.response_limit((model, topics), caller, request, now.mono_ms)?;
+        usize::try_from(limit).ok()
+    }
+
     /// Notes the record that was read for a Fetch with [`Screening::FirstRecord`], before the response leaves.
     pub fn first_record_read(&mut self, key: TopicPartition, record: Record) {
         let control = &mut self.inner.parts_mut().1.control;
         control.siblings.lulls.first_read(key, record);
     }
 
-    /// Returns how much a Fetch gets of records that may be split with those of their siblings.
+    /// Returns how much a Fetch gets of records that are about to move, or may be split with those of their siblings.
     fn ration(
         &mut self,
         step: &mut Step<'_>,
@@ -102,9 +115,12 @@ impl Coordinator {
             topics: step.topics,
             now_ms: step.now.mono_ms,
         };
-        let ration = elastic
-            .control
-            .ration(model, around, (caller, (tp, at)), &mut step.effects);
+        let ration = match elastic.is_draining(model, caller, (tp, at), step.now.mono_ms) {
+            true => Ration::Nothing,
+            false => elastic
+                .control
+                .ration(model, around, (caller, (tp, at)), &mut step.effects),
+        };
         if ration == Ration::Nothing && at.slice().is_none() {
             elastic.steering.held_back(caller.connection, tp);
         }

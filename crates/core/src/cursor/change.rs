@@ -90,6 +90,8 @@ pub enum Edit {
     /// Records without a key get their slots by [`SlotRule::ByOffset`]. Directly follows [`Edit::Divide`], in the
     /// same journal entry; data format 1 does not have it.
     SlotsByOffset,
+    /// The same for [`SlotRule::IgnoringKeys`], from data format 4 on.
+    SlotsIgnoreKeys,
 }
 
 /// What a client said with a commit, beside the position.
@@ -148,6 +150,7 @@ impl Divided {
         match edit {
             Edit::Divide { .. } | Edit::Plain { .. } => {}
             Edit::SlotsByOffset => self.rule = SlotRule::ByOffset,
+            Edit::SlotsIgnoreKeys => self.rule = SlotRule::IgnoringKeys,
             Edit::Grant { member, epoch, slice } => self.grant(member, *epoch, slice),
             Edit::Succeed {
                 chain,

@@ -26,6 +26,7 @@ impl Cursor {
                 e.u8(match divided.rule {
                     SlotRule::ByBatch => 1,
                     SlotRule::ByOffset => 2,
+                    SlotRule::IgnoringKeys => 3,
                 });
                 put_divided(e, divided);
             }
@@ -38,6 +39,7 @@ impl Cursor {
             0 => Ok(Self::Plain(get_plain(d)?)),
             1 => Ok(Self::Divided(Box::new(get_divided(d, SlotRule::ByBatch)?))),
             2 => Ok(Self::Divided(Box::new(get_divided(d, SlotRule::ByOffset)?))),
+            3 => Ok(Self::Divided(Box::new(get_divided(d, SlotRule::IgnoringKeys)?))),
             _ => Err(d.invalid("the byte before is no kind of cursor")),
         }
     }
@@ -106,6 +108,7 @@ impl CursorChange {
                 put_plain(e, plain);
             }
             Edit::SlotsByOffset => e.u8(8),
+            Edit::SlotsIgnoreKeys => e.u8(9),
         }
     }
 
@@ -145,6 +148,7 @@ impl CursorChange {
             },
             7 => Edit::Plain { plain: get_plain(d)? },
             8 => Edit::SlotsByOffset,
+            9 => Edit::SlotsIgnoreKeys,
             tag => {
                 return Err(CodecError::UnknownTag {
                     at,

@@ -67,6 +67,34 @@ impl Step<'_> {
         }
     }
 
+    /// Moves a dead chain on over records that its member was sent. Returns whether there were any.
+    pub(crate) fn commit_of_leaver(&mut self, to: Position) -> bool {
+        let Ok(divided) = self.divided() else { return false };
+        let dead = divided
+            .chain_with(to.slice)
+            .filter(|(_, chain)| chain.state == ChainState::Dead);
+        let last = dead.and_then(|(name, _)| {
+            Some((
+                name,
+                divided
+                    .positions_in_hand(self.live, name)
+                    .take_while(|at| *at < to)
+                    .last()?,
+            ))
+        });
+        if let Some((name, last)) = last {
+            self.advance(
+                name,
+                Position {
+                    offset: last.offset + 1,
+                    ..last
+                },
+                None,
+            );
+        }
+        last.is_some()
+    }
+
     /// Stores the metadata of a commit in the slice `id` that moves no position, if it is new.
     fn store_metadata(&mut self, id: SliceId, note: Note) {
         let Ok(divided) = self.divided() else { return };

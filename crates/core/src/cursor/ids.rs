@@ -126,6 +126,11 @@ impl SliceIds {
         (self.left(up_to, now_ms) > 1).then_some(found)
     }
 
+    /// Returns the lowest free id in the range of [`Self::free`].
+    pub(super) fn lowest_free(&self, above: Option<SliceId>, up_to: SliceId, now_ms: i64) -> Option<SliceId> {
+        self.first_free(above.map_or(Some(SliceId::FIRST), SliceId::next)?, up_to, now_ms)
+    }
+
     fn first_free(&self, start: SliceId, end: SliceId, now_ms: i64) -> Option<SliceId> {
         if start > end {
             return None;

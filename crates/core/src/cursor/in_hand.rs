@@ -35,6 +35,16 @@ impl Divided {
             })
     }
 
+    /// Returns the last of them that a commit at `to` covers.
+    pub(crate) fn last_in_hand_before(&self, live: &Live, to: Position) -> Option<Record> {
+        let (name, _) = self.chain_with(to.slice)?;
+        let records = self.positions_in_hand(live, name).zip(self.in_hand(live, name));
+        records
+            .take_while(|(at, _)| *at < to)
+            .last()
+            .map(|(_, record)| record)
+    }
+
     /// Whether the record at `offset` is one of those.
     pub fn is_in_hand(&self, live: &Live, name: SliceId, offset: Offset) -> bool {
         self.handed_out(live, name).any(|(found, from)| {

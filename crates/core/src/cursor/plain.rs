@@ -1,6 +1,6 @@
-//! The ways back to one offset.
+//! From one offset to slices, and the ways back.
 
-use anabranch_wire::slot::SLOTS;
+use anabranch_wire::slot::{SLOTS, SlotRule};
 
 use super::change::Edit;
 use super::divided::ChainState;
@@ -8,7 +8,7 @@ use super::fault::Fault;
 use super::live::{Live, Record};
 use super::pieces::Pieces;
 use super::step::{Refusal, Step};
-use super::{Divided, Plain};
+use super::{Cursor, Divided, Plain, SliceOffset};
 use crate::ids::Offset;
 use crate::sieve::Sieve;
 
@@ -80,6 +80,23 @@ impl Divided {
 }
 
 impl Step<'_> {
+    pub(crate) fn divide_by(&mut self, rule: SlotRule) -> Result<(), Refusal> {
+        let Cursor::Plain(plain) = &*self.cursor else {
+            return Err(Refusal::Divided);
+        };
+        self.free_all_at(plain.clone(), rule)
+    }
+
+    pub(super) fn free_all_at(&mut self, kept: Plain, rule: SlotRule) -> Result<(), Refusal> {
+        SliceOffset::new(None, kept.offset).ok_or(Refusal::NoPosition)?;
+        self.make(Edit::Divide { kept });
+        self.make(match rule {
+            SlotRule::IgnoringKeys => Edit::SlotsIgnoreKeys,
+            SlotRule::ByBatch | SlotRule::ByOffset => Edit::SlotsByOffset,
+        });
+        Ok(())
+    }
+
     /// Makes the cursor plain at an exact offset. Only inside a grant by assignment, when no chain is held: `probe`
     /// was begun on the cursor as it is, and fed.
     ///

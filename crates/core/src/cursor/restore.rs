@@ -51,4 +51,10 @@ impl Step<'_> {
         }
         self
     }
+
+    /// Has the step take the lowest ids that fit, which leaves the most for members that stay long.
+    pub(crate) fn with_lowest_ids(&mut self, takes_lowest: bool) -> &mut Self {
+        self.takes_lowest = takes_lowest;
+        self
+    }
 }

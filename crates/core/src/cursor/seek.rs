@@ -4,7 +4,7 @@ use super::Plain;
 use super::change::{Edit, Note};
 use super::divided::{ChainState, Divided};
 use super::live::{Block, Live};
-use super::offset::{Position, SliceId, SliceOffset};
+use super::offset::{Position, SliceId};
 use super::pieces::Pieces;
 use super::step::{Refusal, Step};
 use crate::ids::Offset;
@@ -34,11 +34,7 @@ impl Step<'_> {
     /// # Errors
     /// [`Refusal::NotDivided`]; [`Refusal::NoPosition`] if the offset does not fit a slice offset.
     pub fn restart_at(&mut self, kept: Plain) -> Result<(), Refusal> {
-        self.divided()?;
-        SliceOffset::new(None, kept.offset).ok_or(Refusal::NoPosition)?;
-        self.make(Edit::Divide { kept });
-        self.make(Edit::SlotsByOffset);
-        Ok(())
+        self.free_all_at(kept, self.divided()?.rule)
     }
 
     /// Moves the committed position of a chain back to an offset in its oldest open slice.

@@ -1,11 +1,13 @@
 //! One step of a divided cursor: checked, made, and noted for the journal.
 
+use anabranch_wire::slot::SlotRule;
+
 use super::change::{CursorChange, Edit};
 use super::divided::{Chain, ChainState, Divided, Slice};
 use super::fault::Fault;
 use super::ids::{IdUse, SliceIds, SliceIdsChange};
 use super::live::{HandedOut, Live, LiveChain, Mark};
-use super::offset::{SliceId, SliceOffset};
+use super::offset::SliceId;
 use super::pieces::Pieces;
 use super::{Cursor, Evidence};
 use crate::ids::{Now, Offset};
@@ -102,6 +104,8 @@ pub struct Step<'a> {
     pub(super) world: World<'a>,
     /// New ids are above this one, if such an id is free.
     pub(super) prefers_above: Option<SliceId>,
+    /// New ids are the lowest that fit, and do not go round.
+    pub(super) takes_lowest: bool,
     changes: Changes,
 }
 
@@ -114,8 +118,15 @@ impl<'a> Step<'a> {
             ids,
             world,
             prefers_above: None,
+            takes_lowest: false,
             changes: Changes::default(),
         }
+    }
+
+    /// Divides the plain cursor: all slots are loose at its offset. Only inside a grant, when whoever read the
+    /// partition has given it up (B7 of the protocol), or nobody did.
+    pub fn divide(&mut self) -> Result<(), Refusal> {
+        self.divide_by(SlotRule::CURRENT)
     }
 
     /// What was changed.
@@ -152,6 +163,9 @@ impl<'a> Step<'a> {
             false => self.ids.spare(above, ids_up_to, now.wall_ms),
         };
         let mut free = find(above.max(self.prefers_above)).or_else(|| find(above));
+        if self.takes_lowest && free.is_some() {
+            free = self.ids.lowest_free(above, ids_up_to, now.wall_ms);
+        }
         if self.live.is_broken(Fault::SmallerId) && above.is_some() {
             let is_taken = |id: &SliceId| matches!(self.ids.get(*id), Some(IdUse::Taken { .. }));
             free = (1..).map_while(SliceId::new).find(|id| !is_taken(id));
@@ -229,21 +243,9 @@ impl<'a> Step<'a> {
             | Edit::State { .. }
             | Edit::Ceiling { .. }
             | Edit::Plain { .. }
-            | Edit::SlotsByOffset => {}
+            | Edit::SlotsByOffset
+            | Edit::SlotsIgnoreKeys => {}
         }
-    }
-
-    /// Divides the plain cursor: all slots are loose at its offset. Only inside a grant, when whoever read the
-    /// partition has given it up (B7 of the protocol), or nobody did.
-    pub fn divide(&mut self) -> Result<(), Refusal> {
-        let Cursor::Plain(plain) = &*self.cursor else {
-            return Err(Refusal::Divided);
-        };
-        SliceOffset::new(None, plain.offset).ok_or(Refusal::NoPosition)?;
-        let kept = plain.clone();
-        self.make(Edit::Divide { kept });
-        self.make(Edit::SlotsByOffset);
-        Ok(())
     }
 
     /// Grants slots by an assignment to a member that holds no chain: a new chain under a fresh id, also if the

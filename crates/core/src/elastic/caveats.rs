@@ -3,11 +3,11 @@
 /// The habits that make an application wrong in a split group. Each completes "an application that ...".
 pub const UNDETECTABLE_HABITS: [&str; 6] = [
     "needs order across different keys of one partition",
-    "keeps state per partition",
+    "keeps state per partition, or queued records after a revocation",
     "uses offsets as a record's identity",
     "skips whatever is below the highest offset that any member has stored",
     "stops at an end offset that it looked up in a split partition",
-    "commits only unbroken runs of offsets and cannot take a few records twice",
+    "commits only unbroken runs of offsets and cannot take records twice",
 ];
 
 /// Returns one line with [`UNDETECTABLE_HABITS`] and the command that switches splitting off for `group`.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::planner::{is_worth_splitting, number};
-use super::{Eligibility, Mode, Reading, Snapshot, TopicView};
+use super::{Eligibility, Mode, Reading, Snapshot, TopicView, Workload};
 use crate::ids::TopicId;
 
 /// Idle members beside a backlog that is not split because the mode is `off`.
@@ -24,7 +24,7 @@ pub struct Gain {
 pub struct DrainTimes {
     /// As it is assigned now.
     pub unsplit_ms: u64,
-    /// At best: keys spread evenly, and idle members are as fast as the average owner.
+    /// At best: no sooner than its hottest key, if idle members are as fast as the average owner.
     pub split_ms: u64,
 }
 
@@ -69,6 +69,22 @@ impl Snapshot {
             obstacle: backlog.obstacle(self),
         })
     }
+
+    /// Returns the partition with the largest backlog where the mode is `off`, unless its records are counted.
+    pub(crate) fn uncounted_for_gain(&self) -> Option<(TopicId, i32)> {
+        let topics = self
+            .topics
+            .iter()
+            .filter(|(_, topic)| topic.settings.mode == Mode::Off);
+        let all = topics.flat_map(|(id, topic)| {
+            topic
+                .partitions
+                .iter()
+                .map(|(number, view)| ((*id, *number), view))
+        });
+        let (tp, largest) = all.max_by_key(|(_, view)| view.remaining())?;
+        matches!(&largest.reading, Reading::Plain(unsplit) if unsplit.counts.is_none()).then_some(tp)
+    }
 }
 
 /// The unsplit partitions that idle members could help with.
@@ -82,6 +98,8 @@ struct Backlog<'a> {
     room: u64,
     /// Whether a partition reaches the planner's threshold.
     is_large: bool,
+    /// The most records in one slot, as far as they were counted.
+    hottest: u64,
 }
 
 impl<'a> Backlog<'a> {
@@ -94,7 +112,7 @@ impl<'a> Backlog<'a> {
             return;
         }
         let mut has_records = false;
-        for partition in topic.partitions.values() {
+        for (number, partition) in &topic.partitions {
             if let Reading::Plain(unsplit) = &partition.reading
                 && let Some(owner) = &unsplit.holder
                 && unsplit.remaining > 0
@@ -106,6 +124,13 @@ impl<'a> Backlog<'a> {
                     .min(topic.settings.slices_max.into())
                     .saturating_sub(1);
                 self.is_large |= is_worth_splitting(snapshot, &topic.settings, owner, unsplit.remaining);
+                let share = snapshot
+                    .traffic
+                    .get(&(id, *number))
+                    .and_then(|traffic| traffic.hottest_permille);
+                self.hottest = self
+                    .hottest
+                    .max(unsplit.remaining.saturating_mul(share.unwrap_or(0)) / 1_000);
                 has_records = true;
             }
         }
@@ -134,7 +159,12 @@ impl<'a> Backlog<'a> {
             .map(|(owner, records)| *records as f64 / rate_of(owner).unwrap_or(mean))
             .fold(0.0, f64::max);
         let members = self.owners.len() as u64 + self.room.min(self.idle.len() as u64);
-        let split_s = self.records() as f64 / (mean * members as f64);
+        let workload = Workload {
+            backlog: self.records(),
+            arrivals_per_s: 0.0,
+            member_per_s: mean,
+        };
+        let split_s = workload.drain_s(members, self.hottest);
         Some(DrainTimes {
             unsplit_ms: (unsplit_s * 1e3) as u64,
             split_ms: (split_s.min(unsplit_s) * 1e3) as u64,

@@ -16,13 +16,7 @@ use crate::group::offsets::{find, none_committed};
 use crate::group::state::Member;
 use crate::group::{Caller, FetchAnswer, FetchedOffset, GroupChange, OffsetFetch, Topics};
 use crate::ids::TopicId;
-
-/// Longest heartbeat interval while a partition is shared, in milliseconds.
-const HEARTBEAT_WHILE_SHARED_MS: i32 = 1_000;
-
-/// Longest heartbeat interval while a member is idle, in milliseconds. Two heartbeats pass before it has work: one
-/// of the member that revokes the partition, and one of its own.
-const HEARTBEAT_WHILE_IDLE_MS: i32 = 500;
+use crate::limits::HEARTBEAT_WHILE_IDLE_MS;
 
 impl Hooks for Elastic {
     fn client_software(&self, caller: &Caller) -> Option<ClientSoftware> {
@@ -38,6 +32,7 @@ impl Hooks for Elastic {
             Event::Seen { caller, member_id } => {
                 self.clients.member_seen(group.id, caller, member_id);
                 self.delivery
+                    .gaps
                     .member_seen(group.now().mono_ms, group.id, member_id);
             }
             Event::MemberUpdating(member) => super::clients::log_client_profile(group, member),
@@ -51,7 +46,8 @@ impl Hooks for Elastic {
             } => {
                 self.delivery
                     .member_removed(group, &mut self.ownership, member_id, held, session_expired);
-                self.ownership.member_removed(group, member_id, held);
+                self.ownership
+                    .member_removed(group, member_id, held, session_expired);
                 self.steering.member_removed(group, member_id, held);
             }
             Event::MemberReplaced { old, new } => {
@@ -84,6 +80,7 @@ impl Hooks for Elastic {
         self.control.plan_soon(group);
         let assignment = self.ownership.assign(group, problem);
         self.control.assigned(group, &mut self.ownership);
+        self.delivery.review_draining(group);
         assignment
     }
 
@@ -124,6 +121,10 @@ impl Hooks for Elastic {
         super::ownership::finish_yields(group, member_id)
     }
 
+    fn defers_rejoin(&self, group: GroupView<'_>, member_id: &str, now_ms: u64) -> bool {
+        self.awaits_commits(group, member_id, now_ms)
+    }
+
     fn heartbeat_interval_ms(&self, group: GroupView<'_>, topics: &dyn Topics, configured_ms: i32) -> i32 {
         let Some(consumer) = group.consumer() else {
             return configured_ms;
@@ -135,7 +136,7 @@ impl Hooks for Elastic {
         } else if consumer.shared.is_empty() {
             configured_ms
         } else {
-            configured_ms.min(HEARTBEAT_WHILE_SHARED_MS)
+            configured_ms.min(2 * HEARTBEAT_WHILE_IDLE_MS)
         }
     }
 
@@ -210,6 +211,15 @@ impl Hooks for Elastic {
         }
         self.forget_ended_splits();
         Some(ErrorCode::None)
+    }
+
+    fn commit_without_member(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        tp: TopicPartition,
+        offset: i64,
+    ) -> bool {
+        self.ownership.commit_of_leaver(group, tp, offset)
     }
 
     fn stage_offsets(

@@ -5,12 +5,13 @@
 //! | part | owns | decides |
 //! |---|---|---|
 //! | `planner` | nothing; it is a pure function | which slots move, and why ([`plan`]) |
-//! | `inference` | nothing | whether the broker may guess what a group's application needs (`elastic.order`) |
 //! | `clients` | connections and what their clients said | who sent a request, and whether its group may be split |
 //! | `ownership` | pending grants, placements, open handovers | who holds which slots; all edits of split cursors |
-//! | `delivery` | flow control, slow records, the fetch watchdog | how much of a slice a Fetch may return |
+//! | `delivery` | flow control, slow records | how much a Fetch may return |
 //! | `steering` | what connections fetch and members commit | what a seek, a pause or a commit that goes back means for the group |
 //! | `control` | the planning schedule and cooldowns | when to plan, what the planner sees, admin requests |
+//!
+//! `inference` has all guesses about what an application needs. The parts ask it, except for a declared group.
 //!
 //! All that state is volatile. Durable state is in the group model, which the parts read and change through
 //! `GroupView` and `GroupEdit`. No part calls the group coordinator: one that needs a new group epoch returns
@@ -30,6 +31,7 @@ pub(crate) mod inference;
 pub(crate) mod ownership;
 mod partition_map;
 mod planner;
+mod sibling_view;
 pub(crate) mod skip;
 pub(crate) mod steering;
 #[cfg(test)]

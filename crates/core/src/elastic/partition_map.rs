@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::group::model::TopicPartition;
+use crate::ids::TopicId;
 
 /// Values by group id and partition. A group without values takes no memory.
 #[derive(Debug, Default)]
@@ -31,6 +32,15 @@ impl<T: Default> PartitionMap<T> {
     pub(super) fn of_group(&self, group: &str) -> impl Iterator<Item = (TopicPartition, &T)> {
         let values = self.groups.get(group).into_iter().flatten();
         values.map(|(tp, value)| (*tp, value))
+    }
+
+    /// Iterates over the values of one group in one topic.
+    pub(super) fn of_topic(&self, group: &str, topic: TopicId) -> impl Iterator<Item = (TopicPartition, &T)> {
+        let values = self
+            .groups
+            .get(group)
+            .map(|values| values.range((topic, 0)..=(topic, i32::MAX)));
+        values.into_iter().flatten().map(|(tp, value)| (*tp, value))
     }
 
     /// Iterates over all values, in the order of their groups and partitions.

@@ -70,6 +70,11 @@ pub(crate) trait Hooks {
         Rebalance::NotNeeded
     }
 
+    /// Returns whether a classic member that has to rejoin is told so only at a later heartbeat.
+    fn defers_rejoin(&self, _group: GroupView<'_>, _member_id: &str, _now_ms: u64) -> bool {
+        false
+    }
+
     /// Returns the heartbeat interval for KIP-848 members, in milliseconds.
     fn heartbeat_interval_ms(&self, _group: GroupView<'_>, _topics: &dyn Topics, configured_ms: i32) -> i32 {
         configured_ms
@@ -91,6 +96,16 @@ pub(crate) trait Hooks {
         _rebalance: &mut Rebalance,
     ) -> Option<ErrorCode> {
         None
+    }
+
+    /// Sees an offset commit with a generation and no member id, which Kafka rejects. Returns whether it took effect.
+    fn commit_without_member(
+        &mut self,
+        _group: &mut GroupEdit<'_, '_>,
+        _tp: TopicPartition,
+        _offset: i64,
+    ) -> bool {
+        false
     }
 
     /// Sees the offsets of a TxnOffsetCommit that passed Kafka's checks, and may reject them all. It may remove those

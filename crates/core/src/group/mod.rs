@@ -85,7 +85,8 @@ pub mod elastic {
         Asker, Family, Habits, Identity, Ineligible, Numbering, Reason, Recognised, Rejoin, Since, recognise,
     };
     pub use crate::elastic::control::{CountWanted, Counts, Order, Ordered};
-    pub use crate::elastic::delivery::{DeletedRecords, GapLimit, SliceFetch, SliceRead, SliceRecall};
+    pub use crate::elastic::delivery::{DeletedRecords, SliceFetch, SliceRead, SliceRecall};
+    pub use crate::elastic::inference::GapLimit;
     pub use crate::elastic::skip::NotSkipped;
     pub use crate::elastic::steering::{OffsetLookup, PartitionRequest, Screening};
 }

@@ -88,6 +88,10 @@ pub trait Topics {
     fn splits_transactional(&self, _group: &str) -> Option<bool> {
         None
     }
+    /// Returns whether the heartbeat interval of a group's KIP-848 members is set in no scope.
+    fn has_default_heartbeat_interval(&self, _group: &str) -> bool {
+        false
+    }
     /// What a group as a whole goes by.
     fn elastic_group(&self, group: &str) -> GroupElasticSettings;
     /// Returns why a topic is not split for a group without a declared order, as text for people.

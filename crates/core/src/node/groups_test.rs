@@ -120,3 +120,20 @@ fn a_group_can_have_timings_of_its_own() {
     apply_all(&mut node, &commands);
     assert_eq!(join(&mut node).0, 2000);
 }
+
+#[test]
+fn librdkafka_gets_kafkas_heartbeat_interval_unless_one_is_set() {
+    for (settings, expected) in [
+        (&[][..], 5_000),
+        (&[("group.consumer.heartbeat.interval.ms", "1000")], 1_000),
+    ] {
+        let mut node = node(settings);
+        let caller = Caller {
+            software: Some(group::elastic::ClientSoftware::new("librdkafka", "2.14.1").unwrap()),
+            ..Caller::default()
+        };
+        let (groups, topics) = node.groups_mut();
+        let (answer, _) = groups.consumer_heartbeat(at(0), &topics, fresh(7), &caller, &joining());
+        assert_eq!(answer.unwrap().heartbeat_interval_ms, expected);
+    }
+}

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::config::{BrokerSettings, Layers, Values};
+use crate::config::{BrokerSettings, Layers, Reader, Scope, Source, Values};
 use crate::elastic::{
     CommitEvidence, ElasticKeys, ElasticSettings, GroupElasticSettings, Handover, Mode, RecordOrder,
 };
@@ -145,6 +145,15 @@ impl Topics for Partitions<'_> {
             .group_configs(group)
             .and_then(|own| own.get("elastic.split.transactional"));
         value.map(|value| value.trim().eq_ignore_ascii_case("true"))
+    }
+
+    fn has_default_heartbeat_interval(&self, group: &str) -> bool {
+        let reader = Reader {
+            scope: Scope::Group,
+            own: self.state.group_configs(group).map(|own| (own, Source::Group)),
+            layers: self.layers,
+        };
+        reader.is_default("consumer.heartbeat.interval.ms")
     }
 
     fn elastic_group(&self, group: &str) -> GroupElasticSettings {

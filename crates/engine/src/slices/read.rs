@@ -114,7 +114,8 @@ pub fn read_slice(
     }
     cost.delivered = answer.bytes as u64;
     cache.note(Cost {
-        delivered: cost.delivered,
+        // Short responses of unsplit partitions are read in the same way.
+        delivered: if query.id_bits == 0 { 0 } else { cost.delivered },
         ..Cost::default()
     });
     Ok(SliceRead {
@@ -152,7 +153,11 @@ impl<'a> Answer<'a> {
             query,
             limits,
             end,
-            out: Gather::default(),
+            out: if query.id_bits == 0 {
+                Gather::with_epochs()
+            } else {
+                Gather::default()
+            },
             records: Vec::new(),
             bytes: 0,
             last_end: query.from,

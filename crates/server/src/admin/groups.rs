@@ -9,7 +9,6 @@ use anabranch_core::group::CountWanted;
 use anabranch_core::group::Topics;
 use anabranch_core::ids::TopicId;
 use anabranch_engine::counting::{CountTask, Counted};
-use anabranch_wire::slot::SlotRule;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -184,7 +183,7 @@ fn banded(broker: &Broker, wish: &Wish) -> Vec<Banded> {
                     topic: key.0,
                     partition: key.1,
                     from: committed.max(topics.log_start(key.0, key.1)),
-                    rule: SlotRule::CURRENT,
+                    rule: groups.slot_rule(&topics, &wish.group, key),
                 }),
             }
         };

@@ -27,7 +27,7 @@ impl Broker {
                 });
                 self.pass_on_decisions(&mut core, before, outcome);
                 if pass.is_over() {
-                    return core.engine.count_tasks(pass.into_wanted());
+                    return core.engine.planning_tasks(pass.into_wanted());
                 }
             }
             self.let_others_pass();

@@ -17,7 +17,7 @@ rows! {
     IDLE: Gauge "anabranch_group_idle_members" ["consumergroup"] "Members that hold no partition, nor a share of one";
     DESIRED: Gauge "anabranch_group_desired_members" ["consumergroup"] "Members that would read what is unread, and what comes in meanwhile, within a minute, by the speed at which members of the group were seen to work; at most as many as can have work, past the number of partitions where these may be divided; 0 if there is nothing to read";
     GAIN_RECORDS: Gauge "anabranch_group_split_gain_records" ["consumergroup"] "Uncommitted records that idle members would share if `elastic.mode` were not `off`; absent without such a backlog, or if the group would not be split anyway";
-    GAIN_SECONDS: Gauge "anabranch_group_split_gain_seconds" ["consumergroup"] "How much sooner those records would be done, at the owners' measured rate and if keys spread evenly; absent until a rate is measured";
+    GAIN_SECONDS: Gauge "anabranch_group_split_gain_seconds" ["consumergroup"] "How much sooner those records would be done, at the owners' measured rate and no sooner than their hottest key; absent until a rate is measured";
     LAG_SECONDS: Gauge "anabranch_group_lag_seconds" ["consumergroup", "topic"] "Age of the batch with the oldest record that is not committed, by the newest of its timestamps, of all partitions of the topic; 0 if everything is read; absent until it is known";
     STUCK: Gauge "anabranch_group_stuck_seconds" ["consumergroup", "topic"] "For how long the committed offset of a partition has not moved, though there are records behind it and the group has members, as seen by scrapes; of the partition where that is longest";
     HOTTEST: Gauge "anabranch_group_hottest_slot_share" ["consumergroup", "topic"] "Part of the unread records of a divided partition that lies in its fullest slot, which one member must read alone: 0 to 1; of the partition where it is largest, as counted after the scrape before; absent below 100 records";
@@ -137,6 +137,7 @@ mod tests {
                 members: 4,
                 idle: Some(1),
                 room: 8,
+                member_per_s: None,
                 places: (0..partitions).map(place).collect(),
             }],
             ..Scrape::default()

@@ -56,6 +56,8 @@ pub(super) struct Group {
     pub(super) idle: Option<usize>,
     /// Members that could have work, if each of its topics is divided as far as it may be.
     pub(super) room: u64,
+    /// Records that a member processes in a second, as the planner has measured it.
+    pub(super) member_per_s: Option<f64>,
     /// What it has a committed offset in.
     pub(super) places: Vec<Place>,
 }
@@ -142,6 +144,7 @@ impl Scrape {
                 members: members.len(),
                 idle: idle.sum(),
                 room: 0,
+                member_per_s: node.groups().member_rate(id),
                 places: Vec::new(),
             });
         }
@@ -226,7 +229,11 @@ fn room(node: &Node, topics: &Partitions<'_>, group: &str, topic: TopicId, is_em
     if groups.allows_splits(topics, group, topic)
         && (is_empty || groups.eligibility(topics, group, topic).is_ok())
     {
-        u64::from(topics.elastic(group, topic).slices_max).saturating_mul(partitions)
+        let slices_max = u64::from(topics.elastic(group, topic).slices_max);
+        let by_keys = groups.members_for_keys(group, topic);
+        by_keys.fold(slices_max.saturating_mul(partitions), |room, members| {
+            room.saturating_sub(slices_max.saturating_sub(members))
+        })
     } else {
         partitions
     }

@@ -6,15 +6,13 @@
 
 use std::collections::BTreeMap;
 
+use anabranch_core::elastic::Workload;
 use anabranch_core::ids::{LogId, Now, Offset};
 
 use super::scrape::{Group, Place, Scrape};
 
 /// The speed of a group is taken over at least so long: members commit every five seconds by default.
 const WINDOW_MS: u64 = 15_000;
-
-/// What is unread, and comes in meanwhile, is to be read within so long by the desired number of members.
-pub(super) const DRAIN_S: f64 = 60.0;
 
 /// A partition of a topic.
 type Key = (String, i32);
@@ -242,7 +240,7 @@ impl Room {
 }
 
 impl Speed {
-    fn after(self, now_ms: u64, group: &Group) -> Self {
+    fn after(mut self, now_ms: u64, group: &Group) -> Self {
         let sum = |value: fn(&Place) -> i64| group.places.iter().map(value).fold(0, i64::saturating_add);
         let now = Sample {
             at_ms: now_ms,
@@ -251,6 +249,8 @@ impl Speed {
             end: sum(|place| place.end),
             lag: sum(|place| place.lag),
         };
+        // It is kept for when the members that it was measured on have gone.
+        self.member_per_s = group.member_per_s.or(self.member_per_s);
         let Some(before) = self.before else {
             return Self {
                 before: Some(now),
@@ -272,8 +272,8 @@ impl Speed {
         let took_s = took_ms as f64 / 1e3;
         let working = group.members.saturating_sub(group.idle.unwrap_or(0));
         let mut member_per_s = self.member_per_s;
-        // With nothing left to do, a group is as fast as its producers: that says nothing about what it could do.
-        if before.lag > 0 && now.lag > 0 && worked > 0 && working > 0 {
+        // A group that has processed all that was there may be only as fast as its producers: it could do more.
+        if before.lag > worked && worked > 0 && working > 0 {
             let measured = worked as f64 / took_s / working as f64;
             member_per_s = Some(member_per_s.map_or(measured, |old| (old + measured) / 2.0));
         }
@@ -284,7 +284,7 @@ impl Speed {
         }
     }
 
-    /// How many members would read what is there, and what comes, within [`DRAIN_S`]; no more than find work. Without a
+    /// How many members would read what is there, and what comes, within a minute; no more than find work. Without a
     /// measured speed as many as there are, and one if there is none.
     fn desired(&self, group: &Group, room: u64) -> Option<u64> {
         if group.places.is_empty() {
@@ -295,12 +295,16 @@ impl Speed {
             .iter()
             .map(|place| place.lag)
             .fold(0, i64::saturating_add);
-        let work = self.arrivals_per_s * DRAIN_S + lag as f64;
-        if work <= 0.0 {
+        if lag <= 0 && self.arrivals_per_s <= 0.0 {
             return Some(0);
         }
-        let wanted = match self.member_per_s {
-            Some(speed) => (work / (speed * DRAIN_S)).ceil() as u64,
+        let wanted = match group.member_per_s.or(self.member_per_s) {
+            Some(member_per_s) => Workload {
+                backlog: lag.unsigned_abs(),
+                arrivals_per_s: self.arrivals_per_s,
+                member_per_s,
+            }
+            .members_needed(),
             None => group.members as u64,
         };
         Some(wanted.clamp(1, room.max(1)))

@@ -28,6 +28,7 @@ impl World {
             members,
             idle: Some(0),
             room: 4,
+            member_per_s: None,
             places: vec![place],
         };
         let now = Now {
@@ -207,7 +208,7 @@ fn the_desired_number_falls_only_if_the_group_cannot_be_split_for_a_while() {
 #[test]
 fn a_group_that_keeps_up_is_not_taken_for_slow() {
     let mut world = World::new(2);
-    world.work(1_000, 0);
+    world.work(2_000, 0);
     world.look();
     world.pass(20);
     world.work(1_000, 1_500);

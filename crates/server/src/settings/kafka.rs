@@ -32,7 +32,7 @@ mod tests {
 
     #[test]
     fn the_page_about_elastic_groups_has_every_setting_of_theirs() {
-        let page = include_str!("../../../../docs/elastic.md");
+        let page = include_str!("../../../../docs/elastic-reference.md");
         let mut rows: Vec<&str> = page
             .lines()
             .filter(|line| line.starts_with("| `elastic."))
@@ -46,7 +46,10 @@ mod tests {
             let own: Vec<&str> = own.map(|(_, name)| *name).collect();
             let default = key.default.unwrap_or("not set");
             let begin = format!("| `{}` | `{default}` | {} | ", key.name, own.join(", "));
-            assert!(row.starts_with(&begin), "docs/elastic.md lacks {begin:?}");
+            assert!(
+                row.starts_with(&begin),
+                "docs/elastic-reference.md lacks {begin:?}"
+            );
         }
     }
 }

@@ -237,6 +237,9 @@ impl Process {
         {
             ctx.saw(Sight::FirstRecordAlone);
         }
+        if look.iter().flatten().any(|seen| seen.records_max.is_some()) {
+            ctx.saw(Sight::SlowStart);
+        }
         let wait_ms = fetching.until_ms.saturating_sub(now.mono_ms);
         self.engine
             .slices_fetched(now, fetching.caller.connection, &look, wait_ms);

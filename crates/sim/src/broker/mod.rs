@@ -91,10 +91,17 @@ impl Settings {
         self.elastic.contains(&("elastic.mode", "slices".to_owned()))
     }
 
-    /// Returns whether the broker's value of `elastic.order` is `key`.
+    /// Returns whether the broker has a value of `elastic.order`.
     pub fn is_declared(&self) -> bool {
         self.elastic
-            .contains(&(crate::declaration::ORDER, "key".to_owned()))
+            .iter()
+            .any(|(key, _)| *key == crate::declaration::ORDER)
+    }
+
+    /// Returns whether that value is `none`.
+    pub fn ignores_keys(&self) -> bool {
+        self.elastic
+            .contains(&(crate::declaration::ORDER, "none".to_owned()))
     }
 
     /// Returns whether the broker's value of `elastic.handover` is `seamless`.

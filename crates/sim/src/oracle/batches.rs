@@ -26,14 +26,16 @@ const LIMITS: ProduceLimits = ProduceLimits {
 pub enum Form {
     /// As its producer sent it.
     AsSent,
-    /// One record of such a batch, under a header that ends with it.
-    OneRecord,
+    /// Consecutive records of such a batch, under a header that ends with the last.
+    Part,
 }
 
 /// All that were sent.
 #[derive(Debug, Default)]
 pub struct Batches {
     by_checksum: HashMap<u32, Vec<(Bytes, Vec<RecordId>)>>,
+    /// Whether groups may be split. A slow start, or a lull in co-partitioned topics, then ends responses inside a batch.
+    pub may_be_cut: bool,
 }
 
 impl Batches {
@@ -80,11 +82,11 @@ impl Batches {
                 check_produced(&sent, &LIMITS).map_err(|error| error.to_string())?;
                 record::read(batch)
             }
-            Form::OneRecord if header.crc != crc32c::crc32c(&batch[CHECKSUM.end..]) => {
+            Form::Part if header.crc != crc32c::crc32c(&batch[CHECKSUM.end..]) => {
                 Err("the checksum is wrong".to_owned())
             }
-            Form::OneRecord => match record::read(batch)? {
-                found if matches!(found[..], [(offset, _)] if offset == header.last_offset()) => Ok(found),
+            Form::Part => match record::read(batch)? {
+                found if is_run_up_to(&found, header.last_offset()) => Ok(found),
                 found => Err(format!(
                     "a batch that ends at {} holds {found:?}",
                     header.last_offset()
@@ -92,6 +94,11 @@ impl Batches {
             },
         }
     }
+}
+
+fn is_run_up_to(records: &[(i64, RecordId)], last: i64) -> bool {
+    let offsets = records.iter().map(|(offset, _)| *offset);
+    !records.is_empty() && offsets.eq(last + 1 - records.len() as i64..=last)
 }
 
 fn checksum_of(batch: &[u8]) -> Option<u32> {
@@ -112,15 +119,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_record_from_the_middle_of_a_batch_must_be_intact_and_end_its_batch() {
+    fn a_part_of_a_batch_must_be_intact_without_a_gap_and_end_with_its_last_record() {
         let check = |bytes: &[u8], form| Batches::default().check(bytes, form);
-        let three = record::batch(&[5, 6, 7], 0, None);
-        assert!(check(&three, Form::OneRecord).is_err());
+        assert!(!is_run_up_to(&[(40, 5), (42, 7)], 42) && !is_run_up_to(&[(40, 5), (41, 6)], 42));
         let mut one = record::batch(&[6], 0, None).to_vec();
         patch(&mut one, 41, 0);
-        assert_eq!(check(&one, Form::OneRecord), Ok(vec![(41, 6)]));
+        assert_eq!(check(&one, Form::Part), Ok(vec![(41, 6)]));
         one[CHECKSUM.start] ^= 1;
-        assert!(check(&one, Form::OneRecord).is_err());
+        assert!(check(&one, Form::Part).is_err());
     }
 
     #[test]

@@ -368,16 +368,10 @@ impl Oracles {
     ) -> Vec<(i64, RecordId)> {
         let mut next = asked;
         let mut found = Vec::new();
-        // The first record after a lull in co-partitioned topics comes alone under a header of its own, maybe in parts.
-        let size: usize = batches.iter().map(Bytes::len).sum();
-        let joined = batches
-            .first()
-            .and_then(|part| BatchHeader::peek(part).ok())
-            .filter(|header| header.record_count == 1 && header.size() == size)
-            .map(|_| [Bytes::from(batches.concat())]);
-        let (batches, form) = match &joined {
-            Some(joined) => (&joined[..], Form::OneRecord),
-            None => (batches, Form::AsSent),
+        let form = if self.batches.may_be_cut {
+            Form::Part
+        } else {
+            Form::AsSent
         };
         for bytes in batches {
             for (offset, id) in self.open(tp, bytes, form) {

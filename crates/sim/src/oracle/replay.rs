@@ -72,6 +72,11 @@ impl Replay {
         &self.truth
     }
 
+    /// Says whether the run has `elastic.order=none`.
+    pub fn ignore_keys(&mut self, ignores_keys: bool) {
+        self.truth.ignores_keys = ignores_keys;
+    }
+
     /// An entry is queued.
     pub fn appended(&mut self, lsn: u64, entry: Entry) {
         self.waiting.push_back((lsn, entry));

@@ -18,6 +18,8 @@ pub struct Records {
 #[derive(Debug, Default)]
 pub struct Truth {
     logs: HashMap<Tp, Records>,
+    /// The run has `elastic.order=none`.
+    pub ignores_keys: bool,
 }
 
 impl Records {
@@ -43,7 +45,7 @@ impl Truth {
     pub fn add(&mut self, tp: Tp, base_offset: i64, ids: &[RecordId]) {
         let log = self.logs.entry(tp).or_default();
         for (offset, id) in (base_offset..).zip(ids) {
-            let key = record::key(*id);
+            let key = record::key(*id).filter(|_| !self.ignores_keys);
             // A run starts with an empty disk, so all its splits are new.
             let slot = SlotRule::CURRENT.slot(key, base_offset, offset);
             *log.by_offset.place(offset) = Some((*id, slot));

@@ -31,10 +31,11 @@ pub(super) struct Entry {
 
 impl Entry {
     #[inline]
-    pub(super) fn slot(&self, rule: SlotRule) -> Slot {
+    pub(super) fn slot(&self, rule: SlotRule, offset: i64) -> Slot {
         match rule {
             SlotRule::ByBatch => self.by_batch,
             SlotRule::ByOffset => self.by_offset,
+            SlotRule::IgnoringKeys => slot_of_offset(offset),
         }
     }
 }
@@ -168,7 +169,7 @@ impl IndexedBatch {
     pub fn slots(&self, rule: SlotRule) -> impl ExactSizeIterator<Item = (i64, Slot)> + '_ {
         self.entries
             .iter()
-            .map(move |entry| (self.offset_of(entry), entry.slot(rule)))
+            .map(move |entry| (self.offset_of(entry), entry.slot(rule, self.offset_of(entry))))
     }
 
     pub(super) fn entries(&self) -> &[Entry] {

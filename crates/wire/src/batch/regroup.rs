@@ -14,7 +14,10 @@ impl IndexedBatch {
         let mut start = 0;
         self.entries().iter().map(move |entry| {
             let at = std::mem::replace(&mut start, entry.end as usize);
-            (entry.slot(rule), self.body().get(at..start).unwrap_or_default())
+            (
+                entry.slot(rule, self.offset_of(entry)),
+                self.body().get(at..start).unwrap_or_default(),
+            )
         })
     }
 }

@@ -149,7 +149,12 @@ impl IndexedBatch {
         let entries = self.entries();
         'blocks: for (number, block) in entries.chunks(BLOCK).enumerate() {
             // A branch on each record would be mispredicted for nearly every one that is kept.
-            let is_kept = |entry| u64::from(keep(Entry::slot(entry, rule), self.offset_of(entry)));
+            let is_kept = |entry| {
+                u64::from(keep(
+                    Entry::slot(entry, rule, self.offset_of(entry)),
+                    self.offset_of(entry),
+                ))
+            };
             let mut kept = block
                 .iter()
                 .rev()
@@ -170,7 +175,7 @@ impl IndexedBatch {
                 }
                 let timestamp_delta = self.timestamp_delta_of(at, entry);
                 out.max_timestamp_delta = out.max_timestamp_delta.max(timestamp_delta);
-                taken.push((offset, entry.slot(rule)));
+                taken.push((offset, entry.slot(rule, offset)));
             }
         }
         let last = self.header().last_offset();
@@ -206,11 +211,11 @@ impl IndexedBatch {
         if selection.whole {
             share_batch(self.stored(), id_bits, out);
         } else if selection.records > 0 {
-            self.write_part(selection, id_bits, &mut out.open);
+            self.write_part(selection, id_bits, out.epoch_of(self.header()), &mut out.open);
         }
     }
 
-    fn write_part(&self, selection: &Selection, id_bits: i64, out: &mut Vec<u8>) {
+    fn write_part(&self, selection: &Selection, id_bits: i64, epoch: i32, out: &mut Vec<u8>) {
         let start = out.len();
         out.reserve(selection.bytes);
         out.extend_from_slice(&[0; HEADER_LEN]);
@@ -224,7 +229,7 @@ impl IndexedBatch {
         let stored = self.header();
         let mut header = *stored;
         header.base_offset = stored.base_offset.saturating_add(id_bits);
-        header.leader_epoch = -1;
+        header.leader_epoch = epoch;
         // Neither can overflow: an index of more than 2 GiB is refused, and a record has bytes.
         header.batch_length = i32::try_from(selection.bytes - LENGTH_END).unwrap_or(i32::MAX);
         header.record_count = i32::try_from(selection.records).unwrap_or(i32::MAX);
@@ -251,11 +256,11 @@ pub fn share_batch(batch: &Bytes, id_bits: i64, out: &mut Gather) {
     let Ok(header) = BatchHeader::parse(batch) else {
         return;
     };
-    let start = out.open.len();
+    let (start, epoch) = (out.open.len(), out.epoch_of(&header));
     out.open
         .extend_from_slice(batch.get(..HEADER_LEN).unwrap_or_default());
     let base_offset = header.base_offset.saturating_add(id_bits);
-    patch(out.open.get_mut(start..).unwrap_or_default(), base_offset, -1);
+    patch(out.open.get_mut(start..).unwrap_or_default(), base_offset, epoch);
     out.share(batch.slice(HEADER_LEN..));
 }
 
@@ -284,9 +289,26 @@ pub fn sift(
 pub struct Gather {
     pieces: Vec<Bytes>,
     open: Vec<u8>,
+    keeps_epochs: bool,
 }
 
 impl Gather {
+    /// Returns one for batches with log offsets. They keep their leader epochs, by which clients notice a truncation.
+    pub fn with_epochs() -> Self {
+        Self {
+            keeps_epochs: true,
+            ..Self::default()
+        }
+    }
+
+    fn epoch_of(&self, header: &BatchHeader) -> i32 {
+        if self.keeps_epochs {
+            header.leader_epoch
+        } else {
+            -1
+        }
+    }
+
     fn share(&mut self, bytes: Bytes) {
         if bytes.len() < SHARED_BYTES_MIN {
             self.open.extend_from_slice(&bytes);

@@ -7,5 +7,6 @@ mod fixture;
 mod format_2;
 mod format_3;
 mod interface;
+mod no_order;
 mod state_topic;
 mod stored_data;

@@ -180,6 +180,7 @@ fn change() -> impl Strategy<Value = CursorChange> {
         }),
         plain().prop_map(|plain| Edit::Plain { plain }),
         Just(Edit::SlotsByOffset),
+        Just(Edit::SlotsIgnoreKeys),
     ];
     (any::<u64>(), edit).prop_map(|(version, edit)| CursorChange { version, edit })
 }

@@ -24,6 +24,7 @@ mod asker;
 mod certain;
 mod client_profile;
 mod eligibility;
+mod fetchers;
 mod framework;
 mod introductions;
 mod last_fetch;

@@ -4,8 +4,7 @@
 //! - `snapshot`: the planner's view of a group.
 //! - `gains`: what splitting would gain where it is switched off.
 //! - `revocations`: since when members have been asked to revoke.
-//! - `sibling_view`, `sibling_gate`: co-partitioned topics as one topic, and when they may be split.
-//! - `lulls`, `lull`: holding their records back, so that a backlog is split before it is begun.
+//! - `traffic`: how fast records arrive in each partition, and how they spread over its slots.
 //! - `admin`: an operator's requests.
 //!
 //! The steps of one planning round are in [`Coordinator::plan`](crate::group::Coordinator::plan), because the group
@@ -13,13 +12,10 @@
 
 mod admin;
 mod gains;
-mod lull;
-mod lulls;
 mod planted;
 mod revocations;
-mod sibling_gate;
-mod sibling_view;
 mod snapshot;
+mod traffic;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,10 +23,9 @@ use anabranch_wire::slot::SlotRule;
 
 pub use admin::{Order, Ordered};
 pub(crate) use gains::is_idle_beside_backlog;
-pub(crate) use lull::{Ration, Surroundings};
 pub use snapshot::Counts;
 
-use super::inference::{Inference, split_mode};
+use super::inference::{Inference, Ration, SiblingGate, Surroundings, slot_rule, split_mode};
 use super::ownership::Ownership;
 use super::partition_map::PartitionMap;
 use super::{Change, Decision, DecisionLog, Entry, How, Kind, Mode, Reading, Refusal, Snapshot};
@@ -61,7 +56,8 @@ pub(crate) struct Control {
     groups: BTreeMap<String, GroupPlanning>,
     splits: PartitionMap<SplitTimes>,
     pub(crate) gains: gains::Gains,
-    pub(crate) siblings: sibling_gate::SiblingGate,
+    pub(crate) siblings: SiblingGate,
+    pub(crate) traffic: traffic::Traffic,
     /// The earliest `next_round_ms` of the groups that the planner watches.
     next_round_ms: Option<u64>,
 }
@@ -284,6 +280,7 @@ impl Control {
         self.groups.remove(group);
         self.splits.remove_group(group);
         self.gains.set(group, None);
+        self.traffic.forget_group(group);
         self.siblings.forget_group(group);
     }
 
@@ -320,7 +317,7 @@ pub(crate) fn counts_wanted(
     let mut wanted = BTreeSet::new();
     let partitions = partitions.into_iter();
     for tp @ (topic, partition) in partitions.flat_map(|tp| ownership.siblings().of(group.id, tp)) {
-        let rule = group.cursor(tp).map_or(SlotRule::CURRENT, Cursor::slot_rule);
+        let rule = slot_rule(group, topics, tp);
         let mut want = |from| {
             wanted.insert(CountWanted {
                 topic,

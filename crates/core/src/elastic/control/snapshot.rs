@@ -6,10 +6,10 @@ use std::ops::Range;
 use anabranch_wire::slot::{Slot, SlotRule};
 
 use super::{Control, Revocations};
-use crate::cursor::{ChainState, ChainView, Cursor, Divided, Pieces, Rewound};
+use crate::cursor::{ChainState, ChainView, Cursor, Divided, Pieces, Record, Rewound};
 use crate::elastic::clients::{Clients, check_rights, check_stateless, member_eligibility};
 use crate::elastic::delivery::Delivery;
-use crate::elastic::inference::{Inference, exclusion, split_mode};
+use crate::elastic::inference::{Inference, exclusion, has_outdated_slots, slot_rule, split_mode};
 use crate::elastic::ownership::{Ownership, places_by_load, whole_owner};
 use crate::elastic::{
     DividedView, ElasticSettings, Eligibility, Loose, MemberState, MemberView, Mode, PartitionView,
@@ -31,12 +31,17 @@ pub trait Counts {
     fn records_by_rule(&self, tp: (TopicId, i32), from: Offset, _rule: SlotRule) -> Option<SlotCounts> {
         self.records_from(tp.0, tp.1, from)
     }
+
+    /// Returns the first of the records that were counted of a partition, with the one before them.
+    fn first_records(&self, _tp: (TopicId, i32), _rule: SlotRule) -> Vec<Record> {
+        Vec::new()
+    }
 }
 
 impl Control {
     /// Builds the snapshot of a broker-assigned group, and tells `delivery` in which state each member is.
     pub(crate) fn snapshot(
-        &self,
+        &mut self,
         group: &GroupEdit<'_, '_>,
         (clients, ownership, delivery): (&Clients, &Ownership, &mut Delivery),
         subscriptions: Subscriptions,
@@ -69,7 +74,7 @@ impl Control {
             let Some(member) = view.member(&id) else {
                 continue;
             };
-            let load = Load::of(view, &id, &snapshot, delivery);
+            let load = Load::of(view, &id, &snapshot);
             let state = match member.current.epoch {
                 LEAVE_FOR_A_WHILE => MemberState::Away,
                 _ => load.state(),
@@ -103,8 +108,27 @@ impl Control {
         let none = Revocations::default();
         let revocations = self.groups.get(view.id).map_or(&none, |state| &state.revocations);
         revocations.describe(view, ownership, &mut snapshot);
+        delivery.draining.describe(view.id, &mut snapshot);
+        self.traffic.describe(group, ownership, &mut snapshot);
+        snapshot.estimate_loads();
+        describe_outdated_splits(group, &mut snapshot);
         super::planted::falsify(&mut snapshot, ownership);
         snapshot
+    }
+}
+
+/// Adds to a snapshot which splits have to end because their slots do not fit `elastic.order` any more.
+///
+/// A split by key is right under `none` too, so it ends only when one member can cope.
+fn describe_outdated_splits(group: &GroupEdit<'_, '_>, snapshot: &mut Snapshot) {
+    for (tp, split) in group.view().split_cursors() {
+        let topic = snapshot.topics.get_mut(&tp.0);
+        if let Some(view) = topic.and_then(|topic| topic.partitions.get_mut(&tp.1))
+            && has_outdated_slots(group.view(), group.topics(), tp)
+            && (split.slot_rule() == SlotRule::IgnoringKeys || view.remaining() == 0)
+        {
+            snapshot.ending.insert(tp);
+        }
     }
 }
 
@@ -170,14 +194,16 @@ impl Sources<'_> {
                 }
             };
             let mut sharing = group.sharers(tp).into_iter().flat_map(BTreeMap::values);
+            let ids = self.ownership.id_supply(group, self.topics, tp, self.now.wall_ms);
             let view = PartitionView {
                 reading,
-                ids_left: self.ownership.ids_left(group, tp, self.now.wall_ms),
+                ids_left: ids.left,
                 quiet_since_ms: self
                     .control
                     .splits
                     .get(group.id, tp)
-                    .and_then(|split| split.quiet_since_ms),
+                    .and_then(|split| split.quiet_since_ms)
+                    .filter(|_| ids.allows_merge),
                 excluded: None,
                 awaits_yield: is_moving || sharing.any(|sharing| *sharing == Sharing::Yields),
             };
@@ -210,7 +236,9 @@ impl Sources<'_> {
         PlainView {
             holder,
             remaining: self.topics.records_from(tp.0, tp.1, from),
-            counts: self.counts.records_by_rule(tp, from, SlotRule::CURRENT),
+            counts: self
+                .counts
+                .records_by_rule(tp, from, slot_rule(self.group, self.topics, tp)),
             ..PlainView::default()
         }
     }
@@ -310,9 +338,6 @@ impl Sources<'_> {
 #[derive(Default)]
 struct Load {
     holdings: usize,
-    /// Holdings with remaining records, and how many of those the member has paused.
-    with_work: usize,
-    paused: usize,
     remaining: u64,
     uncommitted: u64,
     /// It may have more to do than `remaining` says.
@@ -324,7 +349,7 @@ struct Load {
 }
 
 impl Load {
-    fn of(group: GroupView<'_>, member_id: &str, snapshot: &Snapshot, delivery: &Delivery) -> Self {
+    fn of(group: GroupView<'_>, member_id: &str, snapshot: &Snapshot) -> Self {
         let mut load = Self::default();
         for (topic, view) in &snapshot.topics {
             for (partition, view) in &view.partitions {
@@ -332,7 +357,6 @@ impl Load {
                 match &view.reading {
                     Reading::Plain(unsplit) if group.is_owner(tp, member_id) => {
                         load.holdings += 1;
-                        load.with_work += usize::from(unsplit.remaining > 0);
                         load.remaining = load.remaining.saturating_add(unsplit.remaining);
                         load.has_unsplit_work |= unsplit.remaining > 0;
                         load.is_unknown |= unsplit.without_position;
@@ -342,10 +366,7 @@ impl Load {
                         if let Some(slice) = split.shares.get(member_id) {
                             let has_work = slice.remaining > 0;
                             load.holdings += usize::from(!slice.slots.is_empty() || has_work);
-                            load.with_work += usize::from(has_work);
                             load.is_stuck |= slice.stuck.is_some();
-                            load.paused +=
-                                usize::from(has_work && delivery.is_paused(group.id, tp, member_id));
                             load.remaining = load.remaining.saturating_add(slice.remaining);
                             load.uncommitted = load.uncommitted.saturating_add(slice.handed_out);
                         }
@@ -361,7 +382,6 @@ impl Load {
             () if self.holdings == 0 => MemberState::Idle,
             () if self.remaining == 0 && !self.is_unknown => MemberState::Drained,
             () if self.is_stuck => MemberState::Stuck,
-            () if self.with_work > 0 && self.paused == self.with_work => MemberState::Paused,
             () => MemberState::Busy,
         }
     }

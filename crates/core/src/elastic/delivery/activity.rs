@@ -4,10 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use super::average::{MEASURED_OVER_MS_MIN, mixed};
+use super::average::mixed;
 use super::backlog_pace::BacklogPace;
 use crate::elastic::{Commits, MemberState, Progress};
-use crate::limits::{COMMIT_INTERVAL_ASSUMED_MS, SLOW_STILL_MS_MIN};
+use crate::limits::{COMMIT_INTERVAL_ASSUMED_MS, MEASURED_OVER_MS_MIN, SLOW_STILL_MS_MIN};
 
 /// The activity of members, by group and member id.
 #[derive(Debug, Default)]
@@ -114,7 +114,8 @@ impl Activity {
         commits.seen = commits.seen.saturating_add(1);
         if let Some(last) = commits.last_ms {
             // Having had nothing to do is not being slow to commit.
-            let between = now_ms.saturating_sub(self.uncommitted_ms.unwrap_or(last).max(last));
+            let busy_ms = (self.state == MemberState::Busy).then_some(self.since_ms);
+            let between = now_ms.saturating_sub(self.uncommitted_ms.or(busy_ms).unwrap_or(last).max(last));
             commits.interval_ms = Some(mixed(commits.interval_ms, between));
         }
         commits.last_ms = Some(now_ms);

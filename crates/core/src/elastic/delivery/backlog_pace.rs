@@ -1,13 +1,14 @@
 //! How long a member takes for a record when it never has to wait for one.
 //!
 //! The commits of a member that keeps up show how fast records arrive, not how fast it works. So the time between
-//! two commits counts only if the second leaves records uncommitted that were already there at the first.
+//! two commits counts only if the second leaves records uncommitted that were already there at the first, or if
+//! the backlog has grown. A Java consumer takes all that waits into one poll, so only growth shows that it is behind.
 
-use super::average::{MEASURED_OVER_MS_MIN, mixed};
+use super::average::mixed;
+use crate::limits::{MEASURED_OVER_MS_MIN, SPLIT_WORK_MS};
 
-/// A member's first commit in a partition is measured only after so many milliseconds. Before that, most of the
-/// time may have gone into its start.
-const FIRST_COMMIT_MS_MIN: u64 = 4_000;
+/// A smaller backlog grows and shrinks by chance.
+const GROWING_BACKLOG_MIN: u64 = 20;
 
 /// A moment in a member's work.
 #[derive(Clone, Copy, Debug)]
@@ -52,7 +53,8 @@ impl BacklogPace {
     pub(super) fn began(&mut self, now_ms: u64, records: u64, left: u64) {
         self.measure();
         let passed_ms = self.start.map_or(0, |start| now_ms.saturating_sub(start.at_ms));
-        if self.record_us.is_none() && passed_ms >= FIRST_COMMIT_MS_MIN && left > records {
+        // Most of a shorter time may have gone into the member's start.
+        if self.record_us.is_none() && passed_ms >= SPLIT_WORK_MS && left > records {
             self.record_us = passed_ms.saturating_mul(1_000).checked_div(records);
             self.is_behind = self.record_us.is_some();
         }
@@ -85,7 +87,9 @@ impl BacklogPace {
         let start = *self.start.get_or_insert(end);
         let passed_ms = end.at_ms.saturating_sub(start.at_ms);
         let records = end.done.saturating_sub(start.done);
-        let is_behind = end.done < start.goal;
+        let [before, after] = [start, end].map(|mark| mark.goal.saturating_sub(mark.done));
+        let has_grown = before >= (records / 2).max(GROWING_BACKLOG_MIN) && after / 5 * 4 >= records;
+        let is_behind = end.done < start.goal || has_grown;
         if records == 0 || (is_behind && passed_ms < MEASURED_OVER_MS_MIN) {
             return;
         }
@@ -123,6 +127,17 @@ mod tests {
             pace.observe(second * 1_000, Some(second % 30 + 1));
         }
         assert_eq!((pace.record_us, pace.is_behind), (None, false));
+    }
+
+    #[test]
+    fn a_member_that_polls_its_whole_backlog_is_behind_if_that_grows() {
+        for (before, after, expected) in [(100, 200, Some(50_000)), (100, 100, None), (5, 9_000, None)] {
+            let mut pace = BacklogPace::default();
+            pace.committed(0, 50, before);
+            pace.committed(5_000, 100, after);
+            pace.observe(5_000, Some(after));
+            assert_eq!((pace.record_us, pace.is_behind), (expected, expected.is_some()));
+        }
     }
 
     #[test]

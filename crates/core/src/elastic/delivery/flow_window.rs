@@ -13,17 +13,14 @@
 //!   would have processed since its last commit, and the longer that lasts, the less its measured rate counts. A
 //!   client that never commits is held back at first, but not for good.
 
-use super::average::{MEASURED_OVER_MS_MIN, mixed};
+use super::average::mixed;
 use crate::limits::{
     COMMIT_INTERVAL_ASSUMED_MS, HANDED_OUT_AHEAD_MS, HANDED_OUT_RECORDS_MIN, HANDED_OUT_RECORDS_START,
-    SLOW_STILL_MS_MIN, SLOW_SUSPECTS_MAX, SLOW_SUSPECTS_MIN,
+    MEASURED_OVER_MS_MIN, SLOW_SEARCH_MS, SLOW_STILL_MS_MIN, SLOW_SUSPECTS_MAX, SLOW_SUSPECTS_MIN,
 };
 
 /// A part of the window that is not worth an answer of its own, as one in so many.
 const GRAIN: u64 = 8;
-
-/// After so long without a commit a member is given twice what its measured speed asks for, and so on.
-const BELIEVED_MS: u64 = 30_000;
 
 /// A member is stalled when so many of its commits are overdue.
 const COMMITS_MISSED: u64 = 3;
@@ -181,7 +178,7 @@ impl Flow {
     fn wanted(&self, silent_ms: u64) -> Option<u64> {
         let interval_ms = self.pace.commit_interval_ms();
         let usual_ms = interval_ms.saturating_add(interval_ms / 4);
-        let doubtful_ms = u128::from(silent_ms) * u128::from(silent_ms) / u128::from(BELIEVED_MS);
+        let doubtful_ms = u128::from(silent_ms) * u128::from(silent_ms) / u128::from(SLOW_SEARCH_MS);
         let silent_ms = u128::from(silent_ms) + doubtful_ms;
         let ms = u128::from(usual_ms).max(silent_ms) + u128::from(HANDED_OUT_AHEAD_MS);
         let records = u128::from(self.pace.rate?.max(1)) * ms / 1_000_000;

@@ -6,11 +6,11 @@
 //! - `deleted_records`: when a Fetch of a slice is out of range, and how its client goes on.
 //! - `activity`: how fast each member works and how often it commits; `backlog_pace`: its time per record.
 //! - `flow_control`: how many records a member may have delivered and uncommitted; `flow_window` has the rules.
-//! - `gap_stalls`: applications whose commits do not cross the gaps in the offsets of a slice.
+//! - `slow_start`: short responses while another member could take work.
+//! - `draining`: members whose commits have to catch up before they revoke.
 //! - `last_offset_commits`: applications that commit the offset of their last record, not the next one.
 //! - `offset_maps`: commit metadata that must not reach another slice.
 //! - `slow_records`: records that take a member longer than its group waits; `slow_record_search` has the rules.
-//! - `fetch_watchdog`: members that do not fetch the slices that they hold.
 //!
 //! All its state is volatile, and none of that bears on order or loss.
 
@@ -18,16 +18,16 @@ mod activity;
 mod average;
 mod backlog_pace;
 mod deleted_records;
+mod draining;
 mod fetch;
-mod fetch_watchdog;
 mod flow_control;
 mod flow_window;
-mod gap_stalls;
 mod last_offset_commits;
 mod offset_maps;
 mod partition_end;
 mod slow_record_search;
 mod slow_records;
+mod slow_start;
 
 pub(super) use activity::Activity;
 pub use deleted_records::DeletedRecords;
@@ -37,21 +37,20 @@ pub use fetch::{SliceFetch, SliceRead, SliceRecall};
 pub(crate) use fetch::{note_searched, recall_slice, refresh_fenced};
 #[cfg(test)]
 pub(super) use flow_window::{Flow, Pace};
-pub use gap_stalls::GapLimit;
 pub(super) use offset_maps::portable_metadata;
 pub(crate) use partition_end::shows_end;
+pub(super) use slow_start::Ramp;
 
+use super::inference::{GapLimit, GapStalls};
 use super::ownership::Ownership;
 use super::{MemberState, Snapshot};
 use crate::cursor::{Committed, Cursor, Note, Plain, Position, SliceId};
-use crate::group::hooks::Committer;
+use crate::group::hooks::{Committer, Rebalance};
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::group::state::Current;
 use crate::ids::Offset;
 use activity::Activities;
-use fetch_watchdog::FetchWatchdog;
 use flow_control::FlowControl;
-use gap_stalls::GapStalls;
 use last_offset_commits::LastOffsetCommits;
 use slow_records::SlowRecords;
 
@@ -60,10 +59,11 @@ use slow_records::SlowRecords;
 pub(crate) struct Delivery {
     activities: Activities,
     flows: FlowControl,
-    gaps: GapStalls,
+    pub(super) gaps: GapStalls,
     last_offsets: LastOffsetCommits,
     slow_records: SlowRecords,
-    watchdog: FetchWatchdog,
+    pub(crate) slow_start: slow_start::SlowStart,
+    pub(crate) draining: draining::Draining,
 }
 
 impl Delivery {
@@ -99,6 +99,7 @@ impl Delivery {
             self.last_offsets
                 .committing((group.id, tp), cursor, (member_id, to));
         }
+        let last = cursor.and_then(|(split, live)| split.last_in_hand_before(live, to));
         let result = ownership.edit_cursor(group, tp, |edit| match is_transactional {
             true => edit.commit_transaction(member_id, epoch, slice, offset, note),
             false => edit.commit(member_id, epoch, slice, offset, note),
@@ -106,6 +107,7 @@ impl Delivery {
         if result != Some(Committed::Moved) {
             return;
         }
+        ownership.note_commit(group.view(), tp, member_id, last);
         let (now_ms, after) = (group.now().mono_ms, uncommitted(group.view(), ownership));
         let activity = self.activities.get_or_start(now_ms, group.id, member_id);
         activity.committed(now_ms, before.saturating_sub(after));
@@ -159,7 +161,7 @@ impl Delivery {
         self.activities.forget_member(group, old);
     }
 
-    /// Forgets a member that was removed. If it was stalled, its first uncommitted records become suspects.
+    /// Forgets a member that was removed. Its first uncommitted records may become suspects.
     pub(super) fn member_removed(
         &mut self,
         group: &GroupEdit<'_, '_>,
@@ -201,20 +203,40 @@ impl Delivery {
         group.effects().moved.extend(woken);
     }
 
-    /// Finds the members that have not fetched their slices for too long, and notes the settings that limit fetches.
-    pub(crate) fn check_fetches(&mut self, group: &GroupEdit<'_, '_>, snapshot: &Snapshot) {
-        self.watchdog.check(group.id, snapshot);
+    /// Notes which responses are limited until the next planning round.
+    pub(crate) fn limit_fetches(&mut self, group: &GroupEdit<'_, '_>, snapshot: &Snapshot) {
+        self.slow_start.observe(group.id, snapshot);
         self.gaps.note_settings(group, snapshot);
     }
 
-    /// Notes that a member fetches its slice, and waits for records until `until_ms` (monotonic).
-    pub(crate) fn fetched(&mut self, group: &str, tp: TopicPartition, member_id: &str, until_ms: u64) {
-        self.watchdog.fetched(group, tp, member_id, until_ms);
+    /// Starts and ends the waits for the commits of members that have to revoke.
+    pub(crate) fn review_draining(&mut self, group: &GroupEdit<'_, '_>) {
+        self.draining
+            .review(group.view(), group.now().mono_ms, &self.activities);
     }
 
-    /// Returns whether a member has stopped fetching a partition in which it has records to read.
-    pub(super) fn is_paused(&self, group: &str, tp: TopicPartition, member_id: &str) -> bool {
-        self.watchdog.is_paused(group, tp, member_id)
+    /// Runs [`GapStalls::check`].
+    pub(crate) fn check_gaps(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        ownership: &mut Ownership,
+    ) -> Rebalance {
+        let id = group.id;
+        self.gaps.check(group, ownership, |tp, member_id| {
+            self.flows
+                .get_or_initial(id, tp, member_id, &self.activities)
+                .pace()
+                .interval_ms
+        })
+    }
+
+    /// Returns the median of the microseconds that a record takes the members of a group.
+    pub(crate) fn record_us(&self, group: &str) -> Option<u64> {
+        super::planner::median(
+            self.activities
+                .of_group(group)
+                .filter_map(|activity| activity.backlog.record_us),
+        )
     }
 
     /// Notes the state in which the planner sees a member, and returns what is known of its work.
@@ -238,7 +260,6 @@ impl Delivery {
         self.gaps.forget_split(group, tp);
         self.last_offsets.forget_split(group, tp);
         self.slow_records.forget_split(group, tp);
-        self.watchdog.forget_split(group, tp);
     }
 
     pub(super) fn forget_group(&mut self, group: &str) {
@@ -247,7 +268,8 @@ impl Delivery {
         self.gaps.forget_group(group);
         self.last_offsets.forget_group(group);
         self.slow_records.forget_group(group);
-        self.watchdog.forget_group(group);
+        self.slow_start.forget_group(group);
+        self.draining.forget_group(group);
     }
 }
 

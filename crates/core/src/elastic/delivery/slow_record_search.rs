@@ -16,6 +16,9 @@
 //! for it. A portion is one record for a member that commits after each record. For one that commits by a timer, it
 //! is as many as get it through all suspects within [`SLOW_SEARCH_MS`].
 //!
+//! A record that crashes its consumer makes members leave without a stall, as a deployment does. It is sought once two
+//! in a row have left at the same record.
+//!
 //! A wrong suspicion costs a bounded amount of time, and has no effect on order or loss.
 
 use anabranch_wire::slot::Slot;
@@ -33,6 +36,8 @@ const SPLIT_DELAY_MS: u64 = SLOW_SEARCH_MS / 3;
 #[derive(Debug, Default)]
 pub(super) struct Suspects {
     searches: Vec<Search>,
+    /// The first uncommitted records of the latest members that left without a stall.
+    left_at: Vec<Record>,
 }
 
 #[derive(Debug)]
@@ -55,13 +60,13 @@ struct Search {
     patience_ms: u64,
 }
 
-/// A member that left after it had stalled.
+/// A member that left with uncommitted records.
 #[derive(Debug)]
 pub(super) struct Departure {
     /// The first records that it had uncommitted.
     pub(super) records: Vec<Record>,
-    /// How long it had committed none of them, in milliseconds.
-    pub(super) stalled_ms: u64,
+    /// How long it had committed none of them, in milliseconds; `None` if it had not stalled.
+    pub(super) stalled_ms: Option<u64>,
     /// Whether its session ran out.
     pub(super) session_expired: bool,
 }
@@ -85,7 +90,11 @@ impl Suspects {
     /// Begins a search, or narrows the one that the member was part of. Returns the record if its slot is set aside now.
     pub(super) fn member_left(&mut self, now_ms: u64, departure: Departure) -> Option<Record> {
         let mut records = departure.records;
+        let next = *records.first()?;
         records.sort_unstable();
+        if departure.stalled_ms.is_none() && !self.is_repeated_exit(next) {
+            return None;
+        }
         let had = |record: &Record| records.binary_search(record).is_ok();
         let at = self
             .searches
@@ -109,9 +118,25 @@ impl Suspects {
             is_set_aside,
             begun_ms: None,
             gone_ms: now_ms,
-            patience_ms: departure.stalled_ms.clamp(SLOW_SEARCH_MS, SLOW_WAIT_MS_MAX),
+            patience_ms: departure
+                .stalled_ms
+                .unwrap_or(0)
+                .clamp(SLOW_SEARCH_MS, SLOW_WAIT_MS_MAX),
         });
         is_set_aside.then_some(first)
+    }
+
+    /// Notes that a member has left without a stall before it committed `next`. Returns whether that record is suspect.
+    fn is_repeated_exit(&mut self, next: Record) -> bool {
+        let is_sought = |search: &Search| search.is_live() && search.records.binary_search(&next).is_ok();
+        if self.left_at.contains(&next) || self.searches.iter().any(is_sought) {
+            return true;
+        }
+        if self.left_at.len() == SLOW_SEARCHES_MAX {
+            self.left_at.remove(0);
+        }
+        self.left_at.push(next);
+        false
     }
 
     /// Returns how far a read may go, for a member that commits every `interval_ms`.

@@ -25,7 +25,7 @@ impl SlowRecords {
             .filter(|suspects| !suspects.is_empty())
     }
 
-    /// Starts or narrows a search after a stalled member has left. Returns the record whose slot is set aside now.
+    /// Starts or narrows a search after a member has left. Returns the record whose slot is set aside now.
     pub(super) fn member_left(
         &mut self,
         now_ms: u64,
@@ -109,7 +109,7 @@ impl Delivery {
         })
     }
 
-    /// Describes the departure of a member from a partition. Returns `None` unless it was stalled there.
+    /// Describes the departure of a member from a partition. Returns `None` unless it has read a slice of it.
     pub(super) fn departure(
         &self,
         group: GroupView<'_>,
@@ -123,7 +123,7 @@ impl Delivery {
         let (split, live) = ownership.split(group, tp)?;
         let flow = self.flows.get(group.id, tp, member_id)?;
         Some(Departure {
-            stalled_ms: flow.stalled_ms(now_ms)?,
+            stalled_ms: flow.stalled_ms(now_ms),
             records: split.in_hand(live, name).take(flow.reach()).collect(),
             session_expired,
         })

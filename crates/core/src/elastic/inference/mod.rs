@@ -1,27 +1,40 @@
 //! Whether the broker may guess that a split would harm an application.
 //!
-//! A group is *declared* while all topics that it subscribes to have `elastic.order=key`. One topic is not enough,
+//! A group is *declared* while no topic that it subscribes to has `elastic.order=auto`. One topic is not enough,
 //! since members use one library for all, and an eager one revokes them together. Each guess below runs only if
-//! [`Inference::of`] returns a value, which it does not for a declared group. The guesses that keep state are in the
-//! part that sees their requests.
+//! [`Inference::of`] returns a value, which it does not for a declared group.
 //!
 //! | the broker guesses that | from | in |
 //! |---|---|---|
 //! | members keep state by partition | the group's id; compacted and changelog topics | `partition_state`, [`exclusion`] |
 //! | members need log offsets | queue mode | [`split_mode`] |
-//! | a client cannot read slices | a library or version that was not tested | `clients::eligibility` |
-//! | members join records across topics | the range assignor | `control::sibling_gate`, `control::lulls` |
-//! | commits cannot cross gaps | commits that stand at a gap | `delivery::gap_stalls` |
-//! | a member has paused, would seek, or stops at an end offset | its Fetch and ListOffsets requests | `steering` |
+//! | members join records across topics | the range assignor | `sibling_gate`, `lulls`, `lull` |
+//! | commits cannot cross gaps | commits that stand at a gap | `gap_stalls`, `gap_marks` |
+//! | a member has paused, would seek, or stops at an end offset | its Fetch and ListOffsets requests | `pauses` |
+//!
+//! `clients::eligibility` takes an [`Inference`] too, to reject libraries that are untested but not known to break.
 
+mod gap_marks;
+mod gap_stalls;
+mod lull;
+mod lulls;
 mod partition_state;
+mod pauses;
+mod sibling_gate;
+
+pub use gap_stalls::GapLimit;
+pub(super) use gap_stalls::GapStalls;
+pub(crate) use lull::{Ration, Surroundings};
+pub(super) use sibling_gate::SiblingGate;
 
 use std::collections::BTreeSet;
+
+use anabranch_wire::slot::SlotRule;
 
 use super::caveats::enable_hint;
 use super::{Mode, RecordOrder};
 use crate::group::Topics;
-use crate::group::model::GroupView;
+use crate::group::model::{GroupView, TopicPartition};
 use crate::ids::TopicId;
 
 /// A group about which the broker has to guess.
@@ -81,4 +94,28 @@ pub(crate) fn exclusion(group: GroupView<'_>, topics: &dyn Topics, topic: TopicI
         return Some(reason);
     }
     Some(Inference::of(group, topics)?.refusal(&reason))
+}
+
+/// Returns the rule for the slots of a new split.
+pub(super) fn declared_slot_rule(group: GroupView<'_>, topics: &dyn Topics, topic: TopicId) -> SlotRule {
+    match topics.record_order(group.id, topic) {
+        RecordOrder::None if Inference::of(group, topics).is_none() => SlotRule::IgnoringKeys,
+        _ => SlotRule::CURRENT,
+    }
+}
+
+/// Returns the rule for the slots of a partition: that of its split, or the one that a split would get.
+pub(crate) fn slot_rule(group: GroupView<'_>, topics: &dyn Topics, tp: TopicPartition) -> SlotRule {
+    match group.split_cursor(tp) {
+        Some(split) => split.slot_rule(),
+        None => declared_slot_rule(group, topics, tp.0),
+    }
+}
+
+/// Returns whether `elastic.order` has changed to or from `none` since a partition was split.
+pub(super) fn has_outdated_slots(group: GroupView<'_>, topics: &dyn Topics, tp: TopicPartition) -> bool {
+    let ignores_keys = |rule| rule == SlotRule::IgnoringKeys;
+    group.split_cursor(tp).is_some_and(|split| {
+        ignores_keys(split.slot_rule()) != ignores_keys(declared_slot_rule(group, topics, tp.0))
+    })
 }

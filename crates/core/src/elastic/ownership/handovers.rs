@@ -107,6 +107,21 @@ impl Handovers {
         }
     }
 
+    /// Takes slots that stay with their owner out of the open moves.
+    pub(super) fn leave_out(&mut self, group: &str, tp: TopicPartition, slots: &SlotSet) {
+        let open = self
+            .groups
+            .get_mut(group)
+            .into_iter()
+            .flat_map(BTreeMap::values_mut);
+        for one in open
+            .flat_map(|handover| &mut handover.moves)
+            .filter(|one| one.tp == tp)
+        {
+            one.slots = one.slots.difference(slots);
+        }
+    }
+
     pub(super) fn forget_group(&mut self, group: &str) {
         self.groups.remove(group);
     }

@@ -9,11 +9,13 @@
 //! - `pending_grants`: slots that a member is to get once no other member can be working on them;
 //! - `placements`: whole partitions that the planner has placed by load;
 //! - `siblings`: which topics of a group are co-partitioned;
+//! - `last_records`: the records that members may still be processing although they have committed them;
+//! - `small_ids`: who has had the few slice ids that JavaScript can represent;
 //! - `handovers`: decisions whose slots have not all arrived.
 //!
 //! Operations:
 //! - `sharers`: which members hold a partition together, and their target assignments;
-//! - `moves`: a member gets or revokes a partition, leaves, or comes back;
+//! - `moves`: a member gets or revokes a partition, leaves, or comes back; `leavers`: its last commit;
 //! - `apply_decision`: the planner's moves; `id_exhaustion`: a partition without a free slice id;
 //! - `id_floors`: offsets never fall for a living member;
 //! - `unsplit`: ending a split while members are at work;
@@ -25,6 +27,8 @@ mod apply_decision;
 mod handovers;
 mod id_exhaustion;
 mod id_floors;
+mod last_records;
+mod leavers;
 mod moves;
 mod pending_grants;
 mod placements;
@@ -35,6 +39,7 @@ mod sharers;
 mod sibling_moves;
 mod siblings;
 mod skipped;
+mod small_ids;
 mod transactions;
 mod unsplit;
 
@@ -46,6 +51,7 @@ pub(super) use placements::{places_by_load, whole_owner};
 pub(crate) use positions::Positions;
 pub(super) use sharers::finish_yields;
 
+use super::inference::declared_slot_rule;
 use super::partition_map::PartitionMap;
 use super::{Change, CommitEvidence};
 use crate::cursor::{self, Divided, Evidence, Fault, Live, Planted, SliceId};
@@ -66,6 +72,8 @@ pub(crate) struct Ownership {
     placements: Placements,
     handovers: Handovers,
     siblings: Siblings,
+    last_records: PartitionMap<last_records::LastRecords>,
+    small_ids: small_ids::SmallIds,
     /// The fault that a simulator has injected into every cursor.
     planted: Planted,
 }
@@ -84,6 +92,8 @@ struct Split {
     set_aside: SlotSet,
     /// The holders with a pending grant that showed no sign of consuming in the latest planning round.
     silent_receivers: Vec<String>,
+    /// The chains whose members have left and may still commit, and until when, in monotonic milliseconds.
+    leavers: BTreeMap<SliceId, u64>,
 }
 
 impl Ownership {
@@ -193,13 +203,16 @@ impl Ownership {
             ids_up_to: largest_usable_id(group.view()),
         };
         let was_split = self.splits.get(group.id, tp).is_some();
+        let reuses_ids = world.ids_up_to != SliceId::LAST && self.reuses_ids(group.id, tp);
         let live = &mut self.split_mut(group.id, tp).live;
         let epoch = group.topics().leader_epoch();
-        let (result, has_changed) =
-            group.edit_cursor(tp, live, world, |step| operations(step.after_restore(epoch)))?;
+        let (result, has_changed) = group.edit_cursor(tp, live, world, |step| {
+            operations(step.after_restore(epoch).with_lowest_ids(reuses_ids))
+        })?;
         if !group.view().is_split(tp) {
             self.splits.remove(group.id, tp);
             if was_split {
+                self.last_records.remove(group.id, tp);
                 self.ended_splits.push((group.id.to_owned(), tp));
             }
         }
@@ -207,10 +220,17 @@ impl Ownership {
             let view = group.view();
             if let (Some(cursor), Some(split)) = (view.split_cursor(tp), self.splits.get_mut(view.id, tp)) {
                 split.floors.observe(view, cursor);
+                self.small_ids.observe(view, tp, cursor);
             }
             self.settle_handovers(group);
         }
         Some(result)
+    }
+
+    /// Splits an unsplit cursor, with the slots that `elastic.order` asks for. Returns whether it did.
+    fn divide(&mut self, group: &mut GroupEdit<'_, '_>, tp: TopicPartition) -> bool {
+        let rule = declared_slot_rule(group.view(), group.topics(), tp.0);
+        self.edit_cursor(group, tp, |edit| edit.divide_by(rule).is_ok()) == Some(true)
     }
 
     /// Starts to track the handover of a decision that was applied.
@@ -235,6 +255,8 @@ impl Ownership {
         self.placements.forget_group(group);
         self.handovers.forget_group(group);
         self.siblings.forget_group(group);
+        self.last_records.remove_group(group);
+        self.small_ids.forget_group(group);
     }
 
     /// Returns the volatile state of a cursor that is split or about to be.

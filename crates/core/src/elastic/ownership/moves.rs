@@ -29,6 +29,7 @@ impl Ownership {
             state.current.epoch,
         );
         for &tp in old.difference(&new) {
+            self.keep_last_slot(group, tp, member_id);
             if group.view().held_chain(tp, member_id).is_some() {
                 self.edit_cursor(group, tp, |edit| edit.give_up(member_id));
                 self.grant_pending(group, tp);
@@ -46,11 +47,17 @@ impl Ownership {
         group: &mut GroupEdit<'_, '_>,
         member_id: &str,
         held: &Current,
+        session_expired: bool,
     ) {
+        self.small_ids
+            .member_removed(group.id, member_id, session_expired);
         self.grants.cancel_member(group.id, member_id);
         self.forget_reader(group.view(), member_id, None);
         for tp in held.partitions() {
             if group.view().is_split(tp) {
+                if !session_expired {
+                    self.expect_last_commit(group, tp, member_id);
+                }
                 self.edit_cursor(group, tp, |edit| edit.dead(member_id));
                 self.grant_pending(group, tp);
             }
@@ -72,6 +79,10 @@ impl Ownership {
 
     /// Forgets which slices a process has read. `successor` is the process that took a static member's place.
     fn forget_reader(&mut self, group: GroupView<'_>, member_id: &str, successor: Option<&str>) {
+        self.last_records.retain(group.id, |tp, records| {
+            records.by_member.remove(member_id);
+            group.sharers(tp).is_some()
+        });
         self.splits.retain(group.id, |tp, split| {
             split.floors.forget_member(member_id);
             // The receivers of a move may still be waiting for their first slice.
@@ -148,7 +159,7 @@ impl Ownership {
         if view.sharers(tp).is_none() {
             group.set_sharers(tp, [(member_id.to_owned(), Sharing::Holds)].into());
         }
-        if self.edit_cursor(group, tp, |edit| edit.divide().is_ok()) != Some(true) {
+        if !self.divide(group, tp) {
             return false;
         }
         self.note_revocation(group.id, tp);
@@ -242,7 +253,7 @@ impl Ownership {
             }
             return;
         }
-        if is_split || self.edit_cursor(group, tp, |edit| edit.divide().is_ok()) == Some(true) {
+        if is_split || self.divide(group, tp) {
             self.split_mut(group.id, tp).was_revoked |= !is_split;
             let slots = self.grantable(group.view(), tp, member_id);
             self.grant(group, tp, member_id, epoch, &slots);

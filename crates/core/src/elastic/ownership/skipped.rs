@@ -84,7 +84,7 @@ impl Ownership {
         let view = group.view();
         let Some((split, live)) = self.split(view, tp) else {
             if view.owners(tp).is_none() && self.has_skip_ahead(view, tp) {
-                self.edit_cursor(group, tp, |edit| edit.divide().is_ok());
+                self.divide(group, tp);
                 return Rebalance::needed_if(group.view().members().next().is_some());
             }
             return self.reassign_unsplit(group, tp);
@@ -167,7 +167,7 @@ impl Ownership {
                 continue;
             }
             if view.owners(tp).is_none() {
-                self.edit_cursor(group, tp, |edit| edit.divide().is_ok());
+                self.divide(group, tp);
             } else if let Some(successor) = successor.filter(|id| view.is_owner(tp, id)) {
                 self.make_whole_slice(group, tp, successor);
             }

@@ -100,6 +100,11 @@ impl SlotCounts {
             .fold(0, |sum, count| sum.saturating_add(*count))
     }
 
+    /// Returns the records of the fullest slot.
+    pub(super) fn most(&self) -> u64 {
+        self.records.iter().copied().max().unwrap_or(0)
+    }
+
     /// Records of some slots.
     pub fn total_of(&self, slots: &SlotSet) -> u64 {
         slots

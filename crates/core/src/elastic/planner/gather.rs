@@ -165,10 +165,37 @@ impl<'a> Gather<'a> {
                 id: id.clone(),
                 drained: member.state == MemberState::Drained,
                 for_ms: self.age(member.since_ms),
+                arrivals: member.progress.arrivals,
             })
             .collect();
         needy.sort_by(|a, b| b.for_ms.cmp(&a.for_ms).then_with(|| a.id.cmp(&b.id)));
         needy
+    }
+
+    /// Returns the busy members that have time for more and may be interrupted, the least loaded first.
+    fn with_spare_capacity(&self) -> Vec<IdleMember> {
+        let is_free = |id: &MemberId, member: &super::MemberView| {
+            self.load(id).0 <= member.progress.usual_uncommitted
+                && !self.served.contains(id)
+                && !self.is_in_a_move(member)
+                && self
+                    .snapshot
+                    .unrevocable
+                    .keys()
+                    .all(|(holder, _, _)| holder != id)
+        };
+        let members = self.snapshot.members.iter();
+        let mut spare: Vec<IdleMember> = members
+            .filter(|(id, member)| member.could_take_work() && !member.is_needy() && is_free(id, member))
+            .map(|(id, member)| IdleMember {
+                id: id.clone(),
+                drained: true,
+                for_ms: 0,
+                arrivals: member.progress.arrivals,
+            })
+            .collect();
+        spare.sort_by_key(|member| member.arrivals);
+        spare
     }
 
     pub(super) fn give_back(
@@ -249,6 +276,7 @@ impl<'a> Gather<'a> {
     /// The next question about dividing; none: there is nobody to divide for.
     pub(super) fn divide(&self, snapshot: &Snapshot) -> Option<DivideInputs> {
         let mut needy = self.needy();
+        needy.extend(self.with_spare_capacity());
         needy.truncate(NEEDY_MAX);
         if needy.is_empty() {
             return None;
@@ -323,7 +351,8 @@ impl<'a> Gather<'a> {
         divided: &DividedView,
     ) -> Option<Inputs> {
         // A topic can become excluded while it is split.
-        let mode = view.excluded.as_ref().map_or(view.settings.mode, |_| Mode::Off);
+        let must_end = view.excluded.is_some() || self.snapshot.ending.contains(&(topic, partition));
+        let mode = if must_end { Mode::Off } else { view.settings.mode };
         let settled = divided.transits.is_empty() && divided.loose.is_empty();
         // Who has gone back to read again is waited for until its commits tell where it is. Where nothing is left to read no
         // commit will come any more, so that a division which is to end would never do.

@@ -5,9 +5,7 @@ use std::cmp::Reverse;
 use super::cut::{Side, deal};
 use super::decision::{Change, How, Kind, Move, Outcome, ShareChange, Why, WhyNot};
 use super::inputs::{GrantInputs, Receiver};
-
-/// How long slots wait for their records to be counted, in milliseconds, before they are given to one member as they are.
-pub(super) const COUNT_WAIT_MS: u64 = 50;
+use crate::limits::COUNT_WAIT_MS;
 
 /// The members among whom the slots are dealt: so many that each part is worth it, and no more sharers than may be.
 pub(super) fn takers(inputs: &GrantInputs) -> Vec<&Receiver> {

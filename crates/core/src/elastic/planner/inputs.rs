@@ -72,7 +72,7 @@ pub struct DivideInputs {
     pub victim: Option<Weights>,
 }
 
-/// A member without work.
+/// A member without work, or with spare capacity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IdleMember {
     /// Who.
@@ -81,6 +81,8 @@ pub struct IdleMember {
     pub drained: bool,
     /// For how long, in milliseconds.
     pub for_ms: u64,
+    /// See [`super::Progress::arrivals`].
+    pub arrivals: u64,
 }
 
 /// A share, or a plain partition, that may be divided.
@@ -121,6 +123,8 @@ pub struct Candidate {
     pub record_us: Option<u64>,
     /// Whether the owner is stalled or overdue with a revocation. Any other candidate then comes first.
     pub is_stalled: bool,
+    /// [`super::Progress::arrivals`] of the owner.
+    pub arrivals: u64,
     /// Commits with progress of the owner.
     pub commits: u64,
     /// The usual time between two of them, in milliseconds.

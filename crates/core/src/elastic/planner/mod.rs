@@ -29,6 +29,7 @@
 //!    The slot of a slow record alone may wait, and a member that stands at one loses its other slots ([`Inputs::Slow`]).
 //! 3. Whole partitions are placed before shares are cut ([`Inputs::Balance`]).
 //! 4. Members without work then get a part of the share with the most records still to be processed ([`Inputs::Divide`]).
+//!    So do members with spare capacity, from an owner that is behind (`load.rs`).
 //!    The partition is revoked from the owner, which gets its own part back. Under [`Handover::Seamless`] slots leave by
 //!    *release* instead, unless most records were delivered already, commits are rare or a fence did not open before.
 //!    `thresholds.rs` says from what size on that pays, and `gather/in_flight.rs` how long a stalled member is waited for.
@@ -50,6 +51,7 @@ mod decision;
 mod gather;
 mod grant;
 mod inputs;
+mod load;
 mod log;
 mod merge;
 mod plan;
@@ -76,6 +78,8 @@ pub use inputs::{
     DivideRules, Facts, FoldInputs, FoldShare, GrantInputs, IdleMember, Inputs, Item, ItemTopic, Load,
     NEEDY_MAX, PartitionRef, PlainInputs, RECEIVERS_MAX, Receiver, ReturnInputs, SlowInputs,
 };
+pub(super) use load::median;
+pub use load::{PartitionTraffic, Workload};
 pub use log::{DecisionLog, Ended, Entry, Noted, Settled};
 pub use plan::{Plan, Uncounted, plan};
 pub use settings::{

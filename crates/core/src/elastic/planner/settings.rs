@@ -44,6 +44,8 @@ pub enum RecordOrder {
     Auto,
     /// The order of each key, and nothing else.
     Key,
+    /// Nothing: records are independent of each other.
+    None,
 }
 
 impl CommitEvidence {
@@ -189,6 +191,7 @@ impl<'a> ElasticKeys<'a> {
     pub(crate) fn order(&self) -> RecordOrder {
         match self.text("elastic.order").trim() {
             "key" => RecordOrder::Key,
+            "none" => RecordOrder::None,
             _ => RecordOrder::Auto,
         }
     }

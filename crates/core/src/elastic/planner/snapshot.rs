@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::counts::SlotCounts;
+use super::load::PartitionTraffic;
 use super::settings::{ElasticSettings, GroupElasticSettings};
 use crate::ids::{Now, Offset, TopicId};
 use crate::slots::SlotSet;
@@ -30,6 +31,10 @@ pub struct Snapshot {
     pub handover_ms: Option<u64>,
     /// Partitions that must not be revoked from a member now, each with the reason, for people.
     pub unrevocable: BTreeMap<(MemberId, TopicId, i32), String>,
+    /// What was measured of each partition.
+    pub traffic: BTreeMap<(TopicId, i32), PartitionTraffic>,
+    /// Partitions whose split has to end because `elastic.order` has changed.
+    pub ending: BTreeSet<(TopicId, i32)>,
     /// The members.
     pub members: BTreeMap<MemberId, MemberView>,
     /// The topics that any of them subscribes to, or that the group has unread records of.
@@ -90,6 +95,12 @@ pub struct Progress {
     pub revoking_since_ms: Option<u64>,
     /// The members that have to revoke before it gets its pending slots.
     pub waits_for: BTreeSet<MemberId>,
+    /// Records that it is expected to get within [`LOAD_HORIZON_MS`](crate::limits::LOAD_HORIZON_MS).
+    pub arrivals: u64,
+    /// So many uncommitted records are no lag: a stream has brought them since its last commit.
+    pub usual_uncommitted: u64,
+    /// Whether it keeps up and has time left, while another member is behind.
+    pub has_spare_capacity: bool,
 }
 
 /// One member.

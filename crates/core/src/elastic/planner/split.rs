@@ -106,7 +106,9 @@ pub(super) fn decide(inputs: &DivideInputs) -> Outcome {
 }
 
 fn change(inputs: &DivideInputs, choice: &Choice, victim: &Candidate, weights: &Weights) -> Change {
-    let mut start = vec![0; choice.served.len() + 1];
+    let receivers = choice.served.iter().filter_map(|at| inputs.needy.get(*at));
+    let mut start = vec![0];
+    start.extend(receivers.map(|receiver| own_load(receiver, victim, weights.total())));
     // What was handed out stays with the owner, unless it gives everything up.
     if let (How::Release, Some(kept)) = (choice.how, start.first_mut()) {
         *kept = victim.handed_out;
@@ -176,6 +178,14 @@ fn change(inputs: &DivideInputs, choice: &Choice, victim: &Candidate, weights: &
         passed_over: passed_over(inputs, choice),
         error: weights.error,
     }
+}
+
+/// Returns what a receiver has to do anyway, in records of a backlog each of which stands for its part of the arrivals.
+fn own_load(receiver: &IdleMember, victim: &Candidate, backlog: u64) -> u64 {
+    let all = u128::from(backlog) + u128::from(victim.arrivals);
+    let load = u128::from(backlog) * u128::from(receiver.arrivals) / all.max(1);
+    // Below a half, so that a revocation always moves something.
+    u64::try_from(load).unwrap_or(u64::MAX).min(backlog / 5 * 2)
 }
 
 /// Larger shares that stood in the way, so that the log says why it was not them.

@@ -98,19 +98,23 @@ impl WhyNot {
                 format!("the topic was just split; the cooldown ends in {left_ms} ms")
             }
             Self::SlicesMax { max } => format!("it already has {max} owners (elastic.slices.max)"),
-            Self::IdsExhausted => {
-                "it has no free slice id; an id is reusable a week after its slice ends. A group with a client \
-                 that may be JavaScript has only 127: if the application uses librdkafka and is not JavaScript, \
-                 set client.software.name=app-librdkafka in every member"
-                    .to_owned()
-            }
+            Self::IdsExhausted => format!(
+                "it has no free slice id above those that its members have had. A group with a client that may be \
+                 JavaScript has only 127: if the application uses librdkafka and is not JavaScript, set \
+                 client.software.name=app-librdkafka in every member. Otherwise restart the oldest members, or {}",
+                enable_hint("GROUP")
+            ),
             // A share of one slot is not counted, and its estimate is far off just when the key is hot.
             Self::HotKey { slot, .. } => format!(
                 "all the owner's records are in slot {} (a hot key), which one member must process in order",
                 slot.get()
             ),
-            Self::Rewound => "the owner went back to earlier records, and has not committed them again".to_owned(),
-            Self::Blind => "after the restart, the broker does not know yet which records were delivered".to_owned(),
+            Self::Rewound => {
+                "the owner went back to earlier records, and has not committed them again".to_owned()
+            }
+            Self::Blind => {
+                "after the restart, the broker does not know yet which records were delivered".to_owned()
+            }
             Self::ChainFull => "the owner has the maximum number of slices until it commits".to_owned(),
             Self::NeverCommits => {
                 "the owner fetches records but does not commit; check whether it is stalled".to_owned()
@@ -141,7 +145,9 @@ fn still_slow(inputs: &SlowInputs) -> String {
         None => format!("{record} waits for a member without other slots of the partition"),
     };
     match inputs.record.suspects {
-        1 => format!("{state}; raise max.poll.interval.ms, or see `anabranch group skip`"),
+        1 => format!(
+            "{state}; raise max.poll.interval.ms, or see `anabranch group skip` if it crashes its consumer"
+        ),
         _ => format!("{state}; raise max.poll.interval.ms"),
     }
 }

@@ -52,6 +52,19 @@ impl Thresholds {
                 thresholds.steal_records = thresholds.steal_records.min(records.max(2));
             }
         }
+        let others = (snapshot.members.len() as u64).saturating_sub(1).max(1);
+        let usual = owner.progress.usual_uncommitted;
+        let is_backlog = |threshold: u64| remaining.saturating_sub(usual) >= threshold;
+        if adaptive.split_records {
+            thresholds.split_records = match is_backlog(thresholds.split_records) {
+                // The revocation costs the same for any number of idle members, so one cut serves them all.
+                true => thresholds.split_records.min((remaining / others).max(2)),
+                false => thresholds.split_records.saturating_add(usual),
+            };
+        }
+        if adaptive.steal_records && !is_backlog(thresholds.steal_records) {
+            thresholds.steal_records = thresholds.steal_records.saturating_add(usual);
+        }
         if adaptive.steal_ms && settings.handover == Handover::Revoke {
             // The receiver takes half of the work, which must outlast the revocations. Each further receiver adds
             // only its own.
@@ -77,10 +90,12 @@ pub(in crate::elastic) fn is_worth_splitting(
 
 /// Returns the median of the members' microseconds per record, or `None` if none has been measured.
 pub(super) fn median_record_us(snapshot: &Snapshot) -> Option<u64> {
-    let measured = snapshot.members.values();
-    let mut measured: Vec<u64> = measured.filter_map(|member| member.progress.record_us).collect();
-    measured.sort_unstable();
-    measured.get(measured.len() / 2).copied()
+    super::median(
+        snapshot
+            .members
+            .values()
+            .filter_map(|member| member.progress.record_us),
+    )
 }
 
 /// Returns the fewest of `remaining` records that are worth one more member at `record_us` microseconds each.

@@ -283,7 +283,7 @@ impl Steering {
 
     /// Returns whether a [`Reassignment`] has given one member all slots, and that member has not fetched them. Until
     /// then they count as in transit: a seamless split would take them away from a member that reads the log.
-    pub(super) fn is_merge_unconfirmed(&self, group: GroupView<'_>, tp: TopicPartition) -> bool {
+    pub(in crate::elastic) fn is_merge_unconfirmed(&self, group: GroupView<'_>, tp: TopicPartition) -> bool {
         let is_unread = group.split_cursor(tp).is_some_and(|split| {
             split.chains().any(|(name, chain)| {
                 group.held_chain(tp, chain.member()).is_some()

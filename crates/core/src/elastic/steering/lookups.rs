@@ -57,7 +57,7 @@ impl Steering {
     }
 
     /// Returns the highest end offset that a member has looked up once, and may stop at.
-    pub(super) fn noted_end(
+    pub(in crate::elastic) fn noted_end(
         &self,
         group: GroupView<'_>,
         member: &Member,

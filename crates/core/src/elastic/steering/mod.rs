@@ -6,7 +6,7 @@
 //! - `readers`: what each connection has fetched and looked up. Fetch and ListOffsets name no member.
 //! - `progress`: what each member was told and has committed.
 //! - `lookups`: end offsets and times that members have looked up.
-//! - `revocation`: whether a partition may be revoked from a member now.
+//! - `signs`: a member's latest requests, for `inference`.
 //! - `fetches`: a member's Fetch outside its slice; `seeks` carries it out. `commits`: a commit outside it, or back in it.
 //! - `lookalikes`: a Fetch that may be a member's. `slice_readers`: other clients that fetch a slice offset.
 //! - `bystanders`: a seek to the end in the other partitions of an eager member.
@@ -20,16 +20,18 @@ mod lookalikes;
 mod lookups;
 mod progress;
 mod readers;
-mod revocation;
 mod seeks;
+mod signs;
 mod slice_readers;
 
 pub(super) use commits::Verdict;
 pub use fetches::Screening;
 pub(crate) use fetches::{FetchContext, Screened};
 pub use readers::{OffsetLookup, PartitionRequest};
+pub(super) use signs::Signs;
 
 use super::clients::Clients;
+use super::delivery::Ramp;
 use crate::cursor::SliceId;
 use crate::group::model::{GroupEdit, Model, TopicPartition};
 use crate::group::state::Current;
@@ -101,6 +103,11 @@ impl Steering {
         if let Some((request, log_end)) = fetch {
             *log_end = request.offset;
         }
+    }
+
+    /// Returns the slow start of a partition on a connection that has fetched it.
+    pub(super) fn ramp(&mut self, connection: Connection, tp: TopicPartition) -> Option<&mut Ramp> {
+        Some(&mut self.readers.get_mut(connection, tp)?.ramp)
     }
 
     pub(crate) fn connection_closed(&mut self, model: &Model, connection: Connection) {

@@ -36,6 +36,8 @@ pub(super) struct Progress {
     pub(super) committed_late: bool,
     pub(super) closed_lookup: ClosedLookup,
     pub(super) fetched: Option<SliceRequest>,
+    /// Until when its latest Fetch of any slice waits or is throttled.
+    pub(super) slice_fetched_ms: u64,
     /// The log offset for which it was last served its slice, and when that Fetch arrived.
     pub(super) redirected: Option<(Offset, u64)>,
     /// The chain that it held unread when a client like it was served the log.

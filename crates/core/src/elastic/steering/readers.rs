@@ -7,6 +7,7 @@ use super::lookalikes::Wait;
 use super::slice_readers::Visit;
 use crate::cursor::{SliceId, SliceOffset};
 use crate::elastic::clients::Clients;
+use crate::elastic::delivery::Ramp;
 use crate::group::model::TopicPartition;
 use crate::group::model::client::ClientSoftware;
 use crate::group::state::Member;
@@ -100,6 +101,7 @@ pub(super) struct Watched {
     /// [`Client::starts`] when the end was last looked up.
     listed_end_at: Option<u64>,
     pub(super) has_listed_time: bool,
+    pub(super) ramp: Ramp,
 }
 
 impl Watched {

@@ -41,14 +41,26 @@ impl Steering {
             return SliceReader::Other;
         };
         let group = fetch.model.view(by.group());
-        // No offset of an unread chain can have left its member.
-        let read = group
-            .held_chain(tp, by.member_id())
-            .filter(|(_, chain)| chain.was_read());
-        let Some((name, chain)) = read.filter(|_| clients.by_connection(connection).all(|shown| shown != by))
+        let held = group.held_chain(tp, by.member_id());
+        let Some((name, chain)) = held.filter(|_| clients.by_connection(connection).all(|shown| shown != by))
         else {
             return SliceReader::Holder(by);
         };
+        // An offset below the slice may be one of an earlier slice with that id.
+        let is_below = chain
+            .slices()
+            .iter()
+            .any(|one| one.id == slice && fetch.at.offset() < one.start);
+        let is_like = group
+            .member(by.member_id())
+            .is_some_and(|state| state.member.client_id == fetch.caller.client_id);
+        if !chain.was_read() {
+            // No other offset of an unread chain can have left its member.
+            return match is_below && (!is_like || fetch.ownership.has_reused_ids(tp)) {
+                true => SliceReader::Other,
+                false => SliceReader::Holder(by),
+            };
+        }
         let before = self.readers.get(connection, tp).and_then(|watched| watched.visit);
         let mut visit = before.filter(|visit| visit.slice == slice).unwrap_or(Visit {
             slice,

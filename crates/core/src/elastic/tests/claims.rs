@@ -138,7 +138,8 @@ fn claim_3_the_operation_runs_at_a_period_though_nothing_happens_in_the_group() 
         world.bench.now.mono_ms,
     );
     assert!(next_ms <= now_ms + 1_000, "the period is a second");
-    world.live(1);
+    // The second round shows that it was a burst, and not the start of a stream.
+    world.live(2);
     assert_eq!(world.kinds(), ["split"]);
 }
 

@@ -5,7 +5,7 @@ use crate::cursor::SliceOffset;
 use crate::elastic::Handover;
 use crate::group::elastic::SliceFetch;
 use crate::ids::Offset;
-use crate::limits::{GAP_TRIAL_STEP, GAPS_CROSSED_MIN};
+use crate::limits::{GAP_MARK_MS, GAP_TRIAL_STEP, GAPS_CROSSED_MIN};
 
 /// A member that reads its slice. "a" has the even offsets and "b" the odd ones, so a gap follows each record.
 struct Reader {
@@ -46,7 +46,10 @@ fn split(interval_ms: u64) -> (World, [Reader; 2]) {
 }
 
 fn split_under(handover: Handover, interval_ms: u64) -> (World, [Reader; 2]) {
-    let mut world = World::uncommitted(&["a", "b"]);
+    split_of(World::uncommitted(&["a", "b"]), handover, interval_ms)
+}
+
+fn split_of(mut world: World, handover: Handover, interval_ms: u64) -> (World, [Reader; 2]) {
     world.bench.topics.elastic.handover = handover;
     world.plan();
     for offset in [50, 75, 100] {
@@ -130,7 +133,8 @@ fn a_group_that_stops_at_the_first_gap_is_named_and_goes_on_unsplit() {
     world.live(3);
     let reason = mark(&world).unwrap();
     assert!(
-        reason.starts_with("member a commits only unbroken runs"),
+        reason.starts_with("member a has been stalled")
+            && reason.contains("as if it commits only unbroken runs"),
         "{reason}"
     );
     assert!(world.is_plain());
@@ -309,4 +313,37 @@ fn a_short_commit_watchdog_does_not_shorten_the_time_of_a_stall() {
     assert_eq!(mark(&world), None);
     world.live(2);
     assert!(mark(&world).is_some());
+}
+
+#[test]
+fn an_outage_soon_after_the_first_split_does_not_mark_a_librdkafka_group() {
+    let (mut world, mut readers) = split_of(World::of_librdkafka(&["a", "b"]), Handover::Revoke, 100);
+    for reader in &mut readers {
+        reader.fetch(&mut world, 500);
+        reader.commit(&mut world, 2, 10);
+        reader.fetch(&mut world, 500);
+        reader.commit(&mut world, 5, 10);
+    }
+    world.live(50);
+    assert_eq!(mark(&world), None);
+}
+
+#[test]
+fn the_mark_for_a_stall_ends_by_itself_or_with_a_declaration() {
+    for declares in [false, true] {
+        let (mut world, mut readers) = split(100);
+        for reader in &mut readers {
+            reader.fetch(&mut world, 500);
+            reader.commit(&mut world, 1, 10);
+        }
+        world.live(12);
+        world.restart();
+        world.live(GAP_MARK_MS / 1_000 - 20);
+        assert!(mark(&world).is_some());
+        if declares {
+            world.declare();
+        }
+        world.live(if declares { 1 } else { 25 });
+        assert_eq!(mark(&world), None);
+    }
 }

@@ -38,7 +38,19 @@ impl World {
 
     /// The same, and nobody has committed anything yet.
     pub(super) fn uncommitted(names: &[&'static str]) -> Self {
+        Self::on(Bench::new(&[("t", 1)]), names)
+    }
+
+    /// The same with members that call themselves plain `librdkafka`, under `revoke`.
+    pub(super) fn of_librdkafka(names: &[&'static str]) -> Self {
         let mut bench = Bench::new(&[("t", 1)]);
+        bench.software = Some(ClientSoftware::new("librdkafka", "2.14.1").unwrap());
+        let mut world = Self::on(bench, names);
+        world.bench.topics.elastic.handover = Handover::Revoke;
+        world
+    }
+
+    pub(super) fn on(mut bench: Bench, names: &[&'static str]) -> Self {
         let key = (bench.topics.id("t"), 0);
         bench.topics.ends.insert(key, 1_000);
         bench.topics.elastic.handover = Handover::Seamless;

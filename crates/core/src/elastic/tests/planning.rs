@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use anabranch_wire::slot::SLOTS;
+use anabranch_wire::slot::{SLOTS, SlotRule};
 
 use super::moves::{World, moved, slot};
 use crate::config::ConsumerGroupSettings;
-use crate::cursor::{SliceId, SliceIdsChange};
+use crate::cursor::{Record, SliceId, SliceIdsChange};
 use crate::elastic::{Entry, MemberState, Mode, SlotCounts};
 use crate::group::elastic::{Counts, SliceFetch};
 use crate::group::model::change::GroupChange;
@@ -27,6 +27,15 @@ impl Counts for Log {
     fn records_from(&self, _: TopicId, _: i32, from: Offset) -> Option<SlotCounts> {
         let records = (from..self.end).map(|offset| (slot(slot_of(offset)), 1));
         Some(SlotCounts::exact(records))
+    }
+
+    fn first_records(&self, _: (TopicId, i32), _: SlotRule) -> Vec<Record> {
+        (0..self.end)
+            .map(|offset| Record {
+                offset,
+                slot: slot(slot_of(offset)),
+            })
+            .collect()
     }
 }
 

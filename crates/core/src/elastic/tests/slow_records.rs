@@ -393,3 +393,29 @@ fn a_search_in_which_no_member_stalls_keeps_a_newcomer_idle_only_for_a_while() {
     }
     assert!(!crew.world.slots("d").is_empty());
 }
+
+#[test]
+fn a_record_that_ends_its_consumers_at_once_holds_up_only_its_slot() {
+    let mut world = World::with_backlog(&["a", "b", "c", "d"], END);
+    world.live(8);
+    let mut crew = Crew {
+        world,
+        slow: Some(SLOW),
+        batches: BTreeMap::new(),
+        done: (0..100).collect(),
+    };
+    for successor in ["e", "f", "g", "h", "i"] {
+        for _ in 0..50 {
+            if crew.at_slow_record().is_none() {
+                crew.run(200);
+            }
+        }
+        if crew.at_slow_record().is_some() {
+            crew.overrun();
+        }
+        crew.world.join(successor);
+    }
+    crew.run(1_000);
+    assert_eq!(crew.waiting(), [slot_of(SLOW)].into());
+    assert!(crew.said().iter().any(|text| text.contains("at offset 3000 ")));
+}

@@ -30,8 +30,11 @@ pub(super) fn fetch_at(bench: &mut Bench, member: &str, key: TopicPartition, off
         arrived_ms: bench.now.mono_ms,
         until_ms: bench.now.mono_ms + 500,
     };
-    let coordinator = &mut bench.coordinator;
-    let (screening, effects) = coordinator.screen_fetch(bench.now, &bench.topics, &fetcher(member), request);
+    let mut caller = fetcher(member);
+    caller.software = bench.software.clone().or(caller.software);
+    let (screening, effects) = bench
+        .coordinator
+        .screen_fetch(bench.now, &bench.topics, &caller, request);
     bench.take(effects);
     screening
 }

@@ -249,7 +249,8 @@ impl<H: Hooks> GroupCoordinator<H> {
         }
         self.restart_session(now.mono_ms, group, id);
         self.report_ownership(step, group, id, OwnershipReport::Heartbeat);
-        if self.must_rejoin(group, id) || self.delays_hand_back(step.topics, group, id) {
+        let must_rejoin = self.must_rejoin(group, id) || self.delays_hand_back(step.topics, group, id);
+        if must_rejoin && !self.hooks.defers_rejoin(self.model.view(group), id, now.mono_ms) {
             self.tell_to_rejoin(now.mono_ms, group, id);
             return ErrorCode::RebalanceInProgress;
         }

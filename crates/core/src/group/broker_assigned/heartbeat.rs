@@ -156,7 +156,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         if let Some(held_ms) = self.held_ms(step.now.mono_ms, &id, request) {
             self.restart_session(step.now.mono_ms, group, &id);
             let mut answer = self.answer(step.topics, (group, &id), false, request)?;
-            answer.heartbeat_interval_ms = answer.heartbeat_interval_ms.min(held_ms);
+            answer.heartbeat_interval_ms = self.interval_ms(step.topics, (group, &id), held_ms);
             return Ok(answer);
         }
         let owned = request.owned.as_ref().map(|owned| to_partitions(owned));
@@ -333,15 +333,10 @@ impl<H: Hooks> GroupCoordinator<H> {
                 .map(|(topic, held)| (*topic, held.keys().copied().collect()))
                 .collect()
         });
-        let configured_ms = self.timings(group).heartbeat_interval_ms;
         Ok(ConsumerHeartbeatAnswer {
             member_id: id.to_owned(),
             member_epoch: state.current.epoch,
-            heartbeat_interval_ms: self.hooks.heartbeat_interval_ms(
-                self.model.view(group),
-                topics,
-                configured_ms,
-            ),
+            heartbeat_interval_ms: self.interval_ms(topics, (group, id), i32::MAX),
             assignment,
         })
     }

@@ -53,7 +53,7 @@ impl<H: Hooks> GroupCoordinator<H> {
             .and_then(|()| self.may_commit(request))
             .and_then(|right| self.check_held(topics, request, right));
         if let Err(error) = right {
-            return (answer_all(request, error), step.effects);
+            return (self.reject(&mut step, request, error), step.effects);
         }
         self.commit_keeps_session(now, request);
         self.seen(&mut step, caller, &request.group_id, &request.member_id);
@@ -103,6 +103,32 @@ impl<H: Hooks> GroupCoordinator<H> {
         }
         self.settle_new_readers(&mut step);
         (answer, step.effects)
+    }
+
+    /// Gives all partitions an error, except those in which the hooks take the commit of a member that has just left.
+    fn reject(&mut self, step: &mut Step<'_>, request: &OffsetCommit, error: ErrorCode) -> CommitAnswer {
+        let mut answer = answer_all(request, error);
+        if error != ErrorCode::UnknownMemberId
+            || !request.member_id.is_empty()
+            || request.generation_or_epoch < 0
+        {
+            return answer;
+        }
+        let mut group = self.model.edit(step, &request.group_id);
+        for ((topic, partitions), (_, answered)) in request.topics.iter().zip(&mut answer) {
+            let Some(topic) = find(group.topics(), topic).map(|topic| topic.id) else {
+                continue;
+            };
+            for (one, (_, code)) in partitions.iter().zip(answered) {
+                if self
+                    .hooks
+                    .commit_without_member(&mut group, (topic, one.partition), one.offset)
+                {
+                    *code = ErrorCode::None;
+                }
+            }
+        }
+        answer
     }
 
     /// Whether the sender may commit at all.

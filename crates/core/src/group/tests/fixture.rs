@@ -66,6 +66,8 @@ pub(crate) struct Bench {
     pub(crate) journal: Vec<GroupChange>,
     pub(crate) replies: Vec<Reply>,
     pub(crate) notices: Vec<Notice>,
+    /// The library of KIP-848 members, if not that of [`Bench::caller`].
+    pub(crate) software: Option<crate::group::elastic::ClientSoftware>,
     ids: u64,
     tokens: u64,
 }
@@ -94,6 +96,7 @@ impl Bench {
             journal: Vec::new(),
             replies: Vec::new(),
             notices: Vec::new(),
+            software: None,
             ids: 0,
             tokens: 0,
         }
@@ -290,7 +293,8 @@ impl Bench {
         &mut self,
         request: &ConsumerHeartbeat,
     ) -> Result<ConsumerHeartbeatAnswer, Refused> {
-        let (fresh, caller) = (self.fresh(), Self::caller_of(&request.member_id));
+        let (fresh, mut caller) = (self.fresh(), Self::caller_of(&request.member_id));
+        caller.software = self.software.clone().or(caller.software);
         let (answer, effects) =
             self.coordinator
                 .consumer_heartbeat(self.now, &self.topics, fresh, &caller, request);

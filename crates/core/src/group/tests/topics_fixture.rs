@@ -26,6 +26,8 @@ pub(crate) struct TestTopics {
     pub(crate) splits_transactional: Option<bool>,
     /// Topics with `elastic.order=key`.
     pub(crate) declared: Vec<TopicId>,
+    /// Whether those have `none` instead.
+    pub(crate) needs_no_order: bool,
     made: u8,
 }
 
@@ -107,6 +109,7 @@ impl Topics for TestTopics {
     }
     fn record_order(&self, _: &str, topic: TopicId) -> crate::elastic::RecordOrder {
         match self.declared.contains(&topic) {
+            true if self.needs_no_order => crate::elastic::RecordOrder::None,
             true => crate::elastic::RecordOrder::Key,
             false => crate::elastic::RecordOrder::Auto,
         }

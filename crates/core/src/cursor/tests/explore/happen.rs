@@ -273,6 +273,9 @@ impl Scene {
     }
 
     fn commit(&mut self, setting: &Setting, at: usize, epoch: i32, to: Position) {
+        if setting.leavers_commit && self.clients[at].role == Role::Out {
+            self.step(setting, |step| step.commit_of_leaver(to));
+        }
         let chain = self.divided().chain_with(to.slice).map(|(name, _)| name);
         if let Some(name) = chain.filter(|_| setting.rewinds)
             && self

@@ -65,6 +65,10 @@ pub(super) struct Setting {
     pub(super) txn_fault: Option<TxnFault>,
     /// Whether a former owner stops answering before its successor reads the end of the log.
     pub(super) has_lease: bool,
+    /// Whether a retired id is used again as soon as no client can fetch it.
+    pub(super) reuses_ids: bool,
+    /// Whether a commit that arrives after its member has left moves the dead chain.
+    pub(super) leavers_commit: bool,
 }
 
 /// How often what may go wrong does.
@@ -141,6 +145,8 @@ impl Setting {
             asks_after_abort: false,
             txn_fault: None,
             has_lease: true,
+            reuses_ids: false,
+            leavers_commit: false,
         }
     }
 
@@ -259,10 +265,32 @@ impl Scene {
             evidence: setting.evidence,
             ids_up_to: SliceId::LAST,
         };
+        if setting.reuses_ids {
+            self.release_ids();
+        }
         let mut step = Step::new(&mut self.cursor, &mut self.live, &mut self.ids, world);
-        let result = act(&mut step);
+        let result = act(step.with_lowest_ids(setting.reuses_ids));
         let _ = step.finish();
         result
+    }
+
+    /// Ends the rest of the ids at which no client stands. Commits with them may still be on their way.
+    fn release_ids(&mut self) {
+        let is_fetched = |id: SliceId| {
+            let places = self.clients.iter().flat_map(|client| {
+                let answers = client.answers.iter().map(|answer| &answer.end);
+                client.position.iter().chain(&client.fetches).chain(answers)
+            });
+            places.map(|place| place.slice).any(|slice| slice == id)
+        };
+        let all = (1..=self.ids.largest_used().map_or(0, SliceId::get)).filter_map(SliceId::new);
+        let ids = all
+            .filter(|id| matches!(self.ids.get(*id), Some(IdUse::Retired { .. })) && !is_fetched(*id))
+            .collect();
+        self.ids.apply(&SliceIdsChange::Retired {
+            ids,
+            at_ms: i64::MIN / 2,
+        });
     }
 
     pub(super) fn divided(&self) -> &Divided {

@@ -66,6 +66,14 @@ pub(super) fn small() -> Vec<Named> {
         ("takeover, revoke, 1 record", taken_over_and_revoked()),
         ("revoke, 2 records", revoking(|s| s.log = &[0, 1])),
         (
+            "revoke, ids are used again, 1 record",
+            revoking(|s| (s.log, s.slots, s.reuses_ids, s.budget.leaves) = (&[0], 1, true, 1)),
+        ),
+        (
+            "revoke, a commit after leaving, 1 record",
+            revoking(|s| (s.log, s.slots, s.leavers_commit, s.budget.leaves) = (&[0], 1, true, 1)),
+        ),
+        (
             "revoke, seek to the end on assignment, 1 record",
             revoking(|s| (s.log, s.slots, s.budget.end_seeks) = (&[0], 1, 1)),
         ),

@@ -124,3 +124,24 @@ fn walks_with_handover_by_revocation() {
         &setting(Evidence::Previous, 2, true).revoking(),
     );
 }
+
+#[test]
+fn walks_with_ids_that_are_used_again_and_with_commits_after_leaving() {
+    let base = || setting(Evidence::Previous, 1, false);
+    for (name, base) in [("seamless", base()), ("revoke", base().revoking())] {
+        walks(
+            &format!("{name}, ids used again"),
+            &Setting {
+                reuses_ids: true,
+                ..base.clone()
+            },
+        );
+        walks(
+            &format!("{name}, commits after leaving"),
+            &Setting {
+                leavers_commit: true,
+                ..base
+            },
+        );
+    }
+}

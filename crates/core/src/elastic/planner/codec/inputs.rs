@@ -18,6 +18,32 @@ const PLAIN: u8 = 1;
 const STALLED: u8 = 2;
 const TIMED: u8 = 4;
 
+/// Flag of a receiver: it has drained what it holds.
+const DRAINED: u8 = 1;
+
+/// Flag of both, from format 4 on: the expected arrivals follow the flags.
+const ARRIVALS: u8 = 8;
+
+fn put_flags(w: &mut Writer, flags: u8, arrivals: u64) {
+    if arrivals == 0 {
+        w.e.u8(flags);
+    } else {
+        w.e.u8(flags | ARRIVALS);
+        w.e.uvar(arrivals);
+    }
+}
+
+fn get_flags(r: &mut Reader<'_>, known: u8, what: &'static str) -> Read<(u8, u64)> {
+    let flags = r.d.u8()?;
+    if flags & !(known | ARRIVALS) != 0 {
+        return Err(r.unknown(what, flags));
+    }
+    match (flags & ARRIVALS != 0).then(|| r.d.uvar()).transpose()? {
+        Some(0) => Err(r.unknown(what, flags)),
+        arrivals => Ok((flags, arrivals.unwrap_or(0))),
+    }
+}
+
 pub(super) fn put(w: &mut Writer, inputs: &Inputs) {
     match inputs {
         Inputs::Divide(inputs) => {
@@ -92,7 +118,7 @@ fn put_divide(w: &mut Writer, inputs: &DivideInputs) {
     w.e.bool(inputs.paused);
     w.list(&inputs.needy, |w, needy| {
         w.name(&needy.id);
-        w.e.bool(needy.drained);
+        put_flags(w, u8::from(needy.drained), needy.arrivals);
         w.e.uvar(needy.for_ms);
     });
     w.list(&inputs.candidates, put_candidate);
@@ -104,9 +130,12 @@ fn get_divide(r: &mut Reader<'_>) -> Read<DivideInputs> {
     Ok(DivideInputs {
         paused: r.d.bool()?,
         needy: r.list(|r| {
+            let id = r.name()?;
+            let (flags, arrivals) = get_flags(r, DRAINED, "the flags of a receiver")?;
             Ok(IdleMember {
-                id: r.name()?,
-                drained: r.d.bool()?,
+                id,
+                arrivals,
+                drained: flags & DRAINED != 0,
                 for_ms: r.d.uvar()?,
             })
         })?,
@@ -121,7 +150,8 @@ fn put_candidate(w: &mut Writer, candidate: &Candidate) {
     w.name(&candidate.owner);
     let flag = |flag: u8, is_set: bool| if is_set { flag } else { 0 };
     let is_timed = candidate.record_us.is_some();
-    w.e.u8(flag(PLAIN, candidate.plain) | flag(STALLED, candidate.is_stalled) | flag(TIMED, is_timed));
+    let flags = flag(PLAIN, candidate.plain) | flag(STALLED, candidate.is_stalled) | flag(TIMED, is_timed);
+    put_flags(w, flags, candidate.arrivals);
     if let Some(record_us) = candidate.record_us {
         w.e.uvar(record_us);
     }
@@ -153,10 +183,7 @@ fn put_candidate(w: &mut Writer, candidate: &Candidate) {
 fn get_candidate(r: &mut Reader<'_>) -> Read<Candidate> {
     let of = get_partition(r)?;
     let owner = r.name()?;
-    let flags = r.d.u8()?;
-    if flags & !(PLAIN | STALLED | TIMED) != 0 {
-        return Err(r.unknown("the flags of a candidate", flags));
-    }
+    let (flags, arrivals) = get_flags(r, PLAIN | STALLED | TIMED, "the flags of a candidate")?;
     let record_us = (flags & TIMED != 0).then(|| r.d.uvar()).transpose()?;
     let (remaining, handed_out, slots) = (r.d.uvar()?, r.d.uvar()?, r.u32()?);
     let (hottest, precision) = (r.opt(get_hottest)?, get_precision(r)?);
@@ -171,6 +198,7 @@ fn get_candidate(r: &mut Reader<'_>) -> Read<Candidate> {
         plain: flags & PLAIN != 0,
         is_stalled: flags & STALLED != 0,
         record_us,
+        arrivals,
         remaining,
         handed_out,
         slots,

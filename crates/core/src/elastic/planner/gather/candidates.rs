@@ -124,8 +124,13 @@ impl<'a> Gather<'a> {
             in_transit = self.is_in_transit(place, settings.handover, (view, divided), holding.owner);
             now_sharing = sharers(divided);
         }
+        let is_behind = owner.is_some_and(|owner| owner.progress.is_behind);
         let subscribes = |needy: &IdleMember| {
-            let member = self.snapshot.members.get(&needy.id);
+            let member = self
+                .snapshot
+                .members
+                .get(&needy.id)
+                .filter(|member| is_behind || member.is_needy());
             needy.id != *holding.owner && member.is_some_and(|member| member.topics.contains(&holding.topic))
         };
         let is_stalled = is_unresponsive(self.snapshot, holding.owner);
@@ -162,6 +167,7 @@ impl<'a> Gather<'a> {
             rate: owner.and_then(|owner| owner.rate),
             record_us: owner.and_then(|owner| owner.progress.record_us),
             is_stalled,
+            arrivals: owner.map_or(0, |owner| owner.progress.arrivals),
             commits: commits.seen,
             commit_interval_ms: commits.interval_ms,
             uncommitted_for_ms: uncommitted.map(|since| self.age(commits.last_ms.unwrap_or(0).max(since))),
@@ -189,12 +195,16 @@ impl<'a> Gather<'a> {
         let owner = self.snapshot.members.get(holding.owner).map(|owner| owner.state);
         let share = holding.share;
         let partition = holding.view.partitions.get(&holding.partition);
+        let is_ending = self.snapshot.ending.contains(&(holding.topic, holding.partition));
         Facts {
             excluded: holding
                 .view
                 .excluded
                 .clone()
-                .or_else(|| partition?.excluded.clone()),
+                .or_else(|| partition?.excluded.clone())
+                .or_else(|| {
+                    is_ending.then(|| "elastic.order has changed, so this split ends first".to_owned())
+                }),
             ineligible: self.ineligible(holding.topic),
             owner_absent: matches!(owner, None | Some(MemberState::Leaving | MemberState::Away)),
             in_transit,

@@ -125,6 +125,7 @@ impl<'a> Gather<'a> {
             let member = member.filter(|member| member.state == MemberState::Busy && is_free(member));
             **id != victim.owner
                 && !self.served.contains(*id)
+                && inputs.needy.iter().all(|listed| listed.id != **id)
                 && member.is_some_and(|member| is_finishing(self.snapshot, member, self.load(id).0))
         };
         let before = inputs.needy.len();
@@ -138,6 +139,11 @@ impl<'a> Gather<'a> {
                 id: id.clone(),
                 drained: true,
                 for_ms: 0,
+                arrivals: self
+                    .snapshot
+                    .members
+                    .get(id)
+                    .map_or(0, |member| member.progress.arrivals),
             });
         }
         inputs.needy.len() > before

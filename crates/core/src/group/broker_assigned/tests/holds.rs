@@ -41,11 +41,11 @@ pub(super) fn reading_t() -> (Bench, i32) {
 fn librdkafka_is_not_told_to_revoke_between_its_calls_of_subscribe() {
     let (mut bench, epoch) = reading_t();
     let first = send(&mut bench, &subscribe(epoch, "u"));
-    assert_eq!((first.assignment, first.heartbeat_interval_ms), (None, 200));
+    assert_eq!((first.assignment, first.heartbeat_interval_ms), (None, 1_000));
     bench.pass(50);
     for request in [subscribe(epoch, "v"), alive("a", epoch, None)] {
         let held = send(&mut bench, &request);
-        assert_eq!((held.assignment, held.heartbeat_interval_ms), (None, 150));
+        assert_eq!((held.assignment, held.heartbeat_interval_ms), (None, 1_000));
     }
     bench.pass(150);
     let told = send(&mut bench, &alive("a", epoch, None));

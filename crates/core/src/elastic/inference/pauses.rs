@@ -1,22 +1,20 @@
-//! Whether a partition may be revoked from a member now.
+//! Whether a member has paused, and whether a partition may be revoked from it now.
 //!
 //! A revocation that Kafka would not have made must not change what the application does. It would cancel a
 //! `pause()`, repeat a seek, and change the offsets that a job compares with an end offset.
 
 use std::collections::BTreeSet;
 
-use super::Steering;
+use super::Inference;
 use crate::cursor::Fault;
 use crate::elastic::clients::Clients;
 use crate::elastic::ownership::Ownership;
 use crate::elastic::planner::is_unresponsive;
+use crate::elastic::steering::{Signs, Steering};
 use crate::elastic::{Handover, MemberState, MemberView, Reading, Snapshot};
 use crate::group::model::{GroupView, TopicPartition};
 use crate::group::state::{self, Member};
 use crate::limits::CONSUMING_SIGN_MS;
-
-/// How long a client may take to repeat a Fetch that has waited in vain, in milliseconds.
-const REFETCH_MS: u64 = 250;
 
 const MAY_HAVE_PAUSED: &str = "it is not fetching or committing, so it may have paused the partition, \
     and a revocation would cancel the pause";
@@ -26,16 +24,6 @@ const STEERS: &str = "it did not start at the committed offset after its last as
     position elsewhere and would seek again";
 const NOTED_END: &str = "a member has looked up the end offset once and may stop there, which the offsets of a \
     slice would make it do early; `anabranch group split` splits all the same";
-
-/// What the requests of one member show about one partition.
-struct Signs {
-    /// A Fetch is waiting or has just arrived.
-    is_fetching: bool,
-    /// It has fetched before, and has committed all that was delivered.
-    is_drained: bool,
-    /// Its connection fetches other partitions, and not this one.
-    is_left_out: bool,
-}
 
 /// Everything that signs are read from.
 #[derive(Clone, Copy)]
@@ -49,17 +37,17 @@ struct Sources<'a> {
     fresh_ms: u64,
 }
 
-impl Steering {
+impl Inference<'_> {
     /// Returns the holders that wait for more slots and may have paused since these were decided.
     pub(crate) fn silent_receivers(
-        &self,
-        group: GroupView<'_>,
-        (clients, ownership): (&Clients, &Ownership),
+        self,
+        (clients, ownership, steering): (&Clients, &Ownership, &Steering),
         now_ms: u64,
         interval_ms: u64,
     ) -> Vec<(TopicPartition, String)> {
+        let group = self.group;
         let sources = Sources {
-            steering: self,
+            steering,
             group,
             clients,
             ownership,
@@ -68,34 +56,43 @@ impl Steering {
         };
         let mut waiting = ownership.waiting_holders(group);
         waiting.retain(|(tp, member_id)| {
-            group.member(member_id).is_some_and(|state| {
-                !sources.is_consuming(&state.member, *tp, &sources.signs(&state.member, *tp))
-            })
+            group
+                .member(member_id)
+                .is_some_and(|state| !sources.is_consuming(&sources.signs(&state.member, *tp)))
         });
         waiting
     }
 
     /// Adds to a snapshot which partitions must not be revoked, and which members must get no slots because they may have paused.
     pub(crate) fn annotate(
-        &self,
-        group: GroupView<'_>,
-        (clients, ownership): (&Clients, &Ownership),
+        self,
+        (clients, ownership, steering): (&Clients, &Ownership, &Steering),
         snapshot: &mut Snapshot,
     ) {
-        // Without a member that needs work, slots that need an owner or slices to merge, the planner revokes nothing.
-        let unowned = with_unowned_slots(snapshot);
-        if unowned.is_empty() && !snapshot.members.values().any(MemberView::is_needy) && !may_merge(snapshot)
-        {
-            return;
-        }
+        let group = self.group;
         let sources = Sources {
-            steering: self,
+            steering,
             group,
             clients,
             ownership,
             now_ms: snapshot.now.mono_ms,
             fresh_ms: fresh_ms(snapshot.settings.interval_ms),
         };
+        for member in group.members().map(|state| &state.member) {
+            if sources.has_stopped_fetching(member, snapshot)
+                && let Some(view) = snapshot.members.get_mut(&member.member_id)
+            {
+                view.state = MemberState::Paused;
+            }
+        }
+        // Without a member that needs work, slots that need an owner or slices to merge, the planner revokes nothing.
+        let unowned = with_unowned_slots(snapshot);
+        if unowned.is_empty()
+            && !snapshot.members.values().any(MemberView::could_take_work)
+            && !may_merge(snapshot)
+        {
+            return;
+        }
         for state in group.members() {
             let member = &state.member;
             let held: Vec<(TopicPartition, Signs)> = state::partitions_of(&state.current.assigned)
@@ -108,9 +105,8 @@ impl Steering {
             {
                 view.state = MemberState::Paused;
             }
-            let is_silent = |(tp, signs): &(TopicPartition, Signs)| {
-                unowned.contains(tp) && !sources.is_consuming(member, *tp, signs)
-            };
+            let is_silent =
+                |(tp, signs): &(TopicPartition, Signs)| unowned.contains(tp) && !sources.is_consuming(signs);
             if let Some(view) = snapshot.members.get_mut(&member.member_id)
                 && view.takes()
                 && held.iter().any(is_silent)
@@ -120,7 +116,7 @@ impl Steering {
             let revokes_all = !member.is_cooperative();
             let is_paused_alone = |signs: &Signs| has_paused(signs) && signs.is_left_out;
             let paused_one = held.iter().any(|(_, signs)| is_paused_alone(signs));
-            let steers_one = revokes_all && held.iter().any(|(tp, _)| sources.steers(member, *tp));
+            let steers_one = revokes_all && held.iter().any(|(tp, signs)| sources.steers(member, *tp, signs));
             for (tp, signs) in &held {
                 let has_records = |tp: &TopicPartition| {
                     let partition = snapshot
@@ -137,8 +133,8 @@ impl Steering {
                     // It would be revoked together with a co-partitioned one that has a backlog.
                     () if !has_backlog && is_paused_alone(signs) => MAY_HAVE_PAUSED,
                     () if !has_backlog => continue,
-                    () if steers_one || sources.steers(member, *tp) => STEERS,
-                    () if !sources.is_consuming(member, *tp, signs) => MAY_HAVE_PAUSED,
+                    () if steers_one || sources.steers(member, *tp, signs) => STEERS,
+                    () if !sources.is_consuming(signs) => MAY_HAVE_PAUSED,
                     () if revokes_all && paused_one => PAUSED_OTHER,
                     () => continue,
                 };
@@ -147,9 +143,12 @@ impl Steering {
             }
         }
         sources.annotate_noted_ends(snapshot);
+        for reason in snapshot.unrevocable.values_mut() {
+            *reason = self.refusal(reason);
+        }
         for (&topic, view) in &mut snapshot.topics {
             for (&partition, state) in &mut view.partitions {
-                state.awaits_yield |= self.is_merge_unconfirmed(group, (topic, partition));
+                state.awaits_yield |= steering.is_merge_unconfirmed(group, (topic, partition));
             }
         }
     }
@@ -196,62 +195,58 @@ fn with_unowned_slots(snapshot: &Snapshot) -> BTreeSet<TopicPartition> {
 
 impl Sources<'_> {
     fn signs(self, member: &Member, tp: TopicPartition) -> Signs {
-        let chain = self.group.held_chain(tp, &member.member_id).map(|(name, _)| name);
-        let positions = self.ownership.positions(self.group);
-        let mut signs = Signs {
-            is_fetching: false,
-            is_drained: false,
-            is_left_out: false,
+        self.steering
+            .signs(self.group, self.ownership, member, tp, self.now_ms)
+    }
+
+    /// Returns whether a member has left all its slices with records unfetched for `elastic.watchdog.fetch.ms`.
+    /// One with uncommitted records does not count: clients fetch only what they have room for.
+    fn has_stopped_fetching(self, member: &Member, snapshot: &Snapshot) -> bool {
+        let id = &member.member_id;
+        let Some(view) = snapshot
+            .members
+            .get(id)
+            .filter(|view| view.state == MemberState::Busy)
+        else {
+            return false;
         };
-        let mut latest_ms = None;
-        for (reader, watched) in self.steering.readers.like(member, tp) {
-            let Some((request, log_end)) = watched.fetch else {
-                continue;
+        let assigned = self
+            .group
+            .member(id)
+            .map(|state| state::partitions_of(&state.current.assigned));
+        let mut with_records = assigned.into_iter().flatten().filter_map(|tp| {
+            let topic = snapshot.topics.get(&tp.0)?;
+            let partition = topic.partitions.get(&tp.1)?;
+            let Reading::Divided(split) = &partition.reading else {
+                return (partition.remaining() > 0).then_some(false);
             };
-            let is_own = match chain {
-                Some(_) => watched.chain == chain,
-                None => request.offset <= log_end,
+            let slice = split.shares.get(id).filter(|slice| slice.remaining > 0)?;
+            let silent_ms = || {
+                self.now_ms
+                    .saturating_sub(self.signs(member, tp).slice_fetched_ms.max(view.since_ms))
             };
-            if !is_own {
-                continue;
-            }
-            // A request for a log offset waits only at the end of the log. One for a slice may wait anywhere.
-            let waits = chain.is_some() || request.offset >= log_end;
-            signs.is_fetching |= self.now_ms <= request.arrived_ms.saturating_add(CONSUMING_SIGN_MS)
-                || (waits && self.now_ms <= request.until_ms.saturating_add(REFETCH_MS));
-            if latest_ms < Some(request.arrived_ms) {
-                latest_ms = Some(request.arrived_ms);
-                signs.is_left_out = reader.fetched_ms > request.arrived_ms;
-                signs.is_drained = match chain {
-                    Some(chain) => positions.uncommitted(tp, chain) == 0,
-                    None => request.offset >= log_end || positions.lowest(tp) >= Some(log_end),
-                };
-            }
-        }
-        signs
+            let should_fetch = slice.handed_out == 0 && !slice.blind && !partition.awaits_yield;
+            Some(should_fetch && silent_ms() >= topic.settings.watchdog_fetch_ms)
+        });
+        with_records.next() == Some(true) && with_records.all(|is_unfetched| is_unfetched)
     }
 
     /// Returns whether a member fetches a partition, or still works through what it has fetched.
-    fn is_consuming(self, member: &Member, tp: TopicPartition, signs: &Signs) -> bool {
+    fn is_consuming(self, signs: &Signs) -> bool {
         if self.ownership.is_planted(Fault::PauseIgnored) {
             return true;
         }
-        let progress = self.steering.progress.get(self.group.id, tp, &member.member_id);
-        let advanced_ms = progress.and_then(|progress| progress.advanced_ms);
-        let has_advanced =
-            advanced_ms.is_some_and(|at_ms| self.now_ms <= at_ms.saturating_add(self.fresh_ms));
+        let has_advanced = signs
+            .advanced_ms
+            .is_some_and(|at_ms| self.now_ms <= at_ms.saturating_add(self.fresh_ms));
         signs.is_fetching || (has_advanced && !signs.is_drained)
     }
 
     /// Returns whether the owner of an unsplit partition went elsewhere than to its committed offset.
-    fn steers(self, member: &Member, tp: TopicPartition) -> bool {
-        let (group, member_id) = (self.group.id, &member.member_id);
-        let progress = self.steering.progress.get(group, tp, member_id);
-        let has_read = progress.is_some_and(|progress| progress.advanced_ms.is_some());
-        let went_elsewhere = progress.is_some_and(|progress| progress.unused_start.is_some());
+    fn steers(self, member: &Member, tp: TopicPartition, signs: &Signs) -> bool {
         !self.group.is_split(tp)
-            && has_read
-            && (went_elsewhere || self.clients.has_not_asked(group, member_id, tp))
+            && signs.advanced_ms.is_some()
+            && (signs.has_unused_start || self.clients.has_not_asked(self.group.id, &member.member_id, tp))
     }
 
     /// Goes by the planner's holders: one that is in a rebalance may not have the partition at the moment.

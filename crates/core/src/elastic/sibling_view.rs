@@ -24,6 +24,11 @@ pub(super) fn combine<'a>(snapshot: &'a mut Snapshot, set: &[TopicId]) -> Option
             .entry((member_id, *first, partition))
             .or_insert(reason);
     }
+    let ending = snapshot
+        .ending
+        .extract_if(.., |(topic, _)| others.contains(topic));
+    let ending: Vec<_> = ending.map(|(_, partition)| (*first, partition)).collect();
+    snapshot.ending.extend(ending);
     let others: Vec<TopicView> = others
         .iter()
         .filter_map(|id| snapshot.topics.remove(id))

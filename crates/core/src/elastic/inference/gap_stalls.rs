@@ -10,7 +10,7 @@
 //! | most gaps crossed by a member | the group is stalled when these stand at a gap | for at least |
 //! |---|---|---|
 //! | 0 | any member | [`GAP_STALL_MS_MIN`] |
-//! | below [`GAPS_CROSSED_MIN`] | all members with uncommitted records, two or more | the same if they commit often |
+//! | below [`GAPS_CROSSED_MIN`] | all members with uncommitted records, two or more | the same if they use Java and commit often, else as below |
 //! | 1 or more | a member that has crossed none | `elastic.watchdog.commit.ms` |
 //!
 //! No limit is below [`GAP_STALL_MS_MIN`]. A member that fell silent with its commits may be dead, and is not stalled.
@@ -25,9 +25,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Delivery;
+use super::gap_marks::{AT_GAP, GapMark};
 use crate::cursor::{Chain, ChainState, Divided, Live, Position, ReadPlan, SliceId};
-use crate::elastic::clients::Certain;
+use crate::elastic::clients::{Certain, Family};
 use crate::elastic::inference::Inference;
 use crate::elastic::ownership::Ownership;
 use crate::elastic::{Handover, Snapshot};
@@ -35,7 +35,8 @@ use crate::group::hooks::Rebalance;
 use crate::group::model::{GroupEdit, TopicPartition};
 use crate::ids::{Offset, TopicId};
 use crate::limits::{
-    GAP_STALL_MS_MIN, GAP_TRIAL_INTERVAL_MS_MAX, GAP_TRIAL_STEP, GAP_TRIAL_WAIT_MS_MIN, GAPS_CROSSED_MIN,
+    COMMIT_INTERVAL_ASSUMED_MS, GAP_STALL_MS_MIN, GAP_TRIAL_INTERVAL_MS_MAX, GAP_TRIAL_STEP,
+    GAP_TRIAL_WAIT_MS_MIN, GAPS_CROSSED_MIN,
 };
 
 /// How many gaps in its offsets a Fetch response may span.
@@ -62,7 +63,7 @@ impl GapLimit {
 
 /// What is known of how each group commits at gaps.
 #[derive(Debug, Default)]
-pub(super) struct GapStalls {
+pub(in crate::elastic) struct GapStalls {
     groups: BTreeMap<String, GroupGaps>,
 }
 
@@ -75,6 +76,7 @@ struct GroupGaps {
     heard_ms: BTreeMap<String, u64>,
     /// The topics in which members get no limit, as of the latest planning round.
     unlimited: BTreeSet<TopicId>,
+    mark: GapMark,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -96,7 +98,7 @@ struct ChainGaps {
 
 /// The last of a series of records, and how many gaps the series has.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Run {
+pub(in crate::elastic) struct Run {
     last: Option<Position>,
     gaps: usize,
 }
@@ -127,6 +129,8 @@ struct Waiting {
     is_recovered: bool,
     /// It has sent a request well after its commits stopped.
     is_alive: bool,
+    /// Only Spring is known to cross some gaps and stall at a later one. Others that all stop have an outage.
+    is_java: bool,
     for_ms: u64,
     interval_ms: u64,
     watchdog_ms: u64,
@@ -188,7 +192,7 @@ impl GroupGaps {
                 && one.is_stalled(limit_ms)
         });
         let is_stalled = |one: &Waiting| match one.interval_ms {
-            ..GAP_TRIAL_WAIT_MS_MIN => one.is_stalled(GAP_STALL_MS_MIN),
+            ..GAP_TRIAL_WAIT_MS_MIN if one.is_java => one.is_stalled(GAP_STALL_MS_MIN),
             _ => one.is_stalled(one.watchdog_ms),
         };
         let members: BTreeSet<&String> = waiting.iter().map(|one| &one.member_id).collect();
@@ -224,7 +228,7 @@ fn has_gaps(chain: &Chain) -> bool {
 
 impl GapStalls {
     /// Returns the limit of a read, if it has one. `interval_ms` is the member's usual time between two commits.
-    pub(super) fn limit(
+    pub(in crate::elastic) fn limit(
         &self,
         (group, tp): (&str, TopicPartition),
         cursor: (&Divided, &Live),
@@ -241,7 +245,7 @@ impl GapStalls {
     }
 
     /// Notes the topics of a group in which members get no limit.
-    pub(super) fn note_settings(&mut self, group: &GroupEdit<'_, '_>, snapshot: &Snapshot) {
+    pub(in crate::elastic) fn note_settings(&mut self, group: &GroupEdit<'_, '_>, snapshot: &Snapshot) {
         let is_declared = Inference::of(group.view(), group.topics()).is_none();
         let topics = snapshot.topics.iter();
         let unlimited =
@@ -253,13 +257,13 @@ impl GapStalls {
     }
 
     /// Notes that a chain without uncommitted records has got some.
-    pub(super) fn started(&mut self, now_ms: u64, group: &str, chain: (TopicPartition, SliceId)) {
+    pub(in crate::elastic) fn started(&mut self, now_ms: u64, group: &str, chain: (TopicPartition, SliceId)) {
         let group = self.groups.entry(group.to_owned()).or_default();
         group.chains.entry(chain).or_default().waiting_since_ms = now_ms;
     }
 
     /// Notes that the member of a chain reads on beyond what it was delivered.
-    pub(super) fn sought(
+    pub(in crate::elastic) fn sought(
         &mut self,
         now_ms: u64,
         group: &str,
@@ -275,7 +279,7 @@ impl GapStalls {
     }
 
     /// Returns the records that commits have reached if one at `to` counts. Call it before the cursor changes.
-    pub(super) fn reached_by(
+    pub(in crate::elastic) fn reached_by(
         &self,
         (group, tp): (&str, TopicPartition),
         (split, live): (&Divided, &Live),
@@ -300,7 +304,7 @@ impl GapStalls {
     }
 
     /// Notes a commit with progress; see [`Self::reached_by`].
-    pub(super) fn committed(
+    pub(in crate::elastic) fn committed(
         &mut self,
         now_ms: u64,
         (group, tp): (&str, TopicPartition),
@@ -315,43 +319,50 @@ impl GapStalls {
         *most = reached.gaps.max(*most);
     }
 
-    pub(super) fn forget_split(&mut self, group: &str, tp: TopicPartition) {
+    pub(in crate::elastic) fn forget_split(&mut self, group: &str, tp: TopicPartition) {
         if let Some(group) = self.groups.get_mut(group) {
             group.chains.retain(|(of, _), _| *of != tp);
         }
     }
 
-    pub(super) fn forget_member(&mut self, group: &str, member_id: &str) {
+    pub(in crate::elastic) fn forget_member(&mut self, group: &str, member_id: &str) {
         if let Some(group) = self.groups.get_mut(group) {
             group.members.remove(member_id);
         }
     }
 
-    pub(super) fn forget_group(&mut self, group: &str) {
+    pub(in crate::elastic) fn forget_group(&mut self, group: &str) {
         self.groups.remove(group);
     }
-}
 
-impl Delivery {
     /// Notes a request of a member.
     pub(in crate::elastic) fn member_seen(&mut self, now_ms: u64, group: &str, member_id: &str) {
-        let gaps = self.gaps.groups.get_mut(group);
+        let gaps = self.groups.get_mut(group);
         if let Some(heard_ms) = gaps.and_then(|gaps| gaps.heard_ms.get_mut(member_id)) {
             *heard_ms = now_ms;
         }
     }
 
     /// Stops splitting a group that is stalled at gaps, and relaxes the limits of members that wait for more records.
-    pub(crate) fn check_gaps(
+    /// `interval_ms` gives a member's usual time between two commits in a partition.
+    pub(in crate::elastic) fn check(
         &mut self,
         group: &mut GroupEdit<'_, '_>,
         ownership: &mut Ownership,
+        interval_ms: impl Fn(TopicPartition, &str) -> Option<u64>,
     ) -> Rebalance {
+        if group.view().never_split().is_some() || self.groups.contains_key(group.id) {
+            self.groups
+                .entry(group.id.to_owned())
+                .or_default()
+                .mark
+                .review(group);
+        }
         let (view, now_ms) = (group.view(), group.now().mono_ms);
         if view.never_split().is_some() || !ownership.has_splits(view.id) {
             return Rebalance::NotNeeded;
         }
-        let gaps = self.gaps.groups.entry(view.id.to_owned()).or_default();
+        let gaps = self.groups.entry(view.id.to_owned()).or_default();
         gaps.members
             .retain(|member_id, _| view.member(member_id).is_some());
         gaps.heard_ms
@@ -372,11 +383,8 @@ impl Delivery {
                 let Some(first) = split.positions_in_hand(live, name).next() else {
                     continue;
                 };
-                let pace = self
-                    .flows
-                    .get_or_initial(view.id, tp, chain.member(), &self.activities)
-                    .pace();
-                let limit = gaps.limit((tp, name), (split, live), pace.interval_ms);
+                let interval_ms = interval_ms(tp, chain.member());
+                let limit = gaps.limit((tp, name), (split, live), interval_ms);
                 let state = gaps.chains.entry((tp, name)).or_insert(ChainGaps {
                     waiting_since_ms: now_ms,
                     ..ChainGaps::default()
@@ -396,8 +404,14 @@ impl Delivery {
                     gap: gap.map(|committed| committed.offset),
                     is_recovered: state.committed.is_none(),
                     is_alive: heard_ms.saturating_sub(state.waiting_since_ms) >= GAP_STALL_MS_MIN / 2,
+                    is_java: view.member(chain.member()).is_some_and(|state| {
+                        matches!(
+                            state.member.habits().family,
+                            Family::JavaClassic | Family::JavaConsumer
+                        )
+                    }),
                     for_ms: now_ms.saturating_sub(state.waiting_since_ms),
-                    interval_ms: pace.commit_interval_ms(),
+                    interval_ms: interval_ms.unwrap_or(COMMIT_INTERVAL_ASSUMED_MS),
                     watchdog_ms: group.topics().elastic(view.id, tp.0).watchdog_commit_ms,
                 };
                 if matches!(limit, Some((_, 0))) && state.relax(&one) {
@@ -413,12 +427,13 @@ impl Delivery {
         let reason = stalled.map(|one| {
             let topic = group.topics().by_id(one.tp.0).map_or("", |topic| topic.name);
             format!(
-                "member {} commits only unbroken runs of offsets, and has been stalled for {} s at the gap in its slice at \
-                 offset {} of {topic}-{}",
+                "member {} has been stalled for {} s {AT_GAP} at offset {} of {topic}-{}, as if it commits only \
+                 unbroken runs of offsets; the broker tries again in {} min",
                 one.member_id,
                 one.for_ms / 1_000,
                 one.gap.unwrap_or_default(),
-                one.tp.1
+                one.tp.1,
+                gaps.mark.duration_ms() / 60_000
             )
         });
         let chain = stalled.and_then(|one| view.held_chain(one.tp, &one.member_id));

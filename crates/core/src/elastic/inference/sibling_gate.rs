@@ -16,10 +16,10 @@ use std::collections::BTreeMap;
 
 use super::lull::{Lull, Stage};
 use super::lulls::Lulls;
-use super::sibling_view::combine;
 use crate::elastic::inference::Inference;
 use crate::elastic::ownership::Ownership;
 use crate::elastic::partition_map::PartitionMap;
+use crate::elastic::sibling_view::combine;
 use crate::elastic::{ElasticSettings, Handover, Reading, Snapshot};
 use crate::group::model::{GroupEdit, TopicPartition};
 use crate::ids::{Offset, TopicId};
@@ -134,6 +134,12 @@ impl SiblingGate {
             names.extend((set.len() > NAMES_MAX).then_some("..."));
             let subject = format!("{} are co-partitioned by the range assignor", names.join(", "));
             let members = snapshot.members.len();
+            if self.lulls.is_holding(group.id) {
+                // No member has processed records that are held back.
+                for member in snapshot.members.values_mut() {
+                    member.progress.usual_uncommitted = 0;
+                }
+            }
             let (Some(&first), Some(combined)) = (set.first(), combine(snapshot, set)) else {
                 continue;
             };
@@ -162,7 +168,7 @@ impl SiblingGate {
         }
     }
 
-    pub(super) fn forget_group(&mut self, group: &str) {
+    pub(in crate::elastic) fn forget_group(&mut self, group: &str) {
         self.histories.remove_group(group);
         self.lulls.forget_group(group);
     }

@@ -11,13 +11,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::lull::{Lull, Ration, Stage, Surroundings};
-use crate::cursor::{ChainState, Record, SliceOffset};
+use crate::cursor::{Record, SliceOffset};
 use crate::elastic::clients::Clients;
 use crate::elastic::inference::Inference;
 use crate::elastic::ownership::Ownership;
 use crate::elastic::partition_map::PartitionMap;
 use crate::group::Caller;
-use crate::group::model::{GroupEdit, GroupView, Model, TopicPartition};
+use crate::group::model::{GroupEdit, Model, TopicPartition};
 
 /// The lulls of all groups.
 #[derive(Debug, Default)]
@@ -30,17 +30,22 @@ pub(crate) struct Lulls {
 
 /// The result of [`Lulls::screen`].
 #[derive(Debug, Default)]
-pub(super) struct Screened {
-    pub(super) ration: Ration,
+pub(in crate::elastic) struct Screened {
+    pub(in crate::elastic) ration: Ration,
     /// The groups whose records are held back from now on.
-    pub(super) to_plan: Vec<String>,
+    pub(in crate::elastic) to_plan: Vec<String>,
     /// The partitions whose records are held back no longer.
-    pub(super) released: Vec<TopicPartition>,
+    pub(in crate::elastic) released: Vec<TopicPartition>,
 }
 
 impl Lulls {
     /// Drops the lulls of topics that are no longer co-partitioned. If the group starts, begins one in all siblings.
-    pub(super) fn assigned(&mut self, group: &GroupEdit<'_, '_>, ownership: &Ownership, is_start: bool) {
+    pub(in crate::elastic) fn assigned(
+        &mut self,
+        group: &GroupEdit<'_, '_>,
+        ownership: &Ownership,
+        is_start: bool,
+    ) {
         let (view, sets) = (group.view(), ownership.siblings());
         self.end_if(view.id, |first, lull| {
             let siblings: BTreeSet<_> = sets.of(view.id, first).into_iter().collect();
@@ -58,7 +63,7 @@ impl Lulls {
     }
 
     /// Begins a lull in a partition and its siblings, unless they have one or the group is declared.
-    pub(super) fn begin(
+    pub(in crate::elastic) fn begin(
         &mut self,
         group: &GroupEdit<'_, '_>,
         ownership: &Ownership,
@@ -80,7 +85,7 @@ impl Lulls {
     }
 
     /// Decides how much a Fetch gets that would be served, and ends the lulls that it breaks.
-    pub(super) fn screen(
+    pub(in crate::elastic) fn screen(
         &mut self,
         model: &Model,
         around: Surroundings<'_>,
@@ -90,7 +95,7 @@ impl Lulls {
         let (mut screened, mut ended) = (Screened::default(), Vec::new());
         for (id, first) in self.groups.get(&tp).into_iter().flatten() {
             let group = model.view(id);
-            let sender = sender(group, around.clients, caller, (tp, at));
+            let sender = around.clients.likely_fetcher(group, caller, (tp, at));
             let (Some(member_id), Some(lull)) = (sender, self.lulls.get_mut(id, *first)) else {
                 continue;
             };
@@ -158,7 +163,7 @@ impl Lulls {
     }
 
     /// Notes that the planner splits a partition and its siblings.
-    pub(super) fn split(&mut self, group: &str, first: TopicPartition, now_ms: u64) {
+    pub(in crate::elastic) fn split(&mut self, group: &str, first: TopicPartition, now_ms: u64) {
         if let Some(lull) = self.lulls.get_mut(group, first) {
             lull.split(now_ms);
         }
@@ -175,11 +180,11 @@ impl Lulls {
     }
 
     /// Returns whether any records of a group are held back for a decision.
-    pub(super) fn is_holding(&self, group: &str) -> bool {
+    pub(in crate::elastic) fn is_holding(&self, group: &str) -> bool {
         self.lulls.of_group(group).any(|(_, lull)| lull.stage().is_some())
     }
 
-    pub(super) fn forget_group(&mut self, group: &str) {
+    pub(in crate::elastic) fn forget_group(&mut self, group: &str) {
         self.end_if(group, |_, _| true);
     }
 
@@ -215,31 +220,5 @@ impl Lulls {
             }
         }
         siblings
-    }
-}
-
-/// Returns the member of a group that may have sent a Fetch.
-fn sender<'a>(
-    group: GroupView<'a>,
-    clients: &Clients,
-    caller: &Caller,
-    (tp, at): (TopicPartition, SliceOffset),
-) -> Option<&'a str> {
-    match (at.slice(), group.split_cursor(tp)) {
-        (Some(id), Some(split)) => {
-            let (_, chain) = split.chain_with(id)?;
-            (chain.state() == ChainState::Held).then(|| chain.member())
-        }
-        (None, None) => {
-            let owner = &group.member(group.owners(tp)?.first()?)?.member;
-            // Some clients name their software on their first connection only.
-            let is_like = owner.client_id == caller.client_id
-                && owner.client_host == caller.host
-                && clients
-                    .software(caller)
-                    .is_none_or(|software| owner.client.software == Some(software));
-            is_like.then_some(owner.member_id.as_str())
-        }
-        (Some(_), None) | (None, Some(_)) => None,
     }
 }

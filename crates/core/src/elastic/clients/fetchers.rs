@@ -1,0 +1,44 @@
+//! Which members and connections fetch a partition.
+
+use std::collections::BTreeSet;
+
+use super::Clients;
+use crate::cursor::{ChainState, SliceId, SliceOffset};
+use crate::group::Caller;
+use crate::group::model::{GroupView, TopicPartition};
+
+impl Clients {
+    /// Returns the member of a group that may have sent a Fetch. That is enough only to delay or shorten the response.
+    pub(in crate::elastic) fn likely_fetcher<'a>(
+        &self,
+        group: GroupView<'a>,
+        caller: &Caller,
+        (tp, at): (TopicPartition, SliceOffset),
+    ) -> Option<&'a str> {
+        match (at.slice(), group.split_cursor(tp)) {
+            (Some(id), Some(split)) => {
+                let (_, chain) = split.chain_with(id)?;
+                (chain.state() == ChainState::Held).then(|| chain.member())
+            }
+            (None, None) => {
+                let owner = &group.member(group.owners(tp)?.first()?)?.member;
+                // Some clients name their software on their first connection only.
+                let is_like = owner.client_id == caller.client_id
+                    && owner.client_host == caller.host
+                    && self
+                        .software(caller)
+                        .is_none_or(|software| owner.client.software == Some(software));
+                is_like.then_some(owner.member_id.as_str())
+            }
+            (Some(_), None) | (None, Some(_)) => None,
+        }
+    }
+
+    /// Returns the slices of a partition that are the last that an open connection has fetched.
+    pub(in crate::elastic) fn last_fetched_slices(&self, tp: TopicPartition) -> BTreeSet<SliceId> {
+        let connections = self.connections.values();
+        connections
+            .filter_map(|state| state.last_fetches.last(tp.0, tp.1))
+            .collect()
+    }
+}

@@ -1,0 +1,114 @@
+//! Measures how fast records arrive in the partitions of a group, and remembers how they spread over the slots.
+
+use std::collections::VecDeque;
+
+use crate::elastic::ownership::Ownership;
+use crate::elastic::partition_map::PartitionMap;
+use crate::elastic::{PartitionTraffic, Snapshot};
+use crate::group::model::{GroupEdit, TopicPartition};
+use crate::ids::{Offset, TopicId};
+use crate::limits::{LOAD_HORIZON_MS, MEASURED_OVER_MS_MIN};
+
+/// Intervals that a rate is measured over.
+const INTERVALS: usize = 10;
+
+/// The steady rate leaves out so many of them with the most records. One burst may fall into two.
+const BURST_INTERVALS: usize = 2;
+
+/// The measurements of all groups.
+#[derive(Debug, Default)]
+pub(crate) struct Traffic {
+    partitions: PartitionMap<Meter>,
+}
+
+#[derive(Debug, Default)]
+struct Meter {
+    /// When the latest interval ended, in monotonic milliseconds, and the log end then.
+    last: Option<(u64, Offset)>,
+    /// Records a minute in each interval, oldest first.
+    rates: VecDeque<u64>,
+    /// The hottest slot's part of the backlog in thousandths, and the log end when that was counted.
+    hottest: Option<(u64, Offset)>,
+    /// When a count was last asked for.
+    asked_ms: Option<u64>,
+}
+
+impl Traffic {
+    /// Measures the partitions of a snapshot, and adds the results to it.
+    pub(super) fn describe(
+        &mut self,
+        group: &GroupEdit<'_, '_>,
+        ownership: &Ownership,
+        snapshot: &mut Snapshot,
+    ) {
+        let (topics, positions) = (group.topics(), ownership.positions(group.view()));
+        self.partitions
+            .retain(group.id, |tp, _| snapshot.topics.contains_key(&tp.0));
+        for (&topic, view) in &snapshot.topics {
+            for (&partition, state) in &view.partitions {
+                let (tp, end) = ((topic, partition), topics.log_end(topic, partition));
+                let meter = self.partitions.get_or_default(group.id, tp);
+                meter.sample(snapshot.now.mono_ms, end);
+                let earlier = meter
+                    .hottest
+                    .filter(|(_, until)| positions.lowest(tp) < Some(*until));
+                meter.hottest = state.hottest_permille().map(|share| (share, end)).or(earlier);
+                snapshot.traffic.insert(tp, meter.traffic());
+            }
+        }
+    }
+
+    /// Iterates over the counted partitions of a topic, each with its hottest slot's thousandths and the log end then.
+    pub(crate) fn hottest(
+        &self,
+        group: &str,
+        topic: TopicId,
+    ) -> impl Iterator<Item = (TopicPartition, (u64, Offset))> {
+        let meters = self.partitions.of_topic(group, topic);
+        meters.filter_map(|(tp, meter)| Some((tp, meter.hottest?)))
+    }
+
+    /// Returns whether a partition may be counted for an estimate now, which reads the log.
+    pub(crate) fn take_count(&mut self, group: &str, tp: TopicPartition, now_ms: u64) -> bool {
+        let meter = self.partitions.get_or_default(group, tp);
+        let pause_ms = LOAD_HORIZON_MS / if meter.hottest.is_some() { 1 } else { 10 };
+        let is_due = meter
+            .asked_ms
+            .is_none_or(|at_ms| now_ms.saturating_sub(at_ms) >= pause_ms);
+        if is_due {
+            meter.asked_ms = Some(now_ms);
+        }
+        is_due
+    }
+
+    pub(super) fn forget_group(&mut self, group: &str) {
+        self.partitions.remove_group(group);
+    }
+}
+
+impl Meter {
+    fn sample(&mut self, now_ms: u64, end: Offset) {
+        let (at_ms, before) = *self.last.get_or_insert((now_ms, end));
+        let passed_ms = now_ms.saturating_sub(at_ms);
+        if passed_ms < MEASURED_OVER_MS_MIN {
+            return;
+        }
+        if self.rates.len() == INTERVALS {
+            self.rates.pop_front();
+        }
+        let records = u64::try_from(end.saturating_sub(before)).unwrap_or(0);
+        self.rates.push_back(records.saturating_mul(60_000) / passed_ms);
+        self.last = Some((now_ms, end));
+    }
+
+    fn traffic(&self) -> PartitionTraffic {
+        let mut rates: Vec<u64> = self.rates.iter().copied().collect();
+        rates.sort_unstable();
+        rates.truncate(rates.len().saturating_sub(BURST_INTERVALS));
+        PartitionTraffic {
+            steady_per_min: rates.iter().copied().fold(0, u64::saturating_add) / rates.len().max(1) as u64,
+            latest_per_min: self.rates.back().copied().unwrap_or(0),
+            hottest_permille: self.hottest.map(|(share, _)| share),
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! Members whose commits have to catch up before they revoke a partition.
+//!
+//! Java's cooperative consumer commits when it rejoins, goes on polling, and then revokes without another commit. What it
+//! has polled in between would be delivered again. So such a member gets no more records of a partition that it has to
+//! yield, and is told to rejoin when it has committed those that it has, or after a bounded time.
+
+use std::collections::BTreeMap;
+
+use super::activity::Activities;
+use crate::cursor::SliceOffset;
+use crate::elastic::clients::Family;
+use crate::elastic::{Elastic, Snapshot};
+use crate::group::Caller;
+use crate::group::model::{GroupView, Model, TopicPartition};
+use crate::group::state::Sharing;
+use crate::limits::{COMMIT_INTERVAL_ASSUMED_MS, HANDED_OUT_AHEAD_MS, LOOKALIKE_WAIT_MS_MAX};
+
+/// The members that are waited for, by group and member id.
+#[derive(Debug, Default)]
+pub(crate) struct Draining {
+    groups: BTreeMap<String, BTreeMap<String, Wait>>,
+}
+
+/// Times are monotonic milliseconds.
+#[derive(Clone, Copy, Debug)]
+struct Wait {
+    /// The member epoch. The next wait has another.
+    epoch: i32,
+    since_ms: u64,
+    until_ms: u64,
+}
+
+/// Iterates over the partitions that their owners have to yield, each with that member's id.
+fn yields(group: GroupView<'_>) -> impl Iterator<Item = (TopicPartition, &str)> {
+    let shared = group.consumer().into_iter().flat_map(|consumer| &consumer.shared);
+    shared.flat_map(move |(tp, sharers)| {
+        let yielding = sharers
+            .iter()
+            .filter(move |(id, sharing)| **sharing == Sharing::Yields && group.is_owner(*tp, id));
+        yielding.map(|(id, _)| (*tp, id.as_str()))
+    })
+}
+
+impl Draining {
+    pub(super) fn review(&mut self, group: GroupView<'_>, now_ms: u64, activities: &Activities) {
+        let before = self.groups.remove(group.id).unwrap_or_default();
+        // A split that has to end does not wait, and a transaction commits the offsets with the work.
+        if group.must_end_splits().is_some() || group.has_transactional_slices() {
+            return;
+        }
+        for state in yields(group).filter_map(|(_, id)| group.member(id)) {
+            let (member, epoch) = (&state.member, state.current.epoch);
+            if !member.is_cooperative() || member.habits().family != Family::JavaClassic {
+                continue;
+            }
+            let measured_ms = activities
+                .get(group.id, &member.member_id)
+                .and_then(|activity| activity.commits.interval_ms);
+            let interval_ms = measured_ms.unwrap_or(u64::MAX).min(COMMIT_INTERVAL_ASSUMED_MS);
+            let running = before.get(&member.member_id).filter(|wait| wait.epoch == epoch);
+            let wait = running.copied().unwrap_or(Wait {
+                epoch,
+                since_ms: now_ms,
+                // The work of a full flow control window, and one more commit.
+                until_ms: now_ms.saturating_add(interval_ms * 5 / 2 + HANDED_OUT_AHEAD_MS),
+            });
+            self.groups
+                .entry(group.id.to_owned())
+                .or_default()
+                .insert(member.member_id.clone(), wait);
+        }
+    }
+
+    /// Keeps the planner from taking a member for overdue that may not have been asked to revoke yet.
+    pub(in crate::elastic) fn describe(&self, group: &str, snapshot: &mut Snapshot) {
+        for (id, wait) in self.groups.get(group).into_iter().flatten() {
+            let member = snapshot.members.get_mut(id);
+            if let Some(since_ms) = member.and_then(|member| member.progress.revoking_since_ms.as_mut()) {
+                *since_ms = wait.until_ms.min(snapshot.now.mono_ms);
+            }
+        }
+    }
+
+    pub(super) fn forget_group(&mut self, group: &str) {
+        self.groups.remove(group);
+    }
+}
+
+impl Elastic {
+    /// Returns whether a Fetch gets no records, so that its member's commits can catch up.
+    pub(crate) fn is_draining(
+        &self,
+        model: &Model,
+        caller: &Caller,
+        (tp, at): (TopicPartition, SliceOffset),
+        now_ms: u64,
+    ) -> bool {
+        self.delivery.draining.groups.iter().any(|(id, waits)| {
+            let group = model.view(id);
+            self.clients
+                .likely_fetcher(group, caller, (tp, at))
+                .is_some_and(|member_id| {
+                    let is_recent =
+                        |wait: &Wait| now_ms.saturating_sub(wait.since_ms) < LOOKALIKE_WAIT_MS_MAX;
+                    let sharing = group.sharers(tp).and_then(|sharers| sharers.get(member_id));
+                    sharing == Some(&Sharing::Yields) && waits.get(member_id).is_some_and(is_recent)
+                })
+        })
+    }
+
+    /// Returns whether a member is still expected to commit records of a partition that it has to yield.
+    pub(in crate::elastic) fn awaits_commits(
+        &self,
+        group: GroupView<'_>,
+        member_id: &str,
+        now_ms: u64,
+    ) -> bool {
+        let waits = self.delivery.draining.groups.get(group.id);
+        let wait = waits
+            .and_then(|waits| waits.get(member_id))
+            .filter(|wait| now_ms < wait.until_ms);
+        let Some(state) = wait
+            .and(group.member(member_id))
+            .filter(|state| state.current.revoking.is_empty())
+        else {
+            return false;
+        };
+        let positions = self.ownership.positions(group);
+        let mut own = yields(group).filter(|(_, id)| *id == member_id);
+        own.any(|(tp, _)| {
+            if group.is_split(tp) {
+                return group
+                    .held_chain(tp, member_id)
+                    .is_some_and(|(name, _)| positions.uncommitted(tp, name) > 0);
+            }
+            let signs = self
+                .steering
+                .signs(group, &self.ownership, &state.member, tp, now_ms);
+            signs.waits_at.is_none() || positions.lowest(tp) < signs.waits_at
+        })
+    }
+}

@@ -1,0 +1,179 @@
+//! The 127 slice ids of groups whose clients may be JavaScript.
+//!
+//! A week of rest would use them up in a few bursts. Once [`RELEASED_FROM`] are in use, an id rests only until no client
+//! can go by it: its member has left the group or has committed in a later slice, and no open connection has fetched it
+//! last. The ids of a member whose session has expired rest for the whole week, since it may wake up.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Ownership, largest_usable_id};
+use crate::cursor::{Divided, IdUse, SliceId, SliceIdsChange};
+use crate::elastic::Handover;
+use crate::elastic::clients::Clients;
+use crate::elastic::inference::Inference;
+use crate::elastic::partition_map::PartitionMap;
+use crate::group::model::{GroupEdit, GroupView, TopicPartition};
+use crate::group::{GroupChange, Topics};
+use crate::limits::{SLICE_ID_QUARANTINE_MS, SMALL_SLICE_IDS_RESERVED};
+
+const LARGEST: SliceId = SliceId::LAST_EXACT_IN_DOUBLE;
+
+/// Ids that a partition has in use or at rest before any is released early.
+const RELEASED_FROM: u32 = 16;
+
+/// Who has had the small ids. After a restart that is unknown, and those ids rest for the week.
+#[derive(Debug, Default)]
+pub(super) struct SmallIds {
+    partitions: PartitionMap<Uses>,
+}
+
+#[derive(Debug, Default)]
+struct Uses {
+    members: BTreeMap<SliceId, String>,
+    /// Ids that their members are done with.
+    finished: BTreeSet<SliceId>,
+    has_released: bool,
+}
+
+/// What the free slice ids of a partition allow.
+pub(in crate::elastic) struct IdSupply {
+    pub(in crate::elastic) left: u32,
+    /// Whether the slices may merge when it is quiet. Slices that stay serve the next backlog without new ids.
+    pub(in crate::elastic) allows_merge: bool,
+}
+
+impl SmallIds {
+    pub(super) fn observe(&mut self, group: GroupView<'_>, tp: TopicPartition, split: &Divided) {
+        for (_, chain) in split.chains() {
+            let id = chain.tail().id;
+            let known = self
+                .partitions
+                .get(group.id, tp)
+                .and_then(|uses| uses.members.get(&id));
+            if id <= LARGEST
+                && known.is_none_or(|known| known != chain.member())
+                && group.member(chain.member()).is_some()
+            {
+                let uses = self.partitions.get_or_default(group.id, tp);
+                uses.members.insert(id, chain.member().to_owned());
+                uses.finished.remove(&id);
+                self.taken(group.id, tp, id);
+            }
+        }
+    }
+
+    /// Notes that a member has committed in its current chain.
+    pub(super) fn committed(&mut self, group: GroupView<'_>, tp: TopicPartition, member_id: &str) {
+        if let Some(uses) = self.partitions.get_mut(group.id, tp) {
+            let former = uses
+                .members
+                .extract_if(.., |id, of| of == member_id && is_retired(group, tp, *id));
+            uses.finished.extend(former.map(|(id, _)| id));
+        }
+    }
+
+    pub(super) fn member_removed(&mut self, group: &str, member_id: &str, session_expired: bool) {
+        self.partitions.retain(group, |_, uses| {
+            let own = uses.members.extract_if(.., |_, of| of == member_id);
+            uses.finished
+                .extend(own.map(|(id, _)| id).filter(|_| !session_expired));
+            true
+        });
+    }
+
+    /// Forgets other groups' former use of an id that a group has now.
+    fn taken(&mut self, group: &str, tp: TopicPartition, id: SliceId) {
+        let others = self
+            .partitions
+            .iter()
+            .filter(|(of, at, _)| *of != group && *at == tp);
+        for other in others.map(|(of, _, _)| of.to_owned()).collect::<Vec<_>>() {
+            let uses = self.partitions.get_or_default(&other, tp);
+            uses.members.remove(&id);
+            uses.finished.remove(&id);
+        }
+    }
+
+    pub(super) fn forget_group(&mut self, group: &str) {
+        self.partitions.remove_group(group);
+    }
+}
+
+fn is_retired(group: GroupView<'_>, tp: TopicPartition, id: SliceId) -> bool {
+    let found = group.model.slice_ids(tp).and_then(|pool| pool.get(id));
+    matches!(found, Some(IdUse::Retired { .. }))
+}
+
+impl Ownership {
+    /// Ends the rest of the ids that no client can go by any more.
+    pub(crate) fn release_ids(&mut self, group: &mut GroupEdit<'_, '_>, clients: &Clients) {
+        if !self.small_ids.partitions.has_group(group.id) || largest_usable_id(group.view()) != LARGEST {
+            return;
+        }
+        let now_ms = group.now().wall_ms;
+        self.small_ids.partitions.retain(group.id, |tp, uses| {
+            let view = group.view();
+            let Some(pool) = view.model.slice_ids(tp) else {
+                return false;
+            };
+            let is_short = uses.has_released || pool.left(LARGEST, now_ms) + RELEASED_FROM <= LARGEST.get();
+            if !is_short || !uses.finished.iter().any(|id| is_retired(view, tp, *id)) {
+                return true;
+            }
+            let fetched = clients.last_fetched_slices(tp);
+            // The largest one stays, since a Fetch with an id above it is out of range.
+            let is_free = |id: &SliceId| {
+                is_retired(view, tp, *id) && !fetched.contains(id) && Some(*id) < pool.largest_used()
+            };
+            let ids: Vec<SliceId> = uses.finished.extract_if(.., is_free).collect();
+            if !ids.is_empty() {
+                uses.has_released = true;
+                let at_ms = now_ms.saturating_sub_unsigned(SLICE_ID_QUARANTINE_MS);
+                group.record(GroupChange::SliceIds {
+                    group: group.id.to_owned(),
+                    topic: tp.0,
+                    partition: tp.1,
+                    changes: vec![SliceIdsChange::Retired { ids, at_ms }],
+                });
+            }
+            true
+        });
+    }
+
+    /// Returns whether a group has released ids of a partition early.
+    pub(in crate::elastic) fn reuses_ids(&self, group: &str, tp: TopicPartition) -> bool {
+        self.small_ids
+            .partitions
+            .get(group, tp)
+            .is_some_and(|uses| uses.has_released)
+    }
+
+    /// Returns whether any group has done so.
+    pub(in crate::elastic) fn has_reused_ids(&self, tp: TopicPartition) -> bool {
+        self.small_ids
+            .partitions
+            .iter()
+            .any(|(_, of, uses)| of == tp && uses.has_released)
+    }
+
+    /// Returns what the planner may spend. A declared group does not compare offsets, so they may fall at a revocation.
+    pub(in crate::elastic) fn id_supply(
+        &self,
+        group: GroupView<'_>,
+        topics: &dyn Topics,
+        tp: TopicPartition,
+        now_ms: i64,
+    ) -> IdSupply {
+        let may_fall = self.reuses_ids(group.id, tp)
+            && topics.handover(group.id, tp.0) == Handover::Revoke
+            && Inference::of(group, topics).is_none();
+        let left = match group.model.slice_ids(tp).filter(|_| may_fall) {
+            Some(pool) => pool.left(largest_usable_id(group), now_ms),
+            None => self.ids_left(group, tp, now_ms),
+        };
+        IdSupply {
+            left,
+            allows_merge: left >= SMALL_SLICE_IDS_RESERVED || largest_usable_id(group) != LARGEST,
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! What a member's latest requests were, for those who judge whether it consumes.
+
+use super::Steering;
+use crate::elastic::ownership::Ownership;
+use crate::group::model::{GroupView, TopicPartition};
+use crate::group::state::Member;
+use crate::ids::Offset;
+use crate::limits::CONSUMING_SIGN_MS;
+
+/// What the requests of one member show about one partition.
+pub(in crate::elastic) struct Signs {
+    /// A Fetch is waiting or has just arrived.
+    pub(in crate::elastic) is_fetching: bool,
+    /// It has fetched before, and has committed all that was delivered.
+    pub(in crate::elastic) is_drained: bool,
+    /// Its connection fetches other partitions, and not this one.
+    pub(in crate::elastic) is_left_out: bool,
+    /// When it last committed a higher offset, in monotonic milliseconds.
+    pub(in crate::elastic) advanced_ms: Option<u64>,
+    /// Until when its latest Fetch of a slice waits or is throttled.
+    pub(in crate::elastic) slice_fetched_ms: u64,
+    /// No client has fetched at the offset that it was told to start from.
+    pub(in crate::elastic) has_unused_start: bool,
+    /// The log offset at which its latest Fetch got no records.
+    pub(in crate::elastic) waits_at: Option<Offset>,
+}
+
+impl Steering {
+    /// Notes that a member fetches its slice, and waits for records until `until_ms` (monotonic).
+    pub(crate) fn slice_fetched(&mut self, group: &str, tp: TopicPartition, member_id: &str, until_ms: u64) {
+        let progress = self.progress.get_or_default(group, tp, member_id);
+        progress.slice_fetched_ms = progress.slice_fetched_ms.max(until_ms);
+    }
+
+    pub(in crate::elastic) fn signs(
+        &self,
+        group: GroupView<'_>,
+        ownership: &Ownership,
+        member: &Member,
+        tp: TopicPartition,
+        now_ms: u64,
+    ) -> Signs {
+        let chain = group.held_chain(tp, &member.member_id).map(|(name, _)| name);
+        let positions = ownership.positions(group);
+        let progress = self.progress.get(group.id, tp, &member.member_id);
+        let mut signs = Signs {
+            is_fetching: false,
+            is_drained: false,
+            is_left_out: false,
+            advanced_ms: progress.and_then(|progress| progress.advanced_ms),
+            slice_fetched_ms: progress.map_or(0, |progress| progress.slice_fetched_ms),
+            has_unused_start: progress.is_some_and(|progress| progress.unused_start.is_some()),
+            waits_at: None,
+        };
+        let mut latest_ms = None;
+        for (reader, watched) in self.readers.like(member, tp) {
+            let Some((request, log_end)) = watched.fetch else {
+                continue;
+            };
+            let is_own = match chain {
+                Some(_) => watched.chain == chain,
+                None => request.offset <= log_end,
+            };
+            if !is_own {
+                continue;
+            }
+            // A request for a log offset waits only at the end of the log. One for a slice may wait anywhere.
+            let waits = chain.is_some() || request.offset >= log_end;
+            signs.is_fetching |= now_ms <= request.arrived_ms.saturating_add(CONSUMING_SIGN_MS)
+                || (waits && now_ms <= request.until_ms.saturating_add(CONSUMING_SIGN_MS / 4));
+            if latest_ms < Some(request.arrived_ms) {
+                latest_ms = Some(request.arrived_ms);
+                signs.waits_at = (chain.is_none() && waits).then_some(request.offset);
+                signs.is_left_out = reader.fetched_ms > request.arrived_ms;
+                signs.is_drained = match chain {
+                    Some(chain) => positions.uncommitted(tp, chain) == 0,
+                    None => request.offset >= log_end || positions.lowest(tp) >= Some(log_end),
+                };
+            }
+        }
+        signs
+    }
+}

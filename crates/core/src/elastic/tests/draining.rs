@@ -1,0 +1,63 @@
+//! Java's cooperative consumer revokes without a commit, so the broker waits for one before it asks.
+
+use anabranch_wire::ErrorCode;
+
+use super::client_fixture::Room;
+use super::sharers::{half, moves};
+use super::steering::fetch_at;
+use crate::elastic::How;
+use crate::group::elastic::Screening;
+use crate::group::step::Step;
+use crate::group::tests::fixture::{Bench, classic};
+
+/// Returns a group whose first member has committed offset 100 and is to share its only partition.
+fn about_to_split(assignor: &str) -> (Room, String) {
+    let bench = Bench::new(&[("t", 1)]);
+    let mut room = Room {
+        t: bench.topics.id("t"),
+        bench,
+        tokens: 0,
+    };
+    let key = (room.t, 0);
+    room.bench.topics.ends.insert(key, 5_000);
+    let [a, b] = ["a", "b"].map(|name| room.enter(&Bench::caller_of(name), classic("", assignor, &["t"])));
+    commit(&mut room, &a, 100);
+    let (topics, bench) = (room.bench.topics.clone(), &mut room.bench);
+    let mut step = Step::new(bench.now, &topics);
+    let change = moves(key, How::Divide, Some(&a), &[(&a, half(false)), (&b, half(true))]);
+    super::apply(&mut bench.coordinator, &mut step, &change);
+    bench.take(step.effects);
+    (room, a)
+}
+
+fn commit(room: &mut Room, member: &str, offset: i64) {
+    let epoch = room.state(member).current.epoch;
+    assert!(room.bench.commit(member, epoch, "t", 0, offset).is_ok());
+}
+
+fn is_told(room: &mut Room, member: &str) -> bool {
+    room.heartbeat(&Bench::caller_of("a"), member) == ErrorCode::RebalanceInProgress
+}
+
+#[test]
+fn it_gets_no_more_records_and_is_told_when_it_has_committed_all() {
+    let (mut room, a) = about_to_split("cooperative-sticky");
+    let screening = fetch_at(&mut room.bench, "a", (room.t, 0), 300);
+    assert_eq!(screening, Screening::Withhold { shows_end: false });
+    commit(&mut room, &a, 200);
+    assert!(!is_told(&mut room, &a));
+    commit(&mut room, &a, 300);
+    assert!(is_told(&mut room, &a));
+}
+
+#[test]
+fn the_wait_is_bounded_and_an_eager_member_has_none() {
+    for (assignor, expected) in [("cooperative-sticky", 13), ("range", 0)] {
+        let (mut room, a) = about_to_split(assignor);
+        let told_after = (0..20).position(|_| {
+            room.bench.now.mono_ms += 1_000;
+            is_told(&mut room, &a)
+        });
+        assert_eq!(told_after, Some(expected));
+    }
+}
