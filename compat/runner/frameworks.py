@@ -96,6 +96,19 @@ FRAMEWORKS = (
     ),
     _watermill("watermill", "go.mod"),
     _watermill("watermill-new", "upgraded.mod"),
+    Framework(
+        "confluent-go",
+        "confluent-kafka-go",
+        _pinned("confluent-go/go.mod", "confluent-kafka-go/v2 v"),
+        "confluent-go",
+        lambda environment: [environment.path("confluent-go", "app")],
+    ),
+    _java(
+        "parallel-consumer",
+        "Confluent's Parallel Consumer",
+        _pinned("parallel-consumer/pom.xml", "core</artifactId><version>"),
+        MEMBERS,
+    ),
 )
 
 ROWS = (
@@ -122,6 +135,8 @@ ROWS = (
     Row("nestjs", "listener", splits=True),
     Row("watermill", "listener", splits=False, reason="go get", remark="it takes sarama 1.47 or newer"),
     Row("watermill-new", "listener", splits=True),
+    Row("confluent-go", "listener", splits=True),
+    Row("parallel-consumer", "listener", splits=True),
 )
 
 

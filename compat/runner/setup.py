@@ -261,13 +261,13 @@ def _nestjs(environment, part):
     _run(environment, part, ["npm", "ci"], cwd=_fresh_copy(environment, part, "nestjs"))
 
 
-def _watermill(module_file):
+def _go_application(name, module_file="go.mod"):
     def install(environment, part):
-        _need("go", "Go 1.26 or newer is needed for the Watermill application")
+        _need("go", "Go 1.26 or newer is needed for the Go applications")
         command = ["go", "build", "-mod=readonly", "-buildvcs=false", f"-modfile={module_file}", "-o", "app", "."]
-        _run(environment, part, command, cwd=_fresh_copy(environment, part, "watermill"))
+        _run(environment, part, command, cwd=_fresh_copy(environment, part, name))
 
-    return install, lambda: _framework_files("watermill")
+    return install, lambda: _framework_files(name)
 
 
 # part -> (install, the files that it depends on)
@@ -292,8 +292,10 @@ PARTS = {
     "streams": _maven_application("streams"),
     **{name: _python("requirements.txt", os.path.join(FRAMEWORKS_DIRECTORY, name)) for name in ("quix", "faststream", "faust")},
     "nestjs": (_nestjs, lambda: _framework_files("nestjs")),
-    "watermill": _watermill("go.mod"),
-    "watermill-new": _watermill("upgraded.mod"),
+    "watermill": _go_application("watermill"),
+    "watermill-new": _go_application("watermill", "upgraded.mod"),
+    "confluent-go": _go_application("confluent-go"),
+    "parallel-consumer": _maven_application("parallel-consumer"),
 }
 
 

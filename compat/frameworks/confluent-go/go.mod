@@ -1,0 +1,5 @@
+module anabranch-compat-confluent-go
+
+go 1.26
+
+require github.com/confluentinc/confluent-kafka-go/v2 v2.14.1
