@@ -1,0 +1,36 @@
+import java.time.Duration;
+import java.util.List;
+import java.util.Map;
+import java.util.Scanner;
+import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.common.serialization.StringDeserializer;
+
+/** Java consumers with default settings; see members.py, which takes the same arguments and input. */
+public final class Members {
+    private Members() {}
+
+    public static void main(String[] arguments) {
+        var input = new Scanner(System.in);
+        while (input.hasNextLine()) {
+            String name = input.nextLine();
+            new Thread(() -> consume(arguments[0], arguments[1], Long.parseLong(arguments[2]), name)).start();
+        }
+        System.exit(0);
+    }
+
+    private static void consume(String bootstrap, String topic, long workMs, String name) {
+        Map<String, Object> settings = Map.of("bootstrap.servers", bootstrap, "group.id", topic, "client.id", name);
+        try (var consumer = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
+            consumer.subscribe(List.of(topic));
+            while (true) {
+                for (var record : consumer.poll(Duration.ofSeconds(1))) {
+                    long begun = System.currentTimeMillis();
+                    Thread.sleep(workMs);
+                    System.out.println(record.value() + " " + begun);
+                }
+            }
+        } catch (InterruptedException error) {
+            Thread.currentThread().interrupt();
+        }
+    }
+}

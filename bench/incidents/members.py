@@ -1,0 +1,33 @@
+"""librdkafka consumers with default settings. Arguments: the broker, the topic and group, and ms per record.
+
+Each line of input starts a member with that client id. A member prints the value of each record that it has
+finished, and when it began it, in milliseconds since 1970.
+"""
+
+import os
+import sys
+import threading
+import time
+
+from confluent_kafka import Consumer
+
+
+def consume(bootstrap: str, topic: str, work_ms: str, name: str) -> None:
+    """Runs one member."""
+    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": topic, "client.id": name})
+    consumer.subscribe([topic])
+    while True:
+        record = consumer.poll(1)
+        if record is None:
+            continue
+        if record.error():
+            print(record.error(), file=sys.stderr)
+            continue
+        begun = time.time_ns() // 10**6
+        time.sleep(int(work_ms) / 1000)
+        os.write(sys.stdout.fileno(), b"%s %d\n" % (record.value() or b"", begun))
+
+
+if __name__ == "__main__":
+    for line in sys.stdin:
+        threading.Thread(target=consume, args=(*sys.argv[1:], line.strip()), daemon=True).start()
