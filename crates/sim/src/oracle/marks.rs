@@ -28,8 +28,8 @@ pub struct Marks {
     own_positions: BTreeMap<(usize, Key), OwnPosition>,
     /// The highest acknowledged commit of each member, and the step at which it was sent.
     progress: BTreeMap<(String, Tp), (i64, u64)>,
-    /// Groups in which a member was stalled when the broker decided on a mark that is not durable yet.
-    stalled: BTreeSet<String>,
+    /// Groups in which a member was stalled when the broker decided on a mark that is not durable yet, once for each mark.
+    stalled: Vec<String>,
     marked: BTreeSet<String>,
 }
 
@@ -86,7 +86,8 @@ impl Marks {
     }
 
     fn take_cause(&mut self, group: &str) -> Option<Exemption> {
-        if self.stalled.remove(group) {
+        if let Some(at) = self.stalled.iter().position(|one| one == group) {
+            self.stalled.remove(at);
             return Some(if self.unbroken_run_groups.contains(group) {
                 Exemption::MarkForUnbrokenRuns
             } else {
@@ -124,9 +125,9 @@ impl Oracles {
             Cursor::Plain(_) => false,
         });
         if is_stalled {
-            self.marks.stalled.insert(group.to_owned());
+            self.marks.stalled.push(group.to_owned());
         } else {
-            self.marks.stalled.remove(group);
+            self.marks.stalled.retain(|one| one != group);
         }
     }
 

@@ -21,9 +21,13 @@ impl Rested {
         self.wall_ms_max = self.wall_ms_max.max(wall_ms);
     }
 
-    /// Ids are retired.
+    /// Ids are retired. Doing that again with an earlier time releases them (ADR 0021): the broker's clock may be ahead of the
+    /// wall clock, so that time says nothing.
     pub fn retired(&mut self, tp: Tp, ids: &[SliceId], at_ms: i64) {
-        self.since_ms.extend(ids.iter().map(|id| ((tp, *id), at_ms)));
+        for id in ids {
+            let since_ms = self.since_ms.entry((tp, *id)).or_insert(at_ms);
+            *since_ms = if at_ms < *since_ms { i64::MIN } else { at_ms };
+        }
     }
 
     /// An id comes again. Says whether it may.

@@ -59,7 +59,7 @@ impl UnprovenSeeks {
         }
     }
 
-    /// Notes that a member starts at the slice offset that it was told.
+    /// Notes that a member starts at a slice offset: its position, or that of an offset reset.
     pub fn reads_slice(&mut self, key: &Key) {
         self.read_in_slices.insert(key.clone());
     }

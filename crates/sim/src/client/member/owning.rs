@@ -263,6 +263,9 @@ impl Member {
                     // The reset may lead to an older slice of its chain, after the batch that the program has taken.
                     let taken = self.work.iter().filter(|work| work.tp == tp).count();
                     let key = (self.habits.group.clone(), tp);
+                    if slice_of(*offset).is_some() {
+                        ctx.oracle.unproven.reads_slice(&key);
+                    }
                     ctx.oracle.rising.reset(self.seat.index, key, taken);
                     self.began_anew(ctx, tp, why, *offset);
                 }
