@@ -88,7 +88,9 @@ impl BacklogPace {
         let passed_ms = end.at_ms.saturating_sub(start.at_ms);
         let records = end.done.saturating_sub(start.done);
         let [before, after] = [start, end].map(|mark| mark.goal.saturating_sub(mark.done));
-        let has_grown = before >= (records / 2).max(GROWING_BACKLOG_MIN) && after / 5 * 4 >= records;
+        // A backlog of more than eight times that work is a burst, which the member may have waited for.
+        let has_grown = before >= (records / 2).max(GROWING_BACKLOG_MIN)
+            && (after / 8..=after / 5 * 4).contains(&records);
         let is_behind = end.done < start.goal || has_grown;
         if records == 0 || (is_behind && passed_ms < MEASURED_OVER_MS_MIN) {
             return;
@@ -131,7 +133,12 @@ mod tests {
 
     #[test]
     fn a_member_that_polls_its_whole_backlog_is_behind_if_that_grows() {
-        for (before, after, expected) in [(100, 200, Some(50_000)), (100, 100, None), (5, 9_000, None)] {
+        for (before, after, expected) in [
+            (100, 200, Some(50_000)),
+            (100, 100, None),
+            (5, 200, None),
+            (100, 9_000, None),
+        ] {
             let mut pace = BacklogPace::default();
             pace.committed(0, 50, before);
             pace.committed(5_000, 100, after);
