@@ -18,6 +18,7 @@
 //!
 //! A member of a group that commits in transactions also asks after each abort, often on a new connection. With a log
 //! offset it would repeat committed output. So there a lookalike retries until the member has shown which connection is its own.
+//! The first transaction may abort too, so in any group that also holds while the holder of a slice has no connection.
 
 use anabranch_wire::ErrorCode;
 
@@ -88,6 +89,12 @@ impl Clients {
             .members
             .values()
             .map(|state| (&state.member, &state.current.assigned));
+        let is_reconnecting_holder = |id: &str| {
+            !self.is_connected(group.id, id)
+                && group
+                    .split_cursors()
+                    .any(|(tp, _)| group.held_chain(tp, id).is_some())
+        };
         let lookalikes = members
             .filter(|(member, _)| is_same_client(member, caller) && !member.recognised().names_itself())
             .filter(|(member, _)| !self.is_presumed_dead(group.id, &member.member_id))
@@ -100,7 +107,7 @@ impl Clients {
                 assigned,
                 pending: self.pending_fetches.of_member(group.id, &member.member_id),
                 is_connected: self.is_connected(group.id, &member.member_id),
-                may_rewind: group.has_transactional_slices()
+                may_rewind: (group.has_transactional_slices() || is_reconnecting_holder(&member.member_id))
                     && !self.has_stayed(group.id, &member.member_id, caller.connection),
             });
         Asker::Unbound(lookalikes.collect())

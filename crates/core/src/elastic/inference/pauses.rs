@@ -11,7 +11,7 @@ use crate::elastic::clients::Clients;
 use crate::elastic::ownership::Ownership;
 use crate::elastic::planner::is_unresponsive;
 use crate::elastic::steering::{Signs, Steering};
-use crate::elastic::{Handover, MemberState, MemberView, Reading, Snapshot};
+use crate::elastic::{Handover, MemberState, MemberView, Mode, Reading, Snapshot};
 use crate::group::model::{GroupView, TopicPartition};
 use crate::group::state::{self, Member};
 use crate::limits::CONSUMING_SIGN_MS;
@@ -159,15 +159,16 @@ fn fresh_ms(interval_ms: u64) -> u64 {
     CONSUMING_SIGN_MS.saturating_add(interval_ms / 2)
 }
 
-/// Returns whether some partition has several slices and nothing to read.
+/// Returns whether some partition has several slices and nothing to read, or is a queue whose declaration was taken back.
 fn may_merge(snapshot: &Snapshot) -> bool {
-    let mut partitions = snapshot
-        .topics
-        .values()
-        .flat_map(|topic| topic.partitions.values());
-    partitions.any(|partition| {
-        partition.quiet_since_ms.is_some()
-            && matches!(&partition.reading, Reading::Divided(split) if split.shares.len() > 1)
+    snapshot.topics.values().any(|topic| {
+        topic.partitions.values().any(|partition| {
+            let Reading::Divided(split) = &partition.reading else {
+                return false;
+            };
+            topic.settings.mode == Mode::Queues
+                || (partition.quiet_since_ms.is_some() && split.shares.len() > 1)
+        })
     })
 }
 

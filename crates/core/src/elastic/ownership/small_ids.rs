@@ -2,7 +2,8 @@
 //!
 //! A week of rest would use them up in a few bursts. Once [`RELEASED_FROM`] are in use, an id rests only until no client
 //! can go by it: its member has left the group or has committed in a later slice, and no open connection has fetched it
-//! last. The ids of a member whose session has expired rest for the whole week, since it may wake up.
+//! last. Requests that were under way have had [`LOOKALIKE_WAIT_MS_MAX`] to arrive.
+//! The ids of a member whose session has expired rest for the whole week, since it may wake up.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +15,7 @@ use crate::elastic::inference::Inference;
 use crate::elastic::partition_map::PartitionMap;
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::group::{GroupChange, Topics};
-use crate::limits::{SLICE_ID_QUARANTINE_MS, SMALL_SLICE_IDS_RESERVED};
+use crate::limits::{LOOKALIKE_WAIT_MS_MAX, SLICE_ID_QUARANTINE_MS, SMALL_SLICE_IDS_RESERVED};
 
 const LARGEST: SliceId = SliceId::LAST_EXACT_IN_DOUBLE;
 
@@ -117,13 +118,15 @@ impl Ownership {
                 return false;
             };
             let is_short = uses.has_released || pool.left(LARGEST, now_ms) + RELEASED_FROM <= LARGEST.get();
-            if !is_short || !uses.finished.iter().any(|id| is_retired(view, tp, *id)) {
+            let latest_ms = now_ms.saturating_sub_unsigned(LOOKALIKE_WAIT_MS_MAX);
+            let has_rested = |id: &SliceId| matches!(pool.get(*id), Some(IdUse::Retired { since_ms }) if since_ms <= latest_ms);
+            if !is_short || !uses.finished.iter().any(has_rested) {
                 return true;
             }
             let fetched = clients.last_fetched_slices(tp);
             // The largest one stays, since a Fetch with an id above it is out of range.
             let is_free = |id: &SliceId| {
-                is_retired(view, tp, *id) && !fetched.contains(id) && Some(*id) < pool.largest_used()
+                has_rested(id) && !fetched.contains(id) && Some(*id) < pool.largest_used()
             };
             let ids: Vec<SliceId> = uses.finished.extract_if(.., is_free).collect();
             if !ids.is_empty() {

@@ -370,7 +370,7 @@ impl<'a> Gather<'a> {
         let of = of(topic, view, partition);
         // A merge revokes the partition from all. Only a split that has to end does so against a pause.
         let is_kept = |id: &MemberId| {
-            mode == Mode::Slices
+            mode != Mode::Off
                 && self
                     .snapshot
                     .unrevocable

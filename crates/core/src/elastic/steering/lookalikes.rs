@@ -36,6 +36,8 @@ pub(super) struct Wait {
     /// When a member that held the partition was last removed from its group.
     removal_ms: Option<u64>,
     pub(super) is_over: bool,
+    /// It ended because no member was left to wait for.
+    is_cleared: bool,
 }
 
 /// A member that holds a chain, as the possible sender of a Fetch.
@@ -48,6 +50,8 @@ pub(super) struct Holder<'a> {
     is_unconfirmed: bool,
     /// The request is at the log start, where the member's offset reset leads if it loses its connection meanwhile.
     may_reset: bool,
+    /// The member has committed the log offset of the request.
+    is_at_commit: bool,
 }
 
 /// Slots whose members have not read them, to be assigned again at the same positions.
@@ -86,10 +90,11 @@ impl Holder<'_> {
     }
 
     /// Returns whether the Fetch would take the member past unread records after an assignment that the broker caused.
+    /// A seek to an end that was the slice's position passes none, and after a restart only a commit shows it.
     fn would_skip(&self, fetch: &FetchContext<'_>) -> bool {
         self.is_unconfirmed
             && fetch.at.slice().is_none()
-            && fetch.at.offset() > lowest_offset(self.chain)
+            && (fetch.at.offset() > lowest_offset(self.chain) || self.is_at_commit)
             && fetch.ownership.was_revoked(self.group.id, fetch.request.key)
             && !fetch.ownership.is_planted(Fault::SkipNotUndone)
     }
@@ -140,6 +145,11 @@ impl Steering {
             }
         }
         holders.retain(|holder| holder.may_be_elsewhere() && !self.is_redirected(holder, fetch));
+        // A process that was killed and started again is in the group twice. Only the one that lives can revoke.
+        let is_connected = |holder: &Holder<'_>| clients.is_connected(holder.group.id, holder.chain.member());
+        if holders.iter().any(is_connected) {
+            holders.retain(is_connected);
+        }
         // The owner in a group that has not split the partition must not wait for other groups.
         if fetch.at.slice().is_none() && (is_revoking || !holders.is_empty()) {
             let mut unsplit = fetch.model.views().filter(|group| !group.is_split(tp));
@@ -166,7 +176,9 @@ impl Steering {
         }
         is_revoking |= fetch.at.slice().is_some() && watched.chain.is_some();
         if holders.is_empty() && !is_revoking {
-            watched.wait.iter_mut().for_each(|wait| wait.is_over = true);
+            if let Some(wait) = &mut watched.wait {
+                (wait.is_over, wait.is_cleared) = (true, true);
+            }
             return fetch.whole_log();
         }
         if let Some(screened) = self.wait_for(&holders, is_revoking, fetch, history) {
@@ -193,7 +205,13 @@ impl Steering {
         if holder.is_revoking(fetch.request.key) {
             return Screened::Withhold;
         }
-        self.undo_seek_to_end(&holder, fetch)
+        // A request that was parked before the assignment is no seek, and the client would discard its records.
+        // One that the slice was made for is.
+        let watched = self.readers.get(fetch.caller.connection, fetch.request.key);
+        let is_cause = watched.is_some_and(|watched| watched.kept_unread_at == Some(fetch.request.offset));
+        (history.is_new || is_cause)
+            .then(|| self.undo_seek_to_end(&holder, fetch))
+            .flatten()
             .or_else(|| self.wait_for(&[holder], false, fetch, history))
             .or_else(|| self.steer(by, fetch, SteerKind::OnAssignment))
             .unwrap_or_else(|| fetch.whole_log())
@@ -306,7 +324,12 @@ impl Steering {
     ) -> Holder<'a> {
         let tp = fetch.request.key;
         let last = self.progress.fetched(group.id, tp, chain.member(), name);
+        let ignored = self
+            .progress
+            .get(group.id, tp, chain.member())
+            .and_then(|progress| progress.ignored_commit.as_ref());
         Holder {
+            is_at_commit: ignored.is_some_and(|one| (one.chain, one.offset) == (name, fetch.request.offset)),
             group,
             name,
             chain,
@@ -358,8 +381,11 @@ impl Wait {
             until_ms: fetch.request.until_ms,
             removal_ms: None,
             is_over: false,
+            is_cleared: false,
         };
         match before {
+            // No chain tells one revocation from the next.
+            Some(before) if before.is_cleared && chain.is_none() => new,
             Some(before) if before.chain == chain => Self {
                 until_ms: new.until_ms,
                 ..before

@@ -11,7 +11,7 @@ use crate::group::step::Step;
 use crate::group::tests::fixture::{Bench, classic};
 
 /// Returns a group whose first member has committed offset 100 and is to share its only partition.
-fn about_to_split(assignor: &str) -> (Room, String) {
+pub(super) fn about_to_split(assignor: &str) -> (Room, String) {
     let bench = Bench::new(&[("t", 1)]);
     let mut room = Room {
         t: bench.topics.id("t"),

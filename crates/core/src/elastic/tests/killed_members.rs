@@ -93,6 +93,27 @@ fn a_tool_gets_the_offsets_that_a_killed_member_never_asked_for() {
 }
 
 #[test]
+fn the_holder_of_a_slice_is_not_told_a_log_offset_while_it_reconnects() {
+    let (mut room, a) = super::draining::about_to_split("range");
+    room.enter(
+        &Bench::caller_of("a"),
+        crate::group::tests::fixture::classic(&a, "range", &["t"]),
+    );
+    let (model, elastic) = room.bench.coordinator.inner_mut().parts_mut();
+    let (name, _) = model.view("g").held_chain((room.t, 0), &a).unwrap();
+    elastic
+        .clients
+        .slice_fetched(model, crate::group::Connection(7), (room.t, 0), name);
+    assert_eq!(room.who(&lookalike(), None), "outsider");
+    for name in ["a", &a] {
+        room.bench
+            .coordinator
+            .connection_closed(Bench::caller_of(name).connection);
+    }
+    assert_eq!(room.who(&lookalike(), None), "UnstableOffsetCommit");
+}
+
+#[test]
 fn members_have_longer_to_reconnect_after_a_restart() {
     let mut world = World::killed_while_split();
     world.bench.restart();

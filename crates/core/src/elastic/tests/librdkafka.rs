@@ -62,7 +62,7 @@ impl World {
             self.leave(name);
             self.bench.coordinator.connection_closed(fetcher(name).connection);
         }
-        self.wait(2);
+        self.wait(18);
         ids
     }
 }
@@ -135,6 +135,24 @@ fn an_id_is_not_used_again_while_a_connection_has_fetched_it_last() {
     assert!((0..5).all(|_| !world.scale_out_and_in().contains(&watched)));
     world.bench.coordinator.connection_closed(Connection(7));
     assert!(world.scale_out_and_in().contains(&watched));
+}
+
+#[test]
+fn a_member_that_leaves_and_joins_again_at_once_gets_another_id() {
+    let mut world = committed_at(&["a"], 100);
+    for _ in 0..4 {
+        world.scale_out_and_in();
+    }
+    world.append(20_000);
+    let [first, second] = [(); 2].map(|()| {
+        world.join("b");
+        world.live(4);
+        let id = world.position("b").slice().unwrap();
+        world.leave("b");
+        world.live(2);
+        id
+    });
+    assert_ne!(first, second, "a Fetch with the first may be under way");
 }
 
 #[test]

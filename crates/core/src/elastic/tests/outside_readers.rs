@@ -306,3 +306,66 @@ fn a_reader_at_a_logged_offset_gets_the_log_from_there_while_the_slice_lives_and
     world.leave("b");
     assert_eq!(world.screened_for_tool(logged), Screening::WholeLog(logged));
 }
+
+#[test]
+fn a_member_that_commits_the_log_offset_of_its_position_is_assigned_again() {
+    let mut world = just_split();
+    let [at, before] = ["a", "b"].map(|name| world.position(name));
+    world.fetch_at("a", at.to_wire());
+    world.work("a", 200);
+    assert_eq!(world.screened("b", 100), WITHHELD);
+    world.commit("b", log_offset(100));
+    world.bench.pass(crate::limits::STRAY_FETCH_MS);
+    assert_eq!(world.screened("b", 100), WITHHELD);
+    world.calm();
+    assert!(world.position("b") > before && !world.is_marked());
+}
+
+#[test]
+fn a_connection_waits_for_each_revocation_and_not_only_for_its_first() {
+    let mut world = at_work();
+    for to in [50, 20] {
+        let at = world.position("b");
+        world.commit("b", moved(at, to));
+        assert_eq!(world.screened("script", 0), WITHHELD, "{to}");
+        world.calm();
+        let owner = world.sole_owner();
+        world.split(&owner, if owner == "a" { "b" } else { "a" });
+        for name in ["a", "b"] {
+            let at = world.position(name);
+            world.fetch_at(name, at.to_wire());
+        }
+        assert_eq!(world.screened("script", 0), Screening::Serve);
+    }
+}
+
+#[test]
+fn a_member_that_seeks_to_the_end_is_assigned_again_and_not_its_killed_lookalike() {
+    let mut world = just_split();
+    let before = world.position("b");
+    let killed = crate::group::tests::fixture::Bench::caller_of("a");
+    world.bench.coordinator.connection_closed(killed.connection);
+    world.look_up("b", OffsetLookup::End(END));
+    for _ in 0..2 {
+        assert_eq!(world.screened("b", END), WITHHELD);
+        world.bench.pass(crate::limits::STRAY_FETCH_MS);
+    }
+    let own = world.slots("b");
+    world.calm();
+    assert!(world.slots("b") == own && world.position("b") > before);
+}
+
+#[test]
+fn a_parked_fetch_is_not_taken_for_a_seek_to_the_end_that_is_looked_up_after_it() {
+    let mut world = at_work();
+    let few: SlotSet = world.slots("b").iter().take(8).collect();
+    let parts = [("b", world.slots("b").difference(&few)), ("a", few)];
+    world.act(&moves(world.key(), How::Regrant, Some("b"), &parts));
+    world.calm();
+    assert_eq!(world.screened("b", END), WITHHELD);
+    world.look_up("b", OffsetLookup::End(END));
+    assert_eq!(world.screened("b", END), WITHHELD);
+    world.bench.pass(10);
+    let position = world.position("b");
+    assert_eq!(world.screened("b", END), Screening::Redirect(position));
+}
