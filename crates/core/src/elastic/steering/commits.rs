@@ -5,6 +5,7 @@
 //! | a lower offset in its slice | moves its position back |
 //! | an offset below its slice | moves the group there |
 //! | the offset of a time that it has sought to | changes nothing: its Fetch has moved the group |
+//! | the same before its first Fetch of the slice, if others have read further | moves the group there |
 //! | the log offset of an offset reset, or of a seek forward on assignment | changes nothing: its slice is served |
 //! | a log offset | moves the group there, and splits it no more |
 //! | the slice of another member, or "no offset" | rejects the commit, and splits the group no more |
@@ -98,6 +99,14 @@ impl Steering {
                 let reason = format!("member {member_id} sets its own position in {name} by a seek");
                 Verdict::Handled(ErrorCode::None, ownership.stop_splitting(group, by, &reason))
             }
+            None if before != Some(commit.offset)
+                && self.is_unseen_seek_back(group, member_id, tp, commit.offset) =>
+            {
+                Verdict::Handled(
+                    ErrorCode::None,
+                    ownership.restart_at(group, by, tp, commit.clone()),
+                )
+            }
             None if self.is_undone(group, ownership, by, tp, commit.offset)
                 || before == Some(commit.offset)
                 || self.waits_at_time(group.view(), member_id, tp, commit.offset)
@@ -188,6 +197,41 @@ impl Steering {
             is_end: is_end || was_end,
         });
         true
+    }
+
+    /// Returns whether a member that has not fetched its slice yet has sought to a time that other members have passed.
+    fn is_unseen_seek_back(
+        &self,
+        group: &GroupEdit<'_, '_>,
+        member_id: &str,
+        tp: TopicPartition,
+        offset: Offset,
+    ) -> bool {
+        let view = group.view();
+        let (Some((name, chain)), Some(state), Some(split)) = (
+            view.held_chain(tp, member_id),
+            view.member(member_id),
+            view.split_cursor(tp),
+        ) else {
+            return false;
+        };
+        let progress = self.progress.get(view.id, tp, member_id);
+        let may_be_late = progress.is_some_and(|progress| progress.owned_whole)
+            && self
+                .readers
+                .like(&state.member, tp)
+                .any(|(_, watched)| watched.fetch.is_some());
+        self.is_fresh(view.id, tp, name, chain)
+            && offset > group.topics().log_start(tp.0, tp.1)
+            && !may_be_late
+            && !self.is_listed_end(&state.member, tp, offset)
+            && self
+                .readers
+                .like(&state.member, tp)
+                .any(|(_, watched)| watched.has_listed_time && watched.chain.is_none())
+            && split
+                .chains()
+                .any(|(_, other)| other.was_read() && other.position().offset > offset)
     }
 
     /// Returns whether a client like a member was last told that a partition ends at this offset.

@@ -369,3 +369,16 @@ fn a_parked_fetch_is_not_taken_for_a_seek_to_the_end_that_is_looked_up_after_it(
     let position = world.position("b");
     assert_eq!(world.screened("b", END), Screening::Redirect(position));
 }
+
+#[test]
+fn a_committed_seek_to_a_time_before_the_first_fetch_takes_the_group_back() {
+    let mut world = just_split();
+    let at = world.position("a");
+    world.fetch_at("a", at.to_wire());
+    world.work("a", 200);
+    world.look_up("b", OffsetLookup::Time(END));
+    world.commit("b", log_offset(120));
+    world.calm();
+    assert!(world.slots(&world.sole_owner()).is_all() && !world.is_marked());
+    assert_eq!(world.bench.committed("t", 0), 120);
+}
