@@ -224,7 +224,9 @@ async fn what_reading_slices_costs_is_counted() {
     }
     let after = counters().await;
     assert_eq!(after.slice_delivered_bytes_total, delivered);
-    assert!(after.slice_opened_bytes_total > before.slice_opened_bytes_total);
+    // The planner has opened these batches to list the first records, and none is opened twice.
+    assert!(before.slice_opened_bytes_total > delivered);
+    assert_eq!(after.slice_opened_bytes_total, before.slice_opened_bytes_total);
 }
 
 #[tokio::test]
