@@ -380,5 +380,9 @@ fn a_committed_seek_to_a_time_before_the_first_fetch_takes_the_group_back() {
     world.commit("b", log_offset(120));
     world.calm();
     assert!(world.slots(&world.sole_owner()).is_all() && !world.is_marked());
-    assert_eq!(world.bench.committed("t", 0), 120);
+    assert_eq!(
+        world.bench.committed("t", 0),
+        100,
+        "b has not read its keys from there"
+    );
 }
