@@ -46,14 +46,7 @@ impl Inference<'_> {
         interval_ms: u64,
     ) -> Vec<(TopicPartition, String)> {
         let group = self.group;
-        let sources = Sources {
-            steering,
-            group,
-            clients,
-            ownership,
-            now_ms,
-            fresh_ms: fresh_ms(interval_ms),
-        };
+        let sources = Sources::new(group, (clients, ownership, steering), now_ms, interval_ms);
         let mut waiting = ownership.waiting_holders(group);
         waiting.retain(|(tp, member_id)| {
             group
@@ -70,14 +63,12 @@ impl Inference<'_> {
         snapshot: &mut Snapshot,
     ) {
         let group = self.group;
-        let sources = Sources {
-            steering,
+        let sources = Sources::new(
             group,
-            clients,
-            ownership,
-            now_ms: snapshot.now.mono_ms,
-            fresh_ms: fresh_ms(snapshot.settings.interval_ms),
-        };
+            (clients, ownership, steering),
+            snapshot.now.mono_ms,
+            snapshot.settings.interval_ms,
+        );
         for member in group.members().map(|state| &state.member) {
             if sources.has_stopped_fetching(member, snapshot)
                 && let Some(view) = snapshot.members.get_mut(&member.member_id)
@@ -154,11 +145,6 @@ impl Inference<'_> {
     }
 }
 
-/// Returns how long a commit counts as a sign of consuming, given the time between two planning rounds.
-fn fresh_ms(interval_ms: u64) -> u64 {
-    CONSUMING_SIGN_MS.saturating_add(interval_ms / 2)
-}
-
 /// Returns whether some partition has several slices and nothing to read, or is a queue whose declaration was taken back.
 fn may_merge(snapshot: &Snapshot) -> bool {
     snapshot.topics.values().any(|topic| {
@@ -194,7 +180,24 @@ fn with_unowned_slots(snapshot: &Snapshot) -> BTreeSet<TopicPartition> {
     found
 }
 
-impl Sources<'_> {
+impl<'a> Sources<'a> {
+    /// `interval_ms` is the time between two planning rounds.
+    fn new(
+        group: GroupView<'a>,
+        (clients, ownership, steering): (&'a Clients, &'a Ownership, &'a Steering),
+        now_ms: u64,
+        interval_ms: u64,
+    ) -> Self {
+        Self {
+            steering,
+            group,
+            clients,
+            ownership,
+            now_ms,
+            fresh_ms: CONSUMING_SIGN_MS.saturating_add(interval_ms / 2),
+        }
+    }
+
     fn signs(self, member: &Member, tp: TopicPartition) -> Signs {
         self.steering
             .signs(self.group, self.ownership, member, tp, self.now_ms)
