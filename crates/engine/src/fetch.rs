@@ -8,7 +8,11 @@
 //! ```
 //!
 //! The first batch of the first partition that has one is read whole, however large (KIP-74); what follows obeys
-//! `bytes_max` and each partition's own limit.
+//! `bytes_max` and each partition's own limit. [`progress`] puts these steps in order.
+
+pub mod progress;
+#[cfg(test)]
+mod progress_test;
 
 use anabranch_core::cursor::SliceOffset;
 use anabranch_core::ids::{LogId, Offset, TopicId};

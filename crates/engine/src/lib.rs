@@ -21,6 +21,7 @@
 //! | `produce` | from a batch to its place in the queue |
 //! | `validation` | whether a produced batch and its records are valid; without the lock |
 //! | `fetch` | what a reader may see, and reading it; the reading without the lock |
+//! | `group_clock` | the coordinator's time, which stops while the journal is stalled |
 //! | `transactions` | transactional requests, and the bundle that ends a transaction |
 //! | `isolation` | what a Fetch shows of transactions |
 //! | `observed` | the bounds of logs that another cluster stores |
@@ -44,6 +45,7 @@ pub mod expiry;
 pub mod fetch;
 pub mod fetch_sessions;
 mod first_record;
+mod group_clock;
 pub mod isolation;
 mod observed;
 mod outside_reader;
@@ -59,6 +61,7 @@ pub mod validation;
 
 pub use chores::{Deleted, log_stats, tell_store};
 pub use engine::{Engine, Journal, Outcome, Update};
+pub use group_clock::GroupClock;
 pub use recovery::Recovery;
 
 #[cfg(test)]

@@ -49,6 +49,12 @@ pub trait Permissions {
     fn permits(&self, operation: Operation, resource_type: ResourceType, name: &str) -> bool;
 }
 
+impl Permissions for &dyn Permissions {
+    fn permits(&self, operation: Operation, resource_type: ResourceType, name: &str) -> bool {
+        (**self).permits(operation, resource_type, name)
+    }
+}
+
 /// The partitions of a fetch that its client may not read. Find them at each look: a parked fetch must not outlive its rights.
 #[derive(Debug)]
 pub struct Denied {

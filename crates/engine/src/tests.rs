@@ -90,7 +90,7 @@ pub(super) fn batch(records: usize, bytes: usize, producer: Option<(i64, i32)>) 
     (BatchHeader::parse(&bytes).unwrap(), bytes)
 }
 
-fn append(engine: &mut Tested, log: LogId, records: usize) -> produce::Appended {
+pub(super) fn append(engine: &mut Tested, log: LogId, records: usize) -> produce::Appended {
     let (header, bytes) = batch(records, 10, None);
     engine.append(at(2), log, &header, bytes).unwrap()
 }

@@ -26,11 +26,10 @@ use anabranch_core::ids::{LogId, Lsn, Now, Offset};
 use anabranch_core::limits::SCAN_CACHE_BYTES_MAX;
 use anabranch_core::node::{LogEffect, Node};
 use anabranch_engine::counting::Counting;
-use anabranch_engine::fetch::{Fetch, Look, Reads};
 use anabranch_engine::fetch_sessions::FetchSessions;
 use anabranch_engine::slices::ScanCache;
 use anabranch_engine::undated::UndatedBatches;
-use anabranch_engine::{Engine, Outcome};
+use anabranch_engine::{Engine, GroupClock, Outcome};
 use anabranch_store::{RealDisk, Store};
 use anabranch_wire::ErrorCode;
 use tokio::sync::{Notify, Semaphore, mpsc, watch};
@@ -43,7 +42,6 @@ use crate::connection::Shared;
 use crate::discovery::Discovery;
 use crate::exposition::Insight;
 use crate::fetch_wait::FetchWaits;
-use crate::group_clock::GroupClock;
 use crate::group_replies::{GroupReplies, Waiting};
 use crate::journal::BrokerJournal;
 use crate::log_limit::LogLimit;
@@ -301,33 +299,6 @@ impl Broker {
         (work(node.groups(), &node.partitions()), node.state_lsn())
     }
 
-    /// Notes what a fetch has searched in vain; whether it should look again at once.
-    pub(crate) fn note_searches(&self, look: &Look, reads: &Reads) -> bool {
-        let mut core = self.lock();
-        let now = core.group_clock.now(self.clock.now());
-        core.engine.note_searches(now, look, reads)
-    }
-
-    /// Notes which slices are fetched on a connection; see [`Engine::slices_fetched`].
-    pub(crate) fn slices_fetched(&self, connection: Connection, look: &Look, wait_ms: u64) {
-        if Fetch::has_slices(look) {
-            let mut core = self.lock();
-            let now = core.group_clock.now(self.clock.now());
-            core.engine.slices_fetched(now, connection, look, wait_ms);
-        }
-    }
-
-    /// Reserves what a fetch is about to hand out; see [`Engine::reserve`]. Returns with the entry that its answer waits for.
-    pub(crate) fn reserve(&self, look: &Look, reads: &Reads) -> Option<Lsn> {
-        if !Fetch::has_slices(look) {
-            return Some(Lsn(0));
-        }
-        let mut core = self.lock();
-        let now = core.group_clock.now(self.clock.now());
-        let outcome = core.engine.reserve(now, look, reads)?;
-        Some(self.pass_on(&mut core, outcome))
-    }
-
     /// Does a chore of the engine.
     #[track_caller]
     pub(crate) fn chore(&self, work: impl FnOnce(&mut Engine<BrokerJournal>, Now) -> Outcome) {
@@ -400,6 +371,7 @@ impl Broker {
         let effects = {
             let mut core = self.lock();
             if core.group_clock.committed(upto, self.clock.now().mono_ms) {
+                self.plan_wanted.notify_one();
                 self.deadline_moved.notify_one();
             }
             let effects = core.engine.committed(upto, tails);

@@ -1,14 +1,4 @@
-//! The work of a Fetch: look, read, and wait if that was not enough. What it sees and reads is [`anabranch_engine::fetch`]'s.
-//!
-//! ```text
-//!          +--> look (one short lock): resolve topics, bounds of each partition
-//!          |      | nothing to read and no error: park under the same lock
-//!          |      v
-//!          |    read up to the high watermark: from memory; if that does not have it, all of it on a blocking thread
-//!          |      | enough, an error, too late, or shutting down -> answer, once records of slices are reserved (lock)
-//!          |      v
-//!          +--- parked until a commit moves one of the logs, a member's part changes, or the deadline
-//! ```
+//! Drives the Fetch loop ([`anabranch_engine::fetch::progress`]) with the lock, threads, timers and quotas.
 //!
 //! A fetch is worked on only when its answer is next on its connection, and holds a permit for the bytes of its answer
 //! until they are written.
@@ -23,13 +13,13 @@ use anabranch_core::ids::{Lsn, Offset};
 use anabranch_core::limits::reached;
 use anabranch_core::log::FetchBounds;
 use anabranch_core::security::QuotaKind;
+use anabranch_engine::fetch::progress::{Conditions, Progress, Step};
 use anabranch_engine::fetch::{Fetch, FetchError, Look, Read, Reads, Source, size};
-use anabranch_engine::rights::Denied;
 use anabranch_engine::slice_fetch::{Part, bounds_seen, renumbered};
 use anabranch_upstream::logs::unmark;
 use anabranch_wire::ErrorCode;
 use bytes::Bytes;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use crate::broker::Broker;
 use crate::budget::Permit;
@@ -39,13 +29,6 @@ use crate::security::Principal;
 use crate::shutdown::Phase;
 use crate::throttle::Meter;
 use crate::upstream::{self, Relay};
-
-/// In upstream mode, the first and the longest wait for batches that the cache lacks. Their arrival ends it early.
-const MISS_WAIT: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(100));
-
-/// In upstream mode, how long a fetch that would be empty waits for such batches, even beyond its own deadline. Kafka
-/// waits for its disk likewise, and clients rely on a batch below the high watermark.
-const LOAD_WAIT: Duration = Duration::from_secs(5);
 
 /// Who sent a fetch.
 pub(crate) struct Client {
@@ -83,122 +66,50 @@ pub(crate) async fn run(
     broker: &Arc<Broker>,
     client: Client,
     fetch: Arc<Fetch>,
-    mut deadline: Instant,
+    deadline: Instant,
     read_committed: bool,
 ) -> Result<Done, Close> {
-    let mut load_deadline = deadline.max(Instant::now() + LOAD_WAIT);
-    let mut prepared_at = None;
-    let mut miss_wait = MISS_WAIT.0;
-    let mut sender = Sender {
-        withheld: None,
-        read_committed,
-        client,
-        wait_ms: ms_until(deadline),
-        arrived_ms: None,
-    };
-    let mut before = Look::new();
+    let since_start = deadline.saturating_duration_since(broker.clock.instant(0));
+    let deadline_ms = u64::try_from(since_start.as_millis()).unwrap_or(u64::MAX);
+    // The loop counts whole milliseconds, and the client's wait must not end early.
+    let fraction = since_start - Duration::from_millis(deadline_ms);
+    let now_ms = broker.clock.now().mono_ms;
+    let mut progress = Progress::new(Arc::clone(&fetch), read_committed, now_ms, deadline_ms);
+    let (mut prepared_at, mut permit) = (None, None);
     loop {
         // In upstream mode: at first, and again after Kafka has lost records.
         while let Some(shard) = &broker.upstream
             && prepared_at != Some(shard.logs.truncations())
         {
             prepared_at = Some(shard.logs.truncations());
-            sender.withheld =
-                upstream::fetch::prepare(broker, &fetch, sender.client.relay.as_deref()).await?;
-            if sender.arrived_ms.is_none() {
-                sender.wait_ms = ms_until(deadline);
-            }
+            progress.withhold(upstream::fetch::prepare(broker, &fetch, client.relay.as_deref()).await?);
         }
-        let is_draining = broker.shared.shutdown.phase() >= Phase::Draining;
-        let final_look = deadline <= Instant::now() || is_draining;
-        let (mut look, ticket) = look(broker, &fetch, &mut sender, None, final_look);
-        if !final_look && Fetch::has_lost_slice(&before, &look) {
-            deadline = Instant::now();
-            load_deadline = deadline;
-            continue;
-        }
-        if Fetch::has_slices(&look) {
-            before.clone_from(&look);
-        }
-        broker.slices_fetched(sender.client.caller.connection, &look, ms_until(deadline));
+        let (mut step, ticket) = advance(broker, &client, &mut progress);
         if let Some(shard) = &broker.upstream {
-            shard.logs.follow(fetch.logs_at_end(&look), deadline);
+            shard.logs.follow(fetch.logs_at_end(progress.look()), deadline);
         }
-        let mut wake_at = deadline;
-        let ticket = match ticket {
-            Some(ticket) => ticket,
-            None => {
-                // Before the read: records that are reserved and not sent would count as delivered.
-                let meter = sender.client.meter.as_ref();
-                let allowed = meter.map_or(usize::MAX, |meter| meter.fetch_bytes_max());
-                let fetch = limited(&fetch, allowed);
-                let ((reads, has_missed), permit) = match allowed {
-                    0 => ((fetch.nothing(&look), false), None),
-                    _ => read(broker, &fetch, &look, meter).await,
-                };
-                let is_searched = Fetch::has_slices(&look) && broker.note_searches(&look, &reads);
-                let is_unloaded = has_missed && size(&reads) == 0 && reads.iter().all(Result::is_ok);
-                let is_due = if is_unloaded {
-                    is_draining || load_deadline <= Instant::now()
-                } else {
-                    final_look || allowed == 0 || fetch.is_enough(&reads) || fetch.is_cut_short(&look, &reads)
-                };
-                if is_due {
-                    match broker.reserve(&look, &reads) {
-                        Some(after) => {
-                            let delay = charge(broker, &sender.client, &look, &reads);
-                            if is_unloaded {
-                                upstream::fetch::reject_unloaded(&fetch, &mut look);
-                            }
-                            return Ok(finish(broker, &fetch, look, reads, (after, permit, delay)));
-                        }
-                        None => continue,
-                    }
-                }
-                drop(reads);
-                drop(permit);
-                if is_searched {
-                    continue;
-                }
-                if has_missed {
-                    let limit = if is_unloaded { load_deadline } else { deadline };
-                    wake_at = limit.min(Instant::now() + miss_wait);
-                    miss_wait = MISS_WAIT.1.min(2 * miss_wait);
-                }
-                // Parks only if nothing has moved since; else there is something to read.
-                match self::look(broker, &fetch, &mut sender, Some(&look), false).1 {
-                    Some(ticket) => ticket,
-                    None => continue,
-                }
-            }
-        };
-        broker.shared.metrics.fetches_parked.inc();
-        tokio::select! {
-            () = ticket.parked.woken() => {}
-            () = tokio::time::sleep_until(wake_at) => {}
+        // Any other step has discarded the last read.
+        permit = permit.filter(|_| matches!(step, Step::Respond(..)));
+        if let Step::Read(limited) = step {
+            let (reads, has_missed);
+            ((reads, has_missed), permit) =
+                read(broker, &limited, progress.look(), client.meter.as_ref()).await;
+            step = progress.read_done(&limited, reads, has_missed);
         }
-    }
-}
-
-/// The client of a fetch, and when the fetch waits.
-struct Sender {
-    client: Client,
-    /// In upstream mode, the partitions that Kafka cannot serve now.
-    withheld: Option<Denied>,
-    read_committed: bool,
-    wait_ms: u64,
-    /// The time of the first look, on the groups' clock.
-    arrived_ms: Option<u64>,
-}
-
-/// Returns `fetch` with a response of at most `bytes_max`.
-fn limited(fetch: &Arc<Fetch>, bytes_max: usize) -> Arc<Fetch> {
-    match bytes_max < fetch.bytes_max {
-        true => Arc::new(Fetch {
-            bytes_max,
-            ..Fetch::clone(fetch)
-        }),
-        false => Arc::clone(fetch),
+        if let Step::Respond(reads, after) = step {
+            let delay = charge(broker, &client, progress.look(), &reads);
+            return Ok(finish(
+                broker,
+                &fetch,
+                progress.look(),
+                reads,
+                (after, permit, delay),
+            ));
+        }
+        if let (Step::Park(until_ms), Some(ticket)) = (step, ticket) {
+            broker.shared.metrics.fetches_parked.inc();
+            let _ = timeout_at(broker.clock.instant(until_ms) + fraction, ticket.parked.woken()).await;
+        }
     }
 }
 
@@ -218,60 +129,30 @@ fn charge(broker: &Broker, client: &Client, look: &Look, reads: &Reads) -> Durat
     delay
 }
 
-fn ms_until(deadline: Instant) -> u64 {
-    let wait = deadline.saturating_duration_since(Instant::now());
-    u64::try_from(wait.as_millis()).unwrap_or(u64::MAX)
-}
-
-/// Looks at all partitions, and parks the fetch if there is no use in reading: nothing there, or (if `before` is
-/// given) nothing more than before.
-fn look(
-    broker: &Arc<Broker>,
-    fetch: &Fetch,
-    sender: &mut Sender,
-    before: Option<&Look>,
-    is_last: bool,
-) -> (Look, Option<Ticket>) {
+/// Takes one step under the lock. A fetch that parks is registered under the same lock.
+fn advance<'a>(broker: &'a Broker, client: &Client, progress: &mut Progress) -> (Step, Option<Ticket<'a>>) {
+    let bytes_allowed = client.meter.as_deref().map_or(usize::MAX, Meter::fetch_bytes_max);
     broker.with(|core| {
-        let now = core.group_clock.now(broker.clock.now());
-        let arrived_ms = *sender.arrived_ms.get_or_insert(now.mono_ms);
-        let waits = (arrived_ms, arrived_ms.saturating_add(sender.wait_ms));
-        let Client {
-            principal,
-            address,
-            relay,
-            ..
-        } = &sender.client;
-        let access = broker.rights.of_client(principal, *address, relay.as_ref());
-        let available = sender.withheld.as_ref().map_or(fetch, |withheld| &withheld.rest);
-        let denied = access.and_then(|access| Denied::find(&access, core.node(), available));
-        let allowed = denied.as_ref().map_or(available, |denied| &denied.rest);
-        let (mut look, outcome) = core
-            .engine
-            .screen_fetch(now, &sender.client.caller, allowed, waits);
-        for denied in sender.withheld.iter().chain(&denied) {
-            denied.mark(&mut look);
-        }
-        if sender.read_committed {
-            Fetch::read_committed(&mut look);
-        }
+        let relay = client.relay.as_ref();
+        let access = broker.rights.of_client(&client.principal, client.address, relay);
+        let conditions = Conditions {
+            now: broker.clock.now(),
+            group_clock: &core.group_clock,
+            caller: &client.caller,
+            permissions: access.as_ref().map(|access| access as _),
+            bytes_allowed,
+            is_draining: broker.shared.shutdown.phase() >= Phase::Draining,
+        };
+        let (step, outcome) = progress.advance(&mut core.engine, &conditions);
         if let Some(outcome) = outcome {
             broker.pass_on(core, outcome);
         }
-        let is_same = before.is_some_and(|before| *before == look);
-        if is_last || !(is_same || (fetch.bytes_min > 0 && fetch.finds_nothing(&look))) {
-            return (look, None);
-        }
-        let logs: Vec<LogId> = look.iter().flatten().map(|seen| seen.log).collect();
-        let parked = core.waits.park(&logs);
-        (
-            look,
-            Some(Ticket {
-                broker: Arc::clone(broker),
-                parked,
-                logs,
-            }),
-        )
+        let ticket = matches!(step, Step::Park(_)).then(|| {
+            let logs = progress.logs();
+            let parked = core.waits.park(&logs);
+            Ticket { broker, parked, logs }
+        });
+        (step, ticket)
     })
 }
 
@@ -346,13 +227,13 @@ async fn read_from_disk(
 fn finish(
     broker: &Broker,
     fetch: &Fetch,
-    look: Look,
+    look: &Look,
     reads: Reads,
     (after, permit, delay): (Lsn, Option<Permit>, Duration),
 ) -> Done {
     broker.shared.metrics.fetched_bytes.add(size(&reads) as u64);
     let found = look
-        .into_iter()
+        .iter()
         .zip(reads)
         .zip(fetch.wants())
         .map(|((seen, read), want)| {
@@ -361,10 +242,10 @@ fn finish(
                 .ok()
                 .filter(|seen| matches!(seen.part, Part::Whole | Part::First(_) | Part::WholeFrom(_)));
             let id_bits = of_log.map_or(0, |seen| seen.part.id_bits());
-            let stability = of_log.map(|seen| seen.stability.clone());
+            let stability = of_log.map(|seen| &seen.stability);
             let (bounds, mut batches) = match (seen, read) {
                 (Ok(seen), Ok(Read { batches, .. })) => {
-                    (Ok(bounds_seen(&seen, want.offset, batches.is_empty())), batches)
+                    (Ok(bounds_seen(seen, want.offset, batches.is_empty())), batches)
                 }
                 (Ok(_), Err(FetchError::Refused(ErrorCode::OffsetOutOfRange))) => {
                     (Err(ErrorCode::OffsetOutOfRange), Vec::new())
@@ -373,7 +254,7 @@ fn finish(
                     tracing::error!(log = %seen.log, offset = want.offset, %error, "cannot read");
                     (Err(error.code()), Vec::new())
                 }
-                (Err(error), _) => (Err(error), Vec::new()),
+                (Err(error), _) => (Err(*error), Vec::new()),
             };
             let marked = (broker.upstream.is_some() && stability.is_some()).then(|| unmark(&mut batches));
             let slice_end = bounds.map_or(-1, |bounds| bounds.high_watermark);
@@ -405,13 +286,13 @@ fn finish(
 }
 
 /// A place among the parked; given back when dropped.
-struct Ticket {
-    broker: Arc<Broker>,
+struct Ticket<'a> {
+    broker: &'a Broker,
     parked: Arc<Parked>,
     logs: Vec<LogId>,
 }
 
-impl Drop for Ticket {
+impl Drop for Ticket<'_> {
     fn drop(&mut self) {
         self.broker
             .with(|core| core.waits.leave(&self.parked, &self.logs));

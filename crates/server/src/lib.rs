@@ -46,7 +46,6 @@ mod durable;
 mod exposition;
 mod fetch_wait;
 mod fetching;
-mod group_clock;
 mod group_replies;
 mod http;
 mod journal;

@@ -6,9 +6,8 @@ use std::time::Duration;
 use anabranch_core::cursor::SliceOffset;
 use anabranch_core::ids::{LogId, Offset};
 use anabranch_core::security::ResourceType;
-use anabranch_engine::fetch::{Fetch, Look, Place};
+use anabranch_engine::fetch::{Fetch, Place};
 use anabranch_engine::rights::Denied;
-use anabranch_engine::slice_fetch::Part;
 use anabranch_upstream::cluster::metadata_request;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::metadata::MetadataRequestTopic;
@@ -184,18 +183,6 @@ pub(crate) async fn prepare(
         }
     }
     Ok(Denied::with_errors(fetch, found.errors))
-}
-
-/// Gives an error to the unsplit partitions of an empty response that have records: those did not arrive in time.
-pub(crate) fn reject_unloaded(fetch: &Fetch, look: &mut Look) {
-    for (seen, want) in look.iter_mut().zip(fetch.wants()) {
-        if seen
-            .as_ref()
-            .is_ok_and(|seen| seen.part == Part::Whole && want.offset < seen.end())
-        {
-            *seen = Err(ASK_AGAIN);
-        }
-    }
 }
 
 #[cfg(test)]

@@ -1,12 +1,17 @@
 //! Fetch and ListOffsets: what is visible, from memory or disk.
 
 use std::rc::Rc;
+use std::sync::Arc;
 
-use anabranch_core::cursor::{Cursor, Fault};
+use anabranch_core::cursor::Cursor;
 use anabranch_core::group::{Caller, OffsetLookup};
 use anabranch_core::ids::{LogId, Lsn};
 use anabranch_core::node::TopicRef;
-use anabranch_engine::fetch::{Fetch, FetchError, Look, Place, Read, Reads, Seen, Source, Want, WantTopic};
+use anabranch_engine::Outcome;
+use anabranch_engine::fetch::progress::{Conditions, Progress, Step};
+use anabranch_engine::fetch::{
+    Fetch, FetchError, Look, Place, Read, Reads, Seen, Source, Want, WantTopic, size,
+};
 use anabranch_engine::slice_fetch::{Part, bounds_seen, renumbered};
 use anabranch_wire::ErrorCode;
 
@@ -22,27 +27,23 @@ use crate::world::{Chore, Event};
 /// A fetch under way.
 #[derive(Debug)]
 pub(super) struct Fetching {
-    fetch: Fetch,
+    fetch: Arc<Fetch>,
     caller: Rc<Caller>,
-    wait_ms: u64,
-    /// When it first looked, in monotonic milliseconds.
-    arrived_ms: Option<u64>,
-    /// When it is answered with what there is, monotonic milliseconds.
-    pub(super) until_ms: u64,
-    pub(super) is_parked: bool,
+    progress: Progress,
+    /// When its timer fires, monotonic milliseconds.
+    until_ms: u64,
     /// Whether a reader outside the groups has sent it. Only the oracles know.
     pub(super) is_script: bool,
-    /// What was read and has not been reserved: the server reads without its lock, so that anything may happen in between.
-    held: Option<(Look, Reads)>,
+    /// The size of a read of slices that the coordinator has not heard of.
+    unreserved: Option<usize>,
+    /// When that read ends. The server reads without its lock, so anything may happen meanwhile.
     held_until_ms: u64,
-    /// The last look that had slices.
-    before: Look,
     /// The logs in which it has found too little; none: it has not looked, or was woken since.
     waits_on: Option<Vec<LogId>>,
 }
 
-/// A fetch that looks again so often without waiting looks for ever.
-const LOOKS_MAX: usize = 10_000;
+/// A fetch that takes so many steps without waiting never ends.
+const STEPS_MAX: usize = 30_000;
 /// How many reads of slices of a hundred take their time.
 const HELD_PERCENT: u64 = 8;
 /// How long they take, at most, milliseconds.
@@ -52,17 +53,15 @@ const SLOW_READS: (u64, u64) = (80, 400);
 
 impl Fetching {
     pub(super) fn new(fetch: Fetch, caller: Rc<Caller>, now_ms: u64, wait_ms: u64) -> Self {
+        let fetch = Arc::new(fetch);
         Self {
+            progress: Progress::new(Arc::clone(&fetch), false, now_ms, now_ms + wait_ms),
             fetch,
             caller,
-            wait_ms,
-            arrived_ms: None,
-            until_ms: now_ms + wait_ms,
-            is_parked: false,
+            until_ms: 0,
             is_script: false,
-            held: None,
+            unreserved: None,
             held_until_ms: 0,
-            before: Look::new(),
             waits_on: None,
         }
     }
@@ -148,50 +147,48 @@ impl Process {
         if now.mono_ms < fetching.held_until_ms {
             return None;
         }
-        for _ in 0..LOOKS_MAX {
-            let (look, reads) = match fetching.held.take() {
-                Some(held) => held,
-                None => self.look_and_read(ctx, fetching),
-            };
-            if Fetch::has_lost_slice(&fetching.before, &look) {
-                fetching.until_ms = now.mono_ms;
-            }
-            if Fetch::has_slices(&look) {
-                fetching.before.clone_from(&look);
-            }
-            let is_due = now.mono_ms >= fetching.until_ms;
-            let is_searched = self.engine.note_searches(now, &look, &reads);
-            if is_due || fetching.fetch.is_enough(&reads) {
-                if Fetch::has_slices(&look) && fetching.holds(ctx, life, self.focus == Some(Focus::SlowReads))
-                {
-                    fetching.held = Some((look, reads));
+        #[cfg(feature = "planted-faults")]
+        fetching.progress.plant(self.fault);
+        let mut step = Step::Advance;
+        for _ in 0..STEPS_MAX {
+            step = match step {
+                Step::Advance => match fetching.unreserved.take() {
+                    Some(bytes) => self.watch_reservation(ctx, fetching, bytes),
+                    None => self.watch_look(ctx, fetching),
+                },
+                Step::Read(limited) => {
+                    let look = fetching.progress.look();
+                    let (reads, has_missed) = self.read(ctx, &limited, look);
+                    fetching.unreserved = Fetch::has_slices(look).then(|| size(&reads));
+                    let next = fetching.progress.read_done(&limited, reads, has_missed);
+                    let is_slow = self.focus == Some(Focus::SlowReads);
+                    if fetching.unreserved.is_some() && fetching.holds(ctx, life, is_slow) {
+                        return None;
+                    }
+                    next
+                }
+                Step::Park(until_ms) => {
+                    fetching.waits_on = Some(fetching.progress.logs());
+                    if std::mem::replace(&mut fetching.until_ms, until_ms) != until_ms {
+                        ctx.saw(Sight::FetchParked);
+                        ctx.world
+                            .at_mono_ms(until_ms, Event::Broker(life, Chore::Fetches));
+                    }
                     return None;
                 }
-                let after = match self.engine.reserve(now, &look, &reads) {
-                    Some(outcome) if Fetch::has_slices(&look) => {
-                        // Nothing else that is done for an answer changes what anybody reads.
-                        if !outcome.look_again.is_empty() {
-                            ctx.saw(Sight::RefreshedAtFence);
-                        }
-                        self.pass_on(outcome)
-                    }
-                    Some(_) => Lsn(0),
-                    None if self.fault == Some(Fault::ReadUnchecked) => Lsn(0),
-                    None => {
-                        ctx.saw(Sight::ReadOvertaken);
-                        continue;
-                    }
-                };
-                let found = fetching.fetch.topics.iter().zip(look).zip(reads);
-                let got = found.map(|((topic, seen), read)| self.got(ctx, topic, seen, read));
-                return Some((got.collect(), after));
-            }
-            if !is_searched {
-                fetching.waits_on = Some(look.iter().flatten().map(|seen| seen.log).collect());
-                return None;
-            }
+                Step::Respond(reads, after) => {
+                    let found = fetching
+                        .fetch
+                        .topics
+                        .iter()
+                        .zip(fetching.progress.look())
+                        .zip(reads);
+                    let got = found.map(|((topic, seen), read)| self.got(ctx, topic, seen, read));
+                    return Some((got.collect(), after));
+                }
+            };
         }
-        let detail = format!("{LOOKS_MAX} looks have not brought {fetching:?} to its end");
+        let detail = format!("{STEPS_MAX} steps have not brought {fetching:?} to its end");
         ctx.oracle.judge(Err(crate::oracle::Violation::new(
             "a fetch comes to an end",
             detail,
@@ -199,10 +196,36 @@ impl Process {
         None
     }
 
-    fn look_and_read(&mut self, ctx: &mut Ctx<'_>, fetching: &mut Fetching) -> (Look, Reads) {
-        let (now, fetch) = (ctx.world.now(), &fetching.fetch);
-        let arrived_ms = *fetching.arrived_ms.get_or_insert(now.mono_ms);
-        let waits = (arrived_ms, arrived_ms + fetching.wait_ms);
+    fn advance(&mut self, ctx: &Ctx<'_>, fetching: &mut Fetching) -> (Step, Option<Outcome>) {
+        let conditions = Conditions {
+            now: ctx.world.now(),
+            group_clock: &self.time.clock,
+            caller: &fetching.caller,
+            permissions: None,
+            bytes_allowed: usize::MAX,
+            is_draining: false,
+        };
+        fetching.progress.advance(&mut self.engine, &conditions)
+    }
+
+    /// Advances a fetch that has read `bytes` of slices, and notes what came of it.
+    fn watch_reservation(&mut self, ctx: &mut Ctx<'_>, fetching: &mut Fetching, bytes: usize) -> Step {
+        let (step, outcome) = self.advance(ctx, fetching);
+        if let Some(outcome) = outcome {
+            // Nothing else that is done for an answer changes what anybody reads.
+            if !outcome.look_again.is_empty() {
+                ctx.saw(Sight::RefreshedAtFence);
+            }
+            self.pass_on(outcome);
+        } else if bytes > 0 {
+            ctx.saw(Sight::ReadOvertaken);
+        }
+        step
+    }
+
+    /// Advances a fetch that looks next, and shows the oracles the request and the look.
+    fn watch_look(&mut self, ctx: &mut Ctx<'_>, fetching: &mut Fetching) -> Step {
+        let fetch = Arc::clone(&fetching.fetch);
         for topic in fetch.topics.iter().filter(|_| !fetching.is_script) {
             if let (Place::Id(id), [want]) = (&topic.place, topic.partitions.as_slice()) {
                 let (groups, connection) = (self.node().groups(), fetching.caller.connection);
@@ -212,13 +235,11 @@ impl Process {
             }
         }
         let before = fetching.is_script.then(|| Standing::of(self.node().groups()));
-        let (mut look, outcome) = self.engine.screen_fetch(now, &fetching.caller, fetch, waits);
+        let (step, outcome) = self.advance(ctx, fetching);
+        let look = fetching.progress.look();
         if let Some(before) = before {
             ctx.oracle
-                .screened_for_script(&before, &Standing::of(self.node().groups()), &look);
-        }
-        if self.fault == Some(Fault::StrayFetchServed) {
-            look = fetch.look(self.node());
+                .screened_for_script(&before, &Standing::of(self.node().groups()), look);
         }
         if let Some(outcome) = outcome {
             self.pass_on(outcome);
@@ -240,32 +261,34 @@ impl Process {
         if look.iter().flatten().any(|seen| seen.records_max.is_some()) {
             ctx.saw(Sight::SlowStart);
         }
-        let wait_ms = fetching.until_ms.saturating_sub(now.mono_ms);
-        self.engine
-            .slices_fetched(now, fetching.caller.connection, &look, wait_ms);
+        step
+    }
+
+    /// Reads what was seen. Also returns whether the cache of upstream mode lacked batches.
+    fn read(&self, ctx: &mut Ctx<'_>, fetch: &Fetch, look: &Look) -> (Reads, bool) {
         if let Some(owner) = &self.owner {
-            let (reads, has_missed) = fetch.read_cached(&owner.cache.reader(false), &self.scans, &look);
+            let (reads, has_missed) = fetch.read_cached(&owner.cache.reader(false), &self.scans, look);
             if has_missed {
                 ctx.saw(Sight::CacheMissed);
             }
-            return (look, reads);
+            return (reads, has_missed);
         }
-        let reads = match fetch.read(self.store(), &self.scans, &look, Source::Memory) {
+        let reads = match fetch.read(self.store(), &self.scans, look, Source::Memory) {
             Some(reads) => reads,
             None => {
                 ctx.saw(Sight::ReadFromDisk);
-                let read = fetch.read(self.store(), &self.scans, &look, Source::Disk);
+                let read = fetch.read(self.store(), &self.scans, look, Source::Disk);
                 read.unwrap_or_default()
             }
         };
-        (look, reads)
+        (reads, false)
     }
 
     fn got(
         &self,
         ctx: &mut Ctx<'_>,
         topic: &WantTopic,
-        seen: Result<Seen, ErrorCode>,
+        seen: &Result<Seen, ErrorCode>,
         read: Result<Read, FetchError>,
     ) -> Got {
         let (Place::Id(id), [want]) = (&topic.place, topic.partitions.as_slice()) else {
@@ -273,11 +296,11 @@ impl Process {
         };
         let seen = match seen {
             Ok(seen) => seen,
-            Err(error) => return refused(topic, error),
+            Err(error) => return refused(topic, *error),
         };
         match read {
             Ok(Read { batches, .. }) => {
-                let bounds = bounds_seen(&seen, want.offset, batches.is_empty());
+                let bounds = bounds_seen(seen, want.offset, batches.is_empty());
                 Got {
                     tp: (*id, want.partition),
                     asked: want.offset,

@@ -62,7 +62,7 @@ impl Process {
         call: CallId,
         request: Request,
     ) -> Option<Request> {
-        let now = ctx.world.now();
+        let now = self.group_now(ctx);
         let fresh = ctx.world.rng.id();
         let caller = self.caller(ctx, lane, call);
         let (answer, outcome) = match request {
@@ -230,7 +230,7 @@ impl Process {
     }
 
     fn commit(&mut self, ctx: &mut Ctx<'_>, caller: &Caller, request: &OffsetCommit) -> Slot {
-        let now = ctx.world.now();
+        let now = self.group_now(ctx);
         let keys = self.keys(request);
         let before: Vec<Option<i64>> = keys.iter().map(|(key, _)| self.position(key)).collect();
         let group = self
@@ -280,7 +280,7 @@ impl Process {
 
     /// Lets the coordinator act on what is due.
     pub(super) fn on_time(&mut self, ctx: &mut Ctx<'_>) {
-        let outcome = self.engine.on_time(ctx.world.now());
+        let outcome = self.engine.on_time(self.group_now(ctx));
         self.pass_on(outcome);
         self.armed = None;
     }
@@ -301,7 +301,7 @@ impl Process {
             .collect();
         for token in tokens {
             self.tokens.remove(&token);
-            let outcome = self.engine.disconnected(ctx.world.now(), token);
+            let outcome = self.engine.disconnected(self.group_now(ctx), token);
             self.pass_on(outcome);
         }
     }

@@ -163,7 +163,9 @@ impl Process {
         let validated = validation::validate(&mut batch, now.wall_ms, Allowance::FULL);
         let (log, header, batch) = (batch.target.log, batch.header, batch.bytes);
         if let Some((id, protocol)) = transaction {
-            let (enlisted, outcome) = self.engine.enlist(now, (Some(id), protocol), log, &header);
+            let (enlisted, outcome) =
+                self.engine
+                    .enlist(self.group_now(ctx), (Some(id), protocol), log, &header);
             self.pass_on(outcome);
             if let Err(refused) = enlisted {
                 return ready(Answer::Refused(refused.code()), Lsn(0));
@@ -186,7 +188,10 @@ impl Process {
             header.producer_id, header.producer_epoch, header.base_sequence
         ));
         match appended {
-            Ok(appended) => self.produced(ctx, log, &appended),
+            Ok(appended) => {
+                self.time.clock.queued(appended.after, now.mono_ms);
+                self.produced(ctx, log, &appended)
+            }
             Err(error) => {
                 if error == ErrorCode::OutOfOrderSequenceNumber {
                     ctx.saw(Sight::OutOfOrderRefused);
@@ -222,7 +227,7 @@ impl Process {
 
     fn administer(&mut self, ctx: &mut Ctx<'_>, request: Request) -> Slot {
         if let Request::OrderQueues { topic, order } = &request {
-            let (result, outcome) = self.engine.order_queues(ctx.world.now(), topic, *order);
+            let (result, outcome) = self.engine.order_queues(self.group_now(ctx), topic, *order);
             let after = self.pass_on(outcome);
             return match result {
                 Ok(()) => {

@@ -229,7 +229,7 @@ impl Process {
                 ctx.saw(Sight::IntruderReadLog);
             }
         }
-        let (now, fetch) = (ctx.world.now(), fetch::understood(&wants, bytes_max));
+        let (now, fetch) = (self.group_now(ctx), fetch::understood(&wants, bytes_max));
         let denied = Denied::find(guard, self.node(), &fetch)
             .filter(|_| guard.unguarded != Some(GroupUse::FetchSlice));
         let allowed = denied.as_ref().map_or(&fetch, |denied| &denied.rest);
@@ -253,7 +253,7 @@ impl Process {
 
     /// Hands a request that was admitted to the coordinator.
     fn serve_intruder(&mut self, ctx: &Ctx<'_>, guard: &Guard<'_>, request: &Request) -> Option<Outcome> {
-        let (now, fresh, caller) = (ctx.world.now(), self.intruder.rng.id(), guard.caller);
+        let (now, fresh, caller) = (self.group_now(ctx), self.intruder.rng.id(), guard.caller);
         let engine = &mut self.engine;
         Some(match request {
             Request::ListOffsets { tp, .. } => {

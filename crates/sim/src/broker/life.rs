@@ -70,6 +70,7 @@ impl Process {
             connections: BTreeMap::new(),
             last_connection: 0,
             intruder: super::intruder::Intruder::new(&ctx.world.rng),
+            time: Default::default(),
             planning: Planning::default(),
             queueing: Queueing::default(),
             cleaning: None,

@@ -12,6 +12,7 @@
 mod chores;
 mod cleaning;
 mod fetch;
+mod group_time;
 mod groups;
 mod handle;
 mod intruder;
@@ -135,6 +136,7 @@ struct Process {
     connections: BTreeMap<Lane, Rc<Caller>>,
     last_connection: u64,
     intruder: intruder::Intruder,
+    time: group_time::GroupTime,
     planning: Planning,
     queueing: Queueing,
     cleaning: Option<cleaning::Cleaning>,
@@ -303,6 +305,7 @@ impl Process {
         self.flush(ctx, life);
         // What fetches hand out may be noted in the journal.
         self.tell_news(ctx);
+        self.update_group_time(ctx);
         self.think_later(ctx, life);
         self.follow_up_upstream(ctx);
         if !settings.queues.is_empty() {
@@ -317,7 +320,7 @@ impl Process {
             ctx.world.after_us(pause_us, Event::Broker(life, Chore::Commit));
         }
         let next = self.engine.next_deadline();
-        if let Some(next) = next
+        if let Some(next) = next.and_then(|next| self.real_ms(ctx, next))
             && self.armed.is_none_or(|armed| next < armed)
         {
             self.armed = Some(next);
@@ -395,12 +398,6 @@ impl Process {
                     return self.may_leave(ctx, after);
                 }
                 None => {
-                    if !fetching.is_parked {
-                        fetching.is_parked = true;
-                        ctx.saw(crate::sights::Sight::FetchParked);
-                        ctx.world
-                            .at_mono_ms(fetching.until_ms, Event::Broker(life, Chore::Fetches));
-                    }
                     self.unflush(lane, call, Slot::Fetch(fetching));
                     return false;
                 }

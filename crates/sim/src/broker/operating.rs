@@ -41,7 +41,7 @@ impl Process {
     }
 
     fn pause_group(&mut self, ctx: &mut Ctx<'_>, group: &str, is_paused: bool) {
-        let (_, outcome) = self.engine.set_paused(ctx.world.now(), group, is_paused);
+        let (_, outcome) = self.engine.set_paused(self.group_now(ctx), group, is_paused);
         self.pass_on(outcome);
         ctx.saw(Sight::GroupPaused);
     }
@@ -65,7 +65,7 @@ impl Process {
     fn consult(&mut self, ctx: &mut Ctx<'_>, group: &str, order: (Order, bool)) -> Vec<Decision> {
         let (mut thought, mut counting) = (Thought::default(), Counting::default());
         loop {
-            let now = ctx.world.now();
+            let now = self.group_now(ctx);
             let (ordered, outcome) = self.engine.order(now, group, thought.counted(), order);
             self.pass_on(outcome);
             let Some((ordered, tasks)) = ordered else {

@@ -95,7 +95,7 @@ impl Process {
         read: Option<(RecallTask, Vec<Record>)>,
     ) {
         if let Some((task, records)) = read {
-            let outcome = self.engine.recalled(ctx.world.now(), &task, &records);
+            let outcome = self.engine.recalled(self.group_now(ctx), &task, &records);
             self.pass_on(outcome);
         }
         let Some(task) = left.pop_front() else {
@@ -125,7 +125,7 @@ impl Process {
         let mut pauses = ctx.oracle.steering.evident_pauses(ctx.world.elapsed_ms());
         pauses.retain(|(key, member)| !self.is_revoking(key, member));
         let marked = self.marked_groups();
-        let (wanted, outcome) = self.engine.plan(ctx.world.now(), thought.counted());
+        let (wanted, outcome) = self.engine.plan(self.group_now(ctx), thought.counted());
         self.pass_on(outcome);
         let now_marked = self.marked_groups();
         for group in now_marked.difference(&marked) {
@@ -171,7 +171,10 @@ impl Process {
         self.planning.stage = Stage::Waiting;
         self.planning.next_ms = None;
         if let Some(next_ms) = self.engine.next_plan() {
-            let at_ms = next_ms.max(ctx.world.now().mono_ms + PAUSE_MS);
+            let at_ms = self
+                .real_ms(ctx, next_ms)
+                .unwrap_or(0)
+                .max(ctx.world.now().mono_ms + PAUSE_MS);
             self.planning.next_ms = Some(at_ms);
             ctx.world.at_mono_ms(at_ms, Event::Broker(life, Chore::Plan));
         }

@@ -28,10 +28,11 @@ impl Process {
             return;
         }
         self.queueing.next_ms = None;
-        let (next_ms, outcome) = self.engine.adjust_queues(now);
+        let (next_ms, outcome) = self.engine.adjust_queues(self.group_now(ctx));
         self.pass_on(outcome);
         self.queueing.seen = self.node().state_lsn();
         if let Some(next_ms) = next_ms {
+            let next_ms = self.real_ms(ctx, next_ms).unwrap_or(now.mono_ms + LATE_MS_MAX);
             self.count_at(ctx, life, next_ms.max(now.mono_ms + 1));
         }
     }

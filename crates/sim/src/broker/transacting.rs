@@ -24,7 +24,7 @@ impl Process {
     }
 
     pub(super) fn transact(&mut self, ctx: &mut Ctx<'_>, request: TxnRequest) -> Slot {
-        let (now, protocol) = (ctx.world.now(), request.protocol);
+        let (now, protocol) = (self.group_now(ctx), request.protocol);
         let claim = Claim {
             id: &request.id,
             producer: request.producer,

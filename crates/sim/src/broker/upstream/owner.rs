@@ -286,7 +286,7 @@ impl Process {
         let cache = &mut self.owner().cache;
         let (before, bounds) = (cache.bounds(log), cache.merge(log, tp, bounds));
         if before != Some(bounds) {
-            let outcome = self.engine.observe(ctx.world.now(), log, bounds);
+            let outcome = self.engine.observe(self.group_now(ctx), log, bounds);
             self.pass_on(outcome);
         }
     }

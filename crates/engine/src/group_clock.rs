@@ -20,7 +20,7 @@ const PATIENCE_MS: u64 = 1_000;
 
 /// Lives under the broker's lock, where entries are queued. All times are monotonic milliseconds.
 #[derive(Debug, Default)]
-pub(crate) struct GroupClock {
+pub struct GroupClock {
     /// The last entry that was queued.
     queued: Lsn,
     /// Since when the disk has owed us something; `None` if it does not.
@@ -31,7 +31,7 @@ pub(crate) struct GroupClock {
 
 impl GroupClock {
     /// The clock of a broker whose entries up to this one are durable.
-    pub(crate) fn starting_at(durable: Lsn) -> Self {
+    pub fn starting_at(durable: Lsn) -> Self {
         Self {
             queued: durable,
             ..Self::default()
@@ -39,7 +39,7 @@ impl GroupClock {
     }
 
     /// This is the last entry that was queued; whoever does not know whether there was one since may say it again.
-    pub(crate) fn queued(&mut self, lsn: Lsn, real_ms: u64) {
+    pub fn queued(&mut self, lsn: Lsn, real_ms: u64) {
         if lsn > self.queued {
             self.queued = lsn;
             self.waiting_since.get_or_insert(real_ms);
@@ -47,7 +47,7 @@ impl GroupClock {
     }
 
     /// Entries up to this one are durable. Returns whether group time had stood still.
-    pub(crate) fn committed(&mut self, upto: Lsn, real_ms: u64) -> bool {
+    pub fn committed(&mut self, upto: Lsn, real_ms: u64) -> bool {
         let stood_ms = self.standing_ms(real_ms);
         self.behind_ms += stood_ms;
         self.waiting_since = (upto < self.queued).then_some(real_ms);
@@ -55,7 +55,7 @@ impl GroupClock {
     }
 
     /// The time to hand to the coordinator; the wall clock is left alone.
-    pub(crate) fn now(&self, real: Now) -> Now {
+    pub fn now(&self, real: Now) -> Now {
         let behind_ms = self.behind_ms + self.standing_ms(real.mono_ms);
         Now {
             mono_ms: real.mono_ms.saturating_sub(behind_ms),
@@ -65,12 +65,12 @@ impl GroupClock {
 
     /// The real time of a deadline in group time; `None` while group time stands still: then it is known once
     /// [`GroupClock::committed`] says so.
-    pub(crate) fn real(&self, deadline_ms: u64, real_ms: u64) -> Option<u64> {
+    pub fn real(&self, deadline_ms: u64, real_ms: u64) -> Option<u64> {
         (self.standing_ms(real_ms) == 0).then(|| deadline_ms.saturating_add(self.behind_ms))
     }
 
     /// How long the disk has owed something without finishing anything.
-    pub(crate) fn waited_ms(&self, real_ms: u64) -> u64 {
+    pub fn waited_ms(&self, real_ms: u64) -> u64 {
         self.waiting_since
             .map_or(0, |since| real_ms.saturating_sub(since))
     }
