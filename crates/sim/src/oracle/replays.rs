@@ -69,6 +69,15 @@ impl Replays {
         }
     }
 
+    /// Notes that a client is assigned a partition again, and has kept the position that it has had since step `since`.
+    pub fn position_kept(&mut self, client: usize, tp: Tp, since: u64, position: Option<i64>) {
+        let mut seeks = self.seeks.iter_mut().rev();
+        let latest = seeks.find(|seek| (seek.client, seek.key.1) == (client, tp) && seek.step >= since);
+        if let Some(seek) = latest.filter(|seek| position == Some(seek.to)) {
+            seek.is_owned = true;
+        }
+    }
+
     /// Notes a Fetch that the broker is about to look at. `groups` is its present state.
     pub fn fetched(&mut self, groups: &Coordinator, connection: Connection, tp: Tp, offset: i64) {
         if let Some(id) = slice_of(offset) {

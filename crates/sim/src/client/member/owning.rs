@@ -61,6 +61,9 @@ impl Member {
     fn kept_comes_back(&self, ctx: &mut Ctx<'_>, tp: Tp, mut part: Part) -> Part {
         ctx.saw(Sight::PositionKept);
         part.paused_until_ms = None;
+        ctx.oracle
+            .replays
+            .position_kept(self.seat.index, tp, part.taken_at, part.position);
         let group = &self.habits.group;
         if std::mem::take(&mut part.is_stale)
             && let Some(committed) = ctx.oracle.replay.groups().committed(group, tp)
