@@ -120,11 +120,16 @@ impl Steering {
         history: History,
     ) -> Screened {
         let (tp, connection) = (fetch.request.key, fetch.caller.connection);
+        // A member that is cut off from the coordinator may still be the one that waits here for its reassignment.
+        let watched = self.readers.get(connection, tp);
+        let awaits_reassignment = watched.is_some_and(|watched| {
+            watched.reassigned.is_some() && watched.wait.is_none_or(|wait| !wait.is_over)
+        });
         let is_like = |group: GroupView<'_>, id: &str| {
             group
                 .member(id)
                 .is_some_and(|state| self.readers.is_like(connection, &state.member))
-                && !clients.is_presumed_dead(group.id, id)
+                && (awaits_reassignment || !clients.is_presumed_dead(group.id, id))
         };
         let (mut holders, mut is_revoking) = (Vec::new(), false);
         for group in fetch

@@ -5,9 +5,13 @@ use anabranch_wire::ErrorCode;
 use super::client_fixture::{Client, Room, range};
 use super::moves::World;
 use super::planning::Uncounted;
+use super::steering::{fetch_at, just_split};
+use crate::group::elastic::Screening;
 use crate::group::tests::fixture::{Bench, modern};
 use crate::group::{Caller, ConsumerHeartbeat};
-use crate::limits::{MEMBER_RECONNECT_AFTER_RESTART_MS, MEMBER_RECONNECT_MS};
+use crate::limits::{
+    LOOKALIKE_WAIT_MS_MAX, MEMBER_RECONNECT_AFTER_RESTART_MS, MEMBER_RECONNECT_MS, STRAY_FETCH_MS,
+};
 
 impl World {
     /// Two members share the partition, and then their connections close.
@@ -111,6 +115,27 @@ fn the_holder_of_a_slice_is_not_told_a_log_offset_while_it_reconnects() {
             .connection_closed(Bench::caller_of(name).connection);
     }
     assert_eq!(room.who(&lookalike(), None), "UnstableOffsetCommit");
+}
+
+#[test]
+fn a_fetch_that_waits_for_a_revocation_goes_on_waiting_when_the_member_is_cut_off() {
+    let mut world = just_split();
+    let key = world.key();
+    world.close_connections();
+    let served_after_ms = (0..60_000).step_by(1_000).find(|_| {
+        let now_ms = world.bench.now.mono_ms;
+        let (model, elastic) = world.bench.coordinator.inner_mut().parts_mut();
+        elastic.clients.note_absences(model.view("g"), now_ms);
+        let screening = fetch_at(&mut world.bench, "b", key, 5_000);
+        world.bench.pass(1_000);
+        screening == Screening::Serve
+    });
+    assert!(world.is_presumed_dead("b"));
+    assert_eq!(
+        served_after_ms,
+        Some(STRAY_FETCH_MS + 1_000 + LOOKALIKE_WAIT_MS_MAX)
+    );
+    assert_eq!(fetch_at(&mut world.bench, "new", key, 0), Screening::Serve);
 }
 
 #[test]

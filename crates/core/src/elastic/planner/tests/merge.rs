@@ -54,7 +54,11 @@ fn shares_of_live_members_flow_together_only_after_a_long_quiet() {
 
 #[test]
 fn a_merge_waits_for_a_member_that_has_paused_the_partition_unless_the_split_has_to_end() {
-    for (mode, expected) in [(Mode::Slices, vec![]), (Mode::Off, vec![Kind::Fold])] {
+    for (mode, expected) in [
+        (Mode::Slices, vec![]),
+        (Mode::Queues, vec![]),
+        (Mode::Off, vec![Kind::Fold]),
+    ] {
         let mut world = shared_by(2, 0);
         let since = world.snapshot.now.mono_ms;
         world
