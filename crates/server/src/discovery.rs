@@ -14,8 +14,8 @@ use anabranch_wire::msg::describe_configs::{DescribeConfigsResourceResult, Descr
 use anabranch_wire::msg::{DescribeConfigsRequest, DescribeConfigsResponse};
 use ring::digest::{SHA256, digest};
 
-use crate::connection::{Close, Pending};
-use crate::dispatch::Call;
+use crate::api::dispatch::Call;
+use crate::net::connection::{Close, Pending};
 
 /// The id, the URL of this broker's HTTP listener, and that of the shard's owner, which differs at a standby.
 pub const KEYS: [&str; 3] = [
@@ -38,7 +38,7 @@ pub(crate) struct Discovery {
 impl Discovery {
     /// `shard` is the cluster id in upstream mode.
     pub(crate) fn new(shard: Option<&str>) -> Self {
-        let random = crate::clock::fresh_id();
+        let random = crate::support::clock::fresh_id();
         let hash = digest(&SHA256, shard.map_or(&random[..], str::as_bytes));
         let id = hash
             .as_ref()
@@ -86,13 +86,15 @@ pub(crate) fn respond(call: &Call<'_>, incoming: &Incoming) -> Option<Result<Pen
         format!("{scheme}://{}", Address { host, port })
     });
     let standby = call.broker.upstream.as_ref().filter(|shard| !shard.is_owner);
-    let owner = standby.map(crate::upstream::shown::cluster).and_then(|cluster| {
-        let address = cluster.shards.get(usize::from(cluster.shard))?.http.as_ref()?;
-        Some(format!(
-            "{}://{address}",
-            http.map_or("http", |(scheme, _)| scheme)
-        ))
-    });
+    let owner = standby
+        .map(crate::backend::upstream::shown::cluster)
+        .and_then(|cluster| {
+            let address = cluster.shards.get(usize::from(cluster.shard))?.http.as_ref()?;
+            Some(format!(
+                "{}://{address}",
+                http.map_or("http", |(scheme, _)| scheme)
+            ))
+        });
     let values = [Some(call.broker.discovery.id.clone()), own.clone(), owner.or(own)];
     let entry = |(name, value): (&str, _)| DescribeConfigsResourceResult {
         name: name.to_owned(),

@@ -65,7 +65,7 @@ pub(super) async fn info(State(admin): State<Admin>) -> Result<Json<BrokerInfo>,
         uptime_ms: broker.clock.now().mono_ms,
         connections: broker.shared.metrics.connections_now.get(),
         disk_bytes: size.and_then(|(total, _)| u64::try_from(total).ok()),
-        disk: crate::disk_space::status(&broker),
+        disk: crate::backend::embedded::disk_space::status(&broker),
         ..admin.at_start().clone()
     }))
 }
@@ -74,7 +74,7 @@ pub(super) async fn cluster(State(door): State<Door>) -> Result<Json<Cluster>, R
     let described = broker(&door)?
         .upstream
         .as_ref()
-        .map(crate::upstream::shown::cluster);
+        .map(crate::backend::upstream::shown::cluster);
     let text = "this broker runs on its embedded log, and has no nodes or shards";
     Ok(Json(described.ok_or_else(|| {
         refused(StatusCode::NOT_FOUND, "not-found", text)

@@ -11,7 +11,7 @@ use axum::response::Response;
 
 use super::routes::{Door, broker, refused};
 use crate::broker::Broker;
-use crate::durable::Failed;
+use crate::support::durable::Failed;
 
 /// What was done may be acknowledged: it is durable, as everything is that is acknowledged. Else the answer that says so.
 pub(super) async fn durable(broker: &Broker, after: Lsn) -> Result<(), Box<Response>> {

@@ -35,7 +35,7 @@ use super::state::{Admin, Wish};
 use super::visibility::Visibility;
 use super::{decisions, groups};
 use crate::broker::Broker;
-use crate::shutdown::Phase;
+use crate::support::shutdown::Phase;
 
 /// Between two looks.
 const EVERY: Duration = Duration::from_secs(1);

@@ -20,8 +20,8 @@ use super::routes::{broker, refused};
 use super::state::{Admin, Wish};
 use super::visibility::Visibility;
 use super::{offsets, view};
+use crate::backend::upstream::shown::{KafkaOffsets, kafka_offsets};
 use crate::broker::Broker;
-use crate::upstream::shown::{KafkaOffsets, kafka_offsets};
 
 /// Partitions that are shown by bands in one answer: those that are divided, then those with the most to read.
 const BANDED_MAX: usize = 16;

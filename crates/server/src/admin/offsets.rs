@@ -21,9 +21,9 @@ use super::model::{Offsets, Place, Reset, ResetOrder, ResetStep, ResetTo};
 use super::routes::{Door, broker, refused};
 use super::topics::{no_partition, no_topic};
 use super::visibility::Visibility;
+use crate::backend::upstream::shown::{KafkaOffsets, kafka_offsets};
+use crate::broker::progress::{self, Progress};
 use crate::broker::{Broker, Core};
-use crate::progress::{self, Progress};
-use crate::upstream::shown::{KafkaOffsets, kafka_offsets};
 
 /// The last version of OffsetCommit that names topics by name.
 const COMMIT_VERSION: i16 = 9;

@@ -16,9 +16,9 @@ use super::model::{GroupRow, OpenTransaction, Overview, TopicRow, Totals};
 use super::rates::{Numbers, Rates};
 use super::view::mode_name;
 use super::visibility::Visibility;
+use crate::broker::progress;
 use crate::broker::{Broker, Core};
-use crate::clock::wall_ms;
-use crate::progress;
+use crate::support::clock::wall_ms;
 
 /// Divided groups that are looked into for one answer; of others the lag stands for what is unread.
 const LOOKS_MAX: usize = 64;
@@ -92,7 +92,7 @@ pub(super) fn take(broker: &Arc<Broker>, rates: &mut Rates, filter: &Filter<'_>)
     let mut told = rates.tell(now.mono_ms, seen.numbers);
     told.topics.retain(|name, _| visible.topic(name));
     told.groups.retain(|id, _| !seen.hidden_rates.contains(id));
-    let mut disk = crate::disk_space::status(broker);
+    let mut disk = crate::backend::embedded::disk_space::status(broker);
     if !visible.cluster() {
         (disk.free_bytes, disk.reserve_bytes) = (None, 0);
     }

@@ -26,8 +26,8 @@ use super::guard;
 use super::routes::{broker, refused};
 use super::state::Admin;
 use crate::broker::Broker;
-use crate::clock::fresh_id;
 use crate::security::logins::{Login, check_password};
+use crate::support::clock::fresh_id;
 
 /// The sessions by the hash of their cookie, so that the time of a lookup says nothing about it.
 #[derive(Default)]

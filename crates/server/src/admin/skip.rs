@@ -13,7 +13,7 @@ use super::access::Identity;
 use super::durably::durable;
 use super::model::Skip;
 use super::routes::{Door, broker, key_of, refused};
-use crate::upstream::skip::HeldGroup;
+use crate::backend::upstream::skip::HeldGroup;
 
 pub(super) async fn skip(
     State(door): State<Door>,

@@ -15,7 +15,7 @@ use super::routes::Door;
 use super::sessions::Sessions;
 use super::visibility::Visibility;
 use crate::broker::Broker;
-use crate::log_limit::LogLimit;
+use crate::support::log_limit::LogLimit;
 
 /// A view is computed once in so long a time, however many ask for it.
 const FRESH: Duration = Duration::from_millis(400);

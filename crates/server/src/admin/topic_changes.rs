@@ -19,12 +19,12 @@ use super::model::{
 };
 use super::routes::{Door, Rejection, broker, key_of};
 use super::topics::{id_text, no_topic};
-use crate::api::produce::produce_batch;
 use crate::api::quotas::partitions_changed;
+use crate::backend::embedded::produce::produce_batch;
 use crate::broker::{Broker, Update};
-use crate::clock::{fresh_id, wall_ms};
 use crate::security::Principal;
-use crate::shutdown::Phase;
+use crate::support::clock::{fresh_id, wall_ms};
+use crate::support::shutdown::Phase;
 
 /// The client id under which quotas apply to these requests.
 const CLIENT_ID: &str = "anabranch-http";

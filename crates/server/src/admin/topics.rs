@@ -20,8 +20,8 @@ use super::model::{Config, Reader, Topic, TopicPartition};
 use super::routes::{Door, broker, refused};
 use super::view::mode_name;
 use super::visibility::Visibility;
+use crate::broker::progress;
 use crate::broker::{Broker, Core};
-use crate::progress;
 
 /// Kafka's number of the resource type.
 const TOPIC: i8 = 2;

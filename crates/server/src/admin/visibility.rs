@@ -5,7 +5,7 @@ use anabranch_core::security::Operation::{Describe, DescribeConfigs};
 use anabranch_core::security::{CLUSTER_NAME, Operation, ResourceType};
 
 use super::model::{Decision, Group};
-use crate::progress;
+use crate::broker::progress;
 use crate::security::Access;
 
 /// Stands for a name that the principal may not see.

@@ -11,8 +11,8 @@ use anabranch_wire::msg::{
     DescribeAclsResponse,
 };
 
-use crate::connection::{Close, Pending};
-use crate::dispatch::Call;
+use crate::api::dispatch::Call;
+use crate::net::connection::{Close, Pending};
 
 const NO_ACLS: &str = "ACLs are off, so every client may do everything; authorizer.class.name turns them on";
 

@@ -18,9 +18,9 @@ use anabranch_wire::msg::{
 };
 
 use super::{absent, check_partitions};
+use crate::api::dispatch::Call;
 use crate::broker::Update;
-use crate::connection::{Close, Pending};
-use crate::dispatch::Call;
+use crate::net::connection::{Close, Pending};
 
 /// Returns the rules, and the entry that a response about them waits for.
 fn current(call: &Call<'_>) -> (Arc<Authorizer>, Lsn) {

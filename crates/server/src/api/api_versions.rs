@@ -12,10 +12,10 @@ use anabranch_wire::msg::api_versions::{ApiVersion, FinalizedFeatureKey, Support
 use anabranch_wire::msg::{ApiVersionsRequest, ApiVersionsResponse};
 
 use super::groups::caller;
+use crate::api::dispatch::Call;
+use crate::backend::upstream;
 use crate::broker::Broker;
-use crate::connection::{Close, Pending, Reply};
-use crate::dispatch::Call;
-use crate::upstream;
+use crate::net::connection::{Close, Pending, Reply};
 
 /// Features: name, lowest and highest level known, level in force.
 const FEATURES: [(&str, i16, i16, i16); 3] = [

@@ -9,10 +9,10 @@ use anabranch_wire::msg::{
 };
 
 use super::{CLUSTER_OPERATIONS, operations};
+use crate::api::dispatch::Call;
 use crate::broker::Broker;
-use crate::clock::fresh_id;
-use crate::connection::{Close, Pending};
-use crate::dispatch::Call;
+use crate::net::connection::{Close, Pending};
+use crate::support::clock::fresh_id;
 
 /// Key type of FindCoordinator: consumer groups, and all that use the group protocol.
 const GROUP: i8 = 0;

@@ -18,9 +18,9 @@ use anabranch_wire::msg::{
 };
 
 use super::{check_names, check_partitions};
+use crate::api::dispatch::Call;
 use crate::broker::Update;
-use crate::connection::{Close, Pending};
-use crate::dispatch::Call;
+use crate::net::connection::{Close, Pending};
 
 /// Kafka's numbers of resource types.
 const TOPIC: i8 = 2;

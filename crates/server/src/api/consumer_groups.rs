@@ -14,9 +14,9 @@ use anabranch_wire::msg::{
 
 use super::groups::caller;
 use super::{GROUP_OPERATIONS, check_names, each_once, operations};
-use crate::clock::fresh_id;
-use crate::connection::{Close, Pending};
-use crate::dispatch::Call;
+use crate::api::dispatch::Call;
+use crate::net::connection::{Close, Pending};
+use crate::support::clock::fresh_id;
 
 pub(crate) fn heartbeat(call: Call<'_>, request: ConsumerGroupHeartbeatRequest) -> Result<Pending, Close> {
     let caller = caller(&call);

@@ -1,5 +1,5 @@
 //! Fetch: from a request to what is to be read, and from what was read to an answer. The work between is
-//! [`crate::fetching`].
+//! [`crate::api::fetching`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,11 +18,11 @@ use anabranch_wire::msg::fetch::{
 use anabranch_wire::msg::{FetchRequest, FetchResponse};
 use anabranch_wire::prim::{Records, Uuid};
 
+use crate::api::dispatch::Call;
+use crate::api::fetching::{Client, Found};
 use crate::broker::Broker;
-use crate::clock::fresh_id;
-use crate::connection::{Close, Pending, Reply};
-use crate::dispatch::Call;
-use crate::fetching::{Client, Found};
+use crate::net::connection::{Close, Pending, Reply};
+use crate::support::clock::fresh_id;
 
 /// First version with topic ids in the place of names.
 const BY_ID: i16 = 13;
@@ -66,7 +66,7 @@ pub(crate) fn handle(call: Call<'_>, request: FetchRequest) -> Result<Pending, C
             topics,
         });
         let done =
-            crate::fetching::run(&broker, client, Arc::clone(&fetch), deadline, read_committed).await?;
+            crate::api::fetching::run(&broker, client, Arc::clone(&fetch), deadline, read_committed).await?;
         let response = response(&broker, &fetch, session, done.found, read_committed);
         let response = response.unwrap_or_else(|error| whole_error(&broker, error));
         to.delay = to.delay.max(done.delay);

@@ -22,12 +22,12 @@ use anabranch_wire::msg::{
 };
 
 use super::{GROUP_OPERATIONS, OPERATIONS_NOT_ASKED, check_names, each_once, operations};
+use crate::api::dispatch::Call;
 use crate::broker::Broker;
-use crate::clock::fresh_id;
-use crate::connection::{Close, Pending};
-use crate::dispatch::Call;
-use crate::group_replies::{Due, Waiting};
-use crate::throttle::Response;
+use crate::broker::group_replies::{Due, Waiting};
+use crate::net::connection::{Close, Pending};
+use crate::net::throttle::Response;
+use crate::support::clock::fresh_id;
 
 /// First version of LeaveGroup that names several members.
 const LEAVE_SEVERAL: i16 = 3;

@@ -29,10 +29,10 @@ use anabranch_wire::msg::{
 
 use super::check_partitions;
 use super::groups::caller;
+use crate::api::dispatch::Call;
+use crate::backend::embedded::undated;
 use crate::broker::{Broker, Core};
-use crate::connection::{Close, Pending};
-use crate::dispatch::Call;
-use crate::undated;
+use crate::net::connection::{Close, Pending};
 
 /// First version with leader epochs.
 const EPOCHS: i16 = 4;

@@ -21,11 +21,11 @@ use anabranch_wire::msg::{MetadataRequest, MetadataResponse};
 use anabranch_wire::prim::Uuid;
 
 use super::{CLUSTER_OPERATIONS, TOPIC_OPERATIONS, operations};
+use crate::api::dispatch::Call;
 use crate::broker::Update;
-use crate::clock::fresh_id;
-use crate::connection::{Close, Pending};
-use crate::dispatch::Call;
+use crate::net::connection::{Close, Pending};
 use crate::security::Access;
+use crate::support::clock::fresh_id;
 
 pub(crate) fn handle(call: Call<'_>, request: MetadataRequest) -> Result<Pending, Close> {
     let version = call.version();

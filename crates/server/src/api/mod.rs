@@ -6,14 +6,14 @@ pub(crate) mod api_versions;
 pub(crate) mod cluster;
 pub(crate) mod configs;
 pub(crate) mod consumer_groups;
+pub(crate) mod dispatch;
 pub(crate) mod fetch;
+pub(crate) mod fetching;
 pub(crate) mod groups;
 pub(crate) mod list_offsets;
-pub(crate) mod log_dirs;
 pub(crate) mod metadata;
 pub(crate) mod offsets;
 pub(crate) mod partitions;
-pub(crate) mod produce;
 pub(crate) mod producers;
 pub(crate) mod quorum;
 pub(crate) mod quotas;
@@ -27,7 +27,7 @@ pub(crate) mod users;
 
 use anabranch_core::limits::{FETCH_PARTITIONS_MAX, TOPICS_PER_REQUEST_MAX, reached};
 
-use crate::connection::Close;
+use crate::net::connection::Close;
 
 /// Ends the connection of a request that names more partitions than can exist: what it costs under the lock must not
 /// grow with the size of a request alone.

@@ -21,8 +21,8 @@ use anabranch_wire::prim::Uuid;
 
 use super::groups::caller;
 use super::{check_names, check_partitions};
-use crate::connection::{Close, Pending};
-use crate::dispatch::Call;
+use crate::api::dispatch::Call;
+use crate::net::connection::{Close, Pending};
 
 /// First version of OffsetCommit and OffsetFetch that names topics by id.
 const BY_ID: i16 = 10;

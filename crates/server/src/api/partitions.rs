@@ -18,9 +18,9 @@ use anabranch_wire::msg::{
 };
 
 use super::{TOPIC_OPERATIONS, check_partitions};
+use crate::api::dispatch::Call;
 use crate::broker::Core;
-use crate::connection::{Close, Pending};
-use crate::dispatch::Call;
+use crate::net::connection::{Close, Pending};
 
 /// Partitions in one answer of DescribeTopicPartitions, whatever the client asks for
 /// (Kafka: `max.request.partition.size.limit`).

@@ -9,9 +9,9 @@ use anabranch_wire::msg::{
 };
 
 use super::{check_partitions, each_once};
+use crate::api::dispatch::Call;
 use crate::broker::Core;
-use crate::connection::{Close, Pending};
-use crate::dispatch::Call;
+use crate::net::connection::{Close, Pending};
 
 pub(crate) fn init(call: Call<'_>, request: InitProducerIdRequest) -> Result<Pending, Close> {
     if let Some(id) = &request.transactional_id {

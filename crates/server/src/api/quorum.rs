@@ -8,8 +8,8 @@ use anabranch_wire::msg::describe_quorum::{
 use anabranch_wire::msg::{DescribeQuorumRequest, DescribeQuorumResponse};
 
 use super::check_partitions;
-use crate::connection::{Close, Pending};
-use crate::dispatch::Call;
+use crate::api::dispatch::Call;
+use crate::net::connection::{Close, Pending};
 
 /// Kafka's name of the metadata log, which has one partition.
 const METADATA_TOPIC: &str = "__cluster_metadata";

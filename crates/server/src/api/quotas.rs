@@ -17,9 +17,9 @@ use anabranch_wire::msg::{
 };
 
 use super::check_names;
+use crate::api::dispatch::Call;
 use crate::broker::Update;
-use crate::connection::{Close, Pending};
-use crate::dispatch::Call;
+use crate::net::connection::{Close, Pending};
 
 pub(crate) fn alter(call: Call<'_>, request: AlterClientQuotasRequest) -> Result<Pending, Close> {
     check_names(request.entries.len())?;

@@ -11,9 +11,9 @@ use anabranch_wire::msg::{
 };
 use bytes::{BufMut, Bytes};
 
+use crate::api::dispatch::Call;
 use crate::broker::Broker;
-use crate::connection::{Close, Pending, Reply};
-use crate::dispatch::Call;
+use crate::net::connection::{Close, Pending, Reply};
 use crate::security::session::{Relaying, Session, Step};
 
 /// The one text of every failure, so that it does not show whether the user exists.

@@ -20,10 +20,10 @@ use anabranch_wire::prim::Uuid;
 
 use super::quotas::run_mutation;
 use super::{check_names, check_partitions};
+use crate::api::dispatch::Call;
 use crate::broker::Update;
-use crate::clock::fresh_id;
-use crate::connection::{Close, Pending};
-use crate::dispatch::Call;
+use crate::net::connection::{Close, Pending};
+use crate::support::clock::fresh_id;
 
 /// First version of DeleteTopics that names topics by id as well.
 const DELETE_BY_ID: i16 = 6;

@@ -14,8 +14,8 @@ use anabranch_wire::msg::{
 };
 
 use super::{check_names, each_once};
-use crate::connection::{Close, Pending};
-use crate::dispatch::Call;
+use crate::api::dispatch::Call;
+use crate::net::connection::{Close, Pending};
 
 /// The states that a transaction can have on Kafka.
 const STATES: [&str; 8] = [

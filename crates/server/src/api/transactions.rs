@@ -24,9 +24,9 @@ use anabranch_wire::msg::{
 
 use super::check_partitions;
 use super::groups::caller;
-use crate::connection::{Close, Pending};
-use crate::dispatch::Call;
+use crate::api::dispatch::Call;
 use crate::journal::BrokerJournal;
+use crate::net::connection::{Close, Pending};
 
 /// First version of EndTxn and TxnOffsetCommit in the second protocol (KIP-890).
 const SECOND_PROTOCOL: i16 = 5;

@@ -19,8 +19,8 @@ use anabranch_wire::msg::{
 };
 
 use super::check_names;
-use crate::connection::{Close, Pending};
-use crate::dispatch::Call;
+use crate::api::dispatch::Call;
+use crate::net::connection::{Close, Pending};
 use crate::security::{first_users, scram};
 
 pub(crate) fn alter(call: Call<'_>, request: AlterUserScramCredentialsRequest) -> Result<Pending, Close> {

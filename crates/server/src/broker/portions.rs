@@ -11,7 +11,7 @@ use anabranch_core::meta::Topic;
 use anabranch_core::node::SnapshotDraft;
 
 use super::{Broker, Core};
-use crate::timed_lock::Times;
+use crate::broker::timed_lock::Times;
 
 /// Units of work in a portion. A unit is about a look at one partition or one committed offset.
 pub(crate) const PORTION: usize = 1_024;

@@ -2,8 +2,8 @@
 
 use super::row::{Family, Spread, Value, rows};
 use crate::broker::Broker;
+use crate::broker::timed_lock::{BUCKETS_US, Times};
 use crate::metrics::Counter;
-use crate::timed_lock::{BUCKETS_US, Times};
 
 rows! {
     WAIT: Histogram "anabranch_lock_wait_seconds" [] "Time that a request, a commit or a background task waited for the lock on the broker's state";

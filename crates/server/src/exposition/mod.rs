@@ -50,8 +50,8 @@ use axum::response::{IntoResponse, Response};
 
 use crate::admin::routes::{Door, broker};
 use crate::admin::visibility::Visibility;
-use crate::background::on_thread;
 use crate::broker::Broker;
+use crate::broker::background::on_thread;
 use row::{Family, Row};
 use scrape::Scrape;
 use text::Format;

@@ -13,8 +13,8 @@ use anabranch_core::node::{Node, Partitions};
 use anabranch_core::queues::Kind as QueueChange;
 
 use crate::broker::portions::SHORT_PORTION;
+use crate::broker::progress::{self, Progress};
 use crate::broker::{Broker, Core};
-use crate::progress::{self, Progress};
 
 /// What was seen.
 #[derive(Debug, Default)]

@@ -1,7 +1,7 @@
 //! A shard in upstream mode.
 
 use super::row::{Family, Value, level, rows};
-use crate::upstream::Shard;
+use crate::backend::upstream::Shard;
 
 rows! {
     INFO: Gauge "anabranch_upstream_info" ["name", "shard"] "Always 1. The labels are the setting `upstream.name`, and the shard whose port this is";
@@ -15,7 +15,7 @@ rows! {
 pub(super) fn families(shard: &Shard, is_serving: bool) -> Vec<Family> {
     let (usage, (held, waiting)) = (shard.logs.usage(), shard.locks.counts());
     let labelled = |label: &str, value: Value| (vec![label.to_owned()], value);
-    let cluster = crate::upstream::shown::cluster(shard);
+    let cluster = crate::backend::upstream::shown::cluster(shard);
     vec![
         INFO.with([(vec![cluster.name, cluster.shard.to_string()], level(1))]),
         NODES.alone(level(cluster.nodes.len())),

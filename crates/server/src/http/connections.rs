@@ -24,9 +24,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, Sleep};
 
 use crate::config::Limits;
-use crate::connection::Stream;
-use crate::log_limit::LogLimit;
+use crate::net::connection::Stream;
 use crate::security::Tls;
+use crate::support::log_limit::LogLimit;
 
 /// How long a new connection waits for the one that it replaces to close.
 const REPLACE_WAIT: Duration = Duration::from_secs(1);
@@ -146,7 +146,7 @@ impl Transport {
             return Self::Open(Stream::Plain(socket));
         };
         Self::Handshake(Box::pin(async move {
-            let accepted = tls.accept(crate::connection::ReadAhead::new(socket)).await;
+            let accepted = tls.accept(crate::net::connection::ReadAhead::new(socket)).await;
             let stream = accepted.inspect_err(|why| tracing::debug!(?why, "HTTP connection closed"));
             Some(Stream::Tls(Box::new(stream.ok()?)))
         }))

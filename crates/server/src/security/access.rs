@@ -9,8 +9,8 @@ use anabranch_engine::rights::Permissions;
 
 use super::Principal;
 use super::decisions::Rules;
-use crate::log_limit::LogLimit;
-use crate::upstream::{RESERVED_PREFIX, Relay};
+use crate::backend::upstream::{RESERVED_PREFIX, Relay};
+use crate::support::log_limit::LogLimit;
 
 /// So many characters of a resource name are logged.
 const NAME_SHOWN_MAX: usize = 255;

@@ -8,7 +8,7 @@ use anabranch_core::limits::TLS_RELOAD_MS;
 
 use super::Tls;
 use crate::broker::Broker;
-use crate::clock::wall_ms;
+use crate::support::clock::wall_ms;
 
 /// A certificate that expires within so many seconds gets a warning when it is loaded.
 const EXPIRY_WARNING_S: i64 = 14 * 86_400;

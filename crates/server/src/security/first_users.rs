@@ -9,7 +9,7 @@ use anabranch_core::security::{ScramMechanism, Secret, SecurityChange, UserAlter
 use anabranch_engine::{Journal, Update};
 
 use super::{SecurityConfig, scram};
-use crate::clock::fresh_id;
+use crate::support::clock::fresh_id;
 
 /// Returns the changes that give `user` this password for every mechanism.
 pub(crate) fn set_password(users: &Users, user: &str, password: &str) -> Result<Vec<Command>, Refused> {

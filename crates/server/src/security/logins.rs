@@ -13,7 +13,7 @@ use tokio::sync::Semaphore;
 use super::oauth::Issuers;
 use super::{Principal, scram};
 use crate::broker::Broker;
-use crate::clock::fresh_id;
+use crate::support::clock::fresh_id;
 
 /// Proof that a user has logged in.
 #[derive(Clone, Debug)]

@@ -25,11 +25,11 @@ use bytes::Bytes;
 use super::logins::{self, Login};
 use super::scram::Exchange;
 use super::{Principal, SaslConfig, SaslMechanism};
+use crate::backend::upstream::relay::{self, Relayed};
+use crate::backend::upstream::{Auth, Context, Relay};
 use crate::broker::Broker;
-use crate::clock::fresh_id;
-use crate::connection::Close;
-use crate::upstream::relay::{self, Relayed};
-use crate::upstream::{Auth, Context, Relay};
+use crate::net::connection::Close;
+use crate::support::clock::fresh_id;
 
 /// The least time between two re-authentications, as in Kafka.
 const REAUTHENTICATION_PAUSE: Duration = Duration::from_secs(1);

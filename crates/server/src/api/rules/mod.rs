@@ -22,7 +22,7 @@ use anabranch_wire::ErrorCode;
 use anabranch_wire::prim::{Request, Uuid};
 
 use crate::broker::Broker;
-use crate::connection::Close;
+use crate::net::connection::Close;
 use crate::security::Access;
 
 /// The rights that a request needs.

@@ -14,7 +14,7 @@ use anabranch_wire::msg::{
 };
 
 use super::{Judge, Rule, Verdict, remove};
-use crate::connection::Close;
+use crate::net::connection::Close;
 
 /// Returns the producer ids of the batches that say that they are transactional, whatever the request says.
 fn transactional_producers(topics: &[TopicProduceData]) -> Vec<i64> {

@@ -1,0 +1,300 @@
+//! Drives the Fetch loop ([`anabranch_engine::fetch::progress`]) with the lock, threads, timers and quotas.
+//!
+//! A fetch is worked on only when its answer is next on its connection, and holds a permit for the bytes of its answer
+//! until they are written.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anabranch_core::group::Caller;
+use anabranch_core::ids::LogId;
+use anabranch_core::ids::{Lsn, Offset};
+use anabranch_core::limits::reached;
+use anabranch_core::log::FetchBounds;
+use anabranch_core::security::QuotaKind;
+use anabranch_engine::fetch::progress::{Conditions, Progress, Step};
+use anabranch_engine::fetch::{Fetch, FetchError, Look, Read, Reads, Source, size};
+use anabranch_engine::slice_fetch::{Part, bounds_seen, renumbered};
+use anabranch_upstream::logs::unmark;
+use anabranch_wire::ErrorCode;
+use bytes::Bytes;
+use tokio::time::{Instant, timeout_at};
+
+use crate::backend::upstream::{self, Relay};
+use crate::broker::Broker;
+use crate::broker::fetch_wait::Parked;
+use crate::net::connection::Close;
+use crate::net::throttle::Meter;
+use crate::security::Principal;
+use crate::support::budget::Permit;
+use crate::support::shutdown::Phase;
+
+/// Who sent a fetch.
+pub(crate) struct Client {
+    pub(crate) caller: Caller,
+    pub(crate) principal: Principal,
+    pub(crate) address: SocketAddr,
+    pub(crate) meter: Option<Arc<Meter>>,
+    pub(crate) relay: Option<Arc<Relay>>,
+}
+
+/// What became of it.
+#[derive(Debug)]
+pub(crate) struct Found {
+    pub(crate) partition: i32,
+    pub(crate) bounds: Result<FetchBounds, ErrorCode>,
+    pub(crate) batches: Vec<Bytes>,
+    /// In the number space of `bounds`.
+    pub(crate) last_stable_offset: Offset,
+    /// For a `read_committed` consumer: producer id and first offset of the aborted transactions among the batches.
+    pub(crate) aborted: Vec<(i64, Offset)>,
+}
+
+/// All of it: one [`Found`] per [`Want`](anabranch_engine::fetch::Want), in order.
+pub(crate) struct Done {
+    pub(crate) found: Vec<Found>,
+    /// The entry that it waits for.
+    pub(crate) after: Lsn,
+    pub(crate) permit: Option<Permit>,
+    /// How long the client must wait, by its `consumer_byte_rate`.
+    pub(crate) delay: Duration,
+}
+
+/// Does it. At `deadline`, or when one of its slices is revoked, it is answered with what there is.
+pub(crate) async fn run(
+    broker: &Arc<Broker>,
+    client: Client,
+    fetch: Arc<Fetch>,
+    deadline: Instant,
+    read_committed: bool,
+) -> Result<Done, Close> {
+    let since_start = deadline.saturating_duration_since(broker.clock.instant(0));
+    let deadline_ms = u64::try_from(since_start.as_millis()).unwrap_or(u64::MAX);
+    // The loop counts whole milliseconds, and the client's wait must not end early.
+    let fraction = since_start - Duration::from_millis(deadline_ms);
+    let now_ms = broker.clock.now().mono_ms;
+    let mut progress = Progress::new(Arc::clone(&fetch), read_committed, now_ms, deadline_ms);
+    let (mut prepared_at, mut permit) = (None, None);
+    loop {
+        // In upstream mode: at first, and again after Kafka has lost records.
+        while let Some(shard) = &broker.upstream
+            && prepared_at != Some(shard.logs.truncations())
+        {
+            prepared_at = Some(shard.logs.truncations());
+            progress.withhold(upstream::fetch::prepare(broker, &fetch, client.relay.as_deref()).await?);
+        }
+        let (mut step, ticket) = advance(broker, &client, &mut progress);
+        if let Some(shard) = &broker.upstream {
+            shard.logs.follow(fetch.logs_at_end(progress.look()), deadline);
+        }
+        // Any other step has discarded the last read.
+        permit = permit.filter(|_| matches!(step, Step::Respond(..)));
+        if let Step::Read(limited) = step {
+            let (reads, has_missed);
+            ((reads, has_missed), permit) =
+                read(broker, &limited, progress.look(), client.meter.as_ref()).await;
+            step = progress.read_done(&limited, reads, has_missed);
+        }
+        if let Step::Respond(reads, after) = step {
+            let delay = charge(broker, &client, progress.look(), &reads);
+            return Ok(finish(
+                broker,
+                &fetch,
+                progress.look(),
+                reads,
+                (after, permit, delay),
+            ));
+        }
+        if let (Step::Park(until_ms), Some(ticket)) = (step, ticket) {
+            broker.shared.metrics.fetches_parked.inc();
+            let _ = timeout_at(broker.clock.instant(until_ms) + fraction, ticket.parked.woken()).await;
+        }
+    }
+}
+
+/// Charges a response to the client's quota, and returns how long the client must wait.
+fn charge(broker: &Broker, client: &Client, look: &Look, reads: &Reads) -> Duration {
+    let Some(meter) = &client.meter else {
+        return Duration::ZERO;
+    };
+    let delay = meter.delay(QuotaKind::ConsumerBytes, size(reads));
+    if !delay.is_zero() {
+        let delay_ms = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
+        broker.with(|core| {
+            let now = core.group_clock.now(broker.clock.now());
+            core.engine.fetch_throttled(now, &client.caller, look, delay_ms);
+        });
+    }
+    delay
+}
+
+/// Takes one step under the lock. A fetch that parks is registered under the same lock.
+fn advance<'a>(broker: &'a Broker, client: &Client, progress: &mut Progress) -> (Step, Option<Ticket<'a>>) {
+    let bytes_allowed = client.meter.as_deref().map_or(usize::MAX, Meter::fetch_bytes_max);
+    broker.with(|core| {
+        let relay = client.relay.as_ref();
+        let access = broker.rights.of_client(&client.principal, client.address, relay);
+        let conditions = Conditions {
+            now: broker.clock.now(),
+            group_clock: &core.group_clock,
+            caller: &client.caller,
+            permissions: access.as_ref().map(|access| access as _),
+            bytes_allowed,
+            is_draining: broker.shared.shutdown.phase() >= Phase::Draining,
+        };
+        let (step, outcome) = progress.advance(&mut core.engine, &conditions);
+        if let Some(outcome) = outcome {
+            broker.pass_on(core, outcome);
+        }
+        let ticket = matches!(step, Step::Park(_)).then(|| {
+            let logs = progress.logs();
+            let parked = core.waits.park(&logs);
+            Ticket { broker, parked, logs }
+        });
+        (step, ticket)
+    })
+}
+
+/// Reads what was seen: from memory at once, or else on a thread that may wait for the disk. Also returns whether the
+/// cache of upstream mode lacked batches.
+async fn read(
+    broker: &Arc<Broker>,
+    fetch: &Arc<Fetch>,
+    look: &Look,
+    meter: Option<&Arc<Meter>>,
+) -> ((Reads, bool), Option<Permit>) {
+    let Some(expected) = fetch.bytes_expected(look) else {
+        return ((fetch.nothing(look), false), None);
+    };
+    let permit = match broker.responses.try_take(expected) {
+        Some(permit) => permit,
+        None => {
+            reached::RESPONSE_MEMORY_BYTES_MAX.count();
+            broker.responses.take(expected).await
+        }
+    };
+    let (reads, has_missed) = match timed_read(broker, fetch, look, Source::Memory, meter) {
+        Some(reads) => reads,
+        None => {
+            broker.shared.metrics.fetches_from_disk.inc();
+            (read_from_disk(broker, fetch, look, meter.cloned()).await, false)
+        }
+    };
+    let size = size(&reads);
+    ((reads, has_missed), permit.shrink_to(size))
+}
+
+/// Reads, and charges the time to the client's quota: a thin slice costs its scan, not its bytes.
+fn timed_read(
+    broker: &Broker,
+    fetch: &Fetch,
+    look: &Look,
+    source: Source,
+    meter: Option<&Arc<Meter>>,
+) -> Option<(Reads, bool)> {
+    let timer = meter.map(|meter| (meter, std::time::Instant::now()));
+    let reads = match &broker.upstream {
+        Some(shard) => Some(fetch.read_cached(&shard.logs.in_memory(), &broker.scans, look)),
+        None => fetch
+            .read(&broker.store, &broker.scans, look, source)
+            .map(|reads| (reads, false)),
+    };
+    if let Some((meter, begun)) = timer {
+        meter.charge_time(begun);
+    }
+    reads
+}
+
+async fn read_from_disk(
+    broker: &Arc<Broker>,
+    fetch: &Arc<Fetch>,
+    look: &Look,
+    meter: Option<Arc<Meter>>,
+) -> Reads {
+    let count = look.len();
+    let (broker, fetch, look) = (Arc::clone(broker), Arc::clone(fetch), look.clone());
+    let read = move || timed_read(&broker, &fetch, &look, Source::Disk, meter.as_ref());
+    match tokio::task::spawn_blocking(read).await {
+        Ok(Some((reads, _))) => reads,
+        // The thread panicked, or the runtime ends.
+        _ => (0..count)
+            .map(|_| Err(FetchError::Refused(ErrorCode::KafkaStorageError)))
+            .collect(),
+    }
+}
+
+fn finish(
+    broker: &Broker,
+    fetch: &Fetch,
+    look: &Look,
+    reads: Reads,
+    (after, permit, delay): (Lsn, Option<Permit>, Duration),
+) -> Done {
+    broker.shared.metrics.fetched_bytes.add(size(&reads) as u64);
+    let found = look
+        .iter()
+        .zip(reads)
+        .zip(fetch.wants())
+        .map(|((seen, read), want)| {
+            let of_log = seen
+                .as_ref()
+                .ok()
+                .filter(|seen| matches!(seen.part, Part::Whole | Part::First(_) | Part::WholeFrom(_)));
+            let id_bits = of_log.map_or(0, |seen| seen.part.id_bits());
+            let stability = of_log.map(|seen| &seen.stability);
+            let (bounds, mut batches) = match (seen, read) {
+                (Ok(seen), Ok(Read { batches, .. })) => {
+                    (Ok(bounds_seen(seen, want.offset, batches.is_empty())), batches)
+                }
+                (Ok(_), Err(FetchError::Refused(ErrorCode::OffsetOutOfRange))) => {
+                    (Err(ErrorCode::OffsetOutOfRange), Vec::new())
+                }
+                (Ok(seen), Err(error)) => {
+                    tracing::error!(log = %seen.log, offset = want.offset, %error, "cannot read");
+                    (Err(error.code()), Vec::new())
+                }
+                (Err(error), _) => (Err(*error), Vec::new()),
+            };
+            let marked = (broker.upstream.is_some() && stability.is_some()).then(|| unmark(&mut batches));
+            let slice_end = bounds.map_or(-1, |bounds| bounds.high_watermark);
+            Found {
+                partition: want.partition,
+                last_stable_offset: stability.as_ref().map_or(slice_end, |found| {
+                    found.last_stable_offset.saturating_add(id_bits)
+                }),
+                aborted: match stability {
+                    Some(stability) if stability.is_read_committed => {
+                        let aborted = marked.unwrap_or_else(|| stability.aborted_among(&batches));
+                        aborted
+                            .into_iter()
+                            .map(|(id, first)| (id, first.saturating_add(id_bits)))
+                            .collect()
+                    }
+                    _ => Vec::new(),
+                },
+                bounds,
+                batches: renumbered(batches, id_bits),
+            }
+        });
+    Done {
+        found: found.collect(),
+        after,
+        permit,
+        delay,
+    }
+}
+
+/// A place among the parked; given back when dropped.
+struct Ticket<'a> {
+    broker: &'a Broker,
+    parked: Arc<Parked>,
+    logs: Vec<LogId>,
+}
+
+impl Drop for Ticket<'_> {
+    fn drop(&mut self) {
+        self.broker
+            .with(|core| core.waits.leave(&self.parked, &self.logs));
+    }
+}

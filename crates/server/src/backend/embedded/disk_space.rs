@@ -1,0 +1,133 @@
+//! Watches the free space of the data directory, and gives space back.
+//!
+//! | task | when | what |
+//! |---|---|---|
+//! | [`watch`] | every [`TICK`] | measures; sizes the spill of slices; logs when records are rejected; ends waits for a log that has no space |
+//! | [`keep_up`] | when a segment is sealed or something was deleted, and every [`UPKEEP_INTERVAL`] | snapshots that are due; frees and packs segments |
+//! | [`reclaim`] | every [`TICK`] while space is low | frees and packs segments, even while a snapshot waits for that space |
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anabranch_core::ids::Lsn;
+use anabranch_core::limits::{DISK_FULL_WAIT_MS_MAX, reached};
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use crate::admin::model::DiskSpace;
+use crate::broker::Broker;
+use crate::broker::background::on_thread;
+
+/// How often free space is measured. The store takes a tick for a second.
+const TICK: Duration = Duration::from_secs(1);
+
+/// Without an occasion the store is maintained this often.
+const UPKEEP_INTERVAL: Duration = Duration::from_secs(3);
+
+/// Rounds of maintenance in a row; more wait for the next occasion.
+const ROUNDS_MAX: usize = 64;
+
+/// Returns the state of the disk, without waiting for it.
+pub(crate) fn status(broker: &Broker) -> DiskSpace {
+    let space = broker.store.space();
+    DiskSpace {
+        free_bytes: Some(space.free_bytes).filter(|bytes| *bytes != u64::MAX && broker.upstream.is_none()),
+        reserve_bytes: space.reserve_bytes,
+        rejecting_records: space.low,
+        stalled: space.stalled,
+    }
+}
+
+pub(crate) async fn watch(broker: Arc<Broker>) {
+    let mut stalled_since = None;
+    loop {
+        let ticking = Arc::clone(&broker);
+        on_thread(move || tick(&ticking)).await;
+        let space = broker.store.space();
+        broker.set_short_of_space(space.low);
+        stalled_since = space.stalled.then(|| stalled_since.unwrap_or_else(Instant::now));
+        // The stall began up to a tick before it was seen, and the next look is a tick away.
+        let bound = Duration::from_millis(DISK_FULL_WAIT_MS_MAX).saturating_sub(2 * TICK);
+        if reached::DISK_FULL_WAIT_MS_MAX.when(stalled_since.is_some_and(|since| since.elapsed() >= bound)) {
+            tracing::error!(
+                folder = %broker.data_dir.display(),
+                "the disk is full and the reserve is used up: requests that wait for a write fail; free space on this file system"
+            );
+            broker.shared.durable.expire_waiters();
+            stalled_since = Some(Instant::now());
+        }
+        tokio::time::sleep(TICK).await;
+    }
+}
+
+fn tick(broker: &Broker) {
+    broker.store.tick();
+    let spill_bytes_max = broker.with(|core| core.node().settings().spill_bytes_max);
+    broker.scans.tick(spill_bytes_max, broker.store.spare_bytes());
+}
+
+pub(crate) async fn keep_up(broker: Arc<Broker>, upkeep: Arc<Notify>) {
+    let mut written = Instant::now();
+    loop {
+        // At times without an occasion too: what came too early for a snapshot is to be covered by one in the end.
+        let _ = tokio::time::timeout(UPKEEP_INTERVAL, upkeep.notified()).await;
+        let broker = Arc::clone(&broker);
+        let round = move || {
+            // First what needs no space. It also tells the store what a snapshot could free.
+            if broker.store.space().low {
+                maintain(&broker);
+            }
+            let at = write_due_snapshots(&broker, written.elapsed()).then(Instant::now);
+            maintain(&broker);
+            at
+        };
+        written = on_thread(round).await.flatten().unwrap_or(written);
+    }
+}
+
+pub(crate) async fn reclaim(broker: Arc<Broker>, upkeep: Arc<Notify>) {
+    loop {
+        tokio::time::sleep(TICK).await;
+        if broker.store.space().low {
+            let broker = Arc::clone(&broker);
+            on_thread(move || maintain(&broker)).await;
+            upkeep.notify_one();
+        }
+    }
+}
+
+/// Writes the snapshots that are due. Returns whether any was.
+fn write_due_snapshots(broker: &Broker, since_last: Duration) -> bool {
+    let store = &broker.store;
+    let is_due = store.is_snapshot_due(since_last);
+    // A busy log soon has its second snapshot anyway.
+    if (!is_due || store.space().low) && store.is_snapshot_pair_due(since_last) {
+        let (lsn, draft) = broker.snapshot(true);
+        let snapshot = draft.finish();
+        let written = store.write_snapshot(lsn, &snapshot);
+        if let Err(error) = written.and_then(|()| store.write_snapshot(Lsn(lsn.0 - 1), &snapshot)) {
+            tracing::warn!(%error, "no snapshot was written; old segments stay until one is");
+        }
+        return true;
+    }
+    if is_due {
+        let (lsn, draft) = broker.snapshot(false);
+        if let Err(error) = store.write_snapshot(lsn, &draft.finish()) {
+            tracing::warn!(%error, "no snapshot was written; the next start replays more of the log");
+        }
+    }
+    is_due
+}
+
+fn maintain(broker: &Broker) {
+    for _ in 0..ROUNDS_MAX {
+        match broker.store.maintain() {
+            Ok(done) if done.more => {}
+            Ok(_) => return,
+            Err(error) => {
+                tracing::warn!(%error, "segments could not be freed; trying again later");
+                return;
+            }
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! The tasks that delete old records and forget old offsets.
+
+use std::collections::HashMap;
+use std::ops::{Bound, ControlFlow};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anabranch_core::ids::LogId;
+use anabranch_engine::expiry::{Expiry, RunSplitter};
+use anabranch_engine::{Engine, log_stats};
+
+use crate::backend::embedded::undated;
+use crate::broker::Broker;
+use crate::broker::portions::CHANGES_PORTION;
+
+/// The wall clock may be set back so far without a warning, in milliseconds.
+const SETBACK_QUIET_MS: i64 = 60_000;
+
+/// The retention clock may lag so far without a warning, in milliseconds. It makes that up in an hour.
+const LAG_QUIET_MS: i64 = 86_400_000;
+
+/// Deletes old records every `log.retention.check.interval.ms`.
+pub(crate) async fn delete_records(broker: Arc<Broker>) {
+    let mut splitter = RunSplitter::default();
+    let mut is_held_back = false;
+    loop {
+        is_held_back = watch_clock(&broker, is_held_back);
+        let interval = broker.with(|core| core.node().settings().retention_check_ms);
+        tokio::time::sleep(Duration::from_millis(interval.max(1))).await;
+        let broker = Arc::clone(&broker);
+        let check = tokio::task::spawn_blocking(move || {
+            apply_retention(&broker, &mut splitter);
+            splitter
+        });
+        splitter = check.await.unwrap_or_else(|error| {
+            tracing::error!(%error, "a retention check was interrupted");
+            RunSplitter::default()
+        });
+    }
+}
+
+/// Forgets old committed offsets and empty groups every `offsets.retention.check.interval.ms`.
+pub(crate) async fn expire_offsets(broker: Arc<Broker>) {
+    loop {
+        tokio::time::sleep(Duration::from_millis(broker.at_start.offsets_check_ms.max(1))).await;
+        let broker = Arc::clone(&broker);
+        if let Err(error) = tokio::task::spawn_blocking(move || expire_groups(&broker)).await {
+            tracing::error!(%error, "a check of committed offsets was interrupted");
+        }
+    }
+}
+
+/// Deletes what is older or more than the topics keep. May block on the disk.
+fn apply_retention(broker: &Broker, splitter: &mut RunSplitter) {
+    let now = broker.clock.now();
+    let (clock_ms, _) = broker.update(|update| update.node_mut().by_retention_clock(now).wall_ms);
+    let expiries = broker.each_log(|log| Some((log.id(), Expiry::of(log, clock_ms))));
+    let mut expiries: HashMap<LogId, _> = expiries.into_iter().collect();
+    splitter.retain_logs(|log| expiries.contains_key(&log));
+    let mut stats = log_stats(&broker.store, expiries.keys().copied());
+    undated::correct(broker, &mut stats);
+    for stats in &mut stats {
+        if let Some(expiry) = expiries.remove(&stats.log).flatten()
+            && let Err(error) = splitter.split(&broker.store, expiry, stats)
+        {
+            tracing::warn!(log = %stats.log, %error, "cannot read the oldest records; they expire with their segment");
+        }
+    }
+    // Also without a log: the first portion notes the retention clock.
+    for portion in std::iter::once(&[][..]).chain(stats.chunks(CHANGES_PORTION)) {
+        broker.chore(|engine, now| engine.retain_logs(now, portion));
+        broker.let_others_pass();
+    }
+    broker.chore(Engine::retain_transactional_ids);
+}
+
+fn expire_groups(broker: &Broker) {
+    let mut after = Bound::Unbounded;
+    broker.in_portions(|core| {
+        let mut work = 0;
+        let groups = core
+            .node()
+            .groups()
+            .groups()
+            .range((after.clone(), Bound::Unbounded));
+        let portion = groups.take_while(|(_, group)| {
+            let has_room = work < CHANGES_PORTION;
+            work += 1 + group.cursors.len();
+            has_room
+        });
+        let ids: Vec<String> = portion.map(|(id, _)| id.clone()).collect();
+        let Some(last) = ids.last() else {
+            return ControlFlow::Break(());
+        };
+        after = Bound::Excluded(last.clone());
+        let outcome = core.engine.expire_some_groups(broker.clock.now(), ids);
+        broker.pass_on(core, outcome);
+        ControlFlow::Continue(())
+    });
+}
+
+/// Returns whether the wall clock holds retention back, and logs when that begins or ends.
+fn watch_clock(broker: &Broker, was_held_back: bool) -> bool {
+    let now = broker.clock.now();
+    let ((setback_ms, lag_ms), _) = broker.update(|update| {
+        let node = update.node_mut();
+        node.by_retention_clock(now);
+        (node.clock_setback_ms(now), node.retention_lag_ms(now))
+    });
+    let is_held_back = setback_ms > SETBACK_QUIET_MS || lag_ms > LAG_QUIET_MS;
+    match (was_held_back, is_held_back) {
+        (false, true) if setback_ms > SETBACK_QUIET_MS => tracing::warn!(
+            behind_seconds = setback_ms / 1_000,
+            "the system clock is before a time that this broker has already seen, so records do not expire; check the clock"
+        ),
+        (false, true) => tracing::warn!(
+            ahead_seconds = lag_ms / 1_000,
+            "the system clock jumped ahead, or the broker was stopped for long; retention catches up gradually. Check the clock"
+        ),
+        (true, false) => tracing::info!("retention follows the system clock again"),
+        _ => {}
+    }
+    is_held_back
+}

@@ -1,0 +1,4 @@
+//! The two back ends.
+
+pub(crate) mod embedded;
+pub(crate) mod upstream;

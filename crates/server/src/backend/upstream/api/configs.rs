@@ -1,0 +1,380 @@
+//! Configurations. A topic's are Kafka's, but for `elastic.*`. Those of groups and brokers are the shard's.
+
+use std::collections::BTreeMap;
+
+use anabranch_core::Refused;
+use anabranch_core::config::{Scope, find};
+use anabranch_core::ids::Lsn;
+use anabranch_core::node::{AlterConfig, AlterOp};
+use anabranch_upstream::cluster::{TIMEOUT, Target};
+use anabranch_upstream::{Failure, error_code};
+use anabranch_wire::ErrorCode;
+use anabranch_wire::msg::*;
+
+use super::{NO_QUEUES, Resource, configured, is_queue_mode, lost, sender, shard, versions};
+use crate::api::dispatch::{Call, OwnedCall};
+use crate::api::{self, check_names, check_partitions};
+use crate::backend::upstream::topics;
+use crate::broker::Broker;
+use crate::net::connection::{Close, Pending};
+
+pub(super) const TOPIC: i8 = 2;
+pub(super) const GROUP: i8 = 32;
+
+pub(super) fn is_elastic(key: &str) -> bool {
+    key.starts_with("elastic.")
+}
+
+pub(super) fn describe_resources(request: &DescribeConfigsRequest) -> Vec<Resource> {
+    request
+        .resources
+        .iter()
+        .map(|one| configured(one.resource_type, &one.resource_name))
+        .collect()
+}
+
+pub(super) fn alter_resources(request: &AlterConfigsRequest) -> Vec<Resource> {
+    request
+        .resources
+        .iter()
+        .map(|one| configured(one.resource_type, &one.resource_name))
+        .collect()
+}
+
+pub(super) fn incremental_resources(request: &IncrementalAlterConfigsRequest) -> Vec<Resource> {
+    request
+        .resources
+        .iter()
+        .map(|one| configured(one.resource_type, &one.resource_name))
+        .collect()
+}
+
+pub(super) fn describe(call: Call<'_>, request: DescribeConfigsRequest) -> Result<Pending, Close> {
+    check_names(request.resources.len())?;
+    let mut of_topics = request.clone();
+    of_topics.resources.retain(|one| one.resource_type == TOPIC);
+    if of_topics.resources.is_empty() {
+        return api::configs::describe(call, request);
+    }
+    call.prepare(|mut call| async move {
+        let missing = topics::missing(
+            &call.broker,
+            of_topics.resources.iter().map(|one| one.resource_name.as_str()),
+        );
+        topics::adopt(&call.broker, &missing).await.map_err(lost)?;
+        let cluster = &shard(&call.broker).node.cluster;
+        let described = cluster
+            .call(
+                Target::Any,
+                versions::<DescribeConfigsRequest>(&call),
+                &of_topics,
+                TIMEOUT,
+            )
+            .await;
+        let described = described.map_err(lost)?.results.into_iter();
+        let of_kafka: BTreeMap<_, _> = described
+            .map(|result| (result.resource_name.clone(), result))
+            .collect();
+        let mut call = call.call();
+        call.amend(move |response: &mut DescribeConfigsResponse| {
+            for result in response
+                .results
+                .iter_mut()
+                .filter(|result| result.resource_type == TOPIC)
+            {
+                let Some(mut merged) = of_kafka.get(&result.resource_name).cloned() else {
+                    continue;
+                };
+                merged.configs.retain(|config| !is_elastic(&config.name));
+                if merged.error_code == 0 {
+                    merged
+                        .configs
+                        .extend(result.configs.drain(..).filter(|config| is_elastic(&config.name)));
+                }
+                *result = merged;
+            }
+        });
+        api::configs::describe(call, request)
+    })
+}
+
+fn check_mode(changes: &[AlterConfig]) -> Result<(), Refused> {
+    match changes
+        .iter()
+        .any(|one| one.name == "elastic.mode" && one.value.as_deref().is_some_and(is_queue_mode))
+    {
+        true => Err(Refused::new(ErrorCode::InvalidConfig, NO_QUEUES)),
+        false => Ok(()),
+    }
+}
+
+/// Checks the `elastic.*` settings of a topic that does not exist yet.
+pub(super) fn check_new(changes: &[AlterConfig]) -> Result<(), Refused> {
+    check_mode(changes)?;
+    changes.iter().try_for_each(|one| {
+        find(Scope::Topic, &one.name)?
+            .check(one.value.as_deref().unwrap_or_default())
+            .map(drop)
+    })
+}
+
+/// Changes the shard's settings of a resource. `replaces` removes those that are not named.
+pub(super) fn change(
+    broker: &Broker,
+    (kind, name): (i8, &str),
+    changes: &[AlterConfig],
+    replaces: bool,
+    validate_only: bool,
+) -> Result<Lsn, Refused> {
+    check_mode(changes)?;
+    let has_effect = |key: &str| {
+        kind == GROUP || is_elastic(key) || key.starts_with("group.") || key.starts_with("offset")
+    };
+    if let Some(one) = changes.iter().find(|one| !has_effect(&one.name)) {
+        let text = format!(
+            "`{}` has no effect on a node in upstream mode; set it in Kafka",
+            one.name
+        );
+        return Err(Refused::new(ErrorCode::InvalidConfig, text));
+    }
+    let (changed, after) = broker.update(|update| {
+        let (node, resource) = (update.node(), update.node().resource(kind, name)?);
+        let commands = if replaces {
+            let kept = node
+                .topic_by_name(name)
+                .filter(|_| kind == TOPIC)
+                .into_iter()
+                .flat_map(|topic| &topic.configs);
+            let kept = kept
+                .filter(|(key, _)| !is_elastic(key))
+                .map(|(key, value)| (key.clone(), Some(value.clone())));
+            let all = changes
+                .iter()
+                .map(|one| (one.name.clone(), one.value.clone()))
+                .chain(kept);
+            node.alter_configs(&resource, &all.collect::<Vec<_>>())?
+        } else {
+            node.incremental_alter_configs(&resource, changes)?
+        };
+        if !validate_only {
+            update.run(commands);
+        }
+        Ok(())
+    });
+    changed.map(|()| after)
+}
+
+/// Sends Kafka's part of a change of a topic.
+async fn forward(
+    call: &OwnedCall,
+    name: &str,
+    changes: Vec<AlterConfig>,
+    replaces: bool,
+    validate_only: bool,
+) -> Result<(), Refused> {
+    let denied = |_| {
+        Refused::new(
+            ErrorCode::TopicAuthorizationFailed,
+            "a SCRAM login cannot be used again; change this in Kafka",
+        )
+    };
+    let (cluster, resource_name) = (sender(call).map_err(denied)?, name.to_owned());
+    let result = if replaces {
+        let configs = changes
+            .into_iter()
+            .map(|one| alter_configs::AlterableConfig {
+                name: one.name,
+                value: one.value,
+            })
+            .collect();
+        let resources = vec![alter_configs::AlterConfigsResource {
+            resource_type: TOPIC,
+            resource_name,
+            configs,
+        }];
+        let response = cluster
+            .call(
+                Target::Any,
+                0..=2,
+                &AlterConfigsRequest {
+                    resources,
+                    validate_only,
+                },
+                2 * TIMEOUT,
+            )
+            .await;
+        response.map(|mut response| {
+            response
+                .responses
+                .pop()
+                .map(|one| (one.error_code, one.error_message))
+        })
+    } else {
+        let config = |one: AlterConfig| incremental_alter_configs::AlterableConfig {
+            name: one.name,
+            config_operation: one.op as i8,
+            value: one.value,
+        };
+        let configs = changes.into_iter().map(config).collect();
+        let resources = vec![incremental_alter_configs::AlterConfigsResource {
+            resource_type: TOPIC,
+            resource_name,
+            configs,
+        }];
+        let response = cluster
+            .call(
+                Target::Any,
+                0..=1,
+                &IncrementalAlterConfigsRequest {
+                    resources,
+                    validate_only,
+                },
+                2 * TIMEOUT,
+            )
+            .await;
+        response.map(|mut response| {
+            response
+                .responses
+                .pop()
+                .map(|one| (one.error_code, one.error_message))
+        })
+    };
+    match result.map_err(|failure| unconfirmed(&failure))? {
+        Some((0, _)) => Ok(()),
+        Some((code, message)) => Err(Refused::new(error_code(code), message.unwrap_or_default())),
+        None => Err(Refused::new(
+            ErrorCode::UnknownServerError,
+            "Kafka's response lacks the topic",
+        )),
+    }
+}
+
+fn unconfirmed(failure: &Failure) -> Refused {
+    Refused::new(
+        ErrorCode::RequestTimedOut,
+        format!("Kafka has not confirmed the change: {failure}"),
+    )
+}
+
+/// Changes one resource: checks the shard's part, sends Kafka's, and then makes the shard's.
+async fn alter_one(
+    call: &OwnedCall,
+    resource: (i8, &str),
+    mut changes: Vec<AlterConfig>,
+    replaces: bool,
+    validate_only: bool,
+) -> Result<Lsn, Refused> {
+    let broker = &call.broker;
+    if resource.0 == TOPIC {
+        topics::adopt(broker, &topics::missing(broker, [resource.1]))
+            .await
+            .map_err(|failure| unconfirmed(&failure))?;
+        let of_kafka: Vec<_> = changes.extract_if(.., |one| !is_elastic(&one.name)).collect();
+        change(broker, resource, &changes, replaces, true)?;
+        if replaces || !of_kafka.is_empty() {
+            forward(call, resource.1, of_kafka, replaces, validate_only).await?;
+        }
+    }
+    change(broker, resource, &changes, replaces, validate_only)
+}
+
+fn outcome(call: &OwnedCall, altered: Result<Lsn, Refused>, after: &mut Lsn) -> (i16, Option<String>) {
+    match altered {
+        Ok(lsn) => {
+            *after = lsn;
+            (0, None)
+        }
+        Err(refused) => (
+            call.broker.code(refused.code()),
+            Some(refused.message().to_owned()),
+        ),
+    }
+}
+
+pub(super) fn alter(call: Call<'_>, request: AlterConfigsRequest) -> Result<Pending, Close> {
+    check_partitions(request.resources.iter().map(|one| one.configs.len()))?;
+    call.prepare(|mut call| async move {
+        let (mut response, mut after) = (AlterConfigsResponse::default(), Lsn(0));
+        for alter_configs::AlterConfigsResource {
+            resource_type,
+            resource_name,
+            configs,
+        } in request.resources
+        {
+            let changes = configs
+                .into_iter()
+                .map(|one| AlterConfig {
+                    name: one.name,
+                    op: AlterOp::Set,
+                    value: one.value,
+                })
+                .collect();
+            let altered = alter_one(
+                &call,
+                (resource_type, &resource_name),
+                changes,
+                true,
+                request.validate_only,
+            )
+            .await;
+            let (error_code, error_message) = outcome(&call, altered, &mut after);
+            response
+                .responses
+                .push(alter_configs::AlterConfigsResourceResponse {
+                    error_code,
+                    error_message,
+                    resource_type,
+                    resource_name,
+                });
+        }
+        call.call().after(&response, after)
+    })
+}
+
+pub(super) fn incremental_alter(
+    call: Call<'_>,
+    request: IncrementalAlterConfigsRequest,
+) -> Result<Pending, Close> {
+    check_partitions(request.resources.iter().map(|one| one.configs.len()))?;
+    call.prepare(|mut call| async move {
+        let (mut response, mut after) = (IncrementalAlterConfigsResponse::default(), Lsn(0));
+        for incremental_alter_configs::AlterConfigsResource {
+            resource_type,
+            resource_name,
+            configs,
+        } in request.resources
+        {
+            let changes = configs.into_iter().map(|one| {
+                Ok(AlterConfig {
+                    op: AlterOp::from_i8(one.config_operation)?,
+                    name: one.name,
+                    value: one.value,
+                })
+            });
+            let changes: Result<Vec<_>, Refused> = changes.collect();
+            let altered = match changes {
+                Ok(changes) => {
+                    alter_one(
+                        &call,
+                        (resource_type, &resource_name),
+                        changes,
+                        false,
+                        request.validate_only,
+                    )
+                    .await
+                }
+                Err(refused) => Err(refused),
+            };
+            let (error_code, error_message) = outcome(&call, altered, &mut after);
+            response
+                .responses
+                .push(incremental_alter_configs::AlterConfigsResourceResponse {
+                    error_code,
+                    error_message,
+                    resource_type,
+                    resource_name,
+                });
+        }
+        call.call().after(&response, after)
+    })
+}

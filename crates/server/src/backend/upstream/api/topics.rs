@@ -1,0 +1,153 @@
+//! Creating, deleting and growing topics in Kafka. Their `elastic.*` settings stay in the shard.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anabranch_core::ids::{Lsn, TopicId};
+use anabranch_core::node::{AlterConfig, AlterOp};
+use anabranch_upstream::cluster::Target;
+use anabranch_wire::ErrorCode;
+use anabranch_wire::msg::create_topics::CreatableTopicResult;
+use anabranch_wire::msg::*;
+use anabranch_wire::prim::Request;
+
+use super::configs::{self, is_elastic};
+use super::{lost, patience, sender, versions};
+use crate::api::check_names;
+use crate::api::dispatch::{Call, OwnedCall};
+use crate::backend::upstream::topics;
+use crate::broker::Broker;
+use crate::net::connection::{Close, Pending};
+
+async fn to_controller<R: Request>(
+    call: &OwnedCall,
+    request: &R,
+    timeout_ms: i32,
+) -> Result<R::Response, Close> {
+    let cluster = sender(call)?;
+    let response = cluster
+        .call(
+            Target::Controller,
+            versions::<R>(call),
+            request,
+            patience(timeout_ms),
+        )
+        .await;
+    // These are rare, and the controller may have moved.
+    cluster.forget(Target::Controller);
+    response.map_err(lost)
+}
+
+/// Waits until Kafka's brokers know a new topic, and adopts it.
+async fn await_topic(broker: &Broker, name: &str) {
+    for _ in 0..50 {
+        let _ = topics::adopt(broker, &[name.to_owned()]).await;
+        if topics::missing(broker, [name]).is_empty() {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
+pub(super) fn create(call: Call<'_>, mut request: CreateTopicsRequest) -> Result<Pending, Close> {
+    check_names(request.topics.len())?;
+    let (mut own, mut rejected) = (BTreeMap::new(), Vec::new());
+    request.topics.retain_mut(|topic| {
+        let elastic = topic.configs.extract_if(.., |config| is_elastic(&config.name));
+        let changes = Vec::from_iter(elastic.map(|config| AlterConfig {
+            name: config.name,
+            op: AlterOp::Set,
+            value: config.value,
+        }));
+        let Err(refused) = configs::check_new(&changes) else {
+            own.extend((!changes.is_empty()).then(|| (topic.name.clone(), changes)));
+            return true;
+        };
+        rejected.push(CreatableTopicResult {
+            name: topic.name.clone(),
+            error_code: call.code(refused.code()),
+            error_message: Some(refused.message().to_owned()),
+            configs: None,
+            ..Default::default()
+        });
+        false
+    });
+    call.prepare(|mut call| async move {
+        let mut response = match request.topics.is_empty() {
+            true => CreateTopicsResponse::default(),
+            false => to_controller(&call, &request, request.timeout_ms).await?,
+        };
+        let mut after = Lsn(0);
+        for topic in response
+            .topics
+            .iter_mut()
+            .filter(|topic| topic.error_code == 0 && !request.validate_only)
+        {
+            // The shard may still have a deleted topic of that name.
+            call.broker.update(|update| {
+                let known = update.node().topic_by_name(&topic.name).map(|known| known.id);
+                known
+                    .filter(|id| topic.topic_id != [0; 16] && id.0 != topic.topic_id)
+                    .into_iter()
+                    .for_each(|id| topics::delete(&call.broker, update, id));
+            });
+            let Some(changes) = own.get(&topic.name) else {
+                continue;
+            };
+            await_topic(&call.broker, &topic.name).await;
+            match configs::change(&call.broker, (configs::TOPIC, &topic.name), changes, false, false) {
+                Ok(lsn) => after = lsn,
+                Err(refused) => {
+                    topic.error_code = call.broker.code(ErrorCode::RequestTimedOut);
+                    topic.error_message = Some(format!(
+                        "Kafka has created the topic, but its elastic.* settings were not stored: {refused}"
+                    ));
+                }
+            }
+        }
+        response.topics.extend(rejected);
+        call.call().after(&response, after)
+    })
+}
+
+pub(super) fn delete(call: Call<'_>, request: DeleteTopicsRequest) -> Result<Pending, Close> {
+    check_names(request.topics.len() + request.topic_names.len())?;
+    call.prepare(|mut call| async move {
+        // Version 6 lists topics in another field, which an older broker would not get.
+        let (cluster, version) = (sender(&call)?, call.header.api_version);
+        let oldest = if version >= 6 { 6 } else { 1 };
+        let response = cluster
+            .call(
+                Target::Controller,
+                oldest..=version,
+                &request,
+                patience(request.timeout_ms),
+            )
+            .await;
+        cluster.forget(Target::Controller);
+        let response = response.map_err(lost)?;
+        let ((), after) = call.broker.update(|update| {
+            for deleted in response
+                .responses
+                .iter()
+                .filter(|deleted| deleted.error_code == 0)
+            {
+                let by_name = deleted
+                    .name
+                    .as_ref()
+                    .and_then(|name| update.node().topic_by_name(name));
+                let id = by_name.map_or(TopicId(deleted.topic_id), |topic| topic.id);
+                topics::delete(&call.broker, update, id);
+            }
+        });
+        call.call().after(&response, after)
+    })
+}
+
+pub(super) fn create_partitions(call: Call<'_>, request: CreatePartitionsRequest) -> Result<Pending, Close> {
+    check_names(request.topics.len())?;
+    call.prepare(|mut call| async move {
+        let response = to_controller(&call, &request, request.timeout_ms).await?;
+        call.now(&response)
+    })
+}

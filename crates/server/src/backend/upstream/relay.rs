@@ -1,0 +1,335 @@
+//! A client's login and rights, as Kafka judges them (`upstream.auth=relay`).
+//!
+//! The SASL exchange is relayed to one broker, and that connection stays open as the client. Over it the node asks what
+//! the client may do with a resource, and remembers that for a few seconds. No response means no access.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use anabranch_client::{Connection, Credentials, Secret, Token};
+use anabranch_core::security::{Operation, ResourceType};
+use anabranch_upstream::cluster::{Cluster, TIMEOUT, metadata_request};
+use anabranch_upstream::error_code;
+use anabranch_wire::ErrorCode;
+use anabranch_wire::msg::{
+    FindCoordinatorRequest, HeartbeatRequest, SaslAuthenticateRequest, SaslHandshakeRequest,
+};
+use anabranch_wire::prim::Request;
+use anabranch_wire::sasl::{Bearer, ClientFirst, Plain};
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use bytes::Bytes;
+use tokio::time::Instant;
+
+use super::{Context, lock};
+use crate::net::connection::Close;
+use crate::security::SaslMechanism;
+
+/// A revoked right ends here after this time.
+const REMEMBERED_FOR: Duration = Duration::from_secs(10);
+
+/// With more resources than this, those that are outdated are forgotten.
+const REMEMBERED_MAX: usize = 1_000;
+
+/// Requests that are in flight as one client, beside those on its first connection.
+const FORWARDS_MAX: usize = 16;
+
+/// A resource that rights are about.
+pub(crate) type Resource = (ResourceType, String);
+
+/// A client that Kafka has authenticated.
+#[derive(Default)]
+pub(crate) struct Relay {
+    /// `None` after a failure.
+    connection: tokio::sync::Mutex<Option<Connection>>,
+    /// Opens further connections as the client. SCRAM does not allow that.
+    pub(super) as_client: Option<Arc<Cluster>>,
+    /// The allowed operations as bits, and until when they need not be asked for again.
+    rights: Mutex<BTreeMap<Resource, (i32, Instant)>>,
+}
+
+const fn bit(operation: Operation) -> i32 {
+    1 << operation as i32
+}
+
+async fn call<R: Request>(
+    connection: &mut Connection,
+    versions: RangeInclusive<i16>,
+    request: &R,
+) -> Result<R::Response, Close> {
+    connection.set_silence_timeout(TIMEOUT);
+    let response = connection.call(versions, request).await;
+    response.map_err(|error| Close::Upstream(error.to_string()))
+}
+
+impl Relay {
+    /// Returns whether Kafka allowed an operation when it was last asked.
+    pub(crate) fn allows(&self, operation: Operation, resource_type: ResourceType, name: &str) -> bool {
+        let known = lock(&self.rights).get(&(resource_type, name.to_owned())).copied();
+        known.is_some_and(|(operations, _)| operations & bit(operation) != 0)
+    }
+
+    /// Returns whether the rights on a resource are known and current.
+    pub(super) fn knows(&self, resource: &Resource) -> bool {
+        lock(&self.rights)
+            .get(resource)
+            .is_some_and(|(_, until)| Instant::now() < *until)
+    }
+
+    /// Sends a request as the client.
+    ///
+    /// # Errors
+    /// The connection has failed. The client must connect and log in again.
+    pub(super) async fn call<R: Request>(
+        &self,
+        versions: RangeInclusive<i16>,
+        request: &R,
+    ) -> Result<R::Response, Close> {
+        let mut slot = self.connection.lock().await;
+        let mut connection = slot
+            .take()
+            .ok_or_else(|| Close::Upstream("the connection has ended".to_owned()))?;
+        let response = call(&mut connection, versions, request).await?;
+        *slot = Some(connection);
+        Ok(response)
+    }
+
+    /// Asks for the rights on those of these resources that are not known and current.
+    pub(super) async fn learn(&self, resources: BTreeSet<Resource>) -> Result<(), Close> {
+        let (now, mut learned, mut topics) = (Instant::now(), Vec::new(), Vec::new());
+        let until = now + REMEMBERED_FOR;
+        for (resource_type, name) in resources.iter().filter(|resource| !self.knows(resource)).cloned() {
+            match resource_type {
+                ResourceType::Topic => topics.push(name),
+                ResourceType::Group => learned.push((
+                    (resource_type, name.clone()),
+                    (self.ask_group(name).await?, until),
+                )),
+                ResourceType::TransactionalId => {
+                    let describes = self.describes(1, name.clone()).await?;
+                    learned.push((
+                        (resource_type, name),
+                        (i32::from(describes) * bit(Operation::Describe), until),
+                    ));
+                }
+                _ => {
+                    let mut request = metadata_request(&[]);
+                    request.include_cluster_authorized_operations = true;
+                    let operations = self.call(8..=10, &request).await?.cluster_authorized_operations;
+                    learned.push(((resource_type, name), (operations.max(0), until)));
+                }
+            }
+        }
+        if !topics.is_empty() {
+            let mut request = metadata_request(&topics);
+            request.include_topic_authorized_operations = true;
+            learned.extend(
+                topics
+                    .into_iter()
+                    .map(|name| ((ResourceType::Topic, name), (0, now))),
+            );
+            for topic in self.call(8..=12, &request).await?.topics {
+                let operations = topic.topic_authorized_operations.max(0);
+                let known = match error_code(topic.error_code) {
+                    ErrorCode::None => (operations, until),
+                    ErrorCode::TopicAuthorizationFailed => (0, until),
+                    // It may be created at any moment.
+                    _ => (operations | bit(Operation::Describe), now),
+                };
+                learned.push(((ResourceType::Topic, topic.name.unwrap_or_default()), known));
+            }
+        }
+        let mut rights = lock(&self.rights);
+        if rights.len() > REMEMBERED_MAX && !learned.is_empty() {
+            // A parked fetch still goes by what it has learned.
+            rights.retain(|resource, (_, until)| {
+                now < *until + 6 * REMEMBERED_FOR || resources.contains(resource)
+            });
+        }
+        rights.extend(learned);
+        Ok(())
+    }
+
+    /// Returns whether the client may look up the coordinator of a group (0) or a transactional id (1).
+    async fn describes(&self, key_type: i8, key: String) -> Result<bool, Close> {
+        use ErrorCode::{CoordinatorLoadInProgress, CoordinatorNotAvailable};
+        let lookup = FindCoordinatorRequest {
+            key,
+            key_type,
+            ..Default::default()
+        };
+        let error = error_code(self.call(1..=3, &lookup).await?.error_code);
+        Ok(matches!(
+            error,
+            ErrorCode::None | CoordinatorNotAvailable | CoordinatorLoadInProgress
+        ))
+    }
+
+    /// Any broker checks the right on a group before it finds that it is not the coordinator.
+    async fn ask_group(&self, group: String) -> Result<i32, Close> {
+        use ErrorCode::{
+            CoordinatorLoadInProgress, CoordinatorNotAvailable, GroupIdNotFound, IllegalGeneration,
+            NotCoordinator, UnknownMemberId,
+        };
+        let heartbeat = HeartbeatRequest {
+            group_id: group.clone(),
+            member_id: "anabranch-probe".to_owned(),
+            ..Default::default()
+        };
+        let reads = error_code(self.call(0..=4, &heartbeat).await?.error_code);
+        let mut operations = 0;
+        if matches!(
+            reads,
+            NotCoordinator
+                | UnknownMemberId
+                | IllegalGeneration
+                | GroupIdNotFound
+                | CoordinatorLoadInProgress
+                | CoordinatorNotAvailable
+        ) {
+            operations |= bit(Operation::Read) | bit(Operation::AlterConfigs);
+        }
+        if self.describes(0, group).await? {
+            operations |= bit(Operation::Describe) | bit(Operation::DescribeConfigs);
+        }
+        Ok(operations)
+    }
+}
+
+/// A login that Kafka has not judged yet.
+pub(crate) struct Exchange {
+    connection: Connection,
+    user: String,
+    credentials: Option<Credentials>,
+}
+
+/// What Kafka made of a message of the mechanism.
+pub(crate) enum Relayed {
+    /// The client has more to say.
+    Challenged(Box<Exchange>),
+    /// With the user's name, and how long Kafka's session lasts.
+    Accepted(String, Option<Duration>, Arc<Relay>),
+    /// With the reason, for the log.
+    Rejected(String),
+}
+
+/// Returns the user that a first message names, and the credentials if they can be used again.
+fn identify(
+    mechanism: SaslMechanism,
+    message: &[u8],
+) -> Result<(String, Option<Credentials>), anabranch_wire::sasl::SaslError> {
+    Ok(match mechanism {
+        SaslMechanism::Scram(_) => (ClientFirst::parse(message)?.user, None),
+        SaslMechanism::Plain => {
+            let Plain { user, password } = Plain::parse(message)?;
+            let password = Secret(password.to_owned());
+            (
+                user.to_owned(),
+                Some(Credentials::Password {
+                    scram: None,
+                    user: user.to_owned(),
+                    password,
+                }),
+            )
+        }
+        SaslMechanism::OAuthBearer => {
+            let token = Bearer::parse(message)?.token;
+            // Only a label for logs: the rights are those that Kafka gives the token.
+            let claims = token
+                .split('.')
+                .nth(1)
+                .and_then(|claims| URL_SAFE_NO_PAD.decode(claims).ok());
+            let claims: Option<serde_json::Value> =
+                claims.and_then(|claims| serde_json::from_slice(&claims).ok());
+            let user = claims
+                .as_ref()
+                .and_then(|claims| claims["sub"].as_str())
+                .unwrap_or("token")
+                .to_owned();
+            let text = String::from_utf8_lossy(message);
+            let pairs = text.split('\x01').skip(1).filter_map(|pair| pair.split_once('='));
+            let extensions = pairs
+                .filter(|(name, _)| *name != "auth")
+                .map(|(name, value)| (name.to_owned(), value.to_owned()));
+            let token = Token::Given(Secret(token.to_owned()));
+            (
+                user,
+                Some(Credentials::Token {
+                    token,
+                    extensions: extensions.collect(),
+                }),
+            )
+        }
+    })
+}
+
+/// Relays one message; the first if there is no `exchange`. Returns Kafka's message too.
+///
+/// # Errors
+/// Kafka cannot be reached. The client must not hear that its login is wrong, since it would give up.
+pub(crate) async fn log_in(
+    node: &Context,
+    mechanism: SaslMechanism,
+    exchange: Option<Box<Exchange>>,
+    message: Bytes,
+) -> Result<(Relayed, Bytes), Close> {
+    let rejected = |why: String| Ok((Relayed::Rejected(why), Bytes::new()));
+    let is_first = exchange.is_none();
+    let mut exchange = match exchange {
+        Some(exchange) => exchange,
+        None => {
+            let (user, credentials) = match identify(mechanism, &message) {
+                Ok(identity) => identity,
+                Err(error) => return rejected(error.to_string()),
+            };
+            let connected = node.cluster.connect_without_login().await;
+            let mut connection = connected.map_err(|failure| Close::Upstream(failure.to_string()))?;
+            let handshake = SaslHandshakeRequest {
+                mechanism: mechanism.name().to_owned(),
+            };
+            if call(&mut connection, 1..=1, &handshake).await?.error_code != 0 {
+                return rejected(format!("Kafka does not offer {}", mechanism.name()));
+            }
+            Box::new(Exchange {
+                connection,
+                user,
+                credentials,
+            })
+        }
+    };
+    let response = call(
+        &mut exchange.connection,
+        0..=2,
+        &SaslAuthenticateRequest { auth_bytes: message },
+    )
+    .await?;
+    // Kafka rejects a token with a message and without an error (RFC 7628).
+    if response.error_code != 0
+        || (mechanism == SaslMechanism::OAuthBearer && !response.auth_bytes.is_empty())
+    {
+        return rejected("Kafka rejected it".to_owned());
+    }
+    if is_first && matches!(mechanism, SaslMechanism::Scram(_)) {
+        return Ok((Relayed::Challenged(exchange), response.auth_bytes));
+    }
+    let Exchange {
+        connection,
+        user,
+        credentials,
+    } = *exchange;
+    let lifetime = u64::try_from(response.session_lifetime_ms)
+        .ok()
+        .filter(|ms| *ms > 0)
+        .map(Duration::from_millis);
+    let relay = Relay {
+        connection: Some(connection).into(),
+        as_client: credentials.map(|credentials| node.cluster.as_user(credentials, FORWARDS_MAX)),
+        rights: Mutex::default(),
+    };
+    Ok((
+        Relayed::Accepted(user, lifetime, Arc::new(relay)),
+        response.auth_bytes,
+    ))
+}
