@@ -1,15 +1,16 @@
 //! An asynchronous client for any Kafka cluster. It sends the messages of `anabranch-wire` as they are.
 //!
 //! ```text
-//! properties -> Settings -> Config -> Client       picks the broker, and retries until the timeout
-//!                                       `-> Connection   one broker: TCP, TLS, ApiVersions, SASL; one request at a time
-//!                                             `-> relay  or lends that connection to another client library
+//! properties -> Settings -> Config -> Client    retries until the timeout
+//!                                      `-> Router    picks the broker and a connection, for one attempt
+//!                                           `-> Connection    one broker: TCP, TLS, ApiVersions, SASL
+//!                                                `-> relay    or lends that connection to another client library
 //! ```
 //!
 //! It has no producer and no group member. No error and no `Debug` output contains a password, a token or a key.
 
 mod address;
-mod cluster;
+mod client;
 mod config;
 mod connection;
 mod error;
@@ -17,13 +18,14 @@ mod jaas;
 mod offsets;
 mod probe;
 mod relay;
+pub mod router;
 mod sasl;
 mod scram;
 mod settings;
 mod tls;
 
 pub use address::Address;
-pub use cluster::{Client, Route, is_moved};
+pub use client::{Client, Route, is_moved};
 pub use config::{Config, Credentials, Family, Secret, Token};
 pub use connection::Connection;
 pub use error::{Error, ErrorKind, Foreign, printable};

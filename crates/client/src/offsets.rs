@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use anabranch_wire::ErrorCode;
+use anabranch_wire::msg::ListOffsetsRequest;
 use anabranch_wire::msg::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
-use anabranch_wire::msg::{ListOffsetsRequest, MetadataResponse};
-use tokio::time::Instant;
 
-use crate::cluster::Attempts;
-use crate::{Client, Error, Route, is_moved};
+use crate::client::Attempts;
+use crate::router::{Limit, Target};
+use crate::{Client, Error, ErrorKind, is_moved};
 
 /// A topic's name and a partition's index.
 pub type Partition = (String, i32);
@@ -24,11 +24,11 @@ impl Client {
     /// # Errors
     /// A leader cannot be reached until the timeout.
     pub async fn list_offsets(&mut self, times: &BTreeMap<Partition, i64>) -> Result<Offsets, Error> {
-        let mut attempts = Attempts::new(&self.config);
+        let mut attempts = Attempts::new(&self.router.config);
         let unasked = |at: &Partition| (at.clone(), Err(ErrorCode::LeaderNotAvailable.code()));
         let mut offsets: Offsets = times.keys().map(unasked).collect();
         loop {
-            let asked = self.ask_leaders(times, &mut offsets, attempts.deadline).await;
+            let asked = self.ask_leaders(times, &mut offsets, attempts.limit()).await;
             let is_final = match &asked {
                 Ok(()) => !offsets.values().any(|offset| offset.is_err_and(is_moved)),
                 Err(error) => !error.kind.is_transient(),
@@ -43,24 +43,17 @@ impl Client {
         &mut self,
         times: &BTreeMap<Partition, i64>,
         offsets: &mut Offsets,
-        deadline: Instant,
+        limit: Limit,
     ) -> Result<(), Error> {
         let is_open = |at: &&Partition| offsets[*at].is_err_and(is_moved);
         let open: Vec<&Partition> = times.keys().filter(is_open).collect();
-        let mut topics: Vec<String> = open.iter().map(|(topic, _)| topic.clone()).collect();
-        topics.dedup();
-        let metadata = self.metadata_once(&topics, deadline).await?;
-        let leaders = leaders(&metadata);
+        let names = Vec::from_iter(open.iter().map(|(topic, index)| (topic.as_str(), *index)));
+        names
+            .iter()
+            .for_each(|(topic, _)| self.router.forget_leaders(topic));
+        let leaders = self.router.leaders_within(&names, limit).await;
         let mut requests: BTreeMap<i32, BTreeMap<&str, Vec<ListOffsetsPartition>>> = BTreeMap::new();
-        for at @ (topic, partition) in open {
-            let unknown = ErrorCode::UnknownTopicOrPartition.code();
-            let of_topic = leaders.get(topic.as_str()).ok_or(unknown);
-            let leader = of_topic.and_then(|(code, leaders)| match leaders.get(partition) {
-                _ if *code != 0 => Err(*code),
-                Some(leader) if *leader >= 0 => Ok(*leader),
-                Some(_) => Err(ErrorCode::LeaderNotAvailable.code()),
-                None => Err(unknown),
-            });
+        for (at @ (topic, partition), leader) in open.into_iter().zip(leaders) {
             match leader {
                 Ok(leader) => requests
                     .entry(leader)
@@ -72,7 +65,10 @@ impl Client {
                         timestamp: times[at],
                         ..Default::default()
                     }),
-                Err(code) => drop(offsets.insert(at.clone(), Err(code))),
+                Err(failed) => match failed.error.kind {
+                    ErrorKind::Rejected { code, .. } => drop(offsets.insert(at.clone(), Err(code))),
+                    _ => return Err(failed.error),
+                },
             }
         }
         for (leader, topics) in requests {
@@ -86,7 +82,7 @@ impl Client {
                 ..Default::default()
             };
             for topic in self
-                .call_once(Route::Node(leader), 1..=7, &request, deadline)
+                .call_once(Target::Broker(leader), &(1..=7), &request, limit)
                 .await?
                 .topics
             {
@@ -103,16 +99,4 @@ impl Client {
         }
         Ok(())
     }
-}
-
-/// Returns each topic's error code and the leader of each of its partitions.
-fn leaders(metadata: &MetadataResponse) -> BTreeMap<&str, (i16, BTreeMap<i32, i32>)> {
-    let named = metadata.topics.iter().filter_map(|topic| {
-        let leaders = topic
-            .partitions
-            .iter()
-            .map(|one| (one.partition_index, one.leader_id));
-        Some((topic.name.as_deref()?, (topic.error_code, leaders.collect())))
-    });
-    named.collect()
 }

@@ -1,5 +1,7 @@
 //! Why a request to the upstream cluster failed.
 
+use anabranch_client::ErrorKind;
+use anabranch_client::router::FailedCall;
 use anabranch_wire::ErrorCode;
 
 /// Why a request has no usable response.
@@ -57,6 +59,19 @@ impl Failure {
                 | UnknownTopicOrPartition,
             ) => true,
             Self::Rejected(code) => anabranch_client::is_moved(code.code()),
+        }
+    }
+}
+
+impl From<FailedCall> for Failure {
+    fn from(FailedCall { error, was_sent }: FailedCall) -> Self {
+        match error.kind {
+            ErrorKind::Rejected { code, .. } => Self::Rejected(match error_code(code) {
+                ErrorCode::BrokerNotAvailable => ErrorCode::LeaderNotAvailable,
+                code => code,
+            }),
+            _ if was_sent => Self::Unanswered(error),
+            _ => Self::NotSent(error),
         }
     }
 }

@@ -16,6 +16,7 @@ use anabranch_wire::msg::{
 };
 
 use super::mock::{Asked, Cluster, config};
+use crate::router::{Router, Target};
 use crate::{Client, Config, ErrorKind, Route};
 
 fn unless(is_right: bool, code: ErrorCode) -> i16 {
@@ -149,6 +150,18 @@ async fn a_lost_read_is_repeated_and_a_lost_change_is_not() {
         );
     }
     assert_eq!(cluster.receivers(ApiKey::CreateTopics), [0, 0]);
+}
+
+#[tokio::test]
+async fn one_attempt_reports_whether_its_request_left() {
+    let brokers = Cluster::start(3, moving_leader);
+    let router = Router::new(&brokers.addresses, config(), 4..=12, 1);
+    let request = CreateTopicsRequest::default();
+    let call = |target| router.call(target, 2..=5, &request, config().timeout);
+    assert!(call(Target::Any).await.unwrap_err().was_sent);
+    assert!(!call(Target::Group("g")).await.unwrap_err().was_sent);
+    assert!(!call(Target::Broker(7)).await.unwrap_err().was_sent);
+    assert_eq!(brokers.receivers(ApiKey::CreateTopics), [0]);
 }
 
 #[tokio::test]
