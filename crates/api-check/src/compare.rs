@@ -11,6 +11,7 @@ use crate::listing::{Facts, Listing, REQUIRES};
 /// except for trait items without a default.
 pub(crate) fn breaking_changes(released: &Listing, current: &Listing, exports: &Exports<'_>) -> Vec<String> {
     let mut breaks = Vec::new();
+    let implied = implied_traits(current);
     for (kind, path, facts) in released.entries() {
         let is_type = ["struct", "enum", "union", "trait"].contains(&kind);
         let name = exports.resolve(path).filter(|_| is_type).unwrap_or(path);
@@ -21,6 +22,14 @@ pub(crate) fn breaking_changes(released: &Listing, current: &Listing, exports: &
         let same_type = format!("= {name}");
         let expected: Facts = facts.iter().map(|fact| rename_types(fact, exports)).collect();
         for fact in expected.difference(now).filter(|fact| **fact != same_type) {
+            // An implementation of a trait's method may rely on the old bound.
+            if kind != "trait"
+                && implied
+                    .iter()
+                    .any(|(old, new)| now.contains(&relax(fact, old, new)))
+            {
+                continue;
+            }
             let replacement = now
                 .difference(&expected)
                 .find(|new| subject(new) == subject(fact));
@@ -39,6 +48,25 @@ pub(crate) fn breaking_changes(released: &Listing, current: &Listing, exports: &
         }
     }
     breaks
+}
+
+/// Returns each `(A, B)` with an `impl<T: A> B for T` that has no other bound.
+fn implied_traits(listing: &Listing) -> Vec<(&str, &str)> {
+    let facts = listing.entries().flat_map(|(_, _, facts)| facts);
+    let impls = facts.filter_map(|fact| fact.strip_prefix("impl ")?.split_once(" for $0 where $0: "));
+    impls
+        .filter(|(_, bound)| !bound.contains('$'))
+        .map(|(implied, bound)| (bound, implied))
+        .collect()
+}
+
+/// Replaces a bound in the `where` clause of a fact about sized types.
+fn relax(fact: &str, old: &str, new: &str) -> String {
+    let Some((head, clause)) = fact.split_once(" where ").filter(|_| !fact.contains("?Sized")) else {
+        return fact.to_owned();
+    };
+    let clause = format!("{clause},").replace(&format!(": {old},"), &format!(": {new},"));
+    format!("{head} where {}", clause.trim_end_matches(','))
 }
 
 /// Replaces each path in a fact by the current name of the type that it leads to.

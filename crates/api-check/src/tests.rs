@@ -301,3 +301,23 @@ fn the_listing_of_the_release_is_well_formed() {
             .starts_with("line 1 of the listing is malformed")
     );
 }
+
+#[test]
+fn a_bound_may_become_one_that_it_implies() {
+    let source = |bound: &str, blanket: &str| {
+        format!(
+            "pub trait Journal {{}} pub trait Appender {{}} {blanket}
+             pub struct Engine<J>(J); impl<J: {bound}> Engine<J> {{ pub fn run(&self) {{}} }}"
+        )
+    };
+    let released = list(&[("lib", &source("Journal", ""))]);
+    for (blanket, count) in [
+        ("impl<J: Journal> Appender for J {}", 0),
+        ("", 1),
+        ("impl<J: Journal + Clone> Appender for J {}", 1),
+        ("impl<J: Appender> Journal for J {}", 1),
+    ] {
+        let breaks = compare_with_listing(&released, &[("lib", &source("Appender", blanket))]);
+        assert_eq!(breaks.len(), count, "{blanket}: {breaks:?}");
+    }
+}

@@ -7,7 +7,8 @@ use anabranch_core::meta::Command;
 use anabranch_core::node::{LogEffect, QueueOrder, QueuesView, SnapshotDraft};
 use anabranch_store::{Store, StoredRange};
 
-use crate::{Engine, Journal, Outcome, Update};
+use crate::journal::Appender;
+use crate::{Engine, Outcome, Update};
 
 /// Changes of the queue counts that are made at once, at most; more follow the next time.
 const QUEUE_CHANGES_MAX: usize = 8;
@@ -26,7 +27,7 @@ pub struct Deleted {
     pub upto: Offset,
 }
 
-impl<J: Journal> Engine<J> {
+impl<J: Appender> Engine<J> {
     /// Notes the clock that retention goes by. Once the commit listener is set, and before anything else: until a new data
     /// folder has it, a restart would believe whatever the wall clock says.
     pub fn note_retention_clock(&mut self, now: Now) -> Outcome {
@@ -164,12 +165,12 @@ impl<J: Journal> Engine<J> {
 
     /// The whole state, and the entry that it is at: for [`Store::write_snapshot`].
     pub fn snapshot(&self) -> (Lsn, Vec<u8>) {
-        (self.store().last(), self.node.snapshot())
+        (self.journal.last(), self.node.snapshot())
     }
 
     /// Returns [`Self::snapshot`] as a draft, to be finished outside the owner's lock.
     pub fn snapshot_draft(&self) -> (Lsn, SnapshotDraft) {
-        (self.store().last(), self.node.snapshot_draft())
+        (self.journal.last(), self.node.snapshot_draft())
     }
 
     /// Queues an entry that changes nothing, and returns the state with that entry's LSN. It is also the state at the LSN
@@ -191,7 +192,7 @@ impl<J: Journal> Engine<J> {
         if is_pair {
             self.append_nothing()
         } else {
-            self.store().last()
+            self.journal.last()
         }
     }
 

@@ -17,8 +17,9 @@ use anabranch_core::slots::SlotSet;
 use anabranch_store::Store;
 use anabranch_wire::slot::{SLOTS, Slot, SlotRule};
 
+use crate::journal::Appender;
 use crate::slices::{self, CommittedOnly, FromDisk, ScanCache, SourceError, Tally};
-use crate::{Engine, Journal, Outcome};
+use crate::{Engine, Outcome};
 
 /// Times that records are counted for one thought of the planner, or for one order to it.
 const COUNTS_MAX: usize = 4;
@@ -261,7 +262,7 @@ fn to_planner(counts: &slices::SlotCounts, records: Offset) -> SlotCounts {
     SlotCounts::estimated(by_slot, ((relative * relative) as u64).clamp(1, of.max(1)), of)
 }
 
-impl<J: Journal> Engine<J> {
+impl<J: Appender> Engine<J> {
     /// Lets the planner think about the groups whose time has come. What it wants counted first is to be counted without
     /// the lock, by [`Counting::count`], and given to the next call, which may come at once.
     pub fn plan(&mut self, now: Now, counted: &Counted) -> (Vec<CountTask>, Outcome) {

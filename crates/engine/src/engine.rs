@@ -1,7 +1,6 @@
 //! [`Engine`]: every change of the state goes through here into the journal.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use anabranch_core::group::{
     Caller, Connection, Coordinator, Effects, NotSkipped, Notice, Reply, Token, Topics,
@@ -12,34 +11,9 @@ use anabranch_core::node::{LogEffect, Node};
 use anabranch_core::queues::Kind as QueueChange;
 use anabranch_core::security::SecurityChange;
 use anabranch_core::txn::Ending;
-use anabranch_store::{Batch, Store};
+use anabranch_store::Store;
 
-/// Where entries are appended: the store itself, or something that also looks at what goes in.
-pub trait Journal {
-    /// The store behind it.
-    fn store(&self) -> &Store;
-
-    /// Queues a state entry, see [`Store::append_state`].
-    fn append_state(&self, bytes: Vec<u8>) -> Lsn {
-        self.store().append_state(bytes)
-    }
-
-    /// Queues a batch, see [`Store::append_batch`].
-    fn append_batch(&self, batch: Batch) -> Lsn {
-        self.store().append_batch(batch)
-    }
-
-    /// Queues entries for one commit group, see [`Store::append_bundle`].
-    fn append_bundle(&self, states: Vec<Vec<u8>>, batches: Vec<Batch>) -> Lsn {
-        self.store().append_bundle(states, batches)
-    }
-}
-
-impl Journal for Arc<Store> {
-    fn store(&self) -> &Store {
-        self
-    }
-}
+use crate::journal::{Appender, Journal};
 
 /// What the owner of the engine has to pass on after a call.
 #[derive(Debug)]
@@ -92,6 +66,13 @@ pub struct Engine<J> {
 }
 
 impl<J: Journal> Engine<J> {
+    /// The store behind the journal.
+    pub fn store(&self) -> &Store {
+        self.journal.store()
+    }
+}
+
+impl<J: Appender> Engine<J> {
     pub(crate) fn new(node: Node, journal: J) -> Self {
         Self {
             node,
@@ -111,11 +92,6 @@ impl<J: Journal> Engine<J> {
     /// The journal.
     pub fn journal(&self) -> &J {
         &self.journal
-    }
-
-    /// The store behind the journal.
-    pub fn store(&self) -> &Store {
-        self.journal.store()
     }
 
     /// Bytes of changes of the state that were appended to the journal since the start.
@@ -271,7 +247,7 @@ pub struct Update<'a, J> {
     topics: bool,
 }
 
-impl<J: Journal> Update<'_, J> {
+impl<J: Appender> Update<'_, J> {
     /// The state as it is by now.
     pub fn node(&self) -> &Node {
         &self.engine.node

@@ -18,6 +18,7 @@
 //! | file | what it does |
 //! |---|---|
 //! | `engine` | [`Engine`]: changes of the state, groups, commits |
+//! | `journal`, `records` | what a back end provides: a queue for entries, and batches to read |
 //! | `produce` | from a batch to its place in the queue |
 //! | `validation` | whether a produced batch and its records are valid; without the lock |
 //! | `fetch` | what a reader may see, and reading it; the reading without the lock |
@@ -47,10 +48,12 @@ pub mod fetch_sessions;
 mod first_record;
 mod group_clock;
 pub mod isolation;
+pub mod journal;
 mod observed;
 mod outside_reader;
 pub mod produce;
 pub mod recalling;
+pub mod records;
 mod recovery;
 pub mod rights;
 pub mod slice_fetch;
@@ -60,8 +63,9 @@ pub mod undated;
 pub mod validation;
 
 pub use chores::{Deleted, log_stats, tell_store};
-pub use engine::{Engine, Journal, Outcome, Update};
+pub use engine::{Engine, Outcome, Update};
 pub use group_clock::GroupClock;
+pub use journal::Journal;
 pub use recovery::Recovery;
 
 #[cfg(test)]

@@ -4,9 +4,10 @@ use anabranch_core::group::Effects;
 use anabranch_core::ids::{LogId, Now};
 use anabranch_core::log::ObservedBounds;
 
-use crate::{Engine, Journal, Outcome};
+use crate::journal::Appender;
+use crate::{Engine, Outcome};
 
-impl<J: Journal> Engine<J> {
+impl<J: Appender> Engine<J> {
     /// Takes the bounds that a log's leader has reported. Fetches that wait on the log are to look again.
     pub fn observe(&mut self, now: Now, log: LogId, bounds: ObservedBounds) -> Outcome {
         let trimmed = self.node.log(log).filter(|found| found.start() < bounds.start);

@@ -20,7 +20,8 @@ use anabranch_wire::batch::{
 };
 use bytes::{Bytes, BytesMut};
 
-use crate::{Engine, Journal};
+use crate::Engine;
+use crate::journal::Appender;
 
 /// Where a batch goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,7 +87,7 @@ pub fn check(target: &Target, batch: &Bytes, zstd: bool) -> Result<BatchHeader, 
     Ok(header)
 }
 
-impl<J: Journal> Engine<J> {
+impl<J: Appender> Engine<J> {
     /// Decides about a checked batch and, if it is new, gives it its offsets and queues it.
     pub fn append(
         &mut self,

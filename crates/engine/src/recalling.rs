@@ -10,8 +10,9 @@ use anabranch_core::limits::SLICE_SCAN_BYTES_MAX;
 use anabranch_core::log::AbortedRanges;
 use anabranch_store::Store;
 
+use crate::journal::Appender;
 use crate::slices::{CommittedOnly, FromDisk, ScanCache, SliceQuery, Source, SourceError, Stop, recall};
-use crate::{Engine, Journal, Outcome};
+use crate::{Engine, Outcome};
 
 /// A range of a slice to be read again.
 #[derive(Clone, Debug)]
@@ -74,7 +75,7 @@ impl RecallTask {
     }
 }
 
-impl<J: Journal> Engine<J> {
+impl<J: Appender> Engine<J> {
     /// What must be read again. Empty once everything was.
     pub fn recalls(&self) -> Vec<RecallTask> {
         let partitions = self.node.partitions();

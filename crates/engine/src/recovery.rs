@@ -4,9 +4,10 @@ use anabranch_core::Refused;
 use anabranch_core::ids::{LogId, Lsn, Now, Offset};
 use anabranch_core::log::BatchFacts;
 use anabranch_core::node::{Node, Options};
-use anabranch_store::{Partition, Replay, ReplayError};
+use anabranch_store::{Partition, Replay, ReplayError, Store};
 use anabranch_wire::batch::BatchIter;
 
+use crate::journal::Appender;
 use crate::{Engine, Journal, Outcome};
 
 /// The node while the store replays into it.
@@ -32,22 +33,32 @@ impl Recovery {
 
     /// The store is open: sessions of group members run from now on, and the store, which does not remember it, is told
     /// where each log begins and which are gone.
-    pub fn finish<J: Journal>(mut self, now: Now, journal: J) -> Engine<J> {
+    pub fn finish<J: Journal>(self, now: Now, journal: J) -> Engine<J> {
+        let engine = self.finish_without_store(now, journal);
+        engine.restore_log_starts(engine.store());
+        engine
+    }
+
+    /// Ends the replay: sessions of group members run from now on.
+    pub fn finish_without_store<J: Appender>(mut self, now: Now, journal: J) -> Engine<J> {
         if let Some(closing) = self.node.recovered(now) {
             journal.append_state(closing.encode());
         }
-        let store = journal.store();
+        Engine::new(self.node, journal)
+    }
+}
+
+impl<J: Appender> Engine<J> {
+    /// Sets the start of each log in a store that was just opened, and drops the deleted logs.
+    pub fn restore_log_starts(&self, store: &Store) {
         for log in store.logs() {
             match self.node.log(log) {
                 Some(found) => store.set_log_start(log, found.start()),
                 None => store.drop_log(log),
             }
         }
-        Engine::new(self.node, journal)
     }
-}
 
-impl<J: Journal> Engine<J> {
     /// Fences the clients that know a later state than the backup's. Call it after [`Self::resume_slices`] if the store
     /// [is restoring](anabranch_store::Store::is_restoring), and serve no request before the store has finished that.
     pub fn restore(&mut self, now: Now) -> Outcome {

@@ -19,12 +19,13 @@ use anabranch_wire::ErrorCode;
 
 use crate::fetch::{Batches, Fetch, FetchError, Look, Read, Reads, Seen, Source};
 use crate::isolation::Stability;
+use crate::journal::Appender;
 pub use crate::outside_reader::renumbered;
 use crate::outside_reader::see_log_from;
 use crate::slices::{
     CommittedOnly, FromDisk, InMemory, ReadLimits, ScanCache, SliceQuery, SourceError, Stop, read_slice,
 };
-use crate::{Engine, Journal, Outcome};
+use crate::{Engine, Outcome};
 
 /// Which records of a partition are asked for.
 #[derive(Clone, Debug)]
@@ -278,7 +279,7 @@ pub fn bounds_seen(seen: &Seen, asked: Offset, is_empty: bool) -> FetchBounds {
     }
 }
 
-impl<J: Journal> Engine<J> {
+impl<J: Appender> Engine<J> {
     /// Looks at all partitions of a client's Fetch, after the coordinator has seen it: see
     /// [`Coordinator::screen_fetch`]. `(arrived_ms, until_ms)` is the time that the request waits, and the same at
     /// each look. The outcome is `None` unless the request has changed a group.

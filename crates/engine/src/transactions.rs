@@ -15,7 +15,8 @@ use anabranch_store::Batch;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::batch::{BatchHeader, end_marker};
 
-use crate::{Engine, Journal, Outcome};
+use crate::journal::Appender;
+use crate::{Engine, Outcome};
 
 /// Transactions that one call aborts for their timeout, at most: the lock is let go before the next ones.
 const TIMEOUTS_MAX: usize = 256;
@@ -27,7 +28,7 @@ struct Bundle {
     markers: Vec<Batch>,
 }
 
-impl<J: Journal> Engine<J> {
+impl<J: Appender> Engine<J> {
     /// Handles InitProducerId with a transactional id; see [`anabranch_core::node::Node::init_transactions`].
     pub fn init_transactions(
         &mut self,

@@ -37,7 +37,6 @@ mod config;
 pub mod discovery;
 mod exposition;
 mod http;
-mod journal;
 pub mod metrics;
 mod net;
 pub mod offline;
@@ -46,6 +45,7 @@ pub mod settings;
 mod support;
 pub mod upstream;
 
-pub use backend::embedded::server::{Failure, Running, Server, StartError, is_unresolved_name};
+pub use backend::embedded::server::{Failure, Running, Server};
+pub use config::error::{StartError, is_unresolved_name};
 pub use config::{Advertised, Config, DEFAULT_HTTP, DEFAULT_LISTEN, Durability, Limits, Listener, Storage};
 pub use exposition::metrics_page;

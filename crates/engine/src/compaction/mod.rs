@@ -21,8 +21,9 @@ use anabranch_core::ids::{LogId, Now, Offset};
 use anabranch_core::limits::DECOMPRESSED_BATCH_BYTES_MAX;
 use anabranch_store::{ReadError, Store};
 
+use crate::journal::Appender;
 use crate::undated::{TimedBatch, read_timed};
-use crate::{Engine, Journal, Outcome, log_stats};
+use crate::{Engine, Outcome, log_stats};
 pub use pass::{Finished, Pass, PassError, Progress, Work};
 
 /// No readable batch has more records: each takes 7 bytes at least.
@@ -126,7 +127,7 @@ impl Cleaner {
     }
 }
 
-impl<J: Journal> Engine<J> {
+impl<J: Appender> Engine<J> {
     /// Holds the compacted topics of an older data format, or releases them. Once the commit listener is set, and before
     /// the first request; nothing is compacted without it.
     pub fn start_compaction(&mut self, now: Now) -> Outcome {

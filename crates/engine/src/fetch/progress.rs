@@ -21,9 +21,10 @@ use anabranch_core::ids::{LogId, Lsn, Now};
 use anabranch_wire::ErrorCode;
 
 use super::{Fetch, Look, Reads, size};
+use crate::journal::Appender;
 use crate::rights::{Denied, Permissions};
 use crate::slice_fetch::Part;
-use crate::{Engine, GroupClock, Journal, Outcome};
+use crate::{Engine, GroupClock, Outcome};
 
 /// The first and the longest wait for batches that a cache lacks. Their arrival ends it early.
 const MISS_WAIT_MS: (u64, u64) = (2, 100);
@@ -135,7 +136,7 @@ impl Progress {
     }
 
     /// Takes the next step that needs the engine. Pass the outcome on before parking.
-    pub fn advance<J: Journal>(
+    pub fn advance<J: Appender>(
         &mut self,
         engine: &mut Engine<J>,
         at: &Conditions<'_>,
@@ -192,7 +193,7 @@ impl Progress {
     }
 
     /// Shows the coordinator the partitions that the client may read, and looks at them.
-    fn screen<J: Journal>(
+    fn screen<J: Appender>(
         &mut self,
         engine: &mut Engine<J>,
         now: Now,
@@ -228,7 +229,7 @@ impl Progress {
     }
 
     /// Reports a read of slices to the coordinator. If a slice has changed since the look, the Fetch looks again.
-    fn reserve<J: Journal>(
+    fn reserve<J: Appender>(
         &mut self,
         engine: &mut Engine<J>,
         now: Now,

@@ -7,10 +7,11 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 
-use super::model::{BrokerConfigs, BrokerInfo, Cluster, ListenerInfo};
+use super::model::{BrokerConfigs, BrokerInfo, Cluster, DiskSpace, ListenerInfo};
 use super::routes::{Door, Rejection, broker, refused};
 use super::state::Admin;
 use super::topics::config;
+use crate::broker::Broker;
 use crate::config::{Advertised, Config, Durability, Listener};
 
 /// Returns the part of the description that is fixed at the start. `addresses` are those that the listeners have bound.
@@ -51,6 +52,17 @@ pub(crate) fn at_start(config: &Config, addresses: impl Iterator<Item = SocketAd
     }
 }
 
+/// Returns the state of the disk, without waiting for it.
+pub(crate) fn disk_space(broker: &Broker) -> DiskSpace {
+    let space = broker.backend.space();
+    space.map_or_else(DiskSpace::default, |space| DiskSpace {
+        free_bytes: Some(space.free_bytes).filter(|bytes| *bytes != u64::MAX),
+        reserve_bytes: space.reserve_bytes,
+        rejecting_records: space.low,
+        stalled: space.stalled,
+    })
+}
+
 pub(super) async fn info(State(admin): State<Admin>) -> Result<Json<BrokerInfo>, Rejection> {
     let broker = broker(admin.door())?;
     // Not on a worker: a stalled file system may not answer.
@@ -65,16 +77,13 @@ pub(super) async fn info(State(admin): State<Admin>) -> Result<Json<BrokerInfo>,
         uptime_ms: broker.clock.now().mono_ms,
         connections: broker.shared.metrics.connections_now.get(),
         disk_bytes: size.and_then(|(total, _)| u64::try_from(total).ok()),
-        disk: crate::backend::embedded::disk_space::status(&broker),
+        disk: disk_space(&broker),
         ..admin.at_start().clone()
     }))
 }
 
 pub(super) async fn cluster(State(door): State<Door>) -> Result<Json<Cluster>, Rejection> {
-    let described = broker(&door)?
-        .upstream
-        .as_ref()
-        .map(crate::backend::upstream::shown::cluster);
+    let described = broker(&door)?.backend.cluster();
     let text = "this broker runs on its embedded log, and has no nodes or shards";
     Ok(Json(described.ok_or_else(|| {
         refused(StatusCode::NOT_FOUND, "not-found", text)

@@ -20,8 +20,8 @@ use super::routes::{broker, refused};
 use super::state::{Admin, Wish};
 use super::visibility::Visibility;
 use super::{offsets, view};
-use crate::backend::upstream::shown::{KafkaOffsets, kafka_offsets};
 use crate::broker::Broker;
+use crate::broker::backend::KafkaOffsets;
 
 /// Partitions that are shown by bands in one answer: those that are divided, then those with the most to read.
 const BANDED_MAX: usize = 16;
@@ -86,7 +86,7 @@ async fn take_whole(admin: &Admin, broker: &Arc<Broker>, wish: &Wish) -> Result<
     {
         return Ok(Some(kept));
     }
-    let in_kafka = kafka_offsets(broker, &wish.group).await?;
+    let in_kafka = broker.backend.stored_offsets(broker, &wish.group).await?;
     let banded = banded(broker, wish);
     let mut tasks = broker.count_tasks_of(&wish.group);
     tasks.extend(broker.count_tasks(banded.iter().filter_map(|one| one.count)));

@@ -7,7 +7,7 @@ use anabranch_core::ids::{LogId, Offset};
 use anabranch_core::limits::{
     ADMIN_ANSWER_BYTES_MAX, ADMIN_SEARCH_BYTES_MAX, ADMIN_SEARCH_RECORDS_MAX, DECOMPRESSED_BATCH_BYTES_MAX,
 };
-use anabranch_store::ReadError;
+use anabranch_engine::slices::SourceError;
 use anabranch_wire::batch::{BatchHeader, BatchIter, DecompressLimits, Record, RecordSet, records};
 use anabranch_wire::slot::{SlotRule, murmur2};
 use axum::Json;
@@ -20,7 +20,6 @@ use serde::Deserialize;
 use super::model::{Header, Message, Messages, Text};
 use super::routes::{Door, Rejection, bad_request, broker, refused};
 use super::topics::{no_partition, no_topic};
-use crate::api::list_offsets::first_at_or_after;
 use crate::broker::Broker;
 
 /// Records in one answer unless told otherwise, and at most.
@@ -80,7 +79,7 @@ pub(super) async fn messages(
 /// Runs `read` on a blocking thread. Reads take turns, so that a page that asks for much leaves threads to Kafka clients.
 pub(super) async fn read_off_worker<T: Send + 'static>(
     broker: Arc<Broker>,
-    read: impl FnOnce(&Broker) -> Result<T, ReadError> + Send + 'static,
+    read: impl FnOnce(&Broker) -> Result<T, SourceError> + Send + 'static,
 ) -> Result<T, Rejection> {
     let turn = Arc::clone(&broker.turns).acquire_owned().await;
     let found = tokio::task::spawn_blocking(move || {
@@ -98,16 +97,15 @@ pub(super) async fn read_off_worker<T: Send + 'static>(
 }
 
 /// Reads whole batches from the one that has the first of `offsets`: at least one that ends within them, if there is one.
-/// The API reads records from the store only here. May block on the disk.
+/// The API reads records only here. May block on the disk.
 pub(super) fn read_batches(
     broker: &Broker,
     log: LogId,
     offsets: std::ops::Range<Offset>,
     bytes_max: usize,
-) -> Result<Vec<(BatchHeader, Bytes)>, ReadError> {
-    let runs = broker
-        .store
-        .read(log, offsets.start, offsets.end, bytes_max, true)?;
+) -> Result<Vec<(BatchHeader, Bytes)>, SourceError> {
+    let source = broker.backend.records();
+    let runs = source.read(log, offsets.start, offsets.end, bytes_max)?;
     let batches = runs.iter().flat_map(|run| {
         let whole = BatchIter::new(run)
             .flatten()
@@ -123,8 +121,8 @@ pub(super) fn first_offset_at(
     log: LogId,
     time_ms: i64,
     offsets: std::ops::Range<Offset>,
-) -> Result<Offset, ReadError> {
-    let found = first_at_or_after(broker, log, time_ms, offsets.clone())?;
+) -> Result<Offset, SourceError> {
+    let found = broker.backend.find_by_time(log, Some(time_ms), offsets.clone())?;
     Ok(found.map_or(offsets.end, |(offset, _)| offset))
 }
 
@@ -188,7 +186,7 @@ impl Search {
         }
     }
 
-    fn begin(&self, broker: &Broker, wanted: &Wanted, range: &Range) -> Result<Offset, ReadError> {
+    fn begin(&self, broker: &Broker, wanted: &Wanted, range: &Range) -> Result<Offset, SourceError> {
         if let Some(time_ms) = wanted.time_ms {
             return first_offset_at(broker, range.log, time_ms, range.start..range.end);
         }
@@ -201,7 +199,7 @@ impl Search {
             .clamp(range.start, range.end))
     }
 
-    fn run(mut self, broker: &Broker, wanted: &Wanted, range: &Range) -> Result<Messages, ReadError> {
+    fn run(mut self, broker: &Broker, wanted: &Wanted, range: &Range) -> Result<Messages, SourceError> {
         let mut at = self.begin(broker, wanted, range)?;
         let mut bytes = 0;
         while at < range.end && bytes < ADMIN_SEARCH_BYTES_MAX && !self.is_full() {

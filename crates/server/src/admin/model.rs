@@ -7,7 +7,6 @@
 //! Fields that are unknown to a reader are ignored, so that a newer server can say more.
 
 mod broker;
-mod cluster;
 mod gain;
 mod messages;
 mod offsets;
@@ -18,8 +17,8 @@ mod topic_changes;
 
 use serde::{Deserialize, Serialize};
 
+pub use crate::broker::cluster::{Cluster, ClusterNode, ClusterShard};
 pub use broker::{BrokerConfigs, BrokerInfo, ListenerInfo};
-pub use cluster::{Cluster, ClusterNode, ClusterShard};
 pub use gain::Gain;
 pub use messages::{Header, Message, Messages, Text};
 pub use offsets::{Offsets, Place, Reset, ResetOrder, ResetStep, ResetTo};

@@ -21,7 +21,7 @@ use super::model::{Offsets, Place, Reset, ResetOrder, ResetStep, ResetTo};
 use super::routes::{Door, broker, refused};
 use super::topics::{no_partition, no_topic};
 use super::visibility::Visibility;
-use crate::backend::upstream::shown::{KafkaOffsets, kafka_offsets};
+use crate::broker::backend::KafkaOffsets;
 use crate::broker::progress::{self, Progress};
 use crate::broker::{Broker, Core};
 
@@ -37,7 +37,7 @@ pub(super) async fn offsets(
         Ok(broker) => broker,
         Err(response) => return *response,
     };
-    let in_kafka = match kafka_offsets(&broker, &group).await {
+    let in_kafka = match broker.backend.stored_offsets(&broker, &group).await {
         Ok(in_kafka) => in_kafka,
         Err(why) => return refused(StatusCode::SERVICE_UNAVAILABLE, "unavailable", &why),
     };

@@ -92,12 +92,13 @@ pub(super) fn take(broker: &Arc<Broker>, rates: &mut Rates, filter: &Filter<'_>)
     let mut told = rates.tell(now.mono_ms, seen.numbers);
     told.topics.retain(|name, _| visible.topic(name));
     told.groups.retain(|id, _| !seen.hidden_rates.contains(id));
-    let mut disk = crate::backend::embedded::disk_space::status(broker);
+    let mut disk = super::broker_info::disk_space(broker);
     if !visible.cluster() {
         (disk.free_bytes, disk.reserve_bytes) = (None, 0);
     }
+    let records = broker.backend.records();
     for (row, logs) in &mut seen.topics {
-        row.bytes = logs.iter().map(|log| broker.store.log_stats(*log).bytes).sum();
+        row.bytes = logs.iter().filter_map(|log| records.size(*log)).sum();
         row.in_rate = told.topics.get(&row.topic).copied();
     }
     for row in &mut seen.groups {

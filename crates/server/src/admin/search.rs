@@ -14,7 +14,7 @@ use std::sync::Arc;
 use anabranch_core::cursor::SliceOffset;
 use anabranch_core::limits::ADMIN_ANSWER_BYTES_MAX;
 use anabranch_core::node::Node;
-use anabranch_store::ReadError;
+use anabranch_engine::slices::SourceError;
 use axum::Json;
 use axum::extract::{Path, State};
 
@@ -111,7 +111,11 @@ fn scans_of(
 }
 
 /// Takes matches from the scans in timestamp order, until the response is full or the budget is spent.
-fn merge(broker: &Broker, query: &Query, mut scans: Vec<PartitionScan>) -> Result<SearchResponse, ReadError> {
+fn merge(
+    broker: &Broker,
+    query: &Query,
+    mut scans: Vec<PartitionScan>,
+) -> Result<SearchResponse, SourceError> {
     let offsets_left = |scans: &[PartitionScan]| scans.iter().map(PartitionScan::offsets_left).sum::<u64>();
     // The smallest goes next. A scan that has seen no record yet could have the first of all.
     let turn = |index: usize, scan: &PartitionScan| {

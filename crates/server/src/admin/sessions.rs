@@ -151,7 +151,7 @@ async fn log_in(
             "expected JSON with the strings user and password",
         );
     };
-    let login = match check_password(&broker, &user, &password).await {
+    let login = match check_password(&*broker, &user, &password).await {
         Ok(login) => login,
         Err(why) => {
             note_failure(&admin, &broker, peer, &why).await;

@@ -13,7 +13,6 @@ use super::access::Identity;
 use super::durably::durable;
 use super::model::Skip;
 use super::routes::{Door, broker, key_of, refused};
-use crate::backend::upstream::skip::HeldGroup;
 
 pub(super) async fn skip(
     State(door): State<Door>,
@@ -29,7 +28,10 @@ pub(super) async fn skip(
                 (Operation::Read, ResourceType::Topic, order.topic.as_str()),
             )?;
         }
-        let held = HeldGroup::take(&broker, &group, &order.topic, order.partition).await;
+        let held = broker
+            .backend
+            .hold_group(&broker, &group, &order.topic, order.partition)
+            .await;
         let held =
             held.map_err(|why| Box::new(refused(StatusCode::SERVICE_UNAVAILABLE, "unavailable", &why)))?;
         let key = key_of(&broker, &order.topic, order.partition)?;

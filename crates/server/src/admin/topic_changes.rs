@@ -20,7 +20,6 @@ use super::model::{
 use super::routes::{Door, Rejection, broker, key_of};
 use super::topics::{id_text, no_topic};
 use crate::api::quotas::partitions_changed;
-use crate::backend::embedded::produce::produce_batch;
 use crate::broker::{Broker, Update};
 use crate::security::Principal;
 use crate::support::clock::{fresh_id, wall_ms};
@@ -179,7 +178,7 @@ pub(super) async fn produce(
         .finish()
         .map_err(|error| Refused::new(error.code(), error.to_string()))?;
     charge(&broker, &user, QuotaKind::ProducerBytes, batch.len())?;
-    let appended = produce_batch(&broker, &topic, partition, batch).await?;
+    let appended = broker.backend.produce(&topic, partition, batch).await?;
     durable(&broker, appended.after).await?;
     Ok(Json(ProducedRecord {
         partition,

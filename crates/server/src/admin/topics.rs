@@ -77,9 +77,10 @@ fn look(broker: &Arc<Broker>, visible: &Visibility, name: &str, part: &Part) -> 
     let limit = part.limit.unwrap_or(ADMIN_ROWS_MAX).min(ADMIN_ROWS_MAX);
     let (mut topic, logs, after) =
         broker.with(|core| see(core, visible, name, part.from.unwrap_or(0), limit))?;
+    let records = broker.backend.records();
     for (partition, log) in topic.partitions.iter_mut().zip(logs) {
-        partition.bytes = broker.store.log_stats(log).bytes;
-        let newest = broker.store.max_timestamp(log).map(|newest| newest.timestamp);
+        partition.bytes = records.size(log).unwrap_or(0);
+        let newest = records.max_timestamp(log);
         partition.newest_ms = newest.filter(|newest| *newest >= 0 && partition.log_start < partition.log_end);
     }
     Some((topic, after))

@@ -6,14 +6,13 @@ use std::sync::Arc;
 
 use anabranch_core::group::elastic::ClientSoftware;
 use anabranch_wire::ErrorCode;
-use anabranch_wire::api::{self, ApiKey};
+use anabranch_wire::api;
 use anabranch_wire::frame::encode_response;
 use anabranch_wire::msg::api_versions::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use anabranch_wire::msg::{ApiVersionsRequest, ApiVersionsResponse};
 
 use super::groups::caller;
 use crate::api::dispatch::Call;
-use crate::backend::upstream;
 use crate::broker::Broker;
 use crate::net::connection::{Close, Pending, Reply};
 
@@ -64,21 +63,7 @@ pub(crate) fn unsupported(broker: &Arc<Broker>, correlation_id: i32) -> Result<P
 
 fn answer_of(broker: &Broker, error: ErrorCode, version: i16) -> ApiVersionsResponse {
     let mut response = answer(error, version);
-    if let Some(shard) = &broker.upstream {
-        response.api_keys.retain_mut(|api| {
-            let newest =
-                ApiKey::from_i16(api.api_key).and_then(|key| upstream::api::newest_version(shard, key));
-            api.max_version = api.max_version.min(newest.unwrap_or_default());
-            newest.is_some()
-        });
-        // Producers then use the first protocol of transactions, which every Kafka has.
-        response
-            .supported_features
-            .retain(|feature| feature.name != "transaction.version");
-        response
-            .finalized_features
-            .retain(|feature| feature.name != "transaction.version");
-    }
+    broker.backend.restrict_apis(&mut response);
     response
 }
 

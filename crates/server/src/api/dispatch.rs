@@ -14,7 +14,6 @@ mod owned;
 
 use std::any::Any;
 use std::cell::Cell;
-use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -31,12 +30,10 @@ use bytes::Bytes;
 
 use crate::api;
 use crate::api::rules::{Judge, Rule, Verdict};
-use crate::backend::embedded::{log_dirs, produce};
-use crate::backend::upstream::{self, Relay};
 use crate::broker::Broker;
 use crate::net::connection::{Close, Peer, Pending, Reply, Service};
 use crate::net::throttle::{Meter, Response};
-use crate::security::Access;
+use crate::security::{Access, RelayedClient};
 use crate::support::budget::Permit;
 use crate::support::shutdown::Phase;
 
@@ -53,7 +50,7 @@ pub(crate) struct Call<'a> {
     /// What the client may do; `None` if ACLs are off.
     pub(crate) access: Option<Access>,
     /// The client's own connection to Kafka, if its login was relayed.
-    pub(crate) relay: Option<Arc<Relay>>,
+    pub(crate) relay: Option<Arc<dyn RelayedClient>>,
     /// The client's quotas; `None` if the broker has none.
     pub(crate) meter: Option<Arc<Meter>>,
     delay: Cell<Duration>,
@@ -195,14 +192,23 @@ impl Call<'_> {
     }
 }
 
+/// A back end's table of handlers.
+pub(crate) type Route = Box<dyn Fn(Call<'_>, &Incoming) -> Result<Pending, Close> + Send + Sync>;
+
 /// The broker's front.
 pub(crate) struct Dispatch {
-    broker: Arc<Broker>,
+    pub(crate) broker: Arc<Broker>,
+    route: Route,
 }
 
 impl Dispatch {
-    pub(crate) fn new(broker: Arc<Broker>) -> Self {
-        Self { broker }
+    pub(crate) fn new(broker: &Arc<Broker>, route: Route) -> Self {
+        let broker = Arc::clone(broker);
+        Self { broker, route }
+    }
+
+    fn route(&self, call: Call<'_>, incoming: &Incoming) -> Result<Pending, Close> {
+        api::discovery::respond(&call, incoming).unwrap_or_else(|| (self.route)(call, incoming))
     }
 
     /// Responds with an error to a request of an API that Kafka serves and this broker does not.
@@ -270,14 +276,14 @@ impl Service for Dispatch {
             header,
         };
         let Some(meter) = meter else {
-            return route(call, &incoming);
+            return self.route(call, &incoming);
         };
         call.delay_by(meter.delay(QuotaKind::RequestTime, 0));
         if header.api_key == ApiKey::Produce {
             call.delay_by(meter.delay(QuotaKind::ProducerBytes, frame.len()));
         }
         let begun = Instant::now();
-        let pending = route(call, &incoming);
+        let pending = self.route(call, &incoming);
         meter.charge_time(begun);
         pending
     }
@@ -307,7 +313,7 @@ fn refused(peer: &Peer, error: &FrameError) -> Close {
 pub(crate) fn authorized<R: Rule<Response: Response> + 'static>(
     mut call: Call<'_>,
     mut request: R,
-    handle: fn(Call<'_>, R) -> Result<Pending, Close>,
+    handle: impl FnOnce(Call<'_>, R) -> Result<Pending, Close>,
 ) -> Result<Pending, Close> {
     let Some(access) = &call.access else {
         return handle(call, request);
@@ -326,10 +332,10 @@ pub(crate) fn authorized<R: Rule<Response: Response> + 'static>(
     handle(call, request)
 }
 
-fn run<R: Rule<Response: Response> + 'static>(
+pub(crate) fn run<R: Rule<Response: Response> + 'static>(
     call: Call<'_>,
     incoming: &Incoming,
-    handle: fn(Call<'_>, R) -> Result<Pending, Close>,
+    handle: impl FnOnce(Call<'_>, R) -> Result<Pending, Close>,
 ) -> Result<Pending, Close> {
     let request = decode(&call, incoming)?;
     authorized(call, request, handle)
@@ -346,59 +352,13 @@ pub(crate) fn decode<R: Rule>(call: &Call<'_>, incoming: &Incoming) -> Result<R,
     })
 }
 
-fn route(mut call: Call<'_>, incoming: &Incoming) -> Result<Pending, Close> {
+/// Serves the APIs whose handler and rule are the same on every back end.
+pub(crate) fn route_common(call: Call<'_>, incoming: &Incoming) -> Result<Pending, Close> {
     use ApiKey as Key;
-    use api::{
-        acls, api_versions, cluster, configs, consumer_groups, fetch, groups, list_offsets, metadata,
-        offsets, partitions, producers, quorum, quotas, sasl, topics, transaction_admin, transactions, users,
-    };
-    if let Some(response) = crate::discovery::respond(&call, incoming) {
-        return response;
-    }
-    if call.broker.upstream.is_some() {
-        call = match upstream::api::route(call, incoming) {
-            ControlFlow::Break(handled) => return handled,
-            ControlFlow::Continue(call) => call,
-        };
-    }
+    use api::{acls, api_versions, fetch, quotas, sasl, users};
     match call.header.api_key {
-        Key::Produce => run(call, incoming, produce::handle),
         Key::Fetch => run(call, incoming, fetch::handle),
-        Key::ListOffsets => run(call, incoming, list_offsets::handle),
-        Key::Metadata => run(call, incoming, metadata::handle),
-        Key::OffsetCommit => run(call, incoming, offsets::commit),
-        Key::OffsetFetch => run(call, incoming, offsets::fetch),
-        Key::OffsetDelete => run(call, incoming, offsets::delete),
-        Key::FindCoordinator => run(call, incoming, cluster::find_coordinator),
-        Key::JoinGroup => run(call, incoming, groups::join),
-        Key::Heartbeat => run(call, incoming, groups::heartbeat),
-        Key::LeaveGroup => run(call, incoming, groups::leave),
-        Key::SyncGroup => run(call, incoming, groups::sync),
-        Key::DescribeGroups => run(call, incoming, groups::describe),
-        Key::ListGroups => run(call, incoming, groups::list),
-        Key::DeleteGroups => run(call, incoming, groups::delete),
-        Key::ConsumerGroupHeartbeat => run(call, incoming, consumer_groups::heartbeat),
-        Key::ConsumerGroupDescribe => run(call, incoming, consumer_groups::describe),
         Key::ApiVersions => run(call, incoming, api_versions::handle),
-        Key::CreateTopics => run(call, incoming, topics::create),
-        Key::DeleteTopics => run(call, incoming, topics::delete),
-        Key::CreatePartitions => run(call, incoming, topics::create_partitions),
-        Key::DeleteRecords => run(call, incoming, topics::delete_records),
-        Key::InitProducerId => run(call, incoming, producers::init),
-        Key::DescribeProducers => run(call, incoming, producers::describe),
-        Key::OffsetForLeaderEpoch => run(call, incoming, list_offsets::for_leader_epoch),
-        Key::DescribeConfigs => run(call, incoming, configs::describe),
-        Key::AlterConfigs => run(call, incoming, configs::alter),
-        Key::IncrementalAlterConfigs => run(call, incoming, configs::incremental_alter),
-        Key::ListConfigResources => run(call, incoming, configs::list_resources),
-        Key::DescribeLogDirs => run(call, incoming, log_dirs::handle),
-        Key::AlterReplicaLogDirs => run(call, incoming, log_dirs::alter),
-        Key::DescribeQuorum => run(call, incoming, quorum::describe),
-        Key::DescribeCluster => run(call, incoming, cluster::describe),
-        Key::DescribeTopicPartitions => run(call, incoming, partitions::describe),
-        Key::AlterPartitionReassignments => run(call, incoming, partitions::alter_reassignments),
-        Key::ListPartitionReassignments => run(call, incoming, partitions::list_reassignments),
-        Key::ElectLeaders => run(call, incoming, partitions::elect_leaders),
         Key::DescribeAcls => run(call, incoming, acls::describe),
         Key::CreateAcls => run(call, incoming, acls::create),
         Key::DeleteAcls => run(call, incoming, acls::delete),
@@ -408,15 +368,6 @@ fn route(mut call: Call<'_>, incoming: &Incoming) -> Result<Pending, Close> {
         Key::AlterUserScramCredentials => run(call, incoming, users::alter),
         Key::SaslHandshake => run(call, incoming, sasl::handshake),
         Key::SaslAuthenticate => run(call, incoming, sasl::authenticate),
-        Key::ListTransactions => run(call, incoming, transaction_admin::list),
-        Key::DescribeTransactions => run(call, incoming, transaction_admin::describe),
-        Key::AddPartitionsToTxn => run(call, incoming, transactions::add_partitions),
-        Key::AddOffsetsToTxn => run(call, incoming, transactions::add_offsets),
-        Key::TxnOffsetCommit => run(call, incoming, transactions::commit_offsets),
-        Key::EndTxn => run(call, incoming, transactions::end),
-        // Without served versions, so that the header of such a request is refused already.
-        key @ (Key::GetTelemetrySubscriptions | Key::PushTelemetry) => {
-            Err(Close::Hostile(format!("{key:?} is not served")))
-        }
+        key => Err(Close::Hostile(format!("{key:?} is not served"))),
     }
 }

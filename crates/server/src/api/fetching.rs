@@ -16,17 +16,15 @@ use anabranch_core::security::QuotaKind;
 use anabranch_engine::fetch::progress::{Conditions, Progress, Step};
 use anabranch_engine::fetch::{Fetch, FetchError, Look, Read, Reads, Source, size};
 use anabranch_engine::slice_fetch::{Part, bounds_seen, renumbered};
-use anabranch_upstream::logs::unmark;
 use anabranch_wire::ErrorCode;
 use bytes::Bytes;
 use tokio::time::{Instant, timeout_at};
 
-use crate::backend::upstream::{self, Relay};
 use crate::broker::Broker;
 use crate::broker::fetch_wait::Parked;
 use crate::net::connection::Close;
 use crate::net::throttle::Meter;
-use crate::security::Principal;
+use crate::security::{Principal, RelayedClient};
 use crate::support::budget::Permit;
 use crate::support::shutdown::Phase;
 
@@ -36,7 +34,7 @@ pub(crate) struct Client {
     pub(crate) principal: Principal,
     pub(crate) address: SocketAddr,
     pub(crate) meter: Option<Arc<Meter>>,
-    pub(crate) relay: Option<Arc<Relay>>,
+    pub(crate) relay: Option<Arc<dyn RelayedClient>>,
 }
 
 /// What became of it.
@@ -75,19 +73,14 @@ pub(crate) async fn run(
     let fraction = since_start - Duration::from_millis(deadline_ms);
     let now_ms = broker.clock.now().mono_ms;
     let mut progress = Progress::new(Arc::clone(&fetch), read_committed, now_ms, deadline_ms);
-    let (mut prepared_at, mut permit) = (None, None);
+    let (backend, mut prepared_at, mut permit) = (&broker.backend, None, None);
     loop {
-        // In upstream mode: at first, and again after Kafka has lost records.
-        while let Some(shard) = &broker.upstream
-            && prepared_at != Some(shard.logs.truncations())
+        while let Some(work) = backend.prepare_fetch(broker, &fetch, client.relay.as_ref(), &mut prepared_at)
         {
-            prepared_at = Some(shard.logs.truncations());
-            progress.withhold(upstream::fetch::prepare(broker, &fetch, client.relay.as_deref()).await?);
+            progress.withhold(work.await?);
         }
         let (mut step, ticket) = advance(broker, &client, &mut progress);
-        if let Some(shard) = &broker.upstream {
-            shard.logs.follow(fetch.logs_at_end(progress.look()), deadline);
-        }
+        backend.follow(&fetch, progress.look(), deadline);
         // Any other step has discarded the last read.
         permit = permit.filter(|_| matches!(step, Step::Respond(..)));
         if let Step::Read(limited) = step {
@@ -194,12 +187,7 @@ fn timed_read(
     meter: Option<&Arc<Meter>>,
 ) -> Option<(Reads, bool)> {
     let timer = meter.map(|meter| (meter, std::time::Instant::now()));
-    let reads = match &broker.upstream {
-        Some(shard) => Some(fetch.read_cached(&shard.logs.in_memory(), &broker.scans, look)),
-        None => fetch
-            .read(&broker.store, &broker.scans, look, source)
-            .map(|reads| (reads, false)),
-    };
+    let reads = broker.backend.read(fetch, look, source);
     if let Some((meter, begun)) = timer {
         meter.charge_time(begun);
     }
@@ -256,7 +244,7 @@ fn finish(
                 }
                 (Err(error), _) => (Err(*error), Vec::new()),
             };
-            let marked = (broker.upstream.is_some() && stability.is_some()).then(|| unmark(&mut batches));
+            let marked = stability.and_then(|_| broker.backend.take_aborted(&mut batches));
             let slice_end = bounds.map_or(-1, |bounds| bounds.high_watermark);
             Found {
                 partition: want.partition,

@@ -11,12 +11,9 @@ use std::sync::Arc;
 use anabranch_core::cursor::SliceOffset;
 use anabranch_core::group::{Caller, Numbering, OffsetLookup};
 use anabranch_core::ids::{LogId, Offset, TopicId};
-use anabranch_core::limits::DECOMPRESSED_BATCH_BYTES_MAX;
 use anabranch_core::log::{LeaderEpochs, Log};
 use anabranch_engine::fetch::check_leader_epoch;
-use anabranch_upstream::topics::Listed;
 use anabranch_wire::ErrorCode;
-use anabranch_wire::batch::{BatchHeader, DecompressLimits, records};
 use anabranch_wire::msg::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsTopic, ListOffsetsTopicResponse,
 };
@@ -30,7 +27,6 @@ use anabranch_wire::msg::{
 use super::check_partitions;
 use super::groups::caller;
 use crate::api::dispatch::Call;
-use crate::backend::embedded::undated;
 use crate::broker::{Broker, Core};
 use crate::net::connection::{Close, Pending};
 
@@ -50,6 +46,9 @@ const LATEST_TIERED: i64 = -5;
 
 /// The first offset that waits to be moved there, from version 11 on (KIP-1023).
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
+
+/// The offset and the timestamp that Kafka has listed, by partition.
+type Listed = std::collections::BTreeMap<(String, i32), Result<(Offset, i64), ErrorCode>>;
 
 /// An answer, or what must be looked up to give it.
 enum Place {
@@ -107,9 +106,7 @@ pub(crate) fn serve(
                 .map(|one| {
                     let found = listed.and_then(|all| all.get(&(topic.name.clone(), one.partition_index)));
                     let place = match found {
-                        Some(Err(failure)) => {
-                            Place::Known(Err(failure.code_or(ErrorCode::LeaderNotAvailable)))
-                        }
+                        Some(Err(error)) => Place::Known(Err(*error)),
                         _ => place(core, &caller, &topic.name, one, (version, read_committed)),
                     };
                     let place = match (place, found) {
@@ -273,66 +270,17 @@ fn find(broker: &Broker, place: Place) -> Result<Spot, ErrorCode> {
     };
     let (timestamp, range) = match place {
         Place::Known(known) => return known,
-        Place::Time(timestamp, range) => (timestamp, range),
-        Place::Newest(range) => {
-            undated::finish_scan(broker, range.log);
-            let indexed = broker
-                .store
-                .surviving_max_timestamp(range.log)
-                .map_err(unreadable)?;
-            match indexed.max(broker.undated.max_timestamp(range.log, range.start)) {
-                Some(newest) if newest >= 0 => (newest, range),
-                _ => return Ok(NOWHERE),
-            }
-        }
+        Place::Time(timestamp, range) => (Some(timestamp), range),
+        Place::Newest(range) => (None, range),
     };
-    let found = first_at_or_after(broker, range.log, timestamp, range.start..range.end);
+    let offsets = range.start..range.end;
+    let found = broker.backend.find_by_time(range.log, timestamp, offsets);
     let found = found.map_err(unreadable)?;
     Ok(range.told(found.map(|(offset, timestamp)| Spot {
         offset,
         timestamp,
         leader_epoch: -1,
     })))
-}
-
-/// The first record in a range of a log at or after `timestamp`, with its own. A batch that cannot be opened counts with its
-/// first offset, so that a reader starts too early rather than too late. May block on the disk.
-pub(crate) fn first_at_or_after(
-    broker: &Broker,
-    log: LogId,
-    timestamp: i64,
-    range: std::ops::Range<Offset>,
-) -> Result<Option<(Offset, i64)>, anabranch_store::ReadError> {
-    undated::finish_scan(broker, log);
-    let (store, undated) = (&broker.store, &broker.undated);
-    let mut from = range.start;
-    while let Some(batch) = undated.first_batch_at_or_after_time(store, log, timestamp, from..range.end)? {
-        let Ok(header) = BatchHeader::parse(&batch) else {
-            break;
-        };
-        if let Some(found) = find_record(&batch, &header, timestamp, from) {
-            return Ok(Some(found));
-        }
-        from = header.next_offset();
-    }
-    Ok(None)
-}
-
-/// Offset and timestamp of the first record of a batch from `from` on that is at or after `timestamp`.
-fn find_record(batch: &[u8], header: &BatchHeader, timestamp: i64, from: Offset) -> Option<(Offset, i64)> {
-    let limits = DecompressLimits::of_size(DECOMPRESSED_BATCH_BYTES_MAX);
-    let at_start = (header.base_offset.max(from), header.max_timestamp);
-    let Ok(set) = records(batch, &limits) else {
-        return Some(at_start);
-    };
-    for record in &set {
-        let Ok(record) = record else { return Some(at_start) };
-        let (offset, time) = (set.offset_of(&record), set.timestamp_of(&record));
-        if offset >= from && time >= timestamp {
-            return Some((offset, time));
-        }
-    }
-    None
 }
 
 pub(crate) fn for_leader_epoch(
@@ -409,42 +357,4 @@ fn end_of_epoch(
         end_offset,
         ..Default::default()
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use anabranch_wire::batch::BatchBuilder;
-
-    #[test]
-    fn the_first_record_that_is_late_enough_is_found_and_not_its_batch() {
-        let mut builder = BatchBuilder::new();
-        builder.base_offset(100);
-        for (n, time) in [10, 30, 20, 40].into_iter().enumerate() {
-            builder.append(time, None, Some(&[n as u8]), &[]);
-        }
-        let batch = builder.finish().unwrap();
-        let header = BatchHeader::parse(&batch).unwrap();
-        let at = |timestamp, from| find_record(&batch, &header, timestamp, from);
-        assert_eq!(at(0, 0), Some((100, 10)));
-        assert_eq!(at(20, 0), Some((101, 30)));
-        assert_eq!(at(20, 102), Some((102, 20)));
-        assert_eq!(at(35, 0), Some((103, 40)));
-        assert_eq!(at(41, 0), None);
-    }
-
-    #[test]
-    fn a_batch_that_cannot_be_opened_counts_with_its_start() {
-        let mut builder = BatchBuilder::new();
-        builder.base_offset(100).append(10, None, Some(b"x"), &[]);
-        let mut batch = builder.finish().unwrap().to_vec();
-        let header = BatchHeader::parse(&batch).unwrap();
-        let last = batch.len() - 1;
-        batch[61] = 0x7f;
-        batch[last] = 0x7f;
-        assert_eq!(
-            find_record(&batch, &header, 5, 0).map(|(offset, _)| offset),
-            Some(100)
-        );
-    }
 }

@@ -6,6 +6,7 @@ pub(crate) mod api_versions;
 pub(crate) mod cluster;
 pub(crate) mod configs;
 pub(crate) mod consumer_groups;
+mod discovery;
 pub(crate) mod dispatch;
 pub(crate) mod fetch;
 pub(crate) mod fetching;

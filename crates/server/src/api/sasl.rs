@@ -14,7 +14,7 @@ use bytes::{BufMut, Bytes};
 use crate::api::dispatch::Call;
 use crate::broker::Broker;
 use crate::net::connection::{Close, Pending, Reply};
-use crate::security::session::{Relaying, Session, Step};
+use crate::net::session::{Relaying, Session, Step};
 
 /// The one text of every failure, so that it does not show whether the user exists.
 const FAILED: &str = "Authentication failed: invalid user name or password";
@@ -63,7 +63,11 @@ pub(crate) fn authenticate(call: Call<'_>, request: SaslAuthenticateRequest) -> 
     } else {
         FAILED
     };
-    let step = session.step(call.broker, &request.auth_bytes);
+    let step = session.step(
+        call.broker,
+        call.broker.backend.relay_login(),
+        &request.auth_bytes,
+    );
     let broker = Arc::clone(call.broker);
     Ok(Pending::Undecided(Box::pin(async move {
         let response = match finish(&broker, step, configured).await? {
@@ -84,7 +88,7 @@ pub(crate) fn authenticate(call: Call<'_>, request: SaslAuthenticateRequest) -> 
 
 /// Handles a message without a request header. A failure has no response; the connection just ends.
 pub(crate) fn bare_token(broker: &Arc<Broker>, session: &mut Session, message: &[u8]) -> Pending {
-    let step = session.step(broker, message);
+    let step = session.step(broker, broker.backend.relay_login(), message);
     let broker = Arc::clone(broker);
     Pending::Undecided(Box::pin(async move {
         let mut reply = Reply::default();

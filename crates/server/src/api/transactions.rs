@@ -25,7 +25,7 @@ use anabranch_wire::msg::{
 use super::check_partitions;
 use super::groups::caller;
 use crate::api::dispatch::Call;
-use crate::journal::BrokerJournal;
+use crate::broker::BrokerJournal;
 use crate::net::connection::{Close, Pending};
 
 /// First version of EndTxn and TxnOffsetCommit in the second protocol (KIP-890).

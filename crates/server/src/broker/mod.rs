@@ -1,290 +1,84 @@
-//! The broker: the engine behind its lock, and what connects it with connections, threads and the clock.
-//!
-//! ```text
-//!                 with / update / group: one short lock
-//! api/* ------------------------------------------------+--> Core { engine, parked fetches and joins }
-//!                                                       |       | decisions become entries, in the same lock
-//!                                                       v       v
-//!                                                      Store (commit queue) --> commit thread
-//!                                                                                   |
-//!      connections <-- Durable::advance <-- high watermarks, parked fetches <-- committed()
-//! ```
-//!
-//! Nothing blocks under the lock; what the store does about deleted records, once the deletion itself is durable, is
-//! left to a task by `log_effects`.
+//! The broker: what all handlers share. It knows its back end only as a [`Backend`].
 
+pub(crate) mod backend;
 pub(crate) mod background;
+pub(crate) mod cluster;
 pub(crate) mod fetch_wait;
 pub(crate) mod group_replies;
+mod host;
 mod planner;
 pub(crate) mod portions;
 pub(crate) mod progress;
 mod queues;
 pub(crate) mod timed_lock;
 
-use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use anabranch_core::config::BrokerSettings;
-use anabranch_core::group::{Caller, Connection, Coordinator, Effects, Token, Topics};
-use anabranch_core::ids::{LogId, Lsn, Now, Offset};
-use anabranch_core::limits::SCAN_CACHE_BYTES_MAX;
-use anabranch_core::node::{LogEffect, Node};
-use anabranch_engine::counting::Counting;
+use anabranch_core::group::Connection;
+use anabranch_core::ids::LogId;
+use anabranch_core::security::SecurityState;
+use anabranch_engine::counting::{CountTask, Counted};
 use anabranch_engine::fetch_sessions::FetchSessions;
-use anabranch_engine::slices::ScanCache;
-use anabranch_engine::undated::UndatedBatches;
-use anabranch_engine::{Engine, GroupClock, Outcome};
-use anabranch_store::{RealDisk, Store};
-use anabranch_wire::ErrorCode;
-use tokio::sync::{Notify, Semaphore, mpsc, watch};
+use anabranch_engine::slices::SourceError;
+use tokio::sync::Semaphore;
 
-use crate::backend::embedded::compaction::CleanerTotals;
-use crate::backend::embedded::produce::ValidationTurns;
-use crate::backend::upstream::Shard;
-use crate::broker::fetch_wait::FetchWaits;
-use crate::broker::group_replies::{GroupReplies, Waiting};
-use crate::broker::timed_lock::{Guard, TimedLock};
 use crate::discovery::Discovery;
-use crate::exposition::Insight;
-use crate::journal::BrokerJournal;
-use crate::net::connection::Shared;
 use crate::net::throttle::Throttle;
 use crate::security::Rights;
 use crate::security::certificates::Certificates;
-use crate::security::logins::Logins;
+use crate::security::logins::{Logins, Users};
 use crate::support::budget::Budget;
-use crate::support::clock::Clock;
 use crate::support::log_limit::LogLimit;
+use backend::Backend;
+pub(crate) use host::{BrokerJournal, Core, EngineHost, Update};
 
 /// Requests that are worked on by threads of their own at a time. Each may hold one batch, decompressed.
 const TURNS: usize = 4;
 
-/// What all handlers share.
+/// An [`EngineHost`] with its back end, and with the state of serving clients.
 pub(crate) struct Broker {
-    core: TimedLock<Core>,
-    /// To read from without the lock; appends go through the engine.
-    pub(crate) store: Arc<Store>,
-    /// Only in upstream mode, in which the store is empty.
-    pub(crate) upstream: Option<Shard>,
-    /// Batches with their records found, for readers of slices.
-    pub(crate) scans: ScanCache,
+    host: Arc<EngineHost>,
+    pub(crate) backend: Arc<dyn Backend>,
     /// Under a lock of its own, which is never held together with another.
     fetch_sessions: Mutex<FetchSessions>,
-    /// Timestamps of old batches whose header has none.
-    pub(crate) undated: UndatedBatches,
-    pub(crate) cleaner: CleanerTotals,
-    pub(crate) shared: Arc<Shared>,
     /// Memory for fetch answers.
     pub(crate) responses: Budget,
     /// Turns of requests that are worked on by threads of their own.
     pub(crate) turns: Arc<Semaphore>,
-    /// Turns of Produce requests whose validation takes long.
-    pub(crate) validation: ValidationTurns,
     pub(crate) logins: Logins,
     pub(crate) rights: Rights,
     pub(crate) throttle: Throttle,
     pub(crate) certificates: Arc<Certificates>,
-    pub(crate) clock: Clock,
     pub(crate) cluster_id: String,
     pub(crate) node_id: i32,
     pub(crate) discovery: Discovery,
-    /// The settings at the start, for those that cannot change: they are read without the lock.
-    pub(crate) at_start: BrokerSettings,
-    pub(crate) data_dir: PathBuf,
-    /// A deadline of the coordinator has moved nearer.
-    pub(crate) deadline_moved: Notify,
-    /// The planner of elastic groups is to be asked.
-    pub(crate) plan_wanted: Notify,
-    /// Queue counts may have to change: members came or went, or configurations changed.
-    pub(crate) queues_wanted: Notify,
-    /// Something was decided or refused.
-    pub(crate) decided: Notify,
-    counting: Mutex<Counting>,
-    /// What the store is to do about logs now.
-    pub(crate) log_effects: mpsc::UnboundedSender<Vec<LogEffect>>,
-    short_of_space: AtomicBool,
-    /// What scrapes of the metrics remember.
-    pub(crate) insight: Insight,
     /// Limits the log lines about rejected requests of transactional producers.
     pub(crate) transaction_log: LogLimit,
-    /// Why the broker must end, once it must.
-    fatal: watch::Sender<Option<String>>,
-}
-
-/// What the lock guards.
-pub(crate) struct Core {
-    pub(crate) engine: Engine<BrokerJournal>,
-    pub(crate) waits: FetchWaits,
-    replies: GroupReplies,
-    /// The time that sessions of members go by.
-    pub(crate) group_clock: GroupClock,
-    /// The deadline that the timer task sleeps until, milliseconds of group time.
-    armed: Option<u64>,
-}
-
-impl Core {
-    /// The state as it is by now.
-    pub(crate) fn node(&self) -> &Node {
-        self.engine.node()
-    }
-}
-
-/// One change of the state under way, under the lock.
-pub(crate) type Update<'a> = anabranch_engine::Update<'a, BrokerJournal>;
-
-/// What a broker is made of.
-pub(crate) struct Parts {
-    pub(crate) certificates: Arc<Certificates>,
-    pub(crate) upstream: Option<Shard>,
-    pub(crate) engine: Engine<BrokerJournal>,
-    pub(crate) shared: Arc<Shared>,
-    pub(crate) clock: Clock,
-    pub(crate) cluster_id: String,
-    pub(crate) data_dir: PathBuf,
-    pub(crate) log_effects: mpsc::UnboundedSender<Vec<LogEffect>>,
 }
 
 impl Broker {
-    pub(crate) fn new(parts: Parts) -> Self {
-        let Parts {
-            certificates,
-            upstream,
-            engine,
-            shared,
-            clock,
-            cluster_id,
-            data_dir,
-            log_effects,
-        } = parts;
-        let store = Arc::clone(&engine.journal().store);
-        let group_clock = GroupClock::starting_at(store.last());
-        let responses = Budget::new(shared.limits.response_budget_bytes);
-        let at_start = engine.node().settings().clone();
-        let node_id = engine.node().node_id();
-        let rights = Rights::new(engine.node().state().security().authorizer(), upstream.is_some());
-        let throttle = Throttle::new(engine.node().state().security().quotas());
-        let (waits, replies) = (FetchWaits::default(), GroupReplies::default());
-        let scans = ScanCache::new(SCAN_CACHE_BYTES_MAX);
-        // Upstream mode's cache of batches has a disk tier of its own.
-        let scans = match upstream {
-            Some(_) => scans,
-            None => scans.with_spill(Arc::new(RealDisk), data_dir.join("spill.tmp")),
-        };
-        Self {
-            core: TimedLock::new(Core {
-                engine,
-                waits,
-                replies,
-                group_clock,
-                armed: None,
-            }),
-            store,
-            discovery: Discovery::new(upstream.as_ref().map(|_| cluster_id.as_str())),
-            upstream,
-            scans,
-            fetch_sessions: Mutex::new(FetchSessions::new(at_start.fetch_sessions_max)),
-            undated: UndatedBatches::default(),
-            cleaner: CleanerTotals::default(),
-            shared,
-            responses,
+    pub(crate) fn new(
+        host: &Arc<EngineHost>,
+        backend: Arc<impl Backend>,
+        certificates: &Arc<Certificates>,
+    ) -> Arc<Self> {
+        let (identity, core) = (backend.identity(), host.lock());
+        let security = core.node().state().security();
+        Arc::new(Self {
+            host: Arc::clone(host),
+            backend,
+            fetch_sessions: Mutex::new(FetchSessions::new(host.at_start.fetch_sessions_max)),
+            responses: Budget::new(host.shared.limits.response_budget_bytes),
             turns: Arc::new(Semaphore::new(TURNS)),
-            validation: ValidationTurns::default(),
             logins: Logins::default(),
-            rights,
-            throttle,
-            certificates,
-            clock,
-            cluster_id,
-            node_id,
-            at_start,
-            data_dir,
-            deadline_moved: Notify::new(),
-            plan_wanted: Notify::new(),
-            queues_wanted: Notify::new(),
-            decided: Notify::new(),
-            counting: Mutex::new(Counting::default()),
-            log_effects,
-            short_of_space: AtomicBool::new(false),
-            insight: Insight::default(),
+            rights: Rights::new(security.authorizer(), identity.hidden_prefix),
+            throttle: Throttle::new(security.quotas()),
+            certificates: Arc::clone(certificates),
+            cluster_id: identity.cluster_id,
+            node_id: core.node().node_id(),
+            discovery: Discovery::new(&identity.instance),
             transaction_log: LogLimit::default(),
-            fatal: watch::Sender::new(None),
-        }
-    }
-
-    /// Counts an error and gives its number.
-    pub(crate) fn code(&self, code: ErrorCode) -> i16 {
-        if code != ErrorCode::None {
-            self.shared.metrics.error(code);
-        }
-        code.code()
-    }
-
-    #[track_caller]
-    pub(crate) fn lock(&self) -> Guard<'_, Core> {
-        self.core.lock(|| {
-            // A handler panicked in the middle of a change: the state in memory may not be what the journal says.
-            self.fail("a request was interrupted by a fault in the broker itself".to_owned());
         })
-    }
-
-    /// Looks, or changes what is volatile.
-    #[track_caller]
-    pub(crate) fn with<T>(&self, work: impl FnOnce(&mut Core) -> T) -> T {
-        work(&mut self.lock())
-    }
-
-    /// Looks at the state and perhaps changes it. Returns with the entry that the answer must wait for.
-    #[track_caller]
-    pub(crate) fn update<T>(&self, work: impl FnOnce(&mut Update<'_>) -> T) -> (T, Lsn) {
-        let now = self.clock.now();
-        let mut core = self.lock();
-        let before = core.node().state_lsn();
-        let (result, outcome) = core.engine.update(now, work);
-        if outcome.after > before {
-            self.queues_wanted.notify_one();
-        }
-        (result, self.pass_on(&mut core, outcome))
-    }
-
-    /// Hands a request to the coordinator. Returns with the entry that the answer must wait for.
-    pub(crate) fn group<T>(
-        &self,
-        work: impl FnOnce(&mut Coordinator, &dyn Topics, Now) -> (T, Effects),
-    ) -> (T, Lsn) {
-        let mut core = self.lock();
-        let now = core.group_clock.now(self.clock.now());
-        let (result, outcome) = core.engine.group(now, work);
-        (result, self.pass_on(&mut core, outcome))
-    }
-
-    /// The same for a request whose answer comes under a token, perhaps later.
-    pub(crate) fn group_reply(
-        &self,
-        work: impl FnOnce(&mut Coordinator, &dyn Topics, Now, Token) -> Effects,
-    ) -> Waiting {
-        let mut core = self.lock();
-        let now = core.group_clock.now(self.clock.now());
-        let (token, outcome) = core.engine.group_reply(now, work);
-        let waiting = core.replies.wait(token);
-        self.pass_on(&mut core, outcome);
-        waiting
-    }
-
-    /// Nobody waits for the answer to `token` any more.
-    pub(crate) fn group_reply_unwanted(&self, token: Token) {
-        let mut core = self.lock();
-        if core.replies.forget(token) {
-            let now = core.group_clock.now(self.clock.now());
-            let outcome = core.engine.disconnected(now, token);
-            self.pass_on(&mut core, outcome);
-        }
-    }
-
-    /// A client has introduced itself on its connection.
-    pub(crate) fn introduced(&self, caller: &Caller) {
-        self.lock().engine.introduced(caller);
     }
 
     /// A connection has ended.
@@ -298,172 +92,29 @@ impl Broker {
         self.fetch_sessions.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Looks at the groups. Returns with the entry that the answer must wait for.
-    pub(crate) fn group_read<T>(&self, work: impl FnOnce(&Coordinator, &dyn Topics) -> T) -> (T, Lsn) {
-        let core = self.lock();
-        let node = core.engine.node();
-        (work(node.groups(), &node.partitions()), node.state_lsn())
+    /// Counts records for the planner; reads from the disk.
+    pub(crate) fn count(&self, tasks: &[CountTask]) -> Result<Counted, (LogId, SourceError)> {
+        let aborted = self.lock().engine.aborted_of(tasks);
+        let mut counting = self.counting.lock().unwrap_or_else(PoisonError::into_inner);
+        counting.leave_out(aborted);
+        counting.count_from(&*self.backend.records(), &self.scans, tasks)
+    }
+}
+
+impl std::ops::Deref for Broker {
+    type Target = EngineHost;
+
+    fn deref(&self) -> &EngineHost {
+        &self.host
+    }
+}
+
+impl Users for Broker {
+    fn with_security<T>(&self, read: impl FnOnce(&SecurityState) -> T) -> T {
+        read(self.lock().node().state().security())
     }
 
-    /// Does a chore of the engine.
-    #[track_caller]
-    pub(crate) fn chore(&self, work: impl FnOnce(&mut Engine<BrokerJournal>, Now) -> Outcome) {
-        let now = self.clock.now();
-        let mut core = self.lock();
-        let outcome = work(&mut core.engine, now);
-        self.pass_on(&mut core, outcome);
-    }
-
-    /// Tells everybody what has come of a change. Returns the entry that its answer must wait for.
-    pub(crate) fn pass_on(&self, core: &mut Core, outcome: Outcome) -> Lsn {
-        let Outcome {
-            after,
-            replies,
-            notices,
-            look_again,
-            plan_soon,
-        } = outcome;
-        core.group_clock.queued(after, self.clock.now().mono_ms);
-        core.replies.deliver(replies, after);
-        for notice in notices {
-            if notice.group.is_empty() {
-                tracing::warn!("{}", notice.text);
-            } else if notice.is_warning {
-                tracing::warn!(group = notice.group, "{}", notice.text);
-            } else {
-                tracing::info!(group = notice.group, "{}", notice.text);
-            }
-        }
-        look_again.into_iter().for_each(|log| core.waits.wake(log));
-        if plan_soon {
-            self.plan_wanted.notify_one();
-            self.queues_wanted.notify_one();
-        }
-        let next = core.engine.next_deadline();
-        if next.is_some_and(|next| core.armed.is_none_or(|armed| next < armed)) {
-            core.armed = next;
-            self.deadline_moved.notify_one();
-        }
-        after
-    }
-
-    /// The same after the planner or the machine of queue mode was asked. Who waits for decisions looks through the logs of all
-    /// groups under the lock, and most thoughts decide nothing: he is woken only if there is an entry since `before`.
-    pub(crate) fn pass_on_decisions(&self, core: &mut Core, before: Lsn, outcome: Outcome) -> Lsn {
-        let after = self.pass_on(core, outcome);
-        if after > before {
-            self.decided.notify_waiters();
-        }
-        after
-    }
-
-    /// Lets the coordinator act on what is due, and says when it wants to be called again: at a monotonic time, or only
-    /// when `deadline_moved` says so.
-    pub(crate) fn on_time(&self) -> Option<u64> {
-        let mut core = self.lock();
-        let real = self.clock.now();
-        let now = core.group_clock.now(real);
-        // The caller will sleep until whatever comes out of this, so nobody needs to wake it meanwhile.
-        core.armed = Some(0);
-        let outcome = core.engine.on_time(now);
-        self.pass_on(&mut core, outcome);
-        core.armed = core.engine.next_deadline();
-        let deadline = core.armed?;
-        core.group_clock.real(deadline, real.mono_ms)
-    }
-
-    /// A group of entries is durable.
-    pub(crate) fn committed(&self, upto: Lsn, tails: &[(LogId, Offset)]) {
-        let effects = {
-            let mut core = self.lock();
-            if core.group_clock.committed(upto, self.clock.now().mono_ms) {
-                self.plan_wanted.notify_one();
-                self.deadline_moved.notify_one();
-            }
-            let effects = core.engine.committed(upto, tails);
-            tails.iter().for_each(|(log, _)| core.waits.wake(*log));
-            // A fetch below a log's new start is answered with an error.
-            effects.iter().for_each(|effect| core.waits.wake(effect.log()));
-            effects
-        };
-        if !effects.is_empty() {
-            // The receiver is gone only when the server has ended; then the next start does it.
-            let _ = self.log_effects.send(effects);
-        }
-        self.shared.metrics.commit_groups.inc();
-        self.shared.durable.advance(upto);
-    }
-
-    /// A topic came into being because somebody asked for it.
-    pub(crate) fn auto_created(&self, name: &str) {
-        self.shared.metrics.topics_auto_created.inc();
-        tracing::info!(topic = name, "topic created on demand");
-    }
-
-    /// Takes the store out, for it to be closed; `None` if somebody else still uses it.
-    pub(crate) fn into_store(self) -> Option<Store> {
-        drop(self.core);
-        Arc::into_inner(self.store)
-    }
-
-    /// The broker cannot go on: nothing more is acknowledged, and the process is to end.
-    pub(crate) fn fail(&self, why: String) {
-        self.shared.durable.fail();
-        self.fatal.send_if_modified(|known| {
-            let is_first = known.is_none();
-            if is_first {
-                tracing::error!(why, "the broker cannot go on and acknowledges nothing any more");
-                *known = Some(why);
-            }
-            is_first
-        });
-    }
-
-    /// Why the broker must end; waits until it must.
-    pub(crate) async fn failed(&self) -> String {
-        let mut fatal = self.fatal.subscribe();
-        match fatal.wait_for(Option::is_some).await {
-            Ok(why) => why.clone().unwrap_or_default(),
-            // Unreachable while `self` lives.
-            Err(_) => String::new(),
-        }
-    }
-
-    /// Why the broker must end, if it must.
-    pub(crate) fn failure(&self) -> Option<String> {
-        self.fatal.borrow().clone()
-    }
-
-    /// Answers all that is parked, since the server ends.
-    pub(crate) fn release_parked(&self) {
-        self.with(|core| {
-            core.waits.wake_all();
-            core.replies.abandon();
-        });
-    }
-
-    /// Size of the file system that holds the data, and what of it is free for us, bytes; `None` if that cannot be told.
-    pub(crate) fn disk_space(&self) -> Option<(i64, i64)> {
-        let found = rustix::fs::statvfs(&self.data_dir).ok()?;
-        let bytes = |blocks: u64| i64::try_from(blocks.saturating_mul(found.f_frsize)).unwrap_or(i64::MAX);
-        Some((bytes(found.f_blocks), bytes(found.f_bavail)))
-    }
-
-    /// Whether produces are refused for want of disk space.
-    pub(crate) fn is_short_of_space(&self) -> bool {
-        self.store.space().low
-    }
-
-    /// Logs when the disk becomes almost full, and when that ends.
-    pub(crate) fn set_short_of_space(&self, short: bool) {
-        let before = self.short_of_space.swap(short, Ordering::Relaxed);
-        match (before, short) {
-            (false, true) => tracing::error!(
-                folder = %self.data_dir.display(),
-                "the disk is almost full: produces are refused until there is space again; shorten retention or add space"
-            ),
-            (true, false) => tracing::info!("there is disk space again: produces are accepted"),
-            _ => {}
-        }
+    fn logins(&self) -> &Logins {
+        &self.logins
     }
 }

@@ -8,12 +8,11 @@ use anabranch_core::group::{CountWanted, Order, Ordered, PlanningPass};
 use anabranch_core::ids::{LogId, Lsn, Now};
 use anabranch_engine::counting::{CountTask, Counted};
 use anabranch_engine::recalling::RecallTask;
-use anabranch_engine::slices::SourceError;
 
-use super::Broker;
+use super::EngineHost;
 use super::portions::PORTION;
 
-impl Broker {
+impl EngineHost {
     /// Asks the planner; returns what is to be counted before it can say more.
     pub(crate) async fn plan(&self, counted: &Counted) -> Vec<CountTask> {
         let mut pass = PlanningPass::default();
@@ -32,17 +31,6 @@ impl Broker {
             }
             self.let_others_pass();
             tokio::task::yield_now().await;
-        }
-    }
-
-    /// Counts records for the planner; reads from the disk.
-    pub(crate) fn count(&self, tasks: &[CountTask]) -> Result<Counted, (LogId, SourceError)> {
-        let aborted = self.lock().engine.aborted_of(tasks);
-        let mut counting = self.counting.lock().unwrap_or_else(PoisonError::into_inner);
-        counting.leave_out(aborted);
-        match &self.upstream {
-            Some(shard) => counting.count_from(&shard.logs.waiting(), &self.scans, tasks),
-            None => counting.count(&self.store, &self.scans, tasks),
         }
     }
 

@@ -10,7 +10,7 @@ use anabranch_core::log::Log;
 use anabranch_core::meta::Topic;
 use anabranch_core::node::SnapshotDraft;
 
-use super::{Broker, Core};
+use super::{Core, EngineHost};
 use crate::broker::timed_lock::Times;
 
 /// Units of work in a portion. A unit is about a look at one partition or one committed offset.
@@ -25,7 +25,7 @@ const PAUSE: Duration = Duration::from_millis(1);
 /// Items in a portion that may journal an entry for each.
 pub(crate) const CHANGES_PORTION: usize = PORTION / 8;
 
-impl Broker {
+impl EngineHost {
     /// Calls `portion` under the lock until it breaks.
     #[track_caller]
     pub(crate) fn in_portions<T>(&self, mut portion: impl FnMut(&mut Core) -> ControlFlow<T>) -> T {

@@ -4,12 +4,12 @@ use anabranch_core::Refused;
 use anabranch_core::ids::Lsn;
 use anabranch_core::node::{QueueOrder, QueuesView};
 
-use crate::broker::Broker;
+use crate::broker::EngineHost;
 
 /// How soon queue counts are looked at again while the disk does not answer, milliseconds.
 const QUEUES_AGAIN_MS: u64 = 1_000;
 
-impl Broker {
+impl EngineHost {
     /// Changes the queue counts that are due. Returns when to do so again if nothing happens, real time; `None` if no topic
     /// is in queue mode.
     pub(crate) fn adjust_queues(&self) -> Option<u64> {

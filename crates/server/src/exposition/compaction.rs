@@ -2,6 +2,7 @@
 
 use super::row::{Family, Value, rows};
 use crate::broker::Broker;
+use crate::broker::backend::Statistics;
 
 rows! {
     PASSES: Counter "anabranch_compaction_passes_total" [] "Compaction passes over a partition that were completed";
@@ -18,10 +19,10 @@ rows! {
     HELD: Gauge "anabranch_compaction_held" ["topic"] "1 for a compacted topic from an older version that keeps all its records until a start has `log.cleaner.enable=true`";
 }
 
-pub(super) fn families(broker: &Broker) -> Vec<Family> {
-    let totals = broker.cleaner.lock().clone();
+pub(super) fn families(broker: &Broker, statistics: &Statistics) -> Vec<Family> {
+    let totals = &statistics.cleaner;
     let behind = totals.due_since.values().min().map(tokio::time::Instant::elapsed);
-    let usage = broker.store.clean_usage();
+    let usage = statistics.clean_files;
     let (failing, held) = broker.with(|core| {
         let node = core.node();
         let failing = totals.failing.iter().filter_map(|log| {

@@ -16,11 +16,11 @@ use anabranch_core::limits::METRIC_SERIES_MAX;
 use anabranch_engine::counting::CountTask;
 use anabranch_wire::batch::BatchHeader;
 use anabranch_wire::slot::{SLOTS, Slot};
-use bytes::Bytes;
 
 use super::scrape::{Place, Scrape};
 use super::trend::{Outlook, Trends, Wanted};
 use crate::broker::Broker;
+use crate::support::shutdown::Phase;
 
 /// Batches that are looked up behind one scrape.
 const READS_MAX: usize = 512;
@@ -53,29 +53,26 @@ impl Insight {
     }
 
     /// Compares a scrape with those before it, and has looked up what it lacked.
-    pub(super) fn look(broker: &Arc<Broker>, scrape: &Scrape) -> Outlook {
-        let left = Cell::new(METRIC_SERIES_MAX);
+    pub(super) fn look(self: Arc<Self>, broker: &Arc<Broker>, scrape: &Scrape) -> Outlook {
+        let (left, records) = (Cell::new(METRIC_SERIES_MAX), broker.backend.records());
         let timestamp = |place: &Place| {
             left.set(left.get().checked_sub(1)?);
             let (log, from) = (place.log?, place.from());
-            newest(broker.store.try_read(log, from, place.end, 1, true)?)
+            newest(&records.first_header(log, from, place.end, false)?)
         };
         let now = broker.clock.now();
-        let mut outlook = broker.insight.trends().look(now, scrape, timestamp);
+        let mut outlook = self.trends().look(now, scrape, timestamp);
         let mut wanted = std::mem::take(&mut outlook.wanted);
         wanted.truncate(READS_MAX);
         let divided = divided(scrape);
-        broker
-            .insight
-            .counted()
-            .retain(|group, _| divided.contains(group));
+        self.counted().retain(|group, _| divided.contains(group));
         let has_work = !wanted.is_empty() || !divided.is_empty();
-        if has_work && !broker.insight.is_looking.swap(true, Ordering::AcqRel) {
+        if has_work && !self.is_looking.swap(true, Ordering::AcqRel) {
             let broker = Arc::clone(broker);
             tokio::task::spawn_blocking(move || {
-                let done = Done(&broker.insight.is_looking);
-                look_up(&broker, &wanted);
-                divided.iter().for_each(|group| count(&broker, group));
+                let done = Done(&self.is_looking);
+                look_up(&self, &broker, &wanted);
+                divided.iter().for_each(|group| count(&self, &broker, group));
                 drop(done);
             });
         }
@@ -106,41 +103,33 @@ fn divided(scrape: &Scrape) -> Vec<String> {
     groups.into_iter().map(|(_, id)| id).collect()
 }
 
-/// The newest timestamp of the first batch.
-fn newest(batches: Vec<Bytes>) -> Option<i64> {
-    let batch = batches.into_iter().next()?;
-    let header = BatchHeader::parse(&batch).ok()?;
+/// The newest timestamp of a batch.
+fn newest(header: &BatchHeader) -> Option<i64> {
     (header.max_timestamp >= 0).then_some(header.max_timestamp)
 }
 
-fn look_up(broker: &Broker, wanted: &[Wanted]) {
+fn look_up(insight: &Insight, broker: &Broker, wanted: &[Wanted]) {
     // Several groups may stand at one place.
     let mut found = BTreeMap::<(LogId, Offset), Option<i64>>::new();
-    for one in wanted {
-        let at = found.entry((one.log, one.from)).or_insert_with(|| {
-            let read = broker.store.read(one.log, one.from, one.end, 1, true);
-            match read {
-                Ok(batches) => newest(batches),
-                Err(error) => {
-                    tracing::debug!(log = %one.log, %error, "the age of an unread record is not known");
-                    None
-                }
-            }
-        });
+    let records = broker.backend.records();
+    let is_running = |_: &&Wanted| broker.shared.shutdown.phase() == Phase::Running;
+    for one in wanted.iter().take_while(is_running) {
+        let read = || newest(&records.first_header(one.log, one.from, one.end, true)?);
+        let at = found.entry((one.log, one.from)).or_insert_with(read);
         if let Some(at) = *at {
-            broker.insight.trends().learn(one, at);
+            insight.trends().learn(one, at);
         }
     }
 }
 
 /// Counts the unread records of a group's divided partitions by slot.
-fn count(broker: &Broker, group: &str) {
+fn count(insight: &Insight, broker: &Broker, group: &str) {
     if !broker.with(|core| core.node().groups().has_connected_member(group)) {
         return;
     }
     let mut tasks = broker.count_tasks_of(group);
     tasks.truncate(COUNTS_MAX);
-    if broker.insight.counted().get(group) == Some(&tasks) {
+    if insight.counted().get(group) == Some(&tasks) {
         return;
     }
     let counted = match broker.count(&tasks) {
@@ -154,9 +143,9 @@ fn count(broker: &Broker, group: &str) {
         let shares = hottest(&snapshot);
         // A member that committed meanwhile may have made the count useless.
         if !shares.is_empty() {
-            broker.insight.counted().insert(group.to_owned(), tasks);
+            insight.counted().insert(group.to_owned(), tasks);
         }
-        broker.insight.trends().learn_hottest(group, shares);
+        insight.trends().learn_hottest(group, shares);
     }
 }
 

@@ -30,12 +30,12 @@ mod reference;
 mod row;
 mod scrape;
 mod security;
+mod shard;
 mod storage;
 mod text;
 mod topics;
 mod transactions;
 mod trend;
-mod upstream;
 
 pub(crate) use insight::Insight;
 pub use reference::metrics_page;
@@ -51,7 +51,7 @@ use axum::response::{IntoResponse, Response};
 use crate::admin::routes::{Door, broker};
 use crate::admin::visibility::Visibility;
 use crate::broker::Broker;
-use crate::broker::background::on_thread;
+use crate::support::on_thread;
 use row::{Family, Row};
 use scrape::Scrape;
 use text::Format;
@@ -69,15 +69,12 @@ const ROWS: [&[Row]; 11] = [
     groups::ROWS,
     elastic::ROWS,
     transactions::ROWS,
-    upstream::ROWS,
+    shard::ROWS,
 ];
-
-/// How long a scrape in upstream mode waits until what it saw is stored in Kafka.
-const KAFKA_WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(3);
 
 /// Answers a scrape.
 pub(crate) async fn handle(
-    State(door): State<Door>,
+    State((door, insight)): State<(Door, Arc<Insight>)>,
     Extension(visible): Extension<Visibility>,
     headers: HeaderMap,
 ) -> Response {
@@ -94,20 +91,16 @@ pub(crate) async fn handle(
     let Some(scrape) = on_thread(move || Scrape::take(&taker)).await else {
         return StatusCode::INTERNAL_SERVER_ERROR.into_response();
     };
-    let (shared, after) = (Arc::clone(&broker.shared), scrape.after);
-    let durable = async move { shared.durable.reached(after).await };
-    let is_serving = match &broker.upstream {
-        // A node that waits for Kafka must not look dead.
-        Some(shard) => {
-            shard.is_owner && matches!(tokio::time::timeout(KAFKA_WAIT_MAX, durable).await, Ok(Ok(())))
-        }
-        None => match durable.await {
-            Ok(()) => true,
-            Err(failed) => return (StatusCode::SERVICE_UNAVAILABLE, format!("{failed}\n")).into_response(),
-        },
+    let is_serving = match broker.backend.confirm_scrape(scrape.after).await {
+        Ok(is_serving) => is_serving,
+        Err(failed) => return (StatusCode::SERVICE_UNAVAILABLE, format!("{failed}\n")).into_response(),
     };
     let render = move || {
-        let outlook = Insight::look(&broker, &scrape);
+        let outlook = if is_serving {
+            insight.look(&broker, &scrape)
+        } else {
+            Outlook::default()
+        };
         let mut families = families(&broker, &scrape, &outlook, is_serving);
         remove_denied(&mut families, &visible);
         let text = text::render(families, format);
@@ -143,17 +136,15 @@ fn families(broker: &Arc<Broker>, scrape: &Scrape, outlook: &Outlook, is_serving
     let sessions = broker.fetch_sessions().stats();
     families.extend(clients::families(&broker.shared.metrics, sessions));
     families.extend(security::families(broker));
-    families.extend(
-        broker
-            .upstream
-            .iter()
-            .flat_map(|shard| upstream::families(shard, is_serving)),
-    );
+    let statistics = broker.backend.statistics();
+    if let Some(cluster) = broker.backend.cluster() {
+        families.extend(shard::families(cluster, &statistics, is_serving));
+    }
     if !is_serving {
         return families;
     }
-    families.extend(storage::families(broker, scrape));
-    families.extend(compaction::families(broker));
+    families.extend(storage::families(broker, scrape, &statistics));
+    families.extend(compaction::families(broker, &statistics));
     families.extend(topics::families(scrape));
     families.extend(groups::families(scrape, outlook));
     families.extend(elastic::families(scrape));

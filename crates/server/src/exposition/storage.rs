@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::row::{Family, level, rows};
 use super::scrape::Scrape;
 use crate::broker::Broker;
+use crate::broker::backend::Statistics;
 
 rows! {
     SYNC: Histogram "anabranch_sync_seconds" [] "Time that the disk took to make bytes durable";
@@ -29,9 +30,9 @@ rows! {
     SHORT: Gauge "anabranch_disk_almost_full" [] "1 while produces are refused for want of space, else 0";
 }
 
-pub(super) fn families(broker: &Arc<Broker>, scrape: &Scrape) -> Vec<Family> {
+pub(super) fn families(broker: &Arc<Broker>, scrape: &Scrape, statistics: &Statistics) -> Vec<Family> {
     let metrics = &broker.shared.metrics;
-    let usage = broker.store.usage();
+    let usage = statistics.segments;
     let slices = broker.scans.totals();
     let spill = broker.scans.spill_usage();
     let mut families = vec![
@@ -57,7 +58,7 @@ pub(super) fn families(broker: &Arc<Broker>, scrape: &Scrape) -> Vec<Family> {
         SPILL.alone(spill.held),
         SPILL_WRITTEN.alone(spill.written),
         SPILL_READ.alone(spill.read),
-        SHORT.alone(i64::from(broker.is_short_of_space())),
+        SHORT.alone(i64::from(broker.backend.space().is_some_and(|space| space.low))),
     ];
     if let Some((size, free)) = broker.disk_space() {
         families.extend([DISK.alone(size), FREE.alone(free)]);

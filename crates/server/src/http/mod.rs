@@ -7,10 +7,10 @@ mod console;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::State;
+use axum::extract::{Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::middleware;
-use axum::response::IntoResponse;
+use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
@@ -18,7 +18,6 @@ use tokio::task::JoinHandle;
 use crate::admin::guard::known_host;
 use crate::admin::routes::Door;
 use crate::admin::state::Admin;
-use crate::backend::embedded::disk_space;
 use crate::net::connection::Shared;
 use crate::security::Tls;
 use crate::support::shutdown::Phase;
@@ -52,9 +51,8 @@ fn routes(shared: Arc<Shared>, admin: Admin) -> Router {
         async move { ready }
     };
     let alive = get(liveness).with_state(Arc::clone(admin.door()));
-    let metrics = get(exposition::handle).with_state(Arc::clone(admin.door()));
-    let restrict =
-        middleware::from_fn_with_state(Arc::clone(admin.door()), crate::backend::upstream::http::restrict);
+    let metrics = get(exposition::handle).with_state((Arc::clone(admin.door()), Arc::default()));
+    let restrict = middleware::from_fn_with_state(Arc::clone(admin.door()), restrict);
     let known_host = middleware::from_fn_with_state(admin.guard(), known_host);
     let authorize = middleware::from_fn_with_state(admin.clone(), admin::access::authorize);
     let pages = Router::new()
@@ -71,6 +69,14 @@ fn routes(shared: Arc<Shared>, admin: Admin) -> Router {
         .merge(pages)
 }
 
+async fn restrict(State(door): State<Door>, request: Request, next: middleware::Next) -> Response {
+    let broker = admin::routes::broker(&door).ok();
+    match broker.and_then(|broker| broker.backend.reject_http(&request)) {
+        Some(rejection) => rejection,
+        None => next.run(request).await,
+    }
+}
+
 async fn liveness(State(door): State<Door>) -> impl IntoResponse {
     let broker = admin::routes::broker(&door).ok();
     (
@@ -84,7 +90,7 @@ async fn liveness(State(door): State<Door>) -> impl IntoResponse {
 fn readiness(shared: &Shared, door: &Door, is_verbose: bool) -> (StatusCode, String) {
     let disk = admin::routes::broker(door)
         .ok()
-        .map(|broker| disk_space::status(&broker));
+        .map(|broker| admin::broker_info::disk_space(&broker));
     let (status, text) = if shared.durable.has_failed() {
         (StatusCode::SERVICE_UNAVAILABLE, "the store has failed\n")
     } else if shared.shutdown.phase() > Phase::Running {

@@ -12,11 +12,11 @@ use anabranch_core::limits::{LOGIN_MS_MAX, LOGINS_PENDING_MAX, LOGINS_PENDING_PE
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
-use crate::backend::embedded::server::StartError;
+use crate::StartError;
 use crate::config::{Advertised, Config, Limits, Listener};
 use crate::net::connection::{Close, Connection, Peer, Service, Shared, Stream, login};
+use crate::net::session::Session;
 use crate::security::certificates::Certificates;
-use crate::security::session::Session;
 use crate::security::{Principal, SaslConfig, Tls, host_warning};
 use crate::support::log_limit::LogLimit;
 use crate::support::shutdown::Phase;

@@ -2,4 +2,5 @@
 
 pub(crate) mod connection;
 pub(crate) mod listener;
+pub(crate) mod session;
 pub(crate) mod throttle;

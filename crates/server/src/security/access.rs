@@ -9,11 +9,16 @@ use anabranch_engine::rights::Permissions;
 
 use super::Principal;
 use super::decisions::Rules;
-use crate::backend::upstream::{RESERVED_PREFIX, Relay};
 use crate::support::log_limit::LogLimit;
 
 /// So many characters of a resource name are logged.
 const NAME_SHOWN_MAX: usize = 255;
+
+/// A client whose login the back end has relayed to Kafka.
+pub(crate) trait RelayedClient: std::any::Any + Send + Sync {
+    /// Returns whether Kafka allowed an operation when it was last asked.
+    fn allows(&self, operation: Operation, resource_type: ResourceType, name: &str) -> bool;
+}
 
 /// The rules in force, readable without the broker's lock.
 #[derive(Debug)]
@@ -22,13 +27,13 @@ pub(crate) struct Rights {
     current: Option<RwLock<Arc<Rules>>>,
     denials: Arc<LogLimit>,
     /// In upstream mode no rule opens the state topics, which clients would reach as the service account.
-    hides_state: bool,
+    hidden_prefix: Option<&'static str>,
 }
 
 impl Rights {
-    pub(crate) fn new(authorizer: &Arc<Authorizer>, hides_state: bool) -> Self {
+    pub(crate) fn new(authorizer: &Arc<Authorizer>, hidden_prefix: Option<&'static str>) -> Self {
         Self {
-            hides_state,
+            hidden_prefix,
             current: authorizer.settings().map(|_| RwLock::new(Rules::new(authorizer))),
             denials: Arc::default(),
         }
@@ -49,7 +54,7 @@ impl Rights {
             .read()
             .unwrap_or_else(PoisonError::into_inner);
         Some(Access {
-            authority: Authority::Own(Arc::clone(&rules), self.hides_state),
+            authority: Authority::Own(Arc::clone(&rules), self.hidden_prefix),
             principal: principal.clone(),
             peer,
             denials: Arc::clone(&self.denials),
@@ -61,7 +66,7 @@ impl Rights {
         &self,
         principal: &Principal,
         peer: SocketAddr,
-        relay: Option<&Arc<Relay>>,
+        relay: Option<&Arc<dyn RelayedClient>>,
     ) -> Option<Access> {
         let Some(relay) = relay else {
             return self.of(principal, peer);
@@ -78,9 +83,9 @@ impl Rights {
 /// Who decides about a client's rights.
 #[derive(Clone)]
 enum Authority {
-    /// With [`Rights::hides_state`].
-    Own(Arc<Rules>, bool),
-    Kafka(Arc<Relay>),
+    /// With [`Rights::hidden_prefix`].
+    Own(Arc<Rules>, Option<&'static str>),
+    Kafka(Arc<dyn RelayedClient>),
 }
 
 /// The rights of one client at one moment.
@@ -106,7 +111,7 @@ impl Access {
     /// Returns whether the operation is allowed. For filtering lists: a denial is not logged.
     pub(crate) fn allows(&self, operation: Operation, resource_type: ResourceType, name: &str) -> bool {
         match &self.authority {
-            Authority::Own(_, true) if name.starts_with(RESERVED_PREFIX) => false,
+            Authority::Own(_, Some(prefix)) if name.starts_with(prefix) => false,
             Authority::Own(rules, _) => rules.allows(self.subject(), operation, resource_type, name),
             Authority::Kafka(relay) => relay.allows(operation, resource_type, name),
         }

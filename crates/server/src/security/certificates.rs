@@ -7,7 +7,6 @@ use std::time::Duration;
 use anabranch_core::limits::TLS_RELOAD_MS;
 
 use super::Tls;
-use crate::broker::Broker;
 use crate::support::clock::wall_ms;
 
 /// A certificate that expires within so many seconds gets a warning when it is loaded.
@@ -79,10 +78,10 @@ impl Certificates {
 }
 
 /// Reloads changed files periodically.
-pub(crate) async fn watch(broker: Arc<Broker>) {
+pub(crate) async fn watch(certificates: Arc<Certificates>) {
     loop {
         tokio::time::sleep(Duration::from_millis(TLS_RELOAD_MS)).await;
-        Arc::clone(&broker.certificates).reload_now().await;
+        Arc::clone(&certificates).reload_now().await;
     }
 }
 

@@ -6,7 +6,8 @@ use std::path::Path;
 use anabranch_core::Refused;
 use anabranch_core::meta::Command;
 use anabranch_core::security::{ScramMechanism, Secret, SecurityChange, UserAlteration, Users};
-use anabranch_engine::{Journal, Update};
+use anabranch_engine::Update;
+use anabranch_engine::journal::Appender;
 
 use super::{SecurityConfig, scram};
 use crate::support::clock::fresh_id;
@@ -25,7 +26,7 @@ pub(crate) fn set_password(users: &Users, user: &str, password: &str) -> Result<
 }
 
 /// Journals what the configuration needs and the directory lacks. Changes nothing if it fails.
-pub(crate) fn prepare<J: Journal>(update: &mut Update<'_, J>, config: &SecurityConfig) -> Result<(), String> {
+pub(crate) fn prepare(update: &mut Update<'_, impl Appender>, config: &SecurityConfig) -> Result<(), String> {
     let has_sasl = config.listeners.values().any(|listener| listener.sasl.is_some());
     let security = update.node().state().security();
     let enforced = security.authorizer().settings();

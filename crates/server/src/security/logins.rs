@@ -6,14 +6,20 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anabranch_core::limits::{PASSWORD_CACHE_MS, PASSWORD_CHECKS_MAX};
-use anabranch_core::security::{ScramCredential, ScramMechanism};
+use anabranch_core::security::{ScramCredential, ScramMechanism, SecurityState};
 use subtle::ConstantTimeEq;
 use tokio::sync::Semaphore;
 
 use super::oauth::Issuers;
 use super::{Principal, scram};
-use crate::broker::Broker;
 use crate::support::clock::fresh_id;
+
+/// The users of a broker.
+pub(crate) trait Users: Send + Sync + 'static {
+    /// Reads the stored credentials, under the lock that changes them.
+    fn with_security<T>(&self, read: impl FnOnce(&SecurityState) -> T) -> T;
+    fn logins(&self) -> &Logins;
+}
 
 /// Proof that a user has logged in.
 #[derive(Clone, Debug)]
@@ -39,7 +45,7 @@ impl Login {
     }
 
     /// Returns how long the login lasts on a listener with this `connections.max.reauth.ms`; zero is unlimited.
-    pub(super) fn lifetime(&self, configured: Duration) -> Duration {
+    pub(crate) fn lifetime(&self, configured: Duration) -> Duration {
         match self.valid_for {
             Some(valid_for) if configured.is_zero() || valid_for < configured => valid_for,
             _ => configured,
@@ -94,31 +100,30 @@ impl Logins {
 }
 
 /// Returns the credential of `user`, or a decoy if there is none.
-pub(super) fn credential(broker: &Broker, user: &str, mechanism: ScramMechanism) -> ScramCredential {
-    let (stored, key) = broker.with(|core| {
-        let security = core.node().state().security();
+pub(crate) fn credential(broker: &impl Users, user: &str, mechanism: ScramMechanism) -> ScramCredential {
+    let (stored, key) = broker.with_security(|security| {
         (
             security.users().credential(user, mechanism).cloned(),
             security.decoy_key().cloned(),
         )
     });
     // Made in either case, so that both take the same time.
-    let key = key.map_or_else(|| broker.logins.cache_key.to_vec(), |key| key.0);
+    let key = key.map_or_else(|| broker.logins().cache_key.to_vec(), |key| key.0);
     let decoy = scram::decoy(mechanism, &key, user);
     stored.unwrap_or(decoy)
 }
 
 /// Logs in a user that has proved to know `proved`. Returns `None` if that is no longer the user's credential.
-pub(super) fn admit(
-    broker: &Broker,
+pub(crate) fn admit(
+    broker: &impl Users,
     user: &str,
     mechanism: ScramMechanism,
     proved: &ScramCredential,
 ) -> Option<Login> {
-    broker.with(|core| {
-        let stored = core.node().state().security().users().credential(user, mechanism);
+    broker.with_security(|security| {
+        let stored = security.users().credential(user, mechanism);
         (stored == Some(proved)).then(|| {
-            let mut used = broker.logins.used();
+            let mut used = broker.logins().used();
             let used = used.entry((user.to_owned(), mechanism)).or_default();
             Login {
                 principal: Principal::user(user),
@@ -130,9 +135,9 @@ pub(super) fn admit(
 }
 
 /// Returns why the login of `user` failed, for the log. An unknown name is left out: it may be a mistyped password.
-pub(super) fn failure(broker: &Broker, user: &str, mechanism: Option<ScramMechanism>) -> String {
-    broker.with(|core| {
-        let credentials = core.node().state().security().users().credentials(user);
+pub(crate) fn failure(broker: &impl Users, user: &str, mechanism: Option<ScramMechanism>) -> String {
+    broker.with_security(|security| {
+        let credentials = security.users().credentials(user);
         match (credentials, mechanism) {
             (None, _) => "unknown user".to_owned(),
             (Some(credentials), Some(mechanism)) if !credentials.contains_key(&mechanism) => {
@@ -144,10 +149,10 @@ pub(super) fn failure(broker: &Broker, user: &str, mechanism: Option<ScramMechan
 }
 
 /// Checks a password against the user's strongest credential, off the worker threads. The error is for the log.
-pub(crate) async fn check_password(broker: &Broker, user: &str, password: &str) -> Result<Login, String> {
-    let logins = &broker.logins;
-    let mechanism = broker.with(|core| {
-        let credentials = core.node().state().security().users().credentials(user);
+pub(crate) async fn check_password(broker: &impl Users, user: &str, password: &str) -> Result<Login, String> {
+    let logins = broker.logins();
+    let mechanism = broker.with_security(|security| {
+        let credentials = security.users().credentials(user);
         credentials.and_then(|credentials| credentials.keys().max().copied())
     });
     let mechanism = mechanism.unwrap_or(ScramMechanism::Sha512);

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! accept -> TLS handshake -> SASL exchange -> requests, each under the connection's principal
-//!           (tls)            (session, scram, logins)
+//!           (tls)            (net::session, scram, logins)
 //! ```
 //!
 //! | file | what it owns |
@@ -10,7 +10,6 @@
 //! | `config` | what a listener is configured with |
 //! | `tls`, `certificates` | one listener's loaded files; reloading those of all listeners |
 //! | `certificate`, `principal_rules` | from a client certificate to a principal |
-//! | `session` | the SASL state of one connection |
 //! | `scram`, `logins` | the cryptography; which logins rest on which credential |
 //! | `oauth`, `jwks`, `key_set`, `jwt` | OAUTHBEARER: the keys in use; reading them; parsing them; checking a token |
 //! | `first_users` | the users of a new data directory; turning ACLs on and off |
@@ -29,7 +28,6 @@ pub(crate) mod logins;
 pub(crate) mod oauth;
 mod principal_rules;
 pub(crate) mod scram;
-pub(crate) mod session;
 mod tls;
 
 use std::fmt;
@@ -38,7 +36,7 @@ use std::sync::Arc;
 
 use anabranch_core::security::{ANONYMOUS, Subject};
 
-pub(crate) use access::{Access, Rights};
+pub(crate) use access::{Access, RelayedClient, Rights};
 pub use config::{
     ClientAuth, ListenerSecurity, OAuthConfig, SaslConfig, SaslMechanism, SecurityConfig, TlsConfig,
 };

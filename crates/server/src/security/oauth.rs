@@ -25,7 +25,7 @@ impl Issuers {
         }
     }
 
-    pub(super) fn of(&self, config: &OAuthConfig) -> Arc<Issuer> {
+    pub(crate) fn of(&self, config: &OAuthConfig) -> Arc<Issuer> {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(known) = all.iter().find(|one| one.config == *config) {
             return Arc::clone(known);
@@ -40,7 +40,7 @@ impl Issuers {
     }
 }
 
-pub(super) struct Issuer {
+pub(crate) struct Issuer {
     config: OAuthConfig,
     cache: Mutex<Cache>,
     /// Held by the one task that reads the keys.
@@ -81,7 +81,7 @@ impl Issuer {
     }
 
     /// Returns the user name of a valid token, and the time until it expires. The error is for the log.
-    pub(super) async fn check(self: Arc<Self>, token: &str) -> Result<(String, Duration), String> {
+    pub(crate) async fn check(self: Arc<Self>, token: &str) -> Result<(String, Duration), String> {
         let id = jwt::key_id(token)?;
         let age_max = self
             .config

@@ -24,7 +24,7 @@ pub(crate) fn hash_len(mechanism: ScramMechanism) -> usize {
     algorithm(mechanism).digest_algorithm().output_len()
 }
 
-pub(super) fn sign(mechanism: ScramMechanism, key: &[u8], data: &[u8]) -> Vec<u8> {
+pub(crate) fn sign(mechanism: ScramMechanism, key: &[u8], data: &[u8]) -> Vec<u8> {
     let key = hmac::Key::new(algorithm(mechanism), key);
     hmac::sign(&key, data).as_ref().to_vec()
 }
@@ -73,14 +73,14 @@ fn salt(random: [u8; 16]) -> Vec<u8> {
 }
 
 /// Derives the credential of a password, with a salt made of `random`.
-pub(super) fn new_credential(mechanism: ScramMechanism, password: &str, random: [u8; 16]) -> ScramCredential {
+pub(crate) fn new_credential(mechanism: ScramMechanism, password: &str, random: [u8; 16]) -> ScramCredential {
     let salt = salt(random);
     let salted = salted_password(mechanism, password, &salt, SCRAM_ITERATIONS_MIN);
     credential(mechanism, &salted, &salt, SCRAM_ITERATIONS_MIN)
 }
 
 /// Returns a credential for an unknown user: always the same salt, and keys that no password has.
-pub(super) fn decoy(mechanism: ScramMechanism, key: &[u8], user: &str) -> ScramCredential {
+pub(crate) fn decoy(mechanism: ScramMechanism, key: &[u8], user: &str) -> ScramCredential {
     let seed = sign(mechanism, key, user.as_bytes());
     ScramCredential {
         salt: Secret(salt(seed.first_chunk().copied().unwrap_or_default())),
@@ -91,17 +91,17 @@ pub(super) fn decoy(mechanism: ScramMechanism, key: &[u8], user: &str) -> ScramC
 }
 
 /// Returns whether `password` is that of `stored`. Takes milliseconds.
-pub(super) fn is_password(mechanism: ScramMechanism, stored: &ScramCredential, password: &str) -> bool {
+pub(crate) fn is_password(mechanism: ScramMechanism, stored: &ScramCredential, password: &str) -> bool {
     let salted = salted_password(mechanism, password, &stored.salt.0, stored.iterations);
     let given = credential(mechanism, &salted, &stored.salt.0, stored.iterations);
     given.stored_key.0.ct_eq(&stored.stored_key.0).into()
 }
 
 /// An exchange that waits for the client's final message.
-pub(super) struct Exchange {
-    pub(super) mechanism: ScramMechanism,
-    pub(super) user: String,
-    pub(super) credential: ScramCredential,
+pub(crate) struct Exchange {
+    pub(crate) mechanism: ScramMechanism,
+    pub(crate) user: String,
+    pub(crate) credential: ScramCredential,
     header: String,
     client_nonce: String,
     nonce: String,
@@ -111,7 +111,7 @@ pub(super) struct Exchange {
 
 impl Exchange {
     /// Begins an exchange. Returns it with the `server-first-message`.
-    pub(super) fn begin(
+    pub(crate) fn begin(
         mechanism: ScramMechanism,
         first: ClientFirst<'_>,
         credential: ScramCredential,
@@ -133,7 +133,7 @@ impl Exchange {
     }
 
     /// Checks the client's proof. Returns the `server-final-message`, or `None` if the proof is wrong.
-    pub(super) fn finish(&self, last: &ClientFinal<'_>) -> Option<String> {
+    pub(crate) fn finish(&self, last: &ClientFinal<'_>) -> Option<String> {
         // librdkafka before 2.6.1 puts its own nonce in front once more. Both forms contain the broker's fresh nonce.
         let is_fresh =
             last.nonce == self.nonce || last.nonce.strip_prefix(&self.client_nonce) == Some(&self.nonce);

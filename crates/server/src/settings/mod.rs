@@ -123,7 +123,7 @@ pub struct Settings {
     /// Whether the HTTP port has TLS.
     pub http_tls: bool,
     /// The Kafka cluster to run in front of, if any.
-    pub upstream: crate::backend::upstream::UpstreamConfig,
+    pub upstream: crate::config::deployment::UpstreamConfig,
 }
 
 impl Settings {

@@ -221,7 +221,7 @@ fn listener(
     };
     let oauth = &own.sasl.oauth;
     let is_incomplete = oauth.keys.is_none() || oauth.issuer.is_none() || oauth.audiences.is_empty();
-    let is_relayed = own.upstream.is_on() && own.upstream.auth == crate::backend::upstream::Auth::Relay;
+    let is_relayed = own.upstream.is_on() && own.upstream.auth == crate::config::deployment::Auth::Relay;
     let of_tokens = (protocol.sasl && has_tokens(&own) && is_incomplete && !is_relayed).then_some(
         "has OAUTHBEARER, which needs sasl.oauthbearer.jwks.endpoint.url, sasl.oauthbearer.expected.issuer and \
          sasl.oauthbearer.expected.audience; unsigned tokens are never accepted",

@@ -3,7 +3,7 @@
 use super::item::{Flag, Item, Kind};
 use super::security_items::{path, path_text, words};
 use super::value::format_size_bytes;
-use crate::backend::upstream::Auth;
+use crate::config::deployment::Auth;
 
 pub(super) const BOOTSTRAP: Item = Item {
     name: "upstream",

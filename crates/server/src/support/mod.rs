@@ -5,3 +5,17 @@ pub(crate) mod clock;
 pub(crate) mod durable;
 pub(crate) mod log_limit;
 pub(crate) mod shutdown;
+
+/// A future that a trait object returns.
+pub(crate) type BoxFuture<'a, T> = std::pin::Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// Runs what may block where it harms nobody. A panic is logged; one under the broker's lock ends the broker as well.
+pub(crate) async fn on_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+    let result = tokio::task::spawn_blocking(work).await;
+    if let Err(error) = &result
+        && error.is_panic()
+    {
+        tracing::error!(%error, "a background task of the broker has failed");
+    }
+    result.ok()
+}

@@ -17,6 +17,7 @@ mod epochs;
 mod fetcher;
 mod freshness;
 mod ranges;
+mod records;
 mod responses;
 mod spill;
 mod table;

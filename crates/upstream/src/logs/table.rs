@@ -219,7 +219,7 @@ impl Table {
         Some(slices)
     }
 
-    fn demand(&mut self, demand: Demand) {
+    pub(super) fn demand(&mut self, demand: Demand) {
         let Some(partition) = self.partitions.get_mut(&demand.lane.log) else {
             return;
         };

@@ -11,7 +11,7 @@ use anabranch_core::limits::{
     ADMIN_SEARCH_BYTES_MAX, ADMIN_SEARCH_RECORDS_MAX, DECOMPRESSED_BATCH_BYTES_MAX,
 };
 use anabranch_core::log::{AbortedRanges, Log};
-use anabranch_store::ReadError;
+use anabranch_engine::slices::SourceError;
 use anabranch_wire::batch::{BatchHeader, DecompressLimits, records};
 use anabranch_wire::slot::SlotRule;
 use bytes::Bytes;
@@ -135,7 +135,7 @@ impl PartitionScan {
         broker: &Broker,
         query: &Query,
         budget: &mut Budget,
-    ) -> Result<(), ReadError> {
+    ) -> Result<(), SourceError> {
         let (batches, window) = self.read_window(broker, query, budget)?;
         self.edge = if query.is_oldest_first {
             window.end
@@ -172,7 +172,7 @@ impl PartitionScan {
         broker: &Broker,
         query: &Query,
         budget: &mut Budget,
-    ) -> Result<(Batches, Range<Offset>), ReadError> {
+    ) -> Result<(Batches, Range<Offset>), SourceError> {
         let Range { start, end } = self.offsets;
         loop {
             let wanted = match query.is_oldest_first {
@@ -201,7 +201,7 @@ impl PartitionScan {
     }
 
     /// Reads the batches that overlap `offsets`, up to about [`READ_BYTES`]. Returns them with the offset that they reach.
-    fn read(&self, broker: &Broker, offsets: Range<Offset>) -> Result<(Batches, Offset), ReadError> {
+    fn read(&self, broker: &Broker, offsets: Range<Offset>) -> Result<(Batches, Offset), SourceError> {
         let (mut batches, mut at, mut bytes) = (Vec::new(), offsets.start, 0);
         while at < offsets.end && bytes < READ_BYTES {
             let mut more = read_batches(broker, self.log, at..offsets.end, READ_BYTES - bytes)?;

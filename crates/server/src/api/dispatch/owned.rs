@@ -7,11 +7,10 @@ use std::time::Duration;
 use anabranch_wire::frame::RequestHeader;
 
 use super::{Amendment, Call};
-use crate::backend::upstream::Relay;
 use crate::broker::Broker;
 use crate::net::connection::{Close, Peer, Pending};
 use crate::net::throttle::{Meter, Response};
-use crate::security::Access;
+use crate::security::{Access, RelayedClient};
 
 /// A [`Call`] that borrows nothing from its connection.
 pub(crate) struct OwnedCall {
@@ -19,7 +18,7 @@ pub(crate) struct OwnedCall {
     pub(crate) peer: Peer,
     pub(crate) header: RequestHeader,
     pub(crate) access: Option<Access>,
-    pub(crate) relay: Option<Arc<Relay>>,
+    pub(crate) relay: Option<Arc<dyn RelayedClient>>,
     meter: Option<Arc<Meter>>,
     delay: Duration,
     amendment: Option<Amendment>,

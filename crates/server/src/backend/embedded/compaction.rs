@@ -13,10 +13,11 @@ use anabranch_engine::compaction::{Cleaner, Finished, Pass, PassError, PassLimit
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::broker::Broker;
-use crate::broker::background::on_thread;
+use super::Embedded;
+use crate::broker::backend::Totals;
 use crate::broker::portions::CHANGES_PORTION;
 use crate::support::clock::fresh_id;
+use crate::support::on_thread;
 
 /// What one step reads at most, and the size of the smallest full clean file.
 const STEP_BYTES: usize = 1 << 20;
@@ -29,19 +30,6 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// After a pass that led to nothing, its log rests so many times as long as the pass took, and one backoff at least.
 const REST_FACTOR: u32 = 20;
-
-/// What the cleaner has done since the start.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Totals {
-    pub(crate) passes: u64,
-    pub(crate) full_maps: u64,
-    pub(crate) failures: u64,
-    pub(crate) work: Work,
-    /// The logs whose last pass failed.
-    pub(crate) failing: Vec<LogId>,
-    /// The logs that are due, and since when no pass has taken all that was cleanable in them.
-    pub(crate) due_since: BTreeMap<LogId, Instant>,
-}
 
 impl Totals {
     /// Notes which logs are due now.
@@ -71,7 +59,7 @@ fn partition_name(node: &Node, log: LogId) -> String {
 }
 
 /// Holds or releases the compacted topics of an older data format, and names those that are held.
-pub(crate) fn start(broker: &Broker) {
+pub(crate) fn start(broker: &Embedded) {
     broker.chore(anabranch_engine::Engine::start_compaction);
     let held: Vec<String> = broker.with(|core| {
         core.node()
@@ -89,7 +77,7 @@ pub(crate) fn start(broker: &Broker) {
 }
 
 /// Compacts the logs that are due, for ever. `upkeep` is notified when segments may have become dead.
-pub(crate) async fn run(broker: Arc<Broker>, upkeep: Arc<Notify>) {
+pub(crate) async fn run(broker: Arc<Embedded>, upkeep: Arc<Notify>) {
     let cleaner = Arc::new(Mutex::new(Cleaner::new(fresh_id())));
     let mut resting: BTreeMap<LogId, Instant> = BTreeMap::new();
     loop {
@@ -136,15 +124,15 @@ pub(crate) async fn run(broker: Arc<Broker>, upkeep: Arc<Notify>) {
     }
 }
 
-fn backoff(broker: &Broker) -> Duration {
+fn backoff(broker: &Embedded) -> Duration {
     Duration::from_millis(broker.with(|core| core.node().settings().cleaner.backoff_ms))
 }
 
 /// Runs `work` on a blocking thread. Returns `None` if it panicked.
 async fn with_cleaner<T: Send + 'static>(
-    broker: &Arc<Broker>,
+    broker: &Arc<Embedded>,
     cleaner: &Arc<Mutex<Cleaner>>,
-    work: impl FnOnce(&Broker, &mut Cleaner) -> T + Send + 'static,
+    work: impl FnOnce(&Embedded, &mut Cleaner) -> T + Send + 'static,
 ) -> Option<T> {
     let (broker, cleaner) = (Arc::clone(broker), Arc::clone(cleaner));
     on_thread(move || {
@@ -158,7 +146,7 @@ async fn with_cleaner<T: Send + 'static>(
 
 /// Runs a pass over a log. Returns `None` if none was needed after all, or if the log stopped being cleanable.
 async fn compact(
-    broker: &Arc<Broker>,
+    broker: &Arc<Embedded>,
     cleaner: &Arc<Mutex<Cleaner>>,
     log: LogId,
 ) -> Result<Option<Finished>, PassError> {
@@ -204,7 +192,7 @@ async fn compact(
 }
 
 /// Does one step. Returns the pass if it goes on, and the bytes that were read and written.
-fn step(broker: &Broker, mut pass: Pass) -> (Option<Pass>, Result<Progress, PassError>, u64) {
+fn step(broker: &Embedded, mut pass: Pass) -> (Option<Pass>, Result<Progress, PassError>, u64) {
     if !broker.with(|core| core.node().is_cleanable(pass.log())) {
         return (None, Ok(Progress::NotWorthIt), 0);
     }
@@ -220,7 +208,7 @@ fn step(broker: &Broker, mut pass: Pass) -> (Option<Pass>, Result<Progress, Pass
 }
 
 /// Sleeps until `bytes` since `began` are within the rate.
-async fn throttle(broker: &Broker, began: Instant, bytes: u64) {
+async fn throttle(broker: &Embedded, began: Instant, bytes: u64) {
     loop {
         let rate = broker.with(|core| core.node().settings().cleaner.bytes_per_second);
         let needed = Duration::from_micros(bytes.saturating_mul(1_000_000) / rate);
@@ -232,7 +220,12 @@ async fn throttle(broker: &Broker, began: Instant, bytes: u64) {
 }
 
 /// Counts and logs the end of a pass. Returns whether it was completed.
-fn report(broker: &Broker, log: LogId, result: &Result<Option<Finished>, PassError>, took: Duration) -> bool {
+fn report(
+    broker: &Embedded,
+    log: LogId,
+    result: &Result<Option<Finished>, PassError>,
+    took: Duration,
+) -> bool {
     let partition = broker.with(|core| partition_name(core.node(), log));
     let mut totals = broker.cleaner.lock();
     let was_failing = totals.failing.contains(&log);

@@ -14,9 +14,8 @@ use anabranch_core::limits::{DISK_FULL_WAIT_MS_MAX, reached};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::admin::model::DiskSpace;
-use crate::broker::Broker;
-use crate::broker::background::on_thread;
+use super::Embedded;
+use crate::support::on_thread;
 
 /// How often free space is measured. The store takes a tick for a second.
 const TICK: Duration = Duration::from_secs(1);
@@ -27,24 +26,20 @@ const UPKEEP_INTERVAL: Duration = Duration::from_secs(3);
 /// Rounds of maintenance in a row; more wait for the next occasion.
 const ROUNDS_MAX: usize = 64;
 
-/// Returns the state of the disk, without waiting for it.
-pub(crate) fn status(broker: &Broker) -> DiskSpace {
-    let space = broker.store.space();
-    DiskSpace {
-        free_bytes: Some(space.free_bytes).filter(|bytes| *bytes != u64::MAX && broker.upstream.is_none()),
-        reserve_bytes: space.reserve_bytes,
-        rejecting_records: space.low,
-        stalled: space.stalled,
-    }
-}
-
-pub(crate) async fn watch(broker: Arc<Broker>) {
-    let mut stalled_since = None;
+pub(crate) async fn watch(broker: Arc<Embedded>) {
+    let (mut stalled_since, mut was_low) = (None, false);
     loop {
         let ticking = Arc::clone(&broker);
         on_thread(move || tick(&ticking)).await;
         let space = broker.store.space();
-        broker.set_short_of_space(space.low);
+        match (std::mem::replace(&mut was_low, space.low), space.low) {
+            (false, true) => tracing::error!(
+                folder = %broker.data_dir.display(),
+                "the disk is almost full: produces are refused until there is space again; shorten retention or add space"
+            ),
+            (true, false) => tracing::info!("there is disk space again: produces are accepted"),
+            _ => {}
+        }
         stalled_since = space.stalled.then(|| stalled_since.unwrap_or_else(Instant::now));
         // The stall began up to a tick before it was seen, and the next look is a tick away.
         let bound = Duration::from_millis(DISK_FULL_WAIT_MS_MAX).saturating_sub(2 * TICK);
@@ -60,13 +55,13 @@ pub(crate) async fn watch(broker: Arc<Broker>) {
     }
 }
 
-fn tick(broker: &Broker) {
+fn tick(broker: &Embedded) {
     broker.store.tick();
     let spill_bytes_max = broker.with(|core| core.node().settings().spill_bytes_max);
     broker.scans.tick(spill_bytes_max, broker.store.spare_bytes());
 }
 
-pub(crate) async fn keep_up(broker: Arc<Broker>, upkeep: Arc<Notify>) {
+pub(crate) async fn keep_up(broker: Arc<Embedded>, upkeep: Arc<Notify>) {
     let mut written = Instant::now();
     loop {
         // At times without an occasion too: what came too early for a snapshot is to be covered by one in the end.
@@ -85,7 +80,7 @@ pub(crate) async fn keep_up(broker: Arc<Broker>, upkeep: Arc<Notify>) {
     }
 }
 
-pub(crate) async fn reclaim(broker: Arc<Broker>, upkeep: Arc<Notify>) {
+pub(crate) async fn reclaim(broker: Arc<Embedded>, upkeep: Arc<Notify>) {
     loop {
         tokio::time::sleep(TICK).await;
         if broker.store.space().low {
@@ -97,7 +92,7 @@ pub(crate) async fn reclaim(broker: Arc<Broker>, upkeep: Arc<Notify>) {
 }
 
 /// Writes the snapshots that are due. Returns whether any was.
-fn write_due_snapshots(broker: &Broker, since_last: Duration) -> bool {
+fn write_due_snapshots(broker: &Embedded, since_last: Duration) -> bool {
     let store = &broker.store;
     let is_due = store.is_snapshot_due(since_last);
     // A busy log soon has its second snapshot anyway.
@@ -119,7 +114,7 @@ fn write_due_snapshots(broker: &Broker, since_last: Duration) -> bool {
     is_due
 }
 
-fn maintain(broker: &Broker) {
+fn maintain(broker: &Embedded) {
     for _ in 0..ROUNDS_MAX {
         match broker.store.maintain() {
             Ok(done) if done.more => {}

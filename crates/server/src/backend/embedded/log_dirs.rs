@@ -16,14 +16,19 @@ use anabranch_wire::msg::{
     AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, DescribeLogDirsRequest, DescribeLogDirsResponse,
 };
 
+use super::Embedded;
 use crate::api::check_partitions;
 use crate::api::dispatch::Call;
-use crate::broker::{Broker, Core};
+use crate::broker::Core;
 use crate::net::connection::{Close, Pending};
 
 type Wanted = Vec<(String, Vec<(i32, LogId)>)>;
 
-pub(crate) fn handle(call: Call<'_>, request: DescribeLogDirsRequest) -> Result<Pending, Close> {
+pub(crate) fn handle(
+    broker: &Arc<Embedded>,
+    call: &Call<'_>,
+    request: DescribeLogDirsRequest,
+) -> Result<Pending, Close> {
     check_partitions(
         request
             .topics
@@ -32,7 +37,7 @@ pub(crate) fn handle(call: Call<'_>, request: DescribeLogDirsRequest) -> Result<
             .map(|topic| topic.partitions.len()),
     )?;
     let wanted = call.broker.with(|core| wanted(core, request));
-    let broker = Arc::clone(call.broker);
+    let broker = Arc::clone(broker);
     // Sizes of many partitions, and of the file system: nothing to keep a connection's thread with.
     call.on_thread(move || answer(&broker, wanted))
 }
@@ -64,7 +69,7 @@ fn wanted(core: &Core, request: DescribeLogDirsRequest) -> Wanted {
         .collect()
 }
 
-fn answer(broker: &Broker, wanted: Wanted) -> DescribeLogDirsResponse {
+fn answer(broker: &Embedded, wanted: Wanted) -> DescribeLogDirsResponse {
     let partition = |(partition_index, log): (i32, LogId)| DescribeLogDirsPartition {
         partition_index,
         partition_size: i64::try_from(broker.store.log_stats(log).bytes).unwrap_or(i64::MAX),

@@ -1,13 +1,95 @@
-//! The broker on its own log.
+//! The broker on its own log. Only this module has the [`Store`].
 
-pub(crate) mod compaction;
-pub(crate) mod disk_space;
+mod compaction;
+mod disk_space;
 #[expect(clippy::needless_pass_by_value, reason = "all handlers have one signature")]
-pub(crate) mod log_dirs;
-#[expect(clippy::needless_pass_by_value, reason = "all handlers have one signature")]
-pub(crate) mod produce;
-pub(crate) mod restore;
-pub(crate) mod retention;
+mod log_dirs;
+mod produce;
+mod restore;
+mod retention;
+mod routes;
 pub(crate) mod server;
-pub(crate) mod timed_disk;
-pub(crate) mod undated;
+mod time_lookup;
+mod timed_disk;
+mod undated;
+
+use std::ops::{Deref, Range};
+use std::sync::Arc;
+
+use anabranch_core::Refused;
+use anabranch_core::ids::{LogId, Lsn, Offset};
+use anabranch_engine::fetch::{Fetch, Look, Reads, Source};
+use anabranch_engine::produce::Appended;
+use anabranch_engine::records::Records;
+use anabranch_engine::slices::FromDisk;
+use anabranch_engine::undated::UndatedBatches;
+use anabranch_store::{Space, Store};
+use bytes::Bytes;
+
+use crate::broker::EngineHost;
+use crate::broker::backend::{Backend, Identity, Later, Statistics, TimeLookup};
+use crate::support::clock::fresh_id;
+use crate::support::durable::Failed;
+
+/// An [`EngineHost`] with its store.
+pub(crate) struct Embedded {
+    /// To read from without the lock; appends go through the engine. It is dropped before `host`, which a shutdown awaits.
+    store: Arc<Store>,
+    host: Arc<EngineHost>,
+    /// Timestamps of old batches whose header has none.
+    undated: UndatedBatches,
+    cleaner: compaction::CleanerTotals,
+    /// Turns of Produce requests whose validation takes long.
+    validation: produce::ValidationTurns,
+}
+
+impl Deref for Embedded {
+    type Target = EngineHost;
+
+    fn deref(&self) -> &EngineHost {
+        &self.host
+    }
+}
+
+impl Backend for Embedded {
+    fn identity(&self) -> Identity {
+        Identity {
+            cluster_id: self.store.cluster_id(),
+            instance: fresh_id().into(),
+            hidden_prefix: None,
+        }
+    }
+
+    fn records(&self) -> Box<dyn Records + '_> {
+        Box::new(FromDisk(&self.store))
+    }
+
+    fn read(&self, fetch: &Fetch, look: &Look, source: Source) -> Option<(Reads, bool)> {
+        Some((fetch.read(&self.store, &self.scans, look, source)?, false))
+    }
+
+    fn find_by_time(&self, log: LogId, time_ms: Option<i64>, offsets: Range<Offset>) -> TimeLookup {
+        time_lookup::find(self, log, time_ms, offsets)
+    }
+
+    fn produce<'a>(&'a self, topic: &'a str, partition: i32, batch: Bytes) -> Later<'a, Appended, Refused> {
+        Box::pin(produce::produce_batch(self, topic, partition, batch))
+    }
+
+    fn confirm_scrape(&self, after: Lsn) -> Later<'_, bool, Failed> {
+        Box::pin(async move { self.shared.durable.reached(after).await.map(|()| true) })
+    }
+
+    fn space(&self) -> Option<Space> {
+        Some(self.store.space())
+    }
+
+    fn statistics(&self) -> Statistics {
+        Statistics {
+            segments: self.store.usage(),
+            clean_files: self.store.clean_usage(),
+            cleaner: self.cleaner.lock().clone(),
+            ..Statistics::default()
+        }
+    }
+}

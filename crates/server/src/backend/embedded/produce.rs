@@ -27,9 +27,10 @@ use anabranch_wire::msg::produce::{
 };
 use anabranch_wire::msg::{ProduceRequest, ProduceResponse};
 
+use super::Embedded;
 use crate::api::check_partitions;
 use crate::api::dispatch::{Call, ReplyTo};
-use crate::broker::{Broker, Core};
+use crate::broker::Core;
 use crate::net::connection::{Close, Pending, Reply};
 use crate::support::shutdown::Phase;
 pub(crate) use validation::ValidationTurns;
@@ -102,7 +103,11 @@ struct Envelope {
     topics: Vec<TopicProduceResponse>,
 }
 
-pub(crate) fn handle(call: Call<'_>, request: ProduceRequest) -> Result<Pending, Close> {
+pub(crate) fn handle(
+    broker: &Arc<Embedded>,
+    call: &Call<'_>,
+    request: ProduceRequest,
+) -> Result<Pending, Close> {
     check_partitions(request.topic_data.iter().map(|topic| topic.partition_data.len()))?;
     let version = call.version();
     let mut batches = Vec::new();
@@ -115,7 +120,7 @@ pub(crate) fn handle(call: Call<'_>, request: ProduceRequest) -> Result<Pending,
         };
         let partition_responses = topic.partition_data.iter().map(partition).collect();
         batches.extend(check_topic(
-            call.broker,
+            broker,
             &topic.name,
             by_id,
             version,
@@ -138,11 +143,11 @@ pub(crate) fn handle(call: Call<'_>, request: ProduceRequest) -> Result<Pending,
         },
         topics,
     };
-    let validation = Validation::start(batches, call.broker.clock.now().wall_ms);
+    let validation = Validation::start(batches, broker.clock.now().wall_ms);
     if validation.is_done() {
-        return append_all(call.broker, envelope, validation.into_verdicts()).map(Pending::Ready);
+        return append_all(broker, envelope, validation.into_verdicts()).map(Pending::Ready);
     }
-    let broker = Arc::clone(call.broker);
+    let broker = Arc::clone(broker);
     Ok(Pending::Undecided(Box::pin(async move {
         match validation.finish(&broker.validation).await {
             Ok((validation, permit)) => {
@@ -159,7 +164,7 @@ pub(crate) fn handle(call: Call<'_>, request: ProduceRequest) -> Result<Pending,
 
 /// Checks and appends one batch for the HTTP API, as a Produce request would. The caller waits until it is durable.
 pub(crate) async fn produce_batch(
-    broker: &Broker,
+    broker: &Embedded,
     topic: &str,
     index: i32,
     batch: bytes::Bytes,
@@ -195,7 +200,7 @@ pub(crate) async fn produce_batch(
 }
 
 /// Appends the valid batches, topic by topic, and makes the response.
-fn append_all(broker: &Broker, envelope: Envelope, verdicts: Vec<Verdict>) -> Result<Reply, Close> {
+fn append_all(broker: &Embedded, envelope: Envelope, verdicts: Vec<Verdict>) -> Result<Reply, Close> {
     let Envelope {
         to,
         acks,
@@ -244,7 +249,7 @@ fn append_all(broker: &Broker, envelope: Envelope, verdicts: Vec<Verdict>) -> Re
 }
 
 /// Why nothing is appended at all, if so.
-fn refusal(broker: &Broker, acks: i16) -> Option<(ErrorCode, &'static str)> {
+fn refusal(broker: &Embedded, acks: i16) -> Option<(ErrorCode, &'static str)> {
     if !matches!(acks, -1..=1) {
         return Some((ErrorCode::InvalidRequiredAcks, "acks must be 0, 1 or -1 (all)"));
     }
@@ -255,7 +260,7 @@ fn refusal(broker: &Broker, acks: i16) -> Option<(ErrorCode, &'static str)> {
 }
 
 fn check_topic(
-    broker: &Broker,
+    broker: &Embedded,
     name: &str,
     id: Option<TopicId>,
     version: i16,
@@ -279,7 +284,7 @@ fn check_topic(
 
 /// Appends a batch; or refuses it, unless it is here already.
 fn append(
-    broker: &Broker,
+    broker: &Embedded,
     core: &mut Core,
     now: Now,
     verdict: Verdict,
@@ -323,7 +328,7 @@ fn append(
     Ok(appended)
 }
 
-fn response(broker: &Broker, index: i32, answer: Result<Appended, Failure>) -> PartitionProduceResponse {
+fn response(broker: &Embedded, index: i32, answer: Result<Appended, Failure>) -> PartitionProduceResponse {
     match answer {
         Ok(appended) => PartitionProduceResponse {
             index,

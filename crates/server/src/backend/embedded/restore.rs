@@ -4,20 +4,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anabranch_engine::Engine;
+use anabranch_store::Store;
 
-use crate::backend::embedded::server::StartError;
-use crate::broker::Broker;
-use crate::journal::BrokerJournal;
+use super::Embedded;
+use crate::StartError;
+use crate::broker::BrokerJournal;
 use crate::support::clock::Clock;
 
 /// Returns whether the data directory is a backup, for which [`run`] must follow.
-pub(crate) async fn prepare(engine: &mut Engine<BrokerJournal>, clock: &Clock) -> Result<bool, StartError> {
+pub(crate) async fn prepare(
+    engine: &mut Engine<BrokerJournal>,
+    store: &Store,
+    clock: &Clock,
+) -> Result<bool, StartError> {
     let now = clock.now();
     // A copy that another tool made has no mark, and must not issue a producer id twice either.
-    if !engine.store().recovered().created {
+    if !store.recovered().created {
         let _ = engine.update(now, |update| update.node_mut().skip_producer_ids(now));
     }
-    let is_restoring = engine.store().is_restoring()?;
+    let is_restoring = store.is_restoring()?;
     if is_restoring {
         // Leader epochs count seconds, and the last restore of this backup may have been in this one.
         tokio::time::sleep(Duration::from_millis(1_000 - now.wall_ms.unsigned_abs() % 1_000)).await;
@@ -26,7 +31,7 @@ pub(crate) async fn prepare(engine: &mut Engine<BrokerJournal>, clock: &Clock) -
 }
 
 /// Fences the clients that know a later state, and waits until that is durable.
-pub(crate) async fn run(broker: &Broker) -> Result<(), StartError> {
+pub(crate) async fn run(broker: &Embedded) -> Result<(), StartError> {
     broker.chore(Engine::restore);
     let store = Arc::clone(&broker.store);
     tokio::task::spawn_blocking(move || store.finish_restore()).await??;

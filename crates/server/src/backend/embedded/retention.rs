@@ -1,7 +1,6 @@
-//! The tasks that delete old records and forget old offsets.
+//! The task that deletes old records.
 
 use std::collections::HashMap;
-use std::ops::{Bound, ControlFlow};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,8 +8,8 @@ use anabranch_core::ids::LogId;
 use anabranch_engine::expiry::{Expiry, RunSplitter};
 use anabranch_engine::{Engine, log_stats};
 
+use super::Embedded;
 use crate::backend::embedded::undated;
-use crate::broker::Broker;
 use crate::broker::portions::CHANGES_PORTION;
 
 /// The wall clock may be set back so far without a warning, in milliseconds.
@@ -20,7 +19,7 @@ const SETBACK_QUIET_MS: i64 = 60_000;
 const LAG_QUIET_MS: i64 = 86_400_000;
 
 /// Deletes old records every `log.retention.check.interval.ms`.
-pub(crate) async fn delete_records(broker: Arc<Broker>) {
+pub(crate) async fn delete_records(broker: Arc<Embedded>) {
     let mut splitter = RunSplitter::default();
     let mut is_held_back = false;
     loop {
@@ -39,19 +38,8 @@ pub(crate) async fn delete_records(broker: Arc<Broker>) {
     }
 }
 
-/// Forgets old committed offsets and empty groups every `offsets.retention.check.interval.ms`.
-pub(crate) async fn expire_offsets(broker: Arc<Broker>) {
-    loop {
-        tokio::time::sleep(Duration::from_millis(broker.at_start.offsets_check_ms.max(1))).await;
-        let broker = Arc::clone(&broker);
-        if let Err(error) = tokio::task::spawn_blocking(move || expire_groups(&broker)).await {
-            tracing::error!(%error, "a check of committed offsets was interrupted");
-        }
-    }
-}
-
 /// Deletes what is older or more than the topics keep. May block on the disk.
-fn apply_retention(broker: &Broker, splitter: &mut RunSplitter) {
+fn apply_retention(broker: &Embedded, splitter: &mut RunSplitter) {
     let now = broker.clock.now();
     let (clock_ms, _) = broker.update(|update| update.node_mut().by_retention_clock(now).wall_ms);
     let expiries = broker.each_log(|log| Some((log.id(), Expiry::of(log, clock_ms))));
@@ -74,33 +62,8 @@ fn apply_retention(broker: &Broker, splitter: &mut RunSplitter) {
     broker.chore(Engine::retain_transactional_ids);
 }
 
-fn expire_groups(broker: &Broker) {
-    let mut after = Bound::Unbounded;
-    broker.in_portions(|core| {
-        let mut work = 0;
-        let groups = core
-            .node()
-            .groups()
-            .groups()
-            .range((after.clone(), Bound::Unbounded));
-        let portion = groups.take_while(|(_, group)| {
-            let has_room = work < CHANGES_PORTION;
-            work += 1 + group.cursors.len();
-            has_room
-        });
-        let ids: Vec<String> = portion.map(|(id, _)| id.clone()).collect();
-        let Some(last) = ids.last() else {
-            return ControlFlow::Break(());
-        };
-        after = Bound::Excluded(last.clone());
-        let outcome = core.engine.expire_some_groups(broker.clock.now(), ids);
-        broker.pass_on(core, outcome);
-        ControlFlow::Continue(())
-    });
-}
-
 /// Returns whether the wall clock holds retention back, and logs when that begins or ends.
-fn watch_clock(broker: &Broker, was_held_back: bool) -> bool {
+fn watch_clock(broker: &Embedded, was_held_back: bool) -> bool {
     let now = broker.clock.now();
     let ((setback_ms, lag_ms), _) = broker.update(|update| {
         let node = update.node_mut();

@@ -1,111 +1,46 @@
 //! From a configuration to a running server, and back down.
 //!
 //! ```text
-//! start:    open the store (replays into the node) -> background tasks -> HTTP -> listeners
+//! start:    open the store (replays into the node) -> background tasks -> listeners and HTTP
 //! shutdown: no new connections -> parked fetches answered, clients drained -> commit what is queued -> close the store
 //! ```
 
-use std::io;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, Weak};
+use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anabranch_core::elastic::Mode;
 use anabranch_core::group::Topics;
-use anabranch_core::ids::{Lsn, TopicId};
-use anabranch_core::limits::{RECEIVE_BUFFERS_LARGE_MAX, SEGMENT_BYTES_MIN};
-use anabranch_core::node::Options as NodeOptions;
-use anabranch_engine::{Engine, Recovery};
-use anabranch_store::{Disk, Event, OpenError, RealDisk, Store};
+use anabranch_core::ids::TopicId;
+use anabranch_core::limits::SEGMENT_BYTES_MIN;
+use anabranch_core::node::{LogEffect, Options as NodeOptions};
+use anabranch_engine::{Engine, GroupClock, Recovery, tell_store};
+use anabranch_store::{Disk, Event, RealDisk, Store};
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinHandle;
 
-use crate::admin::guard::{Guard, parse_token};
-use crate::admin::state::Admin;
-use crate::api::dispatch::Dispatch;
-use crate::backend::embedded::timed_disk::TimedDisk;
-use crate::broker::background;
-use crate::broker::{Broker, Parts};
-use crate::config::{Config, Durability};
-use crate::http;
-use crate::journal::BrokerJournal;
+use super::timed_disk::TimedDisk;
+use super::{Embedded, compaction, disk_space, restore, retention, routes, undated};
+use crate::admin::broker_info;
+use crate::api::dispatch::{Dispatch, Route};
+use crate::backend::sockets::Sockets;
+use crate::broker::background::{self, until_drained};
+use crate::broker::{Broker, BrokerJournal, EngineHost};
 use crate::metrics::Metrics;
-use crate::net::connection::Shared;
-use crate::net::listener::{self, Door};
-use crate::security::certificates::Certificates;
-use crate::security::{Tls, first_users};
-use crate::support::budget::{Budget, RequestBudget};
+use crate::net::listener::Door;
+use crate::security::first_users;
 use crate::support::clock::{Clock, wall_ms};
 use crate::support::durable::Durable;
-use crate::support::shutdown::{Phase, Shutdown};
+use crate::support::on_thread;
+use crate::support::shutdown::Phase;
+use crate::{Config, Durability, StartError};
 
 /// How long connections may take to end once they are cut.
 const CUT_TIME: Duration = Duration::from_secs(1);
 
 /// How long the store may take to close, even if connections have used up the shutdown timeout.
 const CLOSE_TIME: Duration = Duration::from_secs(3);
-
-/// Why a server did not start. The message says what to do.
-#[derive(Debug, thiserror::Error)]
-pub enum StartError {
-    /// A socket could not be bound.
-    #[error("cannot listen on {address}: {}", listen_reason(error))]
-    Listen {
-        /// As configured.
-        address: String,
-        /// From the system.
-        error: io::Error,
-    },
-    /// A broker setting is unknown, or its value is not possible.
-    #[error("{0}")]
-    Setting(#[from] anabranch_core::Refused),
-    /// The data folder could not be opened.
-    #[error(transparent)]
-    Store(#[from] OpenError),
-    /// The thread that opened the data folder was lost.
-    #[error("the data folder could not be opened: {0}")]
-    Interrupted(#[from] tokio::task::JoinError),
-    /// The token of the HTTP listener cannot be had.
-    #[error("cannot take the token from {} (admin.token.file): {why}", path.display())]
-    Token {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong.
-        why: String,
-    },
-    /// No address to listen on.
-    #[error("no listener is configured: give at least one address as HOST:PORT")]
-    NoListener,
-    /// A certificate, a key or the file of initial users cannot be used, or ACLs would be turned off by mistake.
-    #[error("{0}")]
-    Security(String),
-}
-
-/// Whether it is that a host name means no address. The standard library has no kind for that.
-pub fn is_unresolved_name(error: &io::Error) -> bool {
-    error.to_string().starts_with("failed to lookup address")
-}
-
-/// Why an address could not be listened on, and the cure.
-fn listen_reason(error: &io::Error) -> String {
-    match error.kind() {
-        io::ErrorKind::AddrInUse => {
-            "another process listens there; stop it, or choose another address".to_owned()
-        }
-        io::ErrorKind::AddrNotAvailable => {
-            "this machine has no such address; 0.0.0.0 stands for all that it has".to_owned()
-        }
-        io::ErrorKind::PermissionDenied => {
-            "no permission; ports below 1024 are for privileged processes, choose a higher one".to_owned()
-        }
-        _ if is_unresolved_name(error) => {
-            "the host name cannot be resolved; write an address of this machine, such as 0.0.0.0 for all that it has"
-                .to_owned()
-        }
-        _ => error.to_string(),
-    }
-}
 
 /// Why a server that ran has come to an end that it should not have.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -121,6 +56,7 @@ pub struct Server;
 /// A server that runs. Dropping it leaves the server running; use [`Running::shutdown`].
 pub struct Running {
     broker: Arc<Broker>,
+    embedded: Arc<Embedded>,
     door: Arc<Door>,
     addresses: Vec<SocketAddr>,
     http_address: Option<SocketAddr>,
@@ -144,131 +80,86 @@ impl Server {
         if config.listeners.is_empty() {
             return Err(StartError::NoListener);
         }
-        let mut certificates = Certificates::default();
-        let sockets = listener::bind_all(&config, &mut certificates).await?;
-        let clock = Clock::new();
-        let metrics = Arc::new(Metrics::default());
+        let (clock, metrics) = (Clock::new(), Arc::new(Metrics::default()));
         let disk = Arc::new(TimedDisk::new(disk, Arc::clone(&metrics)));
-        let mut engine = open(&config, disk, clock.now()).await?;
-        let is_restoring = crate::backend::embedded::restore::prepare(&mut engine, &clock).await?;
-        let (prepared, _) = engine.update(clock.now(), |update| {
-            first_users::prepare(update, &config.security)
+        let opening = async {
+            let (mut engine, store) = open(&config, disk, clock.now()).await?;
+            let is_restoring = restore::prepare(&mut engine, &store, &clock).await?;
+            let (prepared, _) = engine.update(clock.now(), |update| {
+                first_users::prepare(update, &config.security)
+            });
+            prepared.map_err(StartError::Security)?;
+            if engine.node().state().security().users().names().len() > 0 {
+                first_users::make_private(&config.data_dir);
+            }
+            Ok((engine, store, is_restoring))
+        };
+        let (sockets, (engine, store, is_restoring)) =
+            Sockets::bind(config.clone(), metrics, opening).await?;
+        let shared = sockets.shared(Durable::new(store.committed()));
+        let mut host = EngineHost::new(engine, shared, clock, &config.data_dir);
+        host.lock().group_clock = GroupClock::starting_at(store.last());
+        host.scans = (host.scans).with_spill(Arc::new(RealDisk), config.data_dir.join("spill.tmp"));
+        let embedded = Arc::new(Embedded {
+            store,
+            host: Arc::new(host),
+            undated: Default::default(),
+            cleaner: Default::default(),
+            validation: Default::default(),
         });
-        prepared.map_err(StartError::Security)?;
-        if engine.node().state().security().users().names().len() > 0 {
-            first_users::make_private(&config.data_dir);
-        }
-        let shared = Arc::new(shared(&config, engine.store().committed(), metrics));
-        let mut http_address = None;
-        let mut tasks = Vec::new();
-        let door = crate::admin::routes::Door::default();
-        if let Some((socket, guard, tls)) = bind_http(&config, &mut certificates).await? {
-            let socket = tokio::net::TcpListener::from_std(socket).map_err(|error| StartError::Listen {
-                address: config.http.clone().unwrap_or_default(),
-                error,
-            })?;
-            http_address = socket.local_addr().ok();
-            let info = crate::admin::broker_info::at_start(&config, sockets.iter().map(|one| one.1));
-            let admin = Admin::new(Arc::clone(&door), guard, info);
-            tasks.push(http::spawn(socket, Arc::clone(&shared), admin, tls));
-        }
-        let (log_effects, effects) = mpsc::unbounded_channel();
-        let broker = Arc::new(Broker::new(Parts {
-            cluster_id: engine.store().cluster_id(),
-            engine,
-            shared: Arc::clone(&shared),
-            clock,
-            data_dir: config.data_dir.clone(),
-            log_effects,
-            certificates: Arc::new(certificates),
-            upstream: None,
-        }));
-        // Only set once: this is the one broker of this server.
-        let _ = door.set(Arc::downgrade(&broker));
+        let broker = Broker::new(&embedded.host, Arc::clone(&embedded), &sockets.certificates);
         broker.logins.issuers.start(&config.security);
-        broker.discovery.set_http(&config, http_address);
         let upkeep = Arc::new(Notify::new());
-        listen_to_store(&broker, &upkeep);
+        let effects = listen_to_store(&embedded, &upkeep);
         broker.chore(Engine::note_retention_clock);
         broker.chore(Engine::resume_slices);
         if is_restoring {
-            let restored = crate::backend::embedded::restore::run(&broker).await;
-            restored.inspect_err(|_| tasks.iter().for_each(JoinHandle::abort))?;
+            restore::run(&embedded).await?;
         }
-        crate::backend::embedded::compaction::start(&broker);
+        compaction::start(&embedded);
         crate::api::topics::warn_of_replication_settings(&broker.at_start);
-        tasks.extend(background::spawn(&broker, effects, upkeep));
-        let door = Arc::new(Door::new(shared));
-        let dispatch = Arc::new(Dispatch::new(Arc::clone(&broker)));
-        let mut addresses = Vec::new();
-        for (bound, address) in sockets {
-            addresses.push(address);
-            tasks.push(listener::spawn(bound, Arc::clone(&dispatch), Arc::clone(&door)));
-        }
+        let mut tasks = spawn_for_store(&embedded, effects, upkeep);
+        tasks.extend(background::spawn_for_groups(&broker));
+        tasks.push(until_drained(&broker, background::queues(Arc::clone(&broker))));
+        let door = Arc::new(Door::new(Arc::clone(&broker.shared)));
+        let routed = Arc::clone(&embedded);
+        let route: Route = Box::new(move |call, incoming| routes::route(&routed, call, incoming));
+        let info = broker_info::at_start(&config, sockets.addresses());
+        tasks.extend(sockets.serve(Dispatch::new(&broker, route), &door, info));
         Ok(Running {
             broker,
+            embedded,
             door,
-            addresses,
-            http_address,
+            addresses: sockets.addresses().collect(),
+            http_address: sockets.http_address(),
             tasks,
         })
     }
 }
 
-/// Binds the HTTP port, if that is wanted and, where it is only the default, possible.
-pub(crate) async fn bind_http(
-    config: &Config,
-    certificates: &mut Certificates,
-) -> Result<Option<(std::net::TcpListener, Guard, Option<Arc<Tls>>)>, StartError> {
-    let Some(bind) = &config.http else {
-        return Ok(None);
-    };
-    let guard = guard(config)?;
-    let tls = config.security.http_tls.as_ref().map(Tls::load).transpose();
-    let tls = tls
-        .map_err(|why| StartError::Security(format!("no TLS on {bind}: {why}")))?
-        .map(Arc::new);
-    let bound = tokio::net::TcpListener::bind(bind).await;
-    match bound.and_then(|socket| Ok((socket.local_addr()?, socket.into_std()?))) {
-        Ok((address, socket)) => {
-            tls.iter()
-                .for_each(|tls| certificates.add(address, Arc::clone(tls)));
-            Ok(Some((socket, guard, tls)))
-        }
-        Err(error) if error.kind() == std::io::ErrorKind::AddrInUse && !config.http_required => {
-            tracing::warn!(
-                "{bind} is in use, so nothing is served over HTTP; `http` names another address, or none"
-            );
-            Ok(None)
-        }
-        Err(error) => Err(StartError::Listen {
-            address: bind.clone(),
-            error,
-        }),
-    }
+/// What the store has to do about logs, once a deletion is durable.
+type LogEffects = mpsc::UnboundedReceiver<Vec<LogEffect>>;
+
+/// Starts the tasks of the store. `upkeep` is notified when there may be something to free.
+fn spawn_for_store(broker: &Arc<Embedded>, effects: LogEffects, upkeep: Arc<Notify>) -> Vec<JoinHandle<()>> {
+    let own = || Arc::clone(broker);
+    vec![
+        until_drained(broker, apply_effects(own(), effects, Arc::clone(&upkeep))),
+        until_drained(broker, disk_space::keep_up(own(), Arc::clone(&upkeep))),
+        until_drained(broker, retention::delete_records(own())),
+        until_drained(broker, compaction::run(own(), Arc::clone(&upkeep))),
+        until_drained(broker, disk_space::watch(own())),
+        until_drained(broker, disk_space::reclaim(own(), upkeep)),
+        until_drained(broker, undated::scan_all(own())),
+    ]
 }
 
-/// Who may ask and order over HTTP, with the token from its file.
-fn guard(config: &Config) -> Result<Guard, StartError> {
-    let read = |path: &PathBuf| {
-        let text = std::fs::read_to_string(path).map_err(|error| error.to_string());
-        text.and_then(|text| parse_token(&text))
-            .map_err(|why| StartError::Token {
-                path: path.clone(),
-                why,
-            })
-    };
-    Ok(Guard {
-        hosts: config.admin_hosts.clone(),
-        has_acls: config.security.authorizer.is_some(),
-        needs_login: (0..config.listeners.len()).all(|index| {
-            let security = config.security.listeners.get(&index);
-            security.is_some_and(crate::security::ListenerSecurity::needs_login)
-        }),
-        opens_metrics: config.security.opens_metrics,
-        has_tls: config.security.http_tls.is_some(),
-        token: config.admin_token_file.as_ref().map(read).transpose()?,
-    })
+async fn apply_effects(broker: Arc<Embedded>, mut effects: LogEffects, upkeep: Arc<Notify>) {
+    while let Some(effects) = effects.recv().await {
+        let store = Arc::clone(&broker.store);
+        on_thread(move || tell_store(&store, &effects)).await;
+        upkeep.notify_one();
+    }
 }
 
 /// Opens the data folder, on a thread that may wait for the disk, and brings the state back.
@@ -276,7 +167,7 @@ async fn open(
     config: &Config,
     disk: Arc<dyn Disk>,
     started: anabranch_core::ids::Now,
-) -> Result<Engine<BrokerJournal>, StartError> {
+) -> Result<(Engine<BrokerJournal>, Arc<Store>), StartError> {
     let mut configs = config.broker.clone();
     configs
         .entry("log.retention.check.interval.ms".to_owned())
@@ -290,12 +181,14 @@ async fn open(
     let options = store_options(config);
     let folder = config.data_dir.clone();
     let opened = tokio::task::spawn_blocking(move || {
-        let store = Store::open(&folder, disk, options, &mut recovery)?;
-        Ok::<_, OpenError>(recovery.finish(started, BrokerJournal::embedded(store)))
+        let store = Arc::new(Store::open(&folder, disk, options, &mut recovery)?);
+        let journal: BrokerJournal = Arc::new(Arc::clone(&store));
+        let engine = recovery.finish_without_store(started, journal);
+        engine.restore_log_starts(&store);
+        tracing::debug!(recovered = ?store.recovered(), "data folder opened");
+        Ok((engine, store))
     });
-    let engine = opened.await??;
-    tracing::debug!(recovered = ?engine.store().recovered(), "data folder opened");
-    Ok(engine)
+    opened.await?
 }
 
 fn store_options(config: &Config) -> anabranch_store::Options {
@@ -321,17 +214,22 @@ fn store_options(config: &Config) -> anabranch_store::Options {
 }
 
 /// Has the store tell the broker what is durable, and what went wrong.
-fn listen_to_store(broker: &Arc<Broker>, upkeep: &Arc<Notify>) {
+fn listen_to_store(broker: &Embedded, upkeep: &Arc<Notify>) -> LogEffects {
+    let (sender, receiver) = mpsc::unbounded_channel();
     // Weak, since the broker owns the store.
-    let weak: Weak<Broker> = Arc::downgrade(broker);
+    let weak = Arc::downgrade(&broker.host);
     broker.store.on_commit(Box::new(move |commit| {
         if let Some(broker) = weak.upgrade() {
-            broker.committed(commit.upto, commit.tails);
+            let effects = broker.committed(commit.upto, commit.tails);
+            if !effects.is_empty() {
+                // The receiver is gone only when the server has ended; then the next start does it.
+                let _ = sender.send(effects);
+            }
         }
     }));
     // A commit before this point, such as that of the first users, has woken nobody.
     broker.shared.durable.advance(broker.store.committed());
-    let weak = Arc::downgrade(broker);
+    let weak = Arc::downgrade(&broker.host);
     let upkeep = Arc::clone(upkeep);
     broker.store.on_event(Box::new(move |event| match event {
         Event::SegmentSealed { .. } => upkeep.notify_one(),
@@ -345,23 +243,7 @@ fn listen_to_store(broker: &Arc<Broker>, upkeep: &Arc<Notify>) {
         }
         _ => {}
     }));
-}
-
-pub(crate) fn shared(config: &Config, committed: Lsn, metrics: Arc<Metrics>) -> Shared {
-    let limits = config.limits.clone();
-    Shared {
-        requests: RequestBudget::new(limits.request_budget_bytes),
-        login_tokens: Budget::new(anabranch_core::limits::LOGIN_TOKENS_BUDGET_BYTES),
-        read_ahead: Budget::new(
-            limits
-                .receive_buffer_bytes_max
-                .saturating_mul(RECEIVE_BUFFERS_LARGE_MAX),
-        ),
-        durable: Durable::new(committed),
-        shutdown: Arc::new(Shutdown::default()),
-        metrics,
-        limits,
-    }
+    receiver
 }
 
 impl Running {
@@ -415,9 +297,8 @@ impl Running {
     /// # Errors
     /// [`Failure`] if the broker had failed, or the store could not be closed in good order.
     pub async fn shutdown(self) -> Result<(), Failure> {
-        let Self {
-            broker, door, tasks, ..
-        } = self;
+        drop(self.broker);
+        let (broker, door, tasks) = (self.embedded, self.door, self.tasks);
         let shared = Arc::clone(&broker.shared);
         let began = std::time::Instant::now();
         shared.shutdown.enter(Phase::Draining);
@@ -451,7 +332,7 @@ impl Running {
 }
 
 /// Commits what is queued and gives the data folder back.
-async fn close(broker: Arc<Broker>) -> Result<(), Failure> {
+async fn close(broker: Arc<Embedded>) -> Result<(), Failure> {
     let closed = tokio::task::spawn_blocking(move || {
         if let Some(why) = broker.failure() {
             return Err(Failure { why });
@@ -460,7 +341,10 @@ async fn close(broker: Arc<Broker>) -> Result<(), Failure> {
             let why = "the last changes could not be written: the disk is full or has failed".to_owned();
             return Err(Failure { why });
         }
-        background::write_snapshot(&broker);
+        let (lsn, draft) = broker.with(|core| core.engine.snapshot_draft());
+        if let Err(error) = broker.store.write_snapshot(lsn, &draft.finish()) {
+            tracing::warn!(%error, "no snapshot was written; the next start replays more of the log");
+        }
         match into_store(broker) {
             Some(store) => match store.close() {
                 true => Ok(()),
@@ -479,13 +363,15 @@ async fn close(broker: Arc<Broker>) -> Result<(), Failure> {
 }
 
 /// Takes the store out of a broker that nobody else holds. The commit thread holds it for moments.
-fn into_store(mut broker: Arc<Broker>) -> Option<Store> {
+fn into_store(broker: Arc<Embedded>) -> Option<Store> {
+    let (store, mut host) = (Arc::clone(&broker.store), Arc::clone(&broker.host));
+    drop(broker);
     let deadline = std::time::Instant::now() + CUT_TIME;
     loop {
-        match Arc::try_unwrap(broker) {
-            Ok(broker) => return broker.into_store(),
+        match Arc::try_unwrap(host).map(drop) {
+            Ok(()) => return Arc::into_inner(store),
             Err(_) if std::time::Instant::now() > deadline => return None,
-            Err(shared) => broker = shared,
+            Err(shared) => host = shared,
         }
         std::thread::yield_now();
     }

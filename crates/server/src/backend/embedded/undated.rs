@@ -8,16 +8,16 @@ use std::sync::Arc;
 use anabranch_core::ids::{LogId, Offset};
 use anabranch_core::log::{Log, LogStats};
 
-use crate::broker::Broker;
+use super::Embedded;
 use crate::support::shutdown::Phase;
 
-fn ranges(broker: &Broker) -> HashMap<LogId, Range<Offset>> {
+fn ranges(broker: &Embedded) -> HashMap<LogId, Range<Offset>> {
     let range = |log: &Log| Some((log.id(), log.maybe_undated())).filter(|(_, range)| !range.is_empty());
     broker.each_log(range).into_iter().collect()
 }
 
 /// Scans all logs that need it, one after the other.
-pub(crate) async fn scan_all(broker: Arc<Broker>) {
+pub(crate) async fn scan_all(broker: Arc<Embedded>) {
     let logs = ranges(&broker);
     if logs.is_empty() {
         return;
@@ -40,7 +40,7 @@ pub(crate) async fn scan_all(broker: Arc<Broker>) {
 
 /// Scans what is left of a log, unless the broker is shutting down. Blocks on the disk. After a read error the rest stays
 /// unscanned: retention treats its age as unknown, and lookups go by the batch headers.
-pub(crate) fn finish_scan(broker: &Broker, log: LogId) {
+pub(crate) fn finish_scan(broker: &Embedded, log: LogId) {
     while broker.shared.shutdown.phase() < Phase::Draining {
         let range = broker.with(|core| core.node().log(log).map(Log::maybe_undated));
         let Some(range) = range.filter(|range| !range.is_empty()) else {
@@ -62,6 +62,6 @@ pub(crate) fn finish_scan(broker: &Broker, log: LogId) {
 }
 
 /// Corrects the timestamps that retention goes by.
-pub(crate) fn correct(broker: &Broker, stats: &mut [LogStats]) {
+pub(crate) fn correct(broker: &Embedded, stats: &mut [LogStats]) {
     broker.undated.correct(&ranges(broker), stats);
 }

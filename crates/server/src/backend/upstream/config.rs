@@ -1,75 +1,14 @@
-//! The settings of upstream mode, and the rules across them.
+//! The service account, and the rules across the settings of upstream mode.
 
 use std::net::IpAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anabranch_client::{Address, Effect, Settings};
 
-use super::RESERVED_PREFIX;
+use super::{Auth, UpstreamConfig};
 use crate::Config;
 
-/// Who decides what a client may do.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Auth {
-    /// Kafka: a client's SASL login is relayed to it.
-    #[default]
-    Relay,
-    /// This deployment's own users and ACLs, within the rights of the service account.
-    Service,
-}
-
-/// The Kafka cluster behind a node.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct UpstreamConfig {
-    /// Its bootstrap servers. Without any, the broker uses its embedded log.
-    pub bootstrap: Vec<Address>,
-    /// Nodes with one name form one deployment.
-    pub name: String,
-    /// The client properties of the service account.
-    pub properties: Option<PathBuf>,
-    /// Who decides what a client may do.
-    pub auth: Auth,
-    /// How many shards there are.
-    pub shards: u16,
-    /// Memory for upstream's batches, over all shards, in bytes.
-    pub cache_bytes: usize,
-    /// Disk space for those of split partitions, over all shards, in bytes.
-    pub disk_bytes: u64,
-    /// Bytes that a shard reads from Kafka per second at most; 0 is no limit.
-    pub bytes_per_second: u64,
-}
-
-impl Default for UpstreamConfig {
-    fn default() -> Self {
-        Self {
-            bootstrap: Vec::new(),
-            name: "default".to_owned(),
-            properties: None,
-            auth: Auth::Relay,
-            shards: 1,
-            cache_bytes: 1 << 30,
-            disk_bytes: 8 << 30,
-            bytes_per_second: 0,
-        }
-    }
-}
-
 impl UpstreamConfig {
-    /// Returns whether a cluster is named.
-    pub fn is_on(&self) -> bool {
-        !self.bootstrap.is_empty()
-    }
-
-    /// Returns the name of the topic that has the deployment's state.
-    pub fn state_topic(&self) -> String {
-        format!("{RESERVED_PREFIX}{}.state", self.name)
-    }
-
-    /// Returns the id of the nodes' group.
-    pub fn nodes_group(&self) -> String {
-        format!("{RESERVED_PREFIX}{}.nodes", self.name)
-    }
-
     /// Reads the properties of the service account, and checks that `server` opens nothing that Kafka protects.
     pub(super) fn client_config(&self, server: &Config) -> Result<anabranch_client::Config, String> {
         let mut client = match &self.properties {

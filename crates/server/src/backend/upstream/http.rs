@@ -1,12 +1,11 @@
 //! Which routes of the HTTP API a node serves. It has no records to show, and a standby has no state.
 
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::{Method, StatusCode};
-use axum::middleware::Next;
 use axum::response::Response;
 
 use super::Shard;
-use crate::admin::routes::{Door, broker, refused};
+use crate::admin::routes::refused;
 
 /// Returns whether a route below `/api/v1/` is served. A new one is not, until it is listed here.
 fn is_served(method: &Method, route: &str) -> bool {
@@ -29,22 +28,16 @@ fn owner_of(shard: &Shard) -> String {
     }
 }
 
-pub(crate) async fn restrict(State(door): State<Door>, request: Request, next: Next) -> Response {
-    let refusal = broker(&door).ok().and_then(|broker| {
-        let (shard, route) = (broker.upstream.as_ref()?, request.uri().path().strip_prefix("/api/v1/")?);
-        if route == "cluster" {
-            return None;
-        }
-        if !shard.is_owner {
-            let text = format!("this node is a standby; {}", owner_of(shard));
-            return Some(refused(StatusCode::SERVICE_UNAVAILABLE, "standby", &text));
-        }
-        let text = "not available in upstream mode: read records, change topics and reset offsets with a Kafka client \
-                    or the anabranch CLI, so that Kafka's rights apply";
-        (!is_served(request.method(), route)).then(|| refused(StatusCode::NOT_IMPLEMENTED, "upstream-mode", text))
-    });
-    match refusal {
-        Some(refusal) => refusal,
-        None => next.run(request).await,
+pub(super) fn reject(shard: &Shard, request: &Request) -> Option<Response> {
+    let route = request.uri().path().strip_prefix("/api/v1/")?;
+    if route == "cluster" {
+        return None;
     }
+    if !shard.is_owner {
+        let text = format!("this node is a standby; {}", owner_of(shard));
+        return Some(refused(StatusCode::SERVICE_UNAVAILABLE, "standby", &text));
+    }
+    let text = "not available in upstream mode: read records, change topics and reset offsets with a Kafka client \
+                    or the anabranch CLI, so that Kafka's rights apply";
+    (!is_served(request.method(), route)).then(|| refused(StatusCode::NOT_IMPLEMENTED, "upstream-mode", text))
 }

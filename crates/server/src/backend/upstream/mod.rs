@@ -16,21 +16,24 @@
 //! | `relay` | a client's login and rights, as Kafka judges them |
 //! | `shown` | the nodes, and Kafka's offsets, for the HTTP API |
 //! | `skip` | holding a group while an operator skips a record |
+//! | `backend` | the shard as the broker sees it |
 //! | `api`, `http` | what is served, forwarded or rejected |
 
-pub(crate) mod api;
+mod api;
+mod backend;
 mod check;
 mod config;
-pub(crate) mod fetch;
-pub(crate) mod http;
+mod fetch;
+mod http;
 mod instance;
+mod journal;
 mod locks;
 mod mirror;
 mod node;
-pub(crate) mod relay;
+mod relay;
 mod roles;
-pub(crate) mod shown;
-pub(crate) mod skip;
+mod shown;
+mod skip;
 mod split_mark;
 mod topic_usage;
 mod topics;
@@ -46,14 +49,11 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 pub use check::{Checked, check};
-pub use config::{Auth, UpstreamConfig};
 pub use node::{Node, NodeError, remove_deployment};
 pub(crate) use relay::Relay;
 
-use crate::broker::Broker;
-
-/// What the names of the state topics and of the nodes' groups begin with.
-pub(crate) const RESERVED_PREFIX: &str = "_anabranch.";
+use crate::broker::{Broker, EngineHost};
+use crate::config::deployment::{Auth, RESERVED_PREFIX, UpstreamConfig};
 
 /// What the shards of a node share.
 pub(crate) struct Context {
@@ -72,6 +72,7 @@ pub(crate) struct Context {
 
 /// What a broker has in upstream mode.
 pub(crate) struct Shard {
+    host: Arc<EngineHost>,
     pub(crate) node: Arc<Context>,
     index: u16,
     pub(crate) is_owner: bool,
@@ -97,9 +98,8 @@ impl Shard {
 
 /// Returns the shard of a broker in upstream mode.
 fn shard(broker: &Broker) -> &Shard {
-    broker
-        .upstream
-        .as_ref()
+    (&*broker.backend as &dyn std::any::Any)
+        .downcast_ref()
         .expect("only a broker in upstream mode gets here")
 }
 

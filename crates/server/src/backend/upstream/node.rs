@@ -12,9 +12,9 @@ use anabranch_wire::msg::{DeleteGroupsRequest, DeleteTopicsRequest};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
-use super::instance::Sockets;
 use super::roles::Supervisor;
 use super::{Context, UpstreamConfig};
+use crate::backend::sockets::Sockets;
 use crate::security::certificates::Certificates;
 use crate::{Config, StartError};
 
@@ -60,12 +60,13 @@ impl Node {
             return Err(NodeError::Upstream("no Kafka cluster is named".to_owned()));
         }
         let client = upstream.client_config(&config).map_err(NodeError::Upstream)?;
-        let mut sockets = vec![Sockets::bind(config.clone()).await?];
+        let bind = |config| Sockets::bind(config, Arc::default(), async { Ok(()) });
+        let mut sockets = vec![bind(config.clone()).await?.0];
         let bound: Vec<SocketAddr> = sockets[0].addresses().chain(sockets[0].http_address()).collect();
         check_distances(&bound, upstream.shards).map_err(NodeError::Upstream)?;
         for index in 1..upstream.shards {
             let shifted = shifted(&config, &sockets[0], index).map_err(NodeError::Upstream)?;
-            sockets.push(Sockets::bind(shifted).await?);
+            sockets.push(bind(shifted).await?.0);
         }
         let cluster = Cluster::new(&upstream.bootstrap, client, FORWARDS_MAX);
         let described = cluster.describe(&[]).await.map_err(|failure| {

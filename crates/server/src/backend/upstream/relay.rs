@@ -25,7 +25,8 @@ use tokio::time::Instant;
 
 use super::{Context, lock};
 use crate::net::connection::Close;
-use crate::security::SaslMechanism;
+use crate::net::session::{RelayStep, Relayed};
+use crate::security::{RelayedClient, SaslMechanism};
 
 /// A revoked right ends here after this time.
 const REMEMBERED_FOR: Duration = Duration::from_secs(10);
@@ -64,11 +65,18 @@ async fn call<R: Request>(
     response.map_err(|error| Close::Upstream(error.to_string()))
 }
 
-impl Relay {
-    /// Returns whether Kafka allowed an operation when it was last asked.
-    pub(crate) fn allows(&self, operation: Operation, resource_type: ResourceType, name: &str) -> bool {
+impl RelayedClient for Relay {
+    fn allows(&self, operation: Operation, resource_type: ResourceType, name: &str) -> bool {
         let known = lock(&self.rights).get(&(resource_type, name.to_owned())).copied();
         known.is_some_and(|(operations, _)| operations & bit(operation) != 0)
+    }
+}
+
+impl Relay {
+    /// Returns what [`log_in`] has left in a client's session.
+    pub(super) fn of(client: &Arc<dyn RelayedClient>) -> &Self {
+        let client: &dyn std::any::Any = &**client;
+        client.downcast_ref().expect("no other module relays logins")
     }
 
     /// Returns whether the rights on a resource are known and current.
@@ -205,16 +213,6 @@ pub(crate) struct Exchange {
     credentials: Option<Credentials>,
 }
 
-/// What Kafka made of a message of the mechanism.
-pub(crate) enum Relayed {
-    /// The client has more to say.
-    Challenged(Box<Exchange>),
-    /// With the user's name, and how long Kafka's session lasts.
-    Accepted(String, Option<Duration>, Arc<Relay>),
-    /// With the reason, for the log.
-    Rejected(String),
-}
-
 /// Returns the user that a first message names, and the credentials if they can be used again.
 fn identify(
     mechanism: SaslMechanism,
@@ -265,12 +263,17 @@ fn identify(
     })
 }
 
+/// Returns the next step of a login.
+pub(super) fn step(node: Arc<Context>, exchange: Option<Box<Exchange>>) -> RelayStep {
+    Box::new(|mechanism, message| Box::pin(log_in(node, mechanism, exchange, message)))
+}
+
 /// Relays one message; the first if there is no `exchange`. Returns Kafka's message too.
 ///
 /// # Errors
 /// Kafka cannot be reached. The client must not hear that its login is wrong, since it would give up.
-pub(crate) async fn log_in(
-    node: &Context,
+async fn log_in(
+    node: Arc<Context>,
     mechanism: SaslMechanism,
     exchange: Option<Box<Exchange>>,
     message: Bytes,
@@ -312,7 +315,10 @@ pub(crate) async fn log_in(
         return rejected("Kafka rejected it".to_owned());
     }
     if is_first && matches!(mechanism, SaslMechanism::Scram(_)) {
-        return Ok((Relayed::Challenged(exchange), response.auth_bytes));
+        return Ok((
+            Relayed::Challenged(step(node, Some(exchange))),
+            response.auth_bytes,
+        ));
     }
     let Exchange {
         connection,

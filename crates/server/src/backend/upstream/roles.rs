@@ -16,11 +16,14 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
-use super::instance::{Instance, Sockets, recover};
+use super::instance::{Instance, recover};
 use super::{Auth, Context, Shard, locks, mirror, topics, truncation, writing};
+use crate::backend::sockets::Sockets;
+use crate::broker::BrokerJournal;
+use crate::broker::EngineHost;
 use crate::broker::background;
-use crate::journal::BrokerJournal;
 use crate::support::clock::Clock;
+use crate::support::durable::Durable;
 
 /// The pause after a failed attempt to take over.
 const RETRY: Duration = Duration::from_millis(250);
@@ -116,7 +119,7 @@ impl Supervisor {
         }
     }
 
-    fn shard(&self, is_owner: bool) -> Shard {
+    fn logs(&self, is_owner: bool) -> Arc<Logs> {
         let (config, directory) = (&self.node.config, &self.sockets.config.data_dir);
         let disk_bytes = match is_owner && config.disk_bytes > 0 {
             // A failure shows when the file is created.
@@ -135,11 +138,26 @@ impl Supervisor {
             disk: (disk_bytes > 0).then(|| (directory.clone(), disk_bytes)),
             bytes_per_second: config.bytes_per_second,
         };
+        Logs::new(self.node.cluster.separate(READS_MAX), &sizes)
+    }
+
+    fn shard(&self, is_owner: bool, engine: Engine<BrokerJournal>, logs: Arc<Logs>) -> Shard {
+        let shared = self.sockets.shared(match is_owner {
+            true => Durable::leased(),
+            // What a standby changes in its copy of the state is never written.
+            false => Durable::new(Lsn(u64::MAX)),
+        });
         Shard {
+            host: Arc::new(EngineHost::new(
+                engine,
+                shared,
+                Clock::new(),
+                &self.sockets.config.data_dir,
+            )),
             node: Arc::clone(&self.node),
             index: self.index,
             is_owner,
-            logs: Logs::new(self.node.cluster.separate(READS_MAX), &sizes),
+            logs,
             locks: locks::Locks::new(&self.node.cluster),
             topics: topics::Directory::default(),
             distrusts_slices_until: None,
@@ -156,8 +174,14 @@ impl Supervisor {
         } else {
             &empty
         };
-        let engine = recover(&self.node, &self.sockets.config, state, clock.now())?;
-        let instance = Instance::new(&self.sockets, engine, clock, self.shard(false));
+        let engine = recover(
+            &self.node,
+            &self.sockets.config,
+            state,
+            clock.now(),
+            Arc::default(),
+        )?;
+        let instance = Instance::new(&self.sockets, self.shard(false, engine, self.logs(false)));
         self.standby.insert(instance).serve(&self.sockets);
         Ok(())
     }
@@ -246,18 +270,25 @@ impl Supervisor {
             mono_ms: grace_ms,
             ..clock.now()
         };
-        let mut engine =
-            recover(&self.node, &self.sockets.config, state, sessions_from).map_err(Error::Unusable)?;
+        let queue = Arc::default();
+        let mut engine = recover(
+            &self.node,
+            &self.sockets.config,
+            state,
+            sessions_from,
+            Arc::clone(&queue),
+        )
+        .map_err(Error::Unusable)?;
         self.has_followed = true;
-        let mut shard = self.shard(true);
+        let logs = self.logs(true);
+        let unknown = observe_logs(&mut engine, &logs).await;
+        // The members' sessions run from here, however long Kafka took.
+        let mut shard = self.shard(true, engine, Arc::clone(&logs));
         shard.session_grace_ms = grace_ms;
         if state.snapshot.is_none() && state.entries.is_empty() {
             shard.distrusts_slices_until = Some(Instant::now() + LOST_JOURNAL_TIME);
         }
-        let unknown = observe_logs(&mut engine, &shard.logs).await;
-        let logs = Arc::clone(&shard.logs);
-        // The members' sessions run from here, however long Kafka took.
-        let instance = Instance::new(&self.sockets, engine, Clock::new(), shard);
+        let instance = Instance::new(&self.sockets, shard);
         let broker = Arc::clone(&instance.broker);
         logs.observe_with(Box::new(topics::Observer(Arc::downgrade(&broker))));
         broker.chore(Engine::note_retention_clock);
@@ -266,7 +297,12 @@ impl Supervisor {
             truncation::end_splits(&broker, log);
         }
         let mut owner = Owner {
-            writing: tokio::spawn(writing::run(Arc::clone(&broker), writer, state.stored_bytes)),
+            writing: tokio::spawn(writing::run(
+                Arc::clone(&broker),
+                queue,
+                writer,
+                state.stored_bytes,
+            )),
             instance,
         };
         if broker.shared.durable.reached(Lsn(1)).await.is_err() {

@@ -1,22 +1,20 @@
 //! What the HTTP API shows of a deployment, and of the offsets that only Kafka has.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anabranch_client::Address;
-use anabranch_core::ids::{LogId, Offset, TopicId};
+use anabranch_core::ids::LogId;
 use anabranch_upstream::nodes::{Node, Placement};
 use anabranch_upstream::placeholder;
 
 use super::{Shard, topics};
 use crate::admin::model::{Cluster, ClusterNode, ClusterShard};
 use crate::broker::Broker;
+use crate::broker::backend::KafkaOffsets;
 
 /// How long a response waits for Kafka's offsets.
 const WAIT_MAX: Duration = Duration::from_secs(2);
-
-/// Committed offsets in Kafka, by partition.
-pub(crate) type KafkaOffsets = BTreeMap<(TopicId, i32), Offset>;
 
 fn address((host, port): &(String, u16), shard: u16) -> String {
     let (host, port) = (host.clone(), port.saturating_add(shard));
@@ -59,14 +57,12 @@ pub(crate) fn cluster(shard: &Shard) -> Cluster {
 }
 
 /// Returns the offsets that a group has in Kafka and not here, and updates the bounds of their logs. They are empty
-/// on the embedded log, and for a group that has never used this shard: the HTTP port must not open Kafka's other groups.
+/// for a group that has never used this shard: the HTTP port must not open Kafka's other groups.
 ///
 /// # Errors
 /// Why the offsets of a group without members are not known.
 pub(crate) async fn kafka_offsets(broker: &Broker, group: &str) -> Result<KafkaOffsets, String> {
-    let Some(shard) = &broker.upstream else {
-        return Ok(KafkaOffsets::new());
-    };
+    let shard = super::shard(broker);
     let (lacks_offsets, has_members) = broker.with(|core| {
         let groups = core.node().groups();
         let has_members = groups.has_members(group);

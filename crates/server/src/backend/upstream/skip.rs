@@ -19,7 +19,7 @@ pub(crate) struct HeldGroup<'a> {
 }
 
 impl<'a> HeldGroup<'a> {
-    /// Takes a group over unless it is held. Returns `None` on the embedded log, and for a group that this shard does not
+    /// Takes a group over unless it is held. Returns `None` for a group that this shard does not
     /// know: the HTTP port must not open Kafka's other groups.
     ///
     /// # Errors
@@ -31,7 +31,7 @@ impl<'a> HeldGroup<'a> {
         partition: i32,
     ) -> Result<Option<Self>, String> {
         let (is_known, _) = broker.group_read(|groups, _| groups.groups().contains_key(group));
-        let Some(shard) = broker.upstream.as_ref().filter(|_| is_known) else {
+        let Some(shard) = Some(shard(broker)).filter(|_| is_known) else {
             return Ok(None);
         };
         let entered = locks::take_over(broker, group).await;

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant, SystemTime};
 
 use anabranch_upstream::journal::{Error, Kind, LEASE, RECORD_OVERHEAD_BYTES, Writer};
 
+use super::journal::Queue;
 use crate::broker::Broker;
-use crate::journal::Queue;
 use crate::support::shutdown::Phase;
 
 /// An idle owner writes this often.
@@ -19,10 +19,12 @@ const WRITE_TIME_MAX: Duration = Duration::from_secs(20);
 const SNAPSHOT_AFTER_BYTES: usize = 8 << 20;
 
 /// Writes until the shard is lost or handed over, and returns which. Nothing is acknowledged afterwards.
-pub(super) async fn run(broker: Arc<Broker>, mut writer: Writer, replayed_bytes: usize) -> String {
-    let queue = broker
-        .with(|core| core.engine.journal().queue.clone())
-        .unwrap_or_default();
+pub(super) async fn run(
+    broker: Arc<Broker>,
+    queue: Arc<Queue>,
+    mut writer: Writer,
+    replayed_bytes: usize,
+) -> String {
     let ended = write_all(&broker, &queue, &mut writer, replayed_bytes).await;
     broker.shared.durable.fail();
     let released = match ended {

@@ -43,9 +43,9 @@ use tokio::time::{Instant, Sleep};
 
 use crate::config::{Advertised, Limits};
 use crate::metrics::Metrics;
+use crate::net::session::Session;
 use crate::net::throttle::Meter;
 use crate::security::Principal;
-use crate::security::session::Session;
 use crate::support::budget::{Budget, Permit, RequestBudget};
 use crate::support::durable::Durable;
 use crate::support::shutdown::{Phase, Shutdown, Sleeper};

@@ -195,3 +195,38 @@ async fn a_reset_through_the_node_goes_to_kafka_and_ends_the_split() {
     let page = http_get(node.http_address().unwrap(), "/api/v1/groups/g/offsets").await;
     assert!(page.contains("\"committed\":7,\"lag\":3993}]"), "{page}");
 }
+
+#[tokio::test]
+async fn the_lag_in_seconds_is_the_age_of_the_first_unread_batch() {
+    let kafka = kafka().await;
+    let node = node(&kafka).await;
+    kafka.client().await.create_topic("t", 1, &[]).await;
+    let now_ms = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64;
+    for hours in [3, 2, 1] {
+        let mut builder = anabranch_wire::batch::BatchBuilder::new();
+        builder.append(now_ms - hours * 3_600_000, None, Some(b"v"), &[]);
+        let batch = builder.finish().unwrap();
+        kafka.client().await.produce("t", 0, batch).await;
+    }
+    // The member fetches nothing, so the node must load each batch for the metric.
+    let mut member = Member::enter(&node, LIBRDKAFKA).await;
+    let name = "anabranch_group_lag_seconds{consumergroup=\"g\",topic=\"t\"}";
+    for (offset, hours) in [(1, 2), (2, 1), (3, 0)] {
+        member.commit(offset).await;
+        let is_right = |seconds| seconds as i64 / 3_600 == hours;
+        until(async || find_metric(&node, name).await.is_some_and(is_right)).await;
+    }
+}
+
+#[tokio::test]
+async fn a_split_has_the_metrics_of_the_lag_alerts() {
+    let kafka = kafka().await;
+    let node = node(&kafka).await;
+    let _members = divided(&node, LIBRDKAFKA).await;
+    for name in ["lag_seconds", "hottest_slot_share"] {
+        let name = format!("anabranch_group_{name}{{consumergroup=\"g\",topic=\"t\"}}");
+        until(async || find_metric(&node, &name).await > Some(0.0)).await;
+    }
+    let idle = "anabranch_group_idle_members{consumergroup=\"g\"}";
+    until(async || find_metric(&node, idle).await == Some(0.0)).await;
+}

@@ -54,12 +54,13 @@ pub(crate) async fn client(node: &Node) -> Client {
 }
 
 async fn metric(node: &Node, name: &str) -> f64 {
+    find_metric(node, name).await.expect(name)
+}
+
+async fn find_metric(node: &Node, name: &str) -> Option<f64> {
     let page = http_get(node.http_address().unwrap(), "/metrics").await;
     let value = page
         .lines()
         .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-    value
-        .unwrap_or_else(|| panic!("no {name} in {page}"))
-        .parse()
-        .unwrap()
+    value?.parse().ok()
 }

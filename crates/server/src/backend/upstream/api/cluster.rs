@@ -128,7 +128,7 @@ async fn describe_topics(
         ..asked.clone()
     };
     let mut described = match &call.relay {
-        Some(relay) => relay.call(10..=12, &request).await?.topics,
+        Some(relay) => super::Relay::of(relay).call(10..=12, &request).await?.topics,
         None => {
             shard(broker)
                 .node

@@ -13,7 +13,7 @@ mod transactions;
 mod unserved;
 
 use std::collections::BTreeSet;
-use std::ops::{ControlFlow, RangeInclusive};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -25,9 +25,9 @@ use anabranch_wire::frame::Incoming;
 use anabranch_wire::msg::*;
 use anabranch_wire::prim::Message;
 
-use super::relay::Resource;
+use super::relay::{Relay, Resource};
 use super::{Auth, Shard, shard};
-use crate::api::dispatch::{Call, OwnedCall, authorized, decode};
+use crate::api::dispatch::{Call, OwnedCall, authorized, decode, route_common};
 use crate::api::rules::Rule;
 use crate::api::{self, check_partitions};
 use crate::net::connection::{Close, Peer, Pending};
@@ -106,28 +106,25 @@ fn configured(resource_type: i8, name: &str) -> Resource {
     }
 }
 
-/// Handles a request. Returns the call if the embedded log's handler and rule do as they are.
-pub(crate) fn route<'a>(
-    mut call: Call<'a>,
-    incoming: &Incoming,
-) -> ControlFlow<Result<Pending, Close>, Call<'a>> {
+/// Handles a request.
+pub(super) fn route(shard: &Arc<Shard>, mut call: Call<'_>, incoming: &Incoming) -> Result<Pending, Close> {
     use ApiKey as Key;
-    let (shard, key, version) = (shard(call.broker), call.header.api_key, call.version());
+    let (key, version) = (call.header.api_key, call.version());
     if newest_version(shard, key).is_none_or(|newest| version > newest) {
-        return ControlFlow::Break(unserved::reject(&call, incoming));
+        return unserved::reject(&call, incoming);
     }
     if matches!(key, Key::ApiVersions | Key::SaslHandshake | Key::SaslAuthenticate) {
-        return ControlFlow::Continue(call);
+        return route_common(call, incoming);
     }
     if !shard.is_owner
         && let Some(waiting) = turn_away(&call, key)
     {
-        return ControlFlow::Break(waiting);
+        return waiting;
     }
     if call.relay.is_some() && matches!(key, Key::Metadata | Key::DescribeCluster) {
         call.access = None;
     }
-    ControlFlow::Break(match key {
+    match key {
         Key::Metadata => served(call, incoming, |_| Vec::new(), cluster::metadata),
         Key::FindCoordinator => served(
             call,
@@ -202,8 +199,8 @@ pub(crate) fn route<'a>(
         Key::CreatePartitions => forwarded(call, incoming, topics::create_partitions),
         Key::DeleteGroups => forwarded(call, incoming, offsets::delete_groups),
         Key::OffsetDelete => forwarded(call, incoming, offsets::delete),
-        _ => return ControlFlow::Continue(call),
-    })
+        _ => route_common(call, incoming),
+    }
 }
 
 /// Returns what becomes of a request at a standby; `None` if the standby serves it.
@@ -253,11 +250,11 @@ fn served<R: Rule<Response: Response> + Send + 'static>(
     };
     let resources = resources(&request);
     check_partitions([resources.len()].into_iter())?;
-    if resources.iter().all(|resource| relay.knows(resource)) {
+    if resources.iter().all(|resource| Relay::of(&relay).knows(resource)) {
         return authorized(call, request, handle);
     }
     call.prepare(|mut call| async move {
-        relay.learn(resources.into_iter().collect()).await?;
+        Relay::of(&relay).learn(resources.into_iter().collect()).await?;
         authorized(call.call(), request, handle)
     })
 }
@@ -272,7 +269,7 @@ fn forwarded<R: Rule<Response: Response> + 'static>(
     let Some(relay) = &call.relay else {
         return authorized(call, request, handle);
     };
-    if relay.as_client.is_some() {
+    if Relay::of(relay).as_client.is_some() {
         call.access = None;
         return authorized(call, request, handle);
     }
@@ -287,7 +284,7 @@ fn forwarded<R: Rule<Response: Response> + 'static>(
     call.access = call
         .broker
         .rights
-        .of_client(principal, *addr, Some(&Arc::default()));
+        .of_client(principal, *addr, Some(&(Arc::<Relay>::default() as _)));
     // The rule leaves nothing of the request, and adds the errors.
     authorized(call, request, |call, _| call.now(&R::Response::default()))
 }
@@ -306,7 +303,7 @@ fn warn(call: &Call<'_>, text: &str) {
 /// Returns the identity under which a client's changes go to Kafka.
 fn sender(call: &OwnedCall) -> Result<Arc<Cluster>, Close> {
     match &call.relay {
-        Some(relay) => relay
+        Some(relay) => Relay::of(relay)
             .as_client
             .clone()
             .ok_or_else(|| Close::Upstream("a SCRAM login cannot be used again".to_owned())),
@@ -333,7 +330,7 @@ fn lost(failure: Failure) -> Close {
 /// Learns a relayed client's rights on resources that a response is about to name.
 async fn learn(call: &OwnedCall, resources: BTreeSet<Resource>) -> Result<(), Close> {
     match &call.relay {
-        Some(relay) => relay.learn(resources).await,
+        Some(relay) => Relay::of(relay).learn(resources).await,
         None => Ok(()),
     }
 }

@@ -71,7 +71,9 @@ pub(super) fn list_offsets(call: Call<'_>, request: ListOffsetsRequest) -> Resul
             };
             found.extend(failure.map(|failure| (at, Err(failure))));
         }
-        api::list_offsets::serve(call.call(), request, Some(&found))
+        let code = |failure: anabranch_upstream::Failure| failure.code_or(ErrorCode::LeaderNotAvailable);
+        let found = found.into_iter().map(|(at, one)| (at, one.map_err(code)));
+        api::list_offsets::serve(call.call(), request, Some(&found.collect()))
     })
 }
 

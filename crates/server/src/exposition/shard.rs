@@ -1,7 +1,8 @@
 //! A shard in upstream mode.
 
 use super::row::{Family, Value, level, rows};
-use crate::backend::upstream::Shard;
+use crate::broker::backend::Statistics;
+use crate::broker::cluster::Cluster;
 
 rows! {
     INFO: Gauge "anabranch_upstream_info" ["name", "shard"] "Always 1. The labels are the setting `upstream.name`, and the shard whose port this is";
@@ -12,18 +13,17 @@ rows! {
     GROUPS: Gauge "anabranch_upstream_groups" ["state"] "Groups that are `held`, which means locked in Kafka and served here, and those whose members are `waiting` because the group cannot be locked";
 }
 
-pub(super) fn families(shard: &Shard, is_serving: bool) -> Vec<Family> {
-    let (usage, (held, waiting)) = (shard.logs.usage(), shard.locks.counts());
+pub(super) fn families(cluster: Cluster, usage: &Statistics, is_serving: bool) -> Vec<Family> {
+    let (held, waiting) = (usage.held_groups, usage.waiting_groups);
     let labelled = |label: &str, value: Value| (vec![label.to_owned()], value);
-    let cluster = crate::backend::upstream::shown::cluster(shard);
     vec![
         INFO.with([(vec![cluster.name, cluster.shard.to_string()], level(1))]),
         NODES.alone(level(cluster.nodes.len())),
         OWNER.alone(level(is_serving.into())),
         READ.alone(usage.read_bytes),
         CACHE.with([
-            labelled("memory", level(usage.memory_bytes)),
-            labelled("disk", level(usage.disk_bytes as usize)),
+            labelled("memory", level(usage.cached_memory_bytes)),
+            labelled("disk", level(usage.cached_disk_bytes as usize)),
         ]),
         GROUPS.with([labelled("held", level(held)), labelled("waiting", level(waiting))]),
     ]

@@ -10,6 +10,9 @@
 //! assert_eq!(config.listeners.len(), 1);
 //! ```
 
+pub(crate) mod deployment;
+pub(crate) mod error;
+
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;

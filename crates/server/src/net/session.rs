@@ -22,13 +22,11 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
 use bytes::Bytes;
 
-use super::logins::{self, Login};
-use super::scram::Exchange;
-use super::{Principal, SaslConfig, SaslMechanism};
-use crate::backend::upstream::relay::{self, Relayed};
-use crate::backend::upstream::{Auth, Context, Relay};
-use crate::broker::Broker;
 use crate::net::connection::Close;
+use crate::security::logins::{self, Login, Users};
+use crate::security::scram::Exchange;
+use crate::security::{Principal, RelayedClient, SaslConfig, SaslMechanism};
+use crate::support::BoxFuture;
 use crate::support::clock::fresh_id;
 
 /// The least time between two re-authentications, as in Kafka.
@@ -48,7 +46,7 @@ pub(crate) struct Session {
     /// What the client said of itself before it logged in. The coordinator hears it afterwards.
     pub(crate) introduction: Option<Caller>,
     /// In upstream mode, the connection to Kafka on which the last login was accepted.
-    pub(crate) relay: Option<Arc<Relay>>,
+    pub(crate) relay: Option<Arc<dyn RelayedClient>>,
 }
 
 enum State {
@@ -74,6 +72,20 @@ pub(crate) enum Step {
     /// The same for a relayed login, with the message to send. The connection ends if Kafka cannot be reached.
     Relay(std::pin::Pin<Box<dyn Future<Output = Result<Relaying, Close>> + Send>>),
     Failure,
+}
+
+/// Relays one message of a login, and returns Kafka's verdict and message.
+pub(crate) type RelayStep =
+    Box<dyn FnOnce(SaslMechanism, Bytes) -> BoxFuture<'static, Result<(Relayed, Bytes), Close>> + Send>;
+
+/// What Kafka made of a message of the mechanism.
+pub(crate) enum Relayed {
+    /// The client has more to say.
+    Challenged(RelayStep),
+    /// With the user's name, and how long Kafka's session lasts.
+    Accepted(String, Option<Duration>, Arc<dyn RelayedClient>),
+    /// With the reason, for the log.
+    Rejected(String),
 }
 
 /// What the client is told of a relayed message.
@@ -222,24 +234,21 @@ impl Session {
         ErrorCode::None
     }
 
-    /// Handles a message of the mechanism.
-    pub(crate) fn step(&mut self, broker: &Arc<Broker>, message: &[u8]) -> Step {
-        let relaying = broker
-            .upstream
-            .as_ref()
-            .filter(|shard| shard.node.config.auth == Auth::Relay);
-        if let Some((shard, mechanism)) = relaying.zip(self.mechanism) {
-            return self.relay_step(
-                Arc::clone(&shard.node),
-                mechanism,
-                Bytes::copy_from_slice(message),
-            );
+    /// Handles a message of the mechanism. `relay` begins a login that Kafka checks instead of the broker.
+    pub(crate) fn step(
+        &mut self,
+        broker: &Arc<impl Users>,
+        relay: Option<RelayStep>,
+        message: &[u8],
+    ) -> Step {
+        if let Some((first, mechanism)) = relay.zip(self.mechanism) {
+            return self.relay_step(first, mechanism, Bytes::copy_from_slice(message));
         }
         let stepped = match std::mem::replace(&mut self.state, State::Handshake) {
             State::Token(SaslMechanism::Plain) => self.check_password(broker, message),
-            State::Token(SaslMechanism::OAuthBearer) => self.check_token(broker, message),
-            State::Token(SaslMechanism::Scram(mechanism)) => self.challenge(broker, mechanism, message),
-            State::Proof(exchange) => self.check_proof(broker, &exchange, message),
+            State::Token(SaslMechanism::OAuthBearer) => self.check_token(&**broker, message),
+            State::Token(SaslMechanism::Scram(mechanism)) => self.challenge(&**broker, mechanism, message),
+            State::Proof(exchange) => self.check_proof(&**broker, &exchange, message),
             _ => Err("no SASL message was expected".to_owned()),
         };
         stepped.unwrap_or_else(|why| {
@@ -248,7 +257,7 @@ impl Session {
         })
     }
 
-    fn relay_step(&mut self, node: Arc<Context>, mechanism: SaslMechanism, message: Bytes) -> Step {
+    fn relay_step(&mut self, first: RelayStep, mechanism: SaslMechanism, message: Bytes) -> Step {
         let (slot, configured) = (Arc::<Mutex<_>>::default(), self.config.session_lifetime);
         let exchange = match std::mem::replace(&mut self.state, State::Relayed(Arc::clone(&slot))) {
             State::Relayed(before) => match before.lock().unwrap_or_else(PoisonError::into_inner).take() {
@@ -258,7 +267,7 @@ impl Session {
             _ => None,
         };
         Step::Relay(Box::pin(async move {
-            let (relayed, message) = relay::log_in(&node, mechanism, exchange, message).await?;
+            let (relayed, message) = exchange.unwrap_or(first)(mechanism, message).await?;
             let told = match &relayed {
                 Relayed::Challenged(_) => Relaying::Challenge(message),
                 Relayed::Accepted(user, lifetime, _) => {
@@ -281,18 +290,18 @@ impl Session {
         }
     }
 
-    fn check_password(&mut self, broker: &Arc<Broker>, message: &[u8]) -> Result<Step, String> {
+    fn check_password(&mut self, broker: &Arc<impl Users>, message: &[u8]) -> Result<Step, String> {
         let plain = Plain::parse(message).map_err(|error| error.to_string())?;
         self.check_same_user(plain.user)?;
         let (user, password) = (plain.user.to_owned(), plain.password.to_owned());
         let broker = Arc::clone(broker);
-        Ok(self.check(async move { logins::check_password(&broker, &user, &password).await }))
+        Ok(self.check(async move { logins::check_password(&*broker, &user, &password).await }))
     }
 
     /// A bad token fails at once, without the extra round of RFC 7628, which some clients take for a success.
-    fn check_token(&mut self, broker: &Broker, message: &[u8]) -> Result<Step, String> {
+    fn check_token(&mut self, broker: &impl Users, message: &[u8]) -> Result<Step, String> {
         let Bearer { acts_as, token } = Bearer::parse(message).map_err(|error| error.to_string())?;
-        let (issuer, token) = (broker.logins.issuers.of(&self.config.oauth), token.to_owned());
+        let (issuer, token) = (broker.logins().issuers.of(&self.config.oauth), token.to_owned());
         let before = self.login.as_ref().map(|(login, _)| login.principal.clone());
         let prefix = self.config.oauth.user_prefix.clone();
         Ok(self.check(async move {
@@ -320,7 +329,7 @@ impl Session {
 
     fn challenge(
         &mut self,
-        broker: &Broker,
+        broker: &impl Users,
         mechanism: ScramMechanism,
         message: &[u8],
     ) -> Result<Step, String> {
@@ -333,7 +342,12 @@ impl Session {
         Ok(Step::Challenge(challenge))
     }
 
-    fn check_proof(&mut self, broker: &Broker, exchange: &Exchange, message: &[u8]) -> Result<Step, String> {
+    fn check_proof(
+        &mut self,
+        broker: &impl Users,
+        exchange: &Exchange,
+        message: &[u8],
+    ) -> Result<Step, String> {
         let last = ClientFinal::parse(message).map_err(|error| error.to_string())?;
         let (user, mechanism) = (&exchange.user, exchange.mechanism);
         let failure = || logins::failure(broker, user, Some(mechanism));

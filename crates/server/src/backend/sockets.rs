@@ -1,0 +1,162 @@
+//! A broker's ports. A shard keeps them through all its roles.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use anabranch_core::limits::RECEIVE_BUFFERS_LARGE_MAX;
+use tokio::task::JoinHandle;
+
+use crate::admin::guard::{Guard, parse_token};
+use crate::admin::model::BrokerInfo;
+use crate::admin::state::Admin;
+use crate::api::dispatch::Dispatch;
+use crate::broker::background::until_drained;
+use crate::metrics::Metrics;
+use crate::net::connection::Shared;
+use crate::net::listener::{self, Bound, Door};
+use crate::security::Tls;
+use crate::security::certificates::{self, Certificates};
+use crate::support::budget::{Budget, RequestBudget};
+use crate::support::durable::Durable;
+use crate::{Config, StartError, http};
+
+pub(super) struct Sockets {
+    pub(super) config: Config,
+    kafka: Vec<(Arc<Bound>, SocketAddr)>,
+    http: Option<(std::net::TcpListener, Guard, Option<Arc<Tls>>)>,
+    pub(super) certificates: Arc<Certificates>,
+    metrics: Arc<Metrics>,
+}
+
+impl Sockets {
+    /// Binds the Kafka ports, runs `open`, and binds the HTTP port: a health check must not hang during a long recovery.
+    pub(super) async fn bind<T>(
+        config: Config,
+        metrics: Arc<Metrics>,
+        open: impl Future<Output = Result<T, StartError>>,
+    ) -> Result<(Self, T), StartError> {
+        let mut certificates = Certificates::default();
+        let kafka = listener::bind_all(&config, &mut certificates).await?;
+        let opened = open.await?;
+        let sockets = Self {
+            http: bind_http(&config, &mut certificates).await?,
+            kafka,
+            certificates: Arc::new(certificates),
+            metrics,
+            config,
+        };
+        Ok((sockets, opened))
+    }
+
+    pub(super) fn addresses(&self) -> impl Iterator<Item = SocketAddr> {
+        self.kafka.iter().map(|(_, address)| *address)
+    }
+
+    pub(super) fn http_address(&self) -> Option<SocketAddr> {
+        self.http.as_ref()?.0.local_addr().ok()
+    }
+
+    /// Returns what the connections of a new broker share.
+    pub(super) fn shared(&self, durable: Durable) -> Shared {
+        let limits = self.config.limits.clone();
+        Shared {
+            requests: RequestBudget::new(limits.request_budget_bytes),
+            login_tokens: Budget::new(anabranch_core::limits::LOGIN_TOKENS_BUDGET_BYTES),
+            read_ahead: Budget::new(
+                limits
+                    .receive_buffer_bytes_max
+                    .saturating_mul(RECEIVE_BUFFERS_LARGE_MAX),
+            ),
+            durable,
+            shutdown: Arc::default(),
+            metrics: Arc::clone(&self.metrics),
+            limits,
+        }
+    }
+
+    /// Starts the tasks that accept connections and reload certificates.
+    pub(super) fn serve(
+        &self,
+        dispatch: Dispatch,
+        door: &Arc<Door>,
+        info: BrokerInfo,
+    ) -> Vec<JoinHandle<()>> {
+        let dispatch = Arc::new(dispatch);
+        let broker = &dispatch.broker;
+        broker.discovery.set_http(&self.config, self.http_address());
+        let reloads = certificates::watch(Arc::clone(&self.certificates));
+        let mut tasks = vec![until_drained(broker, reloads)];
+        let accept = |bound| listener::spawn(Arc::clone(bound), Arc::clone(&dispatch), Arc::clone(door));
+        tasks.extend(self.kafka.iter().map(|(bound, _)| accept(bound)));
+        if let Some((socket, guard, tls)) = &self.http {
+            let admin = Admin::new(Arc::new(Arc::downgrade(broker).into()), guard.clone(), info);
+            match socket.try_clone().and_then(tokio::net::TcpListener::from_std) {
+                Ok(socket) => tasks.push(http::spawn(
+                    socket,
+                    Arc::clone(&broker.shared),
+                    admin,
+                    tls.clone(),
+                )),
+                Err(error) => tracing::error!(%error, "nothing is served over HTTP"),
+            }
+        }
+        tasks
+    }
+}
+
+/// Binds the HTTP port, if that is wanted and, where it is only the default, possible.
+async fn bind_http(
+    config: &Config,
+    certificates: &mut Certificates,
+) -> Result<Option<(std::net::TcpListener, Guard, Option<Arc<Tls>>)>, StartError> {
+    let Some(bind) = &config.http else {
+        return Ok(None);
+    };
+    let guard = guard(config)?;
+    let tls = config.security.http_tls.as_ref().map(Tls::load).transpose();
+    let tls = tls
+        .map_err(|why| StartError::Security(format!("no TLS on {bind}: {why}")))?
+        .map(Arc::new);
+    let bound = tokio::net::TcpListener::bind(bind).await;
+    match bound.and_then(|socket| Ok((socket.local_addr()?, socket.into_std()?))) {
+        Ok((address, socket)) => {
+            tls.iter()
+                .for_each(|tls| certificates.add(address, Arc::clone(tls)));
+            Ok(Some((socket, guard, tls)))
+        }
+        Err(error) if error.kind() == std::io::ErrorKind::AddrInUse && !config.http_required => {
+            tracing::warn!(
+                "{bind} is in use, so nothing is served over HTTP; `http` names another address, or none"
+            );
+            Ok(None)
+        }
+        Err(error) => Err(StartError::Listen {
+            address: bind.clone(),
+            error,
+        }),
+    }
+}
+
+/// Who may ask and order over HTTP, with the token from its file.
+fn guard(config: &Config) -> Result<Guard, StartError> {
+    let read = |path: &PathBuf| {
+        let text = std::fs::read_to_string(path).map_err(|error| error.to_string());
+        text.and_then(|text| parse_token(&text))
+            .map_err(|why| StartError::Token {
+                path: path.clone(),
+                why,
+            })
+    };
+    Ok(Guard {
+        hosts: config.admin_hosts.clone(),
+        has_acls: config.security.authorizer.is_some(),
+        needs_login: (0..config.listeners.len()).all(|index| {
+            let security = config.security.listeners.get(&index);
+            security.is_some_and(crate::security::ListenerSecurity::needs_login)
+        }),
+        opens_metrics: config.security.opens_metrics,
+        has_tls: config.security.http_tls.is_some(),
+        token: config.admin_token_file.as_ref().map(read).transpose()?,
+    })
+}

@@ -1,0 +1,154 @@
+//! A shard as the back end of its broker.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use anabranch_core::Refused;
+use anabranch_core::ids::{LogId, Lsn, Offset};
+use anabranch_engine::fetch::{Fetch, Look, Reads, Source};
+use anabranch_engine::produce::Appended;
+use anabranch_engine::records::Records;
+use anabranch_engine::rights::Denied;
+use anabranch_store::{ReadError, Space};
+use anabranch_upstream::logs::unmark;
+use anabranch_wire::ErrorCode;
+use anabranch_wire::api::ApiKey;
+use anabranch_wire::msg::ApiVersionsResponse;
+use axum::extract::Request;
+use axum::response::Response;
+use bytes::Bytes;
+use tokio::time::{Instant, timeout};
+
+use super::skip::HeldGroup;
+use super::{Auth, RESERVED_PREFIX, Relay, Shard, api, fetch, http, relay, shown};
+use crate::broker::Broker;
+use crate::broker::backend::{Backend, Hold, Identity, KafkaOffsets, Later, Statistics, TimeLookup};
+use crate::broker::cluster::Cluster;
+use crate::net::connection::Close;
+use crate::net::session::RelayStep;
+use crate::security::RelayedClient;
+use crate::support::durable::Failed;
+
+/// How long a scrape in upstream mode waits until what it saw is stored in Kafka.
+const KAFKA_WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(3);
+
+/// The error of what a node only forwards for Kafka clients, so that Kafka's ACLs apply.
+const ONLY_FORWARDED: &str = "not available in upstream mode; use a Kafka client";
+
+impl Backend for Shard {
+    fn identity(&self) -> Identity {
+        let cluster_id = format!("{}-{}", self.node.upstream_cluster_id, self.placeholder_name());
+        Identity {
+            instance: cluster_id.clone().into(),
+            cluster_id,
+            hidden_prefix: Some(RESERVED_PREFIX),
+        }
+    }
+
+    fn records(&self) -> Box<dyn Records + '_> {
+        Box::new(self.logs.waiting())
+    }
+
+    fn read(&self, fetch: &Fetch, look: &Look, _: Source) -> Option<(Reads, bool)> {
+        Some(fetch.read_cached(&self.logs.in_memory(), &self.host.scans, look))
+    }
+
+    fn find_by_time(&self, log: LogId, _: Option<i64>, _: Range<Offset>) -> TimeLookup {
+        let (file, source) = (format!("log {log}").into(), std::io::Error::other(ONLY_FORWARDED));
+        Err(ReadError::Io { file, source })
+    }
+
+    fn produce(&self, _: &str, _: i32, _: Bytes) -> Later<'_, Appended, Refused> {
+        Box::pin(async { Err(Refused::new(ErrorCode::InvalidRequest, ONLY_FORWARDED)) })
+    }
+
+    fn confirm_scrape(&self, after: Lsn) -> Later<'_, bool, Failed> {
+        // A node that waits for Kafka must not look dead.
+        let durable = timeout(KAFKA_WAIT_MAX, self.host.shared.durable.reached(after));
+        Box::pin(async { Ok(self.is_owner && matches!(durable.await, Ok(Ok(())))) })
+    }
+
+    fn space(&self) -> Option<Space> {
+        None
+    }
+
+    fn statistics(&self) -> Statistics {
+        let (usage, (held_groups, waiting_groups)) = (self.logs.usage(), self.locks.counts());
+        Statistics {
+            read_bytes: usage.read_bytes,
+            cached_memory_bytes: usage.memory_bytes,
+            cached_disk_bytes: usage.disk_bytes,
+            held_groups,
+            waiting_groups,
+            ..Statistics::default()
+        }
+    }
+
+    fn prepare_fetch<'a>(
+        &'a self,
+        broker: &'a Broker,
+        fetch: &'a Fetch,
+        client: Option<&'a Arc<dyn RelayedClient>>,
+        prepared_at: &mut Option<u64>,
+    ) -> Option<Later<'a, Option<Denied>, Close>> {
+        // At first, and again after Kafka has lost records.
+        let truncations = self.logs.truncations();
+        let is_due = prepared_at.replace(truncations) != Some(truncations);
+        is_due.then(|| Box::pin(fetch::prepare(broker, fetch, client.map(Relay::of))) as _)
+    }
+
+    fn follow(&self, fetch: &Fetch, look: &Look, until: Instant) {
+        self.logs.follow(fetch.logs_at_end(look), until);
+    }
+
+    fn take_aborted(&self, batches: &mut [Bytes]) -> Option<Vec<(i64, Offset)>> {
+        Some(unmark(batches))
+    }
+
+    fn restrict_apis(&self, response: &mut ApiVersionsResponse) {
+        response.api_keys.retain_mut(|api| {
+            let newest = ApiKey::from_i16(api.api_key).and_then(|key| api::newest_version(self, key));
+            api.max_version = api.max_version.min(newest.unwrap_or_default());
+            newest.is_some()
+        });
+        // Producers then use the first protocol of transactions, which every Kafka has.
+        response
+            .supported_features
+            .retain(|feature| feature.name != "transaction.version");
+        response
+            .finalized_features
+            .retain(|feature| feature.name != "transaction.version");
+    }
+
+    fn reject_http(&self, request: &Request) -> Option<Response> {
+        http::reject(self, request)
+    }
+
+    fn relay_login(&self) -> Option<RelayStep> {
+        (self.node.config.auth == Auth::Relay).then(|| relay::step(Arc::clone(&self.node), None))
+    }
+
+    fn cluster(&self) -> Option<Cluster> {
+        Some(shown::cluster(self))
+    }
+
+    fn stored_offsets<'a>(&'a self, broker: &'a Broker, group: &'a str) -> Later<'a, KafkaOffsets> {
+        Box::pin(shown::kafka_offsets(broker, group))
+    }
+
+    fn hold_group<'a>(
+        &'a self,
+        broker: &'a Arc<Broker>,
+        group: &'a str,
+        topic: &'a str,
+        partition: i32,
+    ) -> Later<'a, Option<Hold<'a>>> {
+        Box::pin(async move {
+            let held = HeldGroup::take(broker, group, topic, partition).await?;
+            Ok(held.map(|mut held| Hold {
+                committed: held.committed.take(),
+                _guard: Box::new(held),
+            }))
+        })
+    }
+}

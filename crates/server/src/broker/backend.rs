@@ -1,0 +1,163 @@
+//! The seam between the broker and its back end. It is a trait, so that the back ends import the broker and its handlers,
+//! and none of those imports a back end. Kafka requests are routed by the function that a back end gives to `Dispatch`.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use anabranch_core::Refused;
+use anabranch_core::cursor::Plain;
+use anabranch_core::ids::{LogId, Lsn, Offset, TopicId};
+use anabranch_engine::compaction::Work;
+use anabranch_engine::fetch::{Fetch, Look, Reads, Source};
+use anabranch_engine::produce::Appended;
+use anabranch_engine::records::Records;
+use anabranch_engine::rights::Denied;
+use anabranch_store::{CleanUsage, Space, Usage};
+use anabranch_wire::msg::ApiVersionsResponse;
+use axum::extract::Request;
+use axum::response::Response;
+use bytes::Bytes;
+use tokio::time::Instant;
+
+use super::Broker;
+use super::cluster::Cluster;
+use crate::net::connection::Close;
+use crate::net::session::RelayStep;
+use crate::security::RelayedClient;
+use crate::support::BoxFuture;
+use crate::support::durable::Failed;
+
+/// The result of a call that may wait for the disk or for Kafka.
+pub(crate) type Later<'a, T, E = String> = BoxFuture<'a, Result<T, E>>;
+
+/// The offset and the timestamp of a record, if there is one.
+pub(crate) type TimeLookup = Result<Option<(Offset, i64)>, anabranch_store::ReadError>;
+
+/// Committed offsets in Kafka, by partition.
+pub(crate) type KafkaOffsets = BTreeMap<(TopicId, i32), Offset>;
+
+/// Keeps a broker's records and state. The methods with a default concern another cluster that has a say.
+pub(crate) trait Backend: std::any::Any + Send + Sync {
+    /// Returns the names that are fixed at the start.
+    fn identity(&self) -> Identity;
+
+    /// Returns the records. Reading them may block.
+    fn records(&self) -> Box<dyn Records + '_>;
+
+    /// Reads for a Fetch, and returns whether batches are still being loaded. `None`: read again from [`Source::Disk`].
+    fn read(&self, fetch: &Fetch, look: &Look, source: Source) -> Option<(Reads, bool)>;
+
+    /// Finds the first record at or after a time; without a time, the first with the largest timestamp. May block.
+    fn find_by_time(&self, log: LogId, time_ms: Option<i64>, offsets: Range<Offset>) -> TimeLookup;
+
+    /// Checks and appends a batch for the HTTP API. The caller waits until it is durable.
+    fn produce<'a>(&'a self, topic: &'a str, partition: i32, batch: Bytes) -> Later<'a, Appended, Refused>;
+
+    /// Waits until a scrape may show the state up to an entry. Returns `false` if the scrape must leave the state out.
+    fn confirm_scrape(&self, after: Lsn) -> Later<'_, bool, Failed>;
+
+    /// Returns the space for records, without waiting for the disk; `None` if it is not known.
+    fn space(&self) -> Option<Space>;
+
+    /// Returns the figures of the back end's own metrics.
+    fn statistics(&self) -> Statistics;
+
+    /// Returns the work that must precede the next step of a Fetch, which yields the partitions that get an error.
+    /// The caller keeps `prepared_at` between the steps; it starts as `None`.
+    fn prepare_fetch<'a>(
+        &'a self,
+        _broker: &'a Broker,
+        _fetch: &'a Fetch,
+        _client: Option<&'a Arc<dyn RelayedClient>>,
+        _prepared_at: &mut Option<u64>,
+    ) -> Option<Later<'a, Option<Denied>, Close>> {
+        None
+    }
+
+    /// Watches the logs at whose end a Fetch waits.
+    fn follow(&self, _fetch: &Fetch, _look: &Look, _until: Instant) {}
+
+    /// Removes the marks of aborted batches, and returns their transactions. `None`: the engine knows them.
+    fn take_aborted(&self, _batches: &mut [Bytes]) -> Option<Vec<(i64, Offset)>> {
+        None
+    }
+
+    /// Removes the APIs, versions and features that are not served.
+    fn restrict_apis(&self, _response: &mut ApiVersionsResponse) {}
+
+    /// Returns the rejection of an HTTP request that is not served.
+    fn reject_http(&self, _request: &Request) -> Option<Response> {
+        None
+    }
+
+    /// Returns the first step of a SASL login; `None` if the broker's own users decide.
+    fn relay_login(&self) -> Option<RelayStep> {
+        None
+    }
+
+    /// Describes the nodes and shards; `None` for a single broker.
+    fn cluster(&self) -> Option<Cluster> {
+        None
+    }
+
+    /// Returns the committed offsets of a group that the engine does not have.
+    fn stored_offsets<'a>(&'a self, _broker: &'a Broker, _group: &'a str) -> Later<'a, KafkaOffsets> {
+        Box::pin(async { Ok(KafkaOffsets::new()) })
+    }
+
+    /// Keeps other coordinators off a group while an operator changes its position in a partition.
+    fn hold_group<'a>(
+        &'a self,
+        _broker: &'a Arc<Broker>,
+        _group: &'a str,
+        _topic: &'a str,
+        _partition: i32,
+    ) -> Later<'a, Option<Hold<'a>>> {
+        Box::pin(async { Ok(None) })
+    }
+}
+
+/// The names that a back end gives its broker.
+pub(crate) struct Identity {
+    pub(crate) cluster_id: String,
+    /// The source of the instance id in [`crate::discovery`].
+    pub(crate) instance: Vec<u8>,
+    /// No ACL opens a topic or group whose name begins with this.
+    pub(crate) hidden_prefix: Option<&'static str>,
+}
+
+/// A group that stays held until this is dropped.
+pub(crate) struct Hold<'a> {
+    /// The partition's committed offset outside the engine.
+    pub(crate) committed: Option<Plain>,
+    pub(crate) _guard: Box<dyn Send + 'a>,
+}
+
+/// What a back end holds and has done on this node.
+#[derive(Default)]
+pub(crate) struct Statistics {
+    pub(crate) segments: Usage,
+    pub(crate) clean_files: CleanUsage,
+    pub(crate) cleaner: Totals,
+    /// Bytes read from Kafka, and those cached in each tier.
+    pub(crate) read_bytes: u64,
+    pub(crate) cached_memory_bytes: usize,
+    pub(crate) cached_disk_bytes: u64,
+    /// Groups that are locked in Kafka, and those that wait for their lock.
+    pub(crate) held_groups: usize,
+    pub(crate) waiting_groups: usize,
+}
+
+/// What the cleaner has done since the start.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Totals {
+    pub(crate) passes: u64,
+    pub(crate) full_maps: u64,
+    pub(crate) failures: u64,
+    pub(crate) work: Work,
+    /// The logs whose last pass failed.
+    pub(crate) failing: Vec<LogId>,
+    /// The logs that are due, and since when no pass has taken all that was cleanable in them.
+    pub(crate) due_since: BTreeMap<LogId, Instant>,
+}

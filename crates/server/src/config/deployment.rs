@@ -1,0 +1,71 @@
+//! The settings of upstream mode.
+
+use std::path::PathBuf;
+
+use anabranch_client::Address;
+
+/// What the names of the state topics and of the nodes' groups begin with.
+pub(crate) const RESERVED_PREFIX: &str = "_anabranch.";
+
+/// Who decides what a client may do.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Auth {
+    /// Kafka: a client's SASL login is relayed to it.
+    #[default]
+    Relay,
+    /// This deployment's own users and ACLs, within the rights of the service account.
+    Service,
+}
+
+/// The Kafka cluster behind a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UpstreamConfig {
+    /// Its bootstrap servers. Without any, the broker uses its embedded log.
+    pub bootstrap: Vec<Address>,
+    /// Nodes with one name form one deployment.
+    pub name: String,
+    /// The client properties of the service account.
+    pub properties: Option<PathBuf>,
+    /// Who decides what a client may do.
+    pub auth: Auth,
+    /// How many shards there are.
+    pub shards: u16,
+    /// Memory for upstream's batches, over all shards, in bytes.
+    pub cache_bytes: usize,
+    /// Disk space for those of split partitions, over all shards, in bytes.
+    pub disk_bytes: u64,
+    /// Bytes that a shard reads from Kafka per second at most; 0 is no limit.
+    pub bytes_per_second: u64,
+}
+
+impl Default for UpstreamConfig {
+    fn default() -> Self {
+        Self {
+            bootstrap: Vec::new(),
+            name: "default".to_owned(),
+            properties: None,
+            auth: Auth::Relay,
+            shards: 1,
+            cache_bytes: 1 << 30,
+            disk_bytes: 8 << 30,
+            bytes_per_second: 0,
+        }
+    }
+}
+
+impl UpstreamConfig {
+    /// Returns whether a cluster is named.
+    pub fn is_on(&self) -> bool {
+        !self.bootstrap.is_empty()
+    }
+
+    /// Returns the name of the topic that has the deployment's state.
+    pub fn state_topic(&self) -> String {
+        format!("{RESERVED_PREFIX}{}.state", self.name)
+    }
+
+    /// Returns the id of the nodes' group.
+    pub fn nodes_group(&self) -> String {
+        format!("{RESERVED_PREFIX}{}.nodes", self.name)
+    }
+}
