@@ -1,6 +1,8 @@
 //! House rules as a check: what a lint cannot see.
 
+mod backends;
 mod layers;
+mod server_parts;
 
 use crate::claims;
 use crate::step::root;
@@ -39,6 +41,8 @@ pub(crate) fn run() -> Result<()> {
         };
         check(file, &text, &mut faults);
         faults.extend(layers::faults(file, &text));
+        faults.extend(backends::faults(file, &text));
+        faults.extend(server_parts::faults(file, &text));
         if file.starts_with("crates/") {
             claims.extend(claims::tests_in(&text));
         }
