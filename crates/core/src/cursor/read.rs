@@ -264,6 +264,18 @@ impl Step<'_> {
         }
     }
 
+    /// After a restart: closes the finished slices of chains that need no recall, as [`Self::recall`] does for the
+    /// others. An earlier restart may have left them open.
+    pub(crate) fn settle_recovered(&mut self) {
+        let chains = self.divided().into_iter().flat_map(Divided::chains);
+        let known = chains.filter(|(name, chain)| {
+            chain.state == ChainState::Held && chain.slices.len() > 1 && !self.live.is_blind(*name)
+        });
+        for name in Vec::from_iter(known.map(|(name, _)| name)) {
+            self.settle(name);
+        }
+    }
+
     /// After a restart: all records of the slice in the range of `wanted`, in order. When every range of a chain was
     /// given, it settles and may move again.
     pub fn recall(&mut self, wanted: &Recall, records: &[Record]) -> Result<(), Refusal> {

@@ -31,6 +31,9 @@ impl Ownership {
         }
         for (group, tp) in splits {
             self.free_unowned_chains(&mut model.edit(step, &group), tp);
+            self.edit_cursor(&mut model.edit(step, &group), tp, |edit| {
+                edit.settle_recovered();
+            });
         }
         for change in retire_unused_ids(model, step.now.wall_ms) {
             model.record(step, change);

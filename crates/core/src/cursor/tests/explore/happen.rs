@@ -312,6 +312,9 @@ impl Scene {
         if let Cursor::Divided(divided) = &self.cursor {
             self.live.recover(divided, end, 0);
         }
+        self.step(setting, |step| {
+            step.settle_recovered();
+        });
         for client in &mut self.clients {
             client.fetches.clear();
         }

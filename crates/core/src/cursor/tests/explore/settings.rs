@@ -64,6 +64,10 @@ pub(super) fn small() -> Vec<Named> {
             }),
         ),
         ("takeover, revoke, 1 record", taken_over_and_revoked()),
+        (
+            "2 takeovers, 1 record",
+            with(|s| (s.log, s.slots, s.budget.takeovers) = (&[0], 1, 2)).revoking(),
+        ),
         ("revoke, 2 records", revoking(|s| s.log = &[0, 1])),
         (
             "revoke, ids are used again, 1 record",
@@ -111,7 +115,21 @@ pub(super) fn taken_over_and_revoked() -> Setting {
 
 fn takeovers() -> Vec<Named> {
     let growing = |s: &mut Setting| (s.later, s.budget.takeovers) = (1, 1);
+    let revoked = |change: fn(&mut Setting)| {
+        revoking(|s| {
+            (s.log, s.slots) = (&[0, 0], 1);
+            growing(s);
+            change(s);
+        })
+    };
     vec![
+        ("takeover, revoke, twice", revoked(|s| s.budget.takeovers = 2)),
+        ("takeover, revoke, restart", revoked(|s| s.budget.restarts = 1)),
+        ("takeover, revoke, seek", revoked(|s| s.budget.seeks = 1)),
+        (
+            "takeover, revoke, expulsion",
+            revoked(|s| s.budget.expulsions = 1),
+        ),
         ("takeover", with(growing)),
         ("takeover, 1 record", taken_over(|s| s.log = &[0])),
         (
