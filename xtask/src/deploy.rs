@@ -36,7 +36,7 @@ pub(crate) fn compile() -> Result<()> {
 }
 
 /// The service: systemd understands all of it, and finds it closed.
-fn unit(binary: &str) -> Result<()> {
+pub(crate) fn unit(binary: &str) -> Result<()> {
     let source = root().join("deploy/systemd/anabranch.service");
     let text = fs::read_to_string(&source)?;
     // The program has to be where the service says; here that is where it was built.

@@ -7,9 +7,8 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-/// Checks in all pages what they show of files, every link within the repository, and every path that ARCHITECTURE.md names;
-/// then builds the API documents with warnings as errors.
-fn run_checks() -> Result<usize> {
+/// Checks in all pages what they show of files, every link within the repository, and every path that ARCHITECTURE.md names.
+pub(crate) fn check_pages() -> Result<usize> {
     let pages = pages()?;
     let mut broken = links::broken(&pages, |path| root().join(path).exists());
     for (file, text) in &pages {
@@ -25,6 +24,11 @@ fn run_checks() -> Result<usize> {
     if !broken.is_empty() {
         bail!("{}", broken.join("\n  "));
     }
+    Ok(pages.len())
+}
+
+/// Builds the API documents with warnings as errors.
+pub(crate) fn rustdoc() -> Result<()> {
     let status = Command::new("cargo")
         .args([
             "doc",
@@ -42,7 +46,7 @@ fn run_checks() -> Result<usize> {
     if !status.success() {
         bail!("cargo doc ended with {status}");
     }
-    Ok(pages.len())
+    Ok(())
 }
 
 /// All pages of the repository: path from its root, and text.
@@ -96,7 +100,9 @@ pub(crate) fn run(args: &[String]) -> Result<String> {
             }
         }
     }
-    Ok(format!("{} documents", run_checks()?))
+    let count = check_pages()?;
+    rustdoc()?;
+    Ok(format!("{count} documents"))
 }
 
 /// Every path in backquotes below `crates/`, `docs/`, `compat/`, `console/`, `bench/`, `fuzz/`, `xtask/` or `crash/` must exist.

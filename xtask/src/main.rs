@@ -25,9 +25,9 @@ use std::process::ExitCode;
 const USAGE: &str = "\
 usage: cargo xtask COMMAND [ARGS]
 
-  test     everything: format, lints, tidy, tests, documents, what is deployed, fuzz corpus,
+  test     format, lints, tidy, tests, documents, alerts, the service unit, fuzz corpus,
            simulator, crash cycles, the console in a browser, real clients; installs what they need
-             --full               also the whole client matrix and the long runs
+             --full               also the whole client matrix, the chart, rustdoc, fuzzing and the long runs
              --only STEP[,STEP]   just these steps          --skip STEP[,STEP]   all but these
              --list               names of the steps
   compat   real clients against the real binary            (ARGS go to compat/run.py; try --help)

@@ -11,7 +11,7 @@ use anyhow::{Context, Result, bail, ensure};
 use crate::step::{command, root, say};
 
 /// What the page begins with: the main job, and all tests.
-const FIRST: [&str; 2] = ["cargo run --release -- demo", "cargo xtask test"];
+const FIRST: [&str; 2] = ["cargo run --profile quick -- demo", "cargo xtask test"];
 
 /// The broker's address in the page; here it gets a port that is free.
 const ADDRESS: &str = "127.0.0.1:9092";

@@ -112,7 +112,7 @@ mod tests {
     fn the_default_run_has_every_kind_of_check_and_the_full_run_has_all_steps() {
         let default = chosen("").unwrap();
         for name in
-            "fmt tidy clippy unit docs build readme alerts deploy fuzz sim crash console compat".split(' ')
+            "fmt tidy clippy unit docs build readme alerts systemd sim crash console compat".split(' ')
         {
             assert!(default.contains(&name), "{name}");
         }

@@ -118,10 +118,12 @@ pub(super) const STEPS: &[Step] = &[
         .tools(LINTERS),
     step("deploy-build", Background, |_| deploy::compile())
         .after(&["clients"])
-        .tools(&[GO]),
+        .tools(&[GO])
+        .full_only(),
     step("fuzz-build", Background, |_| fuzz::build())
         .after(&["build"])
-        .tools(&[CXX]),
+        .tools(&[CXX])
+        .full_only(),
     step("unit-build", Compute, |_| {
         cargo("test --workspace --locked --no-run")
     })
@@ -132,9 +134,11 @@ pub(super) const STEPS: &[Step] = &[
     })
     .after(&["build", "unit-build"])
     .tools(&[MAKE, CXX]),
-    step("docs", Compute, |_| docs::run(&["--check".into()]).map(drop))
+    step("docs", Compute, |_| docs::check_pages().map(drop)).tools(&[GIT]),
+    step("rustdoc", Compute, |_| docs::rustdoc())
         .after(&["build", "unit-build", "clippy"])
-        .tools(&[GIT, MAKE, CXX]),
+        .tools(&[MAKE, CXX])
+        .full_only(),
     step("alerts", Compute, |_| deploy::alerts()).tools(&[PROMETHEUS]),
     step("compat", Timed, |depth| {
         tasks::run_compat(depth.build(), depth.pick(&["--sample"], &[]))
@@ -157,15 +161,23 @@ pub(super) const STEPS: &[Step] = &[
         .needs(&["build"])
         .tools(&[NODE, CHROMIUM]),
     step("crash", Timed, |depth| {
-        tasks::run_crash(depth.build(), &["--cycles", depth.pick("100", "1000")])
+        tasks::run_crash(depth.build(), &["--cycles", depth.pick("30", "1000")])
     })
     .needs(&["build"]),
+    step("systemd", Compute, |depth| {
+        deploy::unit(&depth.build().path("anabranch"))
+    })
+    .needs(&["build"])
+    .tools(&[SYSTEMD]),
     step("deploy", Timed, |depth| {
         deploy::check(&depth.build().path("anabranch"))
     })
     .needs(&["build", "deploy-build"])
-    .tools(&[SYSTEMD, PROMETHEUS]),
-    step("fuzz", Timed, |depth| fuzz::run(depth.pick(15, 60))).needs(&["fuzz-build"]),
+    .tools(&[SYSTEMD, PROMETHEUS])
+    .full_only(),
+    step("fuzz", Timed, |depth| fuzz::run(depth.pick(15, 60)))
+        .needs(&["fuzz-build"])
+        .full_only(),
     // These tests keep every core busy for minutes, which the clients' deadlines should not have to bear. Cargo
     // unlocks its directory before it runs them, so Clippy and rustdoc can use the time in which they wait.
     step("unit", Timed, |_| cargo("test --workspace --locked --quiet"))
@@ -215,7 +227,7 @@ pub(super) const STEPS: &[Step] = &[
     .after(&["unit"])
     .full_only(),
     step("release", Background, |_| {
-        cargo("run --locked --release -- version")
+        cargo("run --locked --profile quick -- version")
     })
     .after(&["build"])
     .tools(&[MAKE, CXX])
