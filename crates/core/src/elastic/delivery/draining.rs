@@ -1,8 +1,11 @@
 //! Members whose commits have to catch up before they revoke a partition.
 //!
-//! Java's cooperative consumer commits when it rejoins, goes on polling, and then revokes without another commit. What it
-//! has polled in between would be delivered again. So such a member gets no more records of a partition that it has to
-//! yield, and is told to rejoin when it has committed those that it has, or after a bounded time.
+//! What a member has processed and not committed when it revokes is delivered again. So it gets no more records of a
+//! partition that it has to yield, and is asked to revoke when it has committed those that it has, or after a bounded time.
+//!
+//! The wait costs a commit interval, so it is for members that commit more often than every [`SLOW_STILL_MS_MIN`].
+//! Java's cooperative consumer gets it at any interval: it commits when it rejoins, goes on polling, and then revokes
+//! without another commit.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +15,10 @@ use crate::elastic::clients::Family;
 use crate::elastic::{Elastic, Snapshot};
 use crate::group::Caller;
 use crate::group::model::{GroupView, Model, TopicPartition};
-use crate::group::state::Sharing;
-use crate::limits::{COMMIT_INTERVAL_ASSUMED_MS, HANDED_OUT_AHEAD_MS, LOOKALIKE_WAIT_MS_MAX};
+use crate::group::state::{Member, Sharing};
+use crate::limits::{
+    COMMIT_INTERVAL_ASSUMED_MS, HANDED_OUT_AHEAD_MS, LOOKALIKE_WAIT_MS_MAX, SLOW_STILL_MS_MIN,
+};
 
 /// The members that are waited for, by group and member id.
 #[derive(Debug, Default)]
@@ -41,6 +46,10 @@ fn yields(group: GroupView<'_>) -> impl Iterator<Item = (TopicPartition, &str)> 
     })
 }
 
+fn polls_after_last_commit(member: &Member) -> bool {
+    member.is_cooperative() && member.habits().family == Family::JavaClassic
+}
+
 impl Draining {
     pub(super) fn review(&mut self, group: GroupView<'_>, now_ms: u64, activities: &Activities) {
         let before = self.groups.remove(group.id).unwrap_or_default();
@@ -50,19 +59,19 @@ impl Draining {
         }
         for state in yields(group).filter_map(|(_, id)| group.member(id)) {
             let (member, epoch) = (&state.member, state.current.epoch);
-            if !member.is_cooperative() || member.habits().family != Family::JavaClassic {
+            let activity = activities.get(group.id, &member.member_id);
+            let measured_ms = activity.and_then(|activity| activity.commits.interval_ms);
+            let interval_ms = measured_ms.unwrap_or(u64::MAX).min(COMMIT_INTERVAL_ASSUMED_MS);
+            if interval_ms >= SLOW_STILL_MS_MIN && !polls_after_last_commit(member) {
                 continue;
             }
-            let measured_ms = activities
-                .get(group.id, &member.member_id)
-                .and_then(|activity| activity.commits.interval_ms);
-            let interval_ms = measured_ms.unwrap_or(u64::MAX).min(COMMIT_INTERVAL_ASSUMED_MS);
+            // The work of a full flow control window, and one more commit.
+            let wait_ms = (interval_ms * 5 / 2 + HANDED_OUT_AHEAD_MS).max(COMMIT_INTERVAL_ASSUMED_MS);
             let running = before.get(&member.member_id).filter(|wait| wait.epoch == epoch);
             let wait = running.copied().unwrap_or(Wait {
                 epoch,
                 since_ms: now_ms,
-                // The work of a full flow control window, and one more commit.
-                until_ms: now_ms.saturating_add(interval_ms * 5 / 2 + HANDED_OUT_AHEAD_MS),
+                until_ms: now_ms.saturating_add(wait_ms),
             });
             self.groups
                 .entry(group.id.to_owned())
@@ -119,24 +128,34 @@ impl Elastic {
         let wait = waits
             .and_then(|waits| waits.get(member_id))
             .filter(|wait| now_ms < wait.until_ms);
-        let Some(state) = wait
-            .and(group.member(member_id))
-            .filter(|state| state.current.revoking.is_empty())
+        let Some((wait, state)) = wait
+            .zip(group.member(member_id))
+            .filter(|(_, state)| state.current.revoking.is_empty())
         else {
             return false;
         };
-        let positions = self.ownership.positions(group);
+        // librdkafka may have fetched a whole backlog, which no wait would cover.
+        let activity = self.delivery.activities.get(group.id, member_id);
+        let rate = activity.and_then(|activity| activity.rate).unwrap_or(0);
+        let records_max = match polls_after_last_commit(&state.member) {
+            true => u64::MAX,
+            false => rate.saturating_mul(wait.until_ms - wait.since_ms) / 1_000,
+        };
         let mut own = yields(group).filter(|(_, id)| *id == member_id);
-        own.any(|(tp, _)| {
-            if group.is_split(tp) {
-                return group
-                    .held_chain(tp, member_id)
-                    .is_some_and(|(name, _)| positions.uncommitted(tp, name) > 0);
-            }
-            let signs = self
-                .steering
-                .signs(group, &self.ownership, &state.member, tp, now_ms);
-            signs.waits_at.is_none() || positions.lowest(tp) < signs.waits_at
-        })
+        own.any(|(tp, _)| (1..=records_max).contains(&self.uncommitted(group, &state.member, tp, now_ms)))
+    }
+
+    /// Returns how many uncommitted records of a partition a member has at least, or `u64::MAX` if nothing is known.
+    fn uncommitted(&self, group: GroupView<'_>, member: &Member, tp: TopicPartition, now_ms: u64) -> u64 {
+        let positions = self.ownership.positions(group);
+        if group.is_split(tp) {
+            let chain = group.held_chain(tp, &member.member_id);
+            return chain.map_or(0, |(name, _)| positions.uncommitted(tp, name));
+        }
+        let signs = self.steering.signs(group, &self.ownership, member, tp, now_ms);
+        let Some((at, committed)) = signs.fetches_at.zip(positions.lowest(tp)) else {
+            return u64::MAX;
+        };
+        u64::try_from(at.saturating_sub(committed)).unwrap_or(0) + u64::from(signs.waits_at.is_none())
     }
 }
