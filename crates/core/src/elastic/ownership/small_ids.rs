@@ -9,10 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Ownership, largest_usable_id};
 use crate::cursor::{Divided, IdUse, SliceId, SliceIdsChange};
-use crate::elastic::Handover;
 use crate::elastic::clients::Clients;
 use crate::elastic::inference::Inference;
 use crate::elastic::partition_map::PartitionMap;
+use crate::elastic::{Handover, Mode};
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::group::{GroupChange, Topics};
 use crate::limits::{LOOKALIKE_WAIT_MS_MAX, SLICE_ID_QUARANTINE_MS, SMALL_SLICE_IDS_RESERVED};
@@ -39,7 +39,8 @@ struct Uses {
 /// What the free slice ids of a partition allow.
 pub(in crate::elastic) struct IdSupply {
     pub(in crate::elastic) left: u32,
-    /// Whether the slices may merge when it is quiet. Slices that stay serve the next backlog without new ids.
+    /// Whether the slices may merge when it is quiet. Slices that stay serve the next backlog without new ids,
+    /// but a queue goes back to one member.
     pub(in crate::elastic) allows_merge: bool,
 }
 
@@ -174,9 +175,10 @@ impl Ownership {
             Some(pool) => pool.left(largest_usable_id(group), now_ms),
             None => self.ids_left(group, tp, now_ms),
         };
+        let is_queue = topics.elastic_mode(group.id, tp.0) == Mode::Queues;
         IdSupply {
             left,
-            allows_merge: left >= SMALL_SLICE_IDS_RESERVED || largest_usable_id(group) != LARGEST,
+            allows_merge: left >= SMALL_SLICE_IDS_RESERVED || largest_usable_id(group) != LARGEST || is_queue,
         }
     }
 }

@@ -172,7 +172,7 @@ fn an_old_offset_with_an_id_that_is_in_use_again_does_not_move_the_group() {
 }
 
 #[test]
-fn slices_stay_between_bursts_once_ids_are_short() {
+fn slices_stay_between_bursts_once_ids_are_short_except_in_a_queue() {
     let mut world = committed_at(&["a", "b", "c", "d", "e", "f", "g", "h"], 100);
     world.bench.topics.elastic.merge_delay_ms = 1_000;
     for round in 0..60 {
@@ -182,6 +182,14 @@ fn slices_stay_between_bursts_once_ids_are_short() {
         world.wait(4);
     }
     assert_eq!(world.kinds().last(), Some(&"split"));
+    world.bench.topics.elastic.mode = crate::elastic::Mode::Queues;
+    let coordinator = &world.bench.coordinator;
+    let (group, now_ms) = (coordinator.model().view("g"), world.bench.now.wall_ms);
+    let supply = coordinator
+        .elastic()
+        .ownership
+        .id_supply(group, &world.bench.topics, world.key(), now_ms);
+    assert!(supply.left < crate::limits::SMALL_SLICE_IDS_RESERVED && supply.allows_merge);
 }
 
 #[test]
