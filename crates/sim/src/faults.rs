@@ -162,8 +162,8 @@ impl Faults {
         clients: &mut [Box<dyn Client>],
         paused: &mut BTreeMap<usize, u64>,
     ) {
-        if let Some(trouble) = fault.upstream().filter(|_| broker.is_upstream()) {
-            return broker.trouble(ctx, trouble);
+        if let (Some(trouble), Some(cluster)) = (fault.upstream(), &mut broker.cluster) {
+            return cluster.trouble(ctx, trouble);
         }
         match fault {
             Fault::Crash => broker.kill(ctx),

@@ -32,7 +32,6 @@ pub mod disk;
 pub mod faults;
 pub mod focus;
 pub mod message;
-#[cfg(any(test, feature = "planted-faults"))]
 pub mod mutants;
 pub mod net;
 pub mod oracle;

@@ -265,8 +265,11 @@ fn take(out: &mut impl Write, args: &Args, total: &mut Total, done: Done) -> any
     Ok(args.keep_going)
 }
 
-#[cfg(feature = "planted-faults")]
 fn mutants(out: &mut impl Write, args: &Args, started: Instant) -> anyhow::Result<ExitCode> {
+    anyhow::ensure!(
+        args.upstream || cfg!(feature = "planted-faults"),
+        "the program was built without the feature planted-faults"
+    );
     let trial = anabranch_sim::mutants::Trial {
         first: args.first,
         seeds: args.seeds(),
@@ -287,11 +290,6 @@ fn mutants(out: &mut impl Write, args: &Args, started: Instant) -> anyhow::Resul
     } else {
         ExitCode::FAILURE
     })
-}
-
-#[cfg(not(feature = "planted-faults"))]
-fn mutants(_out: &mut impl Write, _args: &Args, _started: Instant) -> anyhow::Result<ExitCode> {
-    anyhow::bail!("the program was built without the feature planted-faults")
 }
 
 impl Total {

@@ -13,6 +13,18 @@ use crate::plan::{Backend, Plan};
 use crate::world::{Keep, World};
 use crate::{Outcome, Run};
 
+const UPSTREAM: [Mutant; 9] = [
+    Mutant::GapUnread,
+    Mutant::NoLease,
+    Mutant::LeaseNotAwaited,
+    Mutant::UnknownEndIsZero,
+    Mutant::LapseIgnored,
+    Mutant::HighestMirrored,
+    Mutant::GuessMirrored,
+    Mutant::LockNeverEnds,
+    Mutant::UncleanCache,
+];
+
 /// The rule that a mutant breaks.
 #[derive(Clone, Copy)]
 enum Rule {
@@ -79,7 +91,7 @@ impl Trial<'_> {
             split()
                 .copied()
                 .map(Rule::Split)
-                .chain(Mutant::ALL.map(Rule::Upstream))
+                .chain(UPSTREAM.map(Rule::Upstream))
         };
         let is_chosen = |fault: &Rule| self.only.is_none_or(|only| format!("{fault:?}") == only);
         let chosen: Vec<Rule> = all().filter(is_chosen).collect();

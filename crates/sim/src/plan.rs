@@ -11,6 +11,7 @@ use crate::client::producer::Producer;
 use crate::client::script::Script;
 use crate::client::table::TableUser;
 use crate::client::transaction_user::TransactionUser;
+use crate::client::visitor::Visitor;
 use crate::client::{Client, Clock, Seat};
 use crate::declaration::{Declaration, ORDER};
 use crate::faults::Faults;
@@ -103,6 +104,7 @@ impl Plan {
         draw_producers(rng, scope, backend, &mut clients);
         broker.upstream = (!is_embedded).then(|| Upstream {
             producers: 1..clients.len(),
+            visitors: 0..0,
             failing_percent: rng.below(4),
             mutant: None,
         });
@@ -146,6 +148,12 @@ impl Plan {
         clients.push(Box::new(Outsider::new(clients.len(), looked_at)));
         if focus.is_none() && of_table.percent(SCRIPT_PERCENT) {
             clients.push(Box::new(Script::new(clients.len(), !has_backlog)));
+        }
+        if let Some(upstream) = &mut broker.upstream {
+            upstream.visitors = clients.len()..clients.len() + 2 + rng.index(2);
+            for index in upstream.visitors.clone() {
+                clients.push(Box::new(Visitor::new(index)));
+            }
         }
         let mut faults = Faults::draw(rng);
         if has_slow_records {

@@ -17,13 +17,13 @@ use anabranch_core::node::Node;
 
 pub use ctx::Ctx;
 
-use crate::broker::{Broker, Mutant, node_options};
+use crate::broker::{Broker, Cluster, Mutant, node_options};
 use crate::calm::Patience;
 use crate::client::Client;
 use crate::faults::Faults;
 use crate::net::Net;
 use crate::oracle::commits::Key;
-use crate::oracle::exemptions::Exemptions;
+use crate::oracle::exemptions::{Exemption, Exemptions};
 use crate::oracle::{Oracles, Verdict, Violation, delivery, queues};
 use crate::plan::{Backend, Group, Plan};
 use crate::sights::{Sight, Sights};
@@ -288,7 +288,11 @@ impl Run {
                 });
             }
             Event::Broker(life, chore) => self.with(|ctx, broker, _| broker.chore(ctx, life, chore)),
-            Event::Upstream(happening) => self.with(|ctx, broker, _| broker.happen(ctx, *happening)),
+            Event::Upstream(happening) => self.with(|ctx, broker, _| {
+                if let Some(cluster) = &mut broker.cluster {
+                    cluster.happen(ctx, *happening);
+                }
+            }),
             Event::Start => self.with(|ctx, broker, _| broker.start(ctx)),
             Event::Fault => self.tick(),
         }
@@ -337,10 +341,17 @@ impl Run {
                     .iter()
                     .filter(|group| group.backlog_until_ms.is_some())
                 {
+                    if let Some(cluster) = &self.broker.cluster
+                        && cluster.awaits_member(&self.oracle, &group.name, now_ms)
+                    {
+                        self.oracle.exemptions.note(Exemption::IdleInFirstSession);
+                        self.oracle.idle = Default::default();
+                    }
                     self.oracle
                         .look_for_idle_members(&group.name, &group.topics, now_ms);
                 }
                 match self.check_drained() {
+                    Ok(()) if !self.broker.cluster.as_deref().is_none_or(Cluster::has_moved_back) => {}
                     Ok(()) => {
                         self.world.trace(format_args!("== drained"));
                         self.with(|ctx, broker, _| {
@@ -352,7 +363,7 @@ impl Run {
                         };
                     }
                     Err(violation) => {
-                        if patience.is_over(now_ms, self.left()) {
+                        if patience.is_over(now_ms, self.broker.with_node(|node| self.left(node))) {
                             self.oracle.judge(Err(violation));
                         }
                         self.stage = Stage::Calm(patience);
@@ -378,46 +389,49 @@ impl Run {
 
     /// Checks that nothing is left to do. What is left is a violation only once the run has waited long enough.
     fn check_drained(&mut self) -> Verdict {
-        match self.backlog() {
+        let at_rest = Some(&self.broker).filter(|broker| broker.is_at_rest());
+        let found = at_rest.and_then(|broker| broker.with_node(|node| self.backlog(node)));
+        let down = "the broker is down, or has entries that are not committed";
+        match found.unwrap_or_else(|| Some((None, down.to_owned()))) {
             Some((about, what)) => Err(Violation {
                 about,
                 ..Violation::new(delivery::DRAINED, what)
             }),
-            None => self.oracle.check_replays().and_then(|()| self.check_outputs()),
+            None => self.oracle.check_replays().and_then(|()| {
+                self.broker
+                    .with_node(|node| self.check_outputs(node))
+                    .unwrap_or(Ok(()))
+            }),
         }
     }
 
     /// Checks that the groups that use transactions have committed an output for each record.
-    fn check_outputs(&self) -> Verdict {
+    fn check_outputs(&self, node: &Node) -> Verdict {
         let transacts = |name: &str| {
             self.groups
                 .iter()
                 .any(|group| group.transacts && group.name == name)
         };
-        let logs = self
-            .broker
-            .node()
-            .into_iter()
-            .flat_map(|node| self.read_logs(node));
+        let logs = self.read_logs(node);
         let transactions = &self.oracle.replay.transactions;
         logs.filter(|(key, _)| transacts(&key.0))
             .try_for_each(|(key, log)| transactions.check_outputs(&key, log.start(), log.high_watermark()))
     }
 
     /// What is still to be done, if anything, and where.
-    fn backlog(&self) -> Option<(Option<Key>, String)> {
-        let Some(node) = self.broker.node().filter(|_| self.broker.is_at_rest()) else {
-            let what = "the broker is down, or has entries that are not committed";
-            return Some((None, what.to_owned()));
-        };
+    fn backlog(&self, node: &Node) -> Option<(Option<Key>, String)> {
         for (key, log) in self.read_logs(node) {
             let (start, end) = (log.start(), log.high_watermark());
             if let Some(offset) = self.oracle.delivery.gap(&key, start, end) {
                 let what = format!("group {key:?} has not processed offset {offset}");
                 return Some((Some(key), what));
             }
-            let position = node.groups().committed(&key.0, key.1);
-            if position != Some(end) && !self.oracle.has_committed_last_offsets(&key, start, end) {
+            let position = self.committed(node, &key);
+            let is_last = position == Some(end - 1)
+                && node.groups().cursor_of(&key.0, key.1).is_none()
+                && self.oracle.outside.last_offset_groups.contains(&key.0);
+            if position != Some(end) && !is_last && !self.oracle.has_committed_last_offsets(&key, start, end)
+            {
                 let what = format!("group {key:?} has committed {position:?}, the log is {start} to {end}");
                 return Some((Some(key), what));
             }
@@ -425,16 +439,21 @@ impl Run {
         self.unsettled_queues(node).map(|what| (None, what))
     }
 
-    /// How many records are still to be processed, and how many to be committed, in sum; nothing while the broker is down.
-    fn left(&self) -> Option<u64> {
-        let node = self.broker.node()?;
+    /// How many records are still to be processed, and how many to be committed, in sum.
+    fn left(&self, node: &Node) -> u64 {
         let left = self.read_logs(node).map(|(key, log)| {
             let (start, end) = (log.start(), log.high_watermark());
-            let position = node.groups().committed(&key.0, key.1).unwrap_or(start);
+            let position = self.committed(node, &key).unwrap_or(start);
             let uncommitted = end.saturating_sub(position.max(start));
             self.oracle.delivery.missing(&key, start, end) + u64::try_from(uncommitted).unwrap_or(0)
         });
-        Some(left.sum())
+        left.sum()
+    }
+
+    /// Returns a group's committed offset. In upstream mode a partition without a cursor has Kafka's.
+    fn committed(&self, node: &Node, key: &Key) -> Option<i64> {
+        let own = node.groups().committed(&key.0, key.1);
+        own.or_else(|| self.broker.cluster.as_ref()?.committed(key))
     }
 
     /// The logs that groups with members read and that have records, and for which group.

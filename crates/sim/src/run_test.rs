@@ -52,7 +52,7 @@ fn the_same_seed_twice_is_the_same_run_byte_for_byte() {
 #[test]
 fn a_seed_in_upstream_mode_is_one_run_with_takeovers_and_no_violation() {
     let mut sights = Sights::default();
-    for seed in 1..=3 {
+    for seed in 1..=30 {
         let [first, second] = [(); 2].map(|()| Run::upstream(seed, Keep::Hash, None).finish());
         assert_eq!(first.violation, None, "seed {seed}");
         assert_eq!(
@@ -61,15 +61,19 @@ fn a_seed_in_upstream_mode_is_one_run_with_takeovers_and_no_violation() {
             "seed {seed}"
         );
         sights.add(&first.sights);
+        if seed >= 3 && sights.count(Sight::CacheMissed) > 0 && sights.count(Sight::OwnerDeposed) > 0 {
+            return;
+        }
     }
-    assert!(sights.count(Sight::CacheMissed) > 0 && sights.count(Sight::OwnerDeposed) > 0);
+    panic!("no run has missed the cache, or none has deposed an owner");
 }
 
 #[test]
-fn an_unread_gap_and_a_lease_that_is_not_awaited_are_noticed() {
+fn broken_rules_of_the_journal_the_lease_and_the_mirror_are_noticed() {
     for (mutant, words) in [
         (Mutant::GapUnread, "is in the replay"),
         (Mutant::LeaseNotAwaited, "responds to nobody"),
+        (Mutant::GuessMirrored, "the offset in Kafka"),
     ] {
         let violation = |seed| {
             Run::upstream(seed, Keep::Nothing, Some(mutant))

@@ -196,6 +196,12 @@ sights! {
     TakeoverAwaitedLeader: "a takeover waited for the leader of a split partition",
     TakeoverWithUnknownBounds: "a node took over without the bounds of an unsplit partition",
     BoundsUnavailable: "a request failed since Kafka did not report bounds",
+    GivenBack: "a node gave a group back to Kafka",
+    ConsumedDirectly: "a member of the moving group worked in Kafka",
+    MovingGroupSplit: "a member of the moving group got a record of a slice",
+    MirrorRejected: "Kafka rejected a commit of a placeholder",
+    LockLapsed: "a direct consumer worked after the session of a placeholder had ended",
+    RecordsLost: "Kafka lost records in an unclean election",
     CacheMissed: "a fetch waited for batches from Kafka",
     ReadFromKafkaFailed: "a count or a recall failed since Kafka did not send its records",
 }

@@ -11,11 +11,13 @@ use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::{MetadataRequest, MetadataResponse};
 use anabranch_wire::prim::Request;
 
+use crate::kafka::{self, Kafka, Runtime};
 use crate::{Failure, error_code};
 
 /// A client of the upstream cluster under one identity.
 pub struct Cluster {
     router: Router,
+    pub(crate) runtime: Runtime,
 }
 
 impl Cluster {
@@ -23,19 +25,30 @@ impl Cluster {
     pub fn new(bootstrap: &[Address], config: Config, requests_max: usize) -> Arc<Self> {
         // Metadata has topic ids from version 10.
         let router = Router::new(bootstrap, config, 10..=12, requests_max);
-        Arc::new(Self { router })
+        let runtime = Runtime::default();
+        Arc::new(Self { router, runtime })
+    }
+
+    /// Creates a client of a model, which also gives time and tasks to all that use the client.
+    pub fn modelled(model: Arc<dyn Kafka>) -> Arc<Self> {
+        Arc::new(Self {
+            router: Router::new(&[], Config::default(), 10..=12, 0),
+            runtime: Runtime(Some(model)),
+        })
     }
 
     /// See [`Router::separate`].
     pub fn separate(&self, requests_max: usize) -> Arc<Self> {
         let router = self.router.separate(requests_max);
-        Arc::new(Self { router })
+        let runtime = self.runtime.clone();
+        Arc::new(Self { router, runtime })
     }
 
     /// See [`Router::as_user`].
     pub fn as_user(&self, credentials: Credentials, requests_max: usize) -> Arc<Self> {
         let router = self.router.as_user(credentials, requests_max);
-        Arc::new(Self { router })
+        let runtime = self.runtime.clone();
+        Arc::new(Self { router, runtime })
     }
 
     /// See [`Router::connect_without_login`].
@@ -51,12 +64,18 @@ impl Cluster {
         request: &R,
         timeout: Duration,
     ) -> Result<R::Response, Failure> {
-        Ok(self.router.call(target, versions, request, timeout).await?)
+        Ok(match &self.runtime.0 {
+            Some(model) => kafka::call(&**model, *versions.end(), request).await?,
+            None => self.router.call(target, versions, request, timeout).await?,
+        })
     }
 
     /// See [`Router::metadata`].
     pub async fn metadata(&self, request: &MetadataRequest) -> Result<MetadataResponse, Failure> {
-        Ok(self.router.metadata(request).await?)
+        Ok(match &self.runtime.0 {
+            Some(model) => kafka::call(&**model, 12, request).await?,
+            None => self.router.metadata(request).await?,
+        })
     }
 
     /// Describes these topics, without creating any.
@@ -69,7 +88,10 @@ impl Cluster {
 
     /// See [`Router::leaders`].
     pub async fn leaders(&self, partitions: &[(&str, i32)]) -> Vec<Result<i32, Failure>> {
-        let leaders = self.router.leaders(partitions).await;
+        let leaders = match &self.runtime.0 {
+            Some(_) => vec![Ok(0); partitions.len()],
+            None => self.router.leaders(partitions).await,
+        };
         leaders.into_iter().map(|leader| Ok(leader?)).collect()
     }
 

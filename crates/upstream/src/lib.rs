@@ -8,17 +8,18 @@
 //! | [`placeholder`] | the member that locks a group in Kafka and commits its offsets there |
 //! | [`nodes`] | the group of nodes, and which node owns which shard |
 //! | [`topics`] | the descriptions and offsets of topics |
-//!
-//! The rules are in types without IO or clock: `journal::Sequence`, `nodes::place`, and the cache and batch parser
-//! in `logs`. The server joins the parts to a broker.
+//! | [`shard`] | the rules that join these parts to an engine: roles, the lease, group locks, bounds |
+//! | [`kafka`] | time and tasks, and the model that the simulator puts behind a cluster |
 
 pub mod cluster;
 mod failure;
 pub mod journal;
+pub mod kafka;
 pub mod logs;
 mod member;
 pub mod nodes;
 pub mod placeholder;
+pub mod shard;
 pub mod topics;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};

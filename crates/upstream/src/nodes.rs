@@ -153,8 +153,9 @@ impl Membership {
     /// Stays in the group. Returns the reason if only an operator can get it back in.
     pub async fn run(&mut self) -> String {
         let (mut is_assigned, mut generation, mut failing_since) = (false, -1, None::<Instant>);
+        let runtime = self.member.cluster.runtime.clone();
         loop {
-            let sent_at = Instant::now();
+            let sent_at = runtime.now();
             let result = match is_assigned {
                 true => self.member.heartbeat(HEARTBEAT_TIMEOUT).await.map(|()| None),
                 false => self.join(generation).await.map(Some),
@@ -199,7 +200,7 @@ impl Membership {
                     return format!("cannot join the group {} in Kafka: {failure}", self.member.group);
                 }
                 Err(failure) => {
-                    if failing_since.get_or_insert(sent_at).elapsed() > 5 * SESSION {
+                    if runtime.now() - *failing_since.get_or_insert(sent_at) > 5 * SESSION {
                         tracing::warn!(
                             "this node cannot reach its group {} in Kafka: {failure}",
                             self.member.group
@@ -208,7 +209,7 @@ impl Membership {
                     }
                 }
             }
-            tokio::time::sleep(HEARTBEAT_INTERVAL).await;
+            runtime.wait(HEARTBEAT_INTERVAL).await;
         }
     }
 

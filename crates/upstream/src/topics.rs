@@ -13,7 +13,6 @@ use anabranch_wire::msg::offset_for_leader_epoch::{
     EpochEndOffset, OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
 use anabranch_wire::msg::{DescribeConfigsRequest, ListOffsetsRequest, OffsetForLeaderEpochRequest};
-use tokio::task::JoinSet;
 
 use crate::Failure;
 use crate::cluster::{Cluster, TIMEOUT, Target};
@@ -83,7 +82,7 @@ async fn list_with_epochs(
         (at.clone(), entry)
     }));
     let (by_leader, mut listed) = by_leader(cluster, entries).await;
-    let mut calls = JoinSet::new();
+    let mut calls = Vec::new();
     for (leader, topics) in by_leader {
         let request = ListOffsetsRequest {
             replica_id: -1,
@@ -95,14 +94,12 @@ async fn list_with_epochs(
             ),
             timeout_ms: TIMEOUT.as_millis() as i32,
         };
-        let cluster = Arc::clone(cluster);
-        calls.spawn(async move {
-            cluster
-                .call(Target::Broker(leader), 5..=11, &request, TIMEOUT)
-                .await
-        });
+        let (client, target) = (Arc::clone(cluster), Target::Broker(leader));
+        let call = async move { client.call(target, 5..=11, &request, TIMEOUT).await };
+        calls.push(cluster.runtime.spawn(call));
     }
-    while let Some(done) = calls.join_next().await {
+    for call in calls {
+        let done = call.await;
         for topic in done.into_iter().flatten().flat_map(|response| response.topics) {
             for one in &topic.partitions {
                 if one.error_code != 0 {

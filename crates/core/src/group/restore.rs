@@ -23,13 +23,18 @@ impl<H: Hooks> GroupCoordinator<H> {
     /// Removes all members of all groups, as the end of their sessions would.
     pub(crate) fn remove_all_members(&mut self, step: &mut Step<'_>) {
         for group in self.model.groups().keys().cloned().collect::<Vec<_>>() {
-            if self.barriers.contains_key(&group) {
-                self.empty_barrier(step, &group);
-            } else if let Some(consumer) = self.consumer(&group) {
-                let members: BTreeSet<String> = consumer.members.keys().cloned().collect();
-                self.timers.cancel_group(&group);
-                self.remove_members(step, &group, &members);
-            }
+            self.remove_members_of(step, &group);
+        }
+    }
+
+    /// Removes all members of one group.
+    pub(crate) fn remove_members_of(&mut self, step: &mut Step<'_>, group: &str) {
+        if self.barriers.contains_key(group) {
+            self.empty_barrier(step, group);
+        } else if let Some(consumer) = self.consumer(group) {
+            let members: BTreeSet<String> = consumer.members.keys().cloned().collect();
+            self.timers.cancel_group(group);
+            self.remove_members(step, group, &members);
         }
     }
 }

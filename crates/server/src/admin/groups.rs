@@ -86,7 +86,7 @@ async fn take_whole(admin: &Admin, broker: &Arc<Broker>, wish: &Wish) -> Result<
     {
         return Ok(Some(kept));
     }
-    let in_kafka = broker.backend.stored_offsets(broker, &wish.group).await?;
+    let in_kafka = broker.backend.stored_offsets(&wish.group).await?;
     let banded = banded(broker, wish);
     let mut tasks = broker.count_tasks_of(&wish.group);
     tasks.extend(broker.count_tasks(banded.iter().filter_map(|one| one.count)));

@@ -37,7 +37,7 @@ pub(super) async fn offsets(
         Ok(broker) => broker,
         Err(response) => return *response,
     };
-    let in_kafka = match broker.backend.stored_offsets(&broker, &group).await {
+    let in_kafka = match broker.backend.stored_offsets(&group).await {
         Ok(in_kafka) => in_kafka,
         Err(why) => return refused(StatusCode::SERVICE_UNAVAILABLE, "unavailable", &why),
     };

@@ -30,7 +30,7 @@ pub(super) async fn skip(
         }
         let held = broker
             .backend
-            .hold_group(&broker, &group, &order.topic, order.partition)
+            .hold_group(&group, &order.topic, order.partition)
             .await;
         let held =
             held.map_err(|why| Box::new(refused(StatusCode::SERVICE_UNAVAILABLE, "unavailable", &why)))?;

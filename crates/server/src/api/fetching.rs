@@ -75,8 +75,7 @@ pub(crate) async fn run(
     let mut progress = Progress::new(Arc::clone(&fetch), read_committed, now_ms, deadline_ms);
     let (backend, mut prepared_at, mut permit) = (&broker.backend, None, None);
     loop {
-        while let Some(work) = backend.prepare_fetch(broker, &fetch, client.relay.as_ref(), &mut prepared_at)
-        {
+        while let Some(work) = backend.prepare_fetch(&fetch, client.relay.as_ref(), &mut prepared_at) {
             progress.withhold(work.await?);
         }
         let (mut step, ticket) = advance(broker, &client, &mut progress);

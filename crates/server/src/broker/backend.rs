@@ -20,7 +20,6 @@ use axum::response::Response;
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::Broker;
 use super::cluster::Cluster;
 use crate::net::connection::Close;
 use crate::net::session::RelayStep;
@@ -38,7 +37,7 @@ pub(crate) type TimeLookup = Result<Option<(Offset, i64)>, anabranch_store::Read
 pub(crate) type KafkaOffsets = BTreeMap<(TopicId, i32), Offset>;
 
 /// Keeps a broker's records and state. The methods with a default concern another cluster that has a say.
-pub(crate) trait Backend: std::any::Any + Send + Sync {
+pub(crate) trait Backend: Send + Sync + 'static {
     /// Returns the names that are fixed at the start.
     fn identity(&self) -> Identity;
 
@@ -67,7 +66,6 @@ pub(crate) trait Backend: std::any::Any + Send + Sync {
     /// The caller keeps `prepared_at` between the steps; it starts as `None`.
     fn prepare_fetch<'a>(
         &'a self,
-        _broker: &'a Broker,
         _fetch: &'a Fetch,
         _client: Option<&'a Arc<dyn RelayedClient>>,
         _prepared_at: &mut Option<u64>,
@@ -102,14 +100,13 @@ pub(crate) trait Backend: std::any::Any + Send + Sync {
     }
 
     /// Returns the committed offsets of a group that the engine does not have.
-    fn stored_offsets<'a>(&'a self, _broker: &'a Broker, _group: &'a str) -> Later<'a, KafkaOffsets> {
+    fn stored_offsets<'a>(&'a self, _group: &'a str) -> Later<'a, KafkaOffsets> {
         Box::pin(async { Ok(KafkaOffsets::new()) })
     }
 
     /// Keeps other coordinators off a group while an operator changes its position in a partition.
     fn hold_group<'a>(
         &'a self,
-        _broker: &'a Arc<Broker>,
         _group: &'a str,
         _topic: &'a str,
         _partition: i32,

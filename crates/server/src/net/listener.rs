@@ -236,7 +236,6 @@ impl<S: Service> Drop for Farewell<S> {
 }
 
 /// Counts who is inside.
-#[derive(Debug)]
 pub(crate) struct Door {
     pub(crate) shared: Arc<Shared>,
     inside: Mutex<Inside>,

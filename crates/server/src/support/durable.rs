@@ -13,7 +13,6 @@ use std::collections::BinaryHeap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::task::{Context, Poll, Waker};
-use std::time::{Instant, SystemTime};
 
 use anabranch_core::ids::Lsn;
 
@@ -31,15 +30,15 @@ pub(crate) enum Failed {
 }
 
 /// How far the log is durable, and who waits for more.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Durable {
     committed: AtomicU64,
     failed: AtomicBool,
     /// How often the waiters have been expired.
     expiries: AtomicU64,
     waiters: Mutex<BinaryHeap<Reverse<Waiter>>>,
-    /// In upstream mode, until when responses may leave. By both clocks, since the monotonic one stops during a suspend.
-    lease: Option<Mutex<(Instant, SystemTime)>>,
+    /// Says whether responses may leave now. Waiters ask it again at the next [`Self::advance`].
+    lease: Option<Box<dyn Fn() -> bool + Send + Sync>>,
 }
 
 #[derive(Debug)]
@@ -78,27 +77,17 @@ impl Durable {
     }
 
     /// Starts with nothing durable, and lets nothing pass without a lease.
-    pub(crate) fn leased() -> Self {
+    pub(crate) fn leased(holds: impl Fn() -> bool + Send + Sync + 'static) -> Self {
         Self {
-            lease: Some(Mutex::new((Instant::now(), SystemTime::UNIX_EPOCH))),
+            lease: Some(Box::new(holds)),
             ..Self::default()
-        }
-    }
-
-    /// Extends the lease. Waiters see it at the next [`Self::advance`].
-    pub(crate) fn renew(&self, until: Instant, until_wall: SystemTime) {
-        if let Some(lease) = &self.lease {
-            *lease.lock().unwrap_or_else(PoisonError::into_inner) = (until, until_wall);
         }
     }
 
     /// Returns whether what depends on this entry may be shown now.
     fn lets_pass(&self, lsn: Lsn) -> bool {
-        self.committed() >= lsn
-            && self.lease.as_ref().is_none_or(|lease| {
-                let (until, until_wall) = *lease.lock().unwrap_or_else(PoisonError::into_inner);
-                !self.has_failed() && Instant::now() < until && SystemTime::now() < until_wall
-            })
+        let lease = self.lease.as_ref();
+        self.committed() >= lsn && lease.is_none_or(|holds| !self.has_failed() && holds())
     }
 
     /// The last durable entry.
@@ -230,15 +219,14 @@ mod tests {
 
     #[test]
     fn nothing_passes_without_a_lease_and_a_renewal_wakes_the_waiters() {
-        let (durable, count) = (Durable::leased(), Arc::new(Count::default()));
+        static HOLDS: AtomicBool = AtomicBool::new(false);
+        let durable = Durable::leased(|| HOLDS.load(Ordering::SeqCst));
+        let count = Arc::new(Count::default());
         let waker = Waker::from(Arc::clone(&count));
         let (cx, mut gate) = (Context::from_waker(&waker), Gate::default());
-        let hour = std::time::Duration::from_secs(3_600);
-        let (now, wall) = (Instant::now(), SystemTime::now());
-        // A write that took longer than the lease; one before a suspend; a timely one.
-        for (lsn, lease) in (1..).zip([(now, wall + hour), (now + hour, wall), (now + hour, wall + hour)]) {
+        for (lsn, holds) in [(1, false), (2, true)] {
             assert_eq!(gate.poll(&durable, Lsn(0), &cx), Poll::Pending);
-            durable.renew(lease.0, lease.1);
+            HOLDS.store(holds, Ordering::SeqCst);
             durable.advance(Lsn(lsn));
             assert_eq!(count.0.load(Ordering::SeqCst) as u64, lsn);
         }

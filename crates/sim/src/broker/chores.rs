@@ -24,8 +24,8 @@ const EXPIRY_ROUNDS: u64 = 4;
 impl Broker {
     /// Does a chore, if the process that asked for it still runs.
     pub fn chore(&mut self, ctx: &mut Ctx<'_>, life: u64, chore: Chore) {
-        if self.is_upstream() {
-            return self.route_chore(ctx, life, chore);
+        if let Some(cluster) = &mut self.cluster {
+            return cluster.chore(ctx, life, chore);
         }
         let Some(process) = self.process.as_mut().filter(|_| life == self.life) else {
             return;

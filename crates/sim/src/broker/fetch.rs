@@ -1,6 +1,5 @@
 //! Fetch and ListOffsets: what is visible, from memory or disk.
 
-use std::rc::Rc;
 use std::sync::Arc;
 
 use anabranch_core::cursor::Cursor;
@@ -16,6 +15,7 @@ use anabranch_engine::slice_fetch::{Part, bounds_seen, renumbered};
 use anabranch_wire::ErrorCode;
 
 use super::Process;
+use super::upstream::Preparation;
 use crate::focus::Focus;
 use crate::message::{Answer, Edge, Got, Tp};
 use crate::oracle::scripts::Standing;
@@ -28,8 +28,9 @@ use crate::world::{Chore, Event};
 #[derive(Debug)]
 pub(super) struct Fetching {
     fetch: Arc<Fetch>,
-    caller: Rc<Caller>,
+    caller: Arc<Caller>,
     progress: Progress,
+    preparation: Preparation,
     /// When its timer fires, monotonic milliseconds.
     until_ms: u64,
     /// Whether a reader outside the groups has sent it. Only the oracles know.
@@ -52,13 +53,14 @@ const HELD_MS_MAX: u64 = 40;
 const SLOW_READS: (u64, u64) = (80, 400);
 
 impl Fetching {
-    pub(super) fn new(fetch: Fetch, caller: Rc<Caller>, now_ms: u64, wait_ms: u64) -> Self {
+    pub(super) fn new(fetch: Fetch, caller: Arc<Caller>, now_ms: u64, wait_ms: u64) -> Self {
         let fetch = Arc::new(fetch);
         Self {
             progress: Progress::new(Arc::clone(&fetch), false, now_ms, now_ms + wait_ms),
             fetch,
             caller,
             until_ms: 0,
+            preparation: Preparation::default(),
             is_script: false,
             unreserved: None,
             held_until_ms: 0,
@@ -149,6 +151,12 @@ impl Process {
         }
         #[cfg(feature = "planted-faults")]
         fetching.progress.plant(self.fault);
+        if let Some(owner) = &self.owner
+            && !owner.prepare(&mut fetching.preparation, &fetching.fetch, &mut fetching.progress)
+        {
+            fetching.unreserved = None;
+            return None;
+        }
         let mut step = Step::Advance;
         for _ in 0..STEPS_MAX {
             step = match step {
@@ -237,6 +245,9 @@ impl Process {
         let before = fetching.is_script.then(|| Standing::of(self.node().groups()));
         let (step, outcome) = self.advance(ctx, fetching);
         let look = fetching.progress.look();
+        if let Some(owner) = &self.owner {
+            owner.follow(&fetch, &fetching.progress);
+        }
         if let Some(before) = before {
             ctx.oracle
                 .screened_for_script(&before, &Standing::of(self.node().groups()), look);
@@ -246,7 +257,15 @@ impl Process {
         }
         for (seen, topic) in look.iter().zip(&fetch.topics) {
             if let (Ok(seen), Place::Id(id), Some(want)) = (seen, &topic.place, topic.partitions.first()) {
-                let bounds = seen.bounds;
+                let mut bounds = seen.bounds;
+                // A slice ends at the last stable offset, which a node may have learnt before the high watermark.
+                if let Some(log) = self.node().log(seen.log)
+                    && self.owner.is_some()
+                    && seen.part != Part::Whole
+                    && bounds.high_watermark == log.last_stable_offset()
+                {
+                    bounds.high_watermark = log.high_watermark();
+                }
                 ctx.oracle
                     .bounds((*id, want.partition), bounds.start, bounds.high_watermark);
             }
@@ -267,7 +286,7 @@ impl Process {
     /// Reads what was seen. Also returns whether the cache of upstream mode lacked batches.
     fn read(&self, ctx: &mut Ctx<'_>, fetch: &Fetch, look: &Look) -> (Reads, bool) {
         if let Some(owner) = &self.owner {
-            let (reads, has_missed) = fetch.read_cached(&owner.cache.reader(false), &self.scans, look);
+            let (reads, has_missed) = fetch.read_cached(&owner.shard.logs.in_memory(), &self.scans, look);
             if has_missed {
                 ctx.saw(Sight::CacheMissed);
             }

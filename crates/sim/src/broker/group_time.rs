@@ -13,6 +13,14 @@ pub(super) struct GroupTime {
     durable: Lsn,
 }
 
+impl GroupTime {
+    pub(super) fn committed(&mut self, durable: Lsn, now_ms: u64) {
+        if std::mem::replace(&mut self.durable, durable) < durable {
+            self.clock.committed(durable, now_ms);
+        }
+    }
+}
+
 impl Process {
     /// Returns the coordinator's time.
     pub(super) fn group_now(&self, ctx: &Ctx<'_>) -> Now {
@@ -28,8 +36,6 @@ impl Process {
     pub(super) fn update_group_time(&mut self, ctx: &Ctx<'_>) {
         let (now_ms, durable) = (ctx.world.now().mono_ms, self.committed());
         self.time.clock.queued(self.node().state_lsn(), now_ms);
-        if std::mem::replace(&mut self.time.durable, durable) < durable {
-            self.time.clock.committed(durable, now_ms);
-        }
+        self.time.committed(durable, now_ms);
     }
 }

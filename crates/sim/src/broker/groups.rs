@@ -1,7 +1,7 @@
 //! Requests about groups: from the model's messages to the coordinator and back.
 
 use std::collections::BTreeSet;
-use std::rc::Rc;
+use std::sync::Arc;
 
 use anabranch_core::cursor::{Cursor, Fault};
 use anabranch_core::group::{
@@ -34,21 +34,21 @@ pub(super) fn answer_of(node: &Node, answer: GroupAnswer) -> Answer {
 
 impl Process {
     /// Who speaks: on the connection of the lane, which a client opens with its first request, or on one that has broken.
-    pub(super) fn caller(&mut self, ctx: &Ctx<'_>, lane: Lane, call: CallId) -> Rc<Caller> {
+    pub(super) fn caller(&mut self, ctx: &Ctx<'_>, lane: Lane, call: CallId) -> Arc<Caller> {
         let is_late = ctx.net.is_late(call);
         if let Some(caller) = self.connections.get(&lane).filter(|_| !is_late) {
-            return Rc::clone(caller);
+            return Arc::clone(caller);
         }
         self.last_connection += 1;
         let introduction = ctx.net.introduction(lane.0);
-        let caller = Rc::new(Caller {
+        let caller = Arc::new(Caller {
             client_id: introduction.client_id,
             host: introduction.host,
             connection: Connection(self.last_connection),
             software: introduction.software,
         });
         if !is_late {
-            self.connections.insert(lane, Rc::clone(&caller));
+            self.connections.insert(lane, Arc::clone(&caller));
             self.engine.introduced(&caller);
         }
         caller

@@ -24,8 +24,8 @@ const LOOKS_PERCENT: u64 = 10;
 impl Broker {
     /// A request has arrived.
     pub fn handle(&mut self, ctx: &mut Ctx<'_>, lane: Lane, call: CallId, request: Request) {
-        if self.is_upstream() {
-            return self.route(ctx, lane, call, request);
+        if let Some(cluster) = &mut self.cluster {
+            return cluster.route(ctx, lane, call, request);
         }
         let Some(process) = &mut self.process else {
             // Nobody listens: the connection is refused.
@@ -39,8 +39,8 @@ impl Broker {
 
     /// A connection has broken.
     pub fn disconnected(&mut self, ctx: &mut Ctx<'_>, lane: Lane) {
-        if self.is_upstream() {
-            self.route_disconnect(ctx, lane);
+        if let Some(cluster) = &mut self.cluster {
+            cluster.disconnected(ctx, lane);
         } else if let Some(process) = &mut self.process {
             process.disconnected(ctx, lane);
             process.follow_up(ctx, self.life, &self.settings);
@@ -78,9 +78,7 @@ impl Process {
         let Some(request) = self.handle_group(ctx, lane, call, request) else {
             return;
         };
-        let unavailable = self.prepare(ctx, &request).err();
         let slot = match request {
-            _ if unavailable.is_some() => ready(Answer::Refused(unavailable.unwrap_or_default()), Lsn(0)),
             Request::Fetch {
                 wants,
                 wait_ms,
@@ -300,7 +298,7 @@ impl Process {
 
     /// Tells the store what is dead and durably so.
     pub(super) fn tell_store(&mut self) {
-        tell_store(self.engine.store(), self.effects.make_contiguous());
+        tell_store(self.engine.journal().store(), self.effects.make_contiguous());
         self.effects.clear();
     }
 }

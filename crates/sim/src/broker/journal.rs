@@ -1,87 +1,84 @@
 //! The journal as the engine sees it in a simulation: the real store, and a note of what went in for the oracles.
-//! In upstream mode the store stays empty, and the notes are what is written to Kafka.
+//! In upstream mode it is the shard's queue, and the model Kafka informs the oracles.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
+use std::sync::Arc;
 
 use anabranch_core::ids::Lsn;
 use anabranch_core::log::BatchFacts;
-use anabranch_engine::Journal;
+use anabranch_engine::journal::Appender;
 use anabranch_store::{Batch, Store};
+use anabranch_upstream::shard::Queue;
 use anabranch_wire::batch::BatchHeader;
 
 use crate::oracle::replay::Entry;
 
-/// The store of a process.
+/// The journal of a process.
 #[derive(Debug)]
-pub(super) struct Watched {
-    store: Store,
-    /// What was appended and no oracle has heard of.
-    news: RefCell<Vec<(Lsn, Entry)>>,
-    /// In upstream mode, the last LSN.
-    unstored: Option<Cell<Lsn>>,
+pub(super) enum Watched {
+    /// With what was appended and no oracle has heard of.
+    Stored(Box<Store>, RefCell<Vec<(Lsn, Entry)>>),
+    Queued(Arc<Queue>),
 }
 
 impl Watched {
     pub(super) fn new(store: Store) -> Self {
-        Self {
-            store,
-            news: RefCell::default(),
-            unstored: None,
-        }
+        Self::Stored(Box::new(store), RefCell::default())
     }
 
-    /// Returns the journal of upstream mode. Its LSNs count from the takeover.
-    pub(super) fn unstored(store: Store) -> Self {
-        Self {
-            unstored: Some(Cell::default()),
-            ..Self::new(store)
+    pub(super) fn store(&self) -> &Store {
+        match self {
+            Self::Stored(store, _) => store,
+            Self::Queued(_) => unreachable!("a node in upstream mode has no store"),
         }
-    }
-
-    /// Returns a new LSN in upstream mode.
-    pub(super) fn take_lsn(&self) -> Lsn {
-        let last = self.unstored.as_ref().expect("the store gives no LSNs here");
-        last.set(Lsn(last.get().0 + 1));
-        last.get()
     }
 
     /// What was appended since the last call.
     pub(super) fn news(&self) -> Vec<(Lsn, Entry)> {
-        self.news.take()
+        match self {
+            Self::Stored(_, news) => news.take(),
+            Self::Queued(_) => Vec::new(),
+        }
     }
 
-    pub(super) fn into_store(self) -> Store {
-        self.store
+    pub(super) fn close(self) {
+        if let Self::Stored(store, _) = self {
+            store.close();
+        }
     }
 
     fn note(&self, lsn: Lsn, entry: Entry) -> Lsn {
-        self.news.borrow_mut().push((lsn, entry));
+        if let Self::Stored(_, news) = self {
+            news.borrow_mut().push((lsn, entry));
+        }
         lsn
     }
 }
 
-impl Journal for Watched {
-    fn store(&self) -> &Store {
-        &self.store
+impl Appender for Watched {
+    fn last(&self) -> Lsn {
+        match self {
+            Self::Stored(store, _) => store.last(),
+            Self::Queued(queue) => queue.last(),
+        }
     }
 
     fn append_state(&self, bytes: Vec<u8>) -> Lsn {
-        let lsn = match self.unstored {
-            Some(_) => self.take_lsn(),
-            None => self.store.append_state(bytes.clone()),
-        };
-        self.note(lsn, Entry::State(bytes))
+        match self {
+            Self::Stored(store, _) => self.note(store.append_state(bytes.clone()), Entry::State(bytes)),
+            Self::Queued(queue) => queue.append_state(bytes),
+        }
     }
 
     fn append_batch(&self, batch: Batch) -> Lsn {
         let entry = entry_of(&batch);
-        self.note(self.store.append_batch(batch), entry)
+        self.note(self.store().append_batch(batch), entry)
     }
 
     fn append_bundle(&self, states: Vec<Vec<u8>>, batches: Vec<Batch>) -> Lsn {
         let entries = states.iter().cloned().map(Entry::State);
         let entries: Vec<Entry> = entries.chain(batches.iter().map(entry_of)).collect();
-        let last = self.store.append_bundle(states, batches);
+        let last = self.store().append_bundle(states, batches);
         for (lsn, entry) in (last.0 + 1 - entries.len() as u64..).zip(entries) {
             self.note(Lsn(lsn), entry);
         }

@@ -16,6 +16,7 @@ use super::queueing::Queueing;
 use super::{Broker, Process, Settings, listen_to};
 use crate::disk::{End, FaultDisk, Kind};
 use crate::oracle::Violation;
+use crate::rng::Rng;
 use crate::run::Ctx;
 use crate::sights::Sight;
 use crate::world::{Chore, Event};
@@ -59,17 +60,17 @@ impl Settings {
 }
 
 impl Process {
-    pub(super) fn new(ctx: &Ctx<'_>, engine: Engine<Watched>, disk: FaultDisk, settings: &Settings) -> Self {
+    pub(super) fn new(rng: &Rng, engine: Engine<Watched>, disk: FaultDisk, settings: &Settings) -> Self {
         Self {
-            told: listen_to(engine.store()),
-            scans: ScanCache::new(SCAN_CACHE_BYTES_MAX),
+            told: Arc::default(),
+            scans: Arc::new(ScanCache::new(SCAN_CACHE_BYTES_MAX)),
             disk,
             lanes: BTreeMap::new(),
             stirred: BTreeSet::new(),
             tokens: BTreeMap::new(),
             connections: BTreeMap::new(),
             last_connection: 0,
-            intruder: super::intruder::Intruder::new(&ctx.world.rng),
+            intruder: super::intruder::Intruder::new(rng),
             time: Default::default(),
             planning: Planning::default(),
             queueing: Queueing::default(),
@@ -83,7 +84,7 @@ impl Process {
             snapshot: None,
             short_of_space: false,
             starved: false,
-            started_at: engine.store().recovered().last,
+            started_at: Default::default(),
             owner: None,
             engine,
         }
@@ -101,8 +102,8 @@ impl Process {
 impl Broker {
     /// Starts a process. It may end during its recovery, if it is doomed.
     pub fn start(&mut self, ctx: &mut Ctx<'_>) {
-        if self.is_upstream() {
-            return self.stand_by(ctx, 0);
+        if let Some(cluster) = &mut self.cluster {
+            return cluster.start(ctx);
         }
         if self.process.is_some() {
             return;
@@ -188,8 +189,13 @@ impl Broker {
                 .recovered((log.topic(), log.partition()), log.start());
             ctx.oracle.judge(verdict);
         }
-        let engine = recovery.finish(ctx.world.now(), Watched::new(store));
-        let process = Process::new(ctx, engine, disk, &self.settings);
+        let engine = recovery.finish_without_store(ctx.world.now(), Watched::new(store));
+        engine.restore_log_starts(engine.journal().store());
+        let process = Process {
+            told: listen_to(engine.journal().store()),
+            started_at: last,
+            ..Process::new(&ctx.world.rng, engine, disk, &self.settings)
+        };
         process.audit(ctx);
         let process = self.process.insert(process);
         #[cfg(feature = "planted-faults")]
@@ -243,8 +249,8 @@ impl Broker {
 
     /// Ends the process at once.
     pub fn kill(&mut self, ctx: &mut Ctx<'_>) {
-        if self.is_upstream() {
-            self.kill_node(ctx);
+        if let Some(cluster) = &mut self.cluster {
+            cluster.kill(ctx);
         } else if self.process.is_some() {
             ctx.world.trace(format_args!("** killed"));
             self.end(ctx);
@@ -264,7 +270,7 @@ impl Broker {
         if process.disk.ended().is_none() && store.committed() == lsn {
             let _ = store.write_snapshot(lsn, &snapshot);
         }
-        process.engine.into_journal().into_store().close();
+        process.engine.into_journal().close();
         self.after_end(ctx);
     }
 
@@ -342,13 +348,11 @@ impl Broker {
 
     /// Checks at a quiet moment that the state in memory is what the journal says, and that all records are there.
     pub fn audit(&self, ctx: &mut Ctx<'_>) {
+        if let Some(cluster) = &self.cluster {
+            cluster.with_node(|node| ctx.oracle.judge(ctx.oracle.replay.compare_state(node)));
+        }
         let Some(process) = &self.process else { return };
-        if self.is_upstream() {
-            let verdict = ctx.oracle.replay.compare_state(process.node());
-            ctx.oracle.judge(verdict);
-        } else if process.store().last() == process.store().committed()
-            && process.store().poisoned().is_none()
-        {
+        if process.store().last() == process.store().committed() && process.store().poisoned().is_none() {
             let verdict = ctx.oracle.replay.compare(process.node());
             ctx.oracle.judge(verdict);
             process.audit(ctx);

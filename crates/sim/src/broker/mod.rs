@@ -25,12 +25,11 @@ mod transacting;
 mod upstream;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 
 pub use intruder::Intrusion;
 pub use life::node_options;
-pub use upstream::{Happening, Mutant, Trouble, Upstream};
+pub use upstream::{Cluster, Happening, Mutant, Trouble, Upstream};
 
 use fetch::Fetching;
 use journal::Watched;
@@ -126,14 +125,14 @@ enum Slot {
 struct Process {
     engine: Engine<Watched>,
     /// Batches with their records found, for readers of slices.
-    scans: ScanCache,
+    scans: Arc<ScanCache>,
     disk: FaultDisk,
     lanes: BTreeMap<Lane, VecDeque<(CallId, Slot)>>,
     /// The lanes whose first answer may be ready to leave.
     stirred: BTreeSet<Lane>,
     tokens: BTreeMap<Token, Lane>,
     /// The connections that clients have opened, each with who speaks on it, and the number of the newest.
-    connections: BTreeMap<Lane, Rc<Caller>>,
+    connections: BTreeMap<Lane, Arc<Caller>>,
     last_connection: u64,
     intruder: intruder::Intruder,
     time: group_time::GroupTime,
@@ -179,7 +178,7 @@ pub struct Broker {
     /// For the next start: the process ends after so many operations of its recovery.
     doom: Option<(u64, crate::disk::End)>,
     /// Only in upstream mode.
-    cluster: Option<Box<upstream::Cluster>>,
+    pub cluster: Option<Box<Cluster>>,
 }
 
 impl std::fmt::Debug for Broker {
@@ -206,7 +205,7 @@ impl Broker {
 
     /// Whether a process is running.
     pub fn is_up(&self) -> bool {
-        self.process.is_some()
+        self.with_node(|_| ()).is_some()
     }
 
     /// Whether groups divide partitions.
@@ -225,7 +224,7 @@ impl Broker {
 
     /// How many processes there have been.
     pub fn lives(&self) -> u64 {
-        self.life
+        self.cluster.as_ref().map_or(self.life, |cluster| cluster.lives)
     }
 
     /// The disk as the running process sees it.
@@ -236,24 +235,30 @@ impl Broker {
     /// Nobody gives orders any more, and no request to Kafka fails.
     pub fn leave_alone(&mut self) {
         self.settings.operator_ms_max = None;
-        self.calm_down();
+        if let Some(cluster) = &mut self.cluster {
+            (cluster.is_calm, cluster.settings.operator_ms_max) = (true, None);
+        }
     }
 
     /// Returns whether all entries are committed, and the state shows all records.
     pub fn is_at_rest(&self) -> bool {
         let is_committed = |process: &Process| process.store().last() == process.store().committed();
-        self.process.as_ref().is_none_or(is_committed) && !self.is_unsettled()
+        self.process.as_ref().is_none_or(is_committed)
+            && self.cluster.as_deref().is_none_or(Cluster::is_at_rest)
     }
 
-    /// The state, while a process is running.
-    pub fn node(&self) -> Option<&Node> {
-        self.process.as_ref().map(Process::node)
+    /// Looks at the state. Returns `None` while no process is running.
+    pub fn with_node<T>(&self, look: impl FnOnce(&Node) -> T) -> Option<T> {
+        match &self.cluster {
+            Some(cluster) => cluster.with_node(look),
+            None => self.process.as_ref().map(Process::node).map(look),
+        }
     }
 }
 
 impl Process {
     fn store(&self) -> &Store {
-        self.engine.store()
+        self.engine.journal().store()
     }
 
     fn node(&self) -> &Node {
@@ -307,11 +312,10 @@ impl Process {
         self.tell_news(ctx);
         self.update_group_time(ctx);
         self.think_later(ctx, life);
-        self.follow_up_upstream(ctx);
         if !settings.queues.is_empty() {
             self.count_later(ctx, life);
         }
-        if !self.commit_scheduled && self.store().last() > self.store().committed() {
+        if self.owner.is_none() && !self.commit_scheduled && self.store().last() > self.store().committed() {
             self.commit_scheduled = true;
             let pause_us = match ctx.world.rng.below(4) {
                 0 => ctx.world.rng.between(0, settings.commit_pause_us),
@@ -335,9 +339,6 @@ impl Process {
             }
             ctx.world
                 .trace(format_args!("group {}: {}", notice.group, notice.text));
-        }
-        if let Some(owner) = &mut self.owner {
-            return owner.entries.extend(self.engine.journal().news());
         }
         for (lsn, entry) in self.engine.journal().news() {
             ctx.oracle.replay.appended(lsn.0, entry);
@@ -386,7 +387,7 @@ impl Process {
             return false;
         };
         let answer = match slot {
-            Slot::Ready(answer, after) if self.may_leave(ctx, after) => *answer,
+            Slot::Ready(answer, after) if self.may_leave(after) => *answer,
             Slot::Fetch(fetching) if !fetching.looks(ctx.world.now().mono_ms) => {
                 self.unflush(lane, call, Slot::Fetch(fetching));
                 return false;
@@ -395,7 +396,7 @@ impl Process {
                 Some((got, after)) => {
                     let answer = Box::new(Answer::Fetched(got));
                     self.unflush(lane, call, Slot::Ready(answer, after));
-                    return self.may_leave(ctx, after);
+                    return self.may_leave(after);
                 }
                 None => {
                     self.unflush(lane, call, Slot::Fetch(fetching));
@@ -408,16 +409,16 @@ impl Process {
             }
         };
         if let Some(owner) = &mut self.owner {
-            owner.responds(ctx);
+            owner.has_responded = true;
         }
         ctx.net.answer(ctx.world, lane, call, answer);
         true
     }
 
     /// Whether what an answer tells is durable, and in upstream mode whether the lease holds.
-    fn may_leave(&self, ctx: &Ctx<'_>, after: Lsn) -> bool {
+    fn may_leave(&self, after: Lsn) -> bool {
         (after <= self.committed() || self.fault == Some(Fault::AnswersBeforeDurable))
-            && self.owner.as_ref().is_none_or(|owner| owner.may_respond(ctx))
+            && self.owner.as_ref().is_none_or(|owner| owner.shard.lease.holds())
     }
 
     fn unflush(&mut self, lane: Lane, call: CallId, slot: Slot) {

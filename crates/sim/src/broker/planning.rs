@@ -30,7 +30,7 @@ pub(super) struct Planning {
     /// Something has happened that the planner is to think about.
     pub(super) is_wanted: bool,
     stage: Stage,
-    counting: Counting,
+    pub(super) counting: Counting,
     /// When it is to think next, monotonic milliseconds, if that is scheduled.
     next_ms: Option<u64>,
 }
@@ -208,7 +208,7 @@ impl Process {
     /// Reads as a thread does that may wait for the disk or for Kafka.
     pub(super) fn read_waiting<T>(&self, read: impl FnOnce(&dyn Source) -> T) -> T {
         match &self.owner {
-            Some(owner) => read(&owner.cache.reader(true)),
+            Some(owner) => read(&owner.waiting(self.node())),
             None => read(&FromDisk(self.store())),
         }
     }

@@ -9,6 +9,7 @@ pub mod script;
 pub mod table;
 pub mod transaction_user;
 pub mod transactor;
+pub mod visitor;
 
 use anabranch_wire::ErrorCode;
 

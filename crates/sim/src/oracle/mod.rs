@@ -23,6 +23,7 @@
 //! | `epochs` | epochs grow |
 //! | `producer_ids` | unique for ever |
 //! | `replay` | recovery is a function of the journal; what was committed is in it |
+//! | `moves` | upstream mode: a group works on one side at a time, and its offset in Kafka is safe |
 //! | `queues` | queue mode: W <= R; nothing is stored elsewhere, nothing goes unread; the counts settle |
 //!
 //! Of groups whose members share a partition, by the numbers of the design's invariants; `watch` feeds them what is durable,
@@ -65,6 +66,7 @@ pub mod ledger;
 pub mod log_start;
 pub mod marks;
 mod members;
+pub mod moves;
 pub mod order;
 pub mod outside;
 pub mod ownership;
@@ -188,6 +190,7 @@ pub struct Oracles {
     pub rising: rising::Rising,
     pub steering: steering::Steering,
     pub replays: replays::Replays,
+    pub moves: moves::Moves,
     pub jobs: jobs::Jobs,
     pub chains: chains::Chains,
     /// The step of the run.
@@ -253,6 +256,7 @@ impl Oracles {
             replays: replays::Replays::default(),
             jobs: jobs::Jobs::default(),
             chains: chains::Chains::default(),
+            moves: moves::Moves::default(),
             step: 0,
             times_ms: vec![0],
             sights: Vec::new(),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::Error;
 use crate::Failure;
 
-/// A state partition and a clock: those of a node, or those of the simulator.
+/// A state partition and a clock.
 pub trait Medium: Clone {
     /// A moment on the monotonic clock.
     type Instant: Copy + Add<Duration, Output = Self::Instant>;
@@ -28,6 +28,11 @@ pub trait Medium: Clone {
 
     /// Has the records below `offset` deleted, without waiting for it.
     fn trim(&self, offset: i64);
+
+    /// Returns whether a rule is to be broken on purpose.
+    fn breaks(&self, _rule: crate::kafka::Mutant) -> bool {
+        false
+    }
 
     /// Returns the error for a partition whose records make no sense.
     fn corrupt(&self, why: &str) -> Error;

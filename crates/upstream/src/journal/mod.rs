@@ -8,8 +8,6 @@
 //! it reads what lies between before it acknowledges anything. No clock and no transaction is involved.
 //!
 //! Responses that write nothing are bounded by a lease instead: see [`LEASE`].
-//!
-//! Requests and time go through a [`Medium`], so the simulator runs this code too.
 
 mod medium;
 mod record;
@@ -30,6 +28,7 @@ pub use topic::{Partition, StateTopic};
 
 use crate::Failure;
 use crate::cluster::Cluster;
+use crate::kafka::{Mutant, unless};
 
 /// An owner responds to clients for so long after it *sent* its last record that counts.
 pub const LEASE: Duration = Duration::from_secs(5);
@@ -102,9 +101,9 @@ impl Follower {
 
     /// Gives an owner that is alive a moment to hand over, which saves the wait for its lease.
     pub async fn await_release(&mut self) {
-        let deadline = self.seen_at + RELEASE_WAIT;
+        let (deadline, partition) = (self.seen_at + RELEASE_WAIT, self.partition.clone());
         let released = async { while self.contents.is_leased && self.read(100).await.is_ok() {} };
-        let _ = tokio::time::timeout_at(deadline, released).await;
+        unless(partition.sleep_until(deadline), released).await;
     }
 }
 
@@ -167,7 +166,7 @@ impl<M: Medium> Follower<M> {
         if self.sequence.term != Some(term) {
             return Err(Error::Deposed);
         }
-        if self.contents.is_leased {
+        if self.contents.is_leased && !self.partition.breaks(Mutant::LeaseNotAwaited) {
             self.partition.sleep_until(self.seen_at + LEASE_WAIT).await;
         }
         Ok(Writer {
@@ -183,7 +182,7 @@ impl<M: Medium> Follower<M> {
 pub struct Writer<M = Partition> {
     partition: M,
     sequence: Sequence,
-    term: i64,
+    pub(crate) term: i64,
     /// The offset at which the latest snapshot begins.
     snapshot_offset: Option<i64>,
 }
@@ -246,6 +245,7 @@ impl<M: Medium> Writer<M> {
             };
             for (at, value) in gap.into_iter().filter(|(at, _)| *at < offset) {
                 let record = Record::decode(&value).map_err(|why| self.partition.corrupt(&why))?;
+                let record = record.filter(|_| !self.partition.breaks(Mutant::GapUnread));
                 counted = counted.or(self.take(at, record)?);
             }
         }

@@ -1,7 +1,7 @@
 //! The state topic: creating and checking it, and reading and writing one of its partitions.
 
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use anabranch_wire::ErrorCode;
 use anabranch_wire::batch::{BatchBuilder, BatchError, BatchIter, DecompressLimits, records};
@@ -217,11 +217,11 @@ impl Medium for Partition {
     type Instant = Instant;
 
     fn now(&self) -> Instant {
-        Instant::now()
+        self.cluster.runtime.now()
     }
 
     async fn sleep_until(&self, deadline: Instant) {
-        tokio::time::sleep_until(deadline).await;
+        self.cluster.runtime.wait_until(deadline).await;
     }
 
     async fn bounds(&self) -> Result<(i64, i64), Failure> {
@@ -236,9 +236,9 @@ impl Medium for Partition {
     }
 
     async fn append(&self, value: &[u8]) -> Result<i64, Failure> {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let now = self.cluster.runtime.wall().duration_since(UNIX_EPOCH);
         let mut batch = BatchBuilder::new();
-        batch.append(now.as_millis() as i64, None, Some(value), &[]);
+        batch.append(now.unwrap_or_default().as_millis() as i64, None, Some(value), &[]);
         let batch = batch
             .finish()
             .map_err(|_| Failure::Rejected(ErrorCode::MessageTooLarge))?;
@@ -319,7 +319,7 @@ impl Medium for Partition {
 
     fn trim(&self, offset: i64) {
         let partition = self.clone();
-        tokio::spawn(async move {
+        self.cluster.runtime.detach(async move {
             if let Err(failure) = partition.delete_below(offset).await {
                 let name = &partition.topic.name;
                 tracing::warn!(
@@ -327,6 +327,10 @@ impl Medium for Partition {
                 );
             }
         });
+    }
+
+    fn breaks(&self, rule: crate::kafka::Mutant) -> bool {
+        self.cluster.runtime.breaks(rule)
     }
 
     fn corrupt(&self, why: &str) -> Error {

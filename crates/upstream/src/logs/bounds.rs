@@ -16,6 +16,7 @@ use super::responses::Sent;
 use super::table::{Partition, Table};
 use crate::Failure;
 use crate::cluster::{TIMEOUT, Target, metadata_request};
+use crate::kafka::Mutant;
 use crate::topics::{self, LeaderReport};
 
 const OTHER_LEADER: Failure = Failure::Rejected(ErrorCode::NotLeaderOrFollower);
@@ -106,7 +107,9 @@ impl Logs {
             });
             match followed {
                 Ok((bounds, lost_from)) => {
-                    if let Some(offset) = lost_from {
+                    if let Some(offset) = lost_from
+                        && !self.cluster.runtime.breaks(Mutant::UncleanCache)
+                    {
                         self.truncate(&mut table, log, offset);
                         truncated.push((log, offset));
                     }
@@ -146,7 +149,7 @@ impl Logs {
         let (topic, index) = (&partition.topic, partition.index);
         tracing::warn!("Kafka has lost the records of {topic}-{index} from offset {offset} on");
         partition.generation += 1;
-        partition.freshness.note_lost(Instant::now(), offset);
+        partition.freshness.note_lost(self.now(), offset);
         self.truncations.fetch_add(1, Ordering::SeqCst);
         partition.tail = None;
         partition.demands.clear();
@@ -162,7 +165,7 @@ impl Logs {
 
     /// Has their leader confirm these logs. ListOffsets names topics by name, so Metadata must show the same ids.
     pub(super) async fn confirm_at(&self, leader: i32, logs: &[LogId]) {
-        let (sent_at, asked) = (Instant::now(), self.named(logs));
+        let (sent_at, asked) = (self.now(), self.named(logs));
         let names = BTreeSet::from_iter(asked.iter().map(|(name, _)| name.0.clone()));
         let request = metadata_request(&Vec::from_iter(names));
         let describe = self
@@ -189,7 +192,7 @@ impl Logs {
     /// Notes that the leader has confirmed a log in response to a request of `sent_at`.
     pub(super) fn confirm(&self, table: &mut Table, log: LogId, sent_at: Instant) {
         let partition = table.partitions.get_mut(&log);
-        if partition.is_some_and(|one| one.freshness.confirm(Instant::now(), sent_at)) {
+        if partition.is_some_and(|one| one.freshness.confirm(self.now(), sent_at)) {
             self.confirmations.send_replace(());
         }
     }
@@ -208,7 +211,7 @@ impl Logs {
             if partition.freshness.is_wanted(arrived) {
                 table.has_news |= table.unconfirmed.insert(log) || since == Some(arrived);
             }
-            since.or_else(|| partition.freshness.paused_since(Instant::now(), offset?))
+            since.or_else(|| partition.freshness.paused_since(self.now(), offset?))
         })
     }
 
@@ -225,7 +228,7 @@ impl Logs {
     /// Notes that Kafka has acknowledged a forwarded batch. The bounds that later fetches get cover it.
     pub fn written(&self, log: LogId, base_offset: Offset) {
         if let Some(partition) = self.table().partitions.get_mut(&log) {
-            partition.freshness.note_written(Instant::now(), base_offset);
+            partition.freshness.note_written(self.now(), base_offset);
         }
     }
 

@@ -3,11 +3,13 @@
 //! Loads never wait at the broker, and have connections of their own: behind a long poll a read takes as long as that.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use anabranch_core::ids::LogId;
-use tokio::task::JoinSet;
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::Logs;
@@ -15,6 +17,7 @@ use super::responses::{FETCH_VERSIONS, RESPONSE_BYTES_MAX, Sent, fetch_request};
 use super::table::Table;
 use crate::Failure;
 use crate::cluster::{TIMEOUT, Target};
+use crate::kafka::Task;
 
 /// Loads in flight per broker, and from the disk tier.
 const LOADS_MAX: usize = 2;
@@ -53,32 +56,41 @@ enum Job {
     Load(Option<i32>),
 }
 
+type Jobs = Vec<(Job, oneshot::Receiver<()>)>;
+
 impl Logs {
     /// Sends fetches for as long as it is polled.
     pub async fn run(self: Arc<Self>) {
-        let (mut jobs, mut running) = (JoinSet::new(), BTreeMap::<Job, usize>::new());
+        let mut jobs = Jobs::new();
         loop {
-            let is_busy = self.start_jobs(&mut jobs, &mut running);
+            let is_busy = self.start_jobs(&mut jobs);
+            let done = std::future::poll_fn(|cx| {
+                let mut polled = jobs
+                    .iter_mut()
+                    .enumerate()
+                    .map(|(at, job)| Pin::new(&mut job.1).poll(cx).map_ok(|()| at));
+                polled.find(Poll::is_ready).unwrap_or(Poll::Pending)
+            });
             tokio::select! {
-                () = self.news.notified() => {}
-                () = tokio::time::sleep(TICK), if is_busy => {}
-                Some(done) = jobs.join_next() => match done {
-                    Ok(job) => *running.entry(job).or_insert(1) -= 1,
+                biased;
+                done = done => match done {
+                    Ok(at) => drop(jobs.remove(at)),
                     // A job has panicked. The caller ends the shard.
                     Err(_) => return,
                 },
+                () = self.news.notified() => {}
+                () = self.cluster.runtime.wait(TICK), if is_busy => {}
             }
         }
     }
 
     /// Starts what can be started. Returns whether any partition has a reader.
-    fn start_jobs(self: &Arc<Self>, jobs: &mut JoinSet<Job>, running: &mut BTreeMap<Job, usize>) -> bool {
-        let (now, mut table) = (Instant::now(), self.table());
+    fn start_jobs(self: &Arc<Self>, jobs: &mut Jobs) -> bool {
+        let (now, mut table) = (self.now(), self.table());
         table.expire(now);
-        let mut admit = |job, most| {
-            let count = running.entry(job).or_default();
-            let has_room = *count < most;
-            *count += usize::from(has_room);
+        let mut start = |job, most, task: Task<()>| {
+            let has_room = jobs.iter().filter(|(other, _)| *other == job).count() < most;
+            jobs.extend(has_room.then(|| (job, self.cluster.runtime.spawn(task))));
             has_room
         };
         let (mut leaderless, mut tails) = (Vec::new(), BTreeSet::new());
@@ -104,34 +116,22 @@ impl Logs {
                 None => {}
             }
         }
-        for (leader, of_leader) in unconfirmed
-            .into_iter()
-            .filter(|(leader, _)| admit(Job::Confirm(*leader), 1))
-        {
+        for (leader, of_leader) in unconfirmed {
             let logs = Arc::clone(self);
-            jobs.spawn(async move {
-                logs.confirm_at(leader, &of_leader).await;
-                Job::Confirm(leader)
-            });
+            let task = async move { logs.confirm_at(leader, &of_leader).await };
+            start(Job::Confirm(leader), 1, Box::pin(task));
         }
-        if !leaderless.is_empty() && admit(Job::FindLeaders, 1) {
+        if !leaderless.is_empty() {
             let logs = Arc::clone(self);
-            jobs.spawn(async move {
-                logs.find_leaders(&leaderless).await;
-                Job::FindLeaders
-            });
+            let task = async move { logs.find_leaders(&leaderless).await };
+            start(Job::FindLeaders, 1, Box::pin(task));
         }
-        for leader in tails.into_iter().filter(|leader| admit(Job::Tail(*leader), 1)) {
+        for leader in tails {
             let logs = Arc::clone(self);
-            jobs.spawn(async move {
-                logs.poll_tails(leader).await;
-                Job::Tail(leader)
-            });
+            let task = async move { logs.poll_tails(leader).await };
+            start(Job::Tail(leader), 1, Box::pin(task));
         }
         for ((from, _), mut sent) in self.due_loads(&mut table, now) {
-            if !admit(Job::Load(from), LOADS_MAX) {
-                continue;
-            }
             // Only the first partition gets a batch that is larger than what was asked for.
             sent.sort_by_key(|one| {
                 table
@@ -139,16 +139,14 @@ impl Logs {
                     .get(&one.lane.log)
                     .map(|partition| partition.served)
             });
+            let (logs, all) = (Arc::clone(self), sent.clone());
+            let task = async move { logs.load(from, all).await };
+            let is_loading = start(Job::Load(from), LOADS_MAX, Box::pin(task));
             for one in &sent {
                 if let Some(partition) = table.partitions.get_mut(&one.lane.log) {
-                    partition.is_loading = true;
+                    partition.is_loading = is_loading;
                 }
             }
-            let logs = Arc::clone(self);
-            jobs.spawn(async move {
-                logs.load(from, sent).await;
-                Job::Load(from)
-            });
         }
         !(table.demanded.is_empty() && table.followed.is_empty() && table.unconfirmed.is_empty())
     }
@@ -222,7 +220,7 @@ impl Logs {
             };
             partition.is_loading = false;
             // One that a full response left out stays. One that failed is repeated by its reader, if that is still there.
-            let is_read = partition.read_at.is_some_and(|at| at.elapsed() < TIMEOUT);
+            let is_read = partition.read_at.is_some_and(|at| self.now() - at < TIMEOUT);
             if is_met || partition.leader.is_none() || !is_read {
                 partition.demands.pop_front();
             }
@@ -239,7 +237,7 @@ impl Logs {
             request.max_bytes = rounded.min(RESPONSE_BYTES_MAX as usize) as i32;
             asked
         };
-        let sent_at = Instant::now();
+        let sent_at = self.now();
         let response = self
             .cluster
             .call(Target::Broker(leader), FETCH_VERSIONS, &request, 2 * TIMEOUT)
@@ -247,13 +245,13 @@ impl Logs {
         match response.and_then(|response| Failure::check(response.error_code).map(|()| response)) {
             Ok(response) => {
                 let sent = all.iter().map(|sent| (sent.key, *sent)).collect();
-                let took = sent_at.elapsed();
+                let took = self.now() - sent_at;
                 let received = self.take(&sent, sent_at, response).await;
                 self.table()
                     .load_bytes
                     .insert(leader, next_load_bytes(asked, received, took));
                 match received {
-                    0 => tokio::time::sleep(EMPTY_PAUSE).await,
+                    0 => self.cluster.runtime.wait(EMPTY_PAUSE).await,
                     bytes if bytes < request.max_bytes as usize / 2 => self.note_left_out(all),
                     _ => {}
                 }

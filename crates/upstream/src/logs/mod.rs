@@ -118,6 +118,7 @@ impl Logs {
             Spill::open(directory, *bytes).inspect_err(warn).ok()
         });
         Arc::new(Self {
+            paid_at: Mutex::new(cluster.runtime.now()),
             cluster,
             table: Mutex::new(Table::new(sizes.memory_bytes)),
             spill,
@@ -128,13 +129,16 @@ impl Logs {
             truncations: AtomicU64::new(0),
             read_bytes: AtomicU64::new(0),
             bytes_per_second: sizes.bytes_per_second,
-            paid_at: Mutex::new(Instant::now()),
         })
     }
 
     /// Sets the observer. Only the first call has an effect.
     pub fn observe_with(&self, observer: Box<dyn Observer>) {
         let _ = self.observer.set(observer);
+    }
+
+    fn now(&self) -> Instant {
+        self.cluster.runtime.now()
     }
 
     fn table(&self) -> MutexGuard<'_, Table> {
@@ -194,7 +198,7 @@ impl Logs {
     /// # Errors
     /// What Kafka responded last, if waiting does not cure it.
     pub fn fetched(&self, log: LogId, is_slice: bool) -> Result<Option<ObservedBounds>, ErrorCode> {
-        let (now, mut table) = (Instant::now(), self.table());
+        let (now, mut table) = (self.now(), self.table());
         let partition = table
             .partitions
             .get_mut(&log)
@@ -226,7 +230,8 @@ impl Logs {
 
     /// Returns all logs, or only those that a client has fetched recently.
     pub fn list(&self, only_read: bool) -> Vec<LogId> {
-        let is_read = |partition: &Partition| partition.read_at.is_some_and(|at| at.elapsed() < ACTIVE_FOR);
+        let is_read =
+            |partition: &Partition| partition.read_at.is_some_and(|at| self.now() - at < ACTIVE_FOR);
         let table = self.table();
         let listed = table
             .partitions
@@ -279,10 +284,10 @@ impl Source for Reader<'_> {
         if from >= upto {
             return Ok(Vec::new());
         }
-        let began = Instant::now();
+        let began = self.logs.now();
         let mut table = self.logs.table();
         loop {
-            let read = table.read(Instant::now(), log, from..upto, (bytes_max, !self.may_wait));
+            let read = table.read(self.logs.now(), log, from..upto, (bytes_max, !self.may_wait));
             if std::mem::take(&mut table.has_news) {
                 self.logs.news.notify_one();
             }
@@ -296,7 +301,7 @@ impl Source for Reader<'_> {
             };
             partition.split_at = Some(began);
             let is_deleted = partition.bounds.is_some_and(|bounds| from < bounds.start);
-            if is_deleted || began.elapsed() >= WAIT_MAX {
+            if is_deleted || self.logs.now() - began >= WAIT_MAX {
                 let why = if is_deleted {
                     "was deleted"
                 } else {

@@ -137,9 +137,9 @@ impl Logs {
             self.explain_out_of_range(&out_of_range).await;
         }
         let throttle = Duration::from_millis(u64::try_from(response.throttle_time_ms).unwrap_or(0));
-        let resume_at = self.pay(bytes).max(Instant::now() + throttle);
-        if resume_at > Instant::now() {
-            tokio::time::sleep_until(resume_at).await;
+        let resume_at = self.pay(bytes).max(self.now() + throttle);
+        if resume_at > self.now() {
+            self.cluster.runtime.wait_until(resume_at).await;
         }
         bytes
     }
@@ -149,7 +149,7 @@ impl Logs {
         let mut paid_at = crate::lock(&self.paid_at);
         if self.bytes_per_second > 0 {
             let cost = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64);
-            *paid_at = Instant::now().max(*paid_at) + cost;
+            *paid_at = self.now().max(*paid_at) + cost;
         }
         *paid_at
     }
@@ -182,7 +182,7 @@ impl Logs {
             high_watermark: data.high_watermark,
             end: sent.offset,
         });
-        if partition.freshness.confirm(Instant::now(), sent_at) {
+        if partition.freshness.confirm(self.now(), sent_at) {
             self.confirmations.send_replace(());
         }
         for (epoch, offset) in received.epochs {
@@ -239,7 +239,7 @@ impl Logs {
                     .and_then(|partition| partition.split_at)
             };
             evicted.retain(|(lane, _)| {
-                !lane.is_unstable && split_at(lane).is_some_and(|at| at.elapsed() < ACTIVE_FOR)
+                !lane.is_unstable && split_at(lane).is_some_and(|at| self.now() - at < ACTIVE_FOR)
             });
         }
         if evicted.is_empty() || self.spill.is_none() {
@@ -273,12 +273,12 @@ impl Logs {
         }
         let pause = if error.is_some() { RETRY_AFTER_ERROR } else { RETRY };
         (partition.leader, partition.error) = (None, error);
-        partition.retry_at = Some(Instant::now() + pause);
+        partition.retry_at = Some(self.now() + pause);
         partition.tail.iter_mut().for_each(|tail| tail.is_live = false);
         self.cluster.forget_leaders(&partition.topic);
         use ErrorCode::{FencedLeaderEpoch, InconsistentTopicId, UnknownTopicId, UnknownTopicOrPartition};
         if let Failure::Rejected(FencedLeaderEpoch | UnknownTopicId) = failure {
-            partition.freshness.revoke(Instant::now());
+            partition.freshness.revoke(self.now());
             table.unconfirmed.insert(sent.lane.log);
             self.news.notify_one();
         }
@@ -316,7 +316,7 @@ impl Logs {
                 tail.offset = tail.offset.max(start);
             }
             if sent.bytes > 0 {
-                partition.retry_at = Some(Instant::now() + RETRY);
+                partition.retry_at = Some(self.now() + RETRY);
             }
         }
     }
@@ -344,7 +344,7 @@ impl Logs {
             .await
             .pop()
             .ok_or(missing.clone())??;
-        let (request, sent_at) = (fetch_request([sent].iter(), false), Instant::now());
+        let (request, sent_at) = (fetch_request([sent].iter(), false), self.now());
         let response = self
             .cluster
             .call(Target::Broker(leader), FETCH_VERSIONS, &request, TIMEOUT)

@@ -52,7 +52,7 @@ impl Logs {
                     partitions: vec![*index],
                     ..Default::default()
                 }));
-            let sent_at = Instant::now();
+            let sent_at = self.now();
             let response = self
                 .cluster
                 .call(Target::Broker(leader), FETCH_VERSIONS, &request, TIMEOUT)
@@ -110,7 +110,7 @@ impl Logs {
     }
 
     fn tails_of(&self, leader: i32) -> BTreeMap<(Uuid, i32), Sent> {
-        let (now, table) = (Instant::now(), self.table());
+        let (now, table) = (self.now(), self.table());
         let tails = table.followed.iter().filter_map(|log| {
             let partition = table.partitions.get(log)?;
             let tail = partition

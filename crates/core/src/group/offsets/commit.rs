@@ -22,7 +22,7 @@ use crate::group::state::{ConsumerGroup, Kind};
 use crate::group::step::{Effects, Step};
 use crate::group::timers::{TimerKey, TimerKind};
 use crate::group::topics::{TopicView, Topics};
-use crate::ids::Now;
+use crate::ids::{Now, Offset, TopicId};
 use crate::limits::reached;
 
 /// Members of the consumer protocol may commit from this version on: the field then means a member epoch.
@@ -103,6 +103,39 @@ impl<H: Hooks> GroupCoordinator<H> {
         }
         self.settle_new_readers(&mut step);
         (answer, step.effects)
+    }
+
+    /// Gives a group without members an unsplit cursor at `offset`.
+    pub(crate) fn reset_cursor(
+        &mut self,
+        step: &mut Step<'_>,
+        group: &str,
+        key: (TopicId, i32),
+        offset: Offset,
+    ) {
+        let plain = Plain {
+            offset,
+            leader_epoch: -1,
+            commit_ms: step.now.wall_ms,
+            ..Plain::default()
+        };
+        let committer = Committer {
+            member_id: "",
+            epoch: -1,
+            group_has_members: false,
+            is_transactional: false,
+        };
+        let (mut edit, mut rebalance) = (self.model.edit(step, group), Rebalance::NotNeeded);
+        let handled = self
+            .hooks
+            .commit_offset(&mut edit, committer, key, &plain, &mut rebalance);
+        if handled.is_none() {
+            let (group, cursors) = (group.to_owned(), vec![(key.0, key.1, Cursor::Plain(plain))]);
+            self.record(step, GroupChange::Cursors { group, cursors });
+        }
+        if rebalance == Rebalance::Needed {
+            self.rebalance(step, group);
+        }
     }
 
     /// Gives all partitions an error, except those in which the hooks take the commit of a member that has just left.

@@ -357,7 +357,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         }
     }
 
-    pub(super) fn drop_cursors(&mut self, step: &mut Step<'_>, group: &str, partitions: Vec<(TopicId, i32)>) {
+    pub(crate) fn drop_cursors(&mut self, step: &mut Step<'_>, group: &str, partitions: Vec<(TopicId, i32)>) {
         self.emit(step, group, Event::DeletingOffsets(&partitions));
         let group = group.to_owned();
         self.record(step, GroupChange::CursorsGone { group, partitions });

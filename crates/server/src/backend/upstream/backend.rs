@@ -11,6 +11,7 @@ use anabranch_engine::records::Records;
 use anabranch_engine::rights::Denied;
 use anabranch_store::{ReadError, Space};
 use anabranch_upstream::logs::unmark;
+use anabranch_upstream::shard::bounds;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::api::ApiKey;
 use anabranch_wire::msg::ApiVersionsResponse;
@@ -20,8 +21,7 @@ use bytes::Bytes;
 use tokio::time::{Instant, timeout};
 
 use super::skip::HeldGroup;
-use super::{Auth, RESERVED_PREFIX, Relay, Shard, api, fetch, http, relay, shown};
-use crate::broker::Broker;
+use super::{Auth, RESERVED_PREFIX, Relay, Shard, api, http, relay, shown};
 use crate::broker::backend::{Backend, Hold, Identity, KafkaOffsets, Later, Statistics, TimeLookup};
 use crate::broker::cluster::Cluster;
 use crate::net::connection::Close;
@@ -37,7 +37,11 @@ const ONLY_FORWARDED: &str = "not available in upstream mode; use a Kafka client
 
 impl Backend for Shard {
     fn identity(&self) -> Identity {
-        let cluster_id = format!("{}-{}", self.node.upstream_cluster_id, self.placeholder_name());
+        let cluster_id = format!(
+            "{}-{}",
+            self.node.upstream_cluster_id,
+            self.settings.placeholder_name()
+        );
         Identity {
             instance: cluster_id.clone().into(),
             cluster_id,
@@ -50,7 +54,7 @@ impl Backend for Shard {
     }
 
     fn read(&self, fetch: &Fetch, look: &Look, _: Source) -> Option<(Reads, bool)> {
-        Some(fetch.read_cached(&self.logs.in_memory(), &self.host.scans, look))
+        Some(fetch.read_cached(&self.logs.in_memory(), &self.host.0.scans, look))
     }
 
     fn find_by_time(&self, log: LogId, _: Option<i64>, _: Range<Offset>) -> TimeLookup {
@@ -64,7 +68,7 @@ impl Backend for Shard {
 
     fn confirm_scrape(&self, after: Lsn) -> Later<'_, bool, Failed> {
         // A node that waits for Kafka must not look dead.
-        let durable = timeout(KAFKA_WAIT_MAX, self.host.shared.durable.reached(after));
+        let durable = timeout(KAFKA_WAIT_MAX, self.host.0.shared.durable.reached(after));
         Box::pin(async { Ok(self.is_owner && matches!(durable.await, Ok(Ok(())))) })
     }
 
@@ -86,7 +90,6 @@ impl Backend for Shard {
 
     fn prepare_fetch<'a>(
         &'a self,
-        broker: &'a Broker,
         fetch: &'a Fetch,
         client: Option<&'a Arc<dyn RelayedClient>>,
         prepared_at: &mut Option<u64>,
@@ -94,7 +97,14 @@ impl Backend for Shard {
         // At first, and again after Kafka has lost records.
         let truncations = self.logs.truncations();
         let is_due = prepared_at.replace(truncations) != Some(truncations);
-        is_due.then(|| Box::pin(fetch::prepare(broker, fetch, client.map(Relay::of))) as _)
+        let prepared = async move {
+            let (withheld, resources) = bounds::prepare(self, fetch, client.is_some()).await;
+            if let Some(client) = client {
+                Relay::of(client).learn(resources).await?;
+            }
+            Ok(withheld)
+        };
+        is_due.then(|| Box::pin(prepared) as _)
     }
 
     fn follow(&self, fetch: &Fetch, look: &Look, until: Instant) {
@@ -132,19 +142,18 @@ impl Backend for Shard {
         Some(shown::cluster(self))
     }
 
-    fn stored_offsets<'a>(&'a self, broker: &'a Broker, group: &'a str) -> Later<'a, KafkaOffsets> {
-        Box::pin(shown::kafka_offsets(broker, group))
+    fn stored_offsets<'a>(&'a self, group: &'a str) -> Later<'a, KafkaOffsets> {
+        Box::pin(shown::kafka_offsets(self, group))
     }
 
     fn hold_group<'a>(
         &'a self,
-        broker: &'a Arc<Broker>,
         group: &'a str,
         topic: &'a str,
         partition: i32,
     ) -> Later<'a, Option<Hold<'a>>> {
         Box::pin(async move {
-            let held = HeldGroup::take(broker, group, topic, partition).await?;
+            let held = HeldGroup::take(self, group, topic, partition).await?;
             Ok(held.map(|mut held| Hold {
                 committed: held.committed.take(),
                 _guard: Box::new(held),

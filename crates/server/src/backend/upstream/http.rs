@@ -20,7 +20,7 @@ fn is_served(method: &Method, route: &str) -> bool {
 }
 
 fn owner_of(shard: &Shard) -> String {
-    let shown = super::shown::shard_of(&shard.node.view.borrow().placement, shard.index);
+    let shown = super::shown::shard_of(&shard.node.view.borrow().placement, shard.settings.index);
     match (shown.owner.filter(|id| *id != shard.node.id), shown.http) {
         (Some(_), Some(address)) => format!("the owner's HTTP port is {address}"),
         (Some(_), None) => "the owner has no HTTP port".to_owned(),

@@ -1,97 +1,194 @@
 //! The broker of one shard in one role. A change of role ends it and starts another on the same sockets.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use anabranch_core::ids::{Lsn, Now};
-use anabranch_core::node::Options as NodeOptions;
-use anabranch_engine::{Engine, Recovery};
-use anabranch_store::Replay;
+use anabranch_core::ids::{LogId, Lsn};
+use anabranch_core::meta::Command;
+use anabranch_core::node::Options;
+use anabranch_engine::Recovery;
 use anabranch_upstream::journal::Contents;
+use anabranch_upstream::logs::Sizes;
+use anabranch_upstream::shard::{self, Driver, Host, Locked, Settings, ShardState};
+use bytes::Bytes;
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use super::journal::Queue;
 use super::{Auth, Context, Shard, api};
-use crate::Config;
 use crate::admin::broker_info;
 use crate::api::dispatch::{Dispatch, Route};
 use crate::backend::sockets::Sockets;
-use crate::broker::{Broker, BrokerJournal};
+use crate::broker::{Broker, BrokerJournal, EngineHost, background};
 use crate::net::listener::Door;
 use crate::security::first_users;
+use crate::support::clock::Clock;
+use crate::support::durable::Durable;
 use crate::support::shutdown::Phase;
 
-/// How long an owner that hands over waits for its clients' requests in flight, and then for its mirrors.
-const DRAIN_TIME: Duration = Duration::from_secs(1);
-
-/// Replays a journal. The sessions of its members start at `sessions_from`.
-pub(super) fn recover(
-    node: &Context,
-    config: &Config,
-    contents: &Contents,
-    sessions_from: Now,
-    queue: Arc<Queue>,
-) -> Result<Engine<BrokerJournal>, String> {
-    let mut configs = config.broker.clone();
-    // Members gather while the placeholder waits for Kafka's own delay.
-    configs
-        .entry("group.initial.rebalance.delay.ms".to_owned())
-        .or_insert_with(|| "0".to_owned());
-    let options = NodeOptions {
+/// Runs a shard until the node stops. `owns` says whether it serves as the owner.
+pub(super) async fn run(node: Arc<Context>, index: u16, sockets: Sockets, owns: watch::Sender<bool>) {
+    let settings = Settings {
+        cluster: Arc::clone(&node.cluster),
+        deployment: node.config.name.clone(),
+        state_topic: node.config.state_topic(),
         node_id: node.id,
-        configs,
-        started: Now {
-            mono_ms: 0,
-            ..sessions_from
-        },
-        ..NodeOptions::default()
+        index,
+        shards: node.config.shards,
+        snapshot_after_bytes: 8 << 20,
     };
-    let mut recovery = Recovery::new(options).map_err(|refused| refused.to_string())?;
-    let unreadable = |error| {
-        format!(
-            "the state in {} cannot be read: {error}",
-            node.config.state_topic()
-        )
+    let brokers = Brokers {
+        node: &node,
+        settings: settings.clone(),
+        sockets,
+        owns,
+        standby: None,
+        owner: None,
+        seen: (None, 0),
     };
-    if let Some(snapshot) = &contents.snapshot {
-        recovery.snapshot(snapshot).map_err(unreadable)?;
+    if let Err(why) = shard::run(brokers, settings, node.view.clone(), node.stop.subscribe()).await {
+        node.fatal.send_replace(Some(why));
     }
-    for entry in &contents.entries {
-        recovery.state(Lsn(0), entry).map_err(unreadable)?;
+}
+
+struct Brokers<'a> {
+    node: &'a Arc<Context>,
+    settings: Settings,
+    sockets: Sockets,
+    owns: watch::Sender<bool>,
+    /// It serves until the owner has recovered.
+    standby: Option<Instance>,
+    owner: Option<Instance>,
+    /// The snapshot and the number of entries whose users and ACLs the standby has.
+    seen: (Option<Bytes>, usize),
+}
+
+impl Brokers<'_> {
+    fn options(&self) -> (Options, Sizes) {
+        let options = Options {
+            node_id: self.node.id,
+            configs: self.sockets.config.broker.clone(),
+            started: Clock::new().now(),
+            ..Options::default()
+        };
+        let sizes = Sizes {
+            memory_bytes: self.node.config.cache_bytes / usize::from(self.settings.shards),
+            disk: None,
+            bytes_per_second: self.node.config.bytes_per_second,
+        };
+        (options, sizes)
     }
-    let mut engine = recovery.finish_without_store(sessions_from, queue as BrokerJournal);
-    let mut security = config.security.clone();
-    if node.config.auth == Auth::Relay {
-        security.listeners.clear();
+
+    /// Creates a broker. It has no clients before [`Instance::serve`].
+    fn instance(
+        &self,
+        replayed: Recovery,
+        state: &Arc<ShardState>,
+        is_owner: bool,
+    ) -> Result<Instance, String> {
+        let (config, clock, leased) = (&self.sockets.config, Clock::new(), Arc::clone(state));
+        let mut now = clock.now();
+        now.mono_ms += state.session_grace_ms;
+        let mut engine = replayed.finish_without_store(now, Arc::clone(&state.queue) as BrokerJournal);
+        let mut security = config.security.clone();
+        if self.node.config.auth == Auth::Relay {
+            security.listeners.clear();
+        }
+        let (prepared, _) = engine.update(now, |update| first_users::prepare(update, &security));
+        prepared?;
+        let shared = self.sockets.shared(if is_owner {
+            Durable::leased(move || leased.lease.holds())
+        } else {
+            // What a standby changes in its copy of the state is never written.
+            Durable::new(Lsn(u64::MAX))
+        });
+        let host = Arc::new(EngineHost::new(engine, shared, clock, &config.data_dir));
+        let shard = Arc::new(Shard {
+            rules: state.on(ShardHost(Arc::clone(&host))),
+            node: Arc::clone(self.node),
+            is_owner,
+        });
+        Ok(Instance {
+            broker: Broker::new(&host, Arc::clone(&shard), &self.sockets.certificates),
+            door: Arc::new(Door::new(Arc::clone(&host.shared))),
+            shard,
+            tasks: Vec::new(),
+        })
     }
-    engine
-        .update(sessions_from, |update| first_users::prepare(update, &security))
-        .0?;
-    Ok(engine)
+}
+
+impl Driver for Brokers<'_> {
+    type Host = ShardHost;
+
+    /// Starts a standby if there is none, or if its users or ACLs are outdated.
+    fn stand_by(&mut self, journal: Option<&Contents>) -> Result<(), String> {
+        self.owns.send_replace(false);
+        let (has_users, mut last) = (self.node.config.auth == Auth::Service, Contents::default());
+        if let Some(former) = self.owner.take().filter(|_| has_users) {
+            last.snapshot = Some(former.broker.with(|core| core.node().snapshot()).into());
+        }
+        let first = self.standby.is_none().then_some(&last);
+        let Some(state) = first.or(journal.filter(|_| has_users)) else {
+            return Ok(());
+        };
+        let seen = std::mem::replace(&mut self.seen, (state.snapshot.clone(), state.entries.len()));
+        let news = state.entries.get(seen.1..).filter(|_| seen.0 == state.snapshot);
+        let is_security = |entry: &Bytes| matches!(Command::decode(entry), Ok(Command::Security(_)));
+        if first.is_some() || news.is_none_or(|news| news.iter().any(is_security)) {
+            let (options, sizes) = self.options();
+            let replayed = shard::replay(&self.settings, options, state)?;
+            let standby = self.instance(replayed, &ShardState::new(&self.settings, &sizes).into(), false)?;
+            self.standby.insert(standby).serve(&self.sockets);
+        }
+        Ok(())
+    }
+
+    fn claimed(&mut self, _term: i64) -> (Options, Sizes) {
+        let ((options, mut sizes), directory) = (self.options(), &self.sockets.config.data_dir);
+        let mut bytes = self.node.config.disk_bytes;
+        // A failure shows when the file is created.
+        if bytes > 0
+            && std::fs::create_dir_all(directory).is_ok()
+            && let Ok(disk) = rustix::fs::statvfs(directory)
+        {
+            bytes = bytes.min(disk.f_bavail.saturating_mul(disk.f_frsize) / 2);
+        }
+        bytes /= u64::from(self.settings.shards);
+        sizes.disk = (bytes > 0).then(|| (directory.clone(), bytes));
+        (options, sizes)
+    }
+
+    fn open(&mut self, replayed: Recovery, state: &Arc<ShardState>) -> Result<ShardHost, String> {
+        let owner = self.instance(replayed, state, true)?;
+        Ok(self.owner.insert(owner).shard.host.clone())
+    }
+
+    fn serve(&mut self) {
+        let Some(owner) = &mut self.owner else { return };
+        self.standby = None;
+        owner.tasks.extend(background::spawn_for_groups(&owner.broker));
+        owner.serve(&self.sockets);
+        self.owns.send_replace(true);
+    }
+
+    async fn drain(&mut self) {
+        let Some(owner) = &self.owner else { return };
+        self.owns.send_replace(false);
+        owner.broker.shared.shutdown.enter(Phase::Draining);
+        owner.broker.release_parked();
+        owner.door.empty().await;
+    }
 }
 
 /// A broker with its tasks. Dropping it cuts its connections.
-pub(super) struct Instance {
-    pub(super) broker: Arc<Broker>,
+struct Instance {
+    broker: Arc<Broker>,
     shard: Arc<Shard>,
     door: Arc<Door>,
-    pub(super) tasks: Vec<JoinHandle<()>>,
+    tasks: Vec<JoinHandle<()>>,
 }
 
 impl Instance {
-    /// Creates the broker. It has no clients before [`Self::serve`].
-    pub(super) fn new(sockets: &Sockets, shard: Shard) -> Self {
-        let shard = Arc::new(shard);
-        Self {
-            broker: Broker::new(&shard.host, Arc::clone(&shard), &sockets.certificates),
-            door: Arc::new(Door::new(Arc::clone(&shard.host.shared))),
-            shard,
-            tasks: Vec::new(),
-        }
-    }
-
     /// Starts to accept connections.
-    pub(super) fn serve(&mut self, sockets: &Sockets) {
+    fn serve(&mut self, sockets: &Sockets) {
         let shard = Arc::clone(&self.shard);
         if shard.node.config.auth == Auth::Service {
             self.broker.logins.issuers.start(&sockets.config.security);
@@ -102,21 +199,60 @@ impl Instance {
         let dispatch = Dispatch::new(&self.broker, route);
         self.tasks.extend(sockets.serve(dispatch, &self.door, info));
     }
-
-    /// Responds to the requests in flight, commits the last offsets to Kafka, and closes the connections.
-    pub(super) async fn drain(&self) {
-        self.broker.shared.shutdown.enter(Phase::Draining);
-        self.broker.release_parked();
-        let _ = tokio::time::timeout(DRAIN_TIME, self.door.empty()).await;
-        let _ = tokio::time::timeout(DRAIN_TIME, self.shard.locks.flush()).await;
-        self.broker.shared.shutdown.enter(Phase::Cut);
-    }
 }
 
 impl Drop for Instance {
     fn drop(&mut self) {
-        self.broker.shared.durable.fail();
-        self.broker.shared.shutdown.enter(Phase::Cut);
+        self.shard.host.close();
         self.tasks.iter().for_each(JoinHandle::abort);
+    }
+}
+
+/// The engine as the shard's rules reach it.
+#[derive(Clone)]
+pub(crate) struct ShardHost(pub(super) Arc<EngineHost>);
+
+impl Host for ShardHost {
+    type Journal = BrokerJournal;
+
+    #[track_caller]
+    fn with<T>(&self, work: impl FnOnce(&mut Locked<'_, BrokerJournal>) -> T) -> T {
+        let (core, mut outcomes) = (&mut *self.0.lock(), Vec::new());
+        let result = work(&mut Locked {
+            engine: &mut core.engine,
+            group_clock: &mut core.group_clock,
+            now: self.0.clock.now(),
+            outcomes: &mut outcomes,
+        });
+        for outcome in outcomes {
+            self.0.pass_on(core, outcome);
+        }
+        result
+    }
+
+    fn let_others_pass(&self) {
+        self.0.let_others_pass();
+    }
+
+    fn committed(&self, upto: Lsn) {
+        self.0.committed(upto, &[]);
+    }
+
+    fn forget_scans(&self, log: LogId) {
+        self.0.scans.forget(log);
+    }
+
+    fn forget_counts(&self, log: LogId) {
+        let host = Arc::clone(&self.0);
+        tokio::task::spawn_blocking(move || host.forget_counts(log));
+    }
+
+    async fn failed(&self) -> String {
+        self.0.failed().await
+    }
+
+    fn close(&self) {
+        self.0.shared.durable.fail();
+        self.0.shared.shutdown.enter(Phase::Cut);
     }
 }

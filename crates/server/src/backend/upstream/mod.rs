@@ -6,13 +6,7 @@
 //! |---|---|
 //! | `config`, `check` | the settings, and whether they can work |
 //! | `node` | the process: its sockets, and its place in the nodes' group |
-//! | `roles`, `instance` | one shard's way from standby to owner and back; the broker of one role |
-//! | `writing` | the journal's writes, snapshots and the lease |
-//! | `topics`, `topic_usage` | the upstream topics in the state, and their bounds; which of them are watched and kept |
-//! | `truncation` | where groups resume after Kafka has lost records |
-//! | `locks`, `mirror` | which groups are taken over; the task that keeps one locked and mirrored |
-//! | `split_mark` | whether an offset in Kafka still stands for a split cursor |
-//! | `fetch` | what a Fetch must know of Kafka first |
+//! | `instance` | the broker of each role, for the rules in [`anabranch_upstream::shard`] |
 //! | `relay` | a client's login and rights, as Kafka judges them |
 //! | `shown` | the nodes, and Kafka's offsets, for the HTTP API |
 //! | `skip` | holding a group while an operator skips a record |
@@ -23,36 +17,23 @@ mod api;
 mod backend;
 mod check;
 mod config;
-mod fetch;
 mod http;
 mod instance;
-mod journal;
-mod locks;
-mod mirror;
 mod node;
 mod relay;
-mod roles;
 mod shown;
 mod skip;
-mod split_mark;
-mod topic_usage;
-mod topics;
-mod truncation;
-mod writing;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use anabranch_upstream::cluster::Cluster;
-use anabranch_upstream::logs::Logs;
 use anabranch_upstream::nodes::View;
 use tokio::sync::watch;
-use tokio::time::Instant;
 
 pub use check::{Checked, check};
 pub use node::{Node, NodeError, remove_deployment};
 pub(crate) use relay::Relay;
 
-use crate::broker::{Broker, EngineHost};
 use crate::config::deployment::{Auth, RESERVED_PREFIX, UpstreamConfig};
 
 /// What the shards of a node share.
@@ -72,35 +53,17 @@ pub(crate) struct Context {
 
 /// What a broker has in upstream mode.
 pub(crate) struct Shard {
-    host: Arc<EngineHost>,
-    pub(crate) node: Arc<Context>,
-    index: u16,
-    pub(crate) is_owner: bool,
-    pub(crate) logs: Arc<Logs>,
-    pub(crate) locks: locks::Locks,
-    topics: topics::Directory,
-    /// Until when an unknown slice id may be from a journal that was lost.
-    distrusts_slices_until: Option<Instant>,
-    /// What the takeover has added to the first sessions of the members.
-    session_grace_ms: u64,
+    rules: anabranch_upstream::shard::Shard<instance::ShardHost>,
+    node: Arc<Context>,
+    is_owner: bool,
 }
 
-impl Shard {
-    /// Returns the instance id of this shard's placeholders, which is also their assignor.
-    fn placeholder_name(&self) -> String {
-        format!("anabranch-{}-{}", self.node.config.name, self.index)
-    }
+impl std::ops::Deref for Shard {
+    type Target = anabranch_upstream::shard::Shard<instance::ShardHost>;
 
-    fn split_mark(&self) -> split_mark::SplitMark {
-        split_mark::SplitMark::new(&self.node.config.name, self.index)
+    fn deref(&self) -> &Self::Target {
+        &self.rules
     }
-}
-
-/// Returns the shard of a broker in upstream mode.
-fn shard(broker: &Broker) -> &Shard {
-    (&*broker.backend as &dyn std::any::Any)
-        .downcast_ref()
-        .expect("only a broker in upstream mode gets here")
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

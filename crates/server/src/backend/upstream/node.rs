@@ -12,7 +12,6 @@ use anabranch_wire::msg::{DeleteGroupsRequest, DeleteTopicsRequest};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
-use super::roles::Supervisor;
 use super::{Context, UpstreamConfig};
 use crate::backend::sockets::Sockets;
 use crate::security::certificates::Certificates;
@@ -111,9 +110,8 @@ impl Node {
         for (index, sockets) in (0..).zip(sockets) {
             let (owns, owned) = watch::channel(false);
             node.owned.push(owned);
-            node.shards.push(tokio::spawn(
-                Supervisor::new(Arc::clone(&node.context), index, sockets, owns).run(),
-            ));
+            let shard = super::instance::run(Arc::clone(&node.context), index, sockets, owns);
+            node.shards.push(tokio::spawn(shard));
         }
         tokio::select! {
             why = node.failed() => {

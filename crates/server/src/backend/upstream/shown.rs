@@ -7,10 +7,10 @@ use anabranch_client::Address;
 use anabranch_core::ids::LogId;
 use anabranch_upstream::nodes::{Node, Placement};
 use anabranch_upstream::placeholder;
+use anabranch_upstream::shard::topics;
 
-use super::{Shard, topics};
+use super::Shard;
 use crate::admin::model::{Cluster, ClusterNode, ClusterShard};
-use crate::broker::Broker;
 use crate::broker::backend::KafkaOffsets;
 
 /// How long a response waits for Kafka's offsets.
@@ -49,7 +49,7 @@ pub(crate) fn cluster(shard: &Shard) -> Cluster {
         upstream: config.bootstrap.iter().map(Address::to_string).collect(),
         name: config.name.clone(),
         node_id: shard.node.id,
-        shard: shard.index,
+        shard: shard.settings.index,
         role: if shard.is_owner { "owner" } else { "standby" }.to_owned(),
         nodes: Vec::from_iter(placement.nodes.iter().map(|node| node_of(placement, node))),
         shards: Vec::from_iter((0..config.shards).map(|index| shard_of(placement, index))),
@@ -61,8 +61,8 @@ pub(crate) fn cluster(shard: &Shard) -> Cluster {
 ///
 /// # Errors
 /// Why the offsets of a group without members are not known.
-pub(crate) async fn kafka_offsets(broker: &Broker, group: &str) -> Result<KafkaOffsets, String> {
-    let shard = super::shard(broker);
+pub(crate) async fn kafka_offsets(shard: &Shard, group: &str) -> Result<KafkaOffsets, String> {
+    let broker = &shard.host.0;
     let (lacks_offsets, has_members) = broker.with(|core| {
         let groups = core.node().groups();
         let has_members = groups.has_members(group);
@@ -78,9 +78,9 @@ pub(crate) async fn kafka_offsets(broker: &Broker, group: &str) -> Result<KafkaO
         return Ok(KafkaOffsets::new());
     }
     let asked = async {
-        let committed = placeholder::committed(&shard.locks.cluster, group, None, false).await?;
-        let missing = topics::missing(broker, committed.keys().map(String::as_str));
-        topics::adopt(broker, &missing).await?;
+        let committed = placeholder::committed(&shard.node.cluster, group, None, false).await?;
+        let missing = topics::missing(shard, committed.keys().map(String::as_str));
+        topics::adopt(shard, &missing).await?;
         let (mut offsets, mut logs) = (KafkaOffsets::new(), Vec::<LogId>::new());
         broker.with(|core| {
             let node = core.node();

@@ -1,17 +1,15 @@
 //! Holds a group while an operator skips a record, so that the mirror brings the result to Kafka.
 
-use std::sync::Arc;
-
 use anabranch_core::cursor::Plain;
 use anabranch_upstream::placeholder::{self, Partitions};
+use anabranch_upstream::shard::group_lock::{self, Entered};
+use anabranch_upstream::shard::topics;
 
-use super::locks::{self, Entered};
-use super::{shard, topics};
-use crate::broker::Broker;
+use super::Shard;
 
 /// A group that is locked in Kafka for as long as this exists.
 pub(crate) struct HeldGroup<'a> {
-    broker: &'a Broker,
+    shard: &'a Shard,
     group: &'a str,
     _entered: Entered,
     /// What the group has committed in Kafka, in the partition that was named.
@@ -25,33 +23,33 @@ impl<'a> HeldGroup<'a> {
     /// # Errors
     /// Why the group cannot be locked, or its offset is not known.
     pub(crate) async fn take(
-        broker: &'a Arc<Broker>,
+        shard: &'a Shard,
         group: &'a str,
         topic: &str,
         partition: i32,
     ) -> Result<Option<Self>, String> {
-        let (is_known, _) = broker.group_read(|groups, _| groups.groups().contains_key(group));
-        let Some(shard) = Some(shard(broker)).filter(|_| is_known) else {
+        let broker = &shard.host.0;
+        if !broker.with(|core| core.node().groups().groups().contains_key(group)) {
             return Ok(None);
-        };
-        let entered = locks::take_over(broker, group).await;
+        }
+        let entered = group_lock::take_over(shard, group).await;
         let entered =
             entered.map_err(|why| format!("cannot lock group {group:?} in Kafka: {}", why.message()))?;
         let failed = |failure| format!("cannot look up {topic}-{partition} in Kafka: {failure}");
-        let missing = topics::missing(broker, [topic]);
-        topics::adopt(broker, &missing).await.map_err(failed)?;
+        let missing = topics::missing(shard, [topic]);
+        topics::adopt(shard, &missing).await.map_err(failed)?;
         let Some(log) = broker.with(|core| core.node().topic_by_name(topic)?.log(partition)) else {
             return Ok(None);
         };
         shard.logs.refresh(&[log]).await;
         let wanted = Partitions::from([(topic.to_owned(), [partition].into())]);
-        let offsets = placeholder::committed(&shard.locks.cluster, group, Some(&wanted), false).await;
+        let offsets = placeholder::committed(&shard.node.cluster, group, Some(&wanted), false).await;
         let found = offsets
             .map_err(failed)?
             .remove(topic)
             .and_then(|mut all| all.remove(&partition));
         Ok(Some(Self {
-            broker,
+            shard,
             group,
             _entered: entered,
             committed: found.map(|found| Plain {
@@ -67,6 +65,6 @@ impl<'a> HeldGroup<'a> {
 
 impl Drop for HeldGroup<'_> {
     fn drop(&mut self) {
-        shard(self.broker).locks.wake(self.group);
+        self.shard.locks.wake(self.group);
     }
 }

@@ -90,7 +90,6 @@ pub(crate) trait Service: Send + Sync + 'static {
 }
 
 /// What all connections share.
-#[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) limits: Limits,
     /// Memory for request bodies.

@@ -1,132 +1,112 @@
-//! The second back end: the same engine in front of a model Kafka, as the server has it in upstream mode.
+//! The second back end: three nodes with two shards, in front of a model Kafka. The nodes run `crates/upstream`.
 //!
 //! ```text
-//! producers ---------------------------------------------> kafka: logs
-//! members --> owner: engine <-- cache: late bounds, misses <--'
-//!               |  journal::Writer --> link: delay, loss --> kafka: state partition --> oracles
-//!             takeover: journal::Follower <------------------'
+//! producers, the direct consumer ------------------------------------------------> kafka --> oracles
+//! clients --> instance --> node: engine, and the shard's tasks on the executor --> faults --^
 //! ```
 //!
-//! A former owner runs on beside its successor, with the connections that it had, until it learns of the claim.
+//! Shard 0 has the clients and oracles of the embedded log. Shard 1 has the group of `moving`. A former owner runs on
+//! beside its successor, with the connections that it had, until it learns of the claim.
 
-mod cache;
+mod executor;
+mod faults;
+mod instance;
 mod kafka;
-mod link;
-mod owner;
-mod takeover;
+mod moving;
+mod node;
+mod routing;
 
-use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::ops::Range;
-use std::rc::Rc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use anabranch_core::ids::Now;
 use anabranch_core::node::Node;
+pub use anabranch_upstream::kafka::Mutant;
 
-use kafka::Kafka;
-pub(super) use owner::Owner;
-use takeover::Claimant;
+use executor::Executor;
+use faults::Machine;
+pub use faults::Trouble;
+use instance::Instance;
+use kafka::{Kafka, Reply, Response, Ticket};
+use moving::Moving;
+pub(super) use node::{Owner, Preparation};
+use node::{Report, Term};
 
-use super::{Broker, Process, Settings, node_options};
-use crate::message::Request;
-use crate::net::{CallId, Lane};
-use crate::oracle::Oracles;
+use super::life::see_restart;
+use super::{Settings, node_options};
+use crate::oracle::commits::Key;
+use crate::oracle::{Oracles, Violation};
 use crate::run::Ctx;
 use crate::sights::Sight;
-use crate::world::{Chore, Event};
+use crate::world::{Chore, Event, World};
+
+const NODES: usize = 3;
+const SHARDS: u16 = 2;
 
 /// The sentence about the state partition.
 const USABLE: &str = "the state partition can be read and written, whichever requests fail";
+/// The sentence about the lease.
+const EXCLUSIVE: &str = "a former owner responds to nobody once its successor may read the ends of the logs";
 
 /// What chance has chosen for a run in upstream mode.
 #[derive(Clone, Debug)]
 pub struct Upstream {
     /// The numbers of the clients that produce. They are connected to Kafka.
     pub producers: Range<usize>,
-    /// How many of a hundred requests to the state partition fail.
+    /// The numbers of the clients of shard 1.
+    pub visitors: Range<usize>,
+    /// How many of a hundred requests to Kafka fail.
     pub failing_percent: u64,
     /// A rule that is broken on purpose.
     pub mutant: Option<Mutant>,
 }
 
-/// One rule of upstream mode, broken.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mutant {
-    /// The writer does not see what lies between two of its records.
-    GapUnread,
-    /// An owner responds without a lease.
-    NoLease,
-    /// A successor does not wait for the former owner's lease to end.
-    LeaseNotAwaited,
-    /// A successor takes a log without a leader for empty.
-    UnknownEndIsZero,
-}
-
-impl Mutant {
-    /// All of them.
-    pub const ALL: [Self; 4] = [
-        Self::GapUnread,
-        Self::NoLease,
-        Self::LeaseNotAwaited,
-        Self::UnknownEndIsZero,
-    ];
-}
-
-/// What goes wrong in upstream mode, beside crashes and the troubles of clients.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Trouble {
-    /// Another node gets the shard. The owner is frozen, cut off from Kafka, or well.
-    Takeover,
-    /// The owner hands the shard over.
-    Handover,
-    /// The owner is frozen or cut off for a while, and keeps the shard.
-    Stall,
-    /// Some partitions have no leader for a while.
-    Leaderless,
-}
-
 /// An event of upstream mode.
 #[derive(Debug)]
-pub struct Happening {
-    /// The life of the node that it concerns.
-    life: u64,
-    step: Step,
-}
-
-impl Happening {
-    fn event(life: u64, step: Step) -> Event {
-        Event::Upstream(Box::new(Self { life, step }))
-    }
-}
+pub struct Happening(Step);
 
 #[derive(Debug)]
 enum Step {
-    /// A request of the node reaches the state partition.
-    Arrive {
-        request: link::Request,
-        is_answered: bool,
-    },
-    /// The node gets a response or a timeout.
-    Respond(link::Response),
-    /// The node's timers.
+    /// A request of a node reaches Kafka.
+    Arrive(kafka::Request, Ticket),
+    /// A node gets a response or a timeout.
+    Respond(Reply, Response),
+    /// A Fetch has waited long enough in Kafka.
+    Expire,
+    /// A timer of a task fires, or a node thaws.
+    Wake,
+    Start(usize),
+    /// Kafka's sessions, the moving group, and clients that leave a former owner.
     Tick,
-    /// Batches arrive for the cache.
-    Fill,
-    /// A frozen node reads the requests that have arrived.
-    Thaw,
-    /// A client gives its connection to the node's predecessor up.
-    Abandon,
 }
 
-/// Kafka, and the nodes beside the owner.
-pub(super) struct Cluster {
-    settings: Upstream,
-    kafka: Rc<RefCell<Kafka>>,
-    claimant: Option<Claimant>,
-    former: Option<Process>,
-    /// What a superseded node does in its own state counts for nothing, so it tells that to oracles that nobody asks.
-    /// What it sends is judged through the clients.
+impl Step {
+    fn after_us(self, world: &mut World, delay_us: u64) {
+        world.after_us(delay_us, Event::Upstream(Box::new(Happening(self))));
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Kafka and the nodes.
+pub struct Cluster {
+    pub(super) settings: Settings,
+    upstream: Upstream,
+    kafka: Arc<Mutex<Kafka>>,
+    executor: Executor,
+    machines: [Machine; NODES],
+    instances: BTreeMap<Term, Instance>,
+    /// The latest term of each shard whose node has waited for the former leases.
+    latest: [Term; SHARDS as usize],
+    pub(super) lives: u64,
+    moving: Moving,
+    /// Stands in for the oracles of shard 0 where they do not apply: in shard 1, and in the state of a superseded
+    /// owner. What those send is judged through the clients.
     unheard: Oracles,
-    is_calm: bool,
+    pub(super) is_calm: bool,
 }
 
 impl Cluster {
@@ -134,293 +114,280 @@ impl Cluster {
         let upstream = settings.upstream.clone()?;
         let node = Node::new(node_options(settings, Now::default()));
         Some(Box::new(Self {
-            settings: upstream,
-            kafka: Rc::default(),
-            claimant: None,
-            former: None,
+            settings: settings.clone(),
+            upstream,
+            kafka: Arc::default(),
+            executor: Executor::default(),
+            machines: Default::default(),
+            instances: BTreeMap::new(),
+            latest: [0, 1].map(|shard| Term { shard, claim: -1 }),
+            lives: 0,
+            moving: Moving::default(),
             unheard: Oracles::new(node.expect("the configuration of the simulation is valid")),
             is_calm: false,
         }))
     }
-}
 
-impl Broker {
-    /// Returns whether the run is in upstream mode.
-    pub fn is_upstream(&self) -> bool {
-        self.cluster.is_some()
+    pub(super) fn start(&mut self, ctx: &mut Ctx<'_>) {
+        for node in 0..NODES {
+            Step::Start(node).after_us(ctx.world, 0);
+        }
+        Step::Tick.after_us(ctx.world, 0);
     }
 
-    fn cluster(&mut self) -> &mut Cluster {
-        self.cluster.as_mut().expect("the run is in upstream mode")
+    /// Returns the owner of a shard, if it serves and is not superseded.
+    fn owner(&self, shard: usize) -> Option<&Instance> {
+        self.instances
+            .get(&self.latest[shard])
+            .filter(|owner| owner.life.is_some())
     }
 
-    /// Iterates over the former owner and the owner, as far as they exist.
-    fn nodes(&mut self) -> impl Iterator<Item = &mut Process> {
-        let former = self.cluster.as_mut().and_then(|cluster| cluster.former.as_mut());
-        former.into_iter().chain(&mut self.process)
+    /// Looks at the state of shard 0. Returns `None` while it has no owner.
+    pub(super) fn with_node<T>(&self, look: impl FnOnce(&Node) -> T) -> Option<T> {
+        Some(look(lock(&self.owner(0)?.shard.host.process).node()))
     }
 
-    fn owner_of(&mut self, life: u64) -> Option<&mut Owner> {
-        self.nodes()
-            .map(Process::owner)
-            .find(|owner| owner.link.life == life)
+    /// Returns the offset that a group has in Kafka.
+    pub fn committed(&self, key: &Key) -> Option<i64> {
+        lock(&self.kafka)
+            .groups
+            .committed(key)
+            .map(|commit| commit.offset)
     }
 
-    /// Returns the life of the node that a connection goes to.
-    fn connected(&mut self, lane: Lane) -> Option<u64> {
-        let found = self.nodes().find(|node| node.connections.contains_key(&lane));
-        found.map(|node| node.owner().link.life)
+    /// Returns whether a member of a group is silent within the longer first session that a takeover has given it.
+    pub fn awaits_member(&self, oracle: &Oracles, group: &str, now_ms: u64) -> bool {
+        let owner = self.owner(0).filter(|owner| now_ms < owner.grace_until_ms);
+        owner.is_some_and(|owner| owner.silent.iter().any(|id| oracle.replay.is_member(group, id)))
     }
 
-    /// Lets a node do something, and what follows from it.
-    fn with_node(
+    /// Returns whether the moving group is back in Kafka for good, and has processed everything.
+    pub fn has_moved_back(&self) -> bool {
+        self.moving.is_over()
+    }
+
+    /// Returns whether each shard has one owner, and no fault of a node lasts.
+    fn is_steady(&self, now_ms: u64) -> bool {
+        self.instances.len() == self.latest.len()
+            && (0..self.latest.len()).all(|shard| self.owner(shard).is_some())
+            && self.machines.iter().all(|machine| machine.is_well(now_ms))
+    }
+
+    /// Returns whether shard 0 has one owner, whose entries are durable and whose bounds are Kafka's.
+    pub(super) fn is_at_rest(&self) -> bool {
+        let is_current = |node: &Node| {
+            node.logs().all(|log| {
+                lock(&self.kafka).logs.offsets((log.topic(), log.partition()))
+                    == (log.start()..log.high_watermark())
+            })
+        };
+        self.is_durable()
+            && self.instances.keys().next() == Some(&self.latest[0])
+            && self.with_node(is_current) == Some(true)
+    }
+
+    fn is_durable(&self) -> bool {
+        self.owner(0).is_some_and(|owner| {
+            let process = lock(&owner.shard.host.process);
+            process.node().state_lsn() <= process.committed()
+        })
+    }
+
+    fn is_frozen(&self, ctx: &Ctx<'_>, instance: &Instance) -> bool {
+        ctx.world.elapsed_ms() < self.machines[instance.shard.host.link.node].frozen_until_ms
+    }
+
+    /// Lets an owner do something, and what follows from it.
+    fn with_instance(
         &mut self,
         ctx: &mut Ctx<'_>,
-        life: u64,
-        work: impl FnOnce(&mut Process, &mut Ctx<'_>, &Settings),
+        term: Term,
+        work: impl FnOnce(&mut Instance, &mut Ctx<'_>, &Settings),
     ) {
-        let Some(cluster) = &mut self.cluster else { return };
-        let mut nodes = self.process.iter_mut().chain(&mut cluster.former);
-        let is_it = |node: &&mut Process| node.owner.as_ref().is_some_and(|owner| owner.link.life == life);
-        let Some(node) = nodes.find(is_it) else {
+        self.executor.advance(ctx.world);
+        let is_frozen = self.is_frozen(ctx, &self.instances[&term]);
+        let Some(instance) = self.instances.get_mut(&term) else {
             return;
         };
-        let is_superseded = node.owner().is_superseded;
-        if is_superseded {
-            std::mem::swap(ctx.oracle, &mut cluster.unheard);
+        let is_heard = term == self.latest[0];
+        if !is_heard {
+            std::mem::swap(ctx.oracle, &mut self.unheard);
         }
-        work(node, ctx, &self.settings);
-        if !node.owner().is_frozen(ctx) {
-            node.follow_up(ctx, life, &self.settings);
+        work(instance, ctx, &self.settings);
+        let mut has_responded = false;
+        if let (Some(life), false) = (instance.life, is_frozen) {
+            instance.take_requests(ctx, &self.settings);
+            let mut process = lock(&instance.shard.host.process);
+            process.stir_due(ctx);
+            process.follow_up(ctx, life, &self.settings);
+            has_responded = process
+                .owner
+                .as_mut()
+                .is_some_and(|owner| std::mem::take(&mut owner.has_responded));
+        } else if is_frozen {
+            instance.shard.host.stir();
         }
-        if is_superseded {
-            std::mem::swap(ctx.oracle, &mut cluster.unheard);
+        if !is_heard {
+            std::mem::swap(ctx.oracle, &mut self.unheard);
+        }
+        if has_responded && lock(&self.kafka).journals.is_fenced(term) {
+            ctx.saw(Sight::FormerOwnerResponded);
+        }
+        if has_responded && !self.latest.contains(&term) {
+            ctx.oracle.judge(Err(Violation::new(
+                EXCLUSIVE,
+                format!("the owner of {term:?} has responded"),
+            )));
+        }
+    }
+
+    /// Runs the tasks and the owners until all of them wait.
+    fn run(&mut self, ctx: &mut Ctx<'_>) {
+        self.executor.advance(ctx.world);
+        let now_ms = ctx.world.elapsed_ms();
+        loop {
+            let has_polled = self
+                .executor
+                .poll_one(ctx.world, |node| now_ms >= self.machines[node].frozen_until_ms);
+            let reports = self.executor.take_reports();
+            let is_idle = !has_polled && reports.is_empty();
+            reports.into_iter().for_each(|report| self.note(ctx, report));
+            let mut all = self.instances.iter();
+            match all.find(|(_, one)| !self.is_frozen(ctx, one) && one.shard.host.take_stirred()) {
+                Some((&term, _)) => self.with_instance(ctx, term, |_, _, _| {}),
+                None if is_idle => break,
+                None => {}
+            }
+        }
+        for (node, request, ticket) in self.executor.take_requests() {
+            self.send(ctx, node, request, ticket);
+        }
+        self.executor.arm(ctx.world);
+        ctx.oracle.replay.is_in_doubt = !self.is_durable();
+    }
+
+    fn note(&mut self, ctx: &mut Ctx<'_>, report: Report) {
+        match report {
+            Report::Claimed { term, has_snapshot } => {
+                ctx.world.trace(format_args!("** {term:?} recovers"));
+                let latest = &mut self.latest[usize::from(term.shard)];
+                *latest = term.max(*latest);
+                if has_snapshot {
+                    ctx.saw(Sight::SnapshotUsed);
+                }
+                if term.shard == 1 {
+                    ctx.oracle.moves.excuse_losses();
+                } else if !self.is_calm && ctx.world.rng.percent(40) {
+                    lock(&self.kafka).logs.lose_leaders(ctx, true);
+                }
+            }
+            Report::Opened(shard, replayed) => {
+                if shard.host.term == self.latest[0] {
+                    let verdict = ctx.oracle.replay.compare_state(&replayed);
+                    ctx.oracle.judge(verdict);
+                }
+                if replayed.logs().any(|log| shard.logs.bounds(log.id()).is_none()) {
+                    ctx.saw(Sight::TakeoverWithUnknownBounds);
+                }
+                let groups = replayed
+                    .groups()
+                    .groups()
+                    .values()
+                    .filter_map(|group| group.consumer());
+                self.instances.insert(
+                    shard.host.term,
+                    Instance {
+                        grace_until_ms: ctx.world.elapsed_ms() + shard.session_grace_ms,
+                        silent: groups.flat_map(|group| group.members.keys()).cloned().collect(),
+                        shard,
+                        life: None,
+                        inboxes: BTreeMap::new(),
+                    },
+                );
+            }
+            Report::Serving(term) => self.serve(ctx, term),
+            Report::Committed(term) => ctx.oracle.judge(lock(&self.kafka).journals.acknowledge(term)),
+            Report::Closed(term) => {
+                let Some(instance) = self.instances.remove(&term) else {
+                    return;
+                };
+                ctx.world.trace(format_args!("** {term:?} ends"));
+                if lock(&self.kafka).journals.is_fenced(term) {
+                    ctx.saw(Sight::OwnerDeposed);
+                }
+                let lanes = Vec::from_iter(lock(&instance.shard.host.process).connections.keys().copied());
+                ctx.net.close(ctx.world, &lanes);
+            }
+            Report::Stopped(node) => self.restart(ctx, node),
+            Report::Failed(why) => ctx.oracle.judge(Err(Violation::new(USABLE, why))),
+        }
+    }
+
+    fn serve(&mut self, ctx: &mut Ctx<'_>, term: Term) {
+        if self
+            .instances
+            .keys()
+            .any(|other| other.shard == term.shard && *other != term)
+        {
+            ctx.saw(Sight::TwoOwners);
+        }
+        let Some(instance) = self.instances.get_mut(&term) else {
+            return;
+        };
+        self.lives += 1;
+        instance.life = Some(self.lives);
+        instance.shard.host.stir();
+        let node = instance.shard.host.link.node;
+        ctx.world.trace(format_args!("** node {node} serves {term:?}"));
+        ctx.world.after_ms(0, Event::Broker(self.lives, Chore::Plan));
+        if term != self.latest[0] {
+            return;
         }
         ctx.oracle
-            .judge(node.owner().violation.take().map_or(Ok(()), Err));
-        let ended = node.owner().ended.take();
-        if let Some(why) = ended {
-            self.end_node(ctx, life, &why);
+            .story
+            .add(ctx.world.step(), None, || format!("node {node} has taken over"));
+        ctx.net.broker_started();
+        ctx.oracle.steering.disconnected(None);
+        ctx.oracle.jobs.forget(None);
+        ctx.oracle.replays.restarted();
+        see_restart(ctx);
+        if let Some(ms) = self.settings.operator_ms_max {
+            ctx.world.after_ms(ms, Event::Broker(self.lives, Chore::Operate));
         }
-        self.note_doubt(ctx);
     }
 
-    /// Tells the oracles whether entries may still come to count.
-    fn note_doubt(&self, ctx: &mut Ctx<'_>) {
-        let is_settled = |node: &Process| node.node().state_lsn() <= node.committed();
-        ctx.oracle.replay.is_in_doubt = !self.process.as_ref().is_some_and(is_settled);
-    }
-
-    /// Closes the connections of the former owner. What was under way to it arrives nowhere.
-    fn disconnect_former(&mut self, ctx: &mut Ctx<'_>) {
-        let Some(former) = &mut self.cluster().former else {
+    pub(super) fn chore(&mut self, ctx: &mut Ctx<'_>, life: u64, chore: Chore) {
+        let Some((&term, instance)) = self.instances.iter().find(|(_, one)| one.life == Some(life)) else {
             return;
         };
-        let lanes = Vec::from_iter(former.connections.keys().copied());
-        former.owner().inbox.clear();
-        former.lanes.clear();
-        former.connections.clear();
-        ctx.net.close(ctx.world, &lanes);
-    }
-
-    fn end_node(&mut self, ctx: &mut Ctx<'_>, life: u64, why: &str) {
-        ctx.world.trace(format_args!("** node {life} ends: {why}"));
-        if let Some(mut node) = self.process.take_if(|node| node.owner().link.life == life) {
-            ctx.net.close(
-                ctx.world,
-                &Vec::from_iter(std::mem::take(&mut node.connections).into_keys()),
-            );
-            let pause_ms = ctx.world.rng.between(1, 1_500);
-            ctx.world.after_ms(pause_ms, Event::Start);
-        } else {
-            self.disconnect_former(ctx);
-            self.cluster().former = None;
+        if self.is_frozen(ctx, instance) {
+            let until_ms = self.machines[instance.shard.host.link.node].frozen_until_ms;
+            return ctx.world.at_us(until_ms * 1_000, Event::Broker(life, chore));
         }
-        self.note_doubt(ctx);
-    }
-
-    /// Kills the owner, or the node that is about to become it. Its requests may still reach Kafka.
-    pub(super) fn kill_node(&mut self, ctx: &mut Ctx<'_>) {
-        if self.process.is_some() {
-            self.end_node(ctx, self.life, "it was killed");
-        } else if self.cluster().claimant.take().is_some() {
-            ctx.saw(Sight::CrashInRecovery);
-            ctx.world.after_ms(1, Event::Start);
-        }
-    }
-
-    /// Handles a request of a client.
-    pub(super) fn route(&mut self, ctx: &mut Ctx<'_>, lane: Lane, call: CallId, request: Request) {
-        let cluster = self.cluster();
-        let answer = match &request {
-            Request::Produce {
-                place,
-                partition,
-                batch,
-            } => cluster.kafka.borrow_mut().produce(ctx, place, *partition, batch),
-            Request::DeleteRecords { tp, offset } => {
-                cluster.kafka.borrow_mut().delete_records(ctx, *tp, *offset)
-            }
-            Request::Metadata if cluster.settings.producers.contains(&lane.0) => {
-                super::handle::metadata(ctx.oracle.replay.node())
-            }
-            _ => return self.route_to_node(ctx, lane, call, request),
-        };
-        ctx.net.is_orphan(call);
-        ctx.net.answer(ctx.world, lane, call, answer);
-    }
-
-    fn route_to_node(&mut self, ctx: &mut Ctx<'_>, lane: Lane, call: CallId, request: Request) {
-        // With two nodes it is not known which of them a broken connection went to.
-        if self.cluster().former.is_some() && ctx.net.is_orphan(call) {
-            return;
-        }
-        let newest = self
-            .nodes()
-            .map(Process::owner)
-            .filter(|owner| !owner.is_leaving)
-            .last();
-        let newest = newest.map(|owner| owner.link.life);
-        let Some(life) = self.connected(lane).or(newest) else {
-            if !ctx.net.is_orphan(call) {
-                ctx.net.cut(ctx.world, lane, false);
-            }
-            return;
-        };
-        self.with_node(ctx, life, |node, ctx, settings| {
-            if !node.owner().is_frozen(ctx) && node.owner().inbox.is_empty() {
-                node.receive(ctx, settings, lane, call, request);
-            } else if !ctx.net.is_orphan(call) {
-                node.caller(ctx, lane, call);
-                node.owner().inbox.push_back((lane, call, request));
-            }
+        self.with_instance(ctx, term, |instance, ctx, settings| {
+            lock(&instance.shard.host.process).chore(ctx, life, chore, settings);
         });
-    }
-
-    /// Tells the node of a connection that it has broken.
-    pub(super) fn route_disconnect(&mut self, ctx: &mut Ctx<'_>, lane: Lane) {
-        let Some(life) = self.connected(lane) else { return };
-        self.with_node(ctx, life, |node, ctx, _| {
-            node.owner().inbox.retain(|(of, ..)| *of != lane);
-            node.disconnected(ctx, lane);
-        });
-    }
-
-    /// Returns until when a node is frozen, if it is, in microseconds.
-    fn frozen_until_us(&mut self, ctx: &Ctx<'_>, life: u64) -> Option<u64> {
-        let frozen = self.owner_of(life).filter(|owner| owner.is_frozen(ctx));
-        frozen.map(|owner| owner.frozen_until_ms * 1_000)
-    }
-
-    pub(super) fn route_chore(&mut self, ctx: &mut Ctx<'_>, life: u64, chore: Chore) {
-        match self.frozen_until_us(ctx, life) {
-            Some(until_us) => ctx.world.at_us(until_us, Event::Broker(life, chore)),
-            None => self.with_node(ctx, life, |node, ctx, settings| {
-                node.chore(ctx, life, chore, settings);
-            }),
-        }
+        self.run(ctx);
     }
 
     /// Handles an event of upstream mode.
-    pub fn happen(&mut self, ctx: &mut Ctx<'_>, Happening { life, step }: Happening) {
-        match (step, self.frozen_until_us(ctx, life)) {
-            (Step::Arrive { request, is_answered }, _) => {
-                link::serve(
-                    ctx,
-                    &mut self.cluster().kafka.borrow_mut(),
-                    life,
-                    request,
-                    is_answered,
-                );
+    pub fn happen(&mut self, ctx: &mut Ctx<'_>, Happening(step): Happening) {
+        match step {
+            Step::Arrive(request, ticket) => return lock(&self.kafka).serve(ctx, request, ticket),
+            Step::Expire => return lock(&self.kafka).logs.serve_parked(ctx, None),
+            Step::Respond(reply, response) => drop(reply.send(response)),
+            Step::Wake => {}
+            Step::Start(node) => {
+                let link = self.executor.link(node, self.upstream.mutant);
+                self.machines[node].stop = Some(node::start(&link, &self.settings, &self.kafka));
             }
-            (Step::Abandon, _) => {
-                let Some(former) = &self.cluster().former else {
-                    return;
-                };
-                let lanes = Vec::from_iter(former.connections.keys().copied());
-                if let Some(lane) = ctx.world.rng.pick(&lanes).copied() {
-                    ctx.cut(lane);
-                    let pause_ms = ctx.world.rng.between(0, 1_000);
-                    ctx.world
-                        .after_ms(pause_ms, Happening::event(life, Step::Abandon));
-                }
+            Step::Tick => {
+                lock(&self.kafka).groups.expire(ctx);
+                self.move_group(ctx);
+                self.abandon_former_owners(ctx);
+                Step::Tick.after_us(ctx.world, 200_000);
             }
-            (step, Some(until_us)) => ctx.world.at_us(until_us, Happening::event(life, step)),
-            (Step::Thaw, None) => self.with_node(ctx, life, |node, ctx, settings| {
-                while let Some((lane, call, request)) = node.owner().inbox.pop_front() {
-                    node.receive(ctx, settings, lane, call, request);
-                }
-            }),
-            (step, None) => match self
-                .cluster()
-                .claimant
-                .take_if(|claimant| claimant.link.life == life)
-            {
-                Some(claimant) => {
-                    if let Step::Respond(response) = step {
-                        claimant.link.receive(response);
-                    }
-                    self.take_over(ctx, claimant);
-                }
-                None => self.with_node(ctx, life, |node, ctx, _| node.step(ctx, step)),
-            },
         }
-    }
-
-    /// Lets something go wrong.
-    pub fn trouble(&mut self, ctx: &mut Ctx<'_>, trouble: Trouble) {
-        let (life, has_former) = (self.life, self.cluster().former.is_some());
-        let Some(owner) = self.owner_of(life).filter(|_| !has_former) else {
-            return;
-        };
-        ctx.world.trace(format_args!("!! {trouble:?} of node {life}"));
-        match trouble {
-            Trouble::Leaderless => return self.cluster().kafka.borrow_mut().lose_leaders(ctx, 3_000),
-            Trouble::Stall => return stall(ctx, owner, 7_000),
-            Trouble::Takeover if ctx.world.rng.percent(80) => stall(ctx, owner, 25_000),
-            Trouble::Takeover => {}
-            Trouble::Handover => owner.is_leaving = true,
-        }
-        self.cluster().former = self.process.take();
-        if trouble == Trouble::Handover {
-            self.disconnect_former(ctx);
-        }
-        self.with_node(ctx, life, |_, _, _| {});
-        let assigned_in_ms = ctx.world.rng.below(2_500);
-        self.stand_by(ctx, assigned_in_ms);
-    }
-
-    /// From now on all requests reach Kafka. A frozen node still takes its time.
-    pub(super) fn calm_down(&mut self) {
-        let Some(cluster) = &mut self.cluster else { return };
-        cluster.is_calm = true;
-        for owner in self.nodes().map(Process::owner) {
-            (owner.is_calm, owner.blind_until_ms) = (true, 0);
-        }
-    }
-
-    /// Returns whether upstream mode is not at rest: a former owner runs, or the owner is behind Kafka.
-    pub(super) fn is_unsettled(&self) -> bool {
-        self.cluster
-            .as_ref()
-            .is_some_and(|cluster| cluster.former.is_some())
-            || self.process.as_ref().is_some_and(Process::is_behind)
-    }
-}
-
-/// Freezes a node, or cuts it off from the state partition or from all of Kafka, for at most `ms_max`.
-fn stall(ctx: &mut Ctx<'_>, owner: &mut Owner, ms_max: u64) {
-    let until_ms = ctx.world.elapsed_ms() + ctx.world.rng.between(100, ms_max);
-    if ctx.world.rng.percent(35) {
-        ctx.saw(Sight::NodeFrozen);
-        owner.frozen_until_ms = owner.frozen_until_ms.max(until_ms);
-        return ctx
-            .world
-            .at_us(until_ms * 1_000, Happening::event(owner.link.life, Step::Thaw));
-    }
-    ctx.saw(Sight::NodeCutOff);
-    owner.link.cut_off_until(until_ms);
-    if ctx.world.rng.percent(30) {
-        owner.blind_until_ms = until_ms;
+        self.run(ctx);
     }
 }

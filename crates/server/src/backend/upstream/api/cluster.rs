@@ -2,9 +2,12 @@
 //!
 //! Each response is built anew, so that no field of Kafka's can lead a client past the node.
 
+use std::sync::Arc;
+
 use anabranch_core::limits::METADATA_TOPICS_MAX;
 use anabranch_core::security::Operation::{Create, Describe};
 use anabranch_core::security::ResourceType::{Group, Topic, TransactionalId};
+use anabranch_upstream::shard::topics;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::describe_cluster::DescribeClusterBroker;
 use anabranch_wire::msg::find_coordinator::Coordinator;
@@ -13,16 +16,13 @@ use anabranch_wire::msg::metadata::{
 };
 use anabranch_wire::msg::*;
 
-use super::{Resource, lost, shard};
+use super::{Handled, Resource, Shard, lost};
 use crate::api::dispatch::{Call, OwnedCall};
 use crate::api::{CLUSTER_OPERATIONS, operations};
-use crate::backend::upstream::topics;
-use crate::broker::Broker;
-use crate::net::connection::{Close, Peer, Pending};
+use crate::net::connection::{Close, Peer};
 
 /// Returns the nodes that run the shard, at the listener that the client has used. The owner is the first.
-fn brokers(broker: &Broker, peer: &Peer) -> Result<Vec<MetadataResponseBroker>, Close> {
-    let shard = shard(broker);
+fn brokers(shard: &Shard, peer: &Peer) -> Result<Vec<MetadataResponseBroker>, Close> {
     let view = shard.node.view.borrow();
     let at = |node_id, host: &str, port: u16| MetadataResponseBroker {
         node_id,
@@ -34,17 +34,17 @@ fn brokers(broker: &Broker, peer: &Peer) -> Result<Vec<MetadataResponseBroker>, 
         .placement
         .nodes
         .iter()
-        .filter(|node| node.id != shard.node.id && shard.index < node.shards);
+        .filter(|node| node.id != shard.node.id && shard.settings.index < node.shards);
     let others = others.filter_map(|node| {
         let (host, port) = node.listeners.get(peer.listener)?;
-        Some(at(node.id, host, port.checked_add(shard.index)?))
+        Some(at(node.id, host, port.checked_add(shard.settings.index)?))
     });
     let mut all: Vec<_> = others
         .chain([at(shard.node.id, &peer.advertised.host, peer.advertised.port)])
         .collect();
     let owner = match shard.is_owner {
         true => Some(shard.node.id),
-        false => view.placement.owner(shard.index).map(|owner| owner.id),
+        false => view.placement.owner(shard.settings.index).map(|owner| owner.id),
     };
     let position = all
         .iter()
@@ -54,7 +54,7 @@ fn brokers(broker: &Broker, peer: &Peer) -> Result<Vec<MetadataResponseBroker>, 
     Ok(all)
 }
 
-pub(super) fn metadata(call: Call<'_>, mut request: MetadataRequest) -> Result<Pending, Close> {
+pub(super) fn metadata(shard: Arc<Shard>, call: Call<'_>, mut request: MetadataRequest) -> Handled {
     request
         .topics
         .take_if(|topics| call.version() == 0 && topics.is_empty());
@@ -68,8 +68,8 @@ pub(super) fn metadata(call: Call<'_>, mut request: MetadataRequest) -> Result<P
         )));
     }
     call.prepare(|mut call| async move {
-        let described = describe_topics(&call, &request).await?;
-        let brokers = brokers(&call.broker, &call.peer)?;
+        let described = describe_topics(&shard, &call, &request).await?;
+        let brokers = brokers(&shard, &call.peer)?;
         let owner = brokers[0].node_id;
         let partition = |partition_index| MetadataResponsePartition {
             partition_index,
@@ -99,6 +99,7 @@ pub(super) fn metadata(call: Call<'_>, mut request: MetadataRequest) -> Result<P
 
 /// Returns the topics that the client asks for and may see, as Kafka describes them.
 async fn describe_topics(
+    shard: &Shard,
     call: &OwnedCall,
     asked: &MetadataRequest,
 ) -> Result<Vec<MetadataResponseTopic>, Close> {
@@ -121,7 +122,7 @@ async fn describe_topics(
     };
     let request = MetadataRequest {
         allow_auto_topic_creation: asked.allow_auto_topic_creation
-            && topics::missing(broker, names())
+            && topics::missing(shard, names())
                 .iter()
                 .all(|name| may_create(name)),
         include_cluster_authorized_operations: false,
@@ -129,15 +130,7 @@ async fn describe_topics(
     };
     let mut described = match &call.relay {
         Some(relay) => super::Relay::of(relay).call(10..=12, &request).await?.topics,
-        None => {
-            shard(broker)
-                .node
-                .cluster
-                .metadata(&request)
-                .await
-                .map_err(lost)?
-                .topics
-        }
+        None => shard.node.cluster.metadata(&request).await.map_err(lost)?.topics,
     };
     if let Some(access) = access {
         described.retain_mut(|topic| {
@@ -163,9 +156,9 @@ async fn describe_topics(
             asked.topics.is_some()
         });
     }
-    if shard(broker).is_owner && asked.topics.is_some() {
+    if shard.is_owner && asked.topics.is_some() {
         // Otherwise the request that needs the topic tries again.
-        let _ = topics::take(broker, &described).await;
+        let _ = topics::take(shard, &described).await;
     }
     Ok(described)
 }
@@ -184,8 +177,8 @@ pub(super) fn coordinator_resources(request: &FindCoordinatorRequest) -> Vec<Res
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "all handlers have one signature")]
-pub(super) fn find_coordinator(call: Call<'_>, request: FindCoordinatorRequest) -> Result<Pending, Close> {
-    let owner = brokers(call.broker, call.peer)?.swap_remove(0);
+pub(super) fn find_coordinator(shard: &Shard, call: Call<'_>, request: FindCoordinatorRequest) -> Handled {
+    let owner = brokers(shard, call.peer)?.swap_remove(0);
     let find = |key| match request.key_type {
         0 | 1 => Coordinator {
             key,
@@ -228,11 +221,11 @@ pub(super) fn find_coordinator(call: Call<'_>, request: FindCoordinatorRequest) 
     })
 }
 
-pub(super) fn describe(call: Call<'_>, request: DescribeClusterRequest) -> Result<Pending, Close> {
+pub(super) fn describe(shard: &Shard, call: Call<'_>, request: DescribeClusterRequest) -> Handled {
     if request.endpoint_type != 1 {
         return crate::api::cluster::describe(call, request);
     }
-    let brokers = brokers(call.broker, call.peer)?;
+    let brokers = brokers(shard, call.peer)?;
     let allowed = if call.relay.is_some() {
         0
     } else {

@@ -1,22 +1,22 @@
 //! Configurations. A topic's are Kafka's, but for `elastic.*`. Those of groups and brokers are the shard's.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use anabranch_core::Refused;
 use anabranch_core::config::{Scope, find};
 use anabranch_core::ids::Lsn;
 use anabranch_core::node::{AlterConfig, AlterOp};
 use anabranch_upstream::cluster::{TIMEOUT, Target};
+use anabranch_upstream::shard::topics;
 use anabranch_upstream::{Failure, error_code};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::*;
 
-use super::{NO_QUEUES, Resource, configured, is_queue_mode, lost, sender, shard, versions};
+use super::{Handled, NO_QUEUES, Resource, Shard, configured, is_queue_mode, lost, sender, versions};
 use crate::api::dispatch::{Call, OwnedCall};
 use crate::api::{self, check_names, check_partitions};
-use crate::backend::upstream::topics;
 use crate::broker::Broker;
-use crate::net::connection::{Close, Pending};
 
 pub(super) const TOPIC: i8 = 2;
 pub(super) const GROUP: i8 = 32;
@@ -49,7 +49,7 @@ pub(super) fn incremental_resources(request: &IncrementalAlterConfigsRequest) ->
         .collect()
 }
 
-pub(super) fn describe(call: Call<'_>, request: DescribeConfigsRequest) -> Result<Pending, Close> {
+pub(super) fn describe(shard: Arc<Shard>, call: Call<'_>, request: DescribeConfigsRequest) -> Handled {
     check_names(request.resources.len())?;
     let mut of_topics = request.clone();
     of_topics.resources.retain(|one| one.resource_type == TOPIC);
@@ -58,11 +58,11 @@ pub(super) fn describe(call: Call<'_>, request: DescribeConfigsRequest) -> Resul
     }
     call.prepare(|mut call| async move {
         let missing = topics::missing(
-            &call.broker,
+            &shard,
             of_topics.resources.iter().map(|one| one.resource_name.as_str()),
         );
-        topics::adopt(&call.broker, &missing).await.map_err(lost)?;
-        let cluster = &shard(&call.broker).node.cluster;
+        topics::adopt(&shard, &missing).await.map_err(lost)?;
+        let cluster = &shard.node.cluster;
         let described = cluster
             .call(
                 Target::Any,
@@ -166,6 +166,7 @@ pub(super) fn change(
 
 /// Sends Kafka's part of a change of a topic.
 async fn forward(
+    shard: &Shard,
     call: &OwnedCall,
     name: &str,
     changes: Vec<AlterConfig>,
@@ -178,7 +179,7 @@ async fn forward(
             "a SCRAM login cannot be used again; change this in Kafka",
         )
     };
-    let (cluster, resource_name) = (sender(call).map_err(denied)?, name.to_owned());
+    let (cluster, resource_name) = (sender(shard, call).map_err(denied)?, name.to_owned());
     let result = if replaces {
         let configs = changes
             .into_iter()
@@ -258,6 +259,7 @@ fn unconfirmed(failure: &Failure) -> Refused {
 
 /// Changes one resource: checks the shard's part, sends Kafka's, and then makes the shard's.
 async fn alter_one(
+    shard: &Shard,
     call: &OwnedCall,
     resource: (i8, &str),
     mut changes: Vec<AlterConfig>,
@@ -266,13 +268,13 @@ async fn alter_one(
 ) -> Result<Lsn, Refused> {
     let broker = &call.broker;
     if resource.0 == TOPIC {
-        topics::adopt(broker, &topics::missing(broker, [resource.1]))
+        topics::adopt(shard, &topics::missing(shard, [resource.1]))
             .await
             .map_err(|failure| unconfirmed(&failure))?;
         let of_kafka: Vec<_> = changes.extract_if(.., |one| !is_elastic(&one.name)).collect();
         change(broker, resource, &changes, replaces, true)?;
         if replaces || !of_kafka.is_empty() {
-            forward(call, resource.1, of_kafka, replaces, validate_only).await?;
+            forward(shard, call, resource.1, of_kafka, replaces, validate_only).await?;
         }
     }
     change(broker, resource, &changes, replaces, validate_only)
@@ -291,7 +293,7 @@ fn outcome(call: &OwnedCall, altered: Result<Lsn, Refused>, after: &mut Lsn) -> 
     }
 }
 
-pub(super) fn alter(call: Call<'_>, request: AlterConfigsRequest) -> Result<Pending, Close> {
+pub(super) fn alter(shard: Arc<Shard>, call: Call<'_>, request: AlterConfigsRequest) -> Handled {
     check_partitions(request.resources.iter().map(|one| one.configs.len()))?;
     call.prepare(|mut call| async move {
         let (mut response, mut after) = (AlterConfigsResponse::default(), Lsn(0));
@@ -310,6 +312,7 @@ pub(super) fn alter(call: Call<'_>, request: AlterConfigsRequest) -> Result<Pend
                 })
                 .collect();
             let altered = alter_one(
+                &shard,
                 &call,
                 (resource_type, &resource_name),
                 changes,
@@ -332,9 +335,10 @@ pub(super) fn alter(call: Call<'_>, request: AlterConfigsRequest) -> Result<Pend
 }
 
 pub(super) fn incremental_alter(
+    shard: Arc<Shard>,
     call: Call<'_>,
     request: IncrementalAlterConfigsRequest,
-) -> Result<Pending, Close> {
+) -> Handled {
     check_partitions(request.resources.iter().map(|one| one.configs.len()))?;
     call.prepare(|mut call| async move {
         let (mut response, mut after) = (IncrementalAlterConfigsResponse::default(), Lsn(0));
@@ -355,6 +359,7 @@ pub(super) fn incremental_alter(
             let altered = match changes {
                 Ok(changes) => {
                     alter_one(
+                        &shard,
                         &call,
                         (resource_type, &resource_name),
                         changes,

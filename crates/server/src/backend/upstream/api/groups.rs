@@ -1,99 +1,50 @@
 //! Group membership. A join first takes the group over; a group that is not held is described by Kafka.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use anabranch_core::Refused;
-use anabranch_core::group::{Effects, Kind};
+use anabranch_core::group::Kind;
 use anabranch_upstream::Failure;
 use anabranch_upstream::cluster::{TIMEOUT, Target};
+use anabranch_upstream::shard::group_lock::{self, Admission, Entered};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::consumer_protocol::ConsumerProtocolSubscription;
 use anabranch_wire::msg::*;
 
-use super::{Resource, configured, group, learn, shard, topic, versions};
+use super::{Handled, Resource, Shard, configured, group, learn, topic, versions};
 use crate::api::dispatch::{Call, OwnedCall};
 use crate::api::{self, check_names};
-use crate::backend::upstream::{RESERVED_PREFIX, locks, topics};
-use crate::net::connection::{Close, Pending};
-
-/// What a join needs before the coordinator sees it.
-struct Admission {
-    group: String,
-    topics: Vec<String>,
-    pattern: Option<String>,
-    is_new_member: bool,
-}
-
-impl Admission {
-    /// Lets `handle` see the join of a held group.
-    fn complete<R>(
-        &self,
-        call: Call<'_>,
-        entered: &locks::Entered,
-        request: R,
-        handle: super::Handler<R>,
-    ) -> Result<Pending, Close> {
-        let (broker, grace_ms) = (call.broker, shard(call.broker).session_grace_ms);
-        let returned = (self.is_new_member && grace_ms > 0).then(|| api::groups::caller(&call));
-        let pending = handle(call, request);
-        entered.joined(broker, &self.group);
-        if let Some(caller) = returned {
-            broker.group(|groups, _, now| {
-                groups.end_session_grace(now, &self.group, &caller, grace_ms);
-                ((), Effects::default())
-            });
-        }
-        pending
-    }
-}
-
-/// Takes a group over and adopts the topics that its member subscribes to.
-async fn admit(call: &OwnedCall, admission: &Admission) -> Result<locks::Entered, Refused> {
-    let id = &admission.group;
-    if id.is_empty() || id.starts_with(RESERVED_PREFIX) {
-        let text = format!("a group id must not be empty or begin with {RESERVED_PREFIX}");
-        return Err(Refused::new(ErrorCode::InvalidGroupId, text));
-    }
-    let adopted = async {
-        topics::adopt(&call.broker, &admission.topics).await?;
-        topics::adopt_matching(&call.broker, admission.pattern.as_slice()).await
-    };
-    adopted.await.map_err(|failure| {
-        Refused::new(
-            ErrorCode::CoordinatorLoadInProgress,
-            format!("the topics cannot be looked up: {failure}"),
-        )
-    })?;
-    locks::take_over(&call.broker, id).await
-}
+use crate::net::connection::Close;
 
 /// Lets `handle` see a join while the group is held, at once if nothing must be asked of Kafka.
 fn when_held<R: Send + 'static>(
+    shard: Arc<Shard>,
     call: Call<'_>,
-    mut admission: Admission,
+    admission: Admission,
     request: R,
-    handle: super::Handler<R>,
-    reject: fn(Call<'_>, R, Refused) -> Result<Pending, Close>,
-) -> Result<Pending, Close> {
-    let broker = call.broker;
+    handle: fn(Call<'_>, R) -> Handled,
+    reject: fn(Call<'_>, R, Refused) -> Handled,
+) -> Handled {
     check_names(admission.topics.len())?;
-    admission.topics = topics::unwatched(broker, &admission.topics);
-    let entered = shard(broker)
-        .locks
-        .try_enter(&admission.group)
-        .filter(locks::Entered::is_held);
-    if let Some(entered) = entered.filter(|_| admission.topics.is_empty() && admission.pattern.is_none()) {
-        return admission.complete(call, &entered, request, handle);
+    let complete = move |shard: &Shard, call: Call<'_>, admission: &Admission, entered: Entered, request| {
+        let caller = api::groups::caller(&call);
+        let pending = handle(call, request);
+        admission.joined(shard, &entered, &caller);
+        pending
+    };
+    if let Some(entered) = admission.try_admit(&shard) {
+        return complete(&shard, call, &admission, entered, request);
     }
     call.prepare(|mut call| async move {
-        match admit(&call, &admission).await {
-            Ok(entered) => admission.complete(call.call(), &entered, request, handle),
+        match admission.admit(&shard).await {
+            Ok(entered) => complete(&shard, call.call(), &admission, entered, request),
             Err(refused) => reject(call.call(), request, refused),
         }
     })
 }
 
-pub(super) fn join(call: Call<'_>, request: JoinGroupRequest) -> Result<Pending, Close> {
+pub(super) fn join(shard: Arc<Shard>, call: Call<'_>, request: JoinGroupRequest) -> Handled {
     let first = request
         .protocols
         .first()
@@ -104,6 +55,7 @@ pub(super) fn join(call: Call<'_>, request: JoinGroupRequest) -> Result<Pending,
         .map(|(_, subscription)| subscription.topics)
         .unwrap_or_default();
     when_held(
+        shard,
         call,
         Admission {
             group: request.group_id.clone(),
@@ -122,10 +74,10 @@ pub(super) fn join(call: Call<'_>, request: JoinGroupRequest) -> Result<Pending,
     )
 }
 
-pub(super) fn leave(call: Call<'_>, request: LeaveGroupRequest) -> Result<Pending, Close> {
-    let (broker, id) = (call.broker, request.group_id.clone());
+pub(super) fn leave(shard: &Shard, call: Call<'_>, request: LeaveGroupRequest) -> Handled {
+    let id = request.group_id.clone();
     let pending = api::groups::leave(call, request);
-    shard(broker).locks.wake(&id);
+    shard.locks.wake(&id);
     pending
 }
 
@@ -138,7 +90,11 @@ pub(super) fn heartbeat_resources(request: &ConsumerGroupHeartbeatRequest) -> Ve
     topics.chain([group(&request.group_id)]).collect()
 }
 
-pub(super) fn heartbeat(call: Call<'_>, request: ConsumerGroupHeartbeatRequest) -> Result<Pending, Close> {
+pub(super) fn heartbeat(
+    shard: Arc<Shard>,
+    call: Call<'_>,
+    request: ConsumerGroupHeartbeatRequest,
+) -> Handled {
     let reject = |call: Call<'_>, _, refused: Refused| {
         call.now(&ConsumerGroupHeartbeatResponse {
             error_code: call.code(refused.code()),
@@ -159,7 +115,7 @@ pub(super) fn heartbeat(call: Call<'_>, request: ConsumerGroupHeartbeatRequest) 
             Refused::new(ErrorCode::InvalidRegularExpression, text),
         );
     }
-    let (broker, id) = (call.broker, request.group_id.clone());
+    let id = request.group_id.clone();
     if request.member_epoch == 0
         || (request.member_epoch > 0 && (has_pattern || request.subscribed_topic_names.is_some()))
     {
@@ -169,19 +125,26 @@ pub(super) fn heartbeat(call: Call<'_>, request: ConsumerGroupHeartbeatRequest) 
             pattern: request.subscribed_topic_regex.clone().filter(|_| has_pattern),
             is_new_member: request.member_epoch == 0,
         };
-        return when_held(call, admission, request, api::consumer_groups::heartbeat, reject);
+        return when_held(
+            shard,
+            call,
+            admission,
+            request,
+            api::consumer_groups::heartbeat,
+            reject,
+        );
     }
     let leaves = request.member_epoch < 0;
     let pending = api::consumer_groups::heartbeat(call, request);
     if leaves {
-        shard(broker).locks.wake(&id);
+        shard.locks.wake(&id);
     }
     pending
 }
 
 /// Lists the groups that the shard knows. Kafka lists them all.
-pub(super) fn list(call: Call<'_>, request: ListGroupsRequest) -> Result<Pending, Close> {
-    if !shard(call.broker).is_owner {
+pub(super) fn list(shard: &Shard, call: Call<'_>, request: ListGroupsRequest) -> Handled {
+    if !shard.is_owner {
         return call.now(&ListGroupsResponse::default());
     }
     call.prepare(|mut call| async move {
@@ -206,16 +169,12 @@ fn elsewhere(call: &Call<'_>, ids: &[String]) -> Result<BTreeSet<String>, Close>
 
 /// Returns Kafka's view of a group without the placeholder that is just leaving it.
 async fn ask_kafka<R: anabranch_wire::prim::Request>(
+    shard: &Shard,
     call: &OwnedCall,
     id: &str,
     request: &R,
 ) -> Result<R::Response, Failure> {
-    let shard = shard(&call.broker);
-    let _entered = shard
-        .locks
-        .enter(&call.broker, id)
-        .await
-        .map_err(Failure::Rejected)?;
+    let _entered = group_lock::enter(shard, id).await.map_err(Failure::Rejected)?;
     shard
         .node
         .cluster
@@ -223,16 +182,16 @@ async fn ask_kafka<R: anabranch_wire::prim::Request>(
         .await
 }
 
-pub(super) fn describe(call: Call<'_>, request: DescribeGroupsRequest) -> Result<Pending, Close> {
+pub(super) fn describe(shard: Arc<Shard>, call: Call<'_>, request: DescribeGroupsRequest) -> Handled {
     let elsewhere = elsewhere(&call, &request.groups)?;
     call.prepare(|mut call| async move {
-        let (shard, mut found) = (shard(&call.broker), BTreeMap::new());
+        let mut found = BTreeMap::new();
         for id in elsewhere {
             let one = DescribeGroupsRequest {
                 groups: vec![id.clone()],
                 include_authorized_operations: request.include_authorized_operations,
             };
-            let mut described = match ask_kafka(&call, &id, &one).await {
+            let mut described = match ask_kafka(&shard, &call, &id, &one).await {
                 Ok(mut response) => response.groups.pop().unwrap_or_default(),
                 Err(failure) => describe_groups::DescribedGroup {
                     group_id: id.clone(),
@@ -242,7 +201,7 @@ pub(super) fn describe(call: Call<'_>, request: DescribeGroupsRequest) -> Result
             };
             let _ = shard.node.cluster.check(Target::Group(&id), described.error_code);
             described.group_id.clone_from(&id);
-            if described.protocol_data != shard.placeholder_name() {
+            if described.protocol_data != shard.settings.placeholder_name() {
                 found.insert(id, described);
             }
         }
@@ -260,9 +219,10 @@ pub(super) fn describe(call: Call<'_>, request: DescribeGroupsRequest) -> Result
 }
 
 pub(super) fn describe_consumers(
+    shard: Arc<Shard>,
     call: Call<'_>,
     request: ConsumerGroupDescribeRequest,
-) -> Result<Pending, Close> {
+) -> Handled {
     let elsewhere = elsewhere(&call, &request.group_ids)?;
     call.prepare(|mut call| async move {
         let mut found = BTreeMap::new();
@@ -272,12 +232,12 @@ pub(super) fn describe_consumers(
                 include_authorized_operations: request.include_authorized_operations,
             };
             // After a failure the group is not found, and tools ask DescribeGroups, which reports it.
-            let described = ask_kafka(&call, &id, &one)
+            let described = ask_kafka(&shard, &call, &id, &one)
                 .await
                 .ok()
                 .and_then(|mut response| response.groups.pop());
             let described = described.filter(|group| {
-                shard(&call.broker)
+                shard
                     .node
                     .cluster
                     .check(Target::Group(&id), group.error_code)

@@ -26,7 +26,7 @@ use anabranch_wire::msg::*;
 use anabranch_wire::prim::Message;
 
 use super::relay::{Relay, Resource};
-use super::{Auth, Shard, shard};
+use super::{Auth, Shard};
 use crate::api::dispatch::{Call, OwnedCall, authorized, decode, route_common};
 use crate::api::rules::Rule;
 use crate::api::{self, check_partitions};
@@ -88,7 +88,11 @@ pub(crate) fn newest_version(shard: &Shard, key: ApiKey) -> Option<i16> {
     }
 }
 
-type Handler<R> = fn(Call<'_>, R) -> Result<Pending, Close>;
+/// A request that is not decoded yet.
+struct Routed<'a, 'b>(Arc<Shard>, Call<'a>, &'b Incoming);
+
+type Handled = Result<Pending, Close>;
+type Handler<R> = fn(Arc<Shard>, Call<'_>, R) -> Handled;
 
 fn group(id: &str) -> Resource {
     (ResourceType::Group, id.to_owned())
@@ -107,7 +111,7 @@ fn configured(resource_type: i8, name: &str) -> Resource {
 }
 
 /// Handles a request.
-pub(super) fn route(shard: &Arc<Shard>, mut call: Call<'_>, incoming: &Incoming) -> Result<Pending, Close> {
+pub(super) fn route(shard: &Arc<Shard>, mut call: Call<'_>, incoming: &Incoming) -> Handled {
     use ApiKey as Key;
     let (key, version) = (call.header.api_key, call.version());
     if newest_version(shard, key).is_none_or(|newest| version > newest) {
@@ -117,96 +121,91 @@ pub(super) fn route(shard: &Arc<Shard>, mut call: Call<'_>, incoming: &Incoming)
         return route_common(call, incoming);
     }
     if !shard.is_owner
-        && let Some(waiting) = turn_away(&call, key)
+        && let Some(waiting) = turn_away(shard, &call, key)
     {
         return waiting;
     }
     if call.relay.is_some() && matches!(key, Key::Metadata | Key::DescribeCluster) {
         call.access = None;
     }
+    let routed = Routed(Arc::clone(shard), call, incoming);
     match key {
-        Key::Metadata => served(call, incoming, |_| Vec::new(), cluster::metadata),
-        Key::FindCoordinator => served(
-            call,
-            incoming,
-            cluster::coordinator_resources,
-            cluster::find_coordinator,
+        Key::Metadata => served(routed, |_| Vec::new(), cluster::metadata),
+        Key::FindCoordinator => served(routed, cluster::coordinator_resources, |shard, call, r| {
+            cluster::find_coordinator(&shard, call, r)
+        }),
+        Key::DescribeCluster => served(
+            routed,
+            |_| Vec::new(),
+            |shard, call, r| cluster::describe(&shard, call, r),
         ),
-        Key::DescribeCluster => served(call, incoming, |_| Vec::new(), cluster::describe),
         Key::ListOffsets => served(
-            call,
-            incoming,
+            routed,
             |r: &ListOffsetsRequest| r.topics.iter().map(|one| topic(&one.name)).collect(),
             records::list_offsets,
         ),
         Key::JoinGroup => served(
-            call,
-            incoming,
+            routed,
             |r: &JoinGroupRequest| vec![group(&r.group_id)],
             groups::join,
         ),
         Key::SyncGroup => served(
-            call,
-            incoming,
+            routed,
             |r: &SyncGroupRequest| vec![group(&r.group_id)],
-            api::groups::sync,
+            |_, call, r| api::groups::sync(call, r),
         ),
         Key::Heartbeat => served(
-            call,
-            incoming,
+            routed,
             |r: &HeartbeatRequest| vec![group(&r.group_id)],
-            api::groups::heartbeat,
+            |_, call, r| api::groups::heartbeat(call, r),
         ),
         Key::LeaveGroup => served(
-            call,
-            incoming,
+            routed,
             |r: &LeaveGroupRequest| vec![group(&r.group_id)],
-            groups::leave,
+            |shard, call, r| groups::leave(&shard, call, r),
         ),
-        Key::ConsumerGroupHeartbeat => served(call, incoming, groups::heartbeat_resources, groups::heartbeat),
-        Key::ListGroups => served(call, incoming, |_| Vec::new(), groups::list),
+        Key::ConsumerGroupHeartbeat => served(routed, groups::heartbeat_resources, groups::heartbeat),
+        Key::ListGroups => served(
+            routed,
+            |_| Vec::new(),
+            |shard, call, r| groups::list(&shard, call, r),
+        ),
         Key::DescribeGroups => served(
-            call,
-            incoming,
+            routed,
             |r: &DescribeGroupsRequest| r.groups.iter().map(|id| group(id)).collect(),
             groups::describe,
         ),
         Key::ConsumerGroupDescribe => served(
-            call,
-            incoming,
+            routed,
             |r: &ConsumerGroupDescribeRequest| r.group_ids.iter().map(|id| group(id)).collect(),
             groups::describe_consumers,
         ),
-        Key::OffsetCommit => served(call, incoming, offsets::commit_resources, offsets::commit),
-        Key::OffsetFetch => served(call, incoming, offsets::fetch_resources, offsets::fetch),
-        Key::DescribeConfigs => served(call, incoming, configs::describe_resources, configs::describe),
-        Key::AlterConfigs => served(call, incoming, configs::alter_resources, configs::alter),
-        Key::IncrementalAlterConfigs => served(
-            call,
-            incoming,
-            configs::incremental_resources,
-            configs::incremental_alter,
-        ),
-        Key::Produce => forwarded(call, incoming, records::produce),
-        Key::DeleteRecords => forwarded(call, incoming, records::delete),
-        Key::InitProducerId => forwarded(call, incoming, transactions::init),
-        Key::AddPartitionsToTxn => forwarded(call, incoming, transactions::add_partitions),
-        Key::AddOffsetsToTxn => forwarded(call, incoming, transactions::add_offsets),
-        Key::TxnOffsetCommit => forwarded(call, incoming, transactions::commit_offsets),
-        Key::EndTxn => forwarded(call, incoming, transactions::end),
-        Key::CreateTopics => forwarded(call, incoming, topics::create),
-        Key::DeleteTopics => forwarded(call, incoming, topics::delete),
-        Key::CreatePartitions => forwarded(call, incoming, topics::create_partitions),
-        Key::DeleteGroups => forwarded(call, incoming, offsets::delete_groups),
-        Key::OffsetDelete => forwarded(call, incoming, offsets::delete),
-        _ => route_common(call, incoming),
+        Key::OffsetCommit => served(routed, offsets::commit_resources, offsets::commit),
+        Key::OffsetFetch => served(routed, offsets::fetch_resources, offsets::fetch),
+        Key::DescribeConfigs => served(routed, configs::describe_resources, configs::describe),
+        Key::AlterConfigs => served(routed, configs::alter_resources, configs::alter),
+        Key::IncrementalAlterConfigs => {
+            served(routed, configs::incremental_resources, configs::incremental_alter)
+        }
+        Key::Produce => forwarded(routed, records::produce),
+        Key::DeleteRecords => forwarded(routed, records::delete),
+        Key::InitProducerId => forwarded(routed, transactions::init),
+        Key::AddPartitionsToTxn => forwarded(routed, transactions::add_partitions),
+        Key::AddOffsetsToTxn => forwarded(routed, |_, call, r| transactions::add_offsets(&call, &r)),
+        Key::TxnOffsetCommit => forwarded(routed, |_, call, r| transactions::commit_offsets(&call, r)),
+        Key::EndTxn => forwarded(routed, transactions::end),
+        Key::CreateTopics => forwarded(routed, topics::create),
+        Key::DeleteTopics => forwarded(routed, topics::delete),
+        Key::CreatePartitions => forwarded(routed, topics::create_partitions),
+        Key::DeleteGroups => forwarded(routed, offsets::delete_groups),
+        Key::OffsetDelete => forwarded(routed, offsets::delete),
+        _ => route_common(routed.1, incoming),
     }
 }
 
 /// Returns what becomes of a request at a standby; `None` if the standby serves it.
-fn turn_away(call: &Call<'_>, key: ApiKey) -> Option<Result<Pending, Close>> {
+fn turn_away(shard: &Shard, call: &Call<'_>, key: ApiKey) -> Option<Handled> {
     use ApiKey::{DescribeCluster, FindCoordinator, InitProducerId, ListGroups, Metadata};
-    let shard = shard(call.broker);
     let (is_current, is_elsewhere) = {
         let view = shard.node.view.borrow();
         let is_current = view
@@ -215,7 +214,7 @@ fn turn_away(call: &Call<'_>, key: ApiKey) -> Option<Result<Pending, Close>> {
         (
             is_current,
             view.placement
-                .owner(shard.index)
+                .owner(shard.settings.index)
                 .is_some_and(|owner| owner.id != shard.node.id),
         )
     };
@@ -239,12 +238,12 @@ fn turn_away(call: &Call<'_>, key: ApiKey) -> Option<Result<Pending, Close>> {
 
 /// Serves a request, after Kafka has said what a relayed client may do with the resources that it names.
 fn served<R: Rule<Response: Response> + Send + 'static>(
-    call: Call<'_>,
-    incoming: &Incoming,
+    Routed(shard, call, incoming): Routed<'_, '_>,
     resources: fn(&R) -> Vec<Resource>,
     handle: Handler<R>,
-) -> Result<Pending, Close> {
+) -> Handled {
     let request = decode(&call, incoming)?;
+    let handle = move |call: Call<'_>, request| handle(shard, call, request);
     let Some(relay) = call.relay.clone() else {
         return authorized(call, request, handle);
     };
@@ -261,11 +260,11 @@ fn served<R: Rule<Response: Response> + Send + 'static>(
 
 /// Forwards a request as its client. One that has logged in by SCRAM is denied everything.
 fn forwarded<R: Rule<Response: Response> + 'static>(
-    mut call: Call<'_>,
-    incoming: &Incoming,
+    Routed(shard, mut call, incoming): Routed<'_, '_>,
     handle: Handler<R>,
-) -> Result<Pending, Close> {
+) -> Handled {
     let request = decode(&call, incoming)?;
+    let handle = move |call: Call<'_>, request| handle(shard, call, request);
     let Some(relay) = &call.relay else {
         return authorized(call, request, handle);
     };
@@ -289,6 +288,15 @@ fn forwarded<R: Rule<Response: Response> + 'static>(
     authorized(call, request, |call, _| call.now(&R::Response::default()))
 }
 
+/// Adds one result for each item of a request.
+fn add<I, T: Default>(results: &mut Vec<T>, items: impl IntoIterator<Item = I>, fill: impl Fn(I, &mut T)) {
+    for item in items {
+        let mut result = T::default();
+        fill(item, &mut result);
+        results.push(result);
+    }
+}
+
 /// Logs why a request is rejected, where its response has no place for that.
 fn warn(call: &Call<'_>, text: &str) {
     if let Some(suppressed) = call
@@ -301,13 +309,13 @@ fn warn(call: &Call<'_>, text: &str) {
 }
 
 /// Returns the identity under which a client's changes go to Kafka.
-fn sender(call: &OwnedCall) -> Result<Arc<Cluster>, Close> {
+fn sender(shard: &Shard, call: &OwnedCall) -> Result<Arc<Cluster>, Close> {
     match &call.relay {
         Some(relay) => Relay::of(relay)
             .as_client
             .clone()
             .ok_or_else(|| Close::Upstream("a SCRAM login cannot be used again".to_owned())),
-        None => Ok(Arc::clone(&shard(&call.broker).node.cluster)),
+        None => Ok(Arc::clone(&shard.node.cluster)),
     }
 }
 

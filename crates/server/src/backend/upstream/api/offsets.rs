@@ -1,28 +1,20 @@
-//! Committed offsets: the shard's while it holds the group, and Kafka's otherwise.
-//!
-//! Offsets are not copied at a takeover. A partition has Kafka's until its first commit here, so a group that commits
-//! past the node is never split.
+//! Requests about committed offsets, which are served or forwarded as [`offsets`] decides.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use anabranch_core::cursor::SliceOffset;
 use anabranch_core::group::{FetchAnswer, InheritedOffsets, OffsetFetch, TopicRef};
 use anabranch_core::ids::Lsn;
 use anabranch_upstream::cluster::{TIMEOUT, Target};
-use anabranch_upstream::placeholder::{self, Partitions};
+use anabranch_upstream::placeholder::Partitions;
+use anabranch_upstream::shard::{group_lock, offsets, topics};
 use anabranch_upstream::{Failure, error_code};
 use anabranch_wire::ErrorCode;
-use anabranch_wire::msg::offset_commit::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
 use anabranch_wire::msg::*;
 
-use super::{Resource, group, learn, sender, shard, topic, versions};
-use crate::api::dispatch::{Call, OwnedCall};
+use super::{Handled, Resource, Shard, add, group, learn, sender, topic, versions};
+use crate::api::dispatch::Call;
 use crate::api::{self, check_names, check_partitions};
-use crate::backend::upstream::locks::Entered;
-use crate::backend::upstream::{mirror, topics, truncation};
-use crate::broker::Broker;
-use crate::net::connection::{Close, Pending};
 
 /// What clients retry after they have looked the coordinator up again.
 const UNAVAILABLE: ErrorCode = ErrorCode::CoordinatorNotAvailable;
@@ -36,86 +28,44 @@ pub(super) fn commit_resources(request: &OffsetCommitRequest) -> Vec<Resource> {
         .collect()
 }
 
-pub(super) fn commit(call: Call<'_>, request: OffsetCommitRequest) -> Result<Pending, Close> {
+pub(super) fn commit(shard: Arc<Shard>, call: Call<'_>, request: OffsetCommitRequest) -> Handled {
     check_partitions(request.topics.iter().map(|topic| topic.partitions.len()))?;
-    let missing = topics::missing(
-        call.broker,
-        request.topics.iter().map(|topic| topic.name.as_str()),
-    );
+    let missing = topics::missing(&shard, request.topics.iter().map(|topic| topic.name.as_str()));
     let is_member = request.generation_id_or_member_epoch >= 0;
     if is_member && missing.is_empty() {
         return api::offsets::commit(call, request);
     }
     call.prepare(|mut call| async move {
         let broker = Arc::clone(&call.broker);
-        let entered = shard(&broker).locks.enter(&broker, &request.group_id).await;
+        let entered = group_lock::enter(&shard, &request.group_id).await;
         let error = match &entered {
-            Ok(entered) if is_member || entered.is_held() => match topics::adopt(&broker, &missing).await {
+            Ok(entered) if is_member || entered.is_held() => match topics::adopt(&shard, &missing).await {
                 Ok(()) => return api::offsets::commit(call.call(), request),
                 Err(_) => UNAVAILABLE,
             },
-            Ok(_) => match commit_in_kafka(&call, &request).await {
-                Ok(response) => {
-                    let after = mirror::drop_cursors(&broker, &request.group_id, |name, index, _| {
-                        let of_topic = response.topics.iter().filter(|topic| topic.name == name);
-                        let mut results = of_topic.flat_map(|topic| &topic.partitions);
-                        results.any(|one| one.partition_index == index && one.error_code == 0)
-                    });
-                    return call.call().after(&response, after);
+            Ok(_) => {
+                let request = api::slice_offsets::in_commit(&broker, request.clone());
+                match offsets::commit_in_kafka(&shard, versions::<OffsetCommitRequest>(&call), &request).await
+                {
+                    Ok((response, after)) => return call.call().after(&response, after),
+                    Err(failure) => failure.code_or(UNAVAILABLE),
                 }
-                Err(failure) => failure.code_or(UNAVAILABLE),
-            },
+            }
             Err(error) => *error,
         };
-        let topics = request.topics.into_iter().map(|topic| OffsetCommitResponseTopic {
-            partitions: Vec::from_iter(topic.partitions.iter().map(|one| OffsetCommitResponsePartition {
-                partition_index: one.partition_index,
-                error_code: broker.code(error),
-            })),
-            name: topic.name,
-            ..Default::default()
-        });
-        call.now(&OffsetCommitResponse {
-            topics: topics.collect(),
-            ..Default::default()
-        })
+        call.now(&rejected_commit(request, || broker.code(error)))
     })
 }
 
-async fn commit_in_kafka(
-    call: &OwnedCall,
-    request: &OffsetCommitRequest,
-) -> Result<OffsetCommitResponse, Failure> {
-    let request = &api::slice_offsets::in_commit(&call.broker, request.clone());
-    let mut offsets = request
-        .topics
-        .iter()
-        .flat_map(|topic| &topic.partitions)
-        .map(|one| one.committed_offset);
-    // Kafka would store the offset of a slice, and a consumer would then reset its position.
-    if offsets.any(|offset| {
-        SliceOffset::from_wire(offset)
-            .and_then(SliceOffset::slice)
-            .is_some()
-    }) {
-        return Err(Failure::Rejected(ErrorCode::InvalidRequest));
-    }
-    let (cluster, target) = (
-        &shard(&call.broker).node.cluster,
-        Target::Group(&request.group_id),
-    );
-    let response = cluster
-        .call(
-            target,
-            versions::<OffsetCommitRequest>(call),
-            request,
-            2 * TIMEOUT,
-        )
-        .await?;
-    for one in response.topics.iter().flat_map(|topic| &topic.partitions) {
-        let _ = cluster.check(target, one.error_code);
-    }
-    Ok(response)
+pub(super) fn rejected_commit(request: OffsetCommitRequest, code: impl Fn() -> i16) -> OffsetCommitResponse {
+    let mut response = OffsetCommitResponse::default();
+    add(&mut response.topics, request.topics, |topic, to| {
+        (to.name, to.topic_id) = (topic.name, topic.topic_id);
+        add(&mut to.partitions, topic.partitions, |one, to| {
+            (to.partition_index, to.error_code) = (one.partition_index, code());
+        });
+    });
+    response
 }
 
 /// Returns the partitions that a request asks for, by group; `None` is all.
@@ -163,24 +113,7 @@ pub(super) fn fetch_resources(request: &OffsetFetchRequest) -> Vec<Resource> {
     topics.chain(asked.keys().map(|id| group(id))).collect()
 }
 
-/// Returns whether the group has committed here in all these partitions.
-fn has_cursors(broker: &Broker, id: &str, partitions: Option<&Partitions>) -> bool {
-    let has_all = |partitions: &Partitions| {
-        let found = broker.group_read(|groups, topics| {
-            partitions.iter().all(|(name, indexes)| {
-                topics.by_name(name).is_some_and(|topic| {
-                    indexes
-                        .iter()
-                        .all(|index| groups.cursor_of(id, (topic.id, *index)).is_some())
-                })
-            })
-        });
-        found.0
-    };
-    partitions.is_some_and(has_all)
-}
-
-pub(super) fn fetch(call: Call<'_>, request: OffsetFetchRequest) -> Result<Pending, Close> {
+pub(super) fn fetch(shard: Arc<Shard>, call: Call<'_>, request: OffsetFetchRequest) -> Handled {
     check_names(request.groups.len())?;
     let asked = asked(&request);
     check_partitions(
@@ -193,7 +126,7 @@ pub(super) fn fetch(call: Call<'_>, request: OffsetFetchRequest) -> Result<Pendi
     call.prepare(|mut call| async move {
         let (broker, mut found, mut resources) = (Arc::clone(&call.broker), BTreeMap::new(), BTreeSet::new());
         for (id, partitions) in &asked {
-            let looked_up = look_up(&broker, id, partitions.as_ref(), request.require_stable).await;
+            let looked_up = offsets::look_up(&shard, id, partitions.as_ref(), request.require_stable).await;
             if let (Ok((_, offsets)), None) = (&looked_up, partitions) {
                 resources.extend(offsets.keys().map(|name| topic(name)));
                 broker.group_read(|groups, topics| {
@@ -217,24 +150,6 @@ pub(super) fn fetch(call: Call<'_>, request: OffsetFetchRequest) -> Result<Pendi
             None => (Err(ErrorCode::InvalidGroupId), Lsn(0)),
         })
     })
-}
-
-/// Returns Kafka's offsets, as far as they are needed.
-async fn look_up(
-    broker: &Broker,
-    id: &str,
-    partitions: Option<&Partitions>,
-    require_stable: bool,
-) -> Result<(Entered, InheritedOffsets), ErrorCode> {
-    let entered = shard(broker).locks.enter(broker, id).await?;
-    if entered.is_held() && has_cursors(broker, id, partitions) {
-        return Ok((entered, InheritedOffsets::new()));
-    }
-    let cluster = &shard(broker).node.cluster;
-    let offsets = placeholder::committed_with_epochs(cluster, id, partitions, require_stable).await;
-    let mut offsets = offsets.map_err(|failure| failure.code_or(UNAVAILABLE))?;
-    truncation::apply_leader_epochs(broker, &mut offsets);
-    Ok((entered, offsets))
 }
 
 fn of_kafka(asked: &OffsetFetch, offsets: &InheritedOffsets) -> FetchAnswer {
@@ -261,19 +176,15 @@ fn of_kafka(asked: &OffsetFetch, offsets: &InheritedOffsets) -> FetchAnswer {
     topics.iter().map(of_topic).collect()
 }
 
-pub(super) fn delete(call: Call<'_>, request: OffsetDeleteRequest) -> Result<Pending, Close> {
+pub(super) fn delete(shard: Arc<Shard>, call: Call<'_>, request: OffsetDeleteRequest) -> Handled {
     check_partitions(request.topics.iter().map(|topic| topic.partitions.len()))?;
     call.prepare(|mut call| async move {
         let (broker, cluster, id) = (
             Arc::clone(&call.broker),
-            sender(&call)?,
+            sender(&shard, &call)?,
             request.group_id.as_str(),
         );
-        let entered = shard(&broker)
-            .locks
-            .enter(&broker, id)
-            .await
-            .map_err(Failure::Rejected);
+        let entered = group_lock::enter(&shard, id).await.map_err(Failure::Rejected);
         let response = match &entered {
             Ok(_) => cluster.call(Target::Group(id), 0..=0, &request, TIMEOUT).await,
             Err(failure) => Err(failure.clone()),
@@ -304,19 +215,15 @@ pub(super) fn delete(call: Call<'_>, request: OffsetDeleteRequest) -> Result<Pen
     })
 }
 
-pub(super) fn delete_groups(call: Call<'_>, request: DeleteGroupsRequest) -> Result<Pending, Close> {
+pub(super) fn delete_groups(shard: Arc<Shard>, call: Call<'_>, request: DeleteGroupsRequest) -> Handled {
     check_names(request.groups_names.len())?;
     call.prepare(|mut call| async move {
-        let (broker, cluster) = (Arc::clone(&call.broker), sender(&call)?);
+        let (broker, cluster) = (Arc::clone(&call.broker), sender(&shard, &call)?);
         let (mut response, mut after) = (DeleteGroupsResponse::default(), Lsn(0));
         for id in api::each_once(request.groups_names) {
             let deleted = async {
                 // While the group is held, its placeholder makes Kafka reject this.
-                let entered = shard(&broker)
-                    .locks
-                    .enter(&broker, &id)
-                    .await
-                    .map_err(Failure::Rejected)?;
+                let entered = group_lock::enter(&shard, &id).await.map_err(Failure::Rejected)?;
                 let one = DeleteGroupsRequest {
                     groups_names: vec![id.clone()],
                 };

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anabranch_upstream::cluster::{Cluster, Target};
+use anabranch_upstream::shard::Host;
+use anabranch_upstream::shard::topics;
 use anabranch_upstream::topics::{self as upstream_topics, Listed};
 use anabranch_upstream::{Failure, error_code};
 use anabranch_wire::ErrorCode;
@@ -16,21 +18,18 @@ use anabranch_wire::msg::produce::{
 use anabranch_wire::msg::*;
 use tokio::task::JoinSet;
 
-use super::{patience, sender, shard, versions};
+use super::{Handled, Shard, patience, sender, versions};
 use crate::api::dispatch::Call;
 use crate::api::{self, check_partitions};
-use crate::backend::upstream::topics;
-use crate::broker::Broker;
 use crate::net::connection::{Close, Pending, Reply};
 
 /// The timestamp that asks for the record with the largest one.
 const MAX_TIMESTAMP: i64 = -3;
 
-pub(super) fn list_offsets(call: Call<'_>, request: ListOffsetsRequest) -> Result<Pending, Close> {
+pub(super) fn list_offsets(shard: Arc<Shard>, call: Call<'_>, request: ListOffsetsRequest) -> Handled {
     check_partitions(request.topics.iter().map(|topic| topic.partitions.len()))?;
     call.prepare(|mut call| async move {
         let broker = Arc::clone(&call.broker);
-        let shard = shard(&broker);
         let asked = request.topics.iter().flat_map(|topic| {
             topic
                 .partitions
@@ -55,7 +54,7 @@ pub(super) fn list_offsets(call: Call<'_>, request: ListOffsetsRequest) -> Resul
                 .map(|(at, _)| at.0),
         );
         unknown.dedup();
-        let adopted = topics::adopt(&broker, &unknown).await;
+        let adopted = topics::adopt(&shard, &unknown).await;
         let logs = logs_of(&asked);
         asked.retain(|_, timestamp| *timestamp >= 0 || *timestamp == MAX_TIMESTAMP);
         // The times first, so that the bounds include what they find.
@@ -63,7 +62,7 @@ pub(super) fn list_offsets(call: Call<'_>, request: ListOffsetsRequest) -> Resul
             upstream_topics::list_offsets(&shard.node.cluster, &asked, request.isolation_level == 1).await;
         let known = Vec::from_iter(logs.iter().filter_map(|(_, log)| *log));
         let mut refreshed = shard.logs.refresh(&known).await;
-        broker.with(|core| topics::publish(&broker, core, &known));
+        shard.host.with(|core| topics::publish(&shard, core, &known));
         for (at, log) in logs {
             let failure = match log {
                 Some(log) => refreshed.remove(&log).and_then(Result::err),
@@ -119,10 +118,10 @@ fn code_of(failure: &Failure) -> ErrorCode {
 
 /// Forwards the batches untouched: producer ids, sequence numbers and offsets are Kafka's. Like Kafka, the node works on
 /// one request of a connection at a time, which keeps their order.
-pub(super) fn produce(call: Call<'_>, request: ProduceRequest) -> Result<Pending, Close> {
+pub(super) fn produce(shard: Arc<Shard>, call: Call<'_>, request: ProduceRequest) -> Handled {
     check_partitions(request.topic_data.iter().map(|topic| topic.partition_data.len()))?;
     call.prepare(|mut call| async move {
-        let cluster = sender(&call)?;
+        let cluster = sender(&shard, &call)?;
         let topics = request
             .topic_data
             .into_iter()
@@ -182,7 +181,7 @@ pub(super) fn produce(call: Call<'_>, request: ProduceRequest) -> Result<Pending
                 ..Default::default()
             });
         }
-        note_written(&call.broker, &results);
+        note_written(&shard, &results);
         let mut first_error = None;
         for (name, all) in &mut results {
             for one in all.iter_mut().filter(|one| one.error_code != 0) {
@@ -214,24 +213,24 @@ pub(super) fn produce(call: Call<'_>, request: ProduceRequest) -> Result<Pending
 }
 
 /// Makes the high watermark of the next Fetch cover the batches that Kafka has acknowledged.
-fn note_written(broker: &Broker, results: &ByTopic<PartitionProduceResponse>) {
-    broker.with(|core| {
+fn note_written(shard: &Shard, results: &ByTopic<PartitionProduceResponse>) {
+    shard.host.0.with(|core| {
         for (name, all) in results {
             let topic = core.node().topic_by_name(name);
             for one in all.iter().filter(|one| one.error_code == 0) {
                 if let Some(log) = topic.and_then(|topic| topic.log(one.index)) {
-                    shard(broker).logs.written(log, one.base_offset);
+                    shard.logs.written(log, one.base_offset);
                 }
             }
         }
     });
 }
 
-pub(super) fn delete(call: Call<'_>, request: DeleteRecordsRequest) -> Result<Pending, Close> {
+pub(super) fn delete(shard: Arc<Shard>, call: Call<'_>, request: DeleteRecordsRequest) -> Handled {
     check_partitions(request.topics.iter().map(|topic| topic.partitions.len()))?;
     let request = crate::api::slice_offsets::in_deletion(call.broker, request);
     call.prepare(|mut call| async move {
-        let (cluster, timeout_ms) = (sender(&call)?, request.timeout_ms);
+        let (cluster, timeout_ms) = (sender(&shard, &call)?, request.timeout_ms);
         let topics = request
             .topics
             .into_iter()
@@ -283,7 +282,7 @@ pub(super) fn delete(call: Call<'_>, request: DeleteRecordsRequest) -> Result<Pe
                 .flat_map(|topic| topic.logs.clone())
                 .collect()
         });
-        shard(&call.broker).logs.refresh(&logs).await;
+        shard.logs.refresh(&logs).await;
         let topics = results
             .into_iter()
             .map(|(name, partitions)| DeleteRecordsTopicResult { name, partitions });

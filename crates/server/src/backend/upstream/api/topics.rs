@@ -1,30 +1,31 @@
 //! Creating, deleting and growing topics in Kafka. Their `elastic.*` settings stay in the shard.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anabranch_core::ids::{Lsn, TopicId};
 use anabranch_core::node::{AlterConfig, AlterOp};
 use anabranch_upstream::cluster::Target;
+use anabranch_upstream::shard::topics;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::create_topics::CreatableTopicResult;
 use anabranch_wire::msg::*;
 use anabranch_wire::prim::Request;
 
 use super::configs::{self, is_elastic};
-use super::{lost, patience, sender, versions};
+use super::{Handled, Shard, lost, patience, sender, versions};
 use crate::api::check_names;
 use crate::api::dispatch::{Call, OwnedCall};
-use crate::backend::upstream::topics;
-use crate::broker::Broker;
-use crate::net::connection::{Close, Pending};
+use crate::net::connection::Close;
 
 async fn to_controller<R: Request>(
+    shard: &Shard,
     call: &OwnedCall,
     request: &R,
     timeout_ms: i32,
 ) -> Result<R::Response, Close> {
-    let cluster = sender(call)?;
+    let cluster = sender(shard, call)?;
     let response = cluster
         .call(
             Target::Controller,
@@ -39,17 +40,17 @@ async fn to_controller<R: Request>(
 }
 
 /// Waits until Kafka's brokers know a new topic, and adopts it.
-async fn await_topic(broker: &Broker, name: &str) {
+async fn await_topic(shard: &Shard, name: &str) {
     for _ in 0..50 {
-        let _ = topics::adopt(broker, &[name.to_owned()]).await;
-        if topics::missing(broker, [name]).is_empty() {
+        let _ = topics::adopt(shard, &[name.to_owned()]).await;
+        if topics::missing(shard, [name]).is_empty() {
             return;
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
 
-pub(super) fn create(call: Call<'_>, mut request: CreateTopicsRequest) -> Result<Pending, Close> {
+pub(super) fn create(shard: Arc<Shard>, call: Call<'_>, mut request: CreateTopicsRequest) -> Handled {
     check_names(request.topics.len())?;
     let (mut own, mut rejected) = (BTreeMap::new(), Vec::new());
     request.topics.retain_mut(|topic| {
@@ -75,7 +76,7 @@ pub(super) fn create(call: Call<'_>, mut request: CreateTopicsRequest) -> Result
     call.prepare(|mut call| async move {
         let mut response = match request.topics.is_empty() {
             true => CreateTopicsResponse::default(),
-            false => to_controller(&call, &request, request.timeout_ms).await?,
+            false => to_controller(&shard, &call, &request, request.timeout_ms).await?,
         };
         let mut after = Lsn(0);
         for topic in response
@@ -89,12 +90,12 @@ pub(super) fn create(call: Call<'_>, mut request: CreateTopicsRequest) -> Result
                 known
                     .filter(|id| topic.topic_id != [0; 16] && id.0 != topic.topic_id)
                     .into_iter()
-                    .for_each(|id| topics::delete(&call.broker, update, id));
+                    .for_each(|id| topics::delete(&shard, update, id));
             });
             let Some(changes) = own.get(&topic.name) else {
                 continue;
             };
-            await_topic(&call.broker, &topic.name).await;
+            await_topic(&shard, &topic.name).await;
             match configs::change(&call.broker, (configs::TOPIC, &topic.name), changes, false, false) {
                 Ok(lsn) => after = lsn,
                 Err(refused) => {
@@ -110,11 +111,11 @@ pub(super) fn create(call: Call<'_>, mut request: CreateTopicsRequest) -> Result
     })
 }
 
-pub(super) fn delete(call: Call<'_>, request: DeleteTopicsRequest) -> Result<Pending, Close> {
+pub(super) fn delete(shard: Arc<Shard>, call: Call<'_>, request: DeleteTopicsRequest) -> Handled {
     check_names(request.topics.len() + request.topic_names.len())?;
     call.prepare(|mut call| async move {
         // Version 6 lists topics in another field, which an older broker would not get.
-        let (cluster, version) = (sender(&call)?, call.header.api_version);
+        let (cluster, version) = (sender(&shard, &call)?, call.header.api_version);
         let oldest = if version >= 6 { 6 } else { 1 };
         let response = cluster
             .call(
@@ -137,17 +138,21 @@ pub(super) fn delete(call: Call<'_>, request: DeleteTopicsRequest) -> Result<Pen
                     .as_ref()
                     .and_then(|name| update.node().topic_by_name(name));
                 let id = by_name.map_or(TopicId(deleted.topic_id), |topic| topic.id);
-                topics::delete(&call.broker, update, id);
+                topics::delete(&shard, update, id);
             }
         });
         call.call().after(&response, after)
     })
 }
 
-pub(super) fn create_partitions(call: Call<'_>, request: CreatePartitionsRequest) -> Result<Pending, Close> {
+pub(super) fn create_partitions(
+    shard: Arc<Shard>,
+    call: Call<'_>,
+    request: CreatePartitionsRequest,
+) -> Handled {
     check_names(request.topics.len())?;
     call.prepare(|mut call| async move {
-        let response = to_controller(&call, &request, request.timeout_ms).await?;
+        let response = to_controller(&shard, &call, &request, request.timeout_ms).await?;
         call.now(&response)
     })
 }

@@ -1,33 +1,30 @@
 //! Producer ids and transactions, which Kafka coordinates. Offsets cannot be part of a transaction.
 
+use std::sync::Arc;
+
 use anabranch_upstream::Failure;
 use anabranch_upstream::cluster::{TIMEOUT, Target};
 use anabranch_wire::ErrorCode;
-use anabranch_wire::msg::add_partitions_to_txn::{
-    AddPartitionsToTxnPartitionResult, AddPartitionsToTxnTopicResult,
-};
-use anabranch_wire::msg::txn_offset_commit::{
-    TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
-};
 use anabranch_wire::msg::*;
 use anabranch_wire::prim::Request;
 
-use super::{sender, versions, warn};
+use super::{Handled, Shard, add, sender, versions, warn};
 use crate::api::dispatch::Call;
-use crate::net::connection::{Close, Pending};
 use crate::net::throttle::Response;
 
 /// Sends a request to the coordinator of a transactional id; to any broker without one. `code` picks the error of a
 /// response, and `failed` makes the response for an error.
 fn forward<R: Request<Response: Response + Send> + Send + Sync + 'static>(
+    shard: Arc<Shard>,
     call: Call<'_>,
-    (id, request): (Option<String>, R),
+    id: Option<String>,
+    request: R,
     code: fn(&R::Response) -> i16,
     failed: fn(&R, i16) -> R::Response,
-) -> Result<Pending, Close> {
+) -> Handled {
     call.prepare(|mut call| async move {
         let (cluster, target) = (
-            sender(&call)?,
+            sender(&shard, &call)?,
             id.as_deref().map_or(Target::Any, Target::Transaction),
         );
         // All of these may be repeated, and clients do so after this error.
@@ -46,34 +43,30 @@ fn forward<R: Request<Response: Response + Send> + Send + Sync + 'static>(
     })
 }
 
-pub(super) fn init(call: Call<'_>, request: InitProducerIdRequest) -> Result<Pending, Close> {
+pub(super) fn init(shard: Arc<Shard>, call: Call<'_>, request: InitProducerIdRequest) -> Handled {
     let failed = |_: &_, error_code| InitProducerIdResponse {
         error_code,
         producer_epoch: -1,
         ..Default::default()
     };
-    forward(
-        call,
-        (request.transactional_id.clone(), request),
-        |response| response.error_code,
-        failed,
-    )
+    let id = request.transactional_id.clone();
+    forward(shard, call, id, request, |response| response.error_code, failed)
 }
 
-pub(super) fn end(call: Call<'_>, request: EndTxnRequest) -> Result<Pending, Close> {
+pub(super) fn end(shard: Arc<Shard>, call: Call<'_>, request: EndTxnRequest) -> Handled {
     let failed = |_: &_, error_code| EndTxnResponse {
         error_code,
         ..Default::default()
     };
-    forward(
-        call,
-        (Some(request.transactional_id.clone()), request),
-        |response| response.error_code,
-        failed,
-    )
+    let id = Some(request.transactional_id.clone());
+    forward(shard, call, id, request, |response| response.error_code, failed)
 }
 
-pub(super) fn add_partitions(call: Call<'_>, request: AddPartitionsToTxnRequest) -> Result<Pending, Close> {
+pub(super) fn add_partitions(
+    shard: Arc<Shard>,
+    call: Call<'_>,
+    request: AddPartitionsToTxnRequest,
+) -> Handled {
     let code = |response: &AddPartitionsToTxnResponse| {
         let mut results = response
             .results_by_topic_v3_and_below
@@ -82,29 +75,18 @@ pub(super) fn add_partitions(call: Call<'_>, request: AddPartitionsToTxnRequest)
         results.next().map_or(0, |one| one.partition_error_code)
     };
     let failed = |request: &AddPartitionsToTxnRequest, partition_error_code| {
-        let topics = request
-            .v3_and_below_topics
-            .iter()
-            .map(|topic| AddPartitionsToTxnTopicResult {
-                name: topic.name.clone(),
-                results_by_partition: Vec::from_iter(topic.partitions.iter().map(|index| {
-                    AddPartitionsToTxnPartitionResult {
-                        partition_index: *index,
-                        partition_error_code,
-                    }
-                })),
+        let mut response = AddPartitionsToTxnResponse::default();
+        let results = &mut response.results_by_topic_v3_and_below;
+        add(results, &request.v3_and_below_topics, |topic, to| {
+            to.name.clone_from(&topic.name);
+            add(&mut to.results_by_partition, &topic.partitions, |index, to| {
+                (to.partition_index, to.partition_error_code) = (*index, partition_error_code);
             });
-        AddPartitionsToTxnResponse {
-            results_by_topic_v3_and_below: topics.collect(),
-            ..Default::default()
-        }
+        });
+        response
     };
-    forward(
-        call,
-        (Some(request.v3_and_below_transactional_id.clone()), request),
-        code,
-        failed,
-    )
+    let id = Some(request.v3_and_below_transactional_id.clone());
+    forward(shard, call, id, request, code, failed)
 }
 
 /// Logs the reason, and returns an error that Java and librdkafka take as fatal, before anything is committed.
@@ -118,31 +100,25 @@ fn reject_offsets(call: &Call<'_>, group: &str) -> i16 {
     call.code(ErrorCode::InvalidTxnState)
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "all handlers have one signature")]
-pub(super) fn add_offsets(call: Call<'_>, request: AddOffsetsToTxnRequest) -> Result<Pending, Close> {
+pub(super) fn add_offsets(call: &Call<'_>, request: &AddOffsetsToTxnRequest) -> Handled {
     call.now(&AddOffsetsToTxnResponse {
-        error_code: reject_offsets(&call, &request.group_id),
+        error_code: reject_offsets(call, &request.group_id),
         ..Default::default()
     })
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "all handlers have one signature")]
-pub(super) fn commit_offsets(call: Call<'_>, request: TxnOffsetCommitRequest) -> Result<Pending, Close> {
-    let error_code = reject_offsets(&call, &request.group_id);
-    let topics = request.topics.iter().map(|topic| TxnOffsetCommitResponseTopic {
-        name: topic.name.clone(),
-        partitions: Vec::from_iter(
-            topic
-                .partitions
-                .iter()
-                .map(|one| TxnOffsetCommitResponsePartition {
-                    partition_index: one.partition_index,
-                    error_code,
-                }),
-        ),
+pub(super) fn commit_offsets(call: &Call<'_>, request: TxnOffsetCommitRequest) -> Handled {
+    let error_code = reject_offsets(call, &request.group_id);
+    call.now(&rejected_offsets(request, error_code))
+}
+
+pub(super) fn rejected_offsets(request: TxnOffsetCommitRequest, code: i16) -> TxnOffsetCommitResponse {
+    let mut response = TxnOffsetCommitResponse::default();
+    add(&mut response.topics, request.topics, |topic, to| {
+        to.name = topic.name;
+        add(&mut to.partitions, topic.partitions, |one, to| {
+            (to.partition_index, to.error_code) = (one.partition_index, code);
+        });
     });
-    call.now(&TxnOffsetCommitResponse {
-        topics: topics.collect(),
-        ..Default::default()
-    })
+    response
 }

@@ -10,19 +10,11 @@ use anabranch_wire::api::ApiKey;
 use anabranch_wire::frame::Incoming;
 use anabranch_wire::msg::*;
 
+use super::{Handled, add, offsets, transactions};
 use crate::api::dispatch::{Call, decode};
 use crate::api::rules::Rule;
-use crate::net::connection::{Close, Pending};
+use crate::net::connection::Close;
 use crate::net::throttle::Response;
-
-/// Adds one result for each item of a request.
-fn add<I, T: Default>(results: &mut Vec<T>, items: impl IntoIterator<Item = I>, fill: impl Fn(I, &mut T)) {
-    for item in items {
-        let mut result = T::default();
-        fill(item, &mut result);
-        results.push(result);
-    }
-}
 
 struct Rejection<'a, 'b> {
     call: &'a Call<'b>,
@@ -30,17 +22,14 @@ struct Rejection<'a, 'b> {
 }
 
 impl Rejection<'_, '_> {
-    fn of<R: Rule<Response: Response>>(
-        &self,
-        fill: impl FnOnce(R, &mut R::Response),
-    ) -> Result<Pending, Close> {
+    fn of<R: Rule<Response: Response>>(&self, fill: impl FnOnce(R, &mut R::Response)) -> Handled {
         let mut response = R::Response::default();
         fill(decode(self.call, self.incoming)?, &mut response);
         self.call.now(&response)
     }
 }
 
-pub(super) fn reject(call: &Call<'_>, incoming: &Incoming) -> Result<Pending, Close> {
+pub(super) fn reject(call: &Call<'_>, incoming: &Incoming) -> Handled {
     let (key, version) = (call.header.api_key, call.version());
     let text = format!("{key} version {version} is not served in upstream mode; send it to Kafka");
     super::warn(call, &text);
@@ -166,22 +155,8 @@ pub(super) fn reject(call: &Call<'_>, incoming: &Incoming) -> Result<Pending, Cl
                 });
             });
         }),
-        ApiKey::TxnOffsetCommit => rejection.of(|request: TxnOffsetCommitRequest, all| {
-            add(&mut all.topics, request.topics, |topic, to| {
-                to.name = topic.name;
-                add(&mut to.partitions, topic.partitions, |one, to| {
-                    (to.partition_index, to.error_code) = (one.partition_index, code);
-                });
-            });
-        }),
-        ApiKey::OffsetCommit => rejection.of(|request: OffsetCommitRequest, all| {
-            add(&mut all.topics, request.topics, |topic, to| {
-                to.topic_id = topic.topic_id;
-                add(&mut to.partitions, topic.partitions, |one, to| {
-                    (to.partition_index, to.error_code) = (one.partition_index, code);
-                });
-            });
-        }),
+        ApiKey::TxnOffsetCommit => call.now(&transactions::rejected_offsets(decode(call, incoming)?, code)),
+        ApiKey::OffsetCommit => call.now(&offsets::rejected_commit(decode(call, incoming)?, || code)),
         ApiKey::OffsetFetch => rejection.of(|request: OffsetFetchRequest, all| {
             add(&mut all.groups, request.groups, |group, to| {
                 (to.group_id, to.error_code) = (group.group_id, code);

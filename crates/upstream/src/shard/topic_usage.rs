@@ -41,7 +41,7 @@ mod tests {
 
     #[test]
     fn an_unused_topic_is_first_left_alone_and_then_dropped() {
-        let (start, mut usage) = (Instant::now(), TopicUsage::default());
+        let (start, mut usage) = (crate::kafka::Runtime::default().now(), TopicUsage::default());
         let both @ [used, unused] = [TopicId([1; 16]), TopicId([2; 16])];
         assert_eq!(usage.expired(start, &both), []);
         let later = start + WATCHED_FOR;

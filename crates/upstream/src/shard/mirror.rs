@@ -1,5 +1,12 @@
 //! The task of one held group: it keeps the placeholder in Kafka, mirrors the offsets, and gives the group back.
 //!
+//! ```text
+//! Free -> Taking -> Held <-> Releasing -> Free
+//!                    ^ |        |
+//!                    | v        v a request fails
+//!   new shard owner -> Unconfirmed -> Free, and the members are removed
+//! ```
+//!
 //! Only durable offsets are mirrored, and only an owner with a lease joins, so a former owner cannot undo its successor.
 
 use std::sync::Arc;
@@ -7,21 +14,20 @@ use std::time::Duration;
 
 use anabranch_core::Refused;
 use anabranch_core::cursor::{Cursor, Live};
-use anabranch_core::group::{InheritedOffsets, LeaveGroup, Leaver};
+use anabranch_core::group::InheritedOffsets;
 use anabranch_core::ids::{LogId, Lsn, TopicId};
-use anabranch_upstream::Failure;
-use anabranch_upstream::placeholder::{self, LeaderEpochs, Occupants, Offsets, Placeholder, SESSION};
 use anabranch_wire::ErrorCode;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::sync::{OwnedRwLockReadGuard, mpsc, oneshot};
+use tokio::time::Instant;
 
-use super::locks::Lock;
-use super::split_mark::SplitMark;
-use super::{lock, shard, truncation};
-use crate::broker::{Broker, Core};
+use super::group_lock::{Lock, REFUSAL_TIME, retriable};
+use super::offsets::{drop_cursors, drop_outdated};
+use super::{Host, Shard, truncation};
+use crate::kafka::Mutant;
+use crate::placeholder::{self, LeaderEpochs, Occupants, Offsets, Placeholder, SESSION};
+use crate::{Failure, lock};
 
 const MIRROR_INTERVAL: Duration = Duration::from_secs(1);
-
-const GIVEN_BACK_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Without a commit, the placeholder sends a heartbeat after this time.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
@@ -45,12 +51,28 @@ fn abandons_commit(failure: &Failure, failing_for: Duration) -> bool {
         }
 }
 
-pub(super) struct Mirror {
-    broker: Arc<Broker>,
+type Reply = oneshot::Sender<Result<OwnedRwLockReadGuard<bool>, Refused>>;
+
+/// The state of a group's lock in Kafka.
+pub(super) enum State {
+    /// This task does not hold it, and ends.
+    Free,
+    /// A request waits for it.
+    Taking(Reply),
+    Held,
+    /// The placeholder must join again. A new shard owner waits until the sender is dropped.
+    Unconfirmed(Option<mpsc::Sender<()>>),
+    /// The group has no members.
+    Releasing,
+}
+
+pub(super) struct Mirror<H> {
+    shard: Shard<H>,
     group: String,
     lock: Arc<Lock>,
     placeholder: Placeholder,
-    mark: SplitMark,
+    /// Shard handovers that wait for the present round.
+    flushes: Vec<mpsc::Sender<()>>,
     mirrored: Offsets,
     confirmed_at: Instant,
     warned_at: Option<Instant>,
@@ -58,30 +80,102 @@ pub(super) struct Mirror {
     failing_since: Option<Instant>,
 }
 
-impl Mirror {
-    pub(super) fn new(broker: &Arc<Broker>, group: &str, lock: &Arc<Lock>) -> Self {
-        let shard = shard(broker);
+impl<H: Host> Mirror<H> {
+    pub(super) fn new(shard: &Shard<H>, group: &str, lock: &Arc<Lock>) -> Self {
+        let name = shard.settings.placeholder_name();
         Self {
-            broker: Arc::clone(broker),
+            shard: shard.clone(),
             group: group.to_owned(),
             lock: Arc::clone(lock),
-            placeholder: Placeholder::new(Arc::clone(&shard.locks.cluster), group, &shard.placeholder_name()),
-            mark: shard.split_mark(),
+            placeholder: Placeholder::new(Arc::clone(&shard.locks.cluster), group, &name),
+            flushes: Vec::new(),
             mirrored: Offsets::new(),
-            confirmed_at: Instant::now(),
+            confirmed_at: shard.now(),
             warned_at: None,
             failing_since: None,
         }
     }
 
-    /// Waits until an entry is durable and this node has the lease.
-    async fn durable(&self, after: Lsn) -> Result<(), Failure> {
-        let reached = self.broker.shared.durable.reached(after).await;
-        reached.map_err(|_| Failure::Rejected(ErrorCode::NotCoordinator))
+    /// Runs until the group is given back or lost.
+    pub(super) async fn run(mut self, mut state: State) {
+        loop {
+            let next = match state {
+                State::Free => return,
+                State::Taking(reply) => Ok(self.take(reply).await),
+                State::Held => self.hold().await,
+                State::Unconfirmed(takeover) => Ok(self.confirm(takeover).await),
+                State::Releasing => self.give_back().await,
+            };
+            if !matches!(next, Ok(State::Releasing)) {
+                self.flushes.clear();
+            }
+            state = match next {
+                Ok(next) => next,
+                Err(failure) => self.after_failure(&failure).await,
+            };
+        }
+    }
+
+    async fn take(&mut self, reply: Reply) -> State {
+        let mut is_held = Arc::clone(&self.lock.is_held).write_owned().await;
+        let mut next = State::Free;
+        if !*is_held && !reply.is_closed() {
+            let mut taken = self
+                .lock
+                .refusal(self.shard.now(), REFUSAL_TIME)
+                .map_or(Ok(()), Err);
+            if taken.is_ok() {
+                taken = self.take_over().await;
+                self.lock.note_takeover(self.shard.now(), &self.group, &taken);
+            }
+            if let Err(refused) = taken {
+                drop(is_held);
+                self.shard.runtime.wait(REFUSAL_TIME).await;
+                drop(reply.send(Err(refused)));
+                return next;
+            }
+            (*is_held, next) = (true, State::Held);
+        }
+        drop(reply.send(Ok(is_held.downgrade())));
+        next
+    }
+
+    async fn hold(&mut self) -> Result<State, Failure> {
+        let woken = self.lock.wake.notified();
+        self.shard.runtime.within(MIRROR_INTERVAL, woken).await;
+        self.flushes = std::mem::take(&mut lock(&self.lock.flushes));
+        if !self.lock.is_in_use(&self.shard, &self.group) {
+            return Ok(State::Releasing);
+        }
+        self.failing_since = None;
+        self.mirror().await.map(|_| State::Held)
+    }
+
+    async fn after_failure(&mut self, failure: &Failure) -> State {
+        self.warn_of_lag(failure);
+        self.shard.runtime.wait(MIRROR_INTERVAL / 4).await;
+        let must_join =
+            *failure == Failure::Rejected(ErrorCode::RebalanceInProgress) || !failure.is_transient();
+        if must_join || self.may_lapse() {
+            State::Unconfirmed(None)
+        } else {
+            State::Held
+        }
+    }
+
+    fn may_lapse(&self) -> bool {
+        self.shard.now() >= self.confirmed_at + UNCONFIRMED_MAX
+            && !self.shard.runtime.breaks(Mutant::LapseIgnored)
+    }
+
+    fn free(&self, is_held: &mut bool) -> State {
+        *is_held = false;
+        lock(&self.lock.flushes).clear();
+        State::Free
     }
 
     async fn committed(&self) -> Result<InheritedOffsets, Failure> {
-        let cluster = &shard(&self.broker).locks.cluster;
+        let cluster = &self.shard.locks.cluster;
         placeholder::committed_with_epochs(cluster, &self.group, None, false).await
     }
 
@@ -92,21 +186,16 @@ impl Mirror {
             .iter()
             .map(|(topic, offsets)| (topic.clone(), offsets.keys().copied().collect()))
             .collect();
-        self.durable(Lsn(0)).await?;
-        let sent_at = Instant::now();
+        self.shard.lease.covers(Lsn(0)).await?;
+        let sent_at = self.shard.now();
         self.placeholder.join(&listed).await?;
         self.confirmed_at = sent_at;
         Ok(committed)
     }
 
     /// Locks the group in Kafka, and drops every cursor that a commit there has outdated.
-    pub(super) async fn take_over(&mut self) -> Result<(), Refused> {
-        let waits = |why: &str| {
-            Refused::new(
-                ErrorCode::CoordinatorLoadInProgress,
-                format!("members wait until Kafka's group is free: {why}"),
-            )
-        };
+    async fn take_over(&mut self) -> Result<(), Refused> {
+        let waits = |why: &str| retriable(format!("members wait until Kafka's group is free: {why}"));
         let refused = |failure: Failure| match failure {
             Failure::Rejected(ErrorCode::InconsistentGroupProtocol) => waits("others have just joined it"),
             Failure::Rejected(code @ (ErrorCode::GroupAuthorizationFailed | ErrorCode::InvalidGroupId)) => {
@@ -115,10 +204,7 @@ impl Mirror {
                     format!("the service account cannot lock the group in Kafka: {failure}"),
                 )
             }
-            failure => Refused::new(
-                ErrorCode::CoordinatorLoadInProgress,
-                format!("the group cannot be locked in Kafka: {failure}"),
-            ),
+            failure => retriable(format!("the group cannot be locked in Kafka: {failure}")),
         };
         if let Occupants::Others(who) = self.placeholder.occupants().await.map_err(refused)? {
             return Err(waits(&who));
@@ -137,28 +223,28 @@ impl Mirror {
 
     async fn import(&self) -> Result<(), Failure> {
         let upstream = self.committed().await?;
-        let after = drop_outdated(&self.broker, &self.group, &upstream);
+        let after = drop_outdated(&self.shard, &self.group, &upstream);
         // Direct consumers may have read beyond the bounds that are known here.
-        let logs: Vec<LogId> = self.broker.with(|core| {
-            let topics = upstream.keys().filter_map(|name| core.node().topic_by_name(name));
+        let logs: Vec<LogId> = self.shard.read(|node| {
+            let topics = upstream.keys().filter_map(|name| node.topic_by_name(name));
             topics.flat_map(|topic| topic.logs.iter().copied()).collect()
         });
-        shard(&self.broker).logs.refresh(&logs).await;
-        truncation::check_cursors(&self.broker, &self.group, &upstream).await;
-        self.durable(after).await
+        self.shard.logs.refresh(&logs).await;
+        truncation::check_cursors(&self.shard, &self.group, &upstream).await;
+        self.shard.lease.covers(after).await
     }
 
     /// Joins again if the placeholder is still in Kafka's group. Otherwise others may have been at work: it removes the
-    /// members and returns false. At the takeover of a shard it also checks the cursors against Kafka's logs.
-    pub(super) async fn confirm(&mut self, is_takeover: bool) -> bool {
+    /// members. At the takeover of a shard it also checks the cursors against Kafka's logs.
+    async fn confirm(&mut self, takeover: Option<mpsc::Sender<()>>) -> State {
         let why = loop {
             let failure = match self.placeholder.occupants().await {
                 Ok(Occupants::Placeholder) => match self.join().await {
                     Ok(committed) => {
-                        if is_takeover {
-                            truncation::check_cursors(&self.broker, &self.group, &committed).await;
+                        if takeover.is_some() {
+                            truncation::check_cursors(&self.shard, &self.group, &committed).await;
                         }
-                        return true;
+                        return State::Held;
                     }
                     Err(failure) => failure,
                 },
@@ -172,18 +258,17 @@ impl Mirror {
                 }
                 Err(failure) => failure,
             };
-            if self.confirmed_at.elapsed() >= UNCONFIRMED_MAX {
+            if self.may_lapse() {
                 break format!("its lock in Kafka cannot be confirmed: {failure}");
             }
-            sleep(MIRROR_INTERVAL / 4).await;
+            self.shard.runtime.wait(MIRROR_INTERVAL / 4).await;
         };
         let mut is_held = Arc::clone(&self.lock.is_held).write_owned().await;
-        if self.durable(Lsn(0)).await.is_ok() {
-            if self
-                .broker
-                .with(|core| remove_members(&self.broker, core, &self.group))
-                > 0
-            {
+        if self.shard.lease.covers(Lsn(0)).await.is_ok() {
+            if self.shard.read(|node| node.groups().has_members(&self.group)) {
+                self.shard.host.with(|core| {
+                    core.group(|groups, topics, now| groups.remove_members(now, topics, &self.group))
+                });
                 tracing::warn!(
                     group = self.group,
                     "the members must join again and go on from Kafka's offsets, since {why}"
@@ -192,8 +277,7 @@ impl Mirror {
             self.report_unmirrored(&why);
             self.drop_unsplit_cursors();
         }
-        *is_held = false;
-        false
+        self.free(&mut is_held)
     }
 
     /// Adds the offset to the bare marks of a group whose lock has lapsed while it had members. Such a mark was written
@@ -201,78 +285,53 @@ impl Mirror {
     async fn complete_bare_marks(&mut self) -> Result<(), Failure> {
         let upstream = self.committed().await?;
         let (mut offsets, after) = self.offsets();
-        self.broker.group_read(|groups, _| {
+        self.shard.read(|node| {
             offsets.retain(|(name, id, partition), (lowest, _)| {
                 let found = upstream.get(name).and_then(|offsets| offsets.get(partition));
-                let cursor = groups.cursor_of(&self.group, (TopicId(*id), *partition));
+                let cursor = node.groups().cursor_of(&self.group, (TopicId(*id), *partition));
                 let (Some(found), Some(Cursor::Divided(split))) = (found, cursor) else {
                     return false;
                 };
                 let highest = split.resume(&Live::default()).highest().unwrap_or(*lowest);
-                self.mark.is_bare(&found.metadata) && (*lowest..=highest).contains(&found.offset)
+                self.shard.mark.is_bare(&found.metadata) && (*lowest..=highest).contains(&found.offset)
             });
         });
-        self.durable(after).await?;
+        self.shard.lease.covers(after).await?;
         self.placeholder
             .commit_each(&offsets, &LeaderEpochs::new())
             .await
             .map(drop)
     }
 
-    /// Runs until the group is given back or lost.
-    pub(super) async fn keep(&mut self) {
-        loop {
-            let _ = timeout(MIRROR_INTERVAL, self.lock.wake.notified()).await;
-            let flushes = std::mem::take(&mut *lock(&self.lock.flushes));
-            let result = if self.lock.is_in_use(&self.broker, &self.group) {
-                self.failing_since = None;
-                self.mirror().await.map(drop)
-            } else {
-                match self.give_back().await {
-                    Ok(true) => break,
-                    other => other.map(drop),
-                }
-            };
-            drop(flushes);
-            let Err(failure) = result else { continue };
-            let must_join =
-                failure == Failure::Rejected(ErrorCode::RebalanceInProgress) || !failure.is_transient();
-            self.warn_of_lag(&failure);
-            if (must_join || self.confirmed_at.elapsed() >= UNCONFIRMED_MAX) && !self.confirm(false).await {
-                break;
-            }
-            sleep(MIRROR_INTERVAL / 4).await;
-        }
-        lock(&self.lock.flushes).clear();
-    }
-
     fn warn_of_lag(&mut self, failure: &Failure) {
-        if self.warned_at.is_none_or(|at| at.elapsed() >= SESSION) {
+        if self.warned_at.is_none_or(|at| self.shard.now() - at >= SESSION) {
             tracing::warn!(group = self.group, "its offsets in Kafka lag behind: {failure}");
-            self.warned_at = Some(Instant::now());
+            self.warned_at = Some(self.shard.now());
         }
     }
 
     /// Returns the offsets at which the group could resume in Kafka, and the entry that makes them durable.
     fn offsets(&self) -> (Offsets, Lsn) {
-        self.broker.group_read(|groups, topics| {
-            let cursors = groups
-                .groups()
-                .get(&self.group)
-                .into_iter()
-                .flat_map(|group| &group.cursors);
-            let offsets = cursors.filter_map(|(&(id, partition), cursor)| {
-                let offset = groups.resume_offset(&self.group, (id, partition))?;
+        let breaks = |rule| self.shard.runtime.breaks(rule);
+        self.shard.read(|node| {
+            let (groups, group) = (node.groups(), node.groups().groups().get(&self.group));
+            let cursors = group.into_iter().flat_map(|group| &group.cursors);
+            let offsets = cursors.filter_map(|(&key @ (id, partition), cursor)| {
+                let offset = match cursor {
+                    Cursor::Divided(split) if breaks(Mutant::HighestMirrored) => {
+                        split.resume(&Live::default()).highest()?
+                    }
+                    _ if breaks(Mutant::GuessMirrored) => groups.committed(&self.group, key)?,
+                    _ => groups.resume_offset(&self.group, key)?,
+                };
                 let metadata = match cursor {
                     Cursor::Plain(plain) => plain.metadata.clone(),
-                    Cursor::Divided(_) => self.mark.at(offset),
+                    Cursor::Divided(_) => self.shard.mark.at(offset),
                 };
-                Some((
-                    (topics.by_id(id)?.name.to_owned(), id.0, partition),
-                    (offset, metadata),
-                ))
+                let name = node.topic_by_id(id)?.name.clone();
+                Some(((name, id.0, partition), (offset, metadata)))
             });
-            offsets.collect()
+            (offsets.collect(), node.state_lsn())
         })
     }
 
@@ -286,10 +345,10 @@ impl Mirror {
     }
 
     fn leader_epochs(&self, offsets: &Offsets) -> LeaderEpochs {
-        self.broker.with(|core| {
+        self.shard.read(|node| {
             let epochs = offsets.iter().filter_map(|((_, id, partition), (offset, _))| {
-                let log = core.node().topic_by_id(TopicId(*id))?.log(*partition)?;
-                let epoch = shard(&self.broker).logs.leader_epoch_at(log, *offset)?;
+                let log = node.topic_by_id(TopicId(*id))?.log(*partition)?;
+                let epoch = self.shard.logs.leader_epoch_at(log, *offset)?;
                 Some(((*id, *partition), epoch))
             });
             epochs.collect()
@@ -300,13 +359,13 @@ impl Mirror {
     /// while the lock holds, it returns the first error; the next call tries those again.
     async fn mirror(&mut self) -> Result<Option<Failure>, Failure> {
         let (mut changed, after) = self.unmirrored();
-        let needs_heartbeat = self.confirmed_at.elapsed() >= HEARTBEAT_INTERVAL;
+        let needs_heartbeat = self.shard.now() - self.confirmed_at >= HEARTBEAT_INTERVAL;
         if changed.is_empty() && !needs_heartbeat {
             return Ok(None);
         }
         let epochs = self.leader_epochs(&changed);
-        self.durable(after).await?;
-        let sent_at = Instant::now();
+        self.shard.lease.covers(after).await?;
+        let sent_at = self.shard.now();
         let rejected = self.placeholder.commit_each(&changed, &epochs).await?;
         changed.retain(|key, _| !rejected.contains_key(key));
         self.mirrored.extend(changed);
@@ -336,22 +395,20 @@ impl Mirror {
         }
     }
 
-    /// Returns false if a member has come meanwhile.
-    async fn give_back(&mut self) -> Result<bool, Failure> {
+    /// Gives the group back, unless a member has come meanwhile.
+    async fn give_back(&mut self) -> Result<State, Failure> {
         let mut is_held = Arc::clone(&self.lock.is_held).write_owned().await;
-        if self.lock.is_in_use(&self.broker, &self.group) {
-            return Ok(false);
+        if self.lock.is_in_use(&self.shard, &self.group) {
+            return Ok(State::Held);
         }
         if let Ok(Some(failure)) | Err(failure) = self.mirror().await {
-            if !abandons_commit(
-                &failure,
-                self.failing_since.get_or_insert_with(Instant::now).elapsed(),
-            ) {
+            let failing_for = self.shard.now() - *self.failing_since.get_or_insert(self.shard.now());
+            if !abandons_commit(&failure, failing_for) || self.shard.runtime.breaks(Mutant::LockNeverEnds) {
                 return Err(failure);
             }
             self.report_unmirrored(&failure.to_string());
         }
-        self.durable(self.drop_unsplit_cursors()).await?;
+        self.shard.lease.covers(self.drop_unsplit_cursors()).await?;
         for attempts_left in (0..3).rev() {
             match self.placeholder.leave().await {
                 Err(failure) if attempts_left == 0 => {
@@ -361,108 +418,20 @@ impl Mirror {
                         SESSION.as_secs()
                     );
                 }
-                Err(_) => sleep(MIRROR_INTERVAL / 4).await,
+                Err(_) => self.shard.runtime.wait(MIRROR_INTERVAL / 4).await,
                 Ok(()) => break,
             }
         }
-        *is_held = false;
         tracing::info!(group = self.group, "gave the group back to Kafka");
-        Ok(true)
+        Ok(self.free(&mut is_held))
     }
 
     /// A split cursor stays: if the members come back before anybody commits in Kafka, nothing is repeated.
     fn drop_unsplit_cursors(&self) -> Lsn {
-        drop_cursors(&self.broker, &self.group, |_, _, cursor| {
+        drop_cursors(&self.shard, &self.group, |_, _, cursor| {
             matches!(cursor, Cursor::Plain(_))
         })
     }
-}
-
-/// Drops the cursors of a group without members, but for the split ones whose mark Kafka still has.
-fn drop_outdated(broker: &Broker, group: &str, upstream: &InheritedOffsets) -> Lsn {
-    let mark = shard(broker).split_mark();
-    drop_cursors(broker, group, |topic, partition, cursor| {
-        let found = upstream.get(topic).and_then(|offsets| offsets.get(&partition));
-        if matches!(cursor, Cursor::Plain(_)) {
-            return true;
-        }
-        let lowest = cursor.outside_view(None).offset;
-        let is_intact = found.is_some_and(|found| mark.is_intact(found.offset, &found.metadata, lowest));
-        if !is_intact {
-            let offset = found.map_or(-1, |found| found.offset);
-            tracing::info!(
-                group,
-                "Kafka's offset {offset} replaces the split of {topic}-{partition} at offset {lowest}"
-            );
-        }
-        !is_intact
-    })
-}
-
-/// Forgets the splits of groups that were given back and have committed in Kafka since. Their lag would grow for ever.
-pub(super) async fn watch_given_back(broker: Arc<Broker>) {
-    loop {
-        sleep(GIVEN_BACK_INTERVAL).await;
-        let (groups, _) = broker.group_read(|groups, _| {
-            let idle = groups
-                .groups()
-                .iter()
-                .filter(|(id, group)| !group.cursors.is_empty() && !groups.has_members(id));
-            Vec::from_iter(idle.map(|(id, _)| id.clone()))
-        });
-        let shard = shard(&broker);
-        for group in groups {
-            if let Some(_entered) = shard.locks.try_enter(&group).filter(|entered| !entered.is_held())
-                && let Ok(upstream) = placeholder::committed(&shard.locks.cluster, &group, None, false).await
-            {
-                drop_outdated(&broker, &group, &upstream);
-            }
-        }
-    }
-}
-
-/// Drops the cursors of a group without members that `is_dropped` selects by topic name and partition.
-pub(super) fn drop_cursors(
-    broker: &Broker,
-    group: &str,
-    is_dropped: impl Fn(&str, i32, &Cursor) -> bool,
-) -> Lsn {
-    let dropping = broker.group(|groups, topics, now| {
-        let cursors = groups
-            .groups()
-            .get(group)
-            .into_iter()
-            .flat_map(|group| &group.cursors);
-        let dropped = cursors.filter_map(|((id, partition), cursor)| {
-            let name = topics.by_id(*id)?.name;
-            is_dropped(name, *partition, cursor).then(|| (name.to_owned(), vec![*partition]))
-        });
-        let dropped: Vec<_> = dropped.collect();
-        groups.delete_offsets(now, topics, group, &dropped)
-    });
-    dropping.1
-}
-
-/// Removes all members of a group, as if their sessions had expired. Returns how many there were.
-pub(super) fn remove_members(broker: &Broker, core: &mut Core, group: &str) -> usize {
-    let now = core.group_clock.now(broker.clock.now());
-    let (count, outcome) = core.engine.group(now, |groups, topics, now| {
-        let leaver = |member: anabranch_core::group::MemberView| Leaver {
-            member_id: member.member_id,
-            instance_id: member.instance_id,
-        };
-        let members: Vec<Leaver> = groups.members(now, group).into_iter().map(leaver).collect();
-        let (count, request) = (
-            members.len(),
-            LeaveGroup {
-                group_id: group.to_owned(),
-                members,
-            },
-        );
-        (count, groups.leave(now, topics, &request).1)
-    });
-    broker.pass_on(core, outcome);
-    count
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! What a Fetch must know of Kafka before it looks at the state: its topics, its client's rights, and current bounds.
+//! Loads topic metadata and log bounds from Kafka before a Fetch is served.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -8,15 +8,12 @@ use anabranch_core::ids::{LogId, Offset};
 use anabranch_core::security::ResourceType;
 use anabranch_engine::fetch::{Fetch, Place};
 use anabranch_engine::rights::Denied;
-use anabranch_upstream::cluster::metadata_request;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::metadata::MetadataRequestTopic;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
-use super::relay::Resource;
-use super::{Relay, shard, topics};
-use crate::broker::Broker;
-use crate::net::connection::Close;
+use super::{Host, Shard, topics};
+use crate::cluster::metadata_request;
 
 /// Partitions of one Fetch that are probed. The client asks again for the others.
 const PROBES_MAX: usize = 8;
@@ -45,7 +42,7 @@ struct Obstacles {
     unconfirmed: Vec<usize>,
     /// The latest time since which a leader owes a confirmation, of a slice too.
     owed_since: Option<Instant>,
-    resources: BTreeSet<Resource>,
+    resources: BTreeSet<(ResourceType, String)>,
 }
 
 impl Obstacles {
@@ -60,12 +57,17 @@ impl Obstacles {
     }
 }
 
-fn find_obstacles(broker: &Broker, fetch: &Fetch, arrived: Instant, lists_resources: bool) -> Obstacles {
-    let (shard, mut found, mut position) = (shard(broker), Obstacles::default(), 0);
+fn find_obstacles(
+    shard: &Shard<impl Host>,
+    fetch: &Fetch,
+    arrived: Instant,
+    lists_resources: bool,
+) -> Obstacles {
+    let (mut found, mut position) = (Obstacles::default(), 0);
     let distrusts_slices = shard
         .distrusts_slices_until
-        .is_some_and(|until| Instant::now() < until);
-    broker.with(|core| {
+        .is_some_and(|until| shard.now() < until);
+    shard.host.with(|core| {
         let (node, mut outdated) = (core.node(), Vec::new());
         for wanted in &fetch.topics {
             let topic = node.find_topic(wanted.place.as_ref()).ok();
@@ -130,23 +132,21 @@ fn find_obstacles(broker: &Broker, fetch: &Fetch, arrived: Instant, lists_resour
                 }
             }
         }
-        topics::publish(broker, core, &outdated);
+        topics::publish(shard, core, &outdated);
     });
     found
 }
 
-/// Returns the partitions that get an error without a look at the state.
-///
-/// # Errors
-/// Kafka did not say what the client may read.
-pub(crate) async fn prepare(
-    broker: &Broker,
+/// Returns the partitions that get an error without a look at the state. With `lists_resources` it also returns
+/// the topics and groups that the client must be allowed to read.
+pub async fn prepare(
+    shard: &Shard<impl Host>,
     fetch: &Fetch,
-    relay: Option<&Relay>,
-) -> Result<Option<Denied>, Close> {
-    let logs = &shard(broker).logs;
-    let (arrived, mut confirmations) = (Instant::now(), logs.confirmations());
-    let find = || find_obstacles(broker, fetch, arrived, relay.is_some());
+    lists_resources: bool,
+) -> (Option<Denied>, BTreeSet<(ResourceType, String)>) {
+    let logs = &shard.logs;
+    let (arrived, mut confirmations) = (shard.now(), logs.confirmations());
+    let find = || find_obstacles(shard, fetch, arrived, lists_resources);
     let mut found = find();
     // Kafka ignores the names in a request that has ids.
     let (by_name, by_id): (Vec<_>, Vec<_>) = found.unknown.drain(..).partition(|topic| topic.name.is_some());
@@ -154,13 +154,16 @@ pub(crate) async fn prepare(
         let mut request = metadata_request(&[]);
         request.topics = Some(unknown);
         // The topic stays unknown otherwise, and the client asks again.
-        let _ = topics::adopt_requested(broker, &request).await;
+        let _ = topics::adopt_requested(shard, &request).await;
         found = find();
     }
     while let Some(deadline) = found.confirm_deadline(arrived, fetch.wants().count())
-        && Instant::now() < deadline
+        && shard.now() < deadline
     {
-        let _ = timeout_at(deadline, confirmations.changed()).await;
+        shard
+            .runtime
+            .within(deadline - shard.now(), confirmations.changed())
+            .await;
         found = find();
     }
     if !found.beyond.is_empty() {
@@ -171,18 +174,15 @@ pub(crate) async fn prepare(
     found
         .errors
         .extend(found.unconfirmed.iter().map(|position| (*position, ASK_AGAIN)));
-    if let Some(relay) = relay {
-        relay.learn(std::mem::take(&mut found.resources)).await?;
-    }
     for (count, (position, log, offset)) in found.beyond.iter().enumerate() {
         let is_probed =
             count < PROBES_MAX && logs.bounds(*log).is_some() && logs.probe(*log, *offset).await.is_ok();
         match is_probed {
-            true => broker.with(|core| topics::publish(broker, core, &[*log])),
+            true => shard.host.with(|core| topics::publish(shard, core, &[*log])),
             false => found.errors.push((*position, ASK_AGAIN)),
         }
     }
-    Ok(Denied::with_errors(fetch, found.errors))
+    (Denied::with_errors(fetch, found.errors), found.resources)
 }
 
 #[cfg(test)]
@@ -191,7 +191,7 @@ mod tests {
 
     #[test]
     fn a_silent_leader_holds_up_other_partitions_only_once() {
-        let since = Instant::now();
+        let since = crate::kafka::Runtime::default().now();
         let found = Obstacles {
             unconfirmed: vec![0],
             owed_since: Some(since),

@@ -5,27 +5,29 @@
 //! every five minutes, until it is dropped.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Mutex, Weak};
 use std::time::Duration;
 
 use anabranch_core::config::Values;
-use anabranch_core::group::{Effects, Kind};
+use anabranch_core::group::Kind;
 use anabranch_core::ids::{LogId, Offset, TopicId};
 use anabranch_core::log::{Log, ObservedBounds};
 use anabranch_core::meta::{Command, Resource, Topic};
-use anabranch_upstream::cluster::metadata_request;
-use anabranch_upstream::logs::{self, Logs};
-use anabranch_upstream::topics::LeaderReport;
-use anabranch_upstream::{Failure, topics};
+use anabranch_core::node::Node;
+use anabranch_engine::Update;
+use anabranch_engine::journal::Appender;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::MetadataRequest;
 use anabranch_wire::msg::metadata::MetadataResponseTopic;
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::topic_usage::TopicUsage;
-use super::{RESERVED_PREFIX, lock, shard};
-use crate::broker::{Broker, Core, Update};
+use super::{Host, Locked, RESERVED_PREFIX, Shard};
+use crate::cluster::metadata_request;
+use crate::logs::{self, Logs};
+use crate::topics::LeaderReport;
+use crate::{Failure, lock, topics};
 
 const POLICY: &str = "cleanup.policy";
 
@@ -69,60 +71,60 @@ pub(super) fn register(
 }
 
 /// Gives the state the latest bounds of these logs, and wakes the fetches that wait on them.
-pub(super) fn publish(broker: &Broker, core: &mut Core, logs: &[LogId]) {
-    let now = core.group_clock.now(broker.clock.now());
+pub fn publish(shard: &Shard<impl Host>, core: &mut Locked<'_, impl Appender>, logs: &[LogId]) {
+    let now = core.group_clock.now(core.now);
     for log in logs {
-        if let Some(bounds) = shard(broker).logs.bounds(*log) {
-            let outcome = core.engine.observe(now, *log, bounds);
-            broker.pass_on(core, outcome);
+        if let Some(bounds) = shard.logs.bounds(*log) {
+            core.outcomes.push(core.engine.observe(now, *log, bounds));
         }
     }
 }
 
 /// Passes what happens to the upstream logs on to a broker.
-pub(super) struct Observer(pub(super) Weak<Broker>);
+pub(super) struct Observer<H>(pub(super) Weak<Shard<H>>);
 
-impl logs::Observer for Observer {
+impl<H: Host> logs::Observer for Observer<H> {
     fn changed(&self, logs: &[LogId]) {
-        if let Some(broker) = self.0.upgrade() {
-            broker.with(|core| publish(&broker, core, logs));
+        if let Some(shard) = self.0.upgrade() {
+            shard.host.with(|core| publish(&shard, core, logs));
         }
     }
 
     fn truncated(&self, log: LogId, offset: Offset) {
-        if let Some(broker) = self.0.upgrade() {
-            broker.scans.forget(log);
-            super::truncation::rewind_groups(&broker, log, offset);
+        if let Some(shard) = self.0.upgrade() {
+            shard.host.forget_scans(log);
+            shard
+                .host
+                .with(|core| super::truncation::rewind_groups(core, log, offset));
             self.changed(&[log]);
-            tokio::task::spawn_blocking(move || broker.forget_counts(log));
+            shard.host.forget_counts(log);
         }
     }
 
     fn topic_missing(&self) {
-        if let Some(broker) = self.0.upgrade() {
-            shard(&broker).topics.doubted.notify_one();
+        if let Some(shard) = self.0.upgrade() {
+            shard.topics.doubted.notify_one();
         }
     }
 }
 
 /// Returns those of these names that the state has no topic for.
-pub(super) fn missing<'a>(broker: &Broker, names: impl IntoIterator<Item = &'a str>) -> Vec<String> {
+pub fn missing<'a>(shard: &Shard<impl Host>, names: impl IntoIterator<Item = &'a str>) -> Vec<String> {
     let names: BTreeSet<&str> = names.into_iter().collect();
-    broker.with(|core| {
+    shard.read(|node| {
         let missing = names
             .into_iter()
-            .filter(|name| core.node().topic_by_name(name).is_none());
+            .filter(|name| node.topic_by_name(name).is_none());
         missing.map(str::to_owned).collect()
     })
 }
 
 /// Returns those of these names that the state has no topic for, or one that may be outdated.
-pub(super) fn unwatched(broker: &Broker, names: &[String]) -> Vec<String> {
-    broker.with(|core| {
-        let (now, usage) = (Instant::now(), lock(&shard(broker).topics.usage));
+pub(super) fn unwatched(shard: &Shard<impl Host>, names: &[String]) -> Vec<String> {
+    shard.read(|node| {
+        let (now, usage) = (shard.now(), lock(&shard.topics.usage));
         let is_unwatched = |name: &&String| {
-            core.node()
-                .topic_by_name(name)
+            node.topic_by_name(name)
                 .is_none_or(|topic| !usage.is_watched(now, topic.id))
         };
         BTreeSet::from_iter(names)
@@ -134,7 +136,7 @@ pub(super) fn unwatched(broker: &Broker, names: &[String]) -> Vec<String> {
 }
 
 /// Adopts the topics that one of these subscription patterns matches.
-pub(super) async fn adopt_matching(broker: &Broker, patterns: &[String]) -> Result<(), Failure> {
+pub(super) async fn adopt_matching(shard: &Shard<impl Host>, patterns: &[String]) -> Result<(), Failure> {
     if patterns.is_empty() {
         return Ok(());
     }
@@ -142,8 +144,8 @@ pub(super) async fn adopt_matching(broker: &Broker, patterns: &[String]) -> Resu
         topics: None,
         ..metadata_request(&[])
     };
-    let mut described = shard(broker).node.cluster.metadata(&all).await?.topics;
-    let (settings, _) = broker.group_read(|groups, _| groups.settings().clone());
+    let mut described = shard.settings.cluster.metadata(&all).await?.topics;
+    let settings = shard.read(|node| node.groups().settings().clone());
     let names = Vec::from_iter(described.iter().filter_map(|topic| topic.name.as_deref()));
     let matching = BTreeSet::from_iter(
         patterns
@@ -152,34 +154,37 @@ pub(super) async fn adopt_matching(broker: &Broker, patterns: &[String]) -> Resu
             .map(str::to_owned),
     );
     described.retain(|topic| topic.name.as_ref().is_some_and(|name| matching.contains(name)));
-    take(broker, &described).await
+    take(shard, &described).await
 }
 
 /// Adopts these topics, as far as they exist.
-pub(super) async fn adopt(broker: &Broker, names: &[String]) -> Result<(), Failure> {
+pub async fn adopt(shard: &Shard<impl Host>, names: &[String]) -> Result<(), Failure> {
     match names {
         [] => Ok(()),
-        _ => adopt_requested(broker, &metadata_request(names)).await,
+        _ => adopt_requested(shard, &metadata_request(names)).await,
     }
 }
 
 /// Adopts the topics that a Metadata request names.
-pub(super) async fn adopt_requested(broker: &Broker, request: &MetadataRequest) -> Result<(), Failure> {
-    let described = shard(broker).node.cluster.metadata(request).await?;
-    take(broker, &described.topics).await
+pub(super) async fn adopt_requested(
+    shard: &Shard<impl Host>,
+    request: &MetadataRequest,
+) -> Result<(), Failure> {
+    let described = shard.settings.cluster.metadata(request).await?;
+    take(shard, &described.topics).await
 }
 
 /// Adopts the topics that Kafka has described for a client, and counts them as used.
-pub(super) async fn take(broker: &Broker, described: &[MetadataResponseTopic]) -> Result<(), Failure> {
+pub async fn take(shard: &Shard<impl Host>, described: &[MetadataResponseTopic]) -> Result<(), Failure> {
     let exist = described.iter().filter(|topic| topic.error_code == 0);
-    lock(&shard(broker).topics.usage).note_used(Instant::now(), exist.map(|topic| TopicId(topic.topic_id)));
-    update_from(broker, described).await
+    lock(&shard.topics.usage).note_used(shard.now(), exist.map(|topic| TopicId(topic.topic_id)));
+    update_from(shard, described).await
 }
 
 /// Brings the state up to what Kafka has said of these topics.
-async fn update_from(broker: &Broker, described: &[MetadataResponseTopic]) -> Result<(), Failure> {
-    let (shard, cluster) = (shard(broker), &shard(broker).node.cluster);
-    let news: Vec<(String, TopicId, usize)> = broker.with(|core| {
+async fn update_from(shard: &Shard<impl Host>, described: &[MetadataResponseTopic]) -> Result<(), Failure> {
+    let cluster = &shard.settings.cluster;
+    let news: Vec<(String, TopicId, usize)> = shard.read(|node| {
         let deleted = lock(&shard.topics.deleted_at);
         let exist = described
             .iter()
@@ -192,7 +197,7 @@ async fn update_from(broker: &Broker, described: &[MetadataResponseTopic]) -> Re
             ))
         });
         let news = named.filter(|(name, id, count)| {
-            let known = core.node().topic_by_name(name);
+            let known = node.topic_by_name(name);
             known.is_none_or(|known| known.id != *id || known.logs.len() < *count)
                 && *id != TopicId::default()
                 && !deleted.contains_key(id)
@@ -213,7 +218,7 @@ async fn update_from(broker: &Broker, described: &[MetadataResponseTopic]) -> Re
         topics::reports(cluster, &partitions)
     );
     let mut policies = policies?;
-    broker.update(|update| {
+    shard.update(|update| {
         for (name, id, count) in news {
             let configs = match policies.remove(&name) {
                 Some(Ok(configs)) => configs,
@@ -225,7 +230,7 @@ async fn update_from(broker: &Broker, described: &[MetadataResponseTopic]) -> Re
                     Values::from([(POLICY.to_owned(), "compact".to_owned())])
                 }
             };
-            let Some(first) = add(broker, update, (&name, id, count), configs) else { continue };
+            let Some(first) = add(shard, update, (&name, id, count), configs) else { continue };
             let Some(topic) = update.node().topic_by_id(id).cloned() else { continue };
             let known = |index| bounds.get(&(name.clone(), index)).and_then(|found| found.clone().ok());
             register(&shard.logs, &topic, first, known);
@@ -239,12 +244,12 @@ async fn update_from(broker: &Broker, described: &[MetadataResponseTopic]) -> Re
 
 /// Creates or grows a topic. Returns the index of its first new partition.
 fn add(
-    broker: &Broker,
-    update: &mut Update<'_>,
+    shard: &Shard<impl Host>,
+    update: &mut Update<'_, impl Appender>,
     (name, id, count): (&str, TopicId, usize),
     configs: Values,
 ) -> Option<usize> {
-    if lock(&shard(broker).topics.deleted_at).contains_key(&id) {
+    if lock(&shard.topics.deleted_at).contains_key(&id) {
         return None;
     }
     let known = update
@@ -261,7 +266,7 @@ fn add(
                 tracing::warn!(
                     "topic {name:?} was deleted and created again in Kafka; its groups start anew"
                 );
-                delete(broker, update, known);
+                delete(shard, update, known);
             }
             (
                 0,
@@ -279,19 +284,19 @@ fn add(
 }
 
 /// Removes a topic that Kafka has deleted.
-pub(super) fn delete(broker: &Broker, update: &mut Update<'_>, id: TopicId) {
-    lock(&shard(broker).topics.deleted_at).insert(id, Instant::now());
-    remove(broker, update, id);
+pub fn delete(shard: &Shard<impl Host>, update: &mut Update<'_, impl Appender>, id: TopicId) {
+    lock(&shard.topics.deleted_at).insert(id, shard.now());
+    remove(shard, update, id);
 }
 
 /// Removes a topic from the state and the caches.
-fn remove(broker: &Broker, update: &mut Update<'_>, id: TopicId) {
+fn remove(shard: &Shard<impl Host>, update: &mut Update<'_, impl Appender>, id: TopicId) {
     let Some(topic) = update.node().topic_by_id(id) else {
         return;
     };
     for log in &topic.logs {
-        shard(broker).logs.remove(*log);
-        broker.scans.forget(*log);
+        shard.logs.remove(*log);
+        shard.host.forget_scans(*log);
     }
     update.run(vec![Command::DeleteTopic {
         id,
@@ -300,13 +305,13 @@ fn remove(broker: &Broker, update: &mut Update<'_>, id: TopicId) {
 }
 
 /// Notes which topics have readers, subscribers, cursors or settings, and drops those that have had none for long.
-fn review_usage(broker: &Broker) {
-    let (shard, now) = (shard(broker), Instant::now());
-    let adopted = broker.with(|core| Vec::from_iter(core.node().topics().map(|topic| topic.id)));
-    let (mut subscribed, _) =
-        broker.group(|groups, topics, _| (groups.queue_readers(topics, adopted.iter()), Effects::default()));
-    subscribed.retain(|_, groups| !groups.is_empty());
-    broker.update(|update| {
+fn review_usage(shard: &Shard<impl Host>) {
+    let now = shard.now();
+    let adopted = shard.read(|node| Vec::from_iter(node.topics().map(|topic| topic.id)));
+    shard.update(|update| {
+        let (groups, topics) = update.node_mut().groups_mut();
+        let mut subscribed = groups.queue_readers(&topics, adopted.iter());
+        subscribed.retain(|_, groups| !groups.is_empty());
         let (node, mut used) = (update.node(), BTreeSet::from_iter(subscribed.into_keys()));
         let cursors = node
             .groups()
@@ -330,28 +335,27 @@ fn review_usage(broker: &Broker) {
         let mut usage = lock(&shard.topics.usage);
         usage.note_used(now, used);
         for id in usage.expired(now, &adopted) {
-            remove(broker, update, id);
+            remove(shard, update, id);
         }
     });
 }
 
 /// Returns the watched topics, or all topics for a sweep.
-fn watched<'a>(broker: &Broker, core: &'a Core, is_sweep: bool) -> Vec<&'a Topic> {
-    let (now, usage) = (Instant::now(), lock(&shard(broker).topics.usage));
-    core.node()
-        .topics()
+fn watched<'a>(shard: &Shard<impl Host>, node: &'a Node, is_sweep: bool) -> Vec<&'a Topic> {
+    let (now, usage) = (shard.now(), lock(&shard.topics.usage));
+    node.topics()
         .filter(|topic| is_sweep || usage.is_watched(now, topic.id))
         .collect()
 }
 
 /// Asks for the bounds of the logs that are read each second, and of the other watched ones every 15 s.
-pub(super) async fn watch_bounds(broker: Arc<Broker>) {
-    let logs = &shard(&broker).logs;
+pub(super) async fn watch_bounds(shard: Shard<impl Host>) {
+    let logs = &shard.logs;
     for second in (1..=SWEEP_INTERVAL.as_secs()).cycle() {
-        sleep(Duration::from_secs(1)).await;
+        shard.runtime.wait(Duration::from_secs(1)).await;
         let due = if second % 15 == 0 {
-            broker.with(|core| {
-                let topics = watched(&broker, core, second == SWEEP_INTERVAL.as_secs());
+            shard.read(|node| {
+                let topics = watched(&shard, node, second == SWEEP_INTERVAL.as_secs());
                 topics.iter().flat_map(|topic| &topic.logs).copied().collect()
             })
         } else {
@@ -363,35 +367,36 @@ pub(super) async fn watch_bounds(broker: Arc<Broker>) {
 }
 
 /// Looks for new partitions, for deleted topics and for those that members wait for, every 5 s.
-pub(super) async fn watch_topics(broker: Arc<Broker>) {
-    let shard = shard(&broker);
-    let mut swept_at = Instant::now();
+pub(super) async fn watch_topics(shard: Shard<impl Host>) {
+    let mut swept_at = shard.now();
     loop {
-        review_usage(&broker);
-        let is_sweep = swept_at.elapsed() >= SWEEP_INTERVAL;
+        review_usage(&shard);
+        let is_sweep = shard.now() - swept_at >= SWEEP_INTERVAL;
         if is_sweep {
-            swept_at = Instant::now();
+            swept_at = shard.now();
         }
-        if let Err(failure) = look_at_topics(&broker, is_sweep).await {
+        if let Err(failure) = look_at_topics(&shard, is_sweep).await {
             tracing::debug!(%failure, "the topics were not looked at");
         }
-        lock(&shard.topics.deleted_at).retain(|_, at| at.elapsed() < DELETED_AFTER);
+        lock(&shard.topics.deleted_at).retain(|_, at| shard.now() - *at < DELETED_AFTER);
         shard.locks.sweep();
-        forget_compacted(&broker);
-        sleep(Duration::from_secs(1)).await;
-        let _ = tokio::time::timeout(Duration::from_secs(4), shard.topics.doubted.notified()).await;
+        forget_compacted(&shard);
+        shard.runtime.wait(Duration::from_secs(1)).await;
+        shard
+            .runtime
+            .within(Duration::from_secs(4), shard.topics.doubted.notified())
+            .await;
     }
 }
 
-async fn look_at_topics(broker: &Broker, is_sweep: bool) -> Result<(), Failure> {
-    let shard = shard(broker);
-    let (adopted, mut names, patterns) = broker.with(|core| {
-        let adopted: BTreeMap<String, TopicId> = watched(broker, core, is_sweep)
+async fn look_at_topics(shard: &Shard<impl Host>, is_sweep: bool) -> Result<(), Failure> {
+    let (adopted, mut names, patterns) = shard.read(|node| {
+        let adopted: BTreeMap<String, TopicId> = watched(shard, node, is_sweep)
             .into_iter()
             .map(|topic| (topic.name.clone(), topic.id))
             .collect();
         let (mut names, mut patterns) = (BTreeSet::new(), BTreeSet::new());
-        for group in core.node().groups().groups().values() {
+        for group in node.groups().groups().values() {
             let Kind::Consumer(group) = &group.kind else {
                 continue;
             };
@@ -410,12 +415,12 @@ async fn look_at_topics(broker: &Broker, is_sweep: bool) -> Result<(), Failure> 
         (adopted, Vec::from_iter(names), Vec::from_iter(patterns))
     });
     names.extend(adopted.keys().cloned());
-    adopt_matching(broker, &patterns).await?;
+    adopt_matching(shard, &patterns).await?;
     if names.is_empty() {
         return Ok(());
     }
-    let described = shard.node.cluster.describe(&names).await?.topics;
-    update_from(broker, &described).await?;
+    let described = shard.settings.cluster.describe(&names).await?.topics;
+    update_from(shard, &described).await?;
     let unknown = described
         .iter()
         .filter(|topic| topic.error_code == ErrorCode::UnknownTopicOrPartition.code());
@@ -423,22 +428,22 @@ async fn look_at_topics(broker: &Broker, is_sweep: bool) -> Result<(), Failure> 
     let deleted: Vec<TopicId> = {
         let mut missing = lock(&shard.topics.missing_since);
         *missing = unknown
-            .map(|id| (*id, missing.get(id).copied().unwrap_or_else(Instant::now)))
+            .map(|id| (*id, missing.get(id).copied().unwrap_or(shard.now())))
             .collect();
         missing
             .iter()
-            .filter(|(_, since)| since.elapsed() >= DELETED_AFTER)
+            .filter(|(_, since)| shard.now() - **since >= DELETED_AFTER)
             .map(|(id, _)| *id)
             .collect()
     };
-    broker.update(|update| deleted.into_iter().for_each(|id| delete(broker, update, id)));
-    look_at_policies(broker, &Vec::from_iter(adopted.into_keys())).await
+    shard.update(|update| deleted.into_iter().for_each(|id| delete(shard, update, id)));
+    look_at_policies(shard, &Vec::from_iter(adopted.into_keys())).await
 }
 
 /// Follows the `cleanup.policy` of these topics.
-async fn look_at_policies(broker: &Broker, names: &[String]) -> Result<(), Failure> {
-    let policies = topics::configs(&shard(broker).node.cluster, names, &[POLICY]).await?;
-    broker.update(|update| {
+async fn look_at_policies(shard: &Shard<impl Host>, names: &[String]) -> Result<(), Failure> {
+    let policies = topics::configs(&shard.settings.cluster, names, &[POLICY]).await?;
+    shard.update(|update| {
         for (name, found) in policies {
             let (Ok(found), Some(topic)) = (found, update.node().topic_by_name(&name)) else {
                 continue;
@@ -457,13 +462,13 @@ async fn look_at_policies(broker: &Broker, names: &[String]) -> Result<(), Failu
 }
 
 /// Drops what is cached of compacted topics. A cached value must not outlive the tombstone that deletes it.
-fn forget_compacted(broker: &Broker) {
-    let compacted: Vec<LogId> = broker.with(|core| {
-        let logs = core.node().logs().filter(|log| log.settings().compact);
+fn forget_compacted(shard: &Shard<impl Host>) {
+    let compacted: Vec<LogId> = shard.read(|node| {
+        let logs = node.logs().filter(|log| log.settings().compact);
         logs.map(Log::id).collect()
     });
     for log in compacted {
-        shard(broker).logs.forget_batches(log);
-        broker.scans.forget(log);
+        shard.logs.forget_batches(log);
+        shard.host.forget_scans(log);
     }
 }

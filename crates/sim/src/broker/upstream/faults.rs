@@ -1,0 +1,149 @@
+//! What goes wrong with nodes, and with their requests to Kafka.
+
+use tokio::sync::{oneshot, watch};
+
+use super::kafka::{NODES_GROUP, Request, TIMED_OUT, Ticket, latency_us};
+use super::{Cluster, NODES, Step, lock};
+use crate::oracle::moves::GROUP;
+use crate::run::Ctx;
+use crate::sights::Sight;
+
+/// After so long a node gives a request up if it is cut off, in milliseconds.
+const TIMEOUT_MS: u64 = 2_000;
+
+/// What goes wrong in upstream mode, beside crashes and the troubles of clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Trouble {
+    /// An owner loses its place in the nodes' group. It is frozen, cut off from Kafka, or well.
+    Takeover,
+    /// An owner is stopped, and hands its shards over.
+    Handover,
+    /// An owner is frozen or cut off for a while.
+    Stall,
+    /// Some partitions have no leader for a while.
+    Leaderless,
+}
+
+/// One node. Times are milliseconds since the start of the run.
+#[derive(Default)]
+pub(super) struct Machine {
+    /// Stops its process. `None` while it has none.
+    pub(super) stop: Option<watch::Sender<bool>>,
+    pub(super) frozen_until_ms: u64,
+    /// Until when it is cut off from the nodes' group, from the state topic, and from everything else.
+    without_group_until_ms: u64,
+    without_state_until_ms: u64,
+    without_rest_until_ms: u64,
+}
+
+impl Machine {
+    /// Returns whether it runs and will continue to, once faults have healed.
+    pub(super) fn is_well(&self, now_ms: u64) -> bool {
+        now_ms >= self.frozen_until_ms && self.stop.as_ref().is_some_and(|stop| !*stop.borrow())
+    }
+
+    /// Freezes it, or cuts it off from the state topic or from all of Kafka.
+    fn stall(&mut self, ctx: &mut Ctx<'_>, for_ms: u64) {
+        let until_ms = ctx.world.elapsed_ms() + for_ms;
+        if ctx.world.rng.percent(35) {
+            ctx.saw(Sight::NodeFrozen);
+            self.frozen_until_ms = self.frozen_until_ms.max(until_ms);
+            return Step::Wake.after_us(ctx.world, for_ms * 1_000);
+        }
+        ctx.saw(Sight::NodeCutOff);
+        self.without_state_until_ms = until_ms;
+        if ctx.world.rng.percent(30) {
+            (self.without_group_until_ms, self.without_rest_until_ms) = (until_ms, until_ms);
+        }
+    }
+}
+
+impl Cluster {
+    /// Returns the node that owns a shard: mostly shard 0.
+    fn victim(&self, ctx: &mut Ctx<'_>) -> Option<usize> {
+        let shard = usize::from(!self.is_calm && ctx.world.rng.percent(20));
+        Some(self.owner(shard)?.shard.host.link.node)
+    }
+
+    /// Lets something go wrong.
+    pub fn trouble(&mut self, ctx: &mut Ctx<'_>, trouble: Trouble) {
+        let Some(node) = self.victim(ctx) else { return };
+        ctx.world.trace(format_args!("!! {trouble:?} of node {node}"));
+        let machine = &mut self.machines[node];
+        match trouble {
+            Trouble::Leaderless => lock(&self.kafka).logs.lose_leaders(ctx, false),
+            Trouble::Handover => machine
+                .stop
+                .iter()
+                .for_each(|stop| stop.send_modify(|stop| *stop = true)),
+            Trouble::Stall => {
+                let for_ms = ctx.world.rng.between(100, 7_000);
+                machine.stall(ctx, for_ms);
+            }
+            Trouble::Takeover => {
+                let for_ms = ctx.world.rng.between(100, 25_000);
+                if ctx.world.rng.percent(80) {
+                    machine.stall(ctx, for_ms);
+                }
+                machine.without_group_until_ms = ctx.world.elapsed_ms() + for_ms;
+                lock(&self.kafka)
+                    .groups
+                    .remove(ctx, NODES_GROUP, &node.to_string());
+            }
+        }
+        self.run(ctx);
+    }
+
+    /// Kills an owner, or any node while the shard has none. Its requests may still reach Kafka.
+    pub(in crate::broker) fn kill(&mut self, ctx: &mut Ctx<'_>) {
+        let node = self.victim(ctx).unwrap_or_else(|| ctx.world.rng.index(NODES));
+        self.restart(ctx, node);
+        self.run(ctx);
+    }
+
+    /// Ends a node's process. The next starts within its session in the nodes' group, or after it.
+    pub(super) fn restart(&mut self, ctx: &mut Ctx<'_>, node: usize) {
+        if std::mem::take(&mut self.machines[node]).stop.is_some() {
+            ctx.world.trace(format_args!("** node {node} ends"));
+            self.executor.kill(node);
+            let pause_ms_max = if ctx.world.rng.percent(70) { 1_500 } else { 12_000 };
+            let pause_ms = ctx.world.rng.between(1, pause_ms_max);
+            Step::Start(node).after_us(ctx.world, pause_ms * 1_000);
+        }
+    }
+
+    /// Sends a node's request. It may be slow, get lost or lose its response. A write to the state topic may also
+    /// arrive after the node has given it up.
+    pub(super) fn send(&self, ctx: &mut Ctx<'_>, node: usize, request: Request, ticket: Ticket) {
+        let (machine, world) = (&self.machines[node], &mut *ctx.world);
+        if request.group() == Some(GROUP) && self.moving.is_unreachable() {
+            return Step::Respond(ticket.reply, Err(TIMED_OUT)).after_us(world, TIMEOUT_MS * 1_000);
+        }
+        let until_ms = match request.group() {
+            Some(NODES_GROUP) => machine.without_group_until_ms,
+            None if request.is_of_state() => machine.without_state_until_ms,
+            _ => machine.without_rest_until_ms,
+        };
+        let (cut_off_ms, mut delay_us) = (until_ms.saturating_sub(world.elapsed_ms()), latency_us(world));
+        if self.is_calm || (cut_off_ms == 0 && !world.rng.percent(self.upstream.failing_percent)) {
+            return Step::Arrive(request, ticket).after_us(world, delay_us);
+        }
+        let timeout_ms = match cut_off_ms {
+            0 => world.rng.between(1, 300),
+            _ => cut_off_ms.min(TIMEOUT_MS),
+        };
+        Step::Respond(ticket.reply, Err(TIMED_OUT)).after_us(world, delay_us + timeout_ms * 1_000);
+        match world.rng.below(3) {
+            0 => {}
+            1 if request.is_of_state() => {
+                delay_us += (timeout_ms + world.rng.below(cut_off_ms + 1_000)) * 1_000;
+            }
+            _ => return,
+        }
+        let unheard = Ticket {
+            reply: oneshot::channel().0,
+            ..ticket
+        };
+        Step::Arrive(request, unheard).after_us(world, delay_us);
+    }
+}

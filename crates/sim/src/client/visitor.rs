@@ -1,0 +1,244 @@
+//! A member of the group that moves between Kafka and a node, in upstream mode.
+//!
+//! It speaks the consumer protocol, one request at a time. After a few records it commits the offset of the record
+//! that it will process next, so it can revoke at any heartbeat.
+
+use std::collections::VecDeque;
+
+use anabranch_core::group::elastic::ClientSoftware;
+use anabranch_core::group::{CommitPartition, ConsumerHeartbeat, OffsetCommit, OffsetFetch, TopicRef};
+use anabranch_wire::ErrorCode;
+use anabranch_wire::batch::{BatchIter, DecompressLimits, records};
+use bytes::Buf;
+
+use super::member::REBALANCE_MS;
+use super::{Client, Seat};
+use crate::message::{Answer, Edge, Got, Request, Want};
+use crate::net::{CallId, Introduction, Line};
+use crate::oracle::moves::{GROUP, PARTITION, Side, TOPIC};
+use crate::oracle::slice_of;
+use crate::record::RecordId;
+use crate::run::Ctx;
+use crate::sights::Sight;
+
+const HEARTBEAT_MS: u64 = 600;
+
+/// What it knows of the group's one partition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Position {
+    #[default]
+    Unassigned,
+    Unknown,
+    Earliest,
+    At(i64),
+}
+
+/// What it forgets when it dies, leaves or is removed.
+#[derive(Debug, Default)]
+struct Membership {
+    /// Empty while it is away.
+    id: String,
+    epoch: i32,
+    next_heartbeat_ms: u64,
+    position: Position,
+    fetched: VecDeque<(i64, RecordId)>,
+}
+
+/// The member.
+#[derive(Debug)]
+pub struct Visitor {
+    seat: Seat,
+    member: Membership,
+    /// The request in flight, with its step and its time.
+    call: Option<(CallId, u64, u64)>,
+}
+
+impl Visitor {
+    /// Creates a member that has not joined.
+    pub fn new(index: usize) -> Self {
+        Self {
+            seat: Seat::new(index),
+            member: Membership::default(),
+            call: None,
+        }
+    }
+}
+
+impl Membership {
+    fn heartbeat(&self, member_epoch: i32) -> Request {
+        let owned = (self.position != Position::Unassigned).then(|| (PARTITION.0, vec![PARTITION.1]));
+        Request::ConsumerHeartbeat(ConsumerHeartbeat {
+            version: 1,
+            group_id: GROUP.to_owned(),
+            member_id: self.id.clone(),
+            member_epoch,
+            rebalance_timeout_ms: REBALANCE_MS,
+            topic_names: Some(vec![TOPIC.to_owned()]),
+            owned: Some(Vec::from_iter(owned)),
+            ..ConsumerHeartbeat::default()
+        })
+    }
+
+    fn next_request(&mut self, ctx: &mut Ctx<'_>) -> Option<Request> {
+        if !ctx.oracle.moves.is_visiting {
+            self.fetched.clear();
+            self.position = Position::Unassigned;
+            self.epoch = -1;
+        } else if self.id.is_empty() {
+            (self.id, self.epoch) = (format!("visitor-{}", ctx.world.step()), 0);
+        }
+        if !self.id.is_empty() && ctx.world.elapsed_ms() >= self.next_heartbeat_ms {
+            return Some(self.heartbeat(self.epoch));
+        }
+        Some(match self.position {
+            Position::Unassigned => return None,
+            Position::Unknown => Request::OffsetFetch(OffsetFetch {
+                group_id: GROUP.to_owned(),
+                member_id: Some(self.id.clone()),
+                member_epoch: self.epoch,
+                topics: Some(vec![(TopicRef::Id(PARTITION.0), vec![PARTITION.1])]),
+            }),
+            Position::Earliest => Request::ListOffsets {
+                tp: PARTITION,
+                edge: Edge::Earliest,
+            },
+            Position::At(offset) if self.fetched.is_empty() => Request::Fetch {
+                wants: vec![Want {
+                    tp: PARTITION,
+                    offset,
+                }],
+                wait_ms: HEARTBEAT_MS,
+                bytes_max: 8_000,
+            },
+            Position::At(end) => {
+                let count = self.fetched.len().min(1 + ctx.world.rng.index(5));
+                for (_, id) in self.fetched.drain(..count) {
+                    ctx.oracle.moves.processed(id, Side::Node);
+                }
+                let offset = self.fetched.front().map_or(end, |next| next.0);
+                let partition = CommitPartition {
+                    partition: PARTITION.1,
+                    offset,
+                    leader_epoch: -1,
+                    metadata: None,
+                };
+                Request::OffsetCommit(OffsetCommit {
+                    version: 10,
+                    group_id: GROUP.to_owned(),
+                    generation_or_epoch: self.epoch,
+                    member_id: self.id.clone(),
+                    instance_id: None,
+                    retention_ms: -1,
+                    topics: vec![(TopicRef::Id(PARTITION.0), vec![partition])],
+                })
+            }
+        })
+    }
+
+    fn take_records(&mut self, ctx: &mut Ctx<'_>, got: &Got, sent_ms: u64) {
+        if got.error == ErrorCode::OffsetOutOfRange {
+            self.position = Position::Earliest;
+        }
+        let bytes = got.batches.concat();
+        for (at, header) in BatchIter::new(&bytes).flatten() {
+            let set = records(
+                &bytes[at..at + header.size()],
+                &DecompressLimits::of_size(1 << 20),
+            );
+            let set = set.expect("a node serves valid batches");
+            for record in (&set)
+                .into_iter()
+                .flatten()
+                .filter(|record| set.offset_of(record) >= got.asked)
+            {
+                let (offset, id) = (set.offset_of(&record), record.value.unwrap_or_default().get_u64());
+                match slice_of(offset) {
+                    Some(_) => ctx.saw(Sight::MovingGroupSplit),
+                    None => ctx
+                        .oracle
+                        .judge(ctx.oracle.moves.check_fetched(offset, id, sent_ms)),
+                }
+                self.fetched.push_back((offset, id));
+            }
+            self.position = Position::At(header.next_offset());
+        }
+    }
+}
+
+impl Client for Visitor {
+    fn start(&mut self, ctx: &mut Ctx<'_>) {
+        let software = ClientSoftware::new("apache-kafka-java", "4.3.1");
+        ctx.net.introduce(
+            self.seat.index,
+            Introduction {
+                software,
+                ..Introduction::of(self.seat.index)
+            },
+        );
+        self.seat.wake_in(ctx, 1, 0);
+    }
+
+    fn wake(&mut self, ctx: &mut Ctx<'_>, _what: u32) {
+        let Some(request) = self.member.next_request(ctx) else {
+            return self.seat.wake_in(ctx, HEARTBEAT_MS, 0);
+        };
+        let call = self.seat.send(ctx, Line::Group, request);
+        self.call = Some((call, ctx.world.step(), ctx.world.elapsed_ms()));
+    }
+
+    fn answer(&mut self, ctx: &mut Ctx<'_>, _line: Line, call: CallId, answer: Option<Answer>) {
+        use ErrorCode::{FencedMemberEpoch, GroupIdNotFound, UnknownMemberId};
+        let Some((_, sent, sent_ms)) = self.call.take_if(|own| own.0 == call) else {
+            return;
+        };
+        let (member, mut pause_ms_max) = (&mut self.member, 20);
+        match answer {
+            Some(_) if member.epoch < 0 => *member = Membership::default(),
+            Some(Answer::Refused(FencedMemberEpoch | GroupIdNotFound | UnknownMemberId)) => {
+                *member = Membership {
+                    id: std::mem::take(&mut member.id),
+                    ..Membership::default()
+                };
+            }
+            Some(Answer::ConsumerHeartbeat(answer)) => {
+                ctx.oracle.judge(ctx.oracle.moves.check_member(&member.id, sent));
+                (member.epoch, member.next_heartbeat_ms) = (answer.member_epoch, sent_ms + HEARTBEAT_MS);
+                let is_assigned = answer
+                    .assignment
+                    .map(|all| all.iter().any(|(_, indexes)| !indexes.is_empty()));
+                if is_assigned == Some(member.position == Position::Unassigned) {
+                    member.position = if is_assigned == Some(true) {
+                        Position::Unknown
+                    } else {
+                        Position::Unassigned
+                    };
+                    member.fetched.clear();
+                    member.next_heartbeat_ms = 0;
+                }
+            }
+            Some(Answer::Offsets(topics)) => match topics[0].1.first().filter(|found| found.error.is_ok()) {
+                Some(found) if found.offset < 0 => member.position = Position::Earliest,
+                Some(found) => member.position = Position::At(found.offset),
+                None => pause_ms_max = 300,
+            },
+            Some(Answer::Offset { offset }) => member.position = Position::At(offset),
+            Some(Answer::Fetched(all)) => member.take_records(ctx, &all[0], sent_ms),
+            // The time that its next records take, or a pause after an error.
+            _ => pause_ms_max = 300,
+        }
+        let pause_ms = ctx.world.rng.between(1, pause_ms_max);
+        self.seat.wake_in(ctx, pause_ms, 0);
+    }
+
+    fn settle(&mut self, _ctx: &mut Ctx<'_>) {}
+
+    fn die(&mut self, ctx: &mut Ctx<'_>) {
+        self.seat.reborn(ctx);
+        (self.member, self.call) = (Membership::default(), None);
+        self.start(ctx);
+    }
+
+    fn seat(&self) -> &Seat {
+        &self.seat
+    }
+}

@@ -1,0 +1,267 @@
+//! Which groups this shard has taken over from Kafka.
+//!
+//! A group is *held* while it has members here; its offsets are then the shard's. Otherwise they are Kafka's. A request
+//! reads that under the group's read lock, and a takeover or a release changes it under the write lock.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use anabranch_core::Refused;
+use anabranch_core::cursor::Cursor;
+use anabranch_core::group::{Caller, Effects};
+use anabranch_wire::ErrorCode;
+use tokio::sync::{Notify, OwnedRwLockReadGuard, RwLock, mpsc, oneshot};
+use tokio::time::Instant;
+
+use super::mirror::{Mirror, State};
+use super::{Host, RESERVED_PREFIX, Shard, topics};
+use crate::cluster::Cluster;
+use crate::lock;
+
+/// Requests of placeholders that are in flight at most.
+const REQUESTS_MAX: usize = 64;
+
+/// How long a request waits for a takeover or a release. Then its client is told to repeat it.
+const WAIT_MAX: Duration = Duration::from_secs(8);
+
+/// A group stays held for so long for a client that has been told its member id and is about to join.
+const JOIN_TIME: Duration = Duration::from_secs(3);
+
+/// After a refusal Kafka is asked again no sooner than this.
+pub(super) const REFUSAL_TIME: Duration = Duration::from_millis(500);
+
+/// A refusal is logged this often.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+#[derive(Default)]
+struct Notes {
+    join_expected_until: Option<Instant>,
+    refusal: Option<(Refused, Instant)>,
+    logged_at: Option<Instant>,
+}
+
+/// One group.
+#[derive(Default)]
+pub(super) struct Lock {
+    pub(super) is_held: Arc<RwLock<bool>>,
+    /// Wakes its [`Mirror`].
+    pub(super) wake: Notify,
+    /// Its [`Mirror`] drops these after its next round.
+    pub(super) flushes: Mutex<Vec<mpsc::Sender<()>>>,
+    notes: Mutex<Notes>,
+}
+
+impl Lock {
+    /// Returns whether the group has members here, or is about to.
+    pub(super) fn is_in_use(&self, shard: &Shard<impl Host>, group: &str) -> bool {
+        let is_expected = lock(&self.notes)
+            .join_expected_until
+            .is_some_and(|until| shard.now() < until);
+        is_expected || shard.read(|node| node.groups().has_members(group))
+    }
+
+    /// Returns the refusal of the last takeover, if it is younger than `age`.
+    pub(super) fn refusal(&self, now: Instant, age: Duration) -> Option<Refused> {
+        let (refused, at) = lock(&self.notes).refusal.clone()?;
+        (now < at + age).then_some(refused)
+    }
+
+    /// Notes the result of a takeover.
+    pub(super) fn note_takeover(&self, now: Instant, group: &str, taken: &Result<(), Refused>) {
+        let mut notes = lock(&self.notes);
+        notes.join_expected_until = taken.is_ok().then(|| now + JOIN_TIME);
+        notes.refusal = taken.clone().err().map(|refused| (refused, now));
+        notes
+            .logged_at
+            .take_if(|at| taken.is_ok() || now >= *at + LOG_INTERVAL);
+        if let (Err(refused), None) = (taken, notes.logged_at) {
+            tracing::warn!(group, "{refused}");
+            notes.logged_at = Some(now);
+        }
+    }
+}
+
+/// Keeps a group held, or not held.
+pub struct Entered {
+    lock: Arc<Lock>,
+    guard: OwnedRwLockReadGuard<bool>,
+}
+
+impl Entered {
+    /// Returns whether the group's offsets are the shard's.
+    pub fn is_held(&self) -> bool {
+        *self.guard
+    }
+}
+
+/// The locks of a shard's groups.
+pub struct Locks {
+    pub(super) cluster: Arc<Cluster>,
+    groups: Mutex<BTreeMap<String, Arc<Lock>>>,
+}
+
+impl Locks {
+    pub(super) fn new(cluster: &Cluster) -> Self {
+        Self {
+            cluster: cluster.separate(REQUESTS_MAX),
+            groups: Mutex::default(),
+        }
+    }
+
+    fn of(&self, group: &str) -> Arc<Lock> {
+        Arc::clone(lock(&self.groups).entry(group.to_owned()).or_default())
+    }
+
+    /// Returns `None` during a takeover or a release.
+    pub(super) fn try_enter(&self, group: &str) -> Option<Entered> {
+        let lock = self.of(group);
+        let guard = Arc::clone(&lock.is_held).try_read_owned().ok()?;
+        Some(Entered { lock, guard })
+    }
+
+    /// Has a group's mirror look at it now.
+    pub fn wake(&self, group: &str) {
+        lock(&self.groups)
+            .get(group)
+            .into_iter()
+            .for_each(|lock| lock.wake.notify_one());
+    }
+
+    /// Waits until the mirror of each held group has tried to commit its present offsets.
+    pub(super) async fn flush(&self) {
+        let (flushing, mut flushed) = mpsc::channel(1);
+        for group in lock(&self.groups).values() {
+            if group.is_held.try_read().is_ok_and(|is_held| !*is_held) {
+                continue;
+            }
+            lock(&group.flushes).push(flushing.clone());
+            group.wake.notify_one();
+        }
+        drop(flushing);
+        flushed.recv().await;
+    }
+
+    /// Forgets the groups that are neither held nor waiting.
+    pub(super) fn sweep(&self) {
+        lock(&self.groups).retain(|_, group| Arc::strong_count(group) > 1 || self.is_waiting(group));
+    }
+
+    /// Counts the groups that are held, and those whose members wait for a takeover that was refused.
+    pub fn counts(&self) -> (usize, usize) {
+        let groups = lock(&self.groups);
+        let held = groups
+            .values()
+            .filter(|group| group.is_held.try_read().is_ok_and(|is_held| *is_held));
+        (
+            held.count(),
+            groups.values().filter(|group| self.is_waiting(group)).count(),
+        )
+    }
+
+    fn is_waiting(&self, group: &Lock) -> bool {
+        group.refusal(self.cluster.runtime.now(), WAIT_MAX).is_some()
+    }
+}
+
+/// Waits for a takeover or a release to end, and for the release of a group whose last member has left.
+pub async fn enter(shard: &Shard<impl Host>, group: &str) -> Result<Entered, ErrorCode> {
+    let lock = shard.locks.of(group);
+    let settled = async {
+        loop {
+            let guard = Arc::clone(&lock.is_held).read_owned().await;
+            if !*guard || lock.is_in_use(shard, group) {
+                return guard;
+            }
+            drop(guard);
+            lock.wake.notify_one();
+            shard.runtime.wait(Duration::from_millis(20)).await;
+        }
+    };
+    let guard = shard.runtime.within(WAIT_MAX, settled).await;
+    let guard = guard.ok_or(ErrorCode::CoordinatorLoadInProgress)?;
+    Ok(Entered { lock, guard })
+}
+
+/// What a join needs before the coordinator sees it.
+pub struct Admission {
+    /// The group to hold.
+    pub group: String,
+    /// The topics that the member subscribes to by name.
+    pub topics: Vec<String>,
+    /// The pattern that it subscribes to.
+    pub pattern: Option<String>,
+    /// Whether it has no member id yet.
+    pub is_new_member: bool,
+}
+
+impl Admission {
+    /// Admits the member at once. Returns `None` if Kafka must be asked.
+    pub fn try_admit(&self, shard: &Shard<impl Host>) -> Option<Entered> {
+        let entered = shard.locks.try_enter(&self.group).filter(Entered::is_held);
+        entered.filter(|_| self.pattern.is_none() && topics::unwatched(shard, &self.topics).is_empty())
+    }
+
+    /// Adopts the member's topics and takes its group over. The error is for the member.
+    pub async fn admit(&self, shard: &Shard<impl Host>) -> Result<Entered, Refused> {
+        if self.group.is_empty() || self.group.starts_with(RESERVED_PREFIX) {
+            let text = format!("a group id must not be empty or begin with {RESERVED_PREFIX}");
+            return Err(Refused::new(ErrorCode::InvalidGroupId, text));
+        }
+        let failed = |failure| retriable(format!("the topics cannot be looked up: {failure}"));
+        let unwatched = topics::unwatched(shard, &self.topics);
+        topics::adopt(shard, &unwatched).await.map_err(failed)?;
+        let matched = topics::adopt_matching(shard, self.pattern.as_slice()).await;
+        matched.map_err(failed)?;
+        take_over(shard, &self.group).await
+    }
+
+    /// Notes that the coordinator has handled the join.
+    pub fn joined(&self, shard: &Shard<impl Host>, entered: &Entered, caller: &Caller) {
+        let has_members = shard.read(|node| node.groups().has_members(&self.group));
+        lock(&entered.lock.notes).join_expected_until = (!has_members).then(|| shard.now() + JOIN_TIME);
+        if let (true, grace_ms @ 1..) = (self.is_new_member, shard.session_grace_ms) {
+            shard.host.with(|core| {
+                core.group(|groups, _, now| {
+                    groups.end_session_grace(now, &self.group, caller, grace_ms);
+                    Effects::default()
+                })
+            });
+        }
+    }
+}
+
+pub(super) fn retriable(why: String) -> Refused {
+    Refused::new(ErrorCode::CoordinatorLoadInProgress, why)
+}
+
+/// Takes a group over unless it is held. The error says why it cannot be locked in Kafka now.
+pub async fn take_over(shard: &Shard<impl Host>, group: &str) -> Result<Entered, Refused> {
+    let (lock, (reply, replied)) = (shard.locks.of(group), oneshot::channel());
+    // In a task, so that a client that goes away leaves nothing half done.
+    shard.spawn(Mirror::new(shard, group, &lock).run(State::Taking(reply)));
+    match shard.runtime.within(WAIT_MAX, replied).await {
+        Some(Ok(taken)) => taken.map(|guard| Entered { lock, guard }),
+        _ => Err(retriable("the group is being taken over from Kafka".to_owned())),
+    }
+}
+
+/// Locks the groups again that the former owner held. Waits a few seconds for Kafka, so that members whose lock has
+/// lapsed are usually gone before any is served.
+pub(super) async fn resume(shard: &Shard<impl Host>) {
+    let held = shard.read(|node| {
+        let is_unsplit = |cursor| matches!(cursor, &Cursor::Plain(_));
+        let all = node.groups().groups().iter();
+        let held =
+            all.filter(|(id, group)| node.groups().has_members(id) || group.cursors.values().any(is_unsplit));
+        Vec::from_iter(held.map(|(id, _)| id.clone()))
+    });
+    let (checking, mut checked) = mpsc::channel(1);
+    for group in held {
+        let lock = shard.locks.of(&group);
+        *lock.is_held.write().await = true;
+        shard.spawn(Mirror::new(shard, &group, &lock).run(State::Unconfirmed(Some(checking.clone()))));
+    }
+    drop(checking);
+    shard.runtime.within(Duration::from_secs(3), checked.recv()).await;
+}

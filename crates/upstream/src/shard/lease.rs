@@ -1,0 +1,197 @@
+//! Writes an owner's journal, and with each write renews its lease.
+
+use std::sync::Mutex;
+use std::time::{Duration, SystemTime};
+
+use anabranch_core::ids::Lsn;
+use anabranch_engine::journal::Appender;
+use anabranch_store::Batch;
+use anabranch_wire::ErrorCode;
+use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
+
+use super::{Host, Shard};
+use crate::journal::{Error, Kind, LEASE, RECORD_OVERHEAD_BYTES, Writer, put_entry};
+use crate::kafka::{Mutant, Runtime, unless};
+use crate::{Failure, lock};
+
+/// An idle owner writes this often.
+const RENEWAL: Duration = Duration::from_secs(1);
+
+/// If one write takes longer, the shard closes its connections, so that clients look for another node.
+const WRITE_TIME_MAX: Duration = Duration::from_secs(20);
+
+/// Partitions or committed offsets that a snapshot encodes in one hold of the lock.
+const SNAPSHOT_PORTION: usize = 1_024;
+
+/// State entries that wait for the next write to Kafka. LSNs count from the takeover.
+#[derive(Debug, Default)]
+pub struct Queue {
+    waiting: Mutex<(Vec<u8>, Lsn)>,
+    pushed: Notify,
+}
+
+impl Appender for Queue {
+    fn append_state(&self, entry: Vec<u8>) -> Lsn {
+        let (payload, last) = &mut *lock(&self.waiting);
+        last.0 += 1;
+        put_entry(payload, &entry);
+        self.pushed.notify_one();
+        *last
+    }
+
+    fn append_batch(&self, _: Batch) -> Lsn {
+        unreachable!("Produce is forwarded to Kafka")
+    }
+
+    fn append_bundle(&self, _: Vec<Vec<u8>>, _: Vec<Batch>) -> Lsn {
+        unreachable!("transactions are forwarded to Kafka")
+    }
+
+    fn last(&self) -> Lsn {
+        lock(&self.waiting).1
+    }
+}
+
+impl Queue {
+    /// Returns all that waits under a new LSN, so that a write which only renews the lease is waited for too.
+    fn take(&self) -> (Vec<u8>, Lsn) {
+        let (payload, last) = &mut *lock(&self.waiting);
+        last.0 += 1;
+        (std::mem::take(payload), *last)
+    }
+}
+
+/// A write that counts. It is dated by both clocks, since the monotonic one stops during a suspend.
+#[derive(Clone, Copy)]
+struct Renewal {
+    upto: Lsn,
+    sent: (Instant, SystemTime),
+}
+
+/// An owner's right to respond to clients, and to act for groups in Kafka.
+pub struct Lease {
+    runtime: Runtime,
+    renewal: watch::Sender<Option<Renewal>>,
+    has_ended: watch::Sender<bool>,
+}
+
+impl Lease {
+    pub(super) fn new(runtime: &Runtime) -> Self {
+        Self {
+            runtime: runtime.clone(),
+            renewal: watch::Sender::default(),
+            has_ended: watch::Sender::default(),
+        }
+    }
+
+    /// Returns whether a response may leave now.
+    pub fn holds(&self) -> bool {
+        self.renewal.borrow().is_some_and(|last| self.is_fresh(last))
+    }
+
+    fn is_fresh(&self, Renewal { sent, .. }: Renewal) -> bool {
+        let is_recent = self.runtime.now() < sent.0 + LEASE && self.runtime.wall() < sent.1 + LEASE;
+        (is_recent || self.runtime.breaks(Mutant::NoLease)) && !*self.has_ended.borrow()
+    }
+
+    /// Waits until an entry is durable and the lease holds. Fails once the lease has ended.
+    pub(super) async fn covers(&self, entry: Lsn) -> Result<(), Failure> {
+        let mut renewals = self.renewal.subscribe();
+        let covered =
+            renewals.wait_for(|last| last.is_some_and(|last| last.upto >= entry && self.is_fresh(last)));
+        let covered = unless(self.ended(), covered).await.map(drop);
+        covered.ok_or(Failure::Rejected(ErrorCode::NotCoordinator))
+    }
+
+    /// Ends the lease for good. A writer that still runs then releases the shard.
+    pub(super) fn end(&self) {
+        self.has_ended.send_replace(true);
+    }
+
+    pub(super) async fn ended(&self) {
+        let _ = self.has_ended.subscribe().wait_for(|has_ended| *has_ended).await;
+    }
+}
+
+/// Writes until the shard is released, or returns why it is lost. Kafka has `bytes` since the last snapshot.
+pub(super) async fn write(
+    shard: Shard<impl Host>,
+    mut writer: Writer,
+    mut bytes: usize,
+) -> Result<(), String> {
+    let (host, lease, queue, runtime) = (&shard.host, &shard.lease, &shard.queue, &shard.runtime);
+    let mut snapshot_bytes = 0;
+    loop {
+        let is_last = *lease.has_ended.borrow();
+        let is_due = !is_last && bytes >= shard.settings.snapshot_after_bytes.max(4 * snapshot_bytes);
+        let (payload, upto) = host.with(|core| {
+            let (payload, upto) = queue.take();
+            // Group time stops while Kafka owes this write, whether it has entries or not.
+            core.group_clock.queued(upto, core.now.mono_ms);
+            if is_due {
+                core.engine.begin_snapshot(false);
+            }
+            (payload, upto)
+        });
+        let sent = (runtime.now(), runtime.wall());
+        bytes += payload.len() + RECORD_OVERHEAD_BYTES;
+        append(runtime, &mut writer, Kind::Entries, payload).await?;
+        lease.renewal.send_replace(Some(Renewal { upto, sent }));
+        host.committed(upto);
+        if is_last {
+            return append(runtime, &mut writer, Kind::Release, Vec::new()).await;
+        }
+        if is_due {
+            let snapshot = loop {
+                match host.with(|core| core.engine.continue_snapshot(SNAPSHOT_PORTION)) {
+                    Some(draft) => break draft.finish(),
+                    None => host.let_others_pass(),
+                }
+            };
+            (snapshot_bytes, bytes) = (snapshot.len(), 0);
+            append(runtime, &mut writer, Kind::Snapshot, snapshot).await?;
+        }
+        while queue.last() == upto {
+            tokio::select! {
+                biased;
+                () = queue.pushed.notified() => {}
+                () = runtime.wait_until(sent.0 + RENEWAL) => break,
+                () = lease.ended() => break,
+            }
+        }
+    }
+}
+
+async fn append(runtime: &Runtime, writer: &mut Writer, kind: Kind, payload: Vec<u8>) -> Result<(), String> {
+    match runtime
+        .within(WRITE_TIME_MAX, writer.append(kind, payload.into()))
+        .await
+    {
+        Some(Err(Error::Request(failure))) => Err(format!("the state topic cannot be written: {failure}")),
+        Some(written) => written.map_err(|error| error.to_string()),
+        None => Err(format!(
+            "Kafka has not stored a write within {} s",
+            WRITE_TIME_MAX.as_secs()
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lease_holds_only_by_both_clocks_and_until_it_ends() {
+        let (lease, hour) = (Lease::new(&Runtime::default()), Duration::from_secs(3_600));
+        let (now, wall) = (lease.runtime.now() - LEASE, lease.runtime.wall() - LEASE);
+        // A write that took longer than the lease; one before a suspend; a timely one.
+        for sent in [(now, wall + hour), (now + hour, wall), (now + hour, wall + hour)] {
+            assert!(!lease.holds());
+            lease.renewal.send_replace(Some(Renewal { upto: Lsn(1), sent }));
+        }
+        assert!(lease.holds());
+        lease.end();
+        assert!(!lease.holds());
+    }
+}

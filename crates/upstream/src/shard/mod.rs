@@ -1,0 +1,201 @@
+//! The rules of one shard on one node. The server and the simulator both run them, each as a [`Host`].
+//!
+//! | file | what it owns |
+//! |---|---|
+//! | `role` | the way from standby to owner and back |
+//! | `lease` | the journal's writes, snapshots, and the lease that they renew |
+//! | [`group_lock`], `mirror` | which groups are held; the states of one group's lock, and its offsets in Kafka |
+//! | [`offsets`], `split_mark` | whether a group's offsets are the shard's or Kafka's |
+//! | [`topics`], `topic_usage` | Kafka's topics in the state; which of them are watched and kept |
+//! | [`bounds`], `truncation` | the bounds that a Fetch needs; where groups resume after Kafka has lost records |
+
+pub mod bounds;
+pub mod group_lock;
+mod lease;
+mod mirror;
+pub mod offsets;
+mod role;
+mod split_mark;
+mod topic_usage;
+pub mod topics;
+mod truncation;
+
+use std::sync::Arc;
+
+use anabranch_core::group::{Coordinator, Effects, Topics};
+use anabranch_core::ids::{LogId, Lsn, Now};
+use anabranch_core::node::Node;
+use anabranch_engine::journal::Appender;
+use anabranch_engine::{Engine, GroupClock, Outcome, Update};
+use tokio::time::Instant;
+
+pub use lease::{Lease, Queue};
+pub use role::{Driver, replay, run};
+
+use crate::cluster::Cluster;
+use crate::kafka::{Runtime, unless};
+use crate::logs::{Logs, Sizes};
+
+/// Fetches in flight to Kafka at most, per shard.
+const READS_MAX: usize = 256;
+
+/// What the names of the state topics and of the nodes' groups begin with.
+pub const RESERVED_PREFIX: &str = "_anabranch.";
+
+/// The broker around a shard's engine.
+pub trait Host: Clone + Send + Sync + 'static {
+    /// The engine's journal, which appends to a [`Queue`].
+    type Journal: Appender;
+    /// Runs `work` under the engine's lock, and passes [`Locked::outcomes`] on before it unlocks.
+    fn with<T>(&self, work: impl FnOnce(&mut Locked<'_, Self::Journal>) -> T) -> T;
+    /// Gives the lock to its waiters, between two portions of a snapshot.
+    fn let_others_pass(&self) {}
+    /// Reports that the entries up to this one are durable, and that the lease is renewed.
+    fn committed(&self, upto: Lsn);
+    /// Drops the scanned batches of a log. It may be called under the lock.
+    fn forget_scans(&self, log: LogId);
+    /// Drops the planner's counts of a log.
+    fn forget_counts(&self, log: LogId);
+    /// Waits until the broker cannot continue, and returns why.
+    fn failed(&self) -> impl Future<Output = String> + Send;
+    /// Closes the connections, and acknowledges nothing more.
+    fn close(&self);
+}
+
+/// The engine, under its host's lock.
+pub struct Locked<'a, J> {
+    /// The engine.
+    pub engine: &'a mut Engine<J>,
+    /// Gives the coordinator's time.
+    pub group_clock: &'a mut GroupClock,
+    /// The engine's real time.
+    pub now: Now,
+    /// The results of the engine's calls.
+    pub outcomes: &'a mut Vec<Outcome>,
+}
+
+impl<J: Appender> Locked<'_, J> {
+    fn node(&self) -> &Node {
+        self.engine.node()
+    }
+
+    /// Calls the coordinator. Returns the entry that makes its changes durable.
+    fn group(&mut self, work: impl FnOnce(&mut Coordinator, &dyn Topics, Now) -> Effects) -> Lsn {
+        let now = self.group_clock.now(self.now);
+        let ((), outcome) = self
+            .engine
+            .group(now, |groups, topics, now| ((), work(groups, topics, now)));
+        self.outcomes.push(outcome);
+        self.node().state_lsn()
+    }
+}
+
+/// What a shard keeps through all its roles.
+#[derive(Clone)]
+pub struct Settings {
+    /// The client of the service account.
+    pub cluster: Arc<Cluster>,
+    /// The value of `upstream.name`.
+    pub deployment: String,
+    /// The name of the state topic.
+    pub state_topic: String,
+    /// This node's broker id.
+    pub node_id: i32,
+    /// The shard's index.
+    pub index: u16,
+    /// The number of shards.
+    pub shards: u16,
+    /// A snapshot is due after so many bytes, or four times the size of the last one.
+    pub snapshot_after_bytes: usize,
+}
+
+impl Settings {
+    /// Returns the instance id of the shard's placeholders, which is also their assignor.
+    pub fn placeholder_name(&self) -> String {
+        format!("anabranch-{}-{}", self.deployment, self.index)
+    }
+}
+
+/// What a shard has in one role, beside its engine.
+pub struct ShardState {
+    /// Its settings.
+    pub settings: Settings,
+    /// Its partitions in Kafka.
+    pub logs: Arc<Logs>,
+    /// The groups that it holds.
+    pub locks: group_lock::Locks,
+    /// The engine's entries that are not written yet.
+    pub queue: Arc<Queue>,
+    /// Never holds for a standby.
+    pub lease: Lease,
+    runtime: Runtime,
+    mark: split_mark::SplitMark,
+    topics: topics::Directory,
+    /// Until when an unknown slice id may be from a journal that was lost.
+    distrusts_slices_until: Option<Instant>,
+    /// What the takeover has added to the first sessions of the members.
+    pub session_grace_ms: u64,
+}
+
+impl ShardState {
+    /// Creates the state of a role, with an empty cache of these sizes.
+    pub fn new(settings: &Settings, sizes: &Sizes) -> Self {
+        let runtime = settings.cluster.runtime.clone();
+        Self {
+            logs: Logs::new(settings.cluster.separate(READS_MAX), sizes),
+            queue: Arc::default(),
+            locks: group_lock::Locks::new(&settings.cluster),
+            lease: Lease::new(&runtime),
+            runtime,
+            mark: split_mark::SplitMark::new(&settings.deployment, settings.index),
+            settings: settings.clone(),
+            topics: topics::Directory::default(),
+            distrusts_slices_until: None,
+            session_grace_ms: 0,
+        }
+    }
+
+    /// Joins the state to its broker, which may own it.
+    pub fn on<H>(self: &Arc<Self>, host: H) -> Shard<H> {
+        let state = Arc::clone(self);
+        Shard { host, state }
+    }
+}
+
+/// A handle to a shard in one role.
+#[derive(Clone)]
+pub struct Shard<H> {
+    /// Its broker.
+    pub host: H,
+    state: Arc<ShardState>,
+}
+
+impl<H> std::ops::Deref for Shard<H> {
+    type Target = ShardState;
+
+    fn deref(&self) -> &ShardState {
+        &self.state
+    }
+}
+
+impl<H: Host> Shard<H> {
+    fn now(&self) -> Instant {
+        self.runtime.now()
+    }
+
+    fn read<T>(&self, work: impl FnOnce(&Node) -> T) -> T {
+        self.host.with(|core| work(core.node()))
+    }
+
+    fn update(&self, work: impl FnOnce(&mut Update<'_, H::Journal>)) {
+        self.host
+            .with(|core| core.outcomes.push(core.engine.update(core.now, work).1));
+    }
+
+    /// Starts a task that ends with the lease.
+    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let (state, task) = (Arc::clone(&self.state), Box::pin(task));
+        self.runtime
+            .detach(async move { unless(state.lease.ended(), task).await });
+    }
+}

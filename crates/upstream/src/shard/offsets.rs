@@ -1,0 +1,128 @@
+//! Committed offsets: the shard's while it holds the group, and Kafka's otherwise.
+//!
+//! Offsets are not copied at a takeover. A partition has Kafka's until its first commit here, so a group that commits
+//! past the node is never split.
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use anabranch_core::cursor::{Cursor, SliceOffset};
+use anabranch_core::group::InheritedOffsets;
+use anabranch_core::ids::Lsn;
+use anabranch_wire::ErrorCode;
+use anabranch_wire::msg::{OffsetCommitRequest, OffsetCommitResponse};
+
+use super::group_lock::{self, Entered};
+use super::{Host, Shard, truncation};
+use crate::Failure;
+use crate::cluster::{TIMEOUT, Target};
+use crate::placeholder::{self, Partitions};
+
+const GIVEN_BACK_INTERVAL: Duration = Duration::from_secs(15);
+
+/// Returns Kafka's offsets, as far as an OffsetFetch of these partitions needs them. `None` asks for all.
+pub async fn look_up(
+    shard: &Shard<impl Host>,
+    group: &str,
+    partitions: Option<&Partitions>,
+    require_stable: bool,
+) -> Result<(Entered, InheritedOffsets), ErrorCode> {
+    let entered = group_lock::enter(shard, group).await?;
+    let has_cursors = |partitions: &Partitions| {
+        shard.read(|node| {
+            partitions.iter().all(|(name, indexes)| {
+                let cursor = |index: &i32| {
+                    node.groups()
+                        .cursor_of(group, (node.topic_by_name(name)?.id, *index))
+                };
+                indexes.iter().all(|index| cursor(index).is_some())
+            })
+        })
+    };
+    if entered.is_held() && partitions.is_some_and(has_cursors) {
+        return Ok((entered, InheritedOffsets::new()));
+    }
+    let cluster = &shard.settings.cluster;
+    let offsets = placeholder::committed_with_epochs(cluster, group, partitions, require_stable).await;
+    let mut offsets = offsets.map_err(|failure| failure.code_or(ErrorCode::CoordinatorNotAvailable))?;
+    truncation::apply_leader_epochs(shard, &mut offsets);
+    Ok((entered, offsets))
+}
+
+/// Forwards a tool's commit for a group that is [entered](group_lock::enter) and not held, and ends the splits that
+/// it replaces. Returns Kafka's response, and the entry that it waits for.
+pub async fn commit_in_kafka(
+    shard: &Shard<impl Host>,
+    versions: RangeInclusive<i16>,
+    request: &OffsetCommitRequest,
+) -> Result<(OffsetCommitResponse, Lsn), Failure> {
+    let mut partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
+    // Kafka would store the offset of a slice, and a consumer would then reset its position.
+    if partitions
+        .any(|one| SliceOffset::from_wire(one.committed_offset).is_some_and(|at| at.slice().is_some()))
+    {
+        return Err(Failure::Rejected(ErrorCode::InvalidRequest));
+    }
+    let (cluster, target) = (&shard.settings.cluster, Target::Group(&request.group_id));
+    let response = cluster.call(target, versions, request, 2 * TIMEOUT).await?;
+    for one in response.topics.iter().flat_map(|topic| &topic.partitions) {
+        let _ = cluster.check(target, one.error_code);
+    }
+    let after = drop_cursors(shard, &request.group_id, |name, index, _| {
+        let of_topic = response.topics.iter().filter(|topic| topic.name == name);
+        let mut results = of_topic.flat_map(|topic| &topic.partitions);
+        results.any(|one| one.partition_index == index && one.error_code == 0)
+    });
+    Ok((response, after))
+}
+
+/// Drops the cursors of a group without members, but for the split ones whose mark Kafka still has.
+pub(super) fn drop_outdated(shard: &Shard<impl Host>, group: &str, upstream: &InheritedOffsets) -> Lsn {
+    let mark = &shard.mark;
+    drop_cursors(shard, group, |topic, partition, cursor| {
+        let found = upstream.get(topic).and_then(|offsets| offsets.get(&partition));
+        if matches!(cursor, Cursor::Plain(_)) {
+            return true;
+        }
+        let lowest = cursor.outside_view(None).offset;
+        let is_intact = found.is_some_and(|found| mark.is_intact(found.offset, &found.metadata, lowest));
+        if !is_intact {
+            let offset = found.map_or(-1, |found| found.offset);
+            tracing::info!(
+                group,
+                "Kafka's offset {offset} replaces the split of {topic}-{partition} at offset {lowest}"
+            );
+        }
+        !is_intact
+    })
+}
+
+/// Forgets the splits of groups that were given back and have committed in Kafka since. Their lag would grow for ever.
+pub(super) async fn watch_given_back(shard: Shard<impl Host>) {
+    loop {
+        shard.runtime.wait(GIVEN_BACK_INTERVAL).await;
+        let groups = shard.read(|node| {
+            let all = node.groups().groups().iter();
+            let idle = all.filter(|(id, group)| !group.cursors.is_empty() && !node.groups().has_members(id));
+            Vec::from_iter(idle.map(|(id, _)| id.clone()))
+        });
+        for group in groups {
+            if let Some(_entered) = shard.locks.try_enter(&group).filter(|entered| !entered.is_held())
+                && let Ok(upstream) = placeholder::committed(&shard.locks.cluster, &group, None, false).await
+            {
+                drop_outdated(&shard, &group, &upstream);
+            }
+        }
+    }
+}
+
+/// Drops the cursors of a group without members that `is_dropped` selects by topic name and partition.
+pub(super) fn drop_cursors(
+    shard: &Shard<impl Host>,
+    group: &str,
+    is_dropped: impl Fn(&str, i32, &Cursor) -> bool,
+) -> Lsn {
+    shard
+        .host
+        .with(|core| core.group(|groups, topics, now| groups.drop_cursors(now, topics, group, is_dropped)))
+}

@@ -1,0 +1,341 @@
+//! The roles of a shard on one node.
+//!
+//! ```text
+//! Opening -> Standby -assigned-> Claiming -> Recovering -> Owner -moved or stopped-> Draining
+//!    ^                                                       | lost                     |
+//!    '------------------- also after any error --------------+--------------------------'
+//! ```
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anabranch_core::cursor::Cursor;
+use anabranch_core::ids::{LogId, Lsn};
+use anabranch_core::log::ObservedBounds;
+use anabranch_core::node::{Node, Options};
+use anabranch_engine::Recovery;
+use anabranch_store::Replay;
+use anabranch_wire::ErrorCode;
+use tokio::sync::{oneshot, watch};
+use tokio::time::Instant;
+
+use super::{Host, Settings, Shard, ShardState, group_lock, lease, offsets, topics, truncation};
+use crate::Failure;
+use crate::journal::{Contents, Error, Follower, StateTopic, Writer};
+use crate::kafka::{Mutant, Runtime, unless};
+use crate::logs::{Logs, Sizes};
+use crate::nodes::View;
+
+/// The pause after a failed attempt to take over.
+const RETRY: Duration = Duration::from_millis(250);
+
+/// How long a takeover waits for Kafka at one step before it starts again.
+const PATIENCE: Duration = Duration::from_secs(15);
+
+/// How long an owner that hands over waits for its clients' requests in flight, and then for its mirrors.
+const DRAIN_TIME: Duration = Duration::from_secs(1);
+
+/// Added to the members' first sessions if the former owner may be frozen. Clients need up to 70 s to leave it.
+/// It ends early for a member whose client joins again as a new member.
+const FROZEN_OWNER_GRACE_MS: u64 = 45_000;
+
+/// After a start without state, members of a lost journal may fetch slices for so long.
+const LOST_JOURNAL_TIME: Duration = Duration::from_secs(300);
+
+/// Starts and stops the brokers of a shard's roles. An error says why the state cannot be served.
+pub trait Driver {
+    /// The owner's broker.
+    type Host: Host;
+    /// Serves as a standby. `journal` is `None` while the journal is not open.
+    fn stand_by(&mut self, journal: Option<&Contents>) -> Result<(), String>;
+    /// Reports that the claim at offset `term` holds and that no former owner has a lease. Returns the options of
+    /// the new engine and the sizes of its cache.
+    fn claimed(&mut self, term: i64) -> (Options, Sizes);
+    /// Creates the owner's broker, without clients. The sessions of its members begin after the grace.
+    fn open(&mut self, replayed: Recovery, state: &Arc<ShardState>) -> Result<Self::Host, String>;
+    /// Gives the clients to the owner, and starts its timers and its planner.
+    fn serve(&mut self);
+    /// Accepts no further request, and waits for those in flight.
+    fn drain(&mut self) -> impl Future<Output = ()> + Send;
+}
+
+enum Role<H: Host> {
+    /// Reads the journal up to its end.
+    Opening,
+    Standby(Follower),
+    /// Fences the former owner, and waits until its lease is over.
+    Claiming(Follower),
+    /// Replays the journal, learns the bounds of the logs, and locks the groups again. Has the session grace.
+    Recovering(Contents, Writer, u64),
+    Owner(Ownership<H>),
+    /// Finishes requests, mirrors the last offsets, and releases the shard.
+    Draining(Ownership<H>),
+}
+
+/// The owner's shard, with the tasks that write its journal and fill its cache.
+struct Ownership<H: Host> {
+    shard: Arc<Shard<H>>,
+    writer: oneshot::Receiver<Result<(), String>>,
+    fetcher: oneshot::Receiver<()>,
+}
+
+impl<H: Host> Drop for Ownership<H> {
+    fn drop(&mut self) {
+        self.writer.close();
+        self.shard.lease.end();
+        self.shard.host.close();
+    }
+}
+
+struct Supervisor<D> {
+    driver: D,
+    settings: Settings,
+    runtime: Runtime,
+    view: watch::Receiver<View>,
+    /// An assignment counts only if it was confirmed after this node last lost the shard.
+    lost_at: Option<Instant>,
+    read_at: Instant,
+    has_followed: bool,
+}
+
+/// Runs a shard until `stop` is true.
+///
+/// # Errors
+/// Why the node cannot continue without an operator.
+pub async fn run(
+    driver: impl Driver,
+    settings: Settings,
+    view: watch::Receiver<View>,
+    mut stop: watch::Receiver<bool>,
+) -> Result<(), String> {
+    let (runtime, shard) = (settings.cluster.runtime.clone(), settings.index);
+    let (mut role, mut warned_at) = (Role::Opening, runtime.now());
+    let mut node = Supervisor {
+        driver,
+        settings,
+        runtime: runtime.clone(),
+        view,
+        lost_at: None,
+        read_at: runtime.now(),
+        has_followed: false,
+    };
+    loop {
+        let stopped = async { drop(stop.wait_for(|stop| *stop).await) };
+        let next = match role {
+            Role::Opening => {
+                node.driver.stand_by(None)?;
+                unless(stopped, node.open()).await
+            }
+            Role::Standby(follower) => unless(stopped, node.follow(follower)).await,
+            Role::Claiming(follower) => unless(stopped, node.claim(follower)).await,
+            Role::Recovering(state, writer, grace_ms) => {
+                unless(stopped, node.recover(state, writer, grace_ms)).await
+            }
+            Role::Owner(owner) => Some(Ok(node.own(owner, stopped).await)),
+            Role::Draining(owner) => Some(Ok(node.hand_over(owner).await)),
+        };
+        role = match next {
+            None => return Ok(()),
+            Some(Ok(role)) => role,
+            Some(Err(Error::Unusable(why))) if !node.has_followed => return Err(why),
+            Some(Err(error)) if !error.is_transient() && !node.has_followed => {
+                let topic = &node.settings.state_topic;
+                return Err(format!(
+                    "cannot use the topic {topic}: {error}; `anabranch doctor` checks the rights"
+                ));
+            }
+            Some(Err(error)) => {
+                if runtime.now() >= warned_at + PATIENCE {
+                    tracing::warn!(shard, "cannot use the state in Kafka, trying again: {error}");
+                    warned_at = runtime.now();
+                }
+                runtime.wait(RETRY).await;
+                Role::Opening
+            }
+        };
+    }
+}
+
+type Next<D> = Result<Role<<D as Driver>::Host>, Error>;
+
+impl<D: Driver> Supervisor<D> {
+    async fn open(&mut self) -> Next<D> {
+        let (settings, cluster) = (&self.settings, self.settings.cluster.separate(4));
+        let topic = StateTopic::find_or_create(&cluster, &settings.state_topic, settings.shards).await?;
+        let follower = Follower::open(cluster, topic, settings.index).await?;
+        self.read_at = self.runtime.now();
+        Ok(Role::Standby(follower))
+    }
+
+    async fn follow(&mut self, mut follower: Follower) -> Next<D> {
+        self.driver
+            .stand_by(Some(follower.contents()))
+            .map_err(Error::Unusable)?;
+        let Settings { index, node_id, .. } = self.settings;
+        let assigned = self.view.wait_for(|view| {
+            view.confirmed_at > self.lost_at
+                && view.placement.owner(index).is_some_and(|one| one.id == node_id)
+        });
+        let read = tokio::select! {
+            biased;
+            true = async { assigned.await.is_ok() } => return Ok(Role::Claiming(follower)),
+            read = follower.read(500) => read,
+        };
+        if let Err(error) = read {
+            return self.retry(follower, error).await;
+        }
+        (self.read_at, self.has_followed) = (self.runtime.now(), true);
+        Ok(Role::Standby(follower))
+    }
+
+    async fn claim(&mut self, mut follower: Follower) -> Next<D> {
+        follower.await_release().await;
+        let before = follower.contents();
+        let may_be_frozen = before.is_leased && before.claimant != Some(self.settings.node_id);
+        let grace_ms = if may_be_frozen { FROZEN_OWNER_GRACE_MS } else { 0 };
+        match follower.claim(self.settings.node_id).await {
+            Ok(writer) => Ok(Role::Recovering(follower.contents().clone(), writer, grace_ms)),
+            Err(error) => self.retry(follower, error).await,
+        }
+    }
+
+    /// Continues as a standby after a failed read or claim, unless the journal must be opened again.
+    async fn retry(&mut self, follower: Follower, error: Error) -> Next<D> {
+        if error == Error::Deposed {
+            self.lose();
+        }
+        // The owner has trimmed what was not read yet.
+        let is_behind = error == Error::Request(Failure::Rejected(ErrorCode::OffsetOutOfRange));
+        if is_behind || !error.is_transient() || self.runtime.now() > self.read_at + PATIENCE {
+            return Err(error);
+        }
+        self.runtime.wait(RETRY).await;
+        Ok(Role::Standby(follower))
+    }
+
+    async fn recover(&mut self, journal: Contents, writer: Writer, grace_ms: u64) -> Next<D> {
+        let ((options, sizes), runtime) = (self.driver.claimed(writer.term), &self.runtime);
+        let replayed = replay(&self.settings, options, &journal).map_err(Error::Unusable)?;
+        let is_new = journal.snapshot.is_none() && journal.entries.is_empty();
+        let state = Arc::new(ShardState {
+            session_grace_ms: grace_ms,
+            distrusts_slices_until: is_new.then(|| runtime.now() + LOST_JOURNAL_TIME),
+            ..ShardState::new(&self.settings, &sizes)
+        });
+        let logs = Arc::clone(&state.logs);
+        let unknown = learn_bounds(runtime, &logs, register_logs(replayed.node(), &logs)).await;
+        // The members' sessions run from here, however long Kafka took.
+        let shard = state.on(self.driver.open(replayed, &state).map_err(Error::Unusable)?);
+        self.has_followed = true;
+        let unknown_bounds = runtime
+            .breaks(Mutant::UnknownEndIsZero)
+            .then(ObservedBounds::default);
+        shard.host.with(|core| {
+            for log in logs.list(false) {
+                let bounds = logs.bounds(log).or(unknown_bounds);
+                core.engine
+                    .observe_at_start(log, bounds.unwrap_or(topics::UNKNOWN_BOUNDS));
+            }
+            core.outcomes.push(core.engine.note_retention_clock(core.now));
+            core.outcomes.push(core.engine.resume_slices(core.now));
+            unknown
+                .into_iter()
+                .for_each(|log| truncation::end_splits(core, log));
+        });
+        let observed = Arc::new(shard.clone());
+        logs.observe_with(Box::new(topics::Observer(Arc::downgrade(&observed))));
+        let mut owner = Ownership {
+            shard: observed,
+            writer: runtime.spawn(lease::write(shard.clone(), writer, journal.stored_bytes)),
+            fetcher: runtime.spawn(logs.run()),
+        };
+        let resumed = async {
+            shard.lease.covers(Lsn(1)).await.ok()?;
+            group_lock::resume(&shard).await;
+            Some(())
+        };
+        if unless(&mut owner.writer, resumed).await.flatten().is_none() {
+            self.lose();
+            return Err(Error::Deposed);
+        }
+        shard.spawn(topics::watch_bounds(shard.clone()));
+        shard.spawn(topics::watch_topics(shard.clone()));
+        shard.spawn(offsets::watch_given_back(shard.clone()));
+        Ok(Role::Owner(owner))
+    }
+
+    async fn own(&mut self, mut owner: Ownership<D::Host>, stopped: impl Future) -> Role<D::Host> {
+        let Settings { index, node_id, .. } = self.settings;
+        self.driver.serve();
+        tracing::info!(shard = index, "this node is the owner");
+        let is_moved = |view: &View| view.placement.owner(index).is_some_and(|one| one.id != node_id);
+        let why = tokio::select! {
+            biased;
+            ended = &mut owner.writer => ended.ok().and_then(Result::err).unwrap_or("its writer has failed".into()),
+            _ = &mut owner.fetcher => "the task that reads from Kafka has failed".to_owned(),
+            why = owner.shard.host.failed() => why,
+            true = async { self.view.wait_for(is_moved).await.is_ok() } => return Role::Draining(owner),
+            _ = stopped => return Role::Draining(owner),
+        };
+        tracing::warn!(shard = index, "this node is no longer the owner: {why}");
+        self.lose()
+    }
+
+    async fn hand_over(&mut self, mut owner: Ownership<D::Host>) -> Role<D::Host> {
+        self.runtime.within(DRAIN_TIME, self.driver.drain()).await;
+        self.runtime.within(DRAIN_TIME, owner.shard.locks.flush()).await;
+        owner.shard.host.close();
+        owner.shard.lease.end();
+        self.runtime.within(3 * DRAIN_TIME, &mut owner.writer).await;
+        tracing::info!(shard = self.settings.index, "this node has handed the shard over");
+        self.lose()
+    }
+
+    fn lose(&mut self) -> Role<D::Host> {
+        self.lost_at = Some(self.runtime.now());
+        Role::Opening
+    }
+}
+
+/// Replays a journal.
+///
+/// # Errors
+/// The options are invalid, or the state cannot be read.
+pub fn replay(settings: &Settings, mut options: Options, journal: &Contents) -> Result<Recovery, String> {
+    // Members gather while the placeholder waits for Kafka's own delay.
+    let delay = options.configs.entry("group.initial.rebalance.delay.ms".into());
+    delay.or_insert_with(|| "0".to_owned());
+    let mut state = Recovery::new(options).map_err(|refused| refused.to_string())?;
+    let unreadable = |error| format!("the state in {} cannot be read: {error}", settings.state_topic);
+    if let Some(snapshot) = &journal.snapshot {
+        state.snapshot(snapshot).map_err(unreadable)?;
+    }
+    for entry in &journal.entries {
+        state.state(Lsn(0), entry).map_err(unreadable)?;
+    }
+    Ok(state)
+}
+
+/// Adds all partitions of the state to `logs`, and returns the split ones.
+fn register_logs(node: &Node, logs: &Logs) -> BTreeSet<LogId> {
+    node.topics()
+        .for_each(|topic| topics::register(logs, topic, 0, |_| None));
+    let cursors = node.groups().groups().values().flat_map(|group| &group.cursors);
+    let split = cursors.filter(|(_, cursor)| matches!(cursor, Cursor::Divided(_)));
+    BTreeSet::from_iter(split.filter_map(|((topic, index), _)| node.topic_by_id(*topic)?.log(*index)))
+}
+
+/// Learns the bounds of all logs. Returns the split ones whose bounds stay unknown: their cursors cannot be recovered.
+async fn learn_bounds(runtime: &Runtime, logs: &Logs, mut split: BTreeSet<LogId>) -> BTreeSet<LogId> {
+    let (deadline, mut results) = (runtime.now() + PATIENCE, logs.refresh(&logs.list(false)).await);
+    let deleted = Err(Failure::Rejected(ErrorCode::UnknownTopicOrPartition));
+    loop {
+        split.retain(|log| logs.bounds(*log).is_none() && !runtime.breaks(Mutant::UnknownEndIsZero));
+        if split.iter().all(|log| results.get(log) == Some(&deleted)) || runtime.now() > deadline {
+            return split;
+        }
+        runtime.wait(RETRY).await;
+        results = logs.refresh(&Vec::from_iter(split.clone())).await;
+    }
+}
