@@ -66,8 +66,8 @@ async fn deadlines(broker: Arc<Broker>) {
     }
 }
 
-/// Learns what members had been handed before the broker was started. A range that cannot be read stays unknown: then
-/// nothing moves away from that member, which is safe.
+/// Learns what members had been handed before the broker was started. While a range is unknown, nothing
+/// moves away from its member, which is safe.
 async fn recall(broker: &Arc<Broker>) {
     for task in broker.with(|core| core.engine.recalls()) {
         let (reader, log) = (Arc::clone(broker), task.log());
@@ -89,6 +89,19 @@ async fn recall(broker: &Arc<Broker>) {
 /// Lets the planner think, counting for it what it asks for.
 async fn planning(broker: Arc<Broker>) {
     recall(&broker).await;
+    // In upstream mode a read fails if Kafka is away, or has just deleted the first records of a range.
+    let retries = async {
+        let mut pause = Duration::from_secs(1);
+        while broker.with(|core| !core.engine.recalls().is_empty()) {
+            tokio::time::sleep(pause).await;
+            recall(&broker).await;
+            pause = LONG.min(2 * pause);
+        }
+    };
+    tokio::join!(retries, plan_in_rounds(Arc::clone(&broker)));
+}
+
+async fn plan_in_rounds(broker: Arc<Broker>) {
     loop {
         let mut thought = Thought::default();
         while let Some(tasks) = thought.to_count(broker.plan(thought.counted()).await) {

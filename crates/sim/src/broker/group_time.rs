@@ -11,10 +11,15 @@ use crate::run::Ctx;
 pub(super) struct GroupTime {
     pub(super) clock: GroupClock,
     durable: Lsn,
+    /// When group time last stood still, monotonic milliseconds.
+    pub(super) stood_at_ms: u64,
 }
 
 impl GroupTime {
     pub(super) fn committed(&mut self, durable: Lsn, now_ms: u64) {
+        if self.clock.real(0, now_ms).is_none() {
+            self.stood_at_ms = now_ms;
+        }
         if std::mem::replace(&mut self.durable, durable) < durable {
             self.clock.committed(durable, now_ms);
         }

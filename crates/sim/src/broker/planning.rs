@@ -14,7 +14,7 @@ use super::Process;
 use crate::oracle::Violation;
 use crate::oracle::commits::Key;
 use crate::oracle::exemptions::Exemption;
-use crate::oracle::steering::PAUSE;
+use crate::oracle::steering::{EVIDENT_MS, PAUSE};
 use crate::run::Ctx;
 use crate::sights::Sight;
 use crate::world::{Chore, Event};
@@ -33,6 +33,8 @@ pub(super) struct Planning {
     pub(super) counting: Counting,
     /// When it is to think next, monotonic milliseconds, if that is scheduled.
     next_ms: Option<u64>,
+    /// When a recall that has failed is repeated, monotonic milliseconds.
+    recall_ms: Option<u64>,
 }
 
 #[derive(Debug, Default)]
@@ -54,6 +56,11 @@ enum Stage {
 impl Process {
     /// The planning task goes one step on.
     pub(super) fn plan(&mut self, ctx: &mut Ctx<'_>, life: u64) {
+        let is_due = |at_ms: &mut u64| *at_ms <= ctx.world.now().mono_ms;
+        if matches!(self.planning.stage, Stage::Waiting) && self.planning.recall_ms.take_if(is_due).is_some()
+        {
+            self.planning.stage = Stage::Begun;
+        }
         match std::mem::take(&mut self.planning.stage) {
             Stage::Begun => {
                 let left: VecDeque<RecallTask> = self.engine.recalls().into();
@@ -109,6 +116,7 @@ impl Process {
                     &error,
                     &format!("log {} cannot be read again: {error}", task.log()),
                 );
+                self.planning.recall_ms = Some(ctx.world.now().mono_ms + 1_000);
                 None
             }
         };
@@ -123,7 +131,10 @@ impl Process {
 
     fn ask(&mut self, ctx: &mut Ctx<'_>, life: u64, thought: Thought) {
         let mut pauses = ctx.oracle.steering.evident_pauses(ctx.world.elapsed_ms());
-        pauses.retain(|(key, member)| !self.is_revoking(key, member));
+        // While responses are held back no member can fetch, so a pause does not show.
+        self.update_group_time(ctx);
+        let can_show = self.time.stood_at_ms + EVIDENT_MS < ctx.world.now().mono_ms;
+        pauses.retain(|(key, member)| can_show && !self.is_revoking(key, member));
         let marked = self.marked_groups();
         let (wanted, outcome) = self.engine.plan(self.group_now(ctx), thought.counted());
         self.pass_on(outcome);

@@ -16,7 +16,7 @@ pub const PAUSE: &str = "the planner revokes nothing from a member whose pause i
 
 /// A pause is evident when the broker has seen a client fetch a partition, and then has had no such Fetch and no commit with
 /// progress for so many milliseconds.
-const EVIDENT_MS: u64 = 3_000;
+pub const EVIDENT_MS: u64 = 3_000;
 
 /// What applications have done, and what the broker could see of it.
 #[derive(Debug, Default)]
