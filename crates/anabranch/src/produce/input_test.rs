@@ -200,6 +200,10 @@ fn a_table_is_the_same_however_it_was_exported() {
         shown("csv --value-column b", "a,b\n1,\"x\n\n\"\"y\"\"\"\n"),
         ["null=x\n\n\"y\""]
     );
+    assert_eq!(
+        shown("csv --value-column b", "sep=,\r\na,b\r\n1,\"x\r\n\r\ny\nz\"\r\n"),
+        ["null=x\r\n\r\ny\nz"]
+    );
     assert!(shown("csv --key-column a", "").is_empty());
     let notes = read("csv --key-column a", "a,b\n,$\nx,1\nTotal,1\n")
         .unwrap()

@@ -50,8 +50,15 @@ impl<R: BufRead> Lines<R> {
 
     /// Returns the next line without the CR of its end, and without the byte order mark of a file that was appended.
     pub(crate) fn next_text(&mut self) -> Outcome<Option<Vec<u8>>> {
-        Ok(self.next_exact()?.map(|mut line| {
+        Ok(self.next_with_cr()?.map(|mut line| {
             line.pop_if(|last| *last == b'\r');
+            line
+        }))
+    }
+
+    /// Like [`Self::next_text`], but keeps the CR, which is data inside quotes.
+    pub(crate) fn next_with_cr(&mut self) -> Outcome<Option<Vec<u8>>> {
+        Ok(self.next_exact()?.map(|mut line| {
             if line.starts_with("\u{feff}".as_bytes()) {
                 line.drain(..3);
             }

@@ -102,13 +102,17 @@ impl<R: BufRead> Table<R> {
         let is_known = options.delimiter.is_some() && options.header != HeaderRow::Auto;
         let mut sample = VecDeque::new();
         while sample.len() < if is_known { 1 } else { SAMPLE_LINES }
-            && let Some(line) = lines.next_text()?
+            && let Some(line) = lines.next_with_cr()?
         {
             sample.push_back((lines.number(), line));
         }
         // Excel reads the delimiter from such a line.
         let declared = match sample.front().map(|(_, line)| line.as_slice()) {
-            Some([b's', b'e', b'p', b'=', delimiter]) => Some(*delimiter),
+            Some([b's', b'e', b'p', b'=', delimiter] | [b's', b'e', b'p', b'=', delimiter, b'\r'])
+                if *delimiter != b'\r' =>
+            {
+                Some(*delimiter)
+            }
             _ => None,
         };
         sample.drain(..usize::from(declared.is_some()));
@@ -163,7 +167,7 @@ impl<R: BufRead> Table<R> {
         let (sample, lines) = (&mut self.sample, &mut self.lines);
         let next_line = || match sample.pop_front() {
             Some(line) => Ok(Some(line)),
-            None => Ok(lines.next_text()?.map(|line| (lines.number(), line))),
+            None => Ok(lines.next_with_cr()?.map(|line| (lines.number(), line))),
         };
         read_row(&mut self.parser, next_line)?
             .map_err(|line| self.wrong(line, "a quotation mark opens a cell, and none closes it"))
@@ -276,6 +280,7 @@ fn read_row(
 ) -> Outcome<Result<Option<Row>, u64>> {
     let (mut open, mut cell, mut chunk) = (None::<Row>, Vec::new(), [0; 256]);
     while let Some((number, mut line)) = next_line()? {
+        let has_cr = line.pop_if(|last| *last == b'\r').is_some();
         if open.is_none() && line.is_empty() {
             continue;
         }
@@ -304,7 +309,14 @@ fn read_row(
                 return Ok(Ok(Some(row)));
             }
             false if row.text.len() > LINE_BYTES_MAX => return Ok(Err(row.line)),
-            false => open = Some(row),
+            false => {
+                // The line has ended inside quotes.
+                for text in [&mut cell, &mut row.text].into_iter().filter(|_| has_cr) {
+                    text.pop();
+                    text.extend_from_slice(b"\r\n");
+                }
+                open = Some(row);
+            }
         }
     }
     Ok(open.map_or(Ok(None), |row| Err(row.line)))
