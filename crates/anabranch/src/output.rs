@@ -30,7 +30,7 @@ pub(crate) fn print(text: &str) -> Outcome {
 pub(crate) fn without_controls(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {
-        match c.is_control() && c != '\n' && c != '\t' {
+        match anabranch_client::is_control(c) && c != '\n' && c != '\t' {
             true => escaped.push_str(&format!("\\u{:04x}", u32::from(c))),
             false => escaped.push(c),
         }
@@ -176,9 +176,9 @@ mod tests {
 
     #[test]
     fn escaped_json_is_the_same_json() {
-        let value = serde_json::json!({"id": "a\u{9b}2J\u{7f}\x1b\n"});
+        let value = serde_json::json!({"id": "a\u{9b}2J\u{202e}\u{2067}\u{200f}\u{7f}\x1b\n"});
         let text = without_controls(&value.to_string());
-        assert!(!text.contains(char::is_control), "{text}");
+        assert!(text.is_ascii() && !text.contains(char::is_control), "{text}");
         assert_eq!(serde_json::from_str::<serde_json::Value>(&text).unwrap(), value);
     }
 

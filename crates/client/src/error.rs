@@ -115,12 +115,17 @@ pub(crate) fn reason(error: &io::Error) -> String {
     text.split(" (os error").next().unwrap_or_default().to_lowercase()
 }
 
+/// Returns whether a character is a control character, one of Unicode's line separators, or a bidirectional control.
+pub fn is_control(c: char) -> bool {
+    c.is_control()
+        || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
 /// Escapes the control characters of a text that a broker sent, so that it cannot steer a terminal or forge a log line.
 pub fn printable(text: &str) -> String {
     let mut printable = String::with_capacity(text.len());
     for c in text.chars() {
-        // With Unicode's line separators, and the marks that reverse the direction of the text after them.
-        if c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}') {
+        if is_control(c) {
             printable.extend(c.escape_default());
         } else {
             printable.push(c);

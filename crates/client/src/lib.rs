@@ -28,7 +28,7 @@ pub use address::Address;
 pub use client::{Client, Route, is_moved};
 pub use config::{Config, Credentials, Family, Secret, Token};
 pub use connection::Connection;
-pub use error::{Error, ErrorKind, Foreign, printable};
+pub use error::{Error, ErrorKind, Foreign, is_control, printable};
 pub use offsets::Partition;
 pub use scram::Scram;
 pub use settings::{Effect, Settings};

@@ -41,9 +41,13 @@ pub(super) fn speed(per_s: Option<f64>) -> String {
 
 /// At most so many characters. Control characters of names do no harm on the screen.
 pub(crate) fn cut(text: &str, width: usize) -> String {
-    let clean = text
-        .chars()
-        .map(|letter| if letter.is_control() { '?' } else { letter });
+    let clean = text.chars().map(|letter| {
+        if anabranch_client::is_control(letter) {
+            '?'
+        } else {
+            letter
+        }
+    });
     if text.chars().count() <= width {
         return clean.collect();
     }
