@@ -162,7 +162,7 @@ fn say_warnings(resolved: &Resolved) {
 
 fn check(file: &Path) -> Outcome {
     let sourcing = Sourcing::of_file(file);
-    let resolved = sourcing.resolve_file_alone()?;
+    let resolved = sourcing.resolve(&SettingFlags::default())?;
     say_warnings(&resolved);
     let changed = resolved.set_by_someone().count() as u64;
     output::print(&format!(

@@ -72,7 +72,7 @@ impl FromArgMatches for SettingFlags {
 }
 
 impl Sourcing {
-    /// No source but one file.
+    /// One file, and no `--set`.
     pub(crate) fn of_file(file: &Path) -> Sourcing {
         Sourcing {
             config: Some(file.to_owned()),
@@ -100,11 +100,6 @@ impl Sourcing {
                 .push((item.name.to_owned(), values.clone(), format!("--{}", flag.long)));
         }
         finish(&sources)
-    }
-
-    /// The settings from the file, as if there were no other source.
-    pub(crate) fn resolve_file_alone(&self) -> Outcome<Resolved> {
-        finish(&self.file_alone()?)
     }
 
     fn file_alone(&self) -> Outcome<Sources> {

@@ -87,6 +87,13 @@ fn a_file_is_checked_without_starting_anything() {
         checked.err
     );
 
+    let mut command = program();
+    command
+        .args(["config", "check", path])
+        .env("ANABRANCH_DURABILITY", "sometimes");
+    let failed = finish(&mut command, b"").expect(2);
+    assert!(failed.err.contains("ANABRANCH_DURABILITY"), "{}", failed.err);
+
     let missing = run(&["config", "check", "/nowhere/broker.toml"]).expect(2);
     assert!(
         missing

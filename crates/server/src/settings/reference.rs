@@ -129,7 +129,7 @@ name is an error that names the nearest known one; all errors of all sources are
 
 - `anabranch config list` shows every setting with its value and where the value came from.
 - `anabranch config explain KEY` explains one.
-- `anabranch config check FILE` checks a file without starting anything.
+- `anabranch config check FILE` checks a file together with the environment, without starting anything.
 
 In TOML, names may be dotted or in tables: `log.level = \"debug\"` and `[log]` with `level = \"debug\"` are the same.
 In the environment, `log.level` is `ANABRANCH_LOG_LEVEL`. On the command line, a setting without a flag of its own is
