@@ -60,12 +60,16 @@ pub(super) fn commit(engine: &mut Tested) -> Vec<LogEffect> {
 }
 
 pub(super) fn create(engine: &mut Tested, configs: &[(&str, &str)]) -> LogId {
+    create_partitions(engine, 1, configs)[0]
+}
+
+pub(super) fn create_partitions(engine: &mut Tested, count: i32, configs: &[(&str, &str)]) -> Vec<LogId> {
     let configs = configs
         .iter()
         .map(|(key, value)| ((*key).to_owned(), Some((*value).to_owned())));
     let wish = CreateTopic {
         name: "t".to_owned(),
-        partitions: 1,
+        partitions: count,
         replication_factor: 1,
         assignments: Vec::new(),
         configs: configs.collect(),
@@ -75,7 +79,7 @@ pub(super) fn create(engine: &mut Tested, configs: &[(&str, &str)]) -> LogId {
         update.run(commands);
     });
     assert_eq!(outcome.after, engine.store().last());
-    engine.node().topic_by_name("t").unwrap().logs[0]
+    engine.node().topic_by_name("t").unwrap().logs.clone()
 }
 
 pub(super) fn batch(records: usize, bytes: usize, producer: Option<(i64, i32)>) -> (BatchHeader, Bytes) {

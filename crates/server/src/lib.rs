@@ -1,27 +1,14 @@
-//! The Anabranch server: sockets, time, threads. It decides nothing; decisions are `anabranch-core`'s, and how they become
-//! durable is `anabranch-engine`'s.
+//! The Anabranch server: sockets, time and threads. It decides who may connect and send what, when background work runs, and
+//! which requests go to Kafka. The rules of groups and logs are in `anabranch-core`, those of a shard in `anabranch-upstream`.
 //!
 //! ```text
-//! listener -> connection (reader | pipeline | writer, one task) -> dispatch -> api/* -> Engine (one short lock) + Store
-//!                             ^                                                            |
-//!                             +---- durable: the answer leaves once its LSN is on disk <---+
+//! net (one task per connection) -> api::dispatch -> the back end's routes -> api/* -> Engine (one short lock) -> journal
+//!   ^                                                                                                              |
+//!   +------------------------------ the response leaves once its LSN is durable <----------------------------------+
 //! ```
 //!
-//! | file | what it knows |
-//! |---|---|
-//! | `server` | the way up and down; the library's door ([`Server`], [`Running`]) |
-//! | `listener`, `connection`, `budget` | clients: who may come in, and what each may cost |
-//! | `security` | TLS, SASL, and who a client is |
-//! | `dispatch`, `api` | from bytes to the core's methods and back, one file per family of APIs |
-//! | `broker`, `timed_lock` | the lock around the engine, and who is told what comes out of it |
-//! | `durable`, `fetch_wait`, `group_replies` | who waits for what: the disk, records, other members |
-//! | `fetching` | a fetch that may wait: memory, threads, parking |
-//! | `upstream`, `journal` | the broker in front of a Kafka cluster; where its entries go |
-//! | `queues` | the counts of topics in queue mode, for tasks and operators |
-//! | `background` | when what happens by itself is due |
-//! | `metrics`, `timed_disk`, `http`, `admin`, `console`, `exposition`, `log_limit` | what is told to operators |
-//! | `progress` | how far groups have read, for all of these |
-//! | `shutdown`, `clock` | the phases of the end; the only reader of clocks |
+//! [`Server`] starts a broker on its embedded log, and [`upstream::Node`] one in front of Kafka. `ARCHITECTURE.md` lists the
+//! modules in the order in which they may import each other.
 //!
 //! Memory is bounded by what [`Limits`] says, whatever clients send; time under the lock by what a request may name.
 

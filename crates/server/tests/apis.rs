@@ -58,17 +58,11 @@ async fn every_served_api_answers_a_plain_request_in_every_version() {
             ..Default::default()
         },
         ListGroupsRequest::default(),
-        ApiVersionsRequest {
-            client_software_name: "test".to_owned(),
-            client_software_version: "1".to_owned(),
-        },
+        request::api_versions("test", "1"),
         CreateTopicsRequest::default(),
         DeleteTopicsRequest::default(),
         DeleteRecordsRequest::default(),
-        InitProducerIdRequest {
-            transactional_id: None,
-            ..Default::default()
-        },
+        request::producer_id(),
         OffsetForLeaderEpochRequest {
             replica_id: -1,
             ..Default::default()
@@ -242,35 +236,11 @@ async fn metadata_creates_topics_on_demand_with_a_leader_at_once() {
     assert_eq!(response.topics[0].partitions[0].leader_id, 1);
     assert_eq!(client.produce("new", 0, batch(&["x"])).await.error_code, 0);
     // All topics: null, or an empty list in version 0. None: an empty list later.
-    let all = client
-        .call(
-            0,
-            &MetadataRequest {
-                topics: Some(Vec::new()),
-                ..Default::default()
-            },
-        )
-        .await;
+    let all = client.call(0, &request::metadata(&[])).await;
     assert_eq!(all.topics.len(), 1);
-    let all = client
-        .call(
-            1,
-            &MetadataRequest {
-                topics: None,
-                ..Default::default()
-            },
-        )
-        .await;
+    let all = client.call(1, &request::all_metadata()).await;
     assert_eq!(all.topics.len(), 1);
-    let none = client
-        .call(
-            1,
-            &MetadataRequest {
-                topics: Some(Vec::new()),
-                ..Default::default()
-            },
-        )
-        .await;
+    let none = client.call(1, &request::metadata(&[])).await;
     assert!(none.topics.is_empty());
     assert_eq!(server.running.metrics().topics_auto_created.get(), 1);
 }
@@ -295,14 +265,6 @@ async fn metadata_finds_topics_by_id_and_tells_operations_when_asked() {
     );
     let plain = client.call(12, &MetadataRequest::default()).await;
     assert!(plain.topics.is_empty());
-    let plain = client
-        .call(
-            12,
-            &MetadataRequest {
-                topics: None,
-                ..Default::default()
-            },
-        )
-        .await;
+    let plain = client.call(12, &request::all_metadata()).await;
     assert_eq!(plain.topics[0].topic_authorized_operations, i32::MIN);
 }

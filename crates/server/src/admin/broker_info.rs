@@ -8,7 +8,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 
 use super::model::{BrokerConfigs, BrokerInfo, Cluster, DiskSpace, ListenerInfo};
-use super::routes::{Door, Rejection, broker, refused};
+use super::routes::{Live, Rejection, broker, refused};
 use super::state::Admin;
 use super::topics::config;
 use crate::broker::Broker;
@@ -82,16 +82,16 @@ pub(super) async fn info(State(admin): State<Admin>) -> Result<Json<BrokerInfo>,
     }))
 }
 
-pub(super) async fn cluster(State(door): State<Door>) -> Result<Json<Cluster>, Rejection> {
-    let described = broker(&door)?.backend.cluster();
+pub(super) async fn cluster(Live(broker): Live) -> Result<Json<Cluster>, Rejection> {
+    let described = broker.backend.cluster();
     let text = "this broker runs on its embedded log, and has no nodes or shards";
     Ok(Json(described.ok_or_else(|| {
         refused(StatusCode::NOT_FOUND, "not-found", text)
     })?))
 }
 
-pub(super) async fn configs(State(door): State<Door>) -> Result<Json<BrokerConfigs>, Rejection> {
-    let entries = broker(&door)?.with(|core| core.node().describe_configs(&Resource::Broker, None))?;
+pub(super) async fn configs(Live(broker): Live) -> Result<Json<BrokerConfigs>, Rejection> {
+    let entries = broker.with(|core| core.node().describe_configs(&Resource::Broker, None))?;
     let configs = entries.into_iter().map(config).collect();
     Ok(Json(BrokerConfigs { configs }))
 }

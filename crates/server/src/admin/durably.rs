@@ -52,6 +52,6 @@ pub(super) async fn when_durable(State(door): State<Door>, response: Response) -
     }
 }
 
-fn unavailable(code: &str, text: &str) -> Box<Response> {
+pub(super) fn unavailable(code: &str, text: &str) -> Box<Response> {
     Box::new(refused(StatusCode::SERVICE_UNAVAILABLE, code, text))
 }

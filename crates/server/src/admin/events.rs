@@ -30,7 +30,7 @@ use tokio::time::Instant;
 use super::access::Identity;
 use super::durably::seen_is_durable;
 use super::model::{Decisions, Verdict};
-use super::routes::{broker, refused};
+use super::routes::{Live, refused};
 use super::state::{Admin, Wish};
 use super::visibility::Visibility;
 use super::{decisions, groups};
@@ -66,13 +66,10 @@ pub(super) struct Watch {
 
 pub(super) async fn events(
     State(admin): State<Admin>,
+    Live(broker): Live,
     identity: Option<Extension<Identity>>,
     Query(watch): Query<Watch>,
 ) -> Response {
-    let broker = match broker(admin.door()) {
-        Ok(broker) => broker,
-        Err(response) => return *response,
-    };
     let Ok(permit) = admin.streams().try_acquire_owned() else {
         reached::ADMIN_STREAMS_MAX.count();
         let text = format!("{ADMIN_STREAMS_MAX} event streams are already open; close some console tabs");

@@ -16,7 +16,7 @@ use axum::{Extension, Json};
 use serde::Deserialize;
 
 use super::model::{Form, Group, Partition};
-use super::routes::{broker, refused};
+use super::routes::{Live, refused};
 use super::state::{Admin, Wish};
 use super::visibility::Visibility;
 use super::{offsets, view};
@@ -38,14 +38,11 @@ pub(super) struct How {
 
 pub(super) async fn group(
     State(admin): State<Admin>,
+    Live(broker): Live,
     Path(group): Path<String>,
     Extension(visible): Extension<Visibility>,
     Query(how): Query<How>,
 ) -> Response {
-    let broker = match broker(admin.door()) {
-        Ok(broker) => broker,
-        Err(response) => return *response,
-    };
     let wish = Wish {
         group,
         topic: how.topic,

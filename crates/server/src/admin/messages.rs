@@ -11,14 +11,14 @@ use anabranch_engine::slices::SourceError;
 use anabranch_wire::batch::{BatchHeader, BatchIter, DecompressLimits, Record, RecordSet, records};
 use anabranch_wire::slot::{SlotRule, murmur2};
 use axum::Json;
-use axum::extract::{Path, Query, State};
+use axum::extract::{Path, Query};
 use axum::http::StatusCode;
 use axum::response::Response;
 use bytes::Bytes;
 use serde::Deserialize;
 
 use super::model::{Header, Message, Messages, Text};
-use super::routes::{Door, Rejection, bad_request, broker, refused};
+use super::routes::{Live, Rejection, bad_request, refused};
 use super::topics::{no_partition, no_topic};
 use crate::broker::Broker;
 
@@ -66,11 +66,10 @@ struct Range {
 }
 
 pub(super) async fn messages(
-    State(door): State<Door>,
+    Live(broker): Live,
     Path(topic): Path<String>,
     Query(wanted): Query<Wanted>,
 ) -> Result<Json<Messages>, Rejection> {
-    let broker = broker(&door)?;
     let range = range(&broker, &topic, &wanted)?;
     let search = move |broker: &Broker| Search::of(&wanted, topic, &range).run(broker, &wanted, &range);
     read_off_worker(broker, search).await.map(Json)

@@ -9,16 +9,16 @@ use anabranch_core::ids::{LogId, Lsn, Offset, TopicId};
 use anabranch_core::limits::ADMIN_PLACES_MAX;
 use anabranch_core::security::{Operation, ResourceType};
 use anabranch_wire::ErrorCode;
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use axum::http::StatusCode;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use axum::{Extension, Json};
 
 use super::access::Identity;
-use super::durably::durable;
+use super::durably::{durable, unavailable};
 use super::messages::first_offset_at;
 use super::model::{Offsets, Place, Reset, ResetOrder, ResetStep, ResetTo};
-use super::routes::{Door, broker, refused};
+use super::routes::{Live, Rejection, refused};
 use super::topics::{no_partition, no_topic};
 use super::visibility::Visibility;
 use crate::broker::backend::KafkaOffsets;
@@ -29,25 +29,16 @@ use crate::broker::{Broker, Core};
 const COMMIT_VERSION: i16 = 9;
 
 pub(super) async fn offsets(
-    State(door): State<Door>,
+    Live(broker): Live,
     Extension(visible): Extension<Visibility>,
     Path(group): Path<String>,
-) -> Response {
-    let broker = match broker(&door) {
-        Ok(broker) => broker,
-        Err(response) => return *response,
-    };
-    let in_kafka = match broker.backend.stored_offsets(&group).await {
-        Ok(in_kafka) => in_kafka,
-        Err(why) => return refused(StatusCode::SERVICE_UNAVAILABLE, "unavailable", &why),
-    };
-    let Some((offsets, after)) = broker.with(|core| see(core, &visible, &group, &in_kafka)) else {
-        return no_group(&group);
-    };
-    match durable(&broker, after).await {
-        Ok(()) => Json(offsets).into_response(),
-        Err(response) => *response,
-    }
+) -> Result<Json<Offsets>, Rejection> {
+    let in_kafka = broker.backend.stored_offsets(&group).await;
+    let in_kafka = in_kafka.map_err(|why| unavailable("unavailable", &why))?;
+    let seen = broker.with(|core| see(core, &visible, &group, &in_kafka));
+    let (offsets, after) = seen.ok_or_else(|| no_group(&group))?;
+    durable(&broker, after).await?;
+    Ok(Json(offsets))
 }
 
 fn no_group(group: &str) -> Response {
@@ -115,50 +106,23 @@ struct Target {
 }
 
 pub(super) async fn reset(
-    State(door): State<Door>,
+    Live(broker): Live,
     Path(group): Path<String>,
     identity: Option<Extension<Identity>>,
     Json(order): Json<ResetOrder>,
-) -> Response {
-    let broker = match broker(&door) {
-        Ok(broker) => broker,
-        Err(response) => return *response,
-    };
-    let right = (Operation::Read, ResourceType::Topic, order.topic.as_str());
-    if let Some(Err(response)) = identity.map(|identity| identity.require(&broker, right)) {
-        return *response;
+) -> Result<Json<Reset>, Rejection> {
+    if let Some(identity) = identity {
+        identity.require(&broker, (Operation::Read, ResourceType::Topic, &order.topic))?;
     }
-    let targets = match broker.with(|core| targets(core, &group, &order)) {
-        Ok(targets) => targets,
-        Err(response) => return *response,
-    };
-    let to = order.to;
-    let steps = {
-        // Lookups by time may have to read.
-        let broker = Arc::clone(&broker);
-        tokio::task::spawn_blocking(move || steps(&broker, targets, to)).await
-    };
-    let steps = match steps {
-        Ok(Ok(steps)) => steps,
-        Ok(Err(response)) => return *response,
-        Err(_) => {
-            return refused(
-                StatusCode::SERVICE_UNAVAILABLE,
-                "unavailable",
-                "the broker is shutting down",
-            );
-        }
-    };
-    if order.execute
-        && let Err(response) = execute(&broker, &group, &order.topic, &steps).await
-    {
-        return *response;
+    let targets = broker.with(|core| targets(core, &group, &order))?;
+    let (reader, to, executed) = (Arc::clone(&broker), order.to, order.execute);
+    // Lookups by time may have to read.
+    let steps = tokio::task::spawn_blocking(move || steps(&reader, targets, to)).await;
+    let steps = steps.map_err(|_| unavailable("unavailable", "the broker is shutting down"))??;
+    if executed {
+        execute(&broker, &group, &order.topic, &steps).await?;
     }
-    Json(Reset {
-        executed: order.execute,
-        steps,
-    })
-    .into_response()
+    Ok(Json(Reset { executed, steps }))
 }
 
 fn targets(core: &Core, group: &str, order: &ResetOrder) -> Result<BTreeMap<i32, Target>, Box<Response>> {

@@ -2,27 +2,24 @@
 
 use anabranch_core::node::QueueOrder;
 use anabranch_wire::ErrorCode;
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 
 use super::durably::durable;
 use super::model::QueueWish;
-use super::routes::{Door, broker, refused};
+use super::routes::{Live, refused};
 use super::view;
 use super::visibility::Visibility;
 use crate::broker::Broker;
 
 pub(super) async fn queues(
-    State(door): State<Door>,
+    Live(broker): Live,
     Extension(visible): Extension<Visibility>,
     Path(topic): Path<String>,
 ) -> Response {
-    match broker(&door) {
-        Ok(broker) => shown_queues(&broker, &visible, &topic),
-        Err(response) => *response,
-    }
+    shown_queues(&broker, &visible, &topic)
 }
 
 fn shown_queues(broker: &Broker, visible: &Visibility, topic: &str) -> Response {
@@ -36,31 +33,27 @@ fn shown_queues(broker: &Broker, visible: &Visibility, topic: &str) -> Response 
 }
 
 pub(super) async fn wish_queues(
-    State(door): State<Door>,
+    Live(broker): Live,
     Path(topic): Path<String>,
     Extension(visible): Extension<Visibility>,
     Json(body): Json<QueueWish>,
 ) -> Response {
-    order_queues(&door, &visible, &topic, QueueOrder::Wish(body.count)).await
+    order_queues(&broker, &visible, &topic, QueueOrder::Wish(body.count)).await
 }
 
 pub(super) async fn force_queues(
-    State(door): State<Door>,
+    Live(broker): Live,
     Extension(visible): Extension<Visibility>,
     Path(topic): Path<String>,
 ) -> Response {
-    order_queues(&door, &visible, &topic, QueueOrder::Force).await
+    order_queues(&broker, &visible, &topic, QueueOrder::Force).await
 }
 
 /// Gives an operator's order about queues; the answer is how they are then.
-async fn order_queues(door: &Door, visible: &Visibility, topic: &str, order: QueueOrder) -> Response {
-    let broker = match broker(door) {
-        Ok(broker) => broker,
-        Err(response) => return *response,
-    };
+async fn order_queues(broker: &Broker, visible: &Visibility, topic: &str, order: QueueOrder) -> Response {
     match broker.order_queues(topic, order) {
-        Ok(after) => match durable(&broker, after).await {
-            Ok(()) => shown_queues(&broker, visible, topic),
+        Ok(after) => match durable(broker, after).await {
+            Ok(()) => shown_queues(broker, visible, topic),
             Err(response) => *response,
         },
         Err(why) if why.code() == ErrorCode::UnknownTopicOrPartition => {

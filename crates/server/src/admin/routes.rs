@@ -13,8 +13,9 @@ use anabranch_core::security::{Operation, ResourceType};
 use anabranch_engine::counting::Thought;
 use anabranch_wire::ErrorCode;
 use axum::body::to_bytes;
-use axum::extract::{DefaultBodyLimit, Path, Query, State};
+use axum::extract::{DefaultBodyLimit, FromRequestParts, Path, Query, State};
 use axum::http::header::CONTENT_TYPE;
+use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode};
 use axum::middleware;
 use axum::response::{IntoResponse, Response};
@@ -23,7 +24,7 @@ use axum::{Extension, Json, Router};
 use serde::Deserialize;
 
 use super::access::Identity;
-use super::durably::{durable, when_durable};
+use super::durably::{durable, unavailable, when_durable};
 use super::groups::{count, no_group};
 use super::model::{Counters, Decisions, Order as OrderBody, Refusal, RefusalDetail};
 use super::queues::{force_queues, queues, wish_queues};
@@ -43,8 +44,8 @@ const REFUSAL_BYTES_MAX: usize = 4_096;
 /// The largest body of a request, in bytes.
 const BODY_BYTES_MAX: usize = 2 << 20;
 
-/// How requests find the broker: it is made after the listener, and ends before it.
-pub(crate) type Door = Arc<std::sync::OnceLock<Weak<Broker>>>;
+/// How requests find the broker: it may end before the listener.
+pub(crate) type Door = Weak<Broker>;
 
 /// A path and its handler.
 pub(super) type Route = (&'static str, MethodRouter<Admin>);
@@ -205,16 +206,21 @@ impl From<Refused> for Rejection {
     }
 }
 
-/// The broker, or the answer of a request that comes before it or after it.
+/// The broker, or the answer of a request that comes after it.
 pub(crate) fn broker(door: &Door) -> Result<Arc<Broker>, Box<Response>> {
-    let found = door.get().and_then(Weak::upgrade);
-    found.ok_or_else(|| {
-        Box::new(refused(
-            StatusCode::SERVICE_UNAVAILABLE,
-            "unavailable",
-            "the broker is starting or shutting down",
-        ))
-    })
+    door.upgrade()
+        .ok_or_else(|| unavailable("unavailable", "the broker is shutting down"))
+}
+
+/// Extracts the [`broker`] for a handler.
+pub(super) struct Live(pub(super) Arc<Broker>);
+
+impl FromRequestParts<Admin> for Live {
+    type Rejection = Rejection;
+
+    async fn from_request_parts(_: &mut Parts, admin: &Admin) -> Result<Self, Rejection> {
+        Ok(Self(broker(admin.door())?))
+    }
 }
 
 /// Which rows are wanted.
@@ -229,13 +235,10 @@ pub(super) struct Rows {
 
 async fn overview(
     State(admin): State<Admin>,
+    Live(broker): Live,
     Extension(visible): Extension<Visibility>,
     Query(rows): Query<Rows>,
 ) -> Response {
-    let broker = match broker(admin.door()) {
-        Ok(broker) => broker,
-        Err(response) => return *response,
-    };
     match rows {
         Rows {
             contains: None,
@@ -249,11 +252,7 @@ async fn overview(
     }
 }
 
-async fn counters(State(door): State<Door>) -> Response {
-    let broker = match broker(&door) {
-        Ok(broker) => broker,
-        Err(response) => return *response,
-    };
+async fn counters(Live(broker): Live) -> Response {
     let slices = broker.scans.totals();
     Json(Counters {
         state_bytes_total: broker.with(|core| core.engine.state_bytes()),
@@ -265,42 +264,38 @@ async fn counters(State(door): State<Door>) -> Response {
 }
 
 async fn plan(
-    State(door): State<Door>,
+    Live(broker): Live,
     Extension(visible): Extension<Visibility>,
     Path(group): Path<String>,
 ) -> Response {
-    order(&door, &visible, &group, Order::Plan, true).await
+    order(&broker, &visible, &group, Order::Plan, true).await
 }
 
 async fn split(
-    State(door): State<Door>,
+    Live(broker): Live,
     identity: Option<Extension<Identity>>,
     Path(group): Path<String>,
     Json(body): Json<OrderBody>,
 ) -> Response {
-    ordered(&door, identity.as_deref(), &group, &body, Order::Split).await
+    ordered(&broker, identity.as_deref(), &group, &body, Order::Split).await
 }
 
 async fn merge(
-    State(door): State<Door>,
+    Live(broker): Live,
     identity: Option<Extension<Identity>>,
     Path(group): Path<String>,
     Json(body): Json<OrderBody>,
 ) -> Response {
-    ordered(&door, identity.as_deref(), &group, &body, Order::Merge).await
+    ordered(&broker, identity.as_deref(), &group, &body, Order::Merge).await
 }
 
 async fn ordered(
-    door: &Door,
+    broker: &Arc<Broker>,
     identity: Option<&Identity>,
     group: &str,
     body: &OrderBody,
     kind: impl Fn((TopicId, i32)) -> Order,
 ) -> Response {
-    let broker = match broker(door) {
-        Ok(broker) => broker,
-        Err(response) => return *response,
-    };
     if body.member.is_some() {
         return refused(
             StatusCode::BAD_REQUEST,
@@ -310,13 +305,13 @@ async fn ordered(
     }
     let authorized = || -> Result<_, Box<Response>> {
         if let Some(identity) = identity {
-            identity.require(&broker, (Operation::Describe, ResourceType::Topic, &body.topic))?;
+            identity.require(broker, (Operation::Describe, ResourceType::Topic, &body.topic))?;
         }
-        let visible = Identity::visibility(identity, &broker, None)?;
-        Ok((visible, key_of(&broker, &body.topic, body.partition)?))
+        let visible = Identity::visibility(identity, broker, None)?;
+        Ok((visible, key_of(broker, &body.topic, body.partition)?))
     };
     match authorized() {
-        Ok((visible, key)) => order(door, &visible, group, kind(key), body.dry_run).await,
+        Ok((visible, key)) => order(broker, &visible, group, kind(key), body.dry_run).await,
         Err(response) => *response,
     }
 }
@@ -331,18 +326,20 @@ pub(super) fn key_of(broker: &Broker, topic: &str, partition: i32) -> Result<(To
 }
 
 /// Gives an order, counting for the planner what it asks for.
-async fn order(door: &Door, visible: &Visibility, group: &str, order: Order, dry_run: bool) -> Response {
-    let broker = match broker(door) {
-        Ok(broker) => broker,
-        Err(response) => return *response,
-    };
+async fn order(
+    broker: &Arc<Broker>,
+    visible: &Visibility,
+    group: &str,
+    order: Order,
+    dry_run: bool,
+) -> Response {
     let mut thought = Thought::default();
     loop {
         let Some((ordered, tasks, after)) = broker.order(group, thought.counted(), (order, dry_run)) else {
             return no_group(group);
         };
         if tasks.is_empty() {
-            return match durable(&broker, after).await {
+            return match durable(broker, after).await {
                 Ok(()) => Json(broker.with(|core| decisions::of_request(core, visible, group, &ordered)))
                     .into_response(),
                 Err(response) => *response,
@@ -351,7 +348,7 @@ async fn order(door: &Door, visible: &Visibility, group: &str, order: Order, dry
         let Some(tasks) = thought.to_count(tasks) else {
             break;
         };
-        match count(&broker, tasks).await {
+        match count(broker, tasks).await {
             Some(more) => thought.learn(more),
             None => break,
         }
@@ -363,23 +360,19 @@ async fn order(door: &Door, visible: &Visibility, group: &str, order: Order, dry
     )
 }
 
-async fn pause(State(door): State<Door>, Path(group): Path<String>) -> Response {
-    set_paused(&door, &group, true).await
+async fn pause(Live(broker): Live, Path(group): Path<String>) -> Response {
+    set_paused(&broker, &group, true).await
 }
 
-async fn resume(State(door): State<Door>, Path(group): Path<String>) -> Response {
-    set_paused(&door, &group, false).await
+async fn resume(Live(broker): Live, Path(group): Path<String>) -> Response {
+    set_paused(&broker, &group, false).await
 }
 
-async fn set_paused(door: &Door, group: &str, paused: bool) -> Response {
-    let broker = match broker(door) {
-        Ok(broker) => broker,
-        Err(response) => return *response,
-    };
+async fn set_paused(broker: &Arc<Broker>, group: &str, paused: bool) -> Response {
     let Some(after) = broker.set_paused(group, paused) else {
         return no_group(group);
     };
-    if let Err(response) = durable(&broker, after).await {
+    if let Err(response) = durable(broker, after).await {
         return *response;
     }
     Json(Decisions {
@@ -404,14 +397,10 @@ pub(super) struct Wanted {
 }
 
 async fn decided(
-    State(door): State<Door>,
+    Live(broker): Live,
     identity: Option<Extension<Identity>>,
     Query(wanted): Query<Wanted>,
 ) -> Response {
-    let broker = match broker(&door) {
-        Ok(broker) => broker,
-        Err(response) => return *response,
-    };
     let wait = Duration::from_millis(wanted.wait_ms.unwrap_or(0)).min(WAIT_MAX);
     let deadline = tokio::time::Instant::now() + wait;
     let limit = wanted.limit.unwrap_or(ADMIN_ROWS_MAX).min(ADMIN_ROWS_MAX);

@@ -16,23 +16,22 @@ use anabranch_core::limits::ADMIN_ANSWER_BYTES_MAX;
 use anabranch_core::node::Node;
 use anabranch_engine::slices::SourceError;
 use axum::Json;
-use axum::extract::{Path, State};
+use axum::extract::Path;
 
 use super::durably::seen_is_durable;
 use super::messages::{BYTES, BYTES_MAX, LIMIT, LIMIT_MAX, first_offset_at, read_off_worker, text_bytes};
 use super::model::{SearchRange, SearchRequest, SearchResponse};
-use super::routes::{Door, Rejection, bad_request, broker};
+use super::routes::{Live, Rejection, bad_request};
 use super::topics::{no_partition, no_topic};
 use crate::broker::Broker;
 use filter::Filter;
 use scan::{Budget, PartitionScan, Query};
 
 pub(super) async fn search(
-    State(door): State<Door>,
+    Live(broker): Live,
     Path(topic): Path<String>,
     Json(request): Json<SearchRequest>,
 ) -> Result<Json<SearchResponse>, Rejection> {
-    let broker = broker(&door)?;
     let query = query_of(&request)?;
     let (mut scans, tail) = broker.with(|core| scans_of(core.node(), &topic, &request))?;
     let found = read_off_worker(Arc::clone(&broker), move |broker| {

@@ -23,7 +23,7 @@ use serde_json::json;
 
 use super::access::note_failure;
 use super::guard;
-use super::routes::{broker, refused};
+use super::routes::{Live, broker, refused};
 use super::state::Admin;
 use crate::broker::Broker;
 use crate::security::logins::{Login, check_password};
@@ -128,14 +128,11 @@ struct Credentials {
 
 async fn log_in(
     State(admin): State<Admin>,
+    Live(broker): Live,
     ConnectInfo(peer): ConnectInfo<SocketAddr>,
     headers: HeaderMap,
     body: Bytes,
 ) -> Response {
-    let broker = match broker(admin.door()) {
-        Ok(broker) => broker,
-        Err(response) => return *response,
-    };
     if !admin.guard().has_acls {
         return refused(
             StatusCode::BAD_REQUEST,
@@ -174,13 +171,10 @@ async fn log_in(
 
 async fn log_out(
     State(admin): State<Admin>,
+    Live(broker): Live,
     ConnectInfo(peer): ConnectInfo<SocketAddr>,
     headers: HeaderMap,
 ) -> Response {
-    let broker = match broker(admin.door()) {
-        Ok(broker) => broker,
-        Err(response) => return *response,
-    };
     let ended = secret_of(&broker, &headers).and_then(|secret| admin.sessions().all().remove(&hash(&secret)));
     if let Some((login, _)) = ended {
         tracing::info!(target: "audit", principal = %login.principal, %peer, "logged out of the console");

@@ -4,50 +4,44 @@ use anabranch_core::cursor::SliceOffset;
 use anabranch_core::group::NotSkipped;
 use anabranch_core::limits::SKIPPED_RECORDS_MAX;
 use anabranch_core::security::{Operation, ResourceType};
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use axum::http::StatusCode;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use axum::{Extension, Json};
 
 use super::access::Identity;
-use super::durably::durable;
+use super::durably::{durable, unavailable};
 use super::model::Skip;
-use super::routes::{Door, broker, key_of, refused};
+use super::routes::{Live, Rejection, key_of, refused};
 
 pub(super) async fn skip(
-    State(door): State<Door>,
+    Live(broker): Live,
     Path(group): Path<String>,
     identity: Option<Extension<Identity>>,
     Json(mut order): Json<Skip>,
-) -> Response {
-    let done = async {
-        let broker = broker(&door)?;
-        if let Some(identity) = &identity {
-            identity.require(
-                &broker,
-                (Operation::Read, ResourceType::Topic, order.topic.as_str()),
-            )?;
-        }
-        let held = broker
-            .backend
-            .hold_group(&group, &order.topic, order.partition)
-            .await;
-        let held =
-            held.map_err(|why| Box::new(refused(StatusCode::SERVICE_UNAVAILABLE, "unavailable", &why)))?;
-        let key = key_of(&broker, &order.topic, order.partition)?;
-        let inherited = held.as_ref().and_then(|held| held.committed.clone());
-        let (result, after) = broker.group(|groups, topics, now| {
-            let end = topics.high_watermark(key.0, key.1);
-            order.offset = SliceOffset::log_offset(order.offset, end).unwrap_or(order.offset);
-            groups.skip_inheriting(now, topics, &group, key, order.offset, inherited)
-        });
-        result.map_err(|why| not_skipped(&group, &order, &why))?;
-        durable(&broker, after).await
-    };
-    match done.await {
-        Ok(()) => Json(order).into_response(),
-        Err(response) => *response,
+) -> Result<Json<Skip>, Rejection> {
+    if let Some(identity) = &identity {
+        identity.require(
+            &broker,
+            (Operation::Read, ResourceType::Topic, order.topic.as_str()),
+        )?;
     }
+    let held = broker
+        .backend
+        .hold_group(&group, &order.topic, order.partition)
+        .await;
+    let held = held.map_err(|why| unavailable("unavailable", &why))?;
+    let key = key_of(&broker, &order.topic, order.partition)?;
+    let inherited = held.as_ref().and_then(|held| held.committed.clone());
+    let (result, after) = broker.group(|groups, topics, now| {
+        let end = topics.high_watermark(key.0, key.1);
+        order.offset = SliceOffset::log_offset(order.offset, end).unwrap_or(order.offset);
+        groups.skip_inheriting(now, topics, &group, key, order.offset, inherited)
+    });
+    result.map_err(|why| not_skipped(&group, &order, &why))?;
+    durable(&broker, after).await?;
+    drop(held);
+    Ok(Json(order))
 }
 
 fn not_skipped(group: &str, order: &Skip, why: &NotSkipped) -> Box<Response> {

@@ -141,6 +141,6 @@ impl Admin {
 
 impl FromRef<Admin> for Door {
     fn from_ref(admin: &Admin) -> Self {
-        Arc::clone(&admin.0.door)
+        Self::clone(&admin.0.door)
     }
 }

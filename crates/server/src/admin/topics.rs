@@ -9,15 +9,15 @@ use anabranch_core::ids::{LogId, Lsn, TopicId};
 use anabranch_core::limits::ADMIN_ROWS_MAX;
 use anabranch_core::log::Log;
 use anabranch_core::node::ConfigEntry;
-use axum::extract::{Path, Query, State};
+use axum::extract::{Path, Query};
 use axum::http::StatusCode;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use axum::{Extension, Json};
 use serde::Deserialize;
 
 use super::durably::durable;
 use super::model::{Config, Reader, Topic, TopicPartition};
-use super::routes::{Door, broker, refused};
+use super::routes::{Live, Rejection, refused};
 use super::view::mode_name;
 use super::visibility::Visibility;
 use crate::broker::progress;
@@ -37,22 +37,14 @@ pub(super) struct Part {
 }
 
 pub(super) async fn topic(
-    State(door): State<Door>,
+    Live(broker): Live,
     Path(name): Path<String>,
     Extension(visible): Extension<Visibility>,
     Query(part): Query<Part>,
-) -> Response {
-    let broker = match broker(&door) {
-        Ok(broker) => broker,
-        Err(response) => return *response,
-    };
-    let Some((topic, after)) = look(&broker, &visible, &name, &part) else {
-        return no_topic(&name);
-    };
-    match durable(&broker, after).await {
-        Ok(()) => Json(topic).into_response(),
-        Err(response) => *response,
-    }
+) -> Result<Json<Topic>, Rejection> {
+    let (topic, after) = look(&broker, &visible, &name, &part).ok_or_else(|| no_topic(&name))?;
+    durable(&broker, after).await?;
+    Ok(Json(topic))
 }
 
 pub(super) fn no_topic(name: &str) -> Response {

@@ -90,7 +90,7 @@ impl Sockets {
         let accept = |bound| listener::spawn(Arc::clone(bound), Arc::clone(&dispatch), Arc::clone(door));
         tasks.extend(self.kafka.iter().map(|(bound, _)| accept(bound)));
         if let Some((socket, guard, tls)) = &self.http {
-            let admin = Admin::new(Arc::new(Arc::downgrade(broker).into()), guard.clone(), info);
+            let admin = Admin::new(Arc::downgrade(broker), guard.clone(), info);
             match socket.try_clone().and_then(tokio::net::TcpListener::from_std) {
                 Ok(socket) => tasks.push(http::spawn(
                     socket,

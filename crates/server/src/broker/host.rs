@@ -120,6 +120,14 @@ impl EngineHost {
         })
     }
 
+    /// Locks, and returns the time that the coordinator goes by.
+    #[track_caller]
+    pub(super) fn lock_for_groups(&self) -> (Guard<'_, Core>, Now) {
+        let core = self.lock();
+        let now = core.group_clock.now(self.clock.now());
+        (core, now)
+    }
+
     /// Looks, or changes what is volatile.
     #[track_caller]
     pub(crate) fn with<T>(&self, work: impl FnOnce(&mut Core) -> T) -> T {
@@ -144,8 +152,7 @@ impl EngineHost {
         &self,
         work: impl FnOnce(&mut Coordinator, &dyn Topics, Now) -> (T, Effects),
     ) -> (T, Lsn) {
-        let mut core = self.lock();
-        let now = core.group_clock.now(self.clock.now());
+        let (mut core, now) = self.lock_for_groups();
         let (result, outcome) = core.engine.group(now, work);
         (result, self.pass_on(&mut core, outcome))
     }
@@ -155,8 +162,7 @@ impl EngineHost {
         &self,
         work: impl FnOnce(&mut Coordinator, &dyn Topics, Now, Token) -> Effects,
     ) -> Waiting {
-        let mut core = self.lock();
-        let now = core.group_clock.now(self.clock.now());
+        let (mut core, now) = self.lock_for_groups();
         let (token, outcome) = core.engine.group_reply(now, work);
         let waiting = core.replies.wait(token);
         self.pass_on(&mut core, outcome);

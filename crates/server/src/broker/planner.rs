@@ -18,8 +18,7 @@ impl EngineHost {
         let mut pass = PlanningPass::default();
         loop {
             {
-                let mut core = self.lock();
-                let now = core.group_clock.now(self.clock.now());
+                let (mut core, now) = self.lock_for_groups();
                 let before = core.node().state_lsn();
                 let ((), outcome) = core.engine.group(now, |groups, topics, now| {
                     ((), groups.plan_some(now, topics, counted, &mut pass, PORTION))
@@ -50,8 +49,7 @@ impl EngineHost {
         counted: &Counted,
         order: (Order, bool),
     ) -> Option<(Ordered, Vec<CountTask>, Lsn)> {
-        let mut core = self.lock();
-        let now = core.group_clock.now(self.clock.now());
+        let (mut core, now) = self.lock_for_groups();
         let before = core.node().state_lsn();
         let (ordered, outcome) = core.engine.order(now, group, counted, order);
         let after = self.pass_on_decisions(&mut core, before, outcome);
@@ -61,15 +59,13 @@ impl EngineHost {
 
     /// The group as the planner sees it, and the moment.
     pub(crate) fn look_at(&self, group: &str, counted: &Counted) -> Option<(Snapshot, Now)> {
-        let mut core = self.lock();
-        let now = core.group_clock.now(self.clock.now());
+        let (mut core, now) = self.lock_for_groups();
         Some((core.engine.look_at(now, group, counted)?, now))
     }
 
     /// What is to be counted for an exact look at a group.
     pub(crate) fn count_tasks_of(&self, group: &str) -> Vec<CountTask> {
-        let core = self.lock();
-        let now = core.group_clock.now(self.clock.now());
+        let (core, now) = self.lock_for_groups();
         core.engine.count_tasks_of(now, group)
     }
 
@@ -80,8 +76,7 @@ impl EngineHost {
 
     /// Stops the planner for a group, or lets it go on, and the entry to wait for. `None`: there is no such group.
     pub(crate) fn set_paused(&self, group: &str, paused: bool) -> Option<Lsn> {
-        let mut core = self.lock();
-        let now = core.group_clock.now(self.clock.now());
+        let (mut core, now) = self.lock_for_groups();
         let (exists, outcome) = core.engine.set_paused(now, group, paused);
         let after = self.pass_on(&mut core, outcome);
         exists.then_some(after)
@@ -89,8 +84,7 @@ impl EngineHost {
 
     /// Takes what a member had been handed before the broker was started.
     pub(crate) fn recalled(&self, task: &RecallTask, records: &[Record]) {
-        let mut core = self.lock();
-        let now = core.group_clock.now(self.clock.now());
+        let (mut core, now) = self.lock_for_groups();
         let outcome = core.engine.recalled(now, task, records);
         self.pass_on(&mut core, outcome);
     }

@@ -45,14 +45,14 @@ pub(crate) fn spawn(
 }
 
 fn routes(shared: Arc<Shared>, admin: Admin) -> Router {
-    let broker = Arc::clone(admin.door());
+    let broker = Door::clone(admin.door());
     let ready = move |uri: Uri| {
         let ready = readiness(&shared, &broker, uri.query() == Some("verbose"));
         async move { ready }
     };
-    let alive = get(liveness).with_state(Arc::clone(admin.door()));
-    let metrics = get(exposition::handle).with_state((Arc::clone(admin.door()), Arc::default()));
-    let restrict = middleware::from_fn_with_state(Arc::clone(admin.door()), restrict);
+    let alive = get(liveness).with_state(Door::clone(admin.door()));
+    let metrics = get(exposition::handle).with_state((Door::clone(admin.door()), Arc::default()));
+    let restrict = middleware::from_fn_with_state(Door::clone(admin.door()), restrict);
     let known_host = middleware::from_fn_with_state(admin.guard(), known_host);
     let authorize = middleware::from_fn_with_state(admin.clone(), admin::access::authorize);
     let pages = Router::new()

@@ -6,6 +6,7 @@ use anabranch_wire::msg::*;
 use bytes::Bytes;
 
 use super::{Client, Endpoint};
+use crate::common::request;
 
 /// ConsumerProtocolSubscription version 0 for one topic.
 pub fn subscription(topic: &str) -> Bytes {
@@ -79,10 +80,7 @@ impl Library {
         let mut client = Client::connect(server.endpoint()).await;
         client.client_id = self.client_id.to_owned();
         if let Some((name, version)) = self.software {
-            let request = ApiVersionsRequest {
-                client_software_name: name.to_owned(),
-                client_software_version: version.to_owned(),
-            };
+            let request = request::api_versions(name, version);
             assert_eq!(client.call(3, &request).await.error_code, 0);
         }
         client
@@ -141,12 +139,7 @@ impl Member {
 
     /// Heartbeats, and does as it is told.
     pub async fn follow(&mut self) {
-        let request = HeartbeatRequest {
-            group_id: "g".to_owned(),
-            generation_id: self.joined.generation_id,
-            member_id: self.joined.member_id.clone(),
-            ..Default::default()
-        };
+        let request = request::heartbeat(&self.joined);
         match self.client.call(3, &request).await.error_code {
             0 => {}
             27 => self.join().await,
@@ -156,14 +149,7 @@ impl Member {
 
     /// Where it is to begin; `None` if it is to ask again.
     pub async fn position(&mut self) -> Option<i64> {
-        let request = OffsetFetchRequest {
-            group_id: "g".to_owned(),
-            topics: Some(vec![offset_fetch::OffsetFetchRequestTopic {
-                name: "t".to_owned(),
-                partition_indexes: vec![0],
-            }]),
-            ..Default::default()
-        };
+        let request = request::offset();
         let answer = self.client.call(5, &request).await;
         let one = &answer.topics[0].partitions[0];
         (one.error_code == 0).then_some(one.committed_offset)
@@ -171,19 +157,9 @@ impl Member {
 
     pub async fn commit(&mut self, committed_offset: i64) {
         let request = OffsetCommitRequest {
-            group_id: "g".to_owned(),
             generation_id_or_member_epoch: self.joined.generation_id,
             member_id: self.joined.member_id.clone(),
-            topics: vec![offset_commit::OffsetCommitRequestTopic {
-                name: "t".to_owned(),
-                partitions: vec![offset_commit::OffsetCommitRequestPartition {
-                    partition_index: 0,
-                    committed_offset,
-                    ..Default::default()
-                }],
-                ..Default::default()
-            }],
-            ..Default::default()
+            ..request::commit("g", 0, committed_offset)
         };
         let answer = self.client.call(7, &request).await;
         assert_eq!(answer.topics[0].partitions[0].error_code, 0);

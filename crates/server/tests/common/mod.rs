@@ -6,6 +6,7 @@
 )]
 
 pub mod group;
+pub mod request;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

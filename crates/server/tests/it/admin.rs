@@ -18,19 +18,7 @@ async fn topics_are_created_grown_and_deleted() {
         (response.topics[0].error_code, response.topics[0].num_partitions),
         (0, 2)
     );
-    assert!(
-        client
-            .call(
-                1,
-                &MetadataRequest {
-                    topics: None,
-                    ..Default::default()
-                }
-            )
-            .await
-            .topics
-            .is_empty()
-    );
+    assert!(client.call(1, &request::all_metadata()).await.topics.is_empty());
     let id = client.create_topic("t", 2, &[("retention.ms", "1000")]).await;
     for (request, code) in [
         (create_topic("t", 1, &[]), 36),
@@ -87,10 +75,7 @@ async fn topics_are_created_grown_and_deleted() {
     assert_eq!(response.responses[1].error_code, 3);
     assert_eq!(client.produce("t", 3, batch(&["x"])).await.error_code, 3);
     // Who still asks for it does not bring it back.
-    let request = MetadataRequest {
-        topics: Some(vec![topic("t")]),
-        ..Default::default()
-    };
+    let request = request::metadata(&["t"]);
     assert_eq!(client.call(9, &request).await.topics[0].error_code, 3);
     client.create_topic("t", 1, &[]).await;
     assert!(values(&client.fetch("t", 0, 0, 0).await).is_empty());
@@ -106,10 +91,7 @@ async fn a_fetch_that_waits_hears_of_the_deletion() {
     while server.running.metrics().fetches_parked.get() == 0 {
         tokio::task::yield_now().await;
     }
-    let delete = DeleteTopicsRequest {
-        topic_names: vec!["t".to_owned()],
-        ..Default::default()
-    };
+    let delete = request::delete_topic("t");
     assert_eq!(admin.call(4, &delete).await.responses[0].error_code, 0);
     let response = reader.receive::<FetchRequest>(waiting, 12).await;
     assert_eq!(response.responses[0].partitions[0].error_code, 3);
@@ -123,16 +105,7 @@ async fn records_are_deleted_up_to_an_offset_and_stay_so() {
     for n in 0..5 {
         client.produce("t", 0, batch(&[&n.to_string()])).await;
     }
-    let up_to = |offset| DeleteRecordsRequest {
-        topics: vec![delete_records::DeleteRecordsTopic {
-            name: "t".to_owned(),
-            partitions: vec![delete_records::DeleteRecordsPartition {
-                partition_index: 0,
-                offset,
-            }],
-        }],
-        ..Default::default()
-    };
+    let up_to = |offset| request::delete_records("t", offset);
     let answer = client.call(2, &up_to(3)).await.topics[0].partitions[0].clone();
     assert_eq!((answer.error_code, answer.low_watermark), (0, 3));
     assert_eq!(
@@ -152,17 +125,7 @@ async fn records_are_deleted_up_to_an_offset_and_stay_so() {
 }
 
 async fn offset_at(client: &mut Client, timestamp: i64) -> (i64, i64) {
-    let request = ListOffsetsRequest {
-        replica_id: -1,
-        topics: vec![list_offsets::ListOffsetsTopic {
-            name: "t".to_owned(),
-            partitions: vec![list_offsets::ListOffsetsPartition {
-                timestamp,
-                ..Default::default()
-            }],
-        }],
-        ..Default::default()
-    };
+    let request = request::list_offsets("t", timestamp);
     let answer = client.call(10, &request).await.topics[0].partitions[0].clone();
     assert_eq!(answer.error_code, 0);
     (answer.offset, answer.timestamp)
@@ -201,28 +164,9 @@ async fn offsets_are_found_by_name_and_by_time() {
             "at {timestamp}"
         );
     }
-    let odd = ListOffsetsRequest {
-        replica_id: -1,
-        topics: vec![list_offsets::ListOffsetsTopic {
-            name: "t".to_owned(),
-            partitions: vec![list_offsets::ListOffsetsPartition {
-                timestamp: -77,
-                ..Default::default()
-            }],
-        }],
-        ..Default::default()
-    };
+    let odd = request::list_offsets("t", -77);
     assert_eq!(client.call(7, &odd).await.topics[0].partitions[0].error_code, 35);
-    let epoch = |leader_epoch| OffsetForLeaderEpochRequest {
-        replica_id: -1,
-        topics: vec![offset_for_leader_epoch::OffsetForLeaderTopic {
-            topic: "t".to_owned(),
-            partitions: vec![offset_for_leader_epoch::OffsetForLeaderPartition {
-                leader_epoch,
-                ..Default::default()
-            }],
-        }],
-    };
+    let epoch = |leader_epoch| request::end_of_epoch(leader_epoch, -1);
     for asked in [0, 5] {
         let answer = client.call(4, &epoch(asked)).await.topics[0].partitions[0].clone();
         assert_eq!(
@@ -276,18 +220,7 @@ async fn configurations_are_shown_changed_and_kept() {
     );
     assert_eq!(client.call(4, &describe(77, "x")).await.results[0].error_code, 42);
 
-    let change = |name: &str, value: &str| IncrementalAlterConfigsRequest {
-        resources: vec![incremental_alter_configs::AlterConfigsResource {
-            resource_type: 2,
-            resource_name: "t".to_owned(),
-            configs: vec![incremental_alter_configs::AlterableConfig {
-                name: name.to_owned(),
-                config_operation: 0,
-                value: Some(value.to_owned()),
-            }],
-        }],
-        ..Default::default()
-    };
+    let change = |name: &str, value: &str| request::set_config(2, "t", name, value);
     assert_eq!(
         client
             .call(1, &change("max.message.bytes", "500"))

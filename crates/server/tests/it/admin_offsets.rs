@@ -26,11 +26,7 @@ async fn skip(http: SocketAddr, offset: i64) -> (u16, Value) {
 }
 
 async fn leave(mut member: Member) {
-    let request = LeaveGroupRequest {
-        group_id: "g".to_owned(),
-        member_id: member.joined.member_id,
-        ..Default::default()
-    };
+    let request = request::leave(&member.joined);
     assert_eq!(member.client.call(1, &request).await.error_code, 0);
 }
 
@@ -111,29 +107,11 @@ async fn tools_commit_and_delete_by_slice_offsets_that_lose_nothing() {
         let mut tool = Client::connect(address).await;
         for (offset, expected) in [(50, (42, 1, -1)), (1, (0, 0, 1))] {
             let offset = wire(at.slice(), offset);
-            let commit = OffsetCommitRequest {
-                group_id: "g".to_owned(),
-                generation_id_or_member_epoch: -1,
-                topics: vec![offset_commit::OffsetCommitRequestTopic {
-                    name: "t".to_owned(),
-                    partitions: vec![offset_commit::OffsetCommitRequestPartition {
-                        committed_offset: offset,
-                        ..Default::default()
-                    }],
-                    ..Default::default()
-                }],
-                ..Default::default()
-            };
+            let commit = request::commit("g", 0, offset);
             let error = tool.call(7, &commit).await.topics[0].partitions[0].error_code;
             let delete = DeleteRecordsRequest {
-                topics: vec![delete_records::DeleteRecordsTopic {
-                    name: "t".to_owned(),
-                    partitions: vec![delete_records::DeleteRecordsPartition {
-                        partition_index: 0,
-                        offset,
-                    }],
-                }],
                 timeout_ms: 30_000,
+                ..request::delete_records("t", offset)
             };
             let deleted = tool.call(1, &delete).await.topics.remove(0).partitions.remove(0);
             assert_eq!((error, deleted.error_code, deleted.low_watermark), expected);

@@ -42,20 +42,7 @@ fn numbered(numbers: std::ops::Range<i64>) -> bytes::Bytes {
 }
 
 async fn commit(client: &mut Client, partition_index: i32, committed_offset: i64) {
-    let request = OffsetCommitRequest {
-        group_id: "g".to_owned(),
-        generation_id_or_member_epoch: -1,
-        topics: vec![offset_commit::OffsetCommitRequestTopic {
-            name: "t".to_owned(),
-            partitions: vec![offset_commit::OffsetCommitRequestPartition {
-                partition_index,
-                committed_offset,
-                ..Default::default()
-            }],
-            ..Default::default()
-        }],
-        ..Default::default()
-    };
+    let request = request::commit("g", partition_index, committed_offset);
     let answer = client.call(8, &request).await;
     assert_eq!(answer.topics[0].partitions[0].error_code, 0);
 }

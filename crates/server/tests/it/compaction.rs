@@ -4,8 +4,6 @@ use std::time::{Duration, Instant};
 
 use anabranch_server::Config;
 use anabranch_wire::batch::{BatchBuilder, BatchIter};
-use anabranch_wire::msg::IncrementalAlterConfigsRequest;
-use anabranch_wire::msg::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 
 use crate::common::*;
 
@@ -126,18 +124,7 @@ async fn a_cleaner_that_is_too_slow_shows_as_behind_until_it_has_caught_up() {
     assert!(behind().await <= 0.0);
     write(&mut client, "table", &[("a", Some(&"x".repeat(100_000)))]).await;
     until(async || behind().await > 0.1).await;
-    let faster = IncrementalAlterConfigsRequest {
-        resources: vec![AlterConfigsResource {
-            resource_type: 4,
-            resource_name: String::new(),
-            configs: vec![AlterableConfig {
-                name: RATE.to_owned(),
-                config_operation: 0,
-                value: Some("1000000000".to_owned()),
-            }],
-        }],
-        validate_only: false,
-    };
+    let faster = request::set_config(4, "", RATE, "1000000000");
     assert_eq!(client.call(1, &faster).await.responses[0].error_code, 0);
     until(async || behind().await <= 0.0).await;
     assert_eq!(metric(&server, "anabranch_compaction_passes_total").await, 1);

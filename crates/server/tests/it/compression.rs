@@ -74,10 +74,7 @@ async fn a_converted_batch_is_recognised_when_its_producer_repeats_it() {
     let server = TestServer::start().await;
     let mut client = server.client().await;
     client.create_topic("t", 1, &[("compression.type", "gzip")]).await;
-    let init = InitProducerIdRequest {
-        transactional_id: None,
-        ..Default::default()
-    };
+    let init = request::producer_id();
     let producer_id = client.call(4, &init).await.producer_id;
     let mut sent = batch(&["a"]).to_vec();
     let header = BatchHeader {

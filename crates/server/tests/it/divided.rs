@@ -5,7 +5,6 @@ use crate::common::*;
 use anabranch_core::cursor::{SliceId, SliceOffset};
 use anabranch_server::admin::model;
 use anabranch_wire::batch::BatchIter;
-use anabranch_wire::msg::*;
 
 /// Enough for a division; the default of `elastic.split.min.remaining` is 1,000.
 pub(crate) const RECORDS: i64 = 4_000;
@@ -63,18 +62,8 @@ pub(crate) async fn split_backlog(server: &impl Endpoint, library: Library) -> [
 
 /// Error, offset and leader epoch in the answer to a ListOffsets.
 pub(crate) async fn listed(client: &mut Client, timestamp: i64, epoch: i32) -> (i16, i64, i32) {
-    let request = ListOffsetsRequest {
-        replica_id: -1,
-        topics: vec![list_offsets::ListOffsetsTopic {
-            name: "t".to_owned(),
-            partitions: vec![list_offsets::ListOffsetsPartition {
-                timestamp,
-                current_leader_epoch: epoch,
-                ..Default::default()
-            }],
-        }],
-        ..Default::default()
-    };
+    let mut request = request::list_offsets("t", timestamp);
+    request.topics[0].partitions[0].current_leader_epoch = epoch;
     let one = client.call(7, &request).await.topics[0].partitions[0].clone();
     (one.error_code, one.offset, one.leader_epoch)
 }
@@ -177,17 +166,7 @@ async fn clients_that_check_where_they_begin_find_it_within_bounds() {
 #[tokio::test]
 async fn no_position_in_a_slice_looks_like_lost_records() {
     let server = TestServer::start().await;
-    let end_of_epoch = |leader_epoch| OffsetForLeaderEpochRequest {
-        replica_id: -1,
-        topics: vec![offset_for_leader_epoch::OffsetForLeaderTopic {
-            topic: "t".to_owned(),
-            partitions: vec![offset_for_leader_epoch::OffsetForLeaderPartition {
-                partition: 0,
-                current_leader_epoch: leader_epoch,
-                leader_epoch,
-            }],
-        }],
-    };
+    let end_of_epoch = |leader_epoch| request::end_of_epoch(leader_epoch, leader_epoch);
     let members = divided(&server, LIBRDKAFKA).await;
     let mut client = server.client().await;
     for epoch in [-1, 0, 70] {

@@ -290,22 +290,9 @@ async fn a_member_keeps_its_place_while_the_disk_stands_still() {
     .await;
     let mut client = server.client().await;
     client.create_topic("t", 1, &[]).await;
-    let joined = client
-        .call(
-            3,
-            &JoinGroupRequest {
-                group_id: "g".to_owned(),
-                session_timeout_ms: SESSION_MS,
-                rebalance_timeout_ms: 60_000,
-                protocol_type: "consumer".to_owned(),
-                protocols: vec![join_group::JoinGroupRequestProtocol {
-                    name: "range".to_owned(),
-                    metadata: vec![0, 0, 0, 0, 0, 1, 0, 1, b't', 0xff, 0xff, 0xff, 0xff].into(),
-                }],
-                ..Default::default()
-            },
-        )
-        .await;
+    let mut join = group::join("g", "", "range", group::subscription("t"));
+    join.session_timeout_ms = SESSION_MS;
+    let joined = client.call(3, &join).await;
     assert_eq!(joined.error_code, 0, "{joined:?}");
     let (group_id, member_id) = ("g".to_owned(), joined.member_id.clone());
     let sync = SyncGroupRequest {
@@ -315,22 +302,11 @@ async fn a_member_keeps_its_place_while_the_disk_stands_still() {
         ..Default::default()
     };
     assert_eq!(client.call(3, &sync).await.error_code, 0);
-    let heartbeat = HeartbeatRequest {
-        group_id: group_id.clone(),
-        generation_id: joined.generation_id,
-        member_id: member_id.clone(),
-        ..Default::default()
-    };
+    let heartbeat = request::heartbeat(&joined);
     let commit = OffsetCommitRequest {
-        group_id,
         generation_id_or_member_epoch: joined.generation_id,
         member_id,
-        topics: vec![offset_commit::OffsetCommitRequestTopic {
-            name: "t".to_owned(),
-            partitions: vec![offset_commit::OffsetCommitRequestPartition::default()],
-            ..Default::default()
-        }],
-        ..Default::default()
+        ..request::commit(&group_id, 0, 0)
     };
     for _ in 0..2 {
         let held = hold.on();

@@ -8,7 +8,6 @@ use anabranch_server::admin::model::{DiskSpace, Overview};
 use anabranch_server::{Config, Durability, Running, Server};
 use anabranch_store::Disk;
 use anabranch_store::sim_disk::SimDisk;
-use anabranch_wire::msg::*;
 use tokio::io::AsyncReadExt;
 
 async fn start(disk: &Arc<SimDisk>, durability: Durability) -> (Running, Client) {
@@ -84,10 +83,7 @@ async fn a_deletion_brings_a_full_disk_back() {
             "{ready}"
         );
 
-        let delete = DeleteTopicsRequest {
-            topic_names: vec!["large".to_owned()],
-            ..Default::default()
-        };
+        let delete = request::delete_topic("large");
         assert_eq!(client.call(4, &delete).await.responses[0].error_code, 0);
         soon(async {
             while client.produce("kept", 0, batch(&["x"])).await.error_code != 0 {
@@ -110,16 +106,7 @@ async fn a_write_that_never_gets_space_holds_up_neither_its_client_nor_the_shutd
     disk.set_capacity(0);
     let began = Instant::now();
     for n in 0..300 {
-        let topic = create_topics::CreatableTopic {
-            name: format!("{n:0>240}"),
-            num_partitions: 50,
-            replication_factor: 1,
-            ..Default::default()
-        };
-        let create = CreateTopicsRequest {
-            topics: vec![topic],
-            ..Default::default()
-        };
+        let create = create_topic(&format!("{n:0>240}"), 50, &[]);
         client.send(4, &create).await;
         // One commit group each, most of the time.
         tokio::time::sleep(Duration::from_millis(2)).await;

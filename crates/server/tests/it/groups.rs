@@ -19,30 +19,16 @@ async fn join_fully(client: &mut Client, group: &str, topic: &str) -> JoinGroupR
 }
 
 fn commit(group: &str, joined: Option<&JoinGroupResponse>, topic: &str, offset: i64) -> OffsetCommitRequest {
-    OffsetCommitRequest {
-        group_id: group.to_owned(),
-        generation_id_or_member_epoch: joined.map_or(-1, |joined| joined.generation_id),
-        member_id: joined.map(|joined| joined.member_id.clone()).unwrap_or_default(),
-        topics: vec![offset_commit::OffsetCommitRequestTopic {
-            name: topic.to_owned(),
-            partitions: vec![offset_commit::OffsetCommitRequestPartition {
-                partition_index: 0,
-                committed_offset: offset,
-                committed_metadata: Some("note".to_owned()),
-                ..Default::default()
-            }],
-            ..Default::default()
-        }],
-        ..Default::default()
-    }
+    let mut commit = request::commit(group, 0, offset);
+    commit.generation_id_or_member_epoch = joined.map_or(-1, |joined| joined.generation_id);
+    commit.member_id = joined.map(|joined| joined.member_id.clone()).unwrap_or_default();
+    commit.topics[0].name = topic.to_owned();
+    commit.topics[0].partitions[0].committed_metadata = Some("note".to_owned());
+    commit
 }
 
 async fn committed(client: &mut Client, group: &str) -> Vec<(String, i64, String)> {
-    let request = OffsetFetchRequest {
-        group_id: group.to_owned(),
-        topics: None,
-        ..Default::default()
-    };
+    let request = request::all_offsets(group);
     let response = client.call(7, &request).await;
     assert_eq!(response.error_code, 0);
     let mut all = Vec::new();
@@ -74,12 +60,7 @@ async fn a_member_joins_is_assigned_commits_and_leaves() {
         [("t".to_owned(), 42, "note".to_owned())]
     );
 
-    let heartbeat = HeartbeatRequest {
-        group_id: "g".to_owned(),
-        generation_id: joined.generation_id,
-        member_id: joined.member_id.clone(),
-        ..Default::default()
-    };
+    let heartbeat = request::heartbeat(&joined);
     assert_eq!(client.call(3, &heartbeat).await.error_code, 0);
     let stranger = HeartbeatRequest {
         member_id: "stranger".to_owned(),
@@ -120,11 +101,7 @@ async fn a_member_joins_is_assigned_commits_and_leaves() {
         groups_names: vec!["g".to_owned()],
     };
     assert_eq!(client.call(2, &delete).await.results[0].error_code, 68);
-    let leave = LeaveGroupRequest {
-        group_id: "g".to_owned(),
-        member_id: joined.member_id.clone(),
-        ..Default::default()
-    };
+    let leave = request::leave(&joined);
     assert_eq!(client.call(2, &leave).await.error_code, 0);
     assert_eq!(client.call(3, &heartbeat).await.error_code, 25);
     assert_eq!(client.call(2, &delete).await.results[0].error_code, 0);

@@ -9,14 +9,7 @@ use crate::common::*;
 async fn list_offset(client: &mut Client, topic: &str, replica_id: i32, timestamp: i64) -> (i16, i64) {
     let request = ListOffsetsRequest {
         replica_id,
-        topics: vec![list_offsets::ListOffsetsTopic {
-            name: topic.to_owned(),
-            partitions: vec![list_offsets::ListOffsetsPartition {
-                timestamp,
-                ..Default::default()
-            }],
-        }],
-        ..Default::default()
+        ..request::list_offsets(topic, timestamp)
     };
     let found = client
         .call(11, &request)
@@ -72,10 +65,7 @@ async fn internal_topics(client: &mut Client) -> Vec<metadata::MetadataResponseT
             .error_code,
         0
     );
-    let all = MetadataRequest {
-        topics: None,
-        ..Default::default()
-    };
+    let all = request::all_metadata();
     let mut topics = client.call(12, &all).await.topics;
     topics.retain(|topic| topic.is_internal);
     topics
@@ -91,10 +81,7 @@ async fn offsets_are_listed_whatever_the_replica_id() {
         assert_eq!(list_offset(&mut client, "t", replica_id, -1).await, (0, 2));
         let request = OffsetForLeaderEpochRequest {
             replica_id,
-            topics: vec![offset_for_leader_epoch::OffsetForLeaderTopic {
-                topic: "t".to_owned(),
-                partitions: vec![Default::default()],
-            }],
+            ..request::end_of_epoch(0, -1)
         };
         assert_eq!(
             client.call(4, &request).await.topics[0].partitions[0].end_offset,
@@ -143,13 +130,7 @@ async fn the_offsets_topic_is_internal_empty_and_closed_to_writes() {
         client.produce(OFFSETS_TOPIC, 0, batch(&["x"])).await.error_code,
         invalid
     );
-    let truncate = DeleteRecordsRequest {
-        topics: vec![delete_records::DeleteRecordsTopic {
-            name: OFFSETS_TOPIC.to_owned(),
-            partitions: vec![Default::default()],
-        }],
-        ..Default::default()
-    };
+    let truncate = request::delete_records(OFFSETS_TOPIC, 0);
     assert_eq!(
         client.call(2, &truncate).await.topics[0].partitions[0].error_code,
         invalid
@@ -170,10 +151,7 @@ async fn deleting_the_offsets_topic_loses_no_offset() {
     let before = internal_topics(&mut client).await[0].topic_id;
     let id = client.create_topic("t", 1, &[]).await;
     commit_by_id(&mut client, id).await;
-    let delete = DeleteTopicsRequest {
-        topic_names: vec![OFFSETS_TOPIC.to_owned()],
-        ..Default::default()
-    };
+    let delete = request::delete_topic(OFFSETS_TOPIC);
     assert_eq!(client.call(5, &delete).await.responses[0].error_code, 0);
     assert_ne!(internal_topics(&mut client).await[0].topic_id, before);
     assert_eq!(committed(&mut client).await, [(id, 7)]);

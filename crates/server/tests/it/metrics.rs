@@ -36,23 +36,6 @@ async fn scrape(server: &TestServer) -> BTreeMap<String, f64> {
     samples(body)
 }
 
-/// A commit in partition 0 of topic "t" by somebody who is no member.
-fn commit(group: &str, offset: i64) -> OffsetCommitRequest {
-    OffsetCommitRequest {
-        group_id: group.to_owned(),
-        generation_id_or_member_epoch: -1,
-        topics: vec![offset_commit::OffsetCommitRequestTopic {
-            name: "t".to_owned(),
-            partitions: vec![offset_commit::OffsetCommitRequestPartition {
-                committed_offset: offset,
-                ..Default::default()
-            }],
-            ..Default::default()
-        }],
-        ..Default::default()
-    }
-}
-
 #[tokio::test]
 async fn topics_and_groups_are_shown_as_kafka_exporter_shows_them() {
     let server = TestServer::with_http().await;
@@ -63,7 +46,7 @@ async fn topics_and_groups_are_shown_as_kafka_exporter_shows_them() {
         0
     );
     assert_eq!(client.produce("t", 1, batch(&["d"])).await.error_code, 0);
-    let committed = client.call(8, &commit("odd \"group\"", 1)).await;
+    let committed = client.call(8, &request::commit("odd \"group\"", 0, 1)).await;
     assert_eq!(committed.topics[0].partitions[0].error_code, 0);
     let found = scrape(&server).await;
     for (key, value) in [
@@ -172,7 +155,7 @@ async fn what_takes_several_portions_under_the_lock_is_shown_whole() {
             .error_code,
         0
     );
-    let mut large = commit("large", 0);
+    let mut large = request::commit("large", 0, 0);
     let first = large.topics[0].partitions[0].clone();
     large.topics[0].partitions = (0..2_500)
         .map(|partition_index| offset_commit::OffsetCommitRequestPartition {
@@ -182,7 +165,9 @@ async fn what_takes_several_portions_under_the_lock_is_shown_whole() {
         .collect();
     client.call(8, &large).await;
     for group in 0..40 {
-        client.call(8, &commit(&format!("small-{group}"), 0)).await;
+        client
+            .call(8, &request::commit(&format!("small-{group}"), 0, 0))
+            .await;
     }
 
     let found = scrape(&server).await;
@@ -207,15 +192,7 @@ async fn what_takes_several_portions_under_the_lock_is_shown_whole() {
         found["anabranch_lock_hold_seconds_sum"] > 0.0 && found["anabranch_lock_wait_seconds_count"] > 40.0
     );
 
-    let all = client
-        .call(
-            12,
-            &MetadataRequest {
-                topics: None,
-                ..Default::default()
-            },
-        )
-        .await;
+    let all = client.call(12, &request::all_metadata()).await;
     let user_topics = all.topics.iter().filter(|topic| !topic.is_internal);
     assert_eq!(
         user_topics

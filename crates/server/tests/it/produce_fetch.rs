@@ -150,10 +150,7 @@ async fn pipelined_requests_are_answered_in_order() {
     let server = TestServer::start().await;
     let mut client = server.client().await;
     client.create_topic("t", 1, &[]).await;
-    let hello = ApiVersionsRequest {
-        client_software_name: "test".to_owned(),
-        client_software_version: "1".to_owned(),
-    };
+    let hello = request::api_versions("test", "1");
     let mut sent = Vec::new();
     for n in 0..200 {
         sent.push((
@@ -201,15 +198,7 @@ async fn records_survive_a_restart_and_so_do_topics_and_ids() {
     let server = server.restart().await;
     assert_eq!(server.running.cluster_id(), cluster);
     let mut client = server.client().await;
-    let metadata = client
-        .call(
-            12,
-            &MetadataRequest {
-                topics: None,
-                ..Default::default()
-            },
-        )
-        .await;
+    let metadata = client.call(12, &request::all_metadata()).await;
     assert_eq!(metadata.topics[0].topic_id, id);
     assert_eq!(metadata.topics[0].partitions.len(), 3);
     assert_eq!(client.produce("t", 2, batch(&["after"])).await.base_offset, 1);
@@ -258,15 +247,7 @@ async fn a_batch_that_comes_again_is_acknowledged_with_its_old_offset_also_after
     let server = TestServer::start().await;
     let mut client = server.client().await;
     client.create_topic("t", 1, &[]).await;
-    let given = client
-        .call(
-            4,
-            &InitProducerIdRequest {
-                transactional_id: None,
-                ..Default::default()
-            },
-        )
-        .await;
+    let given = client.call(4, &request::producer_id()).await;
     assert_eq!((given.error_code, given.producer_epoch), (0, 0));
     let id = given.producer_id;
     for sequence in 0..3 {
@@ -304,15 +285,7 @@ async fn a_batch_that_comes_again_is_acknowledged_with_its_old_offset_also_after
         3
     );
     // No second producer gets the same id.
-    let other = client
-        .call(
-            4,
-            &InitProducerIdRequest {
-                transactional_id: None,
-                ..Default::default()
-            },
-        )
-        .await;
+    let other = client.call(4, &request::producer_id()).await;
     assert!(other.producer_id > id);
 }
 

@@ -110,15 +110,8 @@ async fn offsets_expire_at_their_own_interval() {
     let mut client = server.client().await;
     client.create_topic("t", 1, &[]).await;
     let request = OffsetCommitRequest {
-        group_id: "g".to_owned(),
-        generation_id_or_member_epoch: -1,
         retention_time_ms: 1,
-        topics: vec![offset_commit::OffsetCommitRequestTopic {
-            name: "t".to_owned(),
-            partitions: vec![offset_commit::OffsetCommitRequestPartition::default()],
-            ..Default::default()
-        }],
-        ..Default::default()
+        ..request::commit("g", 0, 0)
     };
     assert_eq!(
         client.call(4, &request).await.topics[0].partitions[0].error_code,

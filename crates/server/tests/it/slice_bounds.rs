@@ -4,7 +4,6 @@ use crate::common::group::*;
 use crate::common::*;
 use crate::divided::{RECORDS, divided, listed, wire};
 use anabranch_wire::batch::BatchIter;
-use anabranch_wire::msg::*;
 
 /// Fetches until a response is empty. Returns the offset that it was requested at, and its high watermark.
 async fn fetch_all(member: &mut Member, mut offset: i64) -> (i64, i64) {
@@ -53,16 +52,7 @@ async fn kafka_go_gets_its_own_offset_as_the_high_watermark_of_an_empty_response
 
 /// Deletes the records below an offset.
 async fn delete_below(server: &TestServer, offset: i64) {
-    let request = DeleteRecordsRequest {
-        topics: vec![delete_records::DeleteRecordsTopic {
-            name: "t".to_owned(),
-            partitions: vec![delete_records::DeleteRecordsPartition {
-                partition_index: 0,
-                offset,
-            }],
-        }],
-        ..Default::default()
-    };
+    let request = request::delete_records("t", offset);
     let response = server.client().await.call(2, &request).await;
     assert_eq!(response.topics[0].partitions[0].error_code, 0);
 }

@@ -153,16 +153,7 @@ async fn a_read_committed_fetch_waits_for_the_end_and_is_told_of_aborts() {
             (open.high_watermark, open.last_stable_offset, values(&open).len()),
             (2, 0, 2)
         );
-        let mut ends = ListOffsetsRequest {
-            topics: vec![list_offsets::ListOffsetsTopic {
-                name: "t".to_owned(),
-                partitions: vec![list_offsets::ListOffsetsPartition {
-                    timestamp: -1,
-                    ..Default::default()
-                }],
-            }],
-            ..Default::default()
-        };
+        let mut ends = request::list_offsets("t", -1);
         for (level, end) in [(0, 2), (1, 0)] {
             ends.isolation_level = level;
             assert_eq!(reader.call(7, &ends).await.topics[0].partitions[0].offset, end);
@@ -274,13 +265,8 @@ async fn operators_see_open_transactions_and_lag_in_records() {
         0
     );
     let stable = OffsetFetchRequest {
-        group_id: "g".to_owned(),
-        topics: Some(vec![offset_fetch::OffsetFetchRequestTopic {
-            name: "t".to_owned(),
-            partition_indexes: vec![0],
-        }]),
         require_stable: true,
-        ..Default::default()
+        ..request::offset()
     };
     assert_eq!(
         admin.call(7, &stable).await.topics[0].partitions[0].error_code,
@@ -395,11 +381,7 @@ async fn where_that_is_forbidden_offsets_of_a_split_are_rejected_and_it_ends_whe
 async fn a_split_without_members_ends_at_the_first_offset_in_a_transaction() {
     let server = TestServer::start().await;
     for (mut member, _) in divided(&server, LIBRDKAFKA).await {
-        let request = LeaveGroupRequest {
-            group_id: "g".to_owned(),
-            member_id: member.joined.member_id.clone(),
-            ..Default::default()
-        };
+        let request = request::leave(&member.joined);
         assert_eq!(member.client.call(1, &request).await.error_code, 0);
     }
     assert_eq!(

@@ -4,7 +4,6 @@ use std::path::Path;
 
 use crate::common::*;
 use anabranch_server::Config;
-use anabranch_wire::msg::*;
 
 fn often(config: &mut Config) {
     config
@@ -120,10 +119,7 @@ async fn space_of_deleted_topics_comes_back_and_the_rest_stays() {
     fill(&mut client, "gone", 150).await;
     let before = bytes_in(server.folder());
     assert!(before > 14 << 20, "{before}");
-    let delete = DeleteTopicsRequest {
-        topic_names: vec!["gone".to_owned()],
-        ..Default::default()
-    };
+    let delete = request::delete_topic("gone");
     assert_eq!(client.call(4, &delete).await.responses[0].error_code, 0);
     soon(async {
         while bytes_in(server.folder()) > 8 << 20 {
@@ -148,15 +144,7 @@ async fn many_segments_and_changes_come_back_after_a_restart() {
     }
     let server = server.restart().await;
     let mut client = server.client().await;
-    let metadata = client
-        .call(
-            9,
-            &MetadataRequest {
-                topics: None,
-                ..Default::default()
-            },
-        )
-        .await;
+    let metadata = client.call(9, &request::all_metadata()).await;
     assert_eq!(metadata.topics.len(), 20);
     for n in 0..20 {
         assert_eq!(client.fetch(&format!("t{n}"), 0, 0, 0).await.high_watermark, 3);

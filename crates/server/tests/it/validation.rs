@@ -2,7 +2,6 @@
 
 use crate::common::*;
 use anabranch_wire::batch::{BatchBuilder, BatchHeader, Compression, HEADER_LEN, set_max_timestamp};
-use anabranch_wire::msg::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use anabranch_wire::msg::*;
 use bytes::Bytes;
 use tokio::io::AsyncWriteExt;
@@ -41,18 +40,7 @@ fn zeros(bytes: usize) -> Bytes {
 }
 
 async fn offset_at(client: &mut Client, timestamp: i64) -> i64 {
-    let partition = ListOffsetsPartition {
-        timestamp,
-        ..Default::default()
-    };
-    let request = ListOffsetsRequest {
-        replica_id: -1,
-        topics: vec![ListOffsetsTopic {
-            name: "t".to_owned(),
-            partitions: vec![partition],
-        }],
-        ..Default::default()
-    };
+    let request = request::list_offsets("t", timestamp);
     client.call(7, &request).await.topics[0].partitions[0].offset
 }
 

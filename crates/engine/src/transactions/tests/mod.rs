@@ -11,35 +11,21 @@ use std::sync::Arc;
 use anabranch_core::group::{CommitPartition, OffsetCommit, TopicRef};
 use anabranch_core::ids::{LogId, Offset};
 use anabranch_core::log::Log;
-use anabranch_core::node::{CreateTopic, ProducerId};
+use anabranch_core::node::ProducerId;
 use anabranch_core::txn::{Claim, Protocol};
 use anabranch_store::sim_disk::SimDisk;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::batch::{BatchBuilder, BatchHeader};
 
 use crate::produce::Appended;
-use crate::tests::{Tested, at, commit, open};
+use crate::tests::{Tested, at, commit, create_partitions, open};
 
 const TIMEOUT_MS: u64 = 60_000;
 
 fn start(configs: &[(&str, &str)]) -> (Arc<SimDisk>, Tested, Vec<LogId>) {
     let disk = Arc::new(SimDisk::new(1));
     let mut engine = open(&disk);
-    let configs = configs
-        .iter()
-        .map(|(key, value)| ((*key).to_owned(), Some((*value).to_owned())));
-    let wish = CreateTopic {
-        name: "t".to_owned(),
-        partitions: 2,
-        replication_factor: 1,
-        assignments: Vec::new(),
-        configs: configs.collect(),
-    };
-    let ((), _) = engine.update(at(1), |update| {
-        let commands = update.node().create_topic(at(1), &wish, [7; 16]).unwrap();
-        update.run(commands);
-    });
-    let logs = engine.node().topic_by_name("t").unwrap().logs.clone();
+    let logs = create_partitions(&mut engine, 2, configs);
     (disk, engine, logs)
 }
 

@@ -204,16 +204,10 @@ async fn partitions_beyond_the_mutation_rate_are_rejected_or_delay_an_old_client
         [create(7, "a").await, create(7, "b").await, create(5, "c").await],
         [(0, false), (89, true), (0, true)]
     );
-    let request = MetadataRequest {
-        topics: Some(vec![topic("d")]),
-        ..Default::default()
-    };
+    let request = request::metadata(&["d"]);
     let response = limited(&server).await.call(12, &request).await;
     assert_eq!((response.topics[0].error_code, response.throttle_time_ms), (3, 0));
-    let request = DeleteTopicsRequest {
-        topic_names: vec!["a".to_owned()],
-        ..Default::default()
-    };
+    let request = request::delete_topic("a");
     assert_eq!(
         limited(&server).await.call(5, &request).await.responses[0].error_code,
         89

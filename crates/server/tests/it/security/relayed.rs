@@ -64,26 +64,9 @@ async fn relaying() -> (TestServer, Node) {
 
 /// Returns the error codes of one request of each kind.
 async fn errors(client: &mut Client) -> [i16; 9] {
-    let metadata = MetadataRequest {
-        topics: Some(vec![topic("t")]),
-        ..Default::default()
-    };
-    let offsets = OffsetFetchRequest {
-        group_id: "g".to_owned(),
-        topics: None,
-        ..Default::default()
-    };
-    let partitions = vec![offset_commit::OffsetCommitRequestPartition::default()];
-    let topics = vec![offset_commit::OffsetCommitRequestTopic {
-        name: "t".to_owned(),
-        partitions,
-        ..Default::default()
-    }];
-    let commit = OffsetCommitRequest {
-        group_id: "g-tool".to_owned(),
-        topics,
-        ..Default::default()
-    };
+    let metadata = request::metadata(&["t"]);
+    let offsets = request::all_offsets("g");
+    let commit = request::commit("g-tool", 0, 0);
     let creation = CreateTopicsRequest {
         validate_only: true,
         ..create_topic("t2", 1, &[])

@@ -48,10 +48,7 @@ async fn a_fetch_of_a_slice_needs_read_on_its_group_and_changes_nothing_without(
     let mut lookalike = ann(&server).await;
     lookalike.client_id = SARAMA.client_id.to_owned();
     let (name, version) = SARAMA.software.unwrap();
-    let software = ApiVersionsRequest {
-        client_software_name: name.to_owned(),
-        client_software_version: version.to_owned(),
-    };
+    let software = request::api_versions(name, version);
     lookalike.call(3, &software).await;
     grant(&mut admin, &[(Topic, Read)]).await;
 
@@ -81,10 +78,7 @@ async fn a_member_that_may_not_read_the_topic_ends_the_split() {
     let [(mut a, _), (mut b, _)] = divided(&server, LIBRDKAFKA).await;
     grant(&mut server.client().await, &[(Group, Read)]).await;
     let mut client = ann(&server).await;
-    let software = ApiVersionsRequest {
-        client_software_name: "librdkafka".to_owned(),
-        client_software_version: "2.16.0".to_owned(),
-    };
+    let software = request::api_versions("librdkafka", "2.16.0");
     client.call(3, &software).await;
     let first = client.call(5, &join("g", "", "range", subscription("t"))).await;
     let request = JoinGroupRequest {

@@ -4,18 +4,7 @@ use super::*;
 
 /// Sets `elastic.split.transactional=false`.
 pub(super) async fn forbid(server: &TestServer) {
-    let request = IncrementalAlterConfigsRequest {
-        resources: vec![incremental_alter_configs::AlterConfigsResource {
-            resource_type: 32,
-            resource_name: "g".to_owned(),
-            configs: vec![incremental_alter_configs::AlterableConfig {
-                name: "elastic.split.transactional".to_owned(),
-                config_operation: 0,
-                value: Some("false".to_owned()),
-            }],
-        }],
-        ..Default::default()
-    };
+    let request = request::set_config(32, "g", "elastic.split.transactional", "false");
     assert_eq!(
         server.client().await.call(1, &request).await.responses[0].error_code,
         0
@@ -58,11 +47,7 @@ async fn a_transaction_whose_slots_have_moved_can_only_abort() {
     let next = read(&mut a, at.to_wire()).await;
     let mut producer = Producer::start(&server, true, 60_000).await;
     assert_eq!(producer.stage(Some(&a), next).await, 0);
-    let request = LeaveGroupRequest {
-        group_id: "g".to_owned(),
-        member_id: a.joined.member_id.clone(),
-        ..Default::default()
-    };
+    let request = request::leave(&a.joined);
     assert_eq!(a.client.call(1, &request).await.error_code, 0);
     let commit = producer.end_request(true);
     let response = producer.client.call(5, &commit).await;

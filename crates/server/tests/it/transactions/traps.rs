@@ -130,11 +130,7 @@ async fn requests_that_were_held_back_and_retried_do_not_touch_the_next_transact
         let seen = reader.fetch("t", 0, 0, 0).await;
         assert_eq!((seen.last_stable_offset, seen.high_watermark), (2, 3));
         producer.end(true).await;
-        let offsets = OffsetFetchRequest {
-            group_id: "g".to_owned(),
-            topics: None,
-            ..Default::default()
-        };
+        let offsets = request::all_offsets("g");
         assert_eq!(
             reader.call(7, &offsets).await.topics[0].partitions[0].committed_offset,
             2

@@ -10,15 +10,7 @@ use crate::divided::divided;
 
 /// Returns the offset and metadata that group `g` has in `t-0`, for a tool.
 pub(super) async fn committed(at: &impl Endpoint) -> (i64, String) {
-    let topics = vec![offset_fetch::OffsetFetchRequestTopic {
-        name: "t".to_owned(),
-        partition_indexes: vec![0],
-    }];
-    let request = OffsetFetchRequest {
-        group_id: "g".to_owned(),
-        topics: Some(topics),
-        ..Default::default()
-    };
+    let request = request::offset();
     let one = Client::connect(at.endpoint())
         .await
         .call(7, &request)
@@ -32,11 +24,7 @@ pub(super) async fn committed(at: &impl Endpoint) -> (i64, String) {
 }
 
 pub(super) async fn leave(mut member: Member) {
-    let request = LeaveGroupRequest {
-        group_id: "g".to_owned(),
-        member_id: member.joined.member_id,
-        ..Default::default()
-    };
+    let request = request::leave(&member.joined);
     assert_eq!(member.client.call(1, &request).await.error_code, 0);
 }
 
@@ -154,12 +142,7 @@ async fn members_are_removed_when_an_operator_removes_the_placeholder() {
             },
         )
         .await;
-    let heartbeat = HeartbeatRequest {
-        group_id: "g".to_owned(),
-        generation_id: member.joined.generation_id,
-        member_id: member.joined.member_id,
-        ..Default::default()
-    };
+    let heartbeat = request::heartbeat(&member.joined);
     until(async || {
         client(&node).await.call(3, &heartbeat).await.error_code == ErrorCode::UnknownMemberId.code()
     })
@@ -173,20 +156,7 @@ async fn a_reset_through_the_node_goes_to_kafka_and_ends_the_split() {
     for (member, _) in divided(&node, LIBRDKAFKA).await {
         leave(member).await;
     }
-    let partitions = vec![offset_commit::OffsetCommitRequestPartition {
-        committed_offset: 7,
-        ..Default::default()
-    }];
-    let topics = vec![offset_commit::OffsetCommitRequestTopic {
-        name: "t".to_owned(),
-        partitions,
-        ..Default::default()
-    }];
-    let reset = OffsetCommitRequest {
-        group_id: "g".to_owned(),
-        topics,
-        ..Default::default()
-    };
+    let reset = request::commit("g", 0, 7);
     assert_eq!(
         client(&node).await.call(7, &reset).await.topics[0].partitions[0].error_code,
         0

@@ -1,7 +1,5 @@
 //! Several nodes: the standby, the hand-over, and shards.
 
-use anabranch_wire::msg::*;
-
 use super::groups::committed;
 use super::*;
 use crate::common::group::*;
@@ -9,16 +7,7 @@ use crate::divided::divided;
 
 /// Returns the ports of all nodes, the owner's first.
 async fn ports_at(node: &Node) -> Vec<i32> {
-    let described = client(node)
-        .await
-        .call(
-            12,
-            &MetadataRequest {
-                topics: Some(Vec::new()),
-                ..Default::default()
-            },
-        )
-        .await;
+    let described = client(node).await.call(12, &request::metadata(&[])).await;
     assert_eq!(described.brokers[0].node_id, described.controller_id);
     described.brokers.iter().map(|broker| broker.port).collect()
 }
@@ -127,18 +116,10 @@ async fn a_split_of_a_deleted_topic_does_not_hold_up_a_takeover() {
     let first = node(&kafka).await;
     let [(member, _), _] = divided(&first, LIBRDKAFKA).await;
     first.shutdown().await;
-    let deletion = DeleteTopicsRequest {
-        topic_names: vec!["t".to_owned()],
-        ..Default::default()
-    };
+    let deletion = request::delete_topic("t");
     kafka.client().await.call(5, &deletion).await;
     let second = node(&kafka).await;
-    let heartbeat = HeartbeatRequest {
-        group_id: "g".to_owned(),
-        generation_id: member.joined.generation_id,
-        member_id: member.joined.member_id,
-        ..Default::default()
-    };
+    let heartbeat = request::heartbeat(&member.joined);
     let error_code = client(&second).await.call(3, &heartbeat).await.error_code;
     assert_eq!(error_code, anabranch_wire::ErrorCode::UnknownMemberId.code());
 }

@@ -20,10 +20,7 @@ async fn records_stay_in_kafka_and_clients_see_only_the_node() {
     assert_eq!(through.produce("t", 1, batch(&["a", "b"])).await.base_offset, 0);
     assert_eq!(values(&direct.fetch("t", 1, 0, 0).await), ["a", "b"]);
 
-    let request = MetadataRequest {
-        topics: Some(vec![topic("t")]),
-        ..Default::default()
-    };
+    let request = request::metadata(&["t"]);
     let described = through.call(12, &request).await;
     let [broker] = &described.brokers[..] else {
         panic!("{described:?}")
@@ -66,23 +63,9 @@ async fn an_offset_is_out_of_range_only_if_kafka_says_so() {
     assert_eq!(listed(&mut through, -1, -1).await, (0, 30, -1));
     assert_eq!(listed(&mut through, 25, -1).await, (0, 25, -1));
 
-    let partitions = vec![delete_records::DeleteRecordsPartition {
-        partition_index: 0,
-        offset: 10,
-    }];
-    let topics = vec![delete_records::DeleteRecordsTopic {
-        name: "t".to_owned(),
-        partitions,
-    }];
-    direct
-        .call(
-            2,
-            &DeleteRecordsRequest {
-                topics,
-                timeout_ms: 5_000,
-            },
-        )
-        .await;
+    let mut deletion = request::delete_records("t", 10);
+    deletion.timeout_ms = 5_000;
+    direct.call(2, &deletion).await;
     assert_eq!(through.fetch("t", 0, 0, LONG_MS).await.error_code, 1);
     assert_eq!(listed(&mut through, -2, -1).await, (0, 10, -1));
 }
@@ -142,17 +125,11 @@ async fn a_topic_that_was_created_again_is_not_served_from_the_cache() {
     let node = node(&kafka).await;
     let (mut direct, mut through) = (kafka.client().await, client(&node).await);
     for value in ["old", "new"] {
-        let deletion = DeleteTopicsRequest {
-            topic_names: vec!["t".to_owned()],
-            ..Default::default()
-        };
+        let deletion = request::delete_topic("t");
         direct.call(5, &deletion).await;
         let id = direct.create_topic("t", 1, &[]).await;
         direct.produce("t", 0, batch(&[value])).await;
-        let request = MetadataRequest {
-            topics: Some(vec![topic("t")]),
-            ..Default::default()
-        };
+        let request = request::metadata(&["t"]);
         assert_eq!(through.call(12, &request).await.topics[0].topic_id, id);
         assert_eq!(values(&through.fetch("t", 0, 0, LONG_MS).await), [value]);
     }

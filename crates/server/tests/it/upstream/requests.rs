@@ -65,10 +65,7 @@ async fn the_records_of_a_deleted_topic_are_served_for_at_most_a_second() {
         ..fetch("t", 0, 0, 15_000)
     };
     for value in ["old", "new"] {
-        let deletion = DeleteTopicsRequest {
-            topic_names: vec!["t".to_owned()],
-            ..Default::default()
-        };
+        let deletion = request::delete_topic("t");
         direct.call(5, &deletion).await;
         direct.create_topic("t", 1, &[]).await;
         for _ in 0..2 {

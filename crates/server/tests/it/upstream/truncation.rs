@@ -47,12 +47,7 @@ async fn first_value(client: &mut Client, offset: i64) -> i64 {
 }
 
 async fn is_removed(member: &mut Member) -> bool {
-    let request = HeartbeatRequest {
-        group_id: "g".to_owned(),
-        generation_id: member.joined.generation_id,
-        member_id: member.joined.member_id.clone(),
-        ..Default::default()
-    };
+    let request = request::heartbeat(&member.joined);
     member.client.call(3, &request).await.error_code == ErrorCode::UnknownMemberId.code()
 }
 
