@@ -47,6 +47,32 @@ const RULES: &[Rule] = &[
         patterns: &[".note_searches(", ".is_enough(", "has_lost_slice"],
         advice: "the Fetch loop is the engine's; drive `fetch::progress`",
     },
+    Rule {
+        within: &["server/src/", "sim/src/"],
+        except: &[],
+        patterns: &["Kind::Release", "Kind::Snapshot", ".claim("],
+        advice: "only `anabranch_upstream::shard` claims, snapshots and releases a shard",
+    },
+    Rule {
+        within: &["server/src/backend/"],
+        except: &[],
+        patterns: &["Cursor::Plain", "Cursor::Divided", "SliceOffset"],
+        advice: "the simulator does not run this file; put rules about cursors into the coordinator or the shard",
+    },
+    Rule {
+        within: &["upstream/src/shard/"],
+        except: &[],
+        patterns: &[
+            "::now",
+            ".elapsed()",
+            "sleep",
+            "sleep_until",
+            "time::timeout",
+            "timeout_at",
+            "tokio::spawn",
+        ],
+        advice: "the simulator cannot replay this; use the shard's `Runtime`",
+    },
 ];
 
 fn has(code: &str, pattern: &str) -> bool {
@@ -98,6 +124,9 @@ mod tests {
             ),
             ("SimDisk::new(0)", "server/src/backend", "server/tests"),
             ("fetch.is_enough(&reads)", "sim/src", "engine/src"),
+            ("follower.claim(id)", "sim/src", "upstream/src/shard"),
+            ("Cursor::Divided(_)", "server/src/backend", "upstream/src/shard"),
+            ("Instant::now()", "upstream/src/shard", "server/src/backend"),
         ] {
             let count = |directory| faults(&format!("crates/{directory}/a.rs"), line).len();
             assert_eq!((count(wrong), count(right)), (1, 0), "{line}");
