@@ -28,7 +28,7 @@ const RULES: &[Rule] = &[
             "&Store",
             "<Store",
             " Store::",
-            "::Store",
+            "store::Store",
             ".store()",
             "broker.store",
             "self.store",
@@ -135,7 +135,7 @@ mod tests {
 
     #[test]
     fn comments_and_longer_names_are_allowed() {
-        let text = "// broker.store\nself.stored; node.upstream_id; flag.store(true, order)";
+        let text = "// broker.store\nself.stored; node.upstream_id; flag.store(true, order); Failed::Store";
         assert_eq!(faults("crates/server/src/api/a.rs", text), [""; 0]);
     }
 }
