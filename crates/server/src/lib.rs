@@ -7,7 +7,7 @@
 //!   +------------------------------ the response leaves once its LSN is durable <----------------------------------+
 //! ```
 //!
-//! [`Server`] starts a broker on its embedded log, and [`upstream::Node`] one in front of Kafka. `ARCHITECTURE.md` lists the
+//! [`Server`] starts a broker on its embedded log, and [`upstream`] has the one in front of Kafka. `ARCHITECTURE.md` lists the
 //! modules in the order in which they may import each other.
 //!
 //! Memory is bounded by what [`Limits`] says, whatever clients send; time under the lock by what a request may name.

@@ -1,4 +1,4 @@
-//! The two clocks of the broker, read here and nowhere else.
+//! The two clocks that the engine goes by.
 
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
