@@ -142,9 +142,10 @@ impl Replay {
         } else if found != expected {
             let differs = found.iter().find(|(id, group)| expected.get(*id) != Some(*group));
             format!(
-                "the groups are {:?} instead of {:?}; first {differs:?}",
+                "the groups are {:?} instead of {:?}; first {differs:?} instead of {:?}",
                 found.keys(),
-                expected.keys()
+                expected.keys(),
+                differs.and_then(|(id, _)| expected.get(id))
             )
         } else {
             return Ok(());

@@ -1,8 +1,8 @@
-//! Groups at the first start from a backup.
+//! Groups in a snapshot, and at the first start from a backup.
 
 use anabranch_wire::ErrorCode;
 
-use super::moves::World;
+use super::moves::{World, moved};
 use crate::cursor::SliceId;
 use crate::group::elastic::SliceFetch;
 use crate::group::tests::consumer_fixture::Consumers;
@@ -81,4 +81,20 @@ fn splits_after_the_backup_and_after_each_restore_have_ids_of_their_own() {
         ids.extend(["a", "b"].map(|name| world.position(name).slice().unwrap()));
     }
     assert_eq!(ids.len(), 6);
+}
+
+#[test]
+fn a_snapshot_in_progress_leaves_out_a_later_commit_in_a_slice() {
+    let mut world = World::new(&["a", "b"]);
+    world.split("a", "b");
+    let at = world.position("a");
+    world.read(at, &[(150, 5)], 151);
+    let (epoch, bench) = (world.members["a"].member_epoch, &mut world.bench);
+    let before = bench.coordinator.model().encode();
+    bench.coordinator.model_mut().begin_draft();
+    bench.commit("a", epoch, "t", 0, moved(at, 151).to_wire());
+    let model = bench.coordinator.model_mut();
+    assert_ne!(model.encode(), before);
+    let draft = model.continue_draft(&mut { usize::MAX }).unwrap();
+    assert_eq!(draft.finish(), before);
 }

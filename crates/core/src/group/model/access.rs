@@ -248,6 +248,7 @@ impl<'s> GroupEdit<'_, 's> {
         world: cursor::World<'_>,
         operations: impl FnOnce(&mut cursor::Step<'_>) -> T,
     ) -> Option<(T, bool)> {
+        self.model.capture(self.id);
         let cursor = self.model.groups.get_mut(self.id)?.cursors.get_mut(&tp)?;
         let ids = self.model.slice_ids.entry(tp).or_default();
         let mut edit = cursor::Step::new(cursor, live, ids, world);
