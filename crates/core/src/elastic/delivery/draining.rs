@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use super::activity::Activities;
+use super::activity::{Activities, Activity};
 use crate::cursor::SliceOffset;
 use crate::elastic::clients::Family;
 use crate::elastic::{Elastic, Snapshot};
@@ -17,7 +17,8 @@ use crate::group::Caller;
 use crate::group::model::{GroupView, Model, TopicPartition};
 use crate::group::state::{Member, Sharing};
 use crate::limits::{
-    COMMIT_INTERVAL_ASSUMED_MS, HANDED_OUT_AHEAD_MS, LOOKALIKE_WAIT_MS_MAX, SLOW_STILL_MS_MIN,
+    COMMIT_INTERVAL_ASSUMED_MS, HANDED_OUT_AHEAD_MS, LOOKALIKE_WAIT_MS_MAX, MEASURED_OVER_MS_MIN,
+    SLOW_STILL_MS_MIN,
 };
 
 /// The members that are waited for, by group and member id.
@@ -48,6 +49,13 @@ fn yields(group: GroupView<'_>) -> impl Iterator<Item = (TopicPartition, &str)> 
 
 fn polls_after_last_commit(member: &Member) -> bool {
     member.is_cooperative() && member.habits().family == Family::JavaClassic
+}
+
+/// Returns whether a member's next commit is still due. One that commits its last offset never commits the last record.
+fn is_committing(activity: &Activity, now_ms: u64) -> bool {
+    let since_ms = activity.commits.last_ms.max(activity.uncommitted_ms).unwrap_or(0);
+    let interval_ms = activity.commits.interval_ms.unwrap_or(0);
+    now_ms.saturating_sub(since_ms) < interval_ms.saturating_mul(3).max(MEASURED_OVER_MS_MIN)
 }
 
 impl Draining {
@@ -136,7 +144,8 @@ impl Elastic {
         };
         // librdkafka may have fetched a whole backlog, which no wait would cover.
         let activity = self.delivery.activities.get(group.id, member_id);
-        let rate = activity.and_then(|activity| activity.rate).unwrap_or(0);
+        let committing = activity.filter(|activity| is_committing(activity, now_ms));
+        let rate = committing.and_then(|activity| activity.rate).unwrap_or(0);
         let records_max = match polls_after_last_commit(&state.member) {
             true => u64::MAX,
             false => rate.saturating_mul(wait.until_ms - wait.since_ms) / 1_000,

@@ -93,8 +93,20 @@ fn any_member_that_commits_often_revokes_only_when_it_has_committed_what_it_has_
 #[test]
 fn it_is_not_waited_for_beyond_the_bound_or_with_more_records_than_fit_into_it() {
     let mut world = committing_often(400);
-    world.bench.pass(crate::limits::COMMIT_INTERVAL_ASSUMED_MS);
+    for offset in 301..=310 {
+        assert!(world.is_plain());
+        world.bench.pass(500);
+        world.commit("a", log_offset(offset));
+        world.calm();
+    }
+    assert_eq!(world.position("b").offset(), 310);
+    assert_eq!(committing_often(900).position("b").offset(), 300);
+}
+
+#[test]
+fn it_is_not_waited_for_once_its_commits_have_stopped() {
+    let mut world = committing_often(400);
+    world.bench.pass(1_500);
     world.calm();
     assert_eq!(world.position("b").offset(), 300);
-    assert_eq!(committing_often(900).position("b").offset(), 300);
 }
