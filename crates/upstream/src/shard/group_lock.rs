@@ -246,8 +246,8 @@ pub async fn take_over(shard: &Shard<impl Host>, group: &str) -> Result<Entered,
     }
 }
 
-/// Locks the groups again that the former owner held. Waits a few seconds for Kafka, so that members whose lock has
-/// lapsed are usually gone before any is served.
+/// Locks the groups again that the former owner held. It is unknown how long those locks still last, so this waits
+/// until each is confirmed or its members are removed.
 pub(super) async fn resume(shard: &Shard<impl Host>) {
     let held = shard.read(|node| {
         let is_unsplit = |cursor| matches!(cursor, &Cursor::Plain(_));
@@ -263,5 +263,5 @@ pub(super) async fn resume(shard: &Shard<impl Host>) {
         shard.spawn(Mirror::new(shard, &group, &lock).run(State::Unconfirmed(Some(checking.clone()))));
     }
     drop(checking);
-    shard.runtime.within(Duration::from_secs(3), checked.recv()).await;
+    checked.recv().await;
 }

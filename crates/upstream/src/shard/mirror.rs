@@ -22,6 +22,7 @@ use tokio::time::Instant;
 
 use super::group_lock::{Lock, REFUSAL_TIME, retriable};
 use super::offsets::{drop_cursors, drop_outdated};
+use super::role::PATIENCE;
 use super::{Host, Shard, truncation};
 use crate::kafka::Mutant;
 use crate::placeholder::{self, LeaderEpochs, Occupants, Offsets, Placeholder, SESSION};
@@ -258,7 +259,8 @@ impl<H: Host> Mirror<H> {
                 }
                 Err(failure) => failure,
             };
-            if self.may_lapse() {
+            let holds_up_takeover = takeover.is_some() && self.shard.now() >= self.confirmed_at + PATIENCE;
+            if holds_up_takeover || self.may_lapse() {
                 break format!("its lock in Kafka cannot be confirmed: {failure}");
             }
             self.shard.runtime.wait(MIRROR_INTERVAL / 4).await;

@@ -31,7 +31,7 @@ use crate::nodes::View;
 const RETRY: Duration = Duration::from_millis(250);
 
 /// How long a takeover waits for Kafka at one step before it starts again.
-const PATIENCE: Duration = Duration::from_secs(15);
+pub(super) const PATIENCE: Duration = Duration::from_secs(15);
 
 /// How long an owner that hands over waits for its clients' requests in flight, and then for its mirrors.
 const DRAIN_TIME: Duration = Duration::from_secs(1);

@@ -39,6 +39,8 @@ enum Phase {
 #[derive(Default)]
 pub(super) struct Moving {
     phase: Phase,
+    /// When the owner is killed during a lapse.
+    kill_ms: Option<u64>,
     /// When the members at the node come or leave next.
     turn_ms: u64,
     /// The position of the direct consumer, while it is a member.
@@ -120,6 +122,11 @@ impl Moving {
 impl Cluster {
     pub(super) fn move_group(&mut self, ctx: &mut Ctx<'_>) {
         let now_ms = ctx.world.elapsed_ms();
+        if self.moving.kill_ms.take_if(|at_ms| now_ms >= *at_ms).is_some()
+            && let Some(node) = self.owner(1).map(|owner| owner.shard.host.link.node)
+        {
+            self.restart(ctx, node);
+        }
         let owner = self.owner(1).map(|owner| &owner.shard);
         let is_followed = owner.is_some_and(|shard| {
             shard
@@ -142,9 +149,16 @@ impl Cluster {
             Phase::BeforeLapse { .. } if !is_steady => Phase::BeforeLapse {
                 steady_since_ms: now_ms,
             },
-            Phase::BeforeLapse { steady_since_ms } if now_ms >= steady_since_ms + STEADY_MS => Phase::Lapse {
-                until_ms: now_ms + LAPSE_MS,
-            },
+            Phase::BeforeLapse { steady_since_ms } if now_ms >= steady_since_ms + STEADY_MS => {
+                moving.kill_ms = ctx
+                    .world
+                    .rng
+                    .percent(50)
+                    .then(|| now_ms + ctx.world.rng.below(LAPSE_MS));
+                Phase::Lapse {
+                    until_ms: now_ms + LAPSE_MS,
+                }
+            }
             Phase::Lapse { until_ms } if now_ms >= until_ms => Phase::MovingBack { since_ms: now_ms },
             Phase::MovingBack { .. } if moving.position == Some(kafka.logs.offsets(PARTITION).end) => {
                 ctx.oracle.moved_back();
