@@ -160,7 +160,13 @@ impl Steering {
         }
         match fetch.seeking_owner(clients) {
             Some(by) => self.screen_out_of_slice(by, fetch, history),
-            None => self.screen_lookalike(clients, fetch, history),
+            None => {
+                let screened = self.screen_lookalike(clients, fetch, history);
+                if matches!(screened, Screened::Serve) {
+                    self.note_log_read(fetch);
+                }
+                screened
+            }
         }
     }
 
@@ -254,6 +260,7 @@ impl Steering {
         if let Some(watched) = self.readers.get_mut(fetch.caller.connection, tp) {
             (watched.chain, watched.wait, watched.reassigned) = (Some(name), None, None);
             watched.held_at = Some(at);
+            watched.log_read_from.clear();
         }
         // The log start may have moved on since the client looked it up.
         if at.slice() == Some(name) && at.offset() <= fetch.log_start && (history.is_reset || !history.is_new)

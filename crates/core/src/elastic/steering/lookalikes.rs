@@ -199,6 +199,26 @@ impl Steering {
         fetch.whole_log()
     }
 
+    /// Notes that a connection is served the log beside the chains of members like it.
+    pub(super) fn note_log_read(&mut self, fetch: &FetchContext<'_>) {
+        let (tp, connection, offset) = (fetch.request.key, fetch.caller.connection, fetch.request.offset);
+        let groups = fetch
+            .ownership
+            .groups_splitting(tp)
+            .map(|id| fetch.model.view(id));
+        let chains = groups.flat_map(|group| {
+            let owners = group.owners(tp).into_iter().flatten();
+            owners.filter_map(move |id| Some((group.held_chain(tp, id)?.0, group.member(id)?)))
+        });
+        let alike = chains.filter(|(_, state)| self.readers.is_like(connection, &state.member));
+        let names: Vec<SliceId> = alike.map(|(name, _)| name).collect();
+        if let Some(watched) = self.readers.get_mut(connection, tp) {
+            let before = std::mem::take(&mut watched.log_read_from);
+            let lowest = |name| (name, before.get(&name).map_or(offset, |from| offset.min(*from)));
+            watched.log_read_from = names.into_iter().map(lowest).collect();
+        }
+    }
+
     /// Decides about such a Fetch on a connection of the member. It waits too: it may be from before the assignment.
     pub(super) fn screen_waiting_member(
         &mut self,

@@ -76,6 +76,8 @@ pub(super) struct Watched {
     pub(super) chain: Option<SliceId>,
     /// The latest offset that was fetched as the holder of a slice.
     pub(super) held_at: Option<SliceOffset>,
+    /// The lowest log offset that it was served beside each chain whose holder it may belong to.
+    pub(super) log_read_from: BTreeMap<SliceId, Offset>,
     pub(super) wait: Option<Wait>,
     /// The chain that was assigned again while this connection waited.
     pub(super) reassigned: Option<SliceId>,

@@ -19,7 +19,7 @@ use crate::ids::Offset;
 pub(crate) struct Steer {
     pub(crate) by: Certain,
     tp: TopicPartition,
-    /// The offset that it fetches.
+    /// The offset that it has sought to.
     to: SliceOffset,
     kind: SteerKind,
 }
@@ -46,7 +46,13 @@ impl Steering {
         fetch: &FetchContext<'_>,
         kind: SteerKind,
     ) -> Option<Screened> {
-        let (tp, to, group) = (fetch.request.key, fetch.at, fetch.model.view(by.group()));
+        let (tp, group) = (fetch.request.key, fetch.model.view(by.group()));
+        // It may have fetched ahead from its seek before its connection was known, and not have processed those records.
+        let watched = self.readers.get(fetch.caller.connection, tp);
+        let read_from = watched
+            .zip(group.held_chain(tp, by.member_id()))
+            .and_then(|(watched, (name, _))| SliceOffset::new(None, *watched.log_read_from.get(&name)?));
+        let to = read_from.map_or(fetch.at, |from| from.min(fetch.at));
         if matches!(kind, SteerKind::Skip | SteerKind::SkipUnsplit) || by.may_end_splits(group) {
             return Some(Screened::Steer(Steer { by, tp, to, kind }));
         }

@@ -386,3 +386,20 @@ fn a_committed_seek_to_a_time_before_the_first_fetch_takes_the_group_back() {
         "b has not read its keys from there"
     );
 }
+
+#[test]
+fn a_seek_that_is_noticed_late_skips_nothing_of_what_was_fetched_since() {
+    let mut world = at_work();
+    for offset in [50, 4_000] {
+        assert_eq!(world.screened("reconnected", offset), Screening::Serve);
+    }
+    let (key, id) = (world.key(), world.position("b").slice().unwrap());
+    let (model, elastic) = world.bench.coordinator.inner_mut().parts_mut();
+    let by = crate::elastic::clients::Certain::by_slice_id(model, key, id).unwrap();
+    elastic
+        .clients
+        .slice_id_shown(fetcher("reconnected").connection, &by);
+    world.screened("reconnected", 5_000);
+    world.calm();
+    assert_eq!(world.bench.committed("t", 0), 50);
+}
