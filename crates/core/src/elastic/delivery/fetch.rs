@@ -157,7 +157,7 @@ impl Delivery {
         });
         let portion = self.slow_records.get(group, tp).map_or(Portion::All, |suspects| {
             let is_uncommitted = |offset| !is_repeated && split.is_in_hand(live, plan.chain, offset);
-            suspects.portion(plan, flow.pace().commit_interval_ms(), is_uncommitted)
+            suspects.portion(plan, flow.steady_interval_ms(), is_uncommitted)
         });
         let interval_ms = flow.pace().interval_ms.filter(|_| may_stall && !is_repeated);
         let gap_limit = self.gaps.limit((group, tp), (split, live), plan, interval_ms);

@@ -45,6 +45,8 @@ impl Pace {
 #[derive(Clone, Debug)]
 pub(in crate::elastic) struct Flow {
     pace: Pace,
+    /// The last two times between its commits, in milliseconds.
+    intervals_ms: [u64; 2],
     window: u64,
     /// Since when it has had something to do, or its last commit, whichever is later; monotonic milliseconds.
     since_ms: u64,
@@ -62,6 +64,7 @@ impl Flow {
     pub(in crate::elastic) fn new(now_ms: u64, pace: Pace) -> Self {
         let mut flow = Self {
             pace,
+            intervals_ms: [pace.commit_interval_ms(); 2],
             window: HANDED_OUT_RECORDS_START,
             since_ms: now_ms,
             done: 0,
@@ -94,6 +97,7 @@ impl Flow {
     pub(super) fn committed(&mut self, now_ms: u64, before: u64, after: u64) {
         let between_ms = now_ms.saturating_sub(self.since_ms);
         self.pace.interval_ms = Some(mixed(self.pace.interval_ms, between_ms));
+        self.intervals_ms = [self.intervals_ms[1], between_ms];
         self.since_ms = now_ms;
         self.done = self.done.saturating_add(before.saturating_sub(after));
         let ran_dry = self.room(before) == 0 && after <= before / GRAIN;
@@ -158,6 +162,13 @@ impl Flow {
         let silent_ms = now_ms.saturating_sub(self.since_ms);
         let usual_ms = self.pace.commit_interval_ms().saturating_mul(COMMITS_MISSED);
         (silent_ms >= usual_ms.max(SLOW_STILL_MS_MIN)).then_some(silent_ms)
+    }
+
+    /// Returns its commit interval in milliseconds, which one late commit does not raise.
+    pub(super) fn steady_interval_ms(&self) -> u64 {
+        self.intervals_ms
+            .into_iter()
+            .fold(self.pace.commit_interval_ms(), u64::min)
     }
 
     /// How many records it may have got through since its last commit without making another: twice the usual.
@@ -278,6 +289,16 @@ mod tests {
         assert!(done > 100_000, "{done} of 200,000");
         client.run(20_000, 40_000);
         assert_eq!(client.idle_ms, 0);
+    }
+
+    #[test]
+    fn the_steady_interval_rises_only_with_the_second_late_commit() {
+        let mut flow = Flow::new(0, Pace::default());
+        let intervals = [10, 20, 2_520, 2_530, 5_030, 7_530].map(|now_ms| {
+            flow.committed(now_ms, 2, 1);
+            flow.steady_interval_ms()
+        });
+        assert!(intervals[..5] == [10; 5] && intervals[5] > 1_000, "{intervals:?}");
     }
 
     #[test]
