@@ -238,6 +238,8 @@ def broker_kill(context, **options):
     crew.until_committed("first")
     begun = time.monotonic()
     crew.join("second", driver=owners)
+    # A librdkafka consumer that loses its only broker before its first JoinGroup may stay away for over a minute.
+    crew.until(SOON_SECONDS, "the second has joined", lambda: len(crew.shown()["members"]) == 2)
     # At once: somewhere between the join and the first division.
     _kill(crew)
     crew.until_begun("second", seconds=FENCED_SECONDS)
