@@ -221,14 +221,15 @@ impl Steering {
                 .readers
                 .like(&state.member, tp)
                 .any(|(_, watched)| watched.fetch.is_some());
+        let has_listed_time = self
+            .readers
+            .like(&state.member, tp)
+            .any(|(_, watched)| watched.has_listed_time && watched.chain.is_none());
+        let has_sought = progress.is_some_and(|progress| progress.sought_time == Some((name, offset)));
         self.is_fresh(view.id, tp, name, chain)
             && offset > group.topics().log_start(tp.0, tp.1)
-            && !may_be_late
+            && (has_sought || (has_listed_time && !may_be_late))
             && !self.is_listed_end(&state.member, tp, offset)
-            && self
-                .readers
-                .like(&state.member, tp)
-                .any(|(_, watched)| watched.has_listed_time && watched.chain.is_none())
             && split
                 .chains()
                 .any(|(_, other)| other.was_read() && other.position().offset > offset)

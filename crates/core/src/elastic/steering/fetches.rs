@@ -216,9 +216,10 @@ impl Steering {
         let went_to_start = is_at_start
             && before.is_some_and(|before| before.offset > request.offset || before.offset < fetch.log_start);
         // A parked request is older than the lookup, and so may be a repetition that was queued behind it.
-        let is_waiting = watched.wait.is_some_and(|wait| !wait.is_over)
-            && before.is_some_and(|before| before.offset == request.offset);
+        let is_withheld = watched.wait.is_some_and(|wait| !wait.is_over);
+        let is_waiting = is_withheld && before.is_some_and(|before| before.offset == request.offset);
         if is_new && !is_waiting {
+            watched.sought = is_withheld.then_some(request.offset);
             // If that end is deleted while the client waits there, its offset reset is a part of the same seek.
             let has_lost_end = request.offset <= fetch.log_start
                 && before

@@ -186,6 +186,18 @@ impl Steering {
             }
             return fetch.whole_log();
         }
+        let offset = fetch.request.offset;
+        if watched.has_listed_time && watched.chain.is_none() && watched.last_end != Some(offset) {
+            for holder in &holders {
+                let progress = self
+                    .progress
+                    .get_or_default(holder.group.id, tp, holder.chain.member());
+                // A former owner may have got there by reading.
+                if !progress.owned_whole || watched.sought == Some(offset) {
+                    progress.sought_time = Some((holder.name, offset));
+                }
+            }
+        }
         if let Some(screened) = self.wait_for(&holders, is_revoking, fetch, history) {
             return screened;
         }

@@ -44,6 +44,8 @@ pub(super) struct Progress {
     pub(super) log_served: Option<SliceId>,
     /// The chain that it held when it committed the log start, so that it does not wait at the end.
     pub(super) committed_reset: Option<SliceId>,
+    /// Its unread chain, and the log offset that a client like it went to after a lookup by time. This outlasts the connection.
+    pub(super) sought_time: Option<(SliceId, Offset)>,
     pub(super) ignored_commit: Option<IgnoredCommit>,
     /// A seek that takes effect if its next transaction has offsets from there.
     pub(super) pending_seek: Option<(SliceOffset, SteerKind)>,

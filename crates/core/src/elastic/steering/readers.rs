@@ -79,6 +79,8 @@ pub(super) struct Watched {
     /// The lowest log offset that it was served beside each chain whose holder it may belong to.
     pub(super) log_read_from: BTreeMap<SliceId, Offset>,
     pub(super) wait: Option<Wait>,
+    /// An offset that it has gone to while it got no records.
+    pub(super) sought: Option<Offset>,
     /// The chain that was assigned again while this connection waited.
     pub(super) reassigned: Option<SliceId>,
     /// Whether one member got all slots while it waited.

@@ -403,3 +403,18 @@ fn a_seek_that_is_noticed_late_skips_nothing_of_what_was_fetched_since() {
     world.calm();
     assert_eq!(world.bench.committed("t", 0), 50);
 }
+
+#[test]
+fn a_former_owner_s_commit_is_no_late_one_if_it_has_gone_there_without_records() {
+    let mut world = just_split();
+    let at = world.position("b");
+    world.fetch_at("b", at.to_wire());
+    world.work("b", 200);
+    assert_eq!(world.screened("a", 100), WITHHELD);
+    world.look_up("a", OffsetLookup::Time(END));
+    assert_eq!(world.screened("a", 120), WITHHELD);
+    world.bench.coordinator.connection_closed(fetcher("a").connection);
+    world.commit("a", log_offset(120));
+    world.calm();
+    assert!(world.slots(&world.sole_owner()).is_all() && !world.is_marked());
+}
