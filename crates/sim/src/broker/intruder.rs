@@ -242,8 +242,10 @@ impl Process {
         }
         self.engine.slices_fetched(now, guard.caller.connection, &look, 0);
         // From memory alone: a read from the disk would use up a fault that was meant for another.
+        // With a cache of its own, since what is cached decides where the responses of others end.
+        let scans = anabranch_engine::slices::ScanCache::new(1 << 20);
         let reserved = fetch
-            .read(self.store(), &self.scans, &look, Source::Memory)
+            .read(self.store(), &scans, &look, Source::Memory)
             .and_then(|reads| {
                 self.engine.note_searches(now, &look, &reads);
                 self.engine.reserve(now, &look, &reads)

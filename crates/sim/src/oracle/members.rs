@@ -28,7 +28,6 @@ impl Oracles {
         self.story.add(self.step, Some(&key), || {
             format!("client {client} ({member}) is assigned the partition")
         });
-        self.unproven.end(client, tp);
         self.replays.assigned(client, tp, self.step);
         self.callbacks.assigned(&key, client, member, self.step);
         self.steering.assigned(&key, member);

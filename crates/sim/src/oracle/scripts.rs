@@ -64,8 +64,8 @@ impl UnprovenSeeks {
         self.read_in_slices.insert(key.clone());
     }
 
-    /// Ends a client's seek: it has a new assignment, or is in its slice again.
-    pub(super) fn end(&mut self, client: usize, tp: Tp) {
+    /// Ends a client's seek: it has lost its position with an assignment, or is in its slice again.
+    pub fn end(&mut self, client: usize, tp: Tp) {
         self.seeks.remove(&(client, tp));
     }
 

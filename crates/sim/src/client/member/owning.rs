@@ -43,7 +43,10 @@ impl Member {
             };
             let part = match kept.remove(tp) {
                 Some(part) => self.kept_comes_back(ctx, *tp, part),
-                None => new,
+                None => {
+                    ctx.oracle.unproven.end(self.seat.index, *tp);
+                    new
+                }
             };
             self.owned.insert(*tp, part);
             ctx.oracle
