@@ -28,6 +28,7 @@ impl Hooks for Elastic {
             Event::Joined { caller, member_id } => {
                 self.clients.member_joined(group.view(), caller, member_id);
                 self.steering.started(caller);
+                self.steering.rejoined(group.view(), member_id);
             }
             Event::Seen { caller, member_id } => {
                 self.clients.member_seen(group.id, caller, member_id);

@@ -378,7 +378,7 @@ impl Steering {
         }
     }
 
-    /// Returns whether the member of a chain is not known to have fetched or committed any offset of it.
+    /// Returns whether the member of a chain is not known to have fetched or committed any offset of it in this assignment.
     pub(super) fn is_unconfirmed(
         &self,
         group: &str,
@@ -388,7 +388,10 @@ impl Steering {
     ) -> bool {
         let position = chain.position();
         let has_moved = position.slice != name || position.offset > chain.front().start;
-        !(chain.was_read() && has_moved) && self.progress.fetched(group, tp, chain.member(), name).is_none()
+        let progress = self.progress.get(group, tp, chain.member());
+        let has_rejoined = progress.is_some_and(|progress| progress.rejoined == Some(name));
+        (has_rejoined || !(chain.was_read() && has_moved))
+            && self.progress.fetched(group, tp, chain.member(), name).is_none()
     }
 }
 

@@ -33,7 +33,7 @@ pub(super) use signs::Signs;
 use super::clients::Clients;
 use super::delivery::Ramp;
 use crate::cursor::SliceId;
-use crate::group::model::{GroupEdit, Model, TopicPartition};
+use crate::group::model::{GroupEdit, GroupView, Model, TopicPartition};
 use crate::group::state::Current;
 use crate::group::{Caller, Connection, Topics};
 use crate::ids::Offset;
@@ -62,6 +62,20 @@ impl Steering {
     /// Notes that a client joins a group, or asks where to start after an assignment.
     pub(super) fn started(&mut self, caller: &Caller) {
         self.readers.started(caller);
+    }
+
+    /// Notes that a KIP-848 member has joined again. It keeps its chains, but its application has a new assignment.
+    pub(super) fn rejoined(&mut self, group: GroupView<'_>, member_id: &str) {
+        let state = group.member(member_id).filter(|state| !state.member.is_classic());
+        for tp in state.into_iter().flat_map(|state| state.current.partitions()) {
+            if let Some((name, _)) = group.held_chain(tp, member_id) {
+                let progress = self.progress.get_or_default(group.id, tp, member_id);
+                progress.rejoined = Some(name);
+                progress
+                    .fetched
+                    .take_if(|last| self.readers.get(last.connection, tp).is_none());
+            }
+        }
     }
 
     /// Notes the offset that a member was told to start from after the assignment of an unsplit partition.

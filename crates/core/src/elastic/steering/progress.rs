@@ -46,6 +46,8 @@ pub(super) struct Progress {
     pub(super) committed_reset: Option<SliceId>,
     /// Its unread chain, and the log offset that a client like it went to after a lookup by time. This outlasts the connection.
     pub(super) sought_time: Option<(SliceId, Offset)>,
+    /// The chain that it has kept when it lost its partitions and joined again.
+    pub(super) rejoined: Option<SliceId>,
     pub(super) ignored_commit: Option<IgnoredCommit>,
     /// A seek that takes effect if its next transaction has offsets from there.
     pub(super) pending_seek: Option<(SliceOffset, SteerKind)>,

@@ -418,3 +418,12 @@ fn a_former_owner_s_commit_is_no_late_one_if_it_has_gone_there_without_records()
     world.calm();
     assert!(world.slots(&world.sole_owner()).is_all() && !world.is_marked());
 }
+
+#[test]
+fn a_member_that_joins_again_and_seeks_on_a_new_connection_does_not_get_the_log_at_once() {
+    let mut world = at_work();
+    world.bench.coordinator.connection_closed(fetcher("b").connection);
+    assert_eq!(world.screened("script", END), Screening::Serve);
+    world.join("b");
+    assert_eq!(world.screened("b", END), WITHHELD);
+}
