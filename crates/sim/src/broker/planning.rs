@@ -134,7 +134,7 @@ impl Process {
         // While responses are held back no member can fetch, so a pause does not show.
         self.update_group_time(ctx);
         let can_show = self.time.stood_at_ms + EVIDENT_MS < ctx.world.now().mono_ms;
-        pauses.retain(|(key, member)| can_show && !self.is_revoking(key, member));
+        pauses.retain(|(key, member)| can_show && self.keeps(key, member));
         let marked = self.marked_groups();
         let (wanted, outcome) = self.engine.plan(self.group_now(ctx), thought.counted());
         self.pass_on(outcome);
@@ -176,6 +176,13 @@ impl Process {
         let group = self.node().groups().groups().get(group);
         let sharers = group.and_then(|group| group.consumer()?.shared.get(tp));
         sharers.and_then(|sharers| sharers.get(member)) == Some(&Sharing::Yields)
+    }
+
+    /// Returns whether a member is to keep a partition: it is not shared, or the member is listed as a holder.
+    fn keeps(&self, (group, tp): &Key, member: &str) -> bool {
+        let group = self.node().groups().groups().get(group);
+        let sharers = group.and_then(|group| group.consumer()?.shared.get(tp));
+        sharers.is_none_or(|sharers| sharers.get(member) == Some(&Sharing::Holds))
     }
 
     fn wait(&mut self, ctx: &mut Ctx<'_>, life: u64) {

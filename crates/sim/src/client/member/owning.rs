@@ -120,8 +120,7 @@ impl Member {
         let parts: Vec<(Tp, u64)> = others.into_iter().map(|(tp, part)| (*tp, part.serial)).collect();
         let resets: Vec<(Tp, u64)> = resets.into_iter().map(|(tp, part)| (*tp, part.serial)).collect();
         for (tp, serial) in resets {
-            let is_asked = |call: &Call| matches!(call, Call::Edge { tp: of, serial: s, .. } if (*of, *s) == (tp, serial));
-            if !self.calls.values().any(is_asked) {
+            if !self.awaits_edge((tp, serial)) {
                 self.find_edge(ctx, (tp, serial), Why::Reset);
             }
         }
@@ -183,7 +182,9 @@ impl Member {
                 if found.offset < 0 {
                     self.apply_reset_policy(ctx, (*tp, *serial), step);
                 } else if self.habits.library.checks_start {
-                    self.find_edge(ctx, (*tp, *serial), Why::NotBelow(found.offset));
+                    if !self.awaits_edge((*tp, *serial)) {
+                        self.find_edge(ctx, (*tp, *serial), Why::NotBelow(found.offset));
+                    }
                 } else {
                     self.begin_at(ctx, *tp, found.offset);
                 }
@@ -193,6 +194,12 @@ impl Member {
             self.seat.wake_in(ctx, 300, RESOLVE);
         }
         self.poll(ctx);
+    }
+
+    /// Returns whether a ListOffsets for a position is in flight. No library sends a second one meanwhile.
+    fn awaits_edge(&self, part: (Tp, u64)) -> bool {
+        let mut calls = self.calls.values();
+        calls.any(|call| matches!(call, Call::Edge { tp, serial, .. } if (*tp, *serial) == part))
     }
 
     fn put_off(&self, ctx: &mut Ctx<'_>, error: ErrorCode) {
