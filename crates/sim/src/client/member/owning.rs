@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use anabranch_core::cursor::Cursor;
 use anabranch_core::group::{OffsetFetch, TopicRef};
 use anabranch_wire::ErrorCode;
 
@@ -267,6 +268,13 @@ impl Member {
                     if why == Why::Reset && slice_of(*offset).or(slice_of(part.done)).is_some() {
                         let key = (self.habits.group.clone(), tp);
                         ctx.oracle.commits.may_return(key, *offset, part.done);
+                    } else if why == Why::Reset
+                        && let Some(Cursor::Divided(_)) =
+                            ctx.oracle.replay.groups().cursor_of(&self.habits.group, tp)
+                    {
+                        // It has sought to a log offset, and a higher commit of another member does not undo its reset.
+                        let key = (self.habits.group.clone(), tp);
+                        ctx.oracle.commits.may_return(key, *offset, i64::MAX);
                     }
                     part.position = Some(*offset);
                     part.resets = false;
