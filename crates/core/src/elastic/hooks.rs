@@ -122,7 +122,7 @@ impl Hooks for Elastic {
         super::ownership::finish_yields(group, member_id)
     }
 
-    fn defers_revocation(&self, group: GroupView<'_>, member_id: &str, now_ms: u64) -> bool {
+    fn defers_rejoin(&self, group: GroupView<'_>, member_id: &str, now_ms: u64) -> bool {
         self.awaits_commits(group, member_id, now_ms)
     }
 

@@ -70,8 +70,8 @@ pub(crate) trait Hooks {
         Rebalance::NotNeeded
     }
 
-    /// Returns whether a member that has to revoke is told so only at a later heartbeat.
-    fn defers_revocation(&self, _group: GroupView<'_>, _member_id: &str, _now_ms: u64) -> bool {
+    /// Returns whether a classic member that has to rejoin is told so only at a later heartbeat.
+    fn defers_rejoin(&self, _group: GroupView<'_>, _member_id: &str, _now_ms: u64) -> bool {
         false
     }
 

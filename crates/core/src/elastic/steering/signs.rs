@@ -21,8 +21,6 @@ pub(in crate::elastic) struct Signs {
     pub(in crate::elastic) slice_fetched_ms: u64,
     /// No client has fetched at the offset that it was told to start from.
     pub(in crate::elastic) has_unused_start: bool,
-    /// The log offset of its latest Fetch. It has been sent all records below.
-    pub(in crate::elastic) fetches_at: Option<Offset>,
     /// The log offset at which its latest Fetch got no records.
     pub(in crate::elastic) waits_at: Option<Offset>,
 }
@@ -52,7 +50,6 @@ impl Steering {
             advanced_ms: progress.and_then(|progress| progress.advanced_ms),
             slice_fetched_ms: progress.map_or(0, |progress| progress.slice_fetched_ms),
             has_unused_start: progress.is_some_and(|progress| progress.unused_start.is_some()),
-            fetches_at: None,
             waits_at: None,
         };
         let mut latest_ms = None;
@@ -73,8 +70,7 @@ impl Steering {
                 || (waits && now_ms <= request.until_ms.saturating_add(CONSUMING_SIGN_MS / 4));
             if latest_ms < Some(request.arrived_ms) {
                 latest_ms = Some(request.arrived_ms);
-                signs.fetches_at = chain.is_none().then_some(request.offset);
-                signs.waits_at = signs.fetches_at.filter(|_| waits);
+                signs.waits_at = (chain.is_none() && waits).then_some(request.offset);
                 signs.is_left_out = reader.fetched_ms > request.arrived_ms;
                 signs.is_drained = match chain {
                     Some(chain) => positions.uncommitted(tp, chain) == 0,

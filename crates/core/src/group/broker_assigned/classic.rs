@@ -250,11 +250,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         self.restart_session(now.mono_ms, group, id);
         self.report_ownership(step, group, id, OwnershipReport::Heartbeat);
         let must_rejoin = self.must_rejoin(group, id) || self.delays_hand_back(step.topics, group, id);
-        if must_rejoin
-            && !self
-                .hooks
-                .defers_revocation(self.model.view(group), id, now.mono_ms)
-        {
+        if must_rejoin && !self.hooks.defers_rejoin(self.model.view(group), id, now.mono_ms) {
             self.tell_to_rejoin(now.mono_ms, group, id);
             return ErrorCode::RebalanceInProgress;
         }

@@ -76,15 +76,11 @@ impl Holds {
 }
 
 impl<H: Hooks> GroupCoordinator<H> {
-    /// Returns [`Holds::remaining_ms`] for a member whose heartbeat has been recorded, or a short time if the hooks defer it.
+    /// Returns [`Holds::remaining_ms`] for a member whose heartbeat has been recorded.
     pub(super) fn held_ms(&mut self, now_ms: u64, id: &str, request: &ConsumerHeartbeat) -> Option<i32> {
         let consumer = self.model.groups().get(&request.group_id)?.consumer()?;
         let state = consumer.members.get(id)?;
-        let view = self.model.view(&request.group_id);
-        let is_deferred =
-            can_wait(consumer.epoch, state, request) && self.hooks.defers_revocation(view, id, now_ms);
-        let held_ms = self.holds.remaining_ms(now_ms, consumer.epoch, state, request);
-        held_ms.or(is_deferred.then_some(crate::limits::HEARTBEAT_WHILE_IDLE_MS))
+        self.holds.remaining_ms(now_ms, consumer.epoch, state, request)
     }
 }
 
