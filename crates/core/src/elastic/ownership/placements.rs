@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 use crate::elastic::partition_map::PartitionMap;
 use crate::group::assign::{Assignor, Plan, Problem};
 use crate::group::model::{GroupView, TopicPartition};
+use crate::group::state::Partitions;
 use crate::ids::TopicId;
 
 /// The member with which each partition was placed.
@@ -39,24 +40,60 @@ impl Placements {
             return;
         }
         let by_load = places_by_load(group);
+        let mut moves = Vec::new();
         let queued = problem.topics.iter().filter(|topic| topic.is_queued);
         let queued: BTreeSet<TopicId> = queued.map(|topic| topic.id).collect();
         self.members.retain(group.id, |(topic, partition), member_id| {
             let member = problem.members.get(member_id);
             let subscribes = member.is_some_and(|member| member.topics.contains(&topic));
+            let chosen = assignment
+                .iter()
+                .find(|(_, assigned)| has(assigned, (topic, partition)));
+            let chosen = chosen.map(|(id, _)| id.clone()).filter(|id| id != member_id);
             let is_kept =
                 by_load && subscribes && !queued.contains(&topic) && take_out(assignment, (topic, partition));
             if is_kept {
                 let assigned = assignment.entry(member_id.clone()).or_default();
                 assigned.entry(topic).or_default().insert(partition);
+                moves.extend(chosen.map(|from| (from, member_id.clone())));
             }
             is_kept
         });
+        // The assignor may have evened out the same two members by another partition. With both, they would only swap roles.
+        for (from, to) in moves {
+            let previous = problem.members.get(&from).into_iter().flat_map(|member| {
+                member
+                    .previous
+                    .iter()
+                    .filter(|(topic, _)| member.topics.contains(topic) && !queued.contains(topic))
+            });
+            let mut previous =
+                previous.flat_map(|(topic, all)| all.iter().map(|partition| (*topic, *partition)));
+            let is_second = |tp: &TopicPartition| {
+                self.members.get(group.id, *tp).is_none()
+                    && assignment.get(&to).is_some_and(|assigned| has(assigned, *tp))
+            };
+            if let Some(tp) = previous.find(is_second) {
+                take_out(assignment, tp);
+                assignment
+                    .entry(from)
+                    .or_default()
+                    .entry(tp.0)
+                    .or_default()
+                    .insert(tp.1);
+            }
+        }
     }
 
     pub(super) fn forget_group(&mut self, group: &str) {
         self.members.remove_group(group);
     }
+}
+
+fn has(assigned: &Partitions, (topic, partition): TopicPartition) -> bool {
+    assigned
+        .get(&topic)
+        .is_some_and(|partitions| partitions.contains(&partition))
 }
 
 /// Removes a partition from an assignment. Returns whether a member had it.

@@ -176,3 +176,14 @@ fn a_group_that_is_not_elastic_in_its_work_is_not_moved_about() {
     world.let_pass(6);
     assert_eq!(world.placed(), 0, "both have work, and about as much");
 }
+
+#[test]
+fn a_placed_partition_does_not_take_its_owner_s_other_one_along() {
+    let mut world = World::of_partitions(&["a", "b"], &[0, 0]);
+    for (to, from) in [("b", "a"), ("a", "b")] {
+        let all = [(to, crate::slots::SlotSet::all())];
+        world.act(&moves(world.key(), How::Assign, Some(from), &all));
+        world.calm();
+    }
+    assert_eq!((world.partitions("a"), world.partitions("b")), (vec![0], vec![1]));
+}
