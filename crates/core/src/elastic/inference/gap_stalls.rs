@@ -286,7 +286,11 @@ impl GapStalls {
         to: Position,
         log_start: Offset,
     ) -> Option<(SliceId, Run)> {
-        let (name, _) = split.chain_with(to.slice).filter(|(_, chain)| has_gaps(chain))?;
+        let (name, chain) = split.chain_with(to.slice)?;
+        // It crosses no gap, but is progress: a release can give the chain gaps again.
+        if !has_gaps(chain) {
+            return Some((name, Run::default()));
+        }
         let state = self
             .groups
             .get(group)

@@ -347,3 +347,24 @@ fn the_mark_for_a_stall_ends_by_itself_or_with_a_declaration() {
         assert_eq!(mark(&world), None);
     }
 }
+
+#[test]
+fn commits_count_as_progress_while_a_chain_has_no_gaps() {
+    let mut world = World::revoking(&["a", "b"], 20_000);
+    world.split("a", "b");
+    world.leave("b");
+    world.bench.topics.elastic.handover = Handover::Seamless;
+    world.live(3);
+    world.join("b");
+    world.hold("a", 5_000);
+    for second in 1..70 {
+        let at = world.read_last.unwrap();
+        world.bench.pass(1_000);
+        world.commit("a", moved(at, 100 + second));
+        world.beat();
+    }
+    world.delete_below(110);
+    world.release("a", "b", &super::sharers::half(true));
+    world.live(8);
+    assert_eq!(mark(&world), None);
+}
