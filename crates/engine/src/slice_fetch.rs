@@ -352,6 +352,11 @@ impl<J: Appender> Engine<J> {
         self.node.groups_mut().0.offset_listed(caller, key, listed);
     }
 
+    /// Notes the offset that is returned for a time.
+    pub fn time_found(&mut self, caller: &Caller, key: (TopicId, i32), offset: i64) {
+        self.node.groups_mut().0.time_found(caller, key, offset);
+    }
+
     /// Notes which slices are fetched on a connection, by a request that waits so many milliseconds if it finds nothing; see
     /// [`Coordinator::slice_fetched`].
     ///

@@ -134,7 +134,18 @@ impl Coordinator {
             OffsetLookup::Time(_) => self.inner.new_readers.old_records_requested(key),
             OffsetLookup::Start(_) => {}
         }
-        let elastic = self.inner.parts_mut().1;
-        elastic.steering.listed(&elastic.clients, caller, key, listed);
+        let (model, elastic) = self.inner.parts_mut();
+        elastic
+            .steering
+            .listed((model, &elastic.ownership, &elastic.clients), caller, key, listed);
+    }
+
+    /// Notes the offset that is returned for an [`OffsetLookup::Time`]. A member that commits it has sought there.
+    pub fn time_found(&mut self, caller: &Caller, key: TopicPartition, offset: i64) {
+        self.inner
+            .parts_mut()
+            .1
+            .steering
+            .time_found(caller.connection, key, offset);
     }
 }

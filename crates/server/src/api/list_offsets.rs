@@ -110,7 +110,8 @@ pub(crate) fn serve(
                         _ => place(core, &caller, &topic.name, one, (version, read_committed)),
                     };
                     let place = match (place, found) {
-                        (Place::Time(..) | Place::Newest(_), Some(&Ok((offset, timestamp)))) => {
+                        (Place::Time(_, range) | Place::Newest(range), Some(&Ok((offset, timestamp)))) => {
+                            core.engine.time_found(&caller, range.key, offset);
                             Place::Known(Ok(Spot {
                                 offset,
                                 timestamp,
@@ -135,11 +136,11 @@ pub(crate) fn serve(
         .flatten()
         .all(|(_, place)| matches!(place, Place::Known(_)))
     {
-        return call.now(&response(call.broker, version, names, places));
+        return call.now(&response(call.broker, &caller, version, names, places));
     }
     // Lookups by time may have to read, and perhaps to decompress.
     let broker = Arc::clone(call.broker);
-    call.on_thread(move || response(&broker, version, names, places))
+    call.on_thread(move || response(&broker, &caller, version, names, places))
 }
 
 /// A partition's log, with the name of the partition for the coordinator.
@@ -234,11 +235,12 @@ impl Range {
 
 fn response(
     broker: &Broker,
+    caller: &Caller,
     version: i16,
     names: Vec<String>,
     places: Vec<Vec<(i32, Place)>>,
 ) -> ListOffsetsResponse {
-    let partition = |(partition_index, place): (i32, Place)| match find(broker, place) {
+    let partition = |(partition_index, place): (i32, Place)| match find(broker, caller, place) {
         Ok(spot) => ListOffsetsPartitionResponse {
             partition_index,
             timestamp: spot.timestamp,
@@ -263,7 +265,7 @@ fn response(
     }
 }
 
-fn find(broker: &Broker, place: Place) -> Result<Spot, ErrorCode> {
+fn find(broker: &Broker, caller: &Caller, place: Place) -> Result<Spot, ErrorCode> {
     let unreadable = |error: anabranch_store::ReadError| {
         tracing::error!(%error, "cannot look up an offset by time");
         ErrorCode::KafkaStorageError
@@ -276,6 +278,9 @@ fn find(broker: &Broker, place: Place) -> Result<Spot, ErrorCode> {
     let offsets = range.start..range.end;
     let found = broker.backend.find_by_time(range.log, timestamp, offsets);
     let found = found.map_err(unreadable)?;
+    if let Some((offset, _)) = found {
+        broker.with(|core| core.engine.time_found(caller, range.key, offset));
+    }
     Ok(range.told(found.map(|(offset, timestamp)| Spot {
         offset,
         timestamp,

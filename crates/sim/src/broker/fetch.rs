@@ -368,6 +368,9 @@ impl Process {
             ),
         };
         self.engine.offset_listed(caller, tp, lookup);
+        if let Edge::Time(_) = edge {
+            self.engine.time_found(caller, tp, offset);
+        }
         Answer::Offset { offset }
     }
 

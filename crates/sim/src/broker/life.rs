@@ -156,6 +156,7 @@ impl Broker {
         ctx.oracle.steering.disconnected(None);
         ctx.oracle.jobs.forget(None);
         ctx.oracle.replays.restarted();
+        ctx.oracle.commits.rewinds.restarted();
         if store.recovered().snapshot.is_some() {
             ctx.saw(Sight::SnapshotUsed);
         }

@@ -100,6 +100,7 @@ impl Oracles {
         }
         if slice_of(offset).is_some() {
             self.marks.reads_slice(worker.client, &key);
+            self.commits.rewinds.stands_at_end(worker.client, &key, None);
         }
         let since = slice_of(offset).and_then(|id| self.slices.since(tp, id));
         let replay = &self.replay;

@@ -46,6 +46,8 @@ impl Oracles {
         self.story.add(self.step, Some(&key), || {
             format!("{} seeks to the end, {}", worker.member, log_offset(end))
         });
+        let in_log = Some(end).filter(|end| slice_of(told).is_some() && slice_of(*end).is_none());
+        self.commits.rewinds.stands_at_end(worker.client, &key, in_log);
         if slice_of(told).is_some() && self.steering.is_caused_by_broker(&key, worker.member, is_member) {
             self.sights.push(Sight::SoughtEndInSplit);
             if checks_start {

@@ -48,6 +48,9 @@ pub struct Rewinds {
     of_members: BTreeMap<Key, Vec<Rewind>>,
     /// The offsets that tools have sent, without a response so far.
     of_tools: Vec<(Key, i64)>,
+    /// The log offset at which each client stands after a seek to the end of a split partition, until it reads a slice.
+    /// Its commit takes the group back there if another member has skipped further.
+    ends: BTreeMap<(usize, Key), i64>,
 }
 
 impl Rewinds {
@@ -63,6 +66,33 @@ impl Rewinds {
             passed: None,
         });
         self.of_members.entry(key).or_default().extend(rewinds);
+    }
+
+    /// Notes that a client has sought to a log offset as the end, or with `None` that it is no longer there.
+    pub(super) fn stands_at_end(&mut self, client: usize, key: &Key, end: Option<i64>) {
+        match end {
+            Some(end) => self.ends.insert((client, key.clone()), end),
+            None => self.ends.remove(&(client, key.clone())),
+        };
+    }
+
+    /// Notes a restart of the broker. Without its lookup, a seek to the end is one to a log offset like any other.
+    pub fn restarted(&mut self) {
+        for ((_, key), end) in std::mem::take(&mut self.ends) {
+            let rewind = Rewind {
+                scope: Scope::Split,
+                from: end,
+                upto: end,
+                left: None,
+                passed: None,
+            };
+            self.of_members.entry(key).or_default().push(rewind);
+        }
+    }
+
+    fn client_at_end(&self, key: &Key, scope: Scope, to: Option<i64>) -> Option<usize> {
+        let mut ends = self.ends.iter().filter(|_| scope == Scope::Split);
+        ends.find_map(|((client, of), end)| (of == key && Some(*end) == to).then_some(*client))
     }
 
     /// Notes that a tool commits an offset.
@@ -95,11 +125,15 @@ impl Rewinds {
     /// Returns whether a position may fall to a log offset. `None` asks whether a member has gone anywhere.
     pub(super) fn allows(&self, key: &Key, scope: Scope, to: Option<i64>) -> bool {
         let mut rewinds = self.of_members.get(key).into_iter().flatten();
-        rewinds.any(|rewind| rewind.allows(scope, to))
+        rewinds.any(|rewind| rewind.allows(scope, to)) || self.client_at_end(key, scope, to).is_some()
     }
 
     /// Uses up one step back that [allows](Self::allows) a fall. Returns whether there was one.
     pub(super) fn take(&mut self, key: &Key, scope: Scope, to: Option<i64>) -> bool {
+        if let Some(client) = self.client_at_end(key, scope, to) {
+            self.stands_at_end(client, key, None);
+            return true;
+        }
         let Some(rewinds) = self.of_members.get_mut(key) else {
             return false;
         };

@@ -86,6 +86,8 @@ struct Split {
     /// When slots last returned to each member because their fence did not open, in monotonic milliseconds.
     returned_ms: BTreeMap<String, u64>,
     floors: IdFloors,
+    /// The chains from before the start of the broker.
+    recovered: Vec<SliceId>,
     /// Whether the broker has revoked the partition for a move since its last reader left.
     was_revoked: bool,
     /// The slots of slow records that no decision has given to a member yet.
@@ -130,6 +132,13 @@ impl Ownership {
     #[cfg(test)]
     pub(super) fn add_grant(&mut self, group: &str, tp: TopicPartition, member_id: &str, slots: &SlotSet) {
         self.grants.add(group, tp, member_id, slots);
+    }
+
+    /// Returns whether a chain is from before the start of the broker.
+    pub(super) fn is_recovered(&self, group: &str, tp: TopicPartition, chain: SliceId) -> bool {
+        self.splits
+            .get(group, tp)
+            .is_some_and(|split| split.recovered.contains(&chain))
     }
 
     /// Returns whether any cursor of the group is split.

@@ -22,6 +22,7 @@ impl Ownership {
             for (tp, split) in group.split_cursors() {
                 let state = self.split_mut(group.id, tp);
                 state.floors = IdFloors::after_restart(group, tp);
+                state.recovered = split.chains().map(|(name, _)| name).collect();
                 state.was_revoked = !state.floors.is_empty();
                 state
                     .live

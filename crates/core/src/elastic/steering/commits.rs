@@ -4,12 +4,12 @@
 //! |---|---|
 //! | a lower offset in its slice | moves its position back |
 //! | an offset below its slice | moves the group there |
-//! | the offset of a time that it has sought to | changes nothing: its Fetch has moved the group |
-//! | the same before its first Fetch of the slice, if others have read further | moves the group there |
-//! | the log offset of an offset reset, or of a seek forward on assignment | changes nothing: its slice is served |
-//! | a log offset | moves the group there, and splits it no more |
 //! | the slice of another member, or "no offset" | rejects the commit, and splits the group no more |
-//! | the same again, or records from before its last assignment | changes nothing: they are delivered again |
+//! | a log offset | see below |
+//!
+//! A commit of a log offset asks for every record from there on. So it ends the split, unless the slices still deliver those
+//! or the broker has brought the commit about; [`LogCommit`] has the outcomes. It skips only what the member has jumped over:
+//! one that may have read its way there leaves the group at its lowest position.
 
 use anabranch_wire::ErrorCode;
 
@@ -34,6 +34,24 @@ pub(in crate::elastic) enum Verdict {
     Ordinary,
     /// Nothing: respond with this code.
     Handled(ErrorCode, Rebalance),
+}
+
+/// What a member's commit of a log offset does to a split partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum LogCommit {
+    /// Nothing: it is a repetition, is from before the split, or the member is served its slice from there.
+    Ignored,
+    /// The group goes there, and may be split again.
+    Seek,
+    /// The group goes there, and is marked.
+    OwnPosition,
+    /// The group is marked, and stays where it is: the member seeks there on every assignment.
+    OwnStart,
+}
+
+fn furthest_read(ownership: &Ownership, group: GroupView<'_>, tp: TopicPartition) -> Option<Offset> {
+    let (split, live) = ownership.split(group, tp)?;
+    split.furthest_read(live)
 }
 
 impl Steering {
@@ -94,47 +112,77 @@ impl Steering {
                     ownership.stop_splitting(group, by, &reason),
                 )
             }
-            None if self.repeats_own_offset(group.view(), member_id, tp, commit.offset) => {
-                let name = name_of(group.topics(), tp);
-                let reason = format!("member {member_id} sets its own position in {name} by a seek");
-                Verdict::Handled(ErrorCode::None, ownership.stop_splitting(group, by, &reason))
-            }
-            None if before != Some(commit.offset)
-                && self.is_unseen_seek_back(group, member_id, tp, commit.offset) =>
-            {
-                Verdict::Handled(
-                    ErrorCode::None,
-                    ownership.restart_at(group, by, tp, commit.clone()),
-                )
-            }
-            None if self.is_undone(group, ownership, by, tp, commit.offset)
-                || before == Some(commit.offset)
-                || self.waits_at_time(group.view(), member_id, tp, commit.offset)
-                || self.is_late(group, member_id, tp, before, commit.offset) =>
-            {
-                Verdict::Handled(ErrorCode::None, Rebalance::NotNeeded)
-            }
-            // The offset reset of a member whose chain has ended leads to a log offset, which some clients commit.
-            None if commit.offset <= group.topics().log_start(tp.0, tp.1)
-                && group.view().held_chain(tp, member_id).is_none() =>
-            {
-                Verdict::Handled(
-                    ErrorCode::None,
-                    ownership.restart_at(group, by, tp, commit.clone()),
-                )
-            }
             None => {
-                let name = name_of(group.topics(), tp);
-                let reason = format!("member {member_id} sets its own position in {name} by a commit");
-                if self.reads_log_alone(group.view(), member_id, tp) {
-                    return Verdict::Handled(
-                        ErrorCode::None,
-                        ownership.unsplit_in_place(group, by, tp, commit.clone(), &reason),
-                    );
-                }
-                let mut rebalance = ownership.stop_splitting(group, by, &reason);
-                rebalance |= ownership.restart_at(group, by, tp, commit.clone());
-                Verdict::Handled(ErrorCode::None, rebalance)
+                let kind = self.classify(group, ownership, by, tp, before, commit.offset);
+                Verdict::Handled(
+                    ErrorCode::None,
+                    self.commit_in_log(group, ownership, by, tp, kind, commit),
+                )
+            }
+        }
+    }
+
+    /// Decides what a member's commit of a log offset does. `before` is its previous commit.
+    fn classify(
+        &mut self,
+        group: &GroupEdit<'_, '_>,
+        ownership: &Ownership,
+        by: &Certain,
+        tp: TopicPartition,
+        before: Option<Offset>,
+        offset: Offset,
+    ) -> LogCommit {
+        let (view, member_id, is_repeated) = (group.view(), by.member_id(), before == Some(offset));
+        if self.repeats_own_offset(view, member_id, tp, offset) {
+            LogCommit::OwnStart
+        } else if !is_repeated && self.asks_for_replay(view, ownership, member_id, tp, offset) {
+            LogCommit::Seek
+        } else if self.is_undone(group, ownership, by, tp, offset)
+            || is_repeated
+            || self.waits_at_time(view, member_id, tp, offset)
+            || self.is_late(group, member_id, tp, before, offset)
+        {
+            LogCommit::Ignored
+        } else if offset <= group.topics().log_start(tp.0, tp.1) && view.held_chain(tp, member_id).is_none() {
+            // The offset reset of a member whose chain has ended leads to a log offset, which some clients commit.
+            LogCommit::Seek
+        } else {
+            LogCommit::OwnPosition
+        }
+    }
+
+    fn commit_in_log(
+        &self,
+        group: &mut GroupEdit<'_, '_>,
+        ownership: &mut Ownership,
+        by: &Certain,
+        tp: TopicPartition,
+        kind: LogCommit,
+        commit: &Plain,
+    ) -> Rebalance {
+        let (view, member_id, name) = (group.view(), by.member_id(), name_of(group.topics(), tp));
+        let reason = |how: &str| format!("member {member_id} sets its own position in {name} by a {how}");
+        let read_from = self
+            .progress
+            .get(view.id, tp, member_id)
+            .and_then(|progress| progress.log_read_from);
+        let mut to = commit.clone();
+        if let Some((from, furthest)) = read_from.zip(furthest_read(ownership, view, tp))
+            && from <= furthest
+        {
+            to.offset = to.offset.min(furthest);
+        }
+        match kind {
+            LogCommit::Ignored => Rebalance::NotNeeded,
+            LogCommit::Seek => ownership.restart_at(group, by, tp, to),
+            LogCommit::OwnStart => ownership.stop_splitting(group, by, &reason("seek")),
+            LogCommit::OwnPosition if self.reads_log_alone(view, member_id, tp) => {
+                ownership.unsplit_in_place(group, by, tp, commit.clone(), &reason("commit"))
+            }
+            LogCommit::OwnPosition => {
+                let mut rebalance = ownership.stop_splitting(group, by, &reason("commit"));
+                rebalance |= ownership.restart_at(group, by, tp, to);
+                rebalance
             }
         }
     }
@@ -160,7 +208,6 @@ impl Steering {
                 && Some(offset) > ownership.positions(view).lowest(tp);
         };
         let is_unconfirmed = self.is_unconfirmed(view.id, tp, name, chain);
-        let is_end = self.is_listed_end(&state.member, tp, offset);
         let is_held_back = self.readers.like(&state.member, tp).any(|(_, watched)| {
             let is_there = watched.fetch.is_some_and(|(request, _)| request.offset == offset);
             (is_there || watched.is_end(offset)) && watched.wait.is_none_or(|wait| !wait.is_over)
@@ -187,52 +234,39 @@ impl Steering {
         {
             return false;
         }
-        let was_end = progress
-            .ignored_commit
-            .as_ref()
-            .is_some_and(|first| first.offset == offset && first.is_end);
         progress.ignored_commit = Some(IgnoredCommit {
             chain: name,
             offset,
-            is_end: is_end || was_end,
+            is_end_listed_since: false,
         });
         true
     }
 
-    /// Returns whether a member that has not fetched its slice yet has sought to a time that other members have passed.
-    fn is_unseen_seek_back(
+    /// Returns whether a member commits the offset of a time, and records after it have been delivered. Lookups from
+    /// before a restart are lost, so any offset counts that the holder of an older, unread chain commits without one.
+    fn asks_for_replay(
         &self,
-        group: &GroupEdit<'_, '_>,
+        group: GroupView<'_>,
+        ownership: &Ownership,
         member_id: &str,
         tp: TopicPartition,
         offset: Offset,
     ) -> bool {
-        let view = group.view();
-        let (Some((name, chain)), Some(state), Some(split)) = (
-            view.held_chain(tp, member_id),
-            view.member(member_id),
-            view.split_cursor(tp),
-        ) else {
+        let (Some((name, chain)), Some(state)) = (group.held_chain(tp, member_id), group.member(member_id))
+        else {
             return false;
         };
-        let progress = self.progress.get(view.id, tp, member_id);
-        let may_be_late = progress.is_some_and(|progress| progress.owned_whole)
-            && self
-                .readers
-                .like(&state.member, tp)
-                .any(|(_, watched)| watched.fetch.is_some());
-        let has_listed_time = self
-            .readers
-            .like(&state.member, tp)
-            .any(|(_, watched)| watched.has_listed_time && watched.chain.is_none());
-        let has_sought = progress.is_some_and(|progress| progress.sought_time == Some((name, offset)));
-        self.is_fresh(view.id, tp, name, chain)
-            && offset > group.topics().log_start(tp.0, tp.1)
-            && (has_sought || (has_listed_time && !may_be_late))
+        let progress = self.progress.get(group.id, tp, member_id);
+        let is_served = progress.is_some_and(|one| one.redirected.is_some() || one.log_served == Some(name));
+        let is_unknown = ownership.is_recovered(group.id, tp, name)
+            && self.is_unconfirmed(group.id, tp, name, chain)
+            && !is_served
             && !self.is_listed_end(&state.member, tp, offset)
-            && split
-                .chains()
-                .any(|(_, other)| other.was_read() && other.position().offset > offset)
+            && group
+                .split_cursor(tp)
+                .is_some_and(|split| split.origin() != offset);
+        (is_unknown || self.is_found_time(group.id, &state.member, tp, offset))
+            && furthest_read(ownership, group, tp) > Some(offset)
     }
 
     /// Returns whether a client like a member was last told that a partition ends at this offset.
@@ -255,16 +289,14 @@ impl Steering {
             .get(group.id, tp, member_id)
             .filter(|progress| !progress.owned_whole);
         let first = progress.and_then(|progress| progress.ignored_commit.as_ref());
-        let (Some(first), Some((name, chain)), Some(state)) =
-            (first, group.held_chain(tp, member_id), group.member(member_id))
-        else {
+        let (Some(first), Some((name, chain))) = (first, group.held_chain(tp, member_id)) else {
             return false;
         };
         first.offset == offset
             && first.chain != name
             && offset > lowest_offset(chain)
             && self.is_fresh(group.id, tp, name, chain)
-            && !(first.is_end || self.is_listed_end(&state.member, tp, offset))
+            && !first.is_end_listed_since
     }
 
     /// Returns whether a member that commits a log offset has all slots, and reads the log instead of its slice.

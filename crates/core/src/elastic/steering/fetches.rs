@@ -219,7 +219,6 @@ impl Steering {
         let is_withheld = watched.wait.is_some_and(|wait| !wait.is_over);
         let is_waiting = is_withheld && before.is_some_and(|before| before.offset == request.offset);
         if is_new && !is_waiting {
-            watched.sought = is_withheld.then_some(request.offset);
             // If that end is deleted while the client waits there, its offset reset is a part of the same seek.
             let has_lost_end = request.offset <= fetch.log_start
                 && before
@@ -251,6 +250,7 @@ impl Steering {
         let is_fresh = self.is_fresh(group.id, tp, name, chain);
         let overtaken = fetch.overtaken_slice(fetch.request.offset);
         let progress = self.progress.get_or_default(group.id, tp, by.member_id());
+        progress.log_read_from.take_if(|_| history.is_new);
         progress.fetched = Some(SliceRequest {
             chain: name,
             connection: fetch.caller.connection,
@@ -312,6 +312,13 @@ impl Steering {
             }
             return Screened::Withhold;
         };
+        // Also where the member's position is deleted: the time asks for the records of all keys.
+        if history.is_new
+            && watched
+                .is_some_and(|watched| watched.chain == Some(name) && watched.found_times.contains(offset))
+        {
+            return self.steer(by, fetch, SteerKind::Seek).unwrap_or(Screened::Serve);
+        }
         if history.is_reset
             && offset == fetch.log_start
             && let Some(start) = SliceOffset::new(Some(name), offset)

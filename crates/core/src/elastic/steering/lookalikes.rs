@@ -186,18 +186,6 @@ impl Steering {
             }
             return fetch.whole_log();
         }
-        let offset = fetch.request.offset;
-        if watched.has_listed_time && watched.chain.is_none() && watched.last_end != Some(offset) {
-            for holder in &holders {
-                let progress = self
-                    .progress
-                    .get_or_default(holder.group.id, tp, holder.chain.member());
-                // A former owner may have got there by reading.
-                if !progress.owned_whole || watched.sought == Some(offset) {
-                    progress.sought_time = Some((holder.name, offset));
-                }
-            }
-        }
         if let Some(screened) = self.wait_for(&holders, is_revoking, fetch, history) {
             return screened;
         }
@@ -214,16 +202,16 @@ impl Steering {
     /// Notes that a connection is served the log beside the chains of members like it.
     pub(super) fn note_log_read(&mut self, fetch: &FetchContext<'_>) {
         let (tp, connection, offset) = (fetch.request.key, fetch.caller.connection, fetch.request.offset);
-        let groups = fetch
-            .ownership
-            .groups_splitting(tp)
-            .map(|id| fetch.model.view(id));
-        let chains = groups.flat_map(|group| {
-            let owners = group.owners(tp).into_iter().flatten();
-            owners.filter_map(move |id| Some((group.held_chain(tp, id)?.0, group.member(id)?)))
-        });
-        let alike = chains.filter(|(_, state)| self.readers.is_like(connection, &state.member));
-        let names: Vec<SliceId> = alike.map(|(name, _)| name).collect();
+        let mut names = Vec::new();
+        for (group, id) in self.owners_like(fetch.model, fetch.ownership, connection, tp) {
+            names.extend(group.held_chain(tp, id).map(|(name, _)| name));
+            let has_sought = group
+                .member(id)
+                .is_some_and(|state| self.is_found_time(group.id, &state.member, tp, offset));
+            let progress = self.progress.get_or_default(group.id, tp, id);
+            progress.log_read_from = Some(progress.log_read_from.map_or(offset, |from| from.min(offset)));
+            progress.owned_whole &= !has_sought;
+        }
         if let Some(watched) = self.readers.get_mut(connection, tp) {
             let before = std::mem::take(&mut watched.log_read_from);
             let lowest = |name| (name, before.get(&name).map_or(offset, |from| offset.min(*from)));

@@ -20,6 +20,20 @@ pub(super) enum ClosedLookup {
     Repeated,
 }
 
+/// The offsets that the latest lookups by time have returned. A client may ask again before it commits the first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct FoundTimes([Option<Offset>; 3]);
+
+impl FoundTimes {
+    pub(super) fn contains(&self, offset: Offset) -> bool {
+        self.0.contains(&Some(offset))
+    }
+
+    fn push(&mut self, offset: Offset) {
+        self.0 = [self.0[1], self.0[2], Some(offset)];
+    }
+}
+
 /// Returns whether a lookup on a connection that is like a member's counts as that member's.
 fn is_by(member: &Member, has_fetched: bool) -> bool {
     has_fetched || !DEFAULT_CLIENT_IDS.contains(&member.client_id.as_str())
@@ -33,24 +47,55 @@ fn reads(group: GroupView<'_>, tp: TopicPartition) -> bool {
 }
 
 impl Steering {
-    /// Passes the end offsets that a closing connection has noted on to its members: a job still stops there.
-    pub(super) fn keep_noted_ends(&mut self, model: &Model, connection: Connection) {
-        let notes: Vec<_> = self.readers.noted_ends(connection).collect();
+    /// Notes the offset that a lookup by time has returned.
+    pub(crate) fn time_found(&mut self, connection: Connection, tp: TopicPartition, offset: Offset) {
+        if let Some(watched) = self.readers.get_mut(connection, tp) {
+            watched.found_times.push(offset);
+        }
+    }
+
+    /// Returns whether a lookup by time has returned an offset to a client like a member.
+    pub(super) fn is_found_time(
+        &self,
+        group: &str,
+        member: &Member,
+        tp: TopicPartition,
+        offset: Offset,
+    ) -> bool {
+        let closed = self
+            .progress
+            .get(group, tp, &member.member_id)
+            .map(|progress| progress.found_times);
+        let open = self
+            .readers
+            .like(member, tp)
+            .map(|(_, watched)| watched.found_times);
+        open.chain(closed).any(|found| found.contains(offset))
+    }
+
+    /// Passes what a closing connection has looked up on to its members: a job still stops at its end offset, and a
+    /// seek to a time goes on at the next connection.
+    pub(super) fn keep_lookups(&mut self, model: &Model, connection: Connection) {
+        let noted_end = |watched: &Watched| watched.noted_end.or(watched.renoted_end);
+        let mut notes: Vec<_> = self.readers.listed_by(connection).collect();
+        notes.retain(|(_, watched)| watched.has_listed_time || noted_end(watched).is_some());
         if notes.is_empty() {
             return;
         }
         for group in model.views() {
             let members = group.members().map(|state| &state.member);
             for member in members.filter(|member| self.readers.is_like(connection, member)) {
-                for &(tp, end, has_fetched) in &notes {
-                    if !reads(group, tp) || !is_by(member, has_fetched) {
-                        continue;
-                    }
+                for &(tp, watched) in notes.iter().filter(|(tp, _)| reads(group, *tp)) {
                     let progress = self.progress.get_or_default(group.id, tp, &member.member_id);
-                    progress.closed_lookup = match progress.closed_lookup {
-                        ClosedLookup::None => ClosedLookup::Once(end),
-                        ClosedLookup::Once(_) | ClosedLookup::Repeated => ClosedLookup::Repeated,
-                    };
+                    for offset in watched.found_times.0.into_iter().flatten() {
+                        progress.found_times.push(offset);
+                    }
+                    if let Some(end) = noted_end(watched).filter(|_| is_by(member, watched.fetch.is_some())) {
+                        progress.closed_lookup = match progress.closed_lookup {
+                            ClosedLookup::None => ClosedLookup::Once(end),
+                            ClosedLookup::Once(_) | ClosedLookup::Repeated => ClosedLookup::Repeated,
+                        };
+                    }
                 }
             }
         }

@@ -32,6 +32,7 @@ pub(super) use signs::Signs;
 
 use super::clients::Clients;
 use super::delivery::Ramp;
+use super::ownership::Ownership;
 use crate::cursor::SliceId;
 use crate::group::model::{GroupEdit, GroupView, Model, TopicPartition};
 use crate::group::state::Current;
@@ -51,12 +52,45 @@ impl Steering {
     /// Notes the response to a ListOffsets.
     pub(crate) fn listed(
         &mut self,
-        clients: &Clients,
+        (model, ownership, clients): (&Model, &Ownership, &Clients),
         caller: &Caller,
         tp: TopicPartition,
         listed: OffsetLookup,
     ) {
         self.readers.listed(clients, caller, tp, listed);
+        if let OffsetLookup::End(_) = listed {
+            for (group, member_id) in self.owners_like(model, ownership, caller.connection, tp) {
+                let progress = self.progress.get_or_default(group.id, tp, member_id);
+                if let Some(ignored) = &mut progress.ignored_commit {
+                    ignored.is_end_listed_since = true;
+                }
+            }
+        }
+    }
+
+    /// Returns the owners of a split partition, in any group, that have the client id, address and library of a connection.
+    fn owners_like<'a>(
+        &self,
+        model: &'a Model,
+        ownership: &'a Ownership,
+        connection: Connection,
+        tp: TopicPartition,
+    ) -> Vec<(GroupView<'a>, &'a str)> {
+        let groups = ownership.groups_splitting(tp).map(|id| model.view(id));
+        let owners = groups.flat_map(|group| {
+            group
+                .owners(tp)
+                .into_iter()
+                .flatten()
+                .map(move |id| (group, id.as_str()))
+        });
+        owners
+            .filter(|(group, id)| {
+                group
+                    .member(id)
+                    .is_some_and(|state| self.readers.is_like(connection, &state.member))
+            })
+            .collect()
     }
 
     /// Notes that a client joins a group, or asks where to start after an assignment.
@@ -125,7 +159,7 @@ impl Steering {
     }
 
     pub(crate) fn connection_closed(&mut self, model: &Model, connection: Connection) {
-        self.keep_noted_ends(model, connection);
+        self.keep_lookups(model, connection);
         self.readers.forget(connection);
     }
 

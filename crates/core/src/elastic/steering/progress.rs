@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::lookups::ClosedLookup;
+use super::lookups::{ClosedLookup, FoundTimes};
 use super::readers::PartitionRequest;
 use super::seeks::SteerKind;
 use crate::cursor::{SliceId, SliceOffset};
@@ -44,8 +44,10 @@ pub(super) struct Progress {
     pub(super) log_served: Option<SliceId>,
     /// The chain that it held when it committed the log start, so that it does not wait at the end.
     pub(super) committed_reset: Option<SliceId>,
-    /// Its unread chain, and the log offset that a client like it went to after a lookup by time. This outlasts the connection.
-    pub(super) sought_time: Option<(SliceId, Offset)>,
+    /// What clients like it have looked up on connections that are closed.
+    pub(super) found_times: FoundTimes,
+    /// The lowest log offset that a client like it was served since its latest Fetch of a slice.
+    pub(super) log_read_from: Option<Offset>,
     /// The chain that it has kept when it lost its partitions and joined again.
     pub(super) rejoined: Option<SliceId>,
     pub(super) ignored_commit: Option<IgnoredCommit>,
@@ -68,8 +70,8 @@ pub(super) struct SliceRequest {
 pub(super) struct IgnoredCommit {
     pub(super) chain: SliceId,
     pub(super) offset: Offset,
-    /// Whether a client like the member was told that the log ends there.
-    pub(super) is_end: bool,
+    /// Whether a client like the member has looked up the end since, as another seek to the end needs.
+    pub(super) is_end_listed_since: bool,
 }
 
 impl Progresses {

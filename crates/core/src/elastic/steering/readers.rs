@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use super::lookalikes::Wait;
+use super::lookups::FoundTimes;
 use super::slice_readers::Visit;
 use crate::cursor::{SliceId, SliceOffset};
 use crate::elastic::clients::Clients;
@@ -79,8 +80,6 @@ pub(super) struct Watched {
     /// The lowest log offset that it was served beside each chain whose holder it may belong to.
     pub(super) log_read_from: BTreeMap<SliceId, Offset>,
     pub(super) wait: Option<Wait>,
-    /// An offset that it has gone to while it got no records.
-    pub(super) sought: Option<Offset>,
     /// The chain that was assigned again while this connection waited.
     pub(super) reassigned: Option<SliceId>,
     /// Whether one member got all slots while it waited.
@@ -105,6 +104,7 @@ pub(super) struct Watched {
     /// [`Client::starts`] when the end was last looked up.
     listed_end_at: Option<u64>,
     pub(super) has_listed_time: bool,
+    pub(super) found_times: FoundTimes,
     pub(super) ramp: Ramp,
 }
 
@@ -247,23 +247,16 @@ impl Readers {
             .filter_map(move |reader| Some((reader, reader.partitions.get(&tp)?)))
     }
 
-    /// Iterates over the end offsets that a connection has noted, each with whether it has fetched that partition.
-    pub(super) fn noted_ends(
+    /// Iterates over the partitions in which a connection has looked up the end or a time.
+    pub(super) fn listed_by(
         &self,
         connection: Connection,
-    ) -> impl Iterator<Item = (TopicPartition, Offset, bool)> {
-        let partitions = self
-            .connections
-            .get(&connection)
-            .into_iter()
-            .flat_map(|reader| &reader.partitions);
-        partitions.filter_map(|(tp, watched)| {
-            Some((
-                *tp,
-                watched.noted_end.or(watched.renoted_end)?,
-                watched.fetch.is_some(),
-            ))
-        })
+    ) -> impl Iterator<Item = (TopicPartition, &Watched)> {
+        let reader = self.connections.get(&connection);
+        let partitions = reader.into_iter().flat_map(|reader| &reader.partitions);
+        partitions
+            .filter(|(_, watched)| watched.has_listed())
+            .map(|(tp, watched)| (*tp, watched))
     }
 
     pub(super) fn forget(&mut self, connection: Connection) {

@@ -24,6 +24,7 @@ mod last_offset_commits;
 mod led_groups;
 mod librdkafka;
 mod load;
+mod log_commits;
 mod lookups;
 mod lulls;
 mod moves;

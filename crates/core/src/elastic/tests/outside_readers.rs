@@ -371,23 +371,6 @@ fn a_parked_fetch_is_not_taken_for_a_seek_to_the_end_that_is_looked_up_after_it(
 }
 
 #[test]
-fn a_committed_seek_to_a_time_before_the_first_fetch_takes_the_group_back() {
-    let mut world = just_split();
-    let at = world.position("a");
-    world.fetch_at("a", at.to_wire());
-    world.work("a", 200);
-    world.look_up("b", OffsetLookup::Time(END));
-    world.commit("b", log_offset(120));
-    world.calm();
-    assert!(world.slots(&world.sole_owner()).is_all() && !world.is_marked());
-    assert_eq!(
-        world.bench.committed("t", 0),
-        100,
-        "b has not read its keys from there"
-    );
-}
-
-#[test]
 fn a_seek_that_is_noticed_late_skips_nothing_of_what_was_fetched_since() {
     let mut world = at_work();
     for offset in [50, 4_000] {
@@ -402,21 +385,6 @@ fn a_seek_that_is_noticed_late_skips_nothing_of_what_was_fetched_since() {
     world.screened("reconnected", 5_000);
     world.calm();
     assert_eq!(world.bench.committed("t", 0), 50);
-}
-
-#[test]
-fn a_former_owner_s_commit_is_no_late_one_if_it_has_gone_there_without_records() {
-    let mut world = just_split();
-    let at = world.position("b");
-    world.fetch_at("b", at.to_wire());
-    world.work("b", 200);
-    assert_eq!(world.screened("a", 100), WITHHELD);
-    world.look_up("a", OffsetLookup::Time(END));
-    assert_eq!(world.screened("a", 120), WITHHELD);
-    world.bench.coordinator.connection_closed(fetcher("a").connection);
-    world.commit("a", log_offset(120));
-    world.calm();
-    assert!(world.slots(&world.sole_owner()).is_all() && !world.is_marked());
 }
 
 #[test]

@@ -350,6 +350,7 @@ impl Cluster {
         ctx.oracle.steering.disconnected(None);
         ctx.oracle.jobs.forget(None);
         ctx.oracle.replays.restarted();
+        ctx.oracle.commits.rewinds.restarted();
         see_restart(ctx);
         if let Some(ms) = self.settings.operator_ms_max {
             ctx.world.after_ms(ms, Event::Broker(self.lives, Chore::Operate));

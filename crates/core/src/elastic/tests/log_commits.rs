@@ -1,0 +1,114 @@
+//! Members that commit a log offset in a split partition.
+
+use super::moves::World;
+use super::steering::{at_work, fetcher, just_split, log_offset};
+use crate::group::OffsetLookup;
+use crate::ids::Offset;
+
+const END: Offset = 20_000;
+
+impl World {
+    fn find_time(&mut self, client: &str, offset: Offset) {
+        self.look_up(client, OffsetLookup::Time(END));
+        let key = self.key();
+        self.bench.coordinator.time_found(&fetcher(client), key, offset);
+    }
+
+    fn disconnect(&mut self, client: &str) {
+        self.bench
+            .coordinator
+            .connection_closed(fetcher(client).connection);
+    }
+
+    fn assert_restarted_at(&mut self, offset: Offset) {
+        self.calm();
+        assert!(self.slots(&self.sole_owner()).is_all() && !self.is_marked());
+        assert_eq!(self.bench.committed("t", 0), offset);
+    }
+}
+
+/// Returns a split at offset 100 in which only one member has fetched its slice.
+fn read_by(member: &str) -> World {
+    let mut world = just_split();
+    let at = world.position(member);
+    world.fetch_at(member, at.to_wire());
+    world.hold(member, 200);
+    world
+}
+
+#[test]
+fn a_committed_seek_to_a_time_before_the_first_fetch_takes_the_group_back() {
+    let mishaps: [fn(&mut World, &str); 3] = [|_, _| {}, World::disconnect, |world, _| world.restart()];
+    for (reader, seeker) in [("a", "b"), ("b", "a")] {
+        for mishap in mishaps {
+            let mut world = read_by(reader);
+            world.find_time(seeker, 120);
+            mishap(&mut world, seeker);
+            world.commit(seeker, log_offset(120));
+            world.assert_restarted_at(100);
+        }
+    }
+}
+
+#[test]
+fn a_late_commit_of_the_former_owner_is_no_seek_to_a_time_that_it_once_looked_up() {
+    let mut world = read_by("b");
+    world.find_time("a", 50);
+    let before = world.position("b");
+    world.commit("a", log_offset(120));
+    world.calm();
+    assert_eq!(world.position("b"), before);
+}
+
+#[test]
+fn a_seek_to_a_time_at_the_log_start_replays_all_keys_although_the_member_s_position_is_deleted() {
+    for commits_first in [false, true] {
+        let mut world = at_work();
+        world.delete_below(1_000);
+        world.find_time("b", 1_000);
+        if commits_first {
+            world.commit("b", log_offset(1_000));
+        } else {
+            assert!(!world.fetch_at("b", 1_000));
+        }
+        world.calm();
+        let owner = world.sole_owner();
+        assert!(world.position(&owner).offset() <= 1_000 && !world.is_marked());
+    }
+}
+
+#[test]
+fn a_commit_skips_what_its_member_has_jumped_over_and_not_what_it_has_read_past() {
+    for has_read in [false, true] {
+        let mut world = at_work();
+        let lowest = world.position("b").offset();
+        if has_read {
+            assert!(world.fetch_at("reconnected", 2_000));
+            world.disconnect("reconnected");
+        }
+        world.commit("a", log_offset(10_000));
+        assert_eq!(
+            world.bench.committed("t", 0),
+            if has_read { lowest } else { 10_000 }
+        );
+    }
+}
+
+#[test]
+fn the_same_offset_on_two_assignments_is_a_stored_one_unless_the_end_was_looked_up_again() {
+    for looks_up in [false, true] {
+        let mut world = read_by("a");
+        world.look_up("script", OffsetLookup::End(END));
+        world.commit("b", log_offset(END));
+        for _ in 0..2 {
+            assert!(!world.fetch_at("b", END));
+            world.bench.pass(crate::limits::STRAY_FETCH_MS);
+        }
+        world.calm();
+        if looks_up {
+            world.look_up("b", OffsetLookup::End(END));
+        }
+        world.commit("b", log_offset(END));
+        assert_eq!(world.is_marked(), !looks_up);
+    }
+}
