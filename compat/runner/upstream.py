@@ -36,7 +36,7 @@ NOT_APPLICABLE = {
     "framework-word-count": _EXACTLY_ONCE,
     "compaction-ends-in-tombstone": "the log is Kafka's, which never compacts the active segment",
     "compaction-transactions": "the log is Kafka's, which never compacts the active segment",
-    "transactions-table": "it needs DescribeTransactions, which a node leaves to Kafka",
+    "transactions-table": "it needs the transactions of KIP-890, which a node does not offer",
     "ui-": "it needs a topic in queue mode, which a node refuses",
     "idempotent-idle": "producer ids expire by a setting of the shared Kafka",
 }

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use anabranch_core::elastic::Mode;
-use anabranch_server::upstream::{Node, UpstreamConfig};
+use anabranch_server::upstream::{Node, NodeOptions, UpstreamConfig};
 use anabranch_server::{Config, Server};
 
 pub(crate) enum Running {
@@ -15,12 +15,21 @@ pub(crate) enum Running {
 impl Running {
     /// Starts a broker within the current runtime. The error says what to do.
     pub(crate) async fn start(config: Config, upstream: &UpstreamConfig) -> Result<Running, String> {
+        Self::start_with(config, upstream, &NodeOptions::default()).await
+    }
+
+    /// Starts a broker with further options for upstream mode.
+    pub(crate) async fn start_with(
+        config: Config,
+        upstream: &UpstreamConfig,
+        options: &NodeOptions,
+    ) -> Result<Running, String> {
         if upstream.is_on() {
             let is_off = config
                 .broker
                 .get("elastic.mode")
                 .is_some_and(|mode| mode.trim().eq_ignore_ascii_case("off"));
-            let node = Node::start(config, upstream.clone())
+            let node = Node::start_with(config, upstream.clone(), options.clone())
                 .await
                 .map_err(|error| error.to_string())?;
             return Ok(Running::Upstream(
@@ -28,7 +37,7 @@ impl Running {
                 if is_off { Mode::Off } else { Mode::Slices },
             ));
         }
-        if *upstream != UpstreamConfig::default() {
+        if *upstream != UpstreamConfig::default() || options.writes_for_scram {
             return Err("upstream.* is set, but no cluster is named: add --upstream HOST:PORT".to_owned());
         }
         Server::start(config)

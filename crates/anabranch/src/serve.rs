@@ -99,7 +99,7 @@ async fn serve(resolved: &Resolved, format: Format) -> Outcome {
     let hangup = has_tls.then(|| signal(SignalKind::hangup())).transpose();
     let hangup = hangup.map_err(|error| Failure::failed(format!("cannot handle signals: {error}")))?;
     let running = tokio::select! {
-        running = Running::start(config, &settings.upstream) => running.map_err(Failure::failed)?,
+        running = Running::start_with(config, &settings.upstream, &settings.node) => running.map_err(Failure::failed)?,
         // Kafka can take long, and a node has nothing to lose.
         _ = signals.next(), if settings.upstream.is_on() => return Ok(()),
     };

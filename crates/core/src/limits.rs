@@ -90,6 +90,8 @@ limits! {
             "Requests of one connection that wait for their answers. Clients keep 5; beyond 64 the broker stops reading.";
         REQUEST_BYTES_IN_FLIGHT_PER_CONNECTION_MAX: usize = 8 * MIB, "request.bytes.in.flight.per.connection.max", "bytes",
             "The same in bytes; one request is always admitted, whatever its size.";
+        FORWARDED_REQUESTS_IN_FLIGHT_PER_CONNECTION_MAX: usize = 1_024, "upstream.requests.in.flight.per.connection.max", "requests",
+            "Requests of one connection that wait for their responses in upstream mode, where each write takes a round trip to Kafka and librdkafka sends one per partition.";
         RECEIVE_BUFFER_BYTES_MAX: usize = 256 * KIB, "receive.buffer.bytes.max", "bytes",
             "Receive buffer of a connection whose small requests come one close behind the other; it begins with a few kilobytes.";
         RECEIVE_BUFFERS_LARGE_MAX: usize = 256, "receive.buffers.large.max", "buffers",

@@ -1,4 +1,4 @@
 //! Upstream mode: the broker in front of a Kafka cluster, which keeps the records and the broker's state.
 
-pub use crate::backend::upstream::{Checked, Node, NodeError, check, remove_deployment};
-pub use crate::config::deployment::{Auth, UpstreamConfig};
+pub use crate::backend::upstream::{Checked, Node, NodeError, check, check_with, remove_deployment};
+pub use crate::config::deployment::{Auth, NodeOptions, UpstreamConfig};

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anabranch_client::router::Router;
+use anabranch_client::router::{Pipeline, Router};
 pub use anabranch_client::router::{TIMEOUT, Target, metadata_request};
 use anabranch_client::{Address, Config, Connection, Credentials};
 use anabranch_wire::ErrorCode;
@@ -42,6 +42,23 @@ impl Cluster {
         let router = self.router.separate(requests_max);
         let runtime = self.runtime.clone();
         Arc::new(Self { router, runtime })
+    }
+
+    /// See [`Router::named`].
+    pub fn named(&self, client_id: &str) -> Arc<Self> {
+        let router = self.router.named(client_id);
+        let runtime = self.runtime.clone();
+        Arc::new(Self { router, runtime })
+    }
+
+    /// See [`Router::pipeline`]. A model has no pipelines.
+    pub fn pipeline(&self, broker: i32, versions: RangeInclusive<i16>) -> Pipeline {
+        self.router.pipeline(broker, versions)
+    }
+
+    /// Returns the ids of the brokers in the last Metadata response.
+    pub fn brokers(&self) -> Vec<i32> {
+        self.router.brokers().into_keys().collect()
     }
 
     /// See [`Router::as_user`].

@@ -63,6 +63,11 @@ struct Announcement {
     generation: i32,
 }
 
+/// Returns the node that a member's metadata announces.
+pub fn announced(metadata: &[u8]) -> Option<Node> {
+    Some(serde_json::from_slice::<Announcement>(metadata).ok()?.node)
+}
+
 /// Spreads the shards evenly, and moves as few as that allows.
 fn place(mut members: Vec<Announcement>) -> Placement {
     // Of two that name a shard, the one with the later assignment is right.

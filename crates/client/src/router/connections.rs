@@ -1,6 +1,7 @@
 //! The pool of connections, and the order in which brokers are tried.
 
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anabranch_wire::api::ApiKey;
@@ -196,6 +197,8 @@ impl Router {
                 Some((connection, _)) => connection,
                 None => Box::pin(Connection::open(address, &self.config)).await?,
             };
+            // Its last user may have had another client id.
+            connection.config = Arc::clone(&self.config);
             if let Limit::Silence(time) = limit {
                 connection.set_silence_timeout(time);
             }

@@ -3,6 +3,7 @@
 //! A call is one attempt. Its caller knows whether the request may be repeated.
 
 mod connections;
+mod pipeline;
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -20,6 +21,7 @@ use crate::{Address, Config, Connection, Credentials, Error, ErrorKind, printabl
 pub use connections::FailedCall;
 use connections::unsent;
 pub(crate) use connections::{Limit, most_telling};
+pub use pipeline::{Pipeline, Produce};
 
 /// How long a broker may be silent after a request that it does not hold back on purpose.
 pub const TIMEOUT: Duration = Duration::from_secs(5);
@@ -55,6 +57,9 @@ impl Target<'_> {
 /// The leader of each partition of a topic; -1 if it has none.
 type Leaders = Arc<BTreeMap<i32, i32>>;
 
+/// The unused connections, each with the time of its last use.
+type Pool = BTreeMap<Address, Vec<(Connection, Instant)>>;
+
 /// What the cluster has said of itself.
 #[derive(Debug, Default)]
 struct Directory {
@@ -74,9 +79,9 @@ pub struct Router {
     pub(crate) config: Arc<Config>,
     metadata_versions: RangeInclusive<i16>,
     directory: Arc<Mutex<Directory>>,
-    idle: Mutex<BTreeMap<Address, Vec<(Connection, Instant)>>>,
+    idle: Arc<Mutex<Pool>>,
     /// Bounds the requests in flight, and so the connections.
-    turns: Semaphore,
+    turns: Arc<Semaphore>,
 }
 
 impl Router {
@@ -96,8 +101,8 @@ impl Router {
             config: Arc::new(config),
             metadata_versions,
             directory: Arc::new(Mutex::new(directory)),
-            idle: Mutex::default(),
-            turns: Semaphore::new(requests_max),
+            idle: Arc::default(),
+            turns: Arc::new(Semaphore::new(requests_max)),
         }
     }
 
@@ -107,8 +112,23 @@ impl Router {
             config: Arc::clone(&self.config),
             metadata_versions: self.metadata_versions.clone(),
             directory: Arc::clone(&self.directory),
-            idle: Mutex::default(),
-            turns: Semaphore::new(requests_max),
+            idle: Arc::default(),
+            turns: Arc::new(Semaphore::new(requests_max)),
+        }
+    }
+
+    /// Returns this client under another client id. Both share their connections and their bound on requests.
+    pub fn named(&self, client_id: &str) -> Self {
+        let config = Config {
+            client_id: client_id.to_owned(),
+            ..Config::clone(&self.config)
+        };
+        Self {
+            config: Arc::new(config),
+            metadata_versions: self.metadata_versions.clone(),
+            directory: Arc::clone(&self.directory),
+            idle: Arc::clone(&self.idle),
+            turns: Arc::clone(&self.turns),
         }
     }
 
@@ -145,7 +165,8 @@ impl Router {
         lock(&self.directory).contacts[0].clone()
     }
 
-    pub(crate) fn brokers(&self) -> BTreeMap<i32, Address> {
+    /// Returns the brokers of the last Metadata response, by id.
+    pub fn brokers(&self) -> BTreeMap<i32, Address> {
         lock(&self.directory).brokers.clone()
     }
 

@@ -24,7 +24,7 @@ use crate::net::connection::{Close, Pending};
 
 /// Partitions in one answer of DescribeTopicPartitions, whatever the client asks for
 /// (Kafka: `max.request.partition.size.limit`).
-const PARTITIONS_MAX: usize = 2_000;
+pub(crate) const PARTITIONS_MAX: usize = 2_000;
 
 pub(crate) fn describe(call: Call<'_>, request: DescribeTopicPartitionsRequest) -> Result<Pending, Close> {
     check_partitions(std::iter::once(request.topics.len()))?;

@@ -38,6 +38,16 @@ pub struct UpstreamConfig {
     pub bytes_per_second: u64,
 }
 
+/// Further settings of a node.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NodeOptions {
+    /// Whether the service account writes for relayed SCRAM clients, within their permissions in Kafka.
+    pub writes_for_scram: bool,
+    /// Whether the operator has set the node id. Otherwise the default id stands for one that the node derives.
+    pub has_node_id: bool,
+}
+
 impl Default for UpstreamConfig {
     fn default() -> Self {
         Self {

@@ -146,6 +146,7 @@ fn admit<S: Service>(bound: &Bound, stream: TcpStream, addr: SocketAddr, service
     };
     let mut peer = Peer {
         meter: None,
+        forwarding: None,
         connection: door.next_connection(),
         addr,
         listener: bound.index,

@@ -78,6 +78,7 @@ impl<'a> Building<'a> {
         let variable = |name| environment::value(&sources.env, name);
         let settings = Settings {
             server: Config::default(),
+            node: Default::default(),
             listen: Vec::new(),
             advertise: Vec::new(),
             log_level: LogLevel::Info,
@@ -104,6 +105,8 @@ impl<'a> Building<'a> {
                 building.error(&Origin::Default, format!("{}: {message}", item.name));
             }
         }
+        // A default is not the operator's choice.
+        building.settings.node.has_node_id = false;
         if let Some(volume) = variable(environment::IMAGE_VOLUME) {
             let origin = Origin::Env(environment::IMAGE_VOLUME.to_owned());
             building

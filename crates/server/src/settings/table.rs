@@ -264,9 +264,11 @@ pub static ITEMS: &[Item] = &[
         kind: Kind::Count(0, i32::MAX as u64),
         default: "1",
         summary: "node id shown to clients",
-        details: "Only what clients see: nothing is stored under it.",
+        details: "Only what clients see: nothing is stored under it. In upstream mode a node without this setting \
+                  derives an id from its address.",
         set: |settings, item, texts| {
             settings.server.node_id = i32::try_from(item.count(texts)?).unwrap_or(i32::MAX);
+            settings.node.has_node_id = true;
             Ok(())
         },
         get: |settings| settings.server.node_id.to_string(),
@@ -484,6 +486,7 @@ pub static ITEMS: &[Item] = &[
     upstream::NAME,
     upstream::PROPERTIES,
     upstream::AUTH,
+    upstream::SCRAM_WRITES,
     upstream::SHARDS,
     upstream::CACHE,
     upstream::DISK,

@@ -90,6 +90,25 @@ pub(super) const AUTH: Item = Item {
     ..NAME
 };
 
+fn scram_writes_name(is_on: &bool) -> &'static str {
+    if *is_on { "service" } else { "deny" }
+}
+
+pub(super) const SCRAM_WRITES: Item = Item {
+    name: "upstream.scram.writes",
+    kind: Kind::OneOf(&["deny", "service"]),
+    default: "deny",
+    summary: "whether the service account writes for clients whose SCRAM login is relayed",
+    details: "A node cannot repeat a SCRAM login at each leader. With `service` it checks the client's permissions in Kafka, and \
+              writes as the service account, which then needs Write. Kafka's audit log and user quotas see that account.",
+    set: |settings, item, texts| {
+        item.choose(texts, &[false, true], scram_writes_name)
+            .map(|is_on| settings.node.writes_for_scram = is_on)
+    },
+    get: |settings| scram_writes_name(&settings.node.writes_for_scram).to_owned(),
+    ..NAME
+};
+
 pub(super) const SHARDS: Item = Item {
     name: "upstream.shards",
     kind: Kind::Count(1, 256),

@@ -38,6 +38,7 @@ impl Call<'_> {
                 principal: self.peer.principal.clone(),
                 session: None,
                 meter: None,
+                forwarding: None,
                 ..*self.peer
             },
             header: self.header.clone(),

@@ -7,8 +7,9 @@ use anabranch_upstream::{Failure, error_code};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::{FetchRequest, HeartbeatRequest, MetadataRequest, MetadataResponse};
 
-use super::UpstreamConfig;
+use super::{Auth, NodeOptions, UpstreamConfig};
 use crate::Config;
+use crate::security::SaslMechanism;
 
 /// The result of one check.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,6 +28,11 @@ fn allows(operations: i32, needed: &[Operation]) -> bool {
 
 /// Checks the settings, each broker's reachability and version, and the rights of the service account.
 pub async fn check(server: &Config, upstream: &UpstreamConfig) -> Vec<Checked> {
+    check_with(server, upstream, &NodeOptions::default()).await
+}
+
+/// Checks as [`check`] does, for a node with further options.
+pub async fn check_with(server: &Config, upstream: &UpstreamConfig, options: &NodeOptions) -> Vec<Checked> {
     let cluster = match upstream.client_config(server) {
         Ok(config) => Cluster::new(&upstream.bootstrap, config, 4),
         Err(why) => return vec![Checked::Error(why, "see docs/upstream.md")],
@@ -57,7 +63,41 @@ pub async fn check(server: &Config, upstream: &UpstreamConfig) -> Vec<Checked> {
     found.push(topics(&described));
     found.push(state_topic(&cluster, upstream, &described).await);
     found.push(nodes_group(&cluster, &upstream.nodes_group()).await);
+    let listeners = server.security.listeners.values();
+    let mut mechanisms = listeners
+        .flat_map(|listener| &listener.sasl)
+        .flat_map(|sasl| &sasl.mechanisms);
+    if upstream.auth == Auth::Relay && mechanisms.any(|one| matches!(one, SaslMechanism::Scram(_))) {
+        found.push(scram_writes(options, &described));
+    }
     found
+}
+
+fn scram_writes(options: &NodeOptions, described: &MetadataResponse) -> Checked {
+    if !options.writes_for_scram {
+        return Checked::Warning(
+            "clients that log in by SCRAM cannot produce through the node, not even retries or dead letters"
+                .to_owned(),
+            "set upstream.scram.writes=service and give the service account Write on their topics, or let them produce to Kafka",
+        );
+    }
+    let is_state = |name: &String| name.starts_with(super::RESERVED_PREFIX);
+    let own = described
+        .topics
+        .iter()
+        .filter(|topic| !topic.is_internal && !topic.name.as_ref().is_some_and(is_state));
+    let visible = own.clone().count();
+    let writable = own
+        .filter(|topic| allows(topic.topic_authorized_operations, &[Operation::Write]))
+        .count();
+    let text = format!("the service account may write for SCRAM clients to {writable} of {visible} topics");
+    if writable == 0 && visible > 0 {
+        return Checked::Warning(
+            text,
+            "give it Write on the topics and transactional ids of those clients",
+        );
+    }
+    Checked::Good(text)
 }
 
 fn topics(described: &MetadataResponse) -> Checked {

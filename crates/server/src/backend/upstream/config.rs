@@ -48,11 +48,6 @@ impl UpstreamConfig {
                     .to_owned(),
             );
         }
-        let has_identity = client.credentials.is_some()
-            || client
-                .tls
-                .as_ref()
-                .is_some_and(|tls| tls.rustls().client_auth_cert_resolver.has_certs());
         for (index, listener) in server.listeners.iter().enumerate() {
             let has_sasl = security
                 .listeners
@@ -64,7 +59,7 @@ impl UpstreamConfig {
                     "the logins at {bind} cannot be relayed, since upstream.config has no SASL; set upstream.auth=service"
                 ));
             }
-            if !has_sasl && has_identity && !is_loopback(bind) {
+            if !has_sasl && has_identity(client) && !is_loopback(bind) {
                 return Err(format!(
                     "every client that reaches {bind} would have the rights of the service account; give the listener \
                      SASL, let it listen on 127.0.0.1, or set upstream.auth=service"
@@ -73,6 +68,12 @@ impl UpstreamConfig {
         }
         Ok(())
     }
+}
+
+/// Returns whether a client has a login or a certificate.
+pub(super) fn has_identity(client: &anabranch_client::Config) -> bool {
+    let mut tls = client.tls.iter();
+    client.credentials.is_some() || tls.any(|tls| tls.rustls().client_auth_cert_resolver.has_certs())
 }
 
 fn is_loopback(bind: &str) -> bool {

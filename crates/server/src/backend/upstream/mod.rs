@@ -8,6 +8,7 @@
 //! | `node` | the process: its sockets, and its place in the nodes' group |
 //! | `instance` | the broker of each role, for the rules in [`anabranch_upstream::shard`] |
 //! | `relay` | a client's login and rights, as Kafka judges them |
+//! | `liveness` | which of Kafka's brokers are silent |
 //! | `shown` | the nodes, and Kafka's offsets, for the HTTP API |
 //! | `skip` | holding a group while an operator skips a record |
 //! | `backend` | the shard as the broker sees it |
@@ -19,6 +20,7 @@ mod check;
 mod config;
 mod http;
 mod instance;
+mod liveness;
 mod node;
 mod relay;
 mod shown;
@@ -28,17 +30,23 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use anabranch_upstream::cluster::Cluster;
 use anabranch_upstream::nodes::View;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 
-pub use check::{Checked, check};
+pub use check::{Checked, check, check_with};
 pub use node::{Node, NodeError, remove_deployment};
 pub(crate) use relay::Relay;
 
-use crate::config::deployment::{Auth, RESERVED_PREFIX, UpstreamConfig};
+use crate::config::deployment::{Auth, NodeOptions, RESERVED_PREFIX, UpstreamConfig};
 
 /// What the shards of a node share.
 pub(crate) struct Context {
     pub(crate) config: UpstreamConfig,
+    options: NodeOptions,
+    /// Whether the service account has a login or a certificate.
+    has_identity: bool,
+    liveness: Arc<liveness::Liveness>,
+    /// Bounds the forwarded records that wait to be written to Kafka. They can outlive their client's connection.
+    unsent_bytes: Arc<Semaphore>,
     /// This node's broker id.
     id: i32,
     upstream_cluster_id: String,

@@ -5,14 +5,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anabranch_client::Address;
+use anabranch_core::limits::{
+    FORWARDED_REQUESTS_IN_FLIGHT_PER_CONNECTION_MAX, REQUESTS_IN_FLIGHT_PER_CONNECTION_MAX,
+};
 use anabranch_upstream::Failure;
 use anabranch_upstream::cluster::{Cluster, TIMEOUT, Target};
 use anabranch_upstream::nodes::{self, Membership};
-use anabranch_wire::msg::{DeleteGroupsRequest, DeleteTopicsRequest};
-use tokio::sync::{oneshot, watch};
+use anabranch_wire::msg::{DeleteGroupsRequest, DeleteTopicsRequest, DescribeGroupsRequest};
+use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::task::JoinHandle;
 
-use super::{Context, UpstreamConfig};
+use super::liveness::Liveness;
+use super::{Auth, Context, NodeOptions, UpstreamConfig};
 use crate::backend::sockets::Sockets;
 use crate::security::certificates::Certificates;
 use crate::{Config, StartError};
@@ -52,6 +56,24 @@ impl Node {
     /// # Errors
     /// [`NodeError`]; nothing runs then.
     pub async fn start(config: Config, upstream: UpstreamConfig) -> Result<Self, NodeError> {
+        Self::start_with(config, upstream, NodeOptions::default()).await
+    }
+
+    /// Starts a node as [`Self::start`] does, with further options.
+    ///
+    /// # Errors
+    /// [`NodeError`]; nothing runs then.
+    pub async fn start_with(
+        mut config: Config,
+        upstream: UpstreamConfig,
+        options: NodeOptions,
+    ) -> Result<Self, NodeError> {
+        if options.writes_for_scram && upstream.auth == Auth::Service {
+            tracing::warn!("upstream.scram.writes has no effect with upstream.auth=service");
+        }
+        if config.limits.in_flight_requests_max == REQUESTS_IN_FLIGHT_PER_CONNECTION_MAX {
+            config.limits.in_flight_requests_max = FORWARDED_REQUESTS_IN_FLIGHT_PER_CONNECTION_MAX;
+        }
         if config.listeners.is_empty() {
             return Err(StartError::NoListener.into());
         }
@@ -67,13 +89,27 @@ impl Node {
             let shifted = shifted(&config, &sockets[0], index).map_err(NodeError::Upstream)?;
             sockets.push(bind(shifted).await?.0);
         }
+        let has_identity = super::config::has_identity(&client);
         let cluster = Cluster::new(&upstream.bootstrap, client, FORWARDS_MAX);
         let described = cluster.describe(&[]).await.map_err(|failure| {
             NodeError::Upstream(format!(
                 "cannot use Kafka: {failure}; `anabranch doctor` with the same flags checks it"
             ))
         })?;
-        let (instance, node) = announcement(&config, &sockets[0], upstream.shards);
+        let (mut instance, mut node) = announcement(&config, &sockets[0], upstream.shards, true);
+        // Nodes that share a settings file with the default id get ids of their own.
+        if config.node_id == Config::default().node_id
+            && (!options.has_node_id || is_taken(&cluster, &upstream.nodes_group(), &instance, &node).await)
+        {
+            (instance, node) = announcement(&config, &sockets[0], upstream.shards, false);
+            if options.has_node_id {
+                tracing::warn!(
+                    "another node may have node.id={}; this one takes {}",
+                    config.node_id,
+                    node.id
+                );
+            }
+        }
         let mut membership = Membership::new(
             cluster.separate(2),
             &upstream.nodes_group(),
@@ -82,6 +118,10 @@ impl Node {
         );
         let context = Arc::new(Context {
             config: upstream,
+            options,
+            has_identity,
+            liveness: Liveness::new(cluster.separate(FORWARDS_MAX)),
+            unsent_bytes: Arc::new(Semaphore::new(config.limits.request_budget_bytes)),
             id: node.id,
             upstream_cluster_id: described.cluster_id.unwrap_or_default(),
             cluster,
@@ -270,8 +310,43 @@ fn shifted(config: &Config, first: &Sockets, index: u16) -> Result<Config, Strin
     Ok(config)
 }
 
+/// Returns whether a node with other addresses is in the nodes' group as `instance`, or Kafka does not say.
+async fn is_taken(cluster: &Cluster, group: &str, instance: &str, node: &nodes::Node) -> bool {
+    let request = DescribeGroupsRequest {
+        groups: vec![group.to_owned()],
+        ..Default::default()
+    };
+    let (target, began) = (Target::Group(group), tokio::time::Instant::now());
+    while began.elapsed() < SETTLE_TIME {
+        let described = cluster
+            .call(target, 4..=5, &request, TIMEOUT)
+            .await
+            .and_then(|mut response| {
+                let described = response.groups.pop().unwrap_or_default();
+                cluster.check(target, described.error_code).map(|()| described)
+            });
+        match described {
+            Ok(described) => {
+                return described.members.iter().any(|member| {
+                    member.group_instance_id.as_deref() == Some(instance)
+                        && nodes::announced(&member.member_metadata)
+                            .is_none_or(|other| other.listeners != node.listeners)
+                });
+            }
+            Err(failure) if failure.is_transient() => tokio::time::sleep(Duration::from_millis(100)).await,
+            Err(_) => break,
+        }
+    }
+    true
+}
+
 /// Returns this node's instance id in the nodes' group, and what it tells the others.
-fn announcement(config: &Config, sockets: &Sockets, shards: u16) -> (String, nodes::Node) {
+fn announcement(
+    config: &Config,
+    sockets: &Sockets,
+    shards: u16,
+    uses_node_id: bool,
+) -> (String, nodes::Node) {
     let host_name = rustix::system::uname().nodename().to_string_lossy().into_owned();
     let reachable = |address: SocketAddr| match address.ip().is_unspecified() {
         true => (host_name.clone(), address.port()),
@@ -286,7 +361,7 @@ fn announcement(config: &Config, sockets: &Sockets, shards: u16) -> (String, nod
             advertised.map_or_else(|| reachable(address), |told| (told.host.clone(), told.port))
         });
     let listeners: Vec<(String, u16)> = listeners.collect();
-    let (instance, id) = if config.node_id == Config::default().node_id {
+    let (instance, id) = if !uses_node_id {
         let first = Address {
             host: listeners[0].0.clone(),
             port: listeners[0].1,

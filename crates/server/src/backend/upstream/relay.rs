@@ -8,13 +8,13 @@ use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use anabranch_client::{Connection, Credentials, Secret, Token};
+use anabranch_client::{Connection, Credentials, ErrorKind, Secret, Token};
 use anabranch_core::security::{Operation, ResourceType};
 use anabranch_upstream::cluster::{Cluster, TIMEOUT, metadata_request};
-use anabranch_upstream::error_code;
+use anabranch_upstream::{Failure, error_code};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::{
-    FindCoordinatorRequest, HeartbeatRequest, SaslAuthenticateRequest, SaslHandshakeRequest,
+    EndTxnRequest, FindCoordinatorRequest, HeartbeatRequest, SaslAuthenticateRequest, SaslHandshakeRequest,
 };
 use anabranch_wire::prim::Request;
 use anabranch_wire::sasl::{Bearer, ClientFirst, Plain};
@@ -47,6 +47,8 @@ pub(crate) struct Relay {
     connection: tokio::sync::Mutex<Option<Connection>>,
     /// Opens further connections as the client. SCRAM does not allow that.
     pub(super) as_client: Option<Arc<Cluster>>,
+    /// Whether the service account writes for the client, whose permissions on transactions then matter.
+    is_written_for: bool,
     /// The allowed operations as bits, and until when they need not be asked for again.
     rights: Mutex<BTreeMap<Resource, (i32, Instant)>>,
 }
@@ -95,13 +97,30 @@ impl Relay {
         versions: RangeInclusive<i16>,
         request: &R,
     ) -> Result<R::Response, Close> {
+        let response = self.forward(versions, request, TIMEOUT).await;
+        response.map_err(|failure| Close::Upstream(failure.to_string()))
+    }
+
+    /// Sends a request as the client, to a broker that may be silent for `timeout`.
+    pub(super) async fn forward<R: Request>(
+        &self,
+        versions: RangeInclusive<i16>,
+        request: &R,
+        timeout: Duration,
+    ) -> Result<R::Response, Failure> {
         let mut slot = self.connection.lock().await;
         let mut connection = slot
             .take()
-            .ok_or_else(|| Close::Upstream("the connection has ended".to_owned()))?;
-        let response = call(&mut connection, versions, request).await?;
+            .ok_or(Failure::Rejected(ErrorCode::NetworkException))?;
+        connection.set_silence_timeout(timeout);
+        let response = match connection.call(versions, request).await {
+            Err(error) if !matches!(error.kind, ErrorKind::Unsupported(_)) => {
+                return Err(Failure::Unanswered(error));
+            }
+            response => response.map_err(Failure::NotSent),
+        };
         *slot = Some(connection);
-        Ok(response)
+        response
     }
 
     /// Asks for the rights on those of these resources that are not known and current.
@@ -117,10 +136,10 @@ impl Relay {
                 )),
                 ResourceType::TransactionalId => {
                     let describes = self.describes(1, name.clone()).await?;
-                    learned.push((
-                        (resource_type, name),
-                        (i32::from(describes) * bit(Operation::Describe), until),
-                    ));
+                    let writes = describes && self.is_written_for && self.writes_transaction(&name).await?;
+                    let operations = i32::from(describes) * bit(Operation::Describe)
+                        + i32::from(writes) * bit(Operation::Write);
+                    learned.push(((resource_type, name), (operations, until)));
                 }
                 _ => {
                     let mut request = metadata_request(&[]);
@@ -172,6 +191,22 @@ impl Relay {
         Ok(matches!(
             error,
             ErrorCode::None | CoordinatorNotAvailable | CoordinatorLoadInProgress
+        ))
+    }
+
+    /// Any broker checks Write on a transactional id before it finds that no producer has this id.
+    async fn writes_transaction(&self, id: &str) -> Result<bool, Close> {
+        use ErrorCode::{
+            CoordinatorLoadInProgress, CoordinatorNotAvailable, InvalidProducerIdMapping, NotCoordinator,
+        };
+        let request = EndTxnRequest {
+            transactional_id: id.to_owned(),
+            producer_id: i64::MAX,
+            ..Default::default()
+        };
+        Ok(matches!(
+            error_code(self.call(0..=3, &request).await?.error_code),
+            NotCoordinator | InvalidProducerIdMapping | CoordinatorLoadInProgress | CoordinatorNotAvailable
         ))
     }
 
@@ -331,6 +366,7 @@ async fn log_in(
         .map(Duration::from_millis);
     let relay = Relay {
         connection: Some(connection).into(),
+        is_written_for: credentials.is_none() && node.options.writes_for_scram,
         as_client: credentials.map(|credentials| node.cluster.as_user(credentials, FORWARDS_MAX)),
         rights: Mutex::default(),
     };

@@ -77,6 +77,8 @@ pub(crate) struct Peer {
     pub(crate) session: Option<Box<Session>>,
     /// The quotas of its last request.
     pub(crate) meter: Option<Arc<Meter>>,
+    /// The connections over which the back end forwards its writes.
+    pub(crate) forwarding: Option<Arc<dyn std::any::Any + Send + Sync>>,
 }
 
 /// What a connection hands its requests to.

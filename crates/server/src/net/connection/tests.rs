@@ -101,6 +101,7 @@ async fn world(limits: Limits) -> World {
     let toy = Arc::new(Toy::default());
     let peer = Peer {
         meter: None,
+        forwarding: None,
         connection: ConnectionId(1),
         addr,
         listener: 0,

@@ -3,14 +3,14 @@
 use std::io::Write;
 
 use anabranch_core::security::Operation::{self, Describe, Read};
-use anabranch_core::security::ResourceType::{Group, Topic};
+use anabranch_core::security::ResourceType::{Cluster, Group, Topic, TransactionalId};
 use anabranch_core::security::{AuthorizerSettings, ScramMechanism};
 use anabranch_server::security::{ListenerSecurity, SaslConfig, SaslMechanism};
-use anabranch_server::upstream::{Auth, Node, UpstreamConfig};
+use anabranch_server::upstream::{Auth, Node, NodeOptions, UpstreamConfig};
 use anabranch_wire::msg::*;
 
 use super::login::log_in;
-use super::secured::{self, PASSWORD, ann, ann_at, grant};
+use super::secured::{self, PASSWORD, ann, ann_at, describe_all_acls, grant, permission};
 use crate::common::group::{join, subscription};
 use crate::common::*;
 use crate::upstream::{in_front_of, kafka, node_config};
@@ -36,10 +36,14 @@ fn with_sasl() -> ListenerSecurity {
 
 /// Returns a cluster with the topic `t`, and a node whose second listener relays logins to it.
 async fn relaying() -> (TestServer, Node) {
+    relaying_with(NodeOptions::default(), with_sasl()).await
+}
+
+async fn relaying_with(options: NodeOptions, of_kafka: ListenerSecurity) -> (TestServer, Node) {
     let users = file(&format!("ann={PASSWORD}\nnode=node-secret"));
     let kafka = secured::start(|config| {
         config.security.initial_users_file = Some(users.path().to_owned());
-        config.security.listeners.insert(1, with_sasl());
+        config.security.listeners.insert(1, of_kafka);
         config
             .security
             .authorizer
@@ -58,7 +62,12 @@ async fn relaying() -> (TestServer, Node) {
         properties: Some(account.path().to_owned()),
         ..in_front_of(kafka.running.addresses()[1])
     };
-    let node = Node::start(node_config().listen_secured("127.0.0.1:0", with_sasl()), upstream).await;
+    let node = Node::start_with(
+        node_config().listen_secured("127.0.0.1:0", with_sasl()),
+        upstream,
+        options,
+    )
+    .await;
     (kafka, node.unwrap())
 }
 
@@ -122,7 +131,7 @@ async fn a_relayed_client_gets_the_errors_that_it_gets_from_kafka() {
 }
 
 #[tokio::test]
-async fn kafka_judges_each_login_and_a_scram_login_can_only_read() {
+async fn kafka_judges_each_login_and_a_scram_login_cannot_write_by_default() {
     let (kafka, node) = relaying().await;
     grant(
         &mut kafka.client().await,
@@ -143,7 +152,128 @@ async fn kafka_judges_each_login_and_a_scram_login_can_only_read() {
         0
     );
     assert_eq!(values(&client.fetch("t", 0, 0, 15_000).await), ["secret"]);
-    assert_eq!(client.produce("t", 0, batch(&["more"])).await.error_code, 29);
+    let denied = client.produce("t", 0, batch(&["more"])).await;
+    assert_eq!(denied.error_code, 29);
+    assert!(denied.error_message.unwrap().contains("upstream.scram.writes"));
+    assert_eq!(
+        client
+            .call(0, &ListTransactionsRequest::default())
+            .await
+            .error_code,
+        31
+    );
+}
+
+async fn ann_by_scram(node: &Node) -> Client {
+    let mut client = Client::connect(node.addresses()[1]).await;
+    assert_eq!(
+        log_in(&mut client, SCRAM.name(), "ann", PASSWORD)
+            .await
+            .error_code,
+        0
+    );
+    client
+}
+
+/// Returns the error codes of a producer's requests, and of admin requests that any broker takes.
+async fn change_errors(client: &mut Client) -> [i16; 11] {
+    let id = || "x".to_owned();
+    let init = InitProducerIdRequest {
+        transactional_id: Some(id()),
+        transaction_timeout_ms: 60_000,
+        ..Default::default()
+    };
+    let InitProducerIdResponse {
+        error_code,
+        producer_id,
+        producer_epoch,
+        ..
+    } = client.call(4, &init).await;
+    let add = AddPartitionsToTxnRequest {
+        v3_and_below_transactional_id: id(),
+        v3_and_below_producer_id: producer_id,
+        v3_and_below_producer_epoch: producer_epoch,
+        v3_and_below_topics: vec![add_partitions_to_txn::AddPartitionsToTxnTopic {
+            name: "t".to_owned(),
+            partitions: vec![0],
+        }],
+        ..Default::default()
+    };
+    let end = EndTxnRequest {
+        transactional_id: id(),
+        producer_id,
+        producer_epoch,
+        committed: true,
+    };
+    let creation = CreateTopicsRequest {
+        validate_only: true,
+        ..create_topic("t2", 1, &[])
+    };
+    let creations = vec![permission((Group, Describe))];
+    [
+        error_code,
+        client.call(3, &add).await.results_by_topic_v3_and_below[0].results_by_partition[0]
+            .partition_error_code,
+        client.call(3, &end).await.error_code,
+        client.call(4, &request::producer_id()).await.error_code,
+        client.produce("t", 0, batch(&["more"])).await.error_code,
+        client.call(7, &creation).await.topics[0].error_code,
+        client.call(3, &describe_all_acls()).await.error_code,
+        client.call(3, &CreateAclsRequest { creations }).await.results[0].error_code,
+        client
+            .call(1, &DescribeClientQuotasRequest::default())
+            .await
+            .error_code,
+        client
+            .call(0, &DescribeUserScramCredentialsRequest::default())
+            .await
+            .error_code,
+        client.call(2, &ElectLeadersRequest::default()).await.error_code,
+    ]
+}
+
+#[tokio::test]
+async fn writes_and_admin_requests_have_the_clients_permissions_and_not_the_service_accounts() {
+    use Operation::{Alter, Create, DescribeConfigs, Write};
+    let mut options = NodeOptions::default();
+    options.writes_for_scram = true;
+    let (kafka, node) = relaying_with(options, with_sasl()).await;
+    let single = [
+        (Topic, Read),
+        (Topic, Write),
+        (Topic, Create),
+        (TransactionalId, Describe),
+        (TransactionalId, Write),
+        (Cluster, Describe),
+        (Cluster, DescribeConfigs),
+        (Cluster, Alter),
+    ];
+    for rights in single.chunks(1).chain([&[][..], &single[..]]) {
+        grant(&mut kafka.client().await, rights).await;
+        let direct = change_errors(&mut ann(&kafka).await).await;
+        assert_eq!(direct == [0; 11], rights == single, "{direct:?}");
+        for mut through in [ann_at(node.addresses()[1]).await, ann_by_scram(&node).await] {
+            assert_eq!(change_errors(&mut through).await, direct, "{rights:?}");
+        }
+    }
+    let deleted = ann_by_scram(&node)
+        .await
+        .call(2, &request::delete_records("t", 1))
+        .await;
+    assert_eq!(deleted.topics[0].partitions[0].error_code, 29);
+    let mut anonymous = Client::connect(node.addresses()[0]).await;
+    assert_eq!(change_errors(&mut anonymous).await[6..], [31; 5]);
+}
+
+#[tokio::test]
+async fn writes_go_on_when_the_session_at_kafka_is_renewed() {
+    let (mut of_kafka, lifetime) = (with_sasl(), std::time::Duration::from_secs(3));
+    of_kafka.sasl.as_mut().unwrap().session_lifetime = lifetime;
+    let (_kafka, node) = relaying_with(NodeOptions::default(), of_kafka).await;
+    let mut client = Client::connect(node.addresses()[0]).await;
+    assert_eq!(client.produce("t", 0, batch(&["a"])).await.base_offset, 1);
+    tokio::time::sleep(lifetime).await;
+    assert_eq!(client.produce("t", 0, batch(&["b"])).await.base_offset, 2);
 }
 
 #[tokio::test]

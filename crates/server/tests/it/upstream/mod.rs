@@ -1,5 +1,6 @@
 //! Upstream mode. A broker on its embedded log stands in for Kafka here; `compat` runs the same in front of Kafka itself.
 
+mod admin;
 mod groups;
 mod journal;
 mod link;
@@ -8,6 +9,7 @@ mod owners;
 mod records;
 mod requests;
 mod truncation;
+mod writes;
 
 use std::net::SocketAddr;
 

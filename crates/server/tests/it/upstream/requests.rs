@@ -135,11 +135,7 @@ async fn a_request_that_is_not_advertised_gets_an_error_and_keeps_its_connection
         }
     }
     let errors = [
-        through.call(1, &DescribeLogDirsRequest::default()).await.results[0].error_code,
-        through
-            .call(0, &ListPartitionReassignmentsRequest::default())
-            .await
-            .error_code,
+        through.call(5, &EndTxnRequest::default()).await.error_code,
         through
             .call(12, &produce("t", 0, 1, numbered(0..1)))
             .await
@@ -147,7 +143,7 @@ async fn a_request_that_is_not_advertised_gets_an_error_and_keeps_its_connection
             .partition_responses[0]
             .error_code,
     ];
-    assert_eq!(errors, [ErrorCode::UnsupportedVersion.code(); 3]);
+    assert_eq!(errors, [ErrorCode::UnsupportedVersion.code(); 2]);
 }
 
 #[tokio::test]

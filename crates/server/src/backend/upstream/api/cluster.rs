@@ -7,6 +7,7 @@ use std::sync::Arc;
 use anabranch_core::limits::METADATA_TOPICS_MAX;
 use anabranch_core::security::Operation::{Create, Describe};
 use anabranch_core::security::ResourceType::{Group, Topic, TransactionalId};
+use anabranch_upstream::cluster::metadata_request;
 use anabranch_upstream::shard::topics;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::describe_cluster::DescribeClusterBroker;
@@ -16,13 +17,14 @@ use anabranch_wire::msg::metadata::{
 };
 use anabranch_wire::msg::*;
 
-use super::{Handled, Resource, Shard, lost};
+use super::{Handled, Resource, Shard, add, lost};
 use crate::api::dispatch::{Call, OwnedCall};
-use crate::api::{CLUSTER_OPERATIONS, operations};
+use crate::api::partitions::PARTITIONS_MAX;
+use crate::api::{CLUSTER_OPERATIONS, check_partitions, operations};
 use crate::net::connection::{Close, Peer};
 
 /// Returns the nodes that run the shard, at the listener that the client has used. The owner is the first.
-fn brokers(shard: &Shard, peer: &Peer) -> Result<Vec<MetadataResponseBroker>, Close> {
+pub(super) fn brokers(shard: &Shard, peer: &Peer) -> Result<Vec<MetadataResponseBroker>, Close> {
     let view = shard.node.view.borrow();
     let at = |node_id, host: &str, port: u16| MetadataResponseBroker {
         node_id,
@@ -93,6 +95,70 @@ pub(super) fn metadata(shard: Arc<Shard>, call: Call<'_>, mut request: MetadataR
             cluster_authorized_operations: operations(request.include_cluster_authorized_operations, 0),
             ..Default::default()
         };
+        call.now(&response)
+    })
+}
+
+/// Serves DescribeTopicPartitions from Kafka's Metadata, which every Kafka has.
+pub(super) fn describe_partitions(
+    shard: Arc<Shard>,
+    call: Call<'_>,
+    request: DescribeTopicPartitionsRequest,
+) -> Handled {
+    check_partitions(std::iter::once(request.topics.len()))?;
+    let mut names = Vec::from_iter(request.topics.into_iter().map(|topic| topic.name));
+    names.sort_unstable();
+    names.dedup();
+    let mut response = DescribeTopicPartitionsResponse::default();
+    if let Some(cursor) = &request.cursor
+        && (cursor.partition_index < 0 || !(names.is_empty() || names.contains(&cursor.topic_name)))
+    {
+        add(&mut response.topics, names, |name, to| {
+            (to.name, to.error_code) = (Some(name), call.code(ErrorCode::InvalidRequest));
+        });
+        return call.now(&response);
+    }
+    let cursor = request.cursor.unwrap_or_default();
+    let mut left = request.response_partition_limit.clamp(1, PARTITIONS_MAX as i32);
+    names.retain(|name| *name >= cursor.topic_name);
+    let mut asked = metadata_request(&names);
+    asked.topics.take_if(|topics| topics.is_empty());
+    asked.include_topic_authorized_operations = true;
+    call.prepare(|mut call| async move {
+        let mut described = describe_topics(&shard, &call, &asked).await?;
+        described.retain(|topic| topic.name.as_ref() >= Some(&cursor.topic_name));
+        described.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+        let owner = brokers(&shard, &call.peer)?[0].node_id;
+        for topic in described {
+            let (topic_name, count) = (
+                topic.name.clone().unwrap_or_default(),
+                topic.partitions.len() as i32,
+            );
+            let first = if topic_name == cursor.topic_name {
+                cursor.partition_index.min(count)
+            } else {
+                0
+            };
+            let end = count.min(first + left);
+            add(&mut response.topics, (left > 0).then_some(topic), |topic, to| {
+                (to.error_code, to.name, to.topic_id) = (topic.error_code, topic.name, topic.topic_id);
+                to.is_internal = topic.is_internal;
+                to.topic_authorized_operations = topic.topic_authorized_operations;
+                add(&mut to.partitions, first..end, |index, to| {
+                    (to.partition_index, to.leader_id) = (index, owner);
+                    (to.replica_nodes, to.isr_nodes) = (vec![owner], vec![owner]);
+                    (to.eligible_leader_replicas, to.last_known_elr) = (Some(Vec::new()), Some(Vec::new()));
+                });
+            });
+            if left == 0 || end < count {
+                response.next_cursor = Some(describe_topic_partitions::Cursor {
+                    topic_name,
+                    partition_index: end,
+                });
+                break;
+            }
+            left -= end - first;
+        }
         call.now(&response)
     })
 }

@@ -13,7 +13,8 @@ use anabranch_upstream::{Failure, error_code};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::*;
 
-use super::{Handled, NO_QUEUES, Resource, Shard, configured, is_queue_mode, lost, sender, versions};
+use super::identity::call_any;
+use super::{Handled, NO_QUEUES, Resource, Shard, configured, is_queue_mode, lost, versions};
 use crate::api::dispatch::{Call, OwnedCall};
 use crate::api::{self, check_names, check_partitions};
 use crate::broker::Broker;
@@ -173,13 +174,7 @@ async fn forward(
     replaces: bool,
     validate_only: bool,
 ) -> Result<(), Refused> {
-    let denied = |_| {
-        Refused::new(
-            ErrorCode::TopicAuthorizationFailed,
-            "a SCRAM login cannot be used again; change this in Kafka",
-        )
-    };
-    let (cluster, resource_name) = (sender(shard, call).map_err(denied)?, name.to_owned());
+    let resource_name = name.to_owned();
     let result = if replaces {
         let configs = changes
             .into_iter()
@@ -193,17 +188,18 @@ async fn forward(
             resource_name,
             configs,
         }];
-        let response = cluster
-            .call(
-                Target::Any,
-                0..=2,
-                &AlterConfigsRequest {
-                    resources,
-                    validate_only,
-                },
-                2 * TIMEOUT,
-            )
-            .await;
+        let response = call_any(
+            shard,
+            call,
+            Target::Any,
+            0..=2,
+            &AlterConfigsRequest {
+                resources,
+                validate_only,
+            },
+            2 * TIMEOUT,
+        )
+        .await;
         response.map(|mut response| {
             response
                 .responses
@@ -222,17 +218,18 @@ async fn forward(
             resource_name,
             configs,
         }];
-        let response = cluster
-            .call(
-                Target::Any,
-                0..=1,
-                &IncrementalAlterConfigsRequest {
-                    resources,
-                    validate_only,
-                },
-                2 * TIMEOUT,
-            )
-            .await;
+        let response = call_any(
+            shard,
+            call,
+            Target::Any,
+            0..=1,
+            &IncrementalAlterConfigsRequest {
+                resources,
+                validate_only,
+            },
+            2 * TIMEOUT,
+        )
+        .await;
         response.map(|mut response| {
             response
                 .responses

@@ -3,10 +3,14 @@
 //! The rule of each API ([`crate::api::rules`]) applies as with the embedded log. For a relayed client it goes by what Kafka
 //! has said of the resources that the table below names. A forwarded request is sent as that client, and Kafka judges it.
 
+mod admin;
+mod brokers;
 mod cluster;
 mod configs;
 mod groups;
+mod identity;
 mod offsets;
+mod produce;
 mod records;
 mod topics;
 mod transactions;
@@ -25,6 +29,7 @@ use anabranch_wire::frame::Incoming;
 use anabranch_wire::msg::*;
 use anabranch_wire::prim::Message;
 
+use self::identity::{to_any, written};
 use super::relay::{Relay, Resource};
 use super::{Auth, Shard};
 use crate::api::dispatch::{Call, OwnedCall, authorized, decode, route_common};
@@ -83,8 +88,9 @@ pub(crate) fn newest_version(shard: &Shard, key: ApiKey) -> Option<i16> {
         | DescribeClientQuotas
         | AlterClientQuotas
         | DescribeUserScramCredentials
-        | AlterUserScramCredentials => (shard.node.config.auth == Auth::Service).then_some(i16::MAX),
-        _ => None,
+        | AlterUserScramCredentials
+        | DescribeTopicPartitions => Some(i16::MAX),
+        _ => admin::find(shard, key).map(|_| i16::MAX),
     }
 }
 
@@ -125,12 +131,18 @@ pub(super) fn route(shard: &Arc<Shard>, mut call: Call<'_>, incoming: &Incoming)
     {
         return waiting;
     }
-    if call.relay.is_some() && matches!(key, Key::Metadata | Key::DescribeCluster) {
+    if call.relay.is_some()
+        && matches!(
+            key,
+            Key::Metadata | Key::DescribeCluster | Key::DescribeTopicPartitions
+        )
+    {
         call.access = None;
     }
     let routed = Routed(Arc::clone(shard), call, incoming);
     match key {
         Key::Metadata => served(routed, |_| Vec::new(), cluster::metadata),
+        Key::DescribeTopicPartitions => served(routed, |_| Vec::new(), cluster::describe_partitions),
         Key::FindCoordinator => served(routed, cluster::coordinator_resources, |shard, call, r| {
             cluster::find_coordinator(&shard, call, r)
         }),
@@ -187,19 +199,22 @@ pub(super) fn route(shard: &Arc<Shard>, mut call: Call<'_>, incoming: &Incoming)
         Key::IncrementalAlterConfigs => {
             served(routed, configs::incremental_resources, configs::incremental_alter)
         }
-        Key::Produce => forwarded(routed, records::produce),
+        Key::Produce => written(routed, produce::forward),
         Key::DeleteRecords => forwarded(routed, records::delete),
-        Key::InitProducerId => forwarded(routed, transactions::init),
-        Key::AddPartitionsToTxn => forwarded(routed, transactions::add_partitions),
+        Key::InitProducerId => identity::init_producer(routed, transactions::init),
+        Key::AddPartitionsToTxn => written(routed, transactions::add_partitions),
         Key::AddOffsetsToTxn => forwarded(routed, |_, call, r| transactions::add_offsets(&call, &r)),
         Key::TxnOffsetCommit => forwarded(routed, |_, call, r| transactions::commit_offsets(&call, r)),
-        Key::EndTxn => forwarded(routed, transactions::end),
-        Key::CreateTopics => forwarded(routed, topics::create),
-        Key::DeleteTopics => forwarded(routed, topics::delete),
-        Key::CreatePartitions => forwarded(routed, topics::create_partitions),
+        Key::EndTxn => written(routed, transactions::end),
+        Key::CreateTopics => to_any(routed, topics::create),
+        Key::DeleteTopics => to_any(routed, topics::delete),
+        Key::CreatePartitions => to_any(routed, topics::create_partitions),
         Key::DeleteGroups => forwarded(routed, offsets::delete_groups),
         Key::OffsetDelete => forwarded(routed, offsets::delete),
-        _ => route_common(routed.1, incoming),
+        _ => match admin::find(shard, key) {
+            Some(route) => admin::forward(routed, route),
+            None => route_common(routed.1, incoming),
+        },
     }
 }
 
@@ -220,10 +235,11 @@ fn turn_away(shard: &Shard, call: &Call<'_>, key: ApiKey) -> Option<Handled> {
     };
     if is_current
         && is_elsewhere
-        && matches!(
+        && (matches!(
             key,
             Metadata | FindCoordinator | DescribeCluster | ListGroups | InitProducerId
-        )
+        ) || key == ApiKey::DescribeTopicPartitions
+            || admin::find(shard, key).is_some())
     {
         return None;
     }
@@ -272,13 +288,7 @@ fn forwarded<R: Rule<Response: Response> + 'static>(
         call.access = None;
         return authorized(call, request, handle);
     }
-    let api = R::KEY;
-    warn(
-        &call,
-        &format!(
-            "{api} is denied: a SCRAM login cannot be used again. Send it to Kafka, or log in by PLAIN or OAUTHBEARER"
-        ),
-    );
+    warn(&call, &identity::scram_denial(R::KEY));
     let Peer { principal, addr, .. } = &*call.peer;
     call.access = call
         .broker
@@ -308,15 +318,9 @@ fn warn(call: &Call<'_>, text: &str) {
     }
 }
 
-/// Returns the identity under which a client's changes go to Kafka.
+/// Returns the login under which a client's changes go to Kafka, with the client's own client id.
 fn sender(shard: &Shard, call: &OwnedCall) -> Result<Arc<Cluster>, Close> {
-    match &call.relay {
-        Some(relay) => Relay::of(relay)
-            .as_client
-            .clone()
-            .ok_or_else(|| Close::Upstream("a SCRAM login cannot be used again".to_owned())),
-        None => Ok(Arc::clone(&shard.node.cluster)),
-    }
+    Ok(identity::account(shard, call)?.named(call.header.client_id.as_deref().unwrap_or_default()))
 }
 
 /// Returns the versions in which a request is forwarded: none newer than the client's, whose errors it may not know.

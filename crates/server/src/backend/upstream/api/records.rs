@@ -1,27 +1,22 @@
-//! Requests that go to the leaders of partitions: ListOffsets, Produce and DeleteRecords.
+//! Requests that go to the leaders of partitions: ListOffsets and DeleteRecords.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use anabranch_upstream::Failure;
 use anabranch_upstream::cluster::{Cluster, Target};
 use anabranch_upstream::shard::Host;
 use anabranch_upstream::shard::topics;
 use anabranch_upstream::topics::{self as upstream_topics, Listed};
-use anabranch_upstream::{Failure, error_code};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::delete_records::{
     DeleteRecordsPartition, DeleteRecordsPartitionResult, DeleteRecordsTopic, DeleteRecordsTopicResult,
 };
-use anabranch_wire::msg::produce::{
-    PartitionProduceData, PartitionProduceResponse, TopicProduceData, TopicProduceResponse,
-};
 use anabranch_wire::msg::*;
-use tokio::task::JoinSet;
 
-use super::{Handled, Shard, patience, sender, versions};
+use super::{Handled, Shard, patience, sender};
 use crate::api::dispatch::Call;
 use crate::api::{self, check_partitions};
-use crate::net::connection::{Close, Pending, Reply};
 
 /// The timestamp that asks for the record with the largest one.
 const MAX_TIMESTAMP: i64 = -3;
@@ -77,10 +72,10 @@ pub(super) fn list_offsets(shard: Arc<Shard>, call: Call<'_>, request: ListOffse
 }
 
 /// Partitions by topic, for one leader or with one failure.
-type ByTopic<P> = BTreeMap<String, Vec<P>>;
+pub(super) type ByTopic<P> = BTreeMap<String, Vec<P>>;
 
 /// Sorts partitions by their leader, and returns those without one with the error for the client.
-async fn by_leader<P>(
+pub(super) async fn by_leader<P>(
     cluster: &Cluster,
     topics: Vec<(String, Vec<P>)>,
     index: fn(&P) -> i32,
@@ -108,122 +103,12 @@ async fn by_leader<P>(
 }
 
 /// Returns what the client is told. REQUEST_TIMED_OUT means that the outcome is unknown.
-fn code_of(failure: &Failure) -> ErrorCode {
+pub(super) fn code_of(failure: &Failure) -> ErrorCode {
     match failure {
         Failure::Unanswered(_) => ErrorCode::RequestTimedOut,
         Failure::Rejected(ErrorCode::LeaderNotAvailable) => ErrorCode::NotLeaderOrFollower,
         failure => failure.code_or(ErrorCode::NotLeaderOrFollower),
     }
-}
-
-/// Forwards the batches untouched: producer ids, sequence numbers and offsets are Kafka's. Like Kafka, the node works on
-/// one request of a connection at a time, which keeps their order.
-pub(super) fn produce(shard: Arc<Shard>, call: Call<'_>, request: ProduceRequest) -> Handled {
-    check_partitions(request.topic_data.iter().map(|topic| topic.partition_data.len()))?;
-    call.prepare(|mut call| async move {
-        let cluster = sender(&shard, &call)?;
-        let topics = request
-            .topic_data
-            .into_iter()
-            .map(|topic| (topic.name, topic.partition_data))
-            .collect();
-        let (sorted, mut failed) = by_leader(&cluster, topics, |one: &PartitionProduceData| one.index).await;
-        let mut calls = JoinSet::new();
-        for (leader, topics) in sorted {
-            let part = ProduceRequest {
-                transactional_id: request.transactional_id.clone(),
-                // Without a response the next request could overtake this one on another connection.
-                acks: if request.acks == 0 { 1 } else { request.acks },
-                timeout_ms: request.timeout_ms,
-                topic_data: Vec::from_iter(topics.into_iter().map(|(name, partition_data)| {
-                    TopicProduceData {
-                        name,
-                        partition_data,
-                        ..Default::default()
-                    }
-                })),
-            };
-            let (cluster, versions) = (Arc::clone(&cluster), versions::<ProduceRequest>(&call));
-            calls.spawn(async move {
-                (
-                    cluster
-                        .call(Target::Broker(leader), versions, &part, patience(part.timeout_ms))
-                        .await,
-                    part,
-                )
-            });
-        }
-        let (mut results, mut throttle_time_ms) = (ByTopic::<PartitionProduceResponse>::new(), 0);
-        while let Some(done) = calls.join_next().await {
-            match done.map_err(|_| Close::Unanswerable)? {
-                (Ok(response), _) => {
-                    throttle_time_ms = response.throttle_time_ms.max(throttle_time_ms);
-                    response.responses.into_iter().for_each(|topic| {
-                        results
-                            .entry(topic.name)
-                            .or_default()
-                            .extend(topic.partition_responses);
-                    });
-                }
-                (Err(failure), part) => failed.extend(part.topic_data.iter().flat_map(|topic| {
-                    topic
-                        .partition_data
-                        .iter()
-                        .map(|one| (topic.name.clone(), one.index, code_of(&failure)))
-                })),
-            }
-        }
-        for (name, index, error) in failed {
-            results.entry(name).or_default().push(PartitionProduceResponse {
-                index,
-                error_code: error.code(),
-                base_offset: -1,
-                ..Default::default()
-            });
-        }
-        note_written(&shard, &results);
-        let mut first_error = None;
-        for (name, all) in &mut results {
-            for one in all.iter_mut().filter(|one| one.error_code != 0) {
-                // It would name one of Kafka's brokers.
-                one.current_leader = Default::default();
-                cluster.forget_leaders(name);
-                call.broker
-                    .code(*first_error.get_or_insert(error_code(one.error_code)));
-            }
-        }
-        if request.acks == 0 {
-            return first_error.map_or(Ok(Pending::Ready(Reply::default())), |error| {
-                Err(Close::Refused(error))
-            });
-        }
-        let responses = results
-            .into_iter()
-            .map(|(name, partition_responses)| TopicProduceResponse {
-                name,
-                partition_responses,
-                ..Default::default()
-            });
-        call.now(&ProduceResponse {
-            responses: responses.collect(),
-            throttle_time_ms,
-            ..Default::default()
-        })
-    })
-}
-
-/// Makes the high watermark of the next Fetch cover the batches that Kafka has acknowledged.
-fn note_written(shard: &Shard, results: &ByTopic<PartitionProduceResponse>) {
-    shard.host.0.with(|core| {
-        for (name, all) in results {
-            let topic = core.node().topic_by_name(name);
-            for one in all.iter().filter(|one| one.error_code == 0) {
-                if let Some(log) = topic.and_then(|topic| topic.log(one.index)) {
-                    shard.logs.written(log, one.base_offset);
-                }
-            }
-        }
-    });
 }
 
 pub(super) fn delete(shard: Arc<Shard>, call: Call<'_>, request: DeleteRecordsRequest) -> Handled {

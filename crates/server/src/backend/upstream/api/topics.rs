@@ -14,7 +14,8 @@ use anabranch_wire::msg::*;
 use anabranch_wire::prim::Request;
 
 use super::configs::{self, is_elastic};
-use super::{Handled, Shard, lost, patience, sender, versions};
+use super::identity::call_any;
+use super::{Handled, Shard, lost, patience, versions};
 use crate::api::check_names;
 use crate::api::dispatch::{Call, OwnedCall};
 use crate::net::connection::Close;
@@ -25,17 +26,8 @@ async fn to_controller<R: Request>(
     request: &R,
     timeout_ms: i32,
 ) -> Result<R::Response, Close> {
-    let cluster = sender(shard, call)?;
-    let response = cluster
-        .call(
-            Target::Controller,
-            versions::<R>(call),
-            request,
-            patience(timeout_ms),
-        )
-        .await;
-    // These are rare, and the controller may have moved.
-    cluster.forget(Target::Controller);
+    let (versions, timeout) = (versions::<R>(call), patience(timeout_ms));
+    let response = call_any(shard, call, Target::Controller, versions, request, timeout).await;
     response.map_err(lost)
 }
 
@@ -115,17 +107,17 @@ pub(super) fn delete(shard: Arc<Shard>, call: Call<'_>, request: DeleteTopicsReq
     check_names(request.topics.len() + request.topic_names.len())?;
     call.prepare(|mut call| async move {
         // Version 6 lists topics in another field, which an older broker would not get.
-        let (cluster, version) = (sender(&shard, &call)?, call.header.api_version);
+        let (version, timeout) = (call.header.api_version, patience(request.timeout_ms));
         let oldest = if version >= 6 { 6 } else { 1 };
-        let response = cluster
-            .call(
-                Target::Controller,
-                oldest..=version,
-                &request,
-                patience(request.timeout_ms),
-            )
-            .await;
-        cluster.forget(Target::Controller);
+        let response = call_any(
+            &shard,
+            &call,
+            Target::Controller,
+            oldest..=version,
+            &request,
+            timeout,
+        )
+        .await;
         let response = response.map_err(lost)?;
         let ((), after) = call.broker.update(|update| {
             for deleted in response

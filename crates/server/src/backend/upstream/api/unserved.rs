@@ -1,4 +1,4 @@
-//! Error responses for the APIs and versions that the embedded log serves and a node does not advertise.
+//! Error responses for the APIs and versions that a node does not advertise, or cannot forward for a client.
 //!
 //! A client that goes by a configured Kafka release sends them anyway. It gets UNSUPPORTED_VERSION and keeps its
 //! connection, on which other requests may be in flight. A response only repeats names of its request, so it needs no ACL.
@@ -32,11 +32,14 @@ impl Rejection<'_, '_> {
 pub(super) fn reject(call: &Call<'_>, incoming: &Incoming) -> Handled {
     let (key, version) = (call.header.api_key, call.version());
     let text = format!("{key} version {version} is not served in upstream mode; send it to Kafka");
+    reject_with(call, incoming, ErrorCode::UnsupportedVersion, text)
+}
+
+/// Logs `text`, and responds with `error` for the whole request.
+pub(super) fn reject_with(call: &Call<'_>, incoming: &Incoming, error: ErrorCode, text: String) -> Handled {
+    let (key, version) = (call.header.api_key, call.version());
     super::warn(call, &text);
-    let (code, rejection) = (
-        call.code(ErrorCode::UnsupportedVersion),
-        Rejection { call, incoming },
-    );
+    let (code, rejection) = (call.code(error), Rejection { call, incoming });
     match key {
         ApiKey::DescribeAcls => rejection.of(|_: DescribeAclsRequest, all| {
             (all.error_code, all.error_message) = (code, Some(text));
@@ -90,16 +93,19 @@ pub(super) fn reject(call: &Call<'_>, incoming: &Incoming) -> Handled {
             });
         }),
         ApiKey::CreateAcls => rejection.of(|request: CreateAclsRequest, all| {
-            add(&mut all.results, request.creations, |_, to| to.error_code = code);
+            add(&mut all.results, request.creations, |_, to| {
+                (to.error_code, to.error_message) = (code, Some(text.clone()));
+            });
         }),
         ApiKey::DeleteAcls => rejection.of(|request: DeleteAclsRequest, all| {
             add(&mut all.filter_results, request.filters, |_, to| {
-                to.error_code = code;
+                (to.error_code, to.error_message) = (code, Some(text.clone()));
             });
         }),
         ApiKey::AlterClientQuotas => rejection.of(|request: AlterClientQuotasRequest, all| {
             add(&mut all.entries, request.entries, |entry, to| {
                 (to.entity, to.error_code) = (entry.entity, code);
+                to.error_message = Some(text.clone());
             });
         }),
         ApiKey::AlterUserScramCredentials => {
@@ -108,6 +114,7 @@ pub(super) fn reject(call: &Call<'_>, incoming: &Incoming) -> Handled {
                 users.extend(request.upsertions.into_iter().map(|one| one.name));
                 add(&mut all.results, users, |user, to| {
                     (to.user, to.error_code) = (user, code);
+                    to.error_message = Some(text.clone());
                 });
             })
         }
@@ -120,17 +127,6 @@ pub(super) fn reject(call: &Call<'_>, incoming: &Incoming) -> Handled {
                 },
             );
         }),
-        ApiKey::DescribeTopicPartitions => {
-            rejection.of(|mut request: DescribeTopicPartitionsRequest, all| {
-                // A request for all topics names none, and an empty response would say that there are none.
-                request
-                    .topics
-                    .resize_with(request.topics.len().max(1), Default::default);
-                add(&mut all.topics, request.topics, |topic, to| {
-                    (to.name, to.error_code) = (Some(topic.name), code);
-                });
-            })
-        }
         ApiKey::DescribeProducers => rejection.of(|request: DescribeProducersRequest, all| {
             add(&mut all.topics, request.topics, |topic, to| {
                 to.name = topic.name;
