@@ -1,6 +1,6 @@
 //! The task that turns demands into loads, and keeps one long poll per broker going.
 //!
-//! Loads never wait at the broker, and have connections of their own: behind a long poll a read takes as long as that.
+//! Loads never wait for new records, and have connections of their own: behind a long poll a read takes as long as that.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
@@ -21,6 +21,9 @@ use crate::kafka::Task;
 
 /// Loads in flight per broker, and from the disk tier.
 const LOADS_MAX: usize = 2;
+
+/// Loads in flight to a broker whose link carries the largest ones: in Kafka, on the link, and being verified.
+const FAST_LOADS_MAX: usize = 3;
 
 /// How soon a partition is looked at again whose fetch has failed.
 const TICK: Duration = Duration::from_millis(100);
@@ -44,6 +47,15 @@ fn next_load_bytes(asked: usize, received: usize, took: Duration) -> usize {
         fitting
     };
     next.clamp(LOAD_BYTES_MIN, RESPONSE_BYTES_MAX as usize)
+}
+
+/// Deals demands out to at most `slots` loads, but to no more than they can fill with `load_bytes` each. In a single
+/// load they would all wait for a response that has room for few of them.
+fn deal(all: &[Sent], load_bytes: usize, slots: usize) -> Vec<Vec<Sent>> {
+    let bytes: usize = all.iter().map(|sent| sent.bytes).sum();
+    let count = bytes.div_ceil(load_bytes).max(1).min(slots).min(all.len());
+    let hand = |first| all.iter().skip(first).step_by(count).copied().collect();
+    (0..count).map(hand).collect()
 }
 
 /// Something that is in flight.
@@ -88,10 +100,10 @@ impl Logs {
     fn start_jobs(self: &Arc<Self>, jobs: &mut Jobs) -> bool {
         let (now, mut table) = (self.now(), self.table());
         table.expire(now);
-        let mut start = |job, most, task: Task<()>| {
-            let has_room = jobs.iter().filter(|(other, _)| *other == job).count() < most;
-            jobs.extend(has_room.then(|| (job, self.cluster.runtime.spawn(task))));
-            has_room
+        let mut start = |job, task: Task<()>| {
+            if jobs.iter().all(|(other, _)| *other != job) {
+                jobs.push((job, self.cluster.runtime.spawn(task)));
+            }
         };
         let (mut leaderless, mut tails) = (Vec::new(), BTreeSet::new());
         for log in table.followed.union(&table.demanded) {
@@ -118,18 +130,23 @@ impl Logs {
         }
         for (leader, of_leader) in unconfirmed {
             let logs = Arc::clone(self);
-            let task = async move { logs.confirm_at(leader, &of_leader).await };
-            start(Job::Confirm(leader), 1, Box::pin(task));
+            let task = async move {
+                let rest = logs.confirm_tails(leader, of_leader).await;
+                if !rest.is_empty() {
+                    logs.confirm_at(leader, &rest).await;
+                }
+            };
+            start(Job::Confirm(leader), Box::pin(task));
         }
         if !leaderless.is_empty() {
             let logs = Arc::clone(self);
             let task = async move { logs.find_leaders(&leaderless).await };
-            start(Job::FindLeaders, 1, Box::pin(task));
+            start(Job::FindLeaders, Box::pin(task));
         }
         for leader in tails {
             let logs = Arc::clone(self);
             let task = async move { logs.poll_tails(leader).await };
-            start(Job::Tail(leader), 1, Box::pin(task));
+            start(Job::Tail(leader), Box::pin(task));
         }
         for ((from, _), mut sent) in self.due_loads(&mut table, now) {
             // Only the first partition gets a batch that is larger than what was asked for.
@@ -139,13 +156,22 @@ impl Logs {
                     .get(&one.lane.log)
                     .map(|partition| partition.served)
             });
-            let (logs, all) = (Arc::clone(self), sent.clone());
-            let task = async move { logs.load(from, all).await };
-            let is_loading = start(Job::Load(from), LOADS_MAX, Box::pin(task));
-            for one in &sent {
-                if let Some(partition) = table.partitions.get_mut(&one.lane.log) {
-                    partition.is_loading = is_loading;
+            let (job, largest) = (Job::Load(from), RESPONSE_BYTES_MAX as usize);
+            let running = jobs.iter().filter(|(other, _)| *other == job).count();
+            let slots = if from.and_then(|leader| table.load_bytes.get(&leader)) == Some(&largest) {
+                FAST_LOADS_MAX.saturating_sub(running)
+            } else {
+                usize::from(running < LOADS_MAX)
+            };
+            for all in deal(&sent, largest, slots) {
+                for one in &all {
+                    if let Some(partition) = table.partitions.get_mut(&one.lane.log) {
+                        partition.is_loading = true;
+                    }
                 }
+                let logs = Arc::clone(self);
+                let task: Task<()> = Box::pin(async move { logs.load(from, all).await });
+                jobs.push((job, self.cluster.runtime.spawn(task)));
             }
         }
         !(table.demanded.is_empty() && table.followed.is_empty() && table.unconfirmed.is_empty())
@@ -299,6 +325,23 @@ impl Logs {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn demands_that_fill_several_loads_are_dealt_out() {
+        let partition = super::super::table::Partition::new("t".into(), Default::default(), 0, None);
+        let all = [0, 1, 2, 3, 4].map(|offset| Sent {
+            offset,
+            bytes: 10,
+            ..Sent::without_records(LogId(1), &partition)
+        });
+        let dealt = |load_bytes, slots| {
+            let loads = deal(&all, load_bytes, slots).into_iter();
+            Vec::from_iter(loads.map(|load| Vec::from_iter(load.iter().map(|sent| sent.offset))))
+        };
+        assert_eq!(dealt(50, 3), [[0, 1, 2, 3, 4]]);
+        assert_eq!(dealt(10, 2), [vec![0, 2, 4], vec![1, 3]]);
+        assert!(dealt(10, 0).is_empty());
+    }
 
     #[test]
     fn a_load_is_as_large_as_the_link_carries_in_a_second() {

@@ -225,7 +225,12 @@ impl Logs {
 
     /// Keeps a long poll at the end of these logs, for a reader that waits there until `until`.
     pub fn follow(&self, logs: impl Iterator<Item = LogId>, until: Instant) {
-        self.edit(|table| logs.for_each(|log| table.follow(log, until)));
+        self.edit(|table| {
+            logs.for_each(|log| {
+                table.note_at_end(log);
+                table.follow(log, until);
+            });
+        });
     }
 
     /// Returns all logs, or only those that a client has fetched recently.

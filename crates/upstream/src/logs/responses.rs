@@ -26,6 +26,10 @@ pub(super) const FETCH_VERSIONS: std::ops::RangeInclusive<i16> = 13..=15;
 /// Bytes of one response, but for its first batch.
 pub(super) const RESPONSE_BYTES_MAX: i32 = 8 << 20;
 
+/// `max_wait_ms` of a Fetch for records that exist. With `min_bytes` 0 Kafka responds at once from its own disk, but
+/// 3.6 and 3.7 take this as the deadline of a read from tiered storage, and cancel the read then.
+const REMOTE_WAIT_MS: i32 = 4_000;
+
 /// The pause after a failed fetch, and after one that only an operator can cure.
 const RETRY: Duration = Duration::from_millis(100);
 const RETRY_AFTER_ERROR: Duration = Duration::from_secs(1);
@@ -73,7 +77,7 @@ impl Sent {
     }
 }
 
-/// Returns a Fetch without a session that does not wait. Kafka reads the partitions in this order.
+/// Returns a Fetch without a session that waits for no new records. Kafka reads the partitions in this order.
 pub(super) fn fetch_request<'a>(sent: impl Iterator<Item = &'a Sent>, is_unstable: bool) -> FetchRequest {
     let mut topics: Vec<FetchTopic> = Vec::new();
     for one in sent {
@@ -96,6 +100,7 @@ pub(super) fn fetch_request<'a>(sent: impl Iterator<Item = &'a Sent>, is_unstabl
             .for_each(|topic| topic.partitions.push(partition.clone()));
     }
     FetchRequest {
+        max_wait_ms: REMOTE_WAIT_MS,
         max_bytes: RESPONSE_BYTES_MAX,
         // Only then does Kafka list the aborted transactions.
         isolation_level: (!is_unstable).into(),
@@ -142,6 +147,55 @@ impl Logs {
             self.cluster.runtime.wait_until(resume_at).await;
         }
         bytes
+    }
+
+    /// Has their leader confirm logs whose long poll is about to begin, by one Fetch at their ends. It checks the topic
+    /// id and the leader epoch, which otherwise takes four requests. Returns the logs that still need those.
+    pub(super) async fn confirm_tails(self: &Arc<Self>, leader: i32, mut logs: Vec<LogId>) -> Vec<LogId> {
+        let at_end = |log: &LogId| {
+            let table = self.table();
+            let partition = table.partitions.get(log)?;
+            let offset = partition.tail.filter(|tail| !tail.is_live)?.offset;
+            let sent = Sent {
+                offset,
+                ..Sent::without_records(*log, partition)
+            };
+            (offset >= partition.bounds?.last_stable).then_some((sent.key, sent))
+        };
+        let Some(mut open) = logs.iter().map(at_end).collect::<Option<BTreeMap<_, _>>>() else {
+            return logs;
+        };
+        let (request, sent_at) = (fetch_request(open.values(), false), self.now());
+        let response = match self
+            .cluster
+            .call(Target::Broker(leader), FETCH_VERSIONS, &request, TIMEOUT)
+            .await
+        {
+            Ok(response) => response,
+            Err(failure) => {
+                open.values().for_each(|sent| self.failed(sent, &failure));
+                return Vec::new();
+            }
+        };
+        logs.clear();
+        let mut changed = Vec::new();
+        for topic in response.responses {
+            for mut data in topic.partitions {
+                let Some(sent) = open.remove(&(topic.topic_id, data.partition_index)) else {
+                    continue;
+                };
+                // Kafka sends at most one batch. The long poll brings it again.
+                let bytes = data.records.take().as_ref().map_or(0, Records::len);
+                self.read_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+                match self.take_partition(&sent, sent_at, data, &mut Vec::new()) {
+                    Ok(is_news) => changed.extend(is_news.then_some(sent.lane.log)),
+                    Err(_) => logs.push(sent.lane.log),
+                }
+            }
+        }
+        self.tell(&changed);
+        logs.extend(open.values().map(|sent| sent.lane.log));
+        logs
     }
 
     /// Returns when the next read may start.

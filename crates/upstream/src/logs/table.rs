@@ -25,6 +25,9 @@ pub(super) const ACTIVE_FOR: Duration = Duration::from_secs(60);
 /// Bytes that one load asks for of one partition, at least and at most.
 const PORTION_BYTES: (usize, usize) = (32 << 10, 4 << 20);
 
+/// Bytes that stay behind the lone readers of backlogs, over all partitions.
+const KEPT_BYTES: usize = 16 << 20;
+
 /// Demands that wait for one partition. A reader repeats its demand until it is met.
 const DEMANDS_MAX: usize = 64;
 
@@ -65,6 +68,8 @@ pub(super) struct Partition {
     /// Where the last Fetch began, and when one last began before its predecessor: then there are several readers.
     read_from: Offset,
     shared_at: Option<Instant>,
+    /// What a lone reader no longer needs once it has taken the end of its backlog.
+    passed: Option<Offset>,
     pub(super) tail: Option<Tail>,
     pub(super) demands: VecDeque<Demand>,
     pub(super) is_loading: bool,
@@ -92,6 +97,7 @@ impl Partition {
             split_at: None,
             read_from: 0,
             shared_at: None,
+            passed: None,
             tail: None,
             demands: VecDeque::new(),
             is_loading: false,
@@ -191,8 +197,10 @@ impl Table {
         let portion = self.portion();
         let partition = self.partitions.get_mut(&log)?;
         // A lone reader of a backlog must not push out what others need, and its memory is cheaper used again.
-        if goes_on && partition.is_read_alone(now, offsets.start) && partition.offset_bytes > 0.0 {
-            let kept = (portion as f64 / partition.offset_bytes) as Offset;
+        let is_alone = goes_on && partition.is_read_alone(now, offsets.start) && partition.offset_bytes > 0.0;
+        let kept = (portion.min(KEPT_BYTES / self.breadth) as f64 / partition.offset_bytes) as Offset;
+        partition.passed = None;
+        if is_alone {
             self.cache.drop_below(lane, offsets.start.saturating_sub(kept));
         }
         let Some((slices, reached)) = self.cache.read(lane, offsets.clone(), bytes_max) else {
@@ -205,6 +213,7 @@ impl Table {
             return None;
         };
         if goes_on && reached >= bounds.last_stable {
+            partition.passed = is_alone.then(|| reached.saturating_sub(kept));
             self.follow(log, now);
         } else if goes_on
             && let Some(offset) = self.cache.gap_within(lane, reached, 2 * portion)
@@ -235,6 +244,19 @@ impl Table {
         self.demanded.insert(demand.lane.log);
         self.breadth = self.breadth.max(self.demanded.len());
         self.has_news = true;
+    }
+
+    /// Notes a Fetch at the end of a log. A reader of many partitions takes most of its backlog in last reads.
+    pub(super) fn note_at_end(&mut self, log: LogId) {
+        if let Some(passed) = self.partitions.get_mut(&log).and_then(|one| one.passed.take()) {
+            self.cache.drop_below(
+                Lane {
+                    log,
+                    is_unstable: false,
+                },
+                passed,
+            );
+        }
     }
 
     /// Keeps a long poll at the end of a log, for a reader that waits there until `until`.

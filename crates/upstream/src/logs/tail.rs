@@ -23,7 +23,7 @@ const PARTITION_BYTES: usize = 1 << 20;
 impl Logs {
     /// Polls until the broker leads no followed log.
     pub(super) async fn poll_tails(self: &Arc<Self>, leader: i32) {
-        let (mut session_id, mut epoch) = (0, 0);
+        let (mut session_id, mut epoch, mut is_stuck) = (0, 0, false);
         let mut in_session = BTreeMap::<(Uuid, i32), Sent>::new();
         loop {
             let wanted = self.tails_of(leader);
@@ -43,7 +43,10 @@ impl Logs {
                 changed.sort_by_key(|sent| table.partitions.get(&sent.lane.log).map(|one| one.served));
             }
             let mut request = fetch_request(changed.into_iter(), false);
-            (request.max_wait_ms, request.min_bytes) = (WAIT_MS, 1);
+            // Records that exist, and that a poll did not bring, may be in tiered storage. That needs more time.
+            if !std::mem::take(&mut is_stuck) {
+                (request.max_wait_ms, request.min_bytes) = (WAIT_MS, 1);
+            }
             (request.session_id, request.session_epoch) = (session_id, epoch);
             let forgotten = in_session.keys().filter(|key| !wanted.contains_key(key));
             request.forgotten_topics_data =
@@ -65,6 +68,7 @@ impl Logs {
                     let confirmed_at = (response.throttle_time_ms == 0).then_some(sent_at);
                     self.take(&wanted, sent_at, response).await;
                     self.note_polled(&wanted, leader, confirmed_at);
+                    is_stuck = request.min_bytes > 0 && self.has_left_out(&wanted);
                     in_session = wanted;
                     continue;
                 }
@@ -93,6 +97,17 @@ impl Logs {
                 .call(Target::Broker(leader), FETCH_VERSIONS, &close, TIMEOUT)
                 .await;
         }
+    }
+
+    /// Returns whether a poll has brought nothing of a log that has more.
+    fn has_left_out(&self, polled: &BTreeMap<(Uuid, i32), Sent>) -> bool {
+        let mut table = self.table();
+        polled.values().any(|sent| {
+            let known = sent
+                .partition(&mut table)
+                .and_then(|one| one.tail.zip(one.bounds));
+            known.is_some_and(|(tail, bounds)| tail.offset == sent.offset && sent.offset < bounds.last_stable)
+        })
     }
 
     fn note_polled(&self, polled: &BTreeMap<(Uuid, i32), Sent>, leader: i32, confirmed_at: Option<Instant>) {

@@ -31,6 +31,8 @@ pub(super) struct Faults {
     pub(super) commit_error: Option<fn(&offset_commit::OffsetCommitRequestPartition) -> Option<ErrorCode>>,
     /// The pause before each 100 bytes of a Fetch response.
     pub(super) fetch_pause: Option<Duration>,
+    /// The topic whose records take a second to arrive from tiered storage, as in Kafka 3.6.
+    pub(super) tiered: Option<Uuid>,
 }
 
 pub(super) struct Link {
@@ -146,7 +148,13 @@ async fn alter(kafka: &mut Client, incoming: &Incoming, faults: Faults) -> Optio
                     *epoch = i32::from(*epoch == 0);
                 }
             };
+            let is_hasty = incoming.decode::<FetchRequest>().unwrap().max_wait_ms < 1_000;
             let after = |response: &mut FetchResponse| {
+                for topic in &mut response.responses {
+                    if is_hasty && faults.tiered == Some(topic.topic_id) {
+                        topic.partitions[0].records = None;
+                    }
+                }
                 if let (Some(election), [topic]) = (election, &mut response.responses[..])
                     && topic.topic_id == election.replica_id
                 {

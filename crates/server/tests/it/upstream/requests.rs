@@ -85,6 +85,19 @@ async fn the_records_of_a_deleted_topic_are_served_for_at_most_a_second() {
 }
 
 #[tokio::test]
+async fn fetches_to_kafka_leave_time_for_tiered_storage() {
+    let link = Link::start().await;
+    let node = link.node().await;
+    let (mut direct, mut through) = (link.kafka.client().await, client(&node).await);
+    let id = direct.create_topic("t", 1, &[]).await;
+    link.set(|faults| faults.tiered = Some(id));
+    for (offset, value) in (0..).zip(["loaded", "polled"]) {
+        direct.produce("t", 0, batch(&[value])).await;
+        assert_eq!(values(&through.fetch("t", 0, offset, 15_000).await), [value]);
+    }
+}
+
+#[tokio::test]
 async fn a_request_to_kafka_times_out_on_silence_and_not_while_its_response_arrives() {
     let link = Link::start().await;
     let mut direct = link.kafka.client().await;

@@ -155,7 +155,10 @@ impl Logs {
             u64::from(request.max_wait_ms.unsigned_abs()) * 1_000,
         );
         let mut found = response.responses.iter().flat_map(|topic| &topic.partitions);
-        if wait_us == 0 || found.any(|one| one.error_code != 0 || one.records.is_some()) {
+        if wait_us == 0
+            || request.min_bytes == 0
+            || found.any(|one| one.error_code != 0 || one.records.is_some())
+        {
             return ticket.respond(&response, ctx);
         }
         self.parked.push(Parked {
