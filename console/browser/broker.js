@@ -67,6 +67,8 @@ export class Broker {
     const timer = setInterval(() => child.stdout.read(Math.ceil(bytesPerSecond / 10)) ?? child.stdout.read(), 100);
     child.on("exit", () => clearInterval(timer));
     return {
+      /** Stops reading its output, so that it hangs at a record and stays in the group. */
+      stall: () => clearInterval(timer),
       async leave() {
         clearInterval(timer);
         child.stdout.resume();
@@ -109,11 +111,14 @@ async function text(stream) {
   return all;
 }
 
-function freePort() {
+/** With FIRST_PORT set, ports are counted up from it; otherwise the system chooses them. */
+let nextPort = Number(process.env.FIRST_PORT ?? 0);
+
+export function freePort() {
   return new Promise((resolve, reject) => {
     const server = createServer();
     server.on("error", reject);
-    server.listen(0, "127.0.0.1", () => {
+    server.listen(nextPort && nextPort++, "127.0.0.1", () => {
       const { port } = server.address();
       server.close(() => resolve(port));
     });

@@ -18,7 +18,7 @@ const OWNER = { upstream: ["kafka1:9092"], name: "default", node_id: 7, shard: 0
 const STANDBY = { ...OWNER, node_id: 8, role: "standby" };
 
 /** The GET routes of an owner. */
-const SERVED = /^(overview|events|counters|decisions|(groups|topics)\/[^/]+|groups\/[^/]+\/(offsets|plan))$/;
+const SERVED = /^(overview|events|counters|decisions|(groups|topics)\/[^/]+|groups\/[^/]+\/(offsets|plan|health|lag)|topics\/[^/]+\/record)$/;
 
 let broker;
 let browser;

@@ -4,6 +4,7 @@ import { get, session } from "./lib/api.js";
 import { bootstrapOf, target } from "./lib/cli.js";
 import { merge } from "./lib/decisions.js";
 import { attribute, children, h, text as put } from "./lib/dom.js";
+import { parseLink } from "./lib/links.js";
 import { Live } from "./lib/live.js";
 import { toast } from "./lib/parts.js";
 import { upstream } from "./lib/upstream.js";
@@ -13,6 +14,7 @@ import { groupView } from "./views/group.js";
 import { help } from "./views/help.js";
 import { nodesView } from "./views/nodes.js";
 import { overview } from "./views/overview.js";
+import { recordView } from "./views/record.js";
 import { topicView } from "./views/topic.js";
 
 /** Values of the small lines in the overview. */
@@ -68,6 +70,8 @@ const live = new Live({
     view.group(news);
     draw();
   },
+  health: (news) => view?.health?.(news),
+  lag: (news) => view?.lag?.(news),
   gone() {
     state.group = null;
     state.gone = true;
@@ -132,11 +136,10 @@ function draw() {
 }
 
 function route() {
-  const [, kind, name] = location.hash.split("/");
-  const known = decodeURIComponent(name ?? "");
+  const { parts: [kind, known, partition, offset], query } = parseLink(location.hash);
   if (upstream.role === "standby" || (kind === "nodes" && upstream.role)) return nodesView();
   if (kind === "groups" && known) return groupView(app, known);
-  if (kind === "topics" && known) return topicView(app, known);
+  if (kind === "topics" && known) return offset ? recordView(known, partition, offset) : topicView(app, known, query);
   if (kind === "broker") return brokerView();
   return kind === "decisions" ? decisionsView() : overview(app);
 }

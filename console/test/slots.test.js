@@ -54,9 +54,15 @@ test("all 4,096 slots one by one are painted in time", () => {
 });
 
 test("there is one path for each owner", () => {
-  const paths = slots.barPaths(["a", "b", "a"], [100, 0, 25], 10);
+  const paths = slots.barPaths([[["a", 100]], [], [["a", 25]]], 10);
   assert.equal(paths.get("a"), "M0 10v-10h1v10zM2 10v-5h1v5z");
   assert.equal(paths.has("b"), false, "nothing left, nothing painted");
+});
+
+test("a bar has the colours of the owners of its records, whoever has most of its slots", () => {
+  const shares = [share("a", [[0, 0]]), share("b", [[1, 4095]])];
+  const stacks = slots.stacks(partition({ shares, bands: { unread: [100], by_member: { a: [[0, 90]], b: [[0, 10]] } } }));
+  assert.deepEqual([...slots.barPaths(stacks, 10)], [["a", "M0 10v-9h1v9z"], ["b", "M0 1v-1h1v1z"]]);
 });
 
 test("shares add up by member, what is worked off included", () => {

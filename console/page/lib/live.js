@@ -11,7 +11,7 @@ export class Live {
   #query = {};
   #listeners;
 
-  /** `listeners`: overview, group, gone, decisions, and status("open" | "waiting" | "lost"). */
+  /** `listeners`: overview, group, health, lag, gone, decisions, and status("open" | "waiting" | "lost"). */
   constructor(listeners) {
     this.#listeners = listeners;
   }
@@ -38,7 +38,7 @@ export class Live {
       this.#listeners.status(lost ? "lost" : "waiting");
       if (lost) this.#retry = setTimeout(() => this.#open(), RETRY_MS);
     };
-    for (const name of ["overview", "group", "decisions"]) {
+    for (const name of ["overview", "group", "health", "lag", "decisions"]) {
       source.addEventListener(name, (event) => this.#listeners[name](JSON.parse(event.data)));
     }
     source.addEventListener("gone", () => this.#listeners.gone());

@@ -63,16 +63,38 @@ export function height(unread, most) {
   return most <= 0 ? 0 : Math.sqrt(unread / most);
 }
 
-/** One SVG path per owner with a bar for each of its bands, in a box of `bands` x `tall`. */
-export function barPaths(owners, unread, tall) {
-  const most = Math.max(1, ...unread);
+/** The unread records of each band as pairs of an owner and a count. A band's records need not be with the owner of most of its slots. */
+export function stacks(partition) {
+  const { unread = [], by_member: byMember = {} } = partition.bands ?? {};
+  const all = unread.map(() => []);
+  for (const [member, bands] of Object.entries(byMember)) {
+    for (const [band, records] of bands) all[band].push([member, records]);
+  }
+  const unheld = bandOwners({ ...partition, shares: [] }, unread.length);
+  all.forEach((stack, band) => {
+    const rest = unread[band] - recordsOf(stack);
+    // Estimates are rounded, which leaves a rest in bands whose slots are all held.
+    if (rest > 0 && (unheld[band] != null || partition.shares.length === 0)) stack.push([unheld[band], rest]);
+  });
+  return all;
+}
+
+function recordsOf(stack) {
+  return stack.reduce((sum, [, records]) => sum + records, 0);
+}
+
+/** One SVG path per owner with its part of each band's bar, in a box of `bands` x `tall`. */
+export function barPaths(stacks, tall) {
+  const most = Math.max(1, ...stacks.map(recordsOf));
   const paths = new Map();
-  unread.forEach((records, band) => {
-    if (records === 0) return;
-    const high = Math.max(height(records, most) * tall, 0.6);
-    const bar = `M${band} ${tall}v${-round(high)}h1v${round(high)}z`;
-    const owner = owners[band];
-    paths.set(owner, (paths.get(owner) ?? "") + bar);
+  stacks.forEach((stack, band) => {
+    const perRecord = Math.max(height(recordsOf(stack), most) * tall, 0.6) / recordsOf(stack);
+    let bottom = tall;
+    for (const [owner, records] of stack) {
+      const high = round(records * perRecord);
+      paths.set(owner, `${paths.get(owner) ?? ""}M${band} ${round(bottom)}v${-high}h1v${high}z`);
+      bottom -= high;
+    }
   });
   return paths;
 }

@@ -11,7 +11,9 @@ import { canResume, statusBadge, statusText } from "../lib/status.js";
 import { upstream } from "../lib/upstream.js";
 import { orderDialog, resetDialog, setPaused } from "./actions.js";
 import { decisionList } from "./decisions.js";
+import { healthBanner } from "./health.js";
 import { historyPanel } from "./history.js";
+import { lagPanel } from "./lag.js";
 import { memberTable } from "./members.js";
 import { offsetsPanel } from "./offsets.js";
 import { pictures } from "./partitions.js";
@@ -28,9 +30,11 @@ const IN_KAFKA = "The group has no members here, so these are its offsets in Kaf
 export function groupView(app, name) {
   const owners = new Owners();
   const badges = h("span", { class: "badges" });
-  const about = h("p", { class: "about" });
+  const about = h("p", { class: "about quiet" });
   const buttons = actions(app, name, owners);
-  const heading = h("div", { class: "heading" }, h("h1", {}, name), badges, buttons.element, about);
+  const heading = h("div", { class: "heading" }, h("h1", {}, name), badges, buttons.element);
+  const [banner, lag] = [healthBanner(name), lagPanel()];
+  let health = null;
   const sums = tiles(["Lag", "Unread", "Drain", "Out", "Members", "Partitions", "In transit"]);
   const explanation = h("p", { class: "explanation", hidden: true }, LAG_AND_UNREAD);
   const summary = h("div", { class: "panel summary" }, sums.element, explanation);
@@ -62,7 +66,8 @@ export function groupView(app, name) {
     const wanted = refusals.checked ? state.decisions : state.decisions.filter((one) => one.outcome !== "refused");
     list.update(wanted);
     decided.note(text.count(wanted.length));
-    columns.hidden = summary.hidden = !group && !(row && state.gone);
+    banner.element.hidden = !health || isNobody();
+    columns.hidden = summary.hidden = lag.element.hidden = !group && !(row && state.gone);
     picture.element.hidden = members.element.hidden = past.element.hidden = !group;
     explanation.hidden = !group?.partitions.some((one) => one.form === "divided");
     buttons.element.hidden = isNobody();
@@ -77,7 +82,7 @@ export function groupView(app, name) {
     const shown = pictured(group.partitions);
     picture.element.hidden = past.element.hidden = shown.length === 0;
     picture.note(shown.length < group.partitions.length ? `${shown.length} of ${text.count(group.partitions.length)} partitions` : "");
-    bands.update(shown, group, owners, loads);
+    bands.update(shown, group, owners, loads, health?.stalls ?? []);
     memberRows.update(group, owners, loads);
     past.update({ now: app.now(), owners, decisions: state.decisions });
     if (isOver) over();
@@ -106,11 +111,11 @@ export function groupView(app, name) {
     if (isNobody()) put(about, upstream.role ? `The group "${name}" has not used this shard.` : `There is no group "${name}": it has no members and no committed offsets.`);
     if (!row || !state.gone) return;
     badges.dataset.words = row.state;
-    badges.replaceChildren(badge(row.state, row.state === "Stable" ? "good" : ""));
+    badges.replaceChildren(badge(row.state));
     put(about, row.members > 0 ? "Its members assign the partitions themselves, so the broker does not know their owners." : "");
     // The overview does not count the offsets that Kafka has.
     showLag(offsets.update([], upstream.role ? Infinity : row.partitions));
-    sums.set("Drain", text.drain(row.unread, row.out_rate));
+    sums.set("Drain", text.drain(row.unread, row.stalled_ms ? 0 : row.out_rate));
     sums.set("Out", text.rate(row.out_rate));
     sums.set("Members", text.count(row.members));
     sums.set("Partitions", text.count(row.partitions));
@@ -121,7 +126,12 @@ export function groupView(app, name) {
 
   return {
     title: name,
-    element: [heading, summary, columns],
+    element: [heading, banner.element, about, summary, lag.element, columns],
+    health(news) {
+      banner.show((health = news));
+      draw();
+    },
+    lag: (news) => lag.show(news.samples),
     watch: { group: name, bands: 256 },
     group(group) {
       past.note(app.now(), pictured(group.partitions));
@@ -139,7 +149,7 @@ function pictured(partitions) {
 }
 
 function head(badges, about, group) {
-  const parts = [[group.state, group.state === "Stable" ? "good" : ""], [`${group.protocol} protocol`, ""], statusBadge(group.elastic)];
+  const parts = [[group.state, ""], [`${group.protocol} protocol`, ""], statusBadge(group.elastic)];
   const words = parts.map(([one]) => one).join("|");
   if (badges.dataset.words !== words) {
     badges.dataset.words = words;
@@ -150,13 +160,14 @@ function head(badges, about, group) {
 
 function numbers(sums, group, loads, row) {
   const left = group.partitions.reduce((sum, one) => sum + unread(one), 0);
-  const drain = drainMs(group.members, loads, left);
+  const drain = row?.stalled_ms ? Infinity : drainMs(group.members, loads, left);
   // Whose rate is not known yet works as fast as the others, as far as anybody knows.
   const guess = row?.out_rate > 0 ? (left / row.out_rate) * 1000 : null;
   sums.set("Drain", left === 0 ? "empty" : drainWords(drain ?? guess, text), drain == null && guess != null ? "at the current rate" : "");
   sums.set("Out", text.rate(row?.out_rate));
   const idle = group.members.filter((member) => member.state === "idle").length;
-  sums.set("Members", text.count(group.members.length), idle > 0 ? `${idle} idle` : "");
+  const stuck = group.members.filter((member) => member.state === "stuck").length;
+  sums.set("Members", text.count(group.members.length), [stuck && `${stuck} stuck`, idle && `${idle} idle`].filter(Boolean).join(", "));
   const shared = group.partitions.filter((one) => readers(one) > 1).length;
   sums.set("Partitions", text.count(group.partitions.length), shared > 0 ? `${shared} split` : "");
   const transits = group.partitions.flatMap((one) => one.transits);

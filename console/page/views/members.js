@@ -55,7 +55,7 @@ function name(cell, row, owners) {
 
 function state(cell, row) {
   if (cell.childElementCount === 0) cell.append(h("span"));
-  const words = row.state === "idle" ? `${row.state} ${text.duration(row.since_ms)}` : row.state;
+  const words = ["idle", "stuck"].includes(row.state) ? `${row.state} ${text.duration(row.since_ms)}` : row.state;
   put(cell.firstChild, words);
   attribute(cell.firstChild, "class", `state ${row.state}`);
   attribute(cell, "title", `for ${text.duration(row.since_ms)}`);

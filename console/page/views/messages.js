@@ -4,8 +4,9 @@ import { post } from "../lib/api.js";
 import { cli } from "../lib/cli.js";
 import { attribute, h, text as put } from "../lib/dom.js";
 import * as text from "../lib/format.js";
+import { searchLink } from "../lib/links.js";
 import { splitPair } from "../lib/pairs.js";
-import { button, field, panel, select } from "../lib/parts.js";
+import { button, copy, field, panel, select } from "../lib/parts.js";
 import { Search } from "../lib/search.js";
 import { recordRows } from "./record.js";
 import { produceDialog } from "./topic_changes.js";
@@ -21,11 +22,13 @@ const BYTES = 65_536;
 /** A live tail asks this often, takes this many records each time, and keeps this many rows. */
 const TAIL = { everyMs: 1000, step: 100, rows: 500 };
 
-export function messagesPanel(topic, changed) {
-  const form = searchForm(() => start());
+export function messagesPanel(topic, changed, query) {
+  const form = searchForm(() => start(), query);
+  const rowsOf = (record) => recordRows(topic, record);
+  const share = button("Copy link", () => copy(location.href, "Copied the link to this search."), "small");
   const live = h("input", { type: "checkbox", on: { change: () => (live.checked ? start() : stop()) } });
   const send = button("Send a record…", () => produceDialog(topic, partitions, sent), "small");
-  const box = panel("Messages", { command: () => cli.consume(topic, request, live.checked), actions: [h("label", {}, live, "Live tail"), send] });
+  const box = panel("Messages", { command: () => cli.consume(topic, request, live.checked), actions: [h("label", {}, live, "Live tail"), send, share] });
   const status = h("span", { role: "status" });
   const progress = h("progress", { "aria-label": "Search progress", hidden: true });
   const halt = button("Stop", () => stop(), "small");
@@ -66,6 +69,7 @@ export function messagesPanel(topic, changed) {
       return stop();
     }
     request = form.request();
+    history.replaceState(null, "", searchLink(topic, form.fields()));
     search = new Search((body) => post(["topics", topic, "search"], body), { ...request, bytes: BYTES });
     for (const rows of [...grid.tBodies]) rows.remove();
     run(live.checked ? follow : loadPage);
@@ -86,7 +90,7 @@ export function messagesPanel(topic, changed) {
   async function loadPage(signal) {
     showProgress();
     await search.page(PAGE, signal, (records) => {
-      grid.append(...records.map(recordRows));
+      grid.append(...records.map(rowsOf));
       showProgress();
     });
   }
@@ -97,7 +101,7 @@ export function messagesPanel(topic, changed) {
     // The rows will have gaps, so there is nothing for "Load more" to continue.
     search = null;
     show("Live tail: starting…");
-    grid.append(...(await first.step(PAGE, signal)).map(recordRows));
+    grid.append(...(await first.step(PAGE, signal)).map(rowsOf));
     let [tail, skipped, problem] = [first.tail, 0, null];
     while (!signal.aborted) {
       const gaps = skipped > 0 ? ` Records arrive faster than they are shown: ${text.plural(skipped, "offset")} skipped.` : "";
@@ -109,7 +113,7 @@ export function messagesPanel(topic, changed) {
       try {
         const found = [];
         await next.page(TAIL.step, signal, (records) => found.push(...records));
-        grid.tHead.after(...found.map(recordRows));
+        grid.tHead.after(...found.map(rowsOf));
         while (grid.tBodies.length > TAIL.rows) grid.lastChild.remove();
         [tail, skipped, problem] = [next.tail, skipped + next.total - next.searched, null];
       } catch (error) {
@@ -122,6 +126,7 @@ export function messagesPanel(topic, changed) {
 
   function showProgress() {
     const found = text.plural(grid.tBodies.length, "record");
+    if (!search && !("oldest_first" in request)) return show("A field of the search is not valid.", true);
     if (!search) return show(`Live tail stopped: ${found}, newest first.`);
     const order = request.oldest_first ? "oldest first" : "newest first";
     const where = request.partition == null ? text.plural(partitions, "partition") : `partition ${request.partition}`;
@@ -155,7 +160,7 @@ export function messagesPanel(topic, changed) {
   };
 }
 
-function searchForm(submit) {
+function searchForm(submit, query) {
   const key = h("input", { maxlength: 1024 });
   const exact = h("input", { type: "checkbox" });
   const value = h("input", { maxlength: 1024, class: "wide" });
@@ -181,9 +186,23 @@ function searchForm(submit) {
     timeField.hidden = time.disabled = from.value !== "time_ms";
   }
 
+  const linked = Object.entries({ key, value, header, partition, offset });
+  for (const [name, input] of linked) input.value = query.get(name) ?? "";
+  exact.checked = query.has("exact");
+  from.value = query.has("offset") ? "offset" : query.has("time") ? "time_ms" : query.has("oldest") ? "oldest" : "newest";
+  // A link has the time in UTC, so that it means the same in every time zone.
+  const linkedMs = Date.parse(query.get("time"));
+  if (linkedMs >= 0) time.value = text.stamp(linkedMs).slice(0, 19).replace(" ", "T");
   showStart();
   return {
     element,
+    /** Returns the fields as a link has them. */
+    fields: () => ({
+      ...Object.fromEntries(linked.map(([name, input]) => [name, input.disabled ? "" : input.value])),
+      exact: exact.checked ? "1" : "",
+      oldest: from.value === "oldest" ? "1" : "",
+      time: time.disabled ? "" : new Date(time.value).toISOString(),
+    }),
     request() {
       const [name, contains] = splitPair(header.value);
       return {

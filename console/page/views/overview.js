@@ -48,7 +48,7 @@ export function overview(app) {
       wentOut.show(state.rates.map((one) => one.out));
       // The group that takes longest decides. One whose rate is not known yet has not stalled.
       const [slowest] = sorted(all.groups, (row) => drainSeconds(row) ?? Infinity, -1);
-      const drain = slowest ? text.drain(slowest.unread, slowest.out_rate) : "–";
+      const drain = slowest ? text.drain(slowest.unread, drainRate(slowest)) : "–";
       sums.set("Unread", text.short(totals.unread), { "–": "", stalled: "a group is stalled" }[drain] ?? drain);
       const idle = all.groups.reduce((sum, group) => sum + (group.idle ?? 0), 0);
       sums.set("Members", text.count(totals.members), idle > 0 ? `${text.count(idle)} idle` : "");
@@ -88,12 +88,12 @@ function groupsTable() {
     empty: upstream.role ? "No group has used this shard yet." : "No groups yet.",
     columns: [
       { title: "Group", value: (row) => row.group, show: (row) => row.group, href: (row) => link.group(row.group), hover: (row) => row.group, className: "name" },
-      { title: "State", value: (row) => row.state, show: (row) => (row.paused ? `${row.state}, planner paused` : row.state), className: "quiet" },
+      { title: "State", value: (row) => row.state, show: (row) => `${row.stalled_ms ? `Stalled ${text.duration(row.stalled_ms)}` : row.state}${row.paused ? ", planner paused" : ""}`, className: "quiet" },
       { title: "Members", number: true, value: (row) => row.members, show: (row) => (row.idle ? `${text.count(row.members)} (${row.idle} idle)` : text.count(row.members)) },
       { title: "Lag", number: true, value: (row) => known(row, row.lag), show: (row) => text.count(known(row, row.lag)), hover: () => "records after the committed offsets" },
       { title: "Unread", number: true, value: (row) => known(row, row.unread), show: (row) => text.count(known(row, row.unread)), hover: () => "records that no member has processed; less than the lag in a split partition" },
       { title: "Out", number: true, value: (row) => row.out_rate, show: (row) => text.rate(row.out_rate) },
-      { title: "Drain", number: true, value: (row) => drainSeconds(row), show: (row) => known(row, text.drain(row.unread, row.out_rate).replace("empty in ", "")) ?? "–" },
+      { title: "Drain", number: true, value: (row) => drainSeconds(row), show: (row) => known(row, text.drain(row.unread, drainRate(row)).replace("empty in ", "")) ?? "–" },
       { title: "Split", number: true, value: (row) => row.divided, show: (row) => shared(row), hover: (row) => `partitions that are split; ${text.plural(row.moving_slots, "slot")} in transit` },
       { title: "Topics", value: (row) => row.topics.join(), show: (row) => row.topics.join(", "), hover: (row) => row.topics.join(", "), className: "name quiet" },
     ],
@@ -105,9 +105,14 @@ function known(row, figure) {
   return upstream.role && row.members === 0 ? null : figure;
 }
 
+/** A stalled group does not drain, however fast its other members are. */
+function drainRate(row) {
+  return row.stalled_ms ? 0 : row.out_rate;
+}
+
 function drainSeconds(row) {
   if (row.unread === 0) return 0;
-  return row.out_rate == null ? null : row.unread / Math.max(row.out_rate, 1e-9);
+  return drainRate(row) == null ? null : row.unread / Math.max(drainRate(row), 1e-9);
 }
 
 function shared(row) {

@@ -17,8 +17,8 @@ export function pictures() {
   const fill = keyed(list, (one) => `${one.topic}/${one.partition}`, () => picture(context));
   return {
     element: h("div", {}, defs, list),
-    update(partitions, group, owners, loads) {
-      Object.assign(context, { group, owners, loads });
+    update(partitions, group, owners, loads, stalls) {
+      Object.assign(context, { group, owners, loads, stalls });
       fill(partitions);
     },
   };
@@ -61,17 +61,18 @@ function picture(context) {
       const { owners } = context;
       const unread = partition.bands?.unread ?? null;
       const bands = unread?.length ?? 256;
-      const of = slots.bandOwners(partition, bands);
+      const of = slots.bandOwners(partition, bands, true);
+      const stacks = slots.stacks(partition);
       say(name, `${partition.topic}-${partition.partition}`);
       describe(form, partition);
       tell(facts, partition, context);
       attribute(svg, "viewBox", `0 0 ${bands} ${TALL + STRIP + 2}`);
       attribute(svg, "aria-label", slots.sentence(partition, owners, text));
-      children(drawing, draw(of, unread ?? new Array(bands).fill(0), owners));
+      children(drawing, draw(of, stacks, owners));
       shareBar(bar, partition, owners);
       const usual = usualHint(partition, unread);
       if (isFree(cursor)) put(hint, usual);
-      now = { owners: of, unread, usual };
+      now = { owners: of, stacks, usual };
     },
   };
 }
@@ -89,18 +90,19 @@ function describe(form, partition) {
   attribute(form, "class", `badge ${shared ? "accent" : readers === 0 ? "warn" : ""}`);
 }
 
-function tell(facts, partition, { group, loads }) {
+function tell(facts, partition, { group, loads, stalls }) {
   const here = new Set(partition.shares.map((share) => share.member));
   const left = slots.unread(partition);
   const drain = drainMs(group.members.filter((member) => here.has(member.member)), loads, left);
   const exact = partition.shares.every((share) => share.remaining_exact) ? "" : "about ";
   const parts = [h("b", {}, `${exact}${text.count(left)}`), " unread"];
-  if (left > 0) parts.push(drain == null || drain === Infinity ? "" : ` · empty in ${drainWords(drain, text)}`);
+  if (stalls.some((one) => one.topic === partition.topic && one.partition === partition.partition)) parts.push(" · stalled");
+  else if (left > 0) parts.push(drain == null || drain === Infinity ? "" : ` · empty in ${drainWords(drain, text)}`);
   const words = parts.map((part) => part.textContent ?? part).join("");
   if (facts.textContent !== words) facts.replaceChildren(...parts);
 }
 
-function draw(of, unread, owners) {
+function draw(of, stacks, owners) {
   const parts = [];
   for (const run of slots.runsOf(of)) {
     const [x, width] = [run.from, run.to - run.from];
@@ -111,7 +113,7 @@ function draw(of, unread, owners) {
     const strip = `M${run.from} ${TALL + 2}h${run.to - run.from}v${STRIP}h${run.from - run.to}z`;
     strips.set(run.owner, (strips.get(run.owner) ?? "") + strip);
   }
-  for (const paths of [slots.barPaths(of, unread, TALL), strips]) {
+  for (const paths of [slots.barPaths(stacks, TALL), strips]) {
     for (const [owner, d] of paths) {
       if (owner !== slots.MOVING || paths !== strips) parts.push(h("path", { class: classOf(owner, owners), d }));
     }
@@ -154,7 +156,7 @@ function usualHint(partition, unread) {
     return `${text.plural(transit.slots, "slot")} in transit for ${text.duration(transit.since_ms)}`;
   });
   const hot = unread ? slots.hottest(unread) : null;
-  if (hot) moving.push(`hot key: ${Math.round(hot.share * 100)}% of the unread records are in slots ${range(hot.band, unread.length)}`);
+  if (hot) moving.push(`${Math.round(hot.share * 100)}% of the unread records are in slots ${range(hot.band, unread.length)}`);
   return moving.join("; ");
 }
 
@@ -164,11 +166,9 @@ function range(band, bands) {
 }
 
 function bandWords(now, band, owners) {
-  const owner = now.owners[band];
-  const who =
-    owner === slots.MOVING ? "in transit" : owner === slots.LOOSE || owner == null ? "no owner" : owners.name(owner);
-  const left = now.unread ? `, ${text.count(now.unread[band])} unread` : "";
-  return `slots ${range(band, now.owners.length)}: ${who}${left}`;
+  const name = (owner) => (owner === slots.MOVING ? "in transit" : owner === slots.LOOSE || owner == null ? "no owner" : owners.name(owner));
+  const parts = (now.stacks[band] ?? []).map(([owner, records]) => `${name(owner)}, ${text.count(records)} unread`);
+  return `slots ${range(band, now.owners.length)}: ${parts.join("; ") || name(now.owners[band])}`;
 }
 
 /** A member's letter in its colour. */

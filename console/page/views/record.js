@@ -1,9 +1,12 @@
-// One record in the table of messages: a row, and below it the whole record once the row is opened.
+// One record: as a row that opens in the table of messages, and on a page of its own.
 
+import { get } from "../lib/api.js";
+import { cli } from "../lib/cli.js";
 import { attribute, h } from "../lib/dom.js";
 import * as text from "../lib/format.js";
 import { indentJson } from "../lib/json.js";
-import { badge, button, copy } from "../lib/parts.js";
+import { recordLink } from "../lib/links.js";
+import { badge, button, copy, link, panel } from "../lib/parts.js";
 
 /** @import { FoundRecord, Text } from "../lib/search.js" */
 
@@ -18,9 +21,10 @@ const TRANSACTIONS = {
 
 /**
  * Returns a record's rows as one element.
+ * @param {string} topic
  * @param {FoundRecord} record
  */
-export function recordRows(record) {
+export function recordRows(topic, record) {
   const name = `Details of partition ${record.partition}, offset ${record.offset}`;
   const toggle = h("button", { class: "toggle", type: "button", "aria-expanded": "false", "aria-label": name });
   const mark = record.transaction ? [badge(record.transaction, "warn"), " "] : [];
@@ -30,12 +34,13 @@ export function recordRows(record) {
     h("td", {}, toggle),
     h("td", { class: "quiet" }, text.stamp(record.time_ms)),
     h("td", { class: "number" }, String(record.partition)),
-    h("td", { class: "number" }, text.count(record.offset)),
+    h("td", { class: "number" }, h("a", { href: recordLink({ topic, ...record }) }, text.count(record.offset))),
     h("td", { class: "mono cut" }, preview(record.key, "no key")),
     h("td", { class: "mono name" }, mark, preview(record.value, "tombstone")),
   );
   const rows = h("tbody", {}, row);
   row.addEventListener("click", (event) => {
+    if (event.target instanceof HTMLAnchorElement) return;
     // A drag that selects text is no request to open the row.
     if (event.target !== toggle && getSelection()?.isCollapsed === false) return;
     if (row.nextSibling) row.nextSibling.remove();
@@ -43,6 +48,35 @@ export function recordRows(record) {
     attribute(toggle, "aria-expanded", String(row.nextSibling != null));
   });
   return rows;
+}
+
+/**
+ * Returns an element that shows a record once it is read, or why it cannot be.
+ * @param {string} topic
+ * @param {string} partition
+ * @param {string} offset A log offset or a slice offset, which a number could not hold.
+ */
+export function loadRecord(topic, partition, offset) {
+  const element = h("div", {}, "Reading the record…");
+  get(["topics", topic, "record"], { partition, offset }).then(
+    (record) => element.replaceChildren(h("p", { class: "quiet" }, `Log offset ${record.offset} · ${text.stamp(record.time_ms)}`), details(record)),
+    (error) => element.replaceChildren(h("p", { class: "problem", role: "alert" }, error.message)),
+  );
+  return element;
+}
+
+/**
+ * Returns the page of a record.
+ * @param {string} topic
+ * @param {string} partition
+ * @param {string} offset
+ */
+export function recordView(topic, partition, offset) {
+  const share = button("Copy link", () => copy(location.href, "Copied the link to this record."), "small");
+  const box = panel("Record", { command: () => cli.record({ topic, partition, offset }), actions: [share] });
+  box.body.append(loadRecord(topic, partition, offset));
+  const heading = h("h1", {}, h("a", { href: link.topic(topic) }, topic), `-${partition}, offset ${offset}`);
+  return { title: heading.textContent, element: [heading, box.element], update() {} };
 }
 
 /**

@@ -16,7 +16,7 @@ const EVERY_MS = 5000;
 
 const IN_KAFKA = "Kafka has this topic's records, size and other settings. Read or change them with the anabranch CLI or a Kafka tool, so that Kafka's rights apply.";
 
-export function topicView(app, name) {
+export function topicView(app, name, query) {
   const isInKafka = upstream.role != null;
   const badges = h("span", { class: "badges" });
   const sums = tiles(["Partitions", "Records", "Size", "In", "Groups", "Created"]);
@@ -51,7 +51,7 @@ export function topicView(app, name) {
   });
   readers.body.append(readerRows.element);
   const configs = settingsPanel(() => cli.topic(name), isInKafka ? undefined : (setting) => settingDialog(name, topic.configs, setting, load));
-  const messages = messagesPanel(name, load);
+  const messages = messagesPanel(name, load, query);
   const grow = button("Add partitions…", () => partitionsDialog(name, topic.partition_count, load));
   const actions = h("div", { class: "actions" }, grow, button("Delete…", () => deleteDialog(topic)));
   const queues = queuesPanels(name);

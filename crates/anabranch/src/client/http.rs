@@ -6,7 +6,9 @@
 use std::time::Duration;
 
 use anabranch_client::{Tls, explain_tls_error};
-use anabranch_server::admin::model::{Decisions, DiskSpace, Group, Order, QueueWish, Queues, Refusal, Skip};
+use anabranch_server::admin::model::{
+    Decisions, DiskSpace, Group, Health, Order, Overview, QueueWish, Queues, Refusal, Skip,
+};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use ureq::http::header::AUTHORIZATION;
@@ -177,6 +179,21 @@ impl AdminApi {
     /// A group with its members and slices.
     pub(crate) fn group(&self, group: &str) -> Outcome<Group> {
         self.get(&format!("groups/{}", escape(group)), Duration::ZERO)
+    }
+
+    /// Returns the state of a group in words; `None` if the broker has no such group, or is too old to have the route.
+    pub(crate) fn health(&self, group: &str) -> Outcome<Option<Health>> {
+        let path = format!("groups/{}/health", escape(group));
+        let request = self.logged_in(self.agent.get(self.url(&path))).config();
+        match request.timeout_global(Some(self.patience)).build().call() {
+            Ok(response) if response.status() == StatusCode::NOT_FOUND => Ok(None),
+            response => self.answer(&path, response).map(Some),
+        }
+    }
+
+    /// Returns the topics and groups that the user may describe.
+    pub(crate) fn overview(&self) -> Outcome<Overview> {
+        self.get("overview", Duration::ZERO)
     }
 
     /// What the planner would decide now.

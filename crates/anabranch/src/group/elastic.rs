@@ -188,7 +188,20 @@ fn place(group: &Group, text: &str) -> Outcome<(String, i32)> {
 
 /// What a group looks like to the planner, and what was decided about it lately.
 pub(super) fn explain(api: &AdminApi, args: &ExplainArgs, format: Format) -> Outcome {
-    let group = api.group(&args.group)?;
+    let (group, health) = match (api.group(&args.group), api.health(&args.group)) {
+        // The broker does not assign this group's partitions, and knows only its offsets.
+        (Err(unknown), Ok(Some(health))) if unknown.exit == Exit::NotFound => {
+            return match format {
+                Format::Json => {
+                    output::print_json(&serde_json::json!({ "group": health.group, "health": health }))
+                }
+                Format::Text => output::print(&String::from_iter(
+                    status::diagnosis(&health).iter().map(|line| output::line(line)),
+                )),
+            };
+        }
+        (group, health) => (group?, health?),
+    };
     let latest = api.decisions(Wanted {
         group: Some(&args.group),
         limit: args.limit,
@@ -197,12 +210,17 @@ pub(super) fn explain(api: &AdminApi, args: &ExplainArgs, format: Format) -> Out
     match format {
         Format::Json => output::print_json(&serde_json::json!({
             "group": group.group,
+            "health": health,
             "state": group.state,
             "elastic": group.elastic,
             "members": group.members,
             "decisions": latest.decisions,
         })),
         Format::Text => {
+            if let Some(health) = &health {
+                let lines = status::diagnosis(health);
+                output::print(&(String::from_iter(lines.iter().map(|line| output::line(line))) + "\n"))?;
+            }
             let mut lines = describe(&group);
             lines.push(String::new());
             if latest.decisions.is_empty() {

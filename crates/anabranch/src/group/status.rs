@@ -1,6 +1,6 @@
-//! Sentences about a group that is not split, for `group describe` and `group explain`.
+//! Sentences about the state of a group, for `group describe` and `group explain`.
 
-use anabranch_server::admin::model::Group;
+use anabranch_server::admin::model::{Group, Health};
 
 /// Returns a line for the broker's mark and one for what splitting would gain, as far as the group has them.
 pub(super) fn lines(group: &Group) -> Vec<String> {
@@ -26,4 +26,34 @@ pub(super) fn lines(group: &Group) -> Vec<String> {
 pub(super) fn repeats_mark(group: &Group, reason: &str) -> bool {
     let mark = group.elastic.never_split.as_deref();
     mark.is_some_and(|mark| reason.contains(mark))
+}
+
+/// Returns the broker's diagnosis, with the commands for the records that it names.
+pub(super) fn diagnosis(health: &Health) -> Vec<String> {
+    let id = crate::output::argument(&health.group);
+    let print = |topic: &str, partition: i32, offset: i64, layout: &str| {
+        format!(
+            "`anabranch consume -p {partition} --from {offset} -n 1 -f {layout} {}`",
+            crate::output::argument(topic)
+        )
+    };
+    let mut lines = vec![health.summary.clone()];
+    lines.extend(health.action.clone());
+    for stall in &health.stalls {
+        let (topic, partition, offset) = (&stall.topic, stall.partition, stall.offset);
+        lines.push(format!(
+            "  {} prints the record; `anabranch group skip {id} {topic}:{partition} {offset}` skips it.",
+            print(topic, partition, offset, "json")
+        ));
+    }
+    for hot in &health.hot_keys {
+        if !health.summary.contains(&hot.text) {
+            lines.push(format!("A hot key: {}.", hot.text));
+        }
+        if hot.key.is_none() {
+            let command = print(&hot.topic, hot.partition, hot.offset, "'%k\\n'");
+            lines.push(format!("  {command} prints the key, if you may read the topic."));
+        }
+    }
+    lines
 }

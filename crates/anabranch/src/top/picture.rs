@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use anabranch_server::admin::model::{Decision, Group};
+use anabranch_server::admin::model::{Decision, Form, Group, GroupRow, Health, Partition};
 use serde::Serialize;
 
 use super::series::{Sample, samples};
@@ -32,14 +32,18 @@ pub(crate) struct Picture {
     pub(super) in_per_s: Option<f64>,
     /// Records committed per second by all groups.
     pub(super) out_per_s: Option<f64>,
-    /// Unread records of all groups.
+    /// Records after the committed offsets of all groups.
     pub(super) lag: u64,
+    /// Records that groups have not processed: less than the lag where partitions are split.
+    pub(super) unread: u64,
     /// All groups, most unread records first.
     pub(super) groups: Vec<GroupLine>,
     /// The group that is shown in full.
     pub(super) shown: Option<String>,
     /// All about it; `None` if its members assign its partitions themselves, or it is gone.
     pub(super) detail: Option<Group>,
+    /// Its state in words.
+    pub(super) health: Option<Health>,
     /// Topics in queue mode.
     pub(super) queues: Vec<QueueLine>,
     /// The latest decisions about that group, oldest first; about all groups if none is shown in full.
@@ -66,6 +70,9 @@ pub(crate) struct GroupLine {
     /// So many would read what is unread within a minute.
     pub(super) desired_members: Option<u64>,
     pub(super) lag: u64,
+    pub(super) unread: u64,
+    /// Whether the broker reports it as stalled.
+    pub(super) stalled: bool,
     /// Age of its oldest unread record.
     pub(super) lag_seconds: Option<f64>,
     /// For how long a committed offset has not moved that should have.
@@ -77,6 +84,43 @@ pub(crate) struct GroupLine {
     /// Sum of its committed offsets.
     #[serde(skip)]
     pub(super) committed: f64,
+}
+
+impl Picture {
+    /// Takes the console's figures for the groups that the overview lists. Metrics have only committed offsets, which
+    /// follow the slowest member of a split partition.
+    fn add_overview(&mut self, rows: &[GroupRow]) {
+        let rows = BTreeMap::from_iter(rows.iter().map(|row| (&row.group, row)));
+        for line in &mut self.groups {
+            line.unread = line.lag;
+            let Some(row) = rows.get(&line.group) else {
+                continue;
+            };
+            if row.divided > 0 {
+                (line.unread, line.out_per_s) = (row.unread, row.out_rate.or(line.out_per_s));
+            }
+            line.stalled = row.stalled_ms.is_some();
+            line.stuck_seconds = line.stuck_seconds.max(row.stalled_ms.unwrap_or(0) as f64 / 1e3);
+        }
+        self.groups.sort_by_key(|group| std::cmp::Reverse(group.unread));
+        self.unread = self
+            .groups
+            .iter()
+            .fold(0, |sum, group| sum.saturating_add(group.unread));
+        let rates = self.groups.iter().filter_map(|group| group.out_per_s);
+        self.out_per_s = self.out_per_s.map(|_| rates.fold(0.0, |sum, rate| sum + rate));
+    }
+}
+
+/// Returns the records of a partition that no member has processed.
+pub(super) fn unread(partition: &Partition) -> u64 {
+    if partition.form == Form::Plain {
+        return partition.lag;
+    }
+    let slices = partition.shares.iter().map(|one| one.remaining);
+    let transits = partition.transits.iter().map(|one| one.remaining);
+    let unowned = partition.loose.iter().map(|one| one.remaining);
+    slices.chain(transits).chain(unowned).fold(0, u64::saturating_add)
 }
 
 /// Looks at a broker again and again.
@@ -126,6 +170,7 @@ impl Sampler {
         picture.time_ms = now_ms();
         picture.broker = self.api.base().trim_start_matches("http://").to_owned();
         self.rate(&mut picture, produced);
+        picture.add_overview(&self.api.overview()?.groups);
         let shown = self
             .group
             .clone()
@@ -136,6 +181,7 @@ impl Sampler {
                 Err(failure) if failure.exit == Exit::NotFound => None,
                 Err(failure) => return Err(failure),
             };
+            picture.health = self.api.health(group)?;
         }
         let wanted = Wanted {
             group: shown.as_deref(),
@@ -283,6 +329,23 @@ anabranch_group_moving_slots{consumergroup=\"g\",topic=\"a\",partition=\"0\"} 17
             (4, Some(1), Some(6))
         );
         assert_eq!((g.lag, g.lag_seconds, g.moving_slots), (15, Some(3.5), 17));
+    }
+
+    #[test]
+    fn unread_records_and_stalls_are_those_of_the_console() {
+        let (mut picture, _) = read(SCRAPE);
+        picture.add_overview(&[GroupRow {
+            group: "h".to_owned(),
+            divided: 1,
+            unread: 4,
+            stalled_ms: Some(90_000),
+            ..GroupRow::default()
+        }]);
+        let h = &picture.groups[1];
+        assert_eq!(
+            (picture.lag, picture.unread, h.unread, h.stuck_seconds),
+            (35, 19, 4, 90.0)
+        );
     }
 
     #[test]

@@ -11,7 +11,7 @@ use ratatui::text::{Line, Span};
 
 use super::band::{NAME_MAX, SLOTS, bands, letter, name_of_partition, style_of};
 use super::picture::{GroupLine, Picture};
-use super::words::{clamp, clock, cut, drain, seconds, speed};
+use super::words::{clamp, clock, cut, drain, seconds, speed, wrap};
 use crate::decisions::sentence;
 use crate::names::{name_of, with_names};
 use crate::output::{grouped, human_bytes, plural};
@@ -48,8 +48,8 @@ const HELP: &str = "\
   ?                 these keys
   q, esc, ctrl-c    end
 
-  !          records wait, members are there, and nothing was committed for
-             a minute or more
+  !          records wait, members are there, and an offset does not advance
+  UNREAD     records that no member has processed; in a split, less than the lag
   Bands      one letter for each part of the 4,096 slots: who reads it; ~ where
              it is in transit to another member, a dot where it has no owner
   SHARE      partitions that a member reads, with slices as fractions
@@ -182,7 +182,7 @@ fn head(picture: &Picture, view: &View, width: usize) -> Vec<Line<'static>> {
             "in {}/s  out {}/s  unread {}  groups {}  topics {}  connections {}",
             speed(picture.in_per_s),
             speed(picture.out_per_s),
-            grouped(picture.lag),
+            grouped(picture.unread),
             picture.groups.len(),
             picture.topics,
             picture.connections
@@ -192,6 +192,18 @@ fn head(picture: &Picture, view: &View, width: usize) -> Vec<Line<'static>> {
     if picture.rejecting_records {
         let warning = cut("REJECTING RECORDS: the disk is almost full", width);
         lines.push(Line::styled(warning, bold.fg(Color::Red)));
+    }
+    if let Some(health) = picture.health.as_ref().filter(|_| view.trouble.is_none()) {
+        let style = if health.stalls.is_empty() {
+            Style::new()
+        } else {
+            bold.fg(Color::Red)
+        };
+        lines.extend(
+            wrap(&health.summary, width)
+                .iter()
+                .map(|line| Line::styled(cut(line, width), style)),
+        );
     }
     lines
 }
@@ -265,8 +277,11 @@ fn groups(picture: &Picture, room: usize, width: usize) -> Vec<Line<'static>> {
 
 fn group_line(group: &GroupLine, is_shown: bool, width: usize) -> Line<'static> {
     let count = |count: Option<u64>| count.map_or_else(|| "-".to_owned(), |count| count.to_string());
-    let drain = group.out_per_s.and_then(|speed| drain(group.lag, speed));
-    let is_stuck = group.stuck_seconds >= STUCK_S;
+    let is_stuck = group.stalled || group.stuck_seconds >= STUCK_S;
+    let drain = group
+        .out_per_s
+        .filter(|_| !group.stalled)
+        .and_then(|speed| drain(group.unread, speed));
     let mut text = format!(
         "{}{}{:<22} {:>7} {:>4} {:>6} {:>10} {:>7} {:>7} {:>6}",
         if is_shown { ">" } else { " " },
@@ -275,7 +290,7 @@ fn group_line(group: &GroupLine, is_shown: bool, width: usize) -> Line<'static> 
         group.members,
         count(group.idle_members),
         count(group.desired_members),
-        grouped(group.lag),
+        grouped(group.unread),
         group.lag_seconds.map_or_else(|| "-".to_owned(), seconds),
         speed(group.out_per_s),
         drain.unwrap_or_else(|| "-".to_owned()),

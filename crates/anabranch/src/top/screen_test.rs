@@ -91,6 +91,7 @@ fn picture(groups: usize) -> Picture {
         idle_members: Some(0),
         desired_members: Some(4),
         lag: 50_000,
+        unread: 50_000,
         lag_seconds: Some(11.4),
         out_per_s: Some(1_000.0),
         ..GroupLine::default()
@@ -102,6 +103,7 @@ fn picture(groups: usize) -> Picture {
         in_per_s: Some(5_000.0),
         out_per_s: Some(18_240.0),
         lag: 50_000,
+        unread: 50_000,
         groups: (0..groups).map(line).collect(),
         shown: Some("billing".to_owned()),
         detail: Some(Group {

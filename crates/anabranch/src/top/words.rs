@@ -56,6 +56,21 @@ pub(crate) fn cut(text: &str, width: usize) -> String {
     kept
 }
 
+/// Breaks a sentence at spaces into up to three lines. The last may be longer than `width`.
+pub(super) fn wrap(text: &str, width: usize) -> Vec<String> {
+    let mut lines: Vec<String> = Vec::new();
+    for word in text.split(' ') {
+        let is_last = lines.len() == 3;
+        match lines.last_mut() {
+            Some(line) if is_last || line.chars().count() + word.chars().count() < width => {
+                line.extend([" ", word]);
+            }
+            _ => lines.push(word.to_owned()),
+        }
+    }
+    lines
+}
+
 /// Takes away what does not fit.
 pub(super) fn clamp(line: &mut Line<'static>, width: usize) {
     let mut left = width;

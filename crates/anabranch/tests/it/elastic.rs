@@ -307,6 +307,15 @@ fn a_group_is_paused_resumed_and_planned() {
 #[test]
 fn a_group_is_explained() {
     let fake = Fake::start(|_, path| {
+        if path.ends_with("/health") {
+            let stall = json!({"topic": "orders", "partition": 0, "offset": 3000, "waited_ms": 90_000,
+                               "commits_elsewhere": false, "may_read": true});
+            return (
+                200,
+                json!({"group": "billing", "condition": "stalled", "summary": "It is stalled.", "action": "Act.",
+                                "unread": 700, "stalls": [stall], "hot_keys": []}),
+            );
+        }
         if path.starts_with("/api/v1/decisions") {
             let refused = decision(8, "refused", "split", "one key has 93 % of what m-1 holds");
             return (200, json!({"decisions": [refused], "next": 8}));
@@ -322,7 +331,9 @@ fn a_group_is_explained() {
         (200, document)
     });
     let text = fake.run(&["group", "explain", "billing"]).expect(0).text();
+    assert!(text.starts_with("It is stalled.\nAct.\n"), "{text}");
     for line in [
+        "`anabranch group skip billing orders:0 3000` skips it",
         "Group billing (Stable, 2 members, protocol classic), elastic.mode=slices.\n",
         "Its partitions may be split.\n",
         "orders-0 is split among 1 member, 700 records remaining, 2000 slots in transit.\n",
@@ -351,6 +362,10 @@ fn a_group_is_explained() {
 #[test]
 fn a_mark_is_explained_once_with_the_command_that_clears_it() {
     let fake = Fake::start(|_, path| {
+        // As an older broker responds.
+        if path.ends_with("/health") {
+            return (404, Value::Null);
+        }
         if path.contains("decisions") {
             return (200, json!({"decisions": [], "next": 0}));
         }

@@ -120,10 +120,10 @@ fn rights<'a>(path: &str, name: &'a str) -> Option<Vec<Right<'a>>> {
             vec![DESCRIBE_CLUSTER]
         }
         ["broker", "configs"] => vec![(DescribeConfigs, ResourceType::Cluster, CLUSTER_NAME)],
-        ["groups", _] | ["groups", _, "offsets" | "plan"] => vec![group(Describe)],
+        ["groups", _] | ["groups", _, "offsets" | "plan" | "health" | "lag"] => vec![group(Describe)],
         ["groups", _, "split" | "merge" | "pause" | "resume"] => vec![group(AlterConfigs)],
         ["groups", _, "reset" | "skip"] => vec![group(Read)],
-        ["topics", _, "messages" | "search"] => vec![topic(Read)],
+        ["topics", _, "messages" | "record" | "search"] => vec![topic(Read)],
         ["topics", _, "produce"] => vec![topic(Write)],
         ["topics", _, "create"] => vec![topic(Create)],
         ["topics", _, "configure"] => vec![topic(AlterConfigs)],
@@ -221,7 +221,7 @@ pub(crate) async fn authorize(
         Err(response) => return *response,
     };
     // Before the handler, which a client that disconnects would cancel after its change.
-    if request.method() == Method::POST || path.ends_with("/messages") {
+    if request.method() == Method::POST || path.ends_with("/messages") || path.ends_with("/record") {
         tracing::info!(target: "audit", principal = %identity.principal, %peer, ?path, "allowed an HTTP request");
     }
     request.extensions_mut().insert(identity);

@@ -1,8 +1,8 @@
 //! What is left of a partition by bands of slots: the picture of where the work is, small enough to be sent every second.
 
-use anabranch_core::elastic::{Precision, Reading, SlotCounts};
+use anabranch_core::elastic::{Precision, Reading, ShareView, SlotCounts};
 use anabranch_core::slots::SlotSet;
-use anabranch_wire::slot::SLOTS;
+use anabranch_wire::slot::{SLOTS, Slot};
 
 use super::model::Bands;
 
@@ -20,46 +20,88 @@ pub(super) fn of(reading: &Reading, bands: usize) -> Option<Bands> {
     if bands == 0 {
         return None;
     }
-    let mut sum = Sum {
-        slots: vec![0.0; SLOTS],
-        exact: true,
+    let (sum, width) = (Sum::of(reading)?, SLOTS.div_ceil(bands.min(BANDS_MAX)));
+    let filled = |sum: &Sum| {
+        (0..)
+            .zip(sum.bands(width))
+            .filter(|(_, records)| *records > 0)
+            .collect()
     };
-    match reading {
-        Reading::Plain(plain) if plain.remaining == 0 => {}
-        Reading::Plain(plain) => sum.add(&SlotSet::all(), plain.counts.as_ref()?),
+    let by_member = match reading {
+        Reading::Plain(plain) => plain
+            .holder
+            .iter()
+            .map(|holder| (holder.clone(), filled(&sum)))
+            .collect(),
         Reading::Divided(divided) => {
-            for share in divided.shares.values() {
-                match &share.counts {
-                    Some(counts) => {
-                        sum.add(&SlotSet::all(), &counts.movable);
-                        sum.add(&SlotSet::all(), &counts.handed_out);
-                    }
-                    None => sum.spread(&share.slots, share.remaining),
-                }
-            }
-            for loose in &divided.loose {
-                match &loose.counts {
-                    Some(counts) => sum.add(&loose.slots, counts),
-                    None => sum.spread(&loose.slots, loose.remaining),
-                }
-            }
-            for transit in &divided.transits {
-                sum.spread(&transit.slots, transit.remaining);
-            }
+            let own = |(holder, share): (&String, &ShareView)| {
+                let mut own = Sum::empty();
+                own.add_slice(share);
+                (holder.clone(), filled(&own))
+            };
+            divided.shares.iter().map(own).collect()
         }
-    }
-    let width = SLOTS.div_ceil(bands.min(BANDS_MAX));
-    let unread = sum
-        .slots
-        .chunks(width)
-        .map(|band| band.iter().sum::<f64>().round() as u64);
+    };
     Some(Bands {
-        unread: unread.collect(),
+        unread: sum.bands(width).collect(),
         exact: sum.exact,
+        by_member,
     })
 }
 
+/// Returns the slot with the most unread records, and their number; `None` if they were not counted.
+pub(super) fn fullest_slot(reading: &Reading) -> Option<(Slot, u64)> {
+    let (slot, records) = (0..)
+        .zip(Sum::of(reading)?.bands(1))
+        .max_by_key(|(_, records)| *records)?;
+    Some((Slot::new(slot)?, records))
+}
+
 impl Sum {
+    fn empty() -> Self {
+        Self {
+            slots: vec![0.0; SLOTS],
+            exact: true,
+        }
+    }
+
+    fn of(reading: &Reading) -> Option<Self> {
+        let mut sum = Self::empty();
+        match reading {
+            Reading::Plain(plain) if plain.remaining == 0 => {}
+            Reading::Plain(plain) => sum.add(&SlotSet::all(), plain.counts.as_ref()?),
+            Reading::Divided(divided) => {
+                divided.shares.values().for_each(|share| sum.add_slice(share));
+                for loose in &divided.loose {
+                    match &loose.counts {
+                        Some(counts) => sum.add(&loose.slots, counts),
+                        None => sum.spread(&loose.slots, loose.remaining),
+                    }
+                }
+                for transit in &divided.transits {
+                    sum.spread(&transit.slots, transit.remaining);
+                }
+            }
+        }
+        Some(sum)
+    }
+
+    fn bands(&self, width: usize) -> impl Iterator<Item = u64> {
+        self.slots
+            .chunks(width)
+            .map(|band| band.iter().sum::<f64>().round() as u64)
+    }
+
+    fn add_slice(&mut self, share: &ShareView) {
+        match &share.counts {
+            Some(counts) => {
+                self.add(&SlotSet::all(), &counts.movable);
+                self.add(&SlotSet::all(), &counts.handed_out);
+            }
+            None => self.spread(&share.slots, share.remaining),
+        }
+    }
+
     fn add(&mut self, slots: &SlotSet, counts: &SlotCounts) {
         for slot in slots.iter() {
             self.slots[slot.index()] += counts.get(slot) as f64;
@@ -81,8 +123,7 @@ impl Sum {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use anabranch_core::elastic::{DividedView, PlainView, ShareCounts, ShareView, Transit};
-    use anabranch_wire::slot::Slot;
+    use anabranch_core::elastic::{DividedView, PlainView, ShareCounts, Transit};
 
     fn slots(numbers: std::ops::Range<u16>) -> SlotSet {
         numbers.filter_map(Slot::new).collect()
@@ -134,6 +175,7 @@ mod tests {
         };
         let shown = of(&Reading::Divided(divided), 4).unwrap();
         assert_eq!((shown.unread, shown.exact), (vec![12, 0, 50, 50], false));
+        assert_eq!(shown.by_member["a"], [(0, 12)]);
     }
 
     #[test]

@@ -4,6 +4,8 @@
 //! |---|---|---|
 //! | `overview` | [`Overview`](super::model::Overview) | every second |
 //! | `group` | [`Group`](super::model::Group) | every second, and after a decision, if a group was asked for |
+//! | `health` | [`Health`](super::model::Health) | every two seconds, if a group was asked for |
+//! | `lag` | [`LagHistory`] | after each sample, if a group was asked for |
 //! | `gone` | the id of the group | when the group is none whose partitions the broker assigns |
 //! | `decisions` | [`Decisions`] | at the beginning the latest, then what is new, and once more when it has ended |
 //!
@@ -29,11 +31,12 @@ use tokio::time::Instant;
 
 use super::access::Identity;
 use super::durably::seen_is_durable;
-use super::model::{Decisions, Verdict};
+use super::model::{Decisions, LagHistory, Verdict};
+use super::records::SeesRecords;
 use super::routes::{Live, refused};
 use super::state::{Admin, Wish};
 use super::visibility::Visibility;
-use super::{decisions, groups};
+use super::{decisions, groups, health, unread};
 use crate::broker::Broker;
 use crate::support::shutdown::Phase;
 
@@ -68,6 +71,7 @@ pub(super) async fn events(
     State(admin): State<Admin>,
     Live(broker): Live,
     identity: Option<Extension<Identity>>,
+    sees_records: SeesRecords,
     Query(watch): Query<Watch>,
 ) -> Response {
     let Ok(permit) = admin.streams().try_acquire_owned() else {
@@ -85,6 +89,9 @@ pub(super) async fn events(
         admin,
         identity: identity.map(|identity| identity.0),
         group,
+        sees_records,
+        next_health: Instant::now(),
+        lag_round: None,
         decided: None,
         open: BTreeSet::new(),
         is_gone: false,
@@ -123,6 +130,10 @@ struct Feed {
     admin: Admin,
     identity: Option<Identity>,
     group: Option<Wish>,
+    sees_records: SeesRecords,
+    next_health: Instant,
+    /// The round of the monitor whose lag was sent last.
+    lag_round: Option<u64>,
     /// Number of the last decision that was told.
     decided: Option<u64>,
     /// Numbers of decisions that were told before they had ended.
@@ -166,11 +177,13 @@ impl Feed {
         let began = Instant::now();
         if began >= *next_overview {
             *next_overview = began + EVERY;
+            unread::refresh(&self.admin, broker).await;
             let overview = self.admin.overview(broker, &self.visibility(broker)?);
             self.tell("overview", &*overview).await?;
         }
         self.tell_group(broker).await?;
         self.tell_decisions(broker).await?;
+        self.send_health(broker).await?;
         tokio::time::sleep_until(began + PAUSE).await;
         // It may have been about another group.
         let wait = async {
@@ -217,6 +230,35 @@ impl Feed {
                 let group = wish.group.clone();
                 self.tell("gone", &group).await?;
             }
+        }
+        Ok(())
+    }
+
+    async fn send_health(&mut self, broker: &Arc<Broker>) -> Result<(), Ended> {
+        let Some(wish) = self.group.as_ref().filter(|_| Instant::now() >= self.next_health) else {
+            return Ok(());
+        };
+        // Every second look is due, also if it comes a little early.
+        self.next_health = Instant::now() + EVERY * 3 / 2;
+        let (group, visible) = (wish.group.clone(), self.visibility(broker)?);
+        let health = health::take(
+            self.admin.clone(),
+            Arc::clone(broker),
+            visible,
+            self.sees_records,
+            group.clone(),
+        )
+        .await
+        .ok();
+        let Some(health) = health else { return Ok(()) };
+        if seen_is_durable(broker).await.is_err() {
+            return Ok(());
+        }
+        self.tell("health", &health).await?;
+        let round = self.admin.monitor().rounds();
+        if self.lag_round.replace(round) != Some(round) {
+            let samples = self.admin.monitor().lag(&group, &self.visibility(broker)?);
+            self.tell("lag", &LagHistory { group, samples }).await?;
         }
         Ok(())
     }

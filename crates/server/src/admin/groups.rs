@@ -84,12 +84,16 @@ async fn take_whole(admin: &Admin, broker: &Arc<Broker>, wish: &Wish) -> Result<
         return Ok(Some(kept));
     }
     let in_kafka = broker.backend.stored_offsets(&wish.group).await?;
-    let banded = banded(broker, wish);
-    let mut tasks = broker.count_tasks_of(&wish.group);
-    tasks.extend(broker.count_tasks(banded.iter().filter_map(|one| one.count)));
-    let counted = count(broker, tasks).await.unwrap_or_default();
+    let is_wanted = |topic: &str| wish.topic.as_ref().is_none_or(|wanted| wanted == topic);
+    let banded = fullest(
+        broker,
+        &wish.group,
+        is_wanted,
+        if wish.bands > 0 { BANDED_MAX } else { 0 },
+    );
+    let counted = count_with(broker, &wish.group, &banded).await;
     let banded = banded.into_iter().map(|one| one.key).collect();
-    let Some(mut group) = view::group(broker, wish, &counted, &banded) else {
+    let Some(mut group) = view::group(broker, admin.monitor(), wish, &counted, &banded) else {
         return Ok(None);
     };
     add_kafka_offsets(broker, wish, &in_kafka, &mut group);
@@ -145,21 +149,34 @@ pub(super) async fn count(broker: &Arc<Broker>, tasks: Vec<CountTask>) -> Option
     counted.ok()?.ok()
 }
 
-/// A partition that is shown by bands.
-struct Banded {
-    key: (TopicId, i32),
-    /// What is to be counted for that; of a divided partition it is counted anyway.
-    count: Option<CountWanted>,
+/// Counts the split partitions of a group, and those of `more`.
+pub(super) async fn count_with(broker: &Arc<Broker>, group: &str, more: &[Banded]) -> Counted {
+    let mut tasks = broker.count_tasks_of(group);
+    tasks.extend(broker.count_tasks(more.iter().filter_map(|one| one.count)));
+    count(broker, tasks).await.unwrap_or_default()
 }
 
-fn banded(broker: &Broker, wish: &Wish) -> Vec<Banded> {
-    let looked = (wish.bands > 0).then(|| broker.look_at(&wish.group, &Counted::default()));
+/// A partition that is shown by bands.
+pub(super) struct Banded {
+    pub(super) key: (TopicId, i32),
+    /// What is to be counted for that; of a divided partition it is counted anyway.
+    pub(super) count: Option<CountWanted>,
+}
+
+/// Returns up to `most` partitions of the wanted topics: the split ones, then those with the most to read.
+pub(super) fn fullest(
+    broker: &Broker,
+    group: &str,
+    is_wanted: impl Fn(&str) -> bool,
+    most: usize,
+) -> Vec<Banded> {
+    let looked = (most > 0).then(|| broker.look_at(group, &Counted::default()));
     let Some((snapshot, _)) = looked.flatten() else {
         return Vec::new();
     };
     let mut all = Vec::new();
     for (topic, view) in &snapshot.topics {
-        if wish.topic.as_ref().is_some_and(|wanted| *wanted != view.name) {
+        if !is_wanted(&view.name) {
             continue;
         }
         for (partition, view) in &view.partitions {
@@ -168,19 +185,19 @@ fn banded(broker: &Broker, wish: &Wish) -> Vec<Banded> {
         }
     }
     all.sort_unstable();
-    all.truncate(BANDED_MAX);
+    all.truncate(most);
     broker.with(|core| {
         let (topics, groups) = (core.node().partitions(), core.node().groups());
         let one = |((is_plain, Reverse(remaining)), key): ((bool, Reverse<u64>), (TopicId, i32))| {
             let is_counted = is_plain && remaining > 0;
-            let committed = is_counted.then(|| groups.committed(&wish.group, key)).flatten();
+            let committed = is_counted.then(|| groups.committed(group, key)).flatten();
             Banded {
                 key,
                 count: committed.map(|committed| CountWanted {
                     topic: key.0,
                     partition: key.1,
                     from: committed.max(topics.log_start(key.0, key.1)),
-                    rule: groups.slot_rule(&topics, &wish.group, key),
+                    rule: groups.slot_rule(&topics, group, key),
                 }),
             }
         };

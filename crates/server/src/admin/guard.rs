@@ -138,6 +138,13 @@ pub(crate) async fn same_origin(request: Request, next: Next) -> Response {
     }
 }
 
+/// Returns whether a request comes from this machine, and not through a proxy.
+pub(super) fn is_local(peer: IpAddr, headers: &HeaderMap) -> bool {
+    peer.to_canonical().is_loopback()
+        && !headers.contains_key(FORWARDED)
+        && !headers.contains_key(FORWARDED_FOR)
+}
+
 fn other_origin() -> Response {
     let text = "cross-origin requests are rejected; behind a proxy, pass the Host header on unchanged";
     refused(StatusCode::FORBIDDEN, "forbidden", text)
@@ -177,8 +184,7 @@ impl Guard {
         if !is_own_page(host, headers) {
             return Verdict::OtherOrigin;
         }
-        let is_forwarded = headers.contains_key(FORWARDED) || headers.contains_key(FORWARDED_FOR);
-        if self.has_acls || (peer.to_canonical().is_loopback() && !is_forwarded) {
+        if self.has_acls || is_local(peer, headers) {
             return Verdict::Welcome;
         }
         match &self.token {

@@ -283,7 +283,7 @@ pub(super) fn text_bytes(message: &Message) -> usize {
 }
 
 /// Bytes as they are shown: UTF-8 as it is, cut at a character; anything else in hexadecimal.
-fn text(bytes: &[u8], bytes_max: usize) -> Text {
+pub(super) fn text(bytes: &[u8], bytes_max: usize) -> Text {
     let cut = bytes.len() > bytes_max;
     let shown = bytes.get(..bytes_max).unwrap_or(bytes);
     let valid = match std::str::from_utf8(shown) {

@@ -13,8 +13,10 @@
 //! | `guard` | who may ask and order |
 //! | `access`, `visibility` | with ACLs: the permissions that a route needs; the resources that its response may show |
 //! | `durably` | when an answer may leave |
-//! | `overview`, `rates` | everything in a few numbers, and how fast they grow |
+//! | `overview`, `rates`, `unread` | everything in a few numbers, and how fast they grow |
 //! | `groups`, `view`, `bands` | one group: who holds which slots, what is left where |
+//! | `monitor`, `health` | samples of all groups; one group's state in a sentence, its stalls and hot keys |
+//! | `records` | one record, on either back end |
 //! | `decisions` | what was decided and refused |
 //! | `topics`, `queues`, `messages`, `offsets` | one topic, its queues, its records, what groups have committed |
 //! | `search` | records of all partitions, by key, value and header |
@@ -37,14 +39,17 @@ mod durably;
 mod events;
 mod groups;
 pub(crate) mod guard;
+mod health;
 mod messages;
 pub mod model;
+pub(crate) mod monitor;
 mod offsets;
 #[cfg(test)]
 mod openapi;
 mod overview;
 mod queues;
 mod rates;
+mod records;
 pub(crate) mod routes;
 mod search;
 pub(crate) mod sessions;
@@ -52,5 +57,6 @@ mod skip;
 pub(crate) mod state;
 mod topic_changes;
 mod topics;
+mod unread;
 mod view;
 pub(crate) mod visibility;

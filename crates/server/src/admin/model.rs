@@ -8,6 +8,7 @@
 
 mod broker;
 mod gain;
+mod health;
 mod messages;
 mod offsets;
 mod overview;
@@ -20,6 +21,7 @@ use serde::{Deserialize, Serialize};
 pub use crate::broker::cluster::{Cluster, ClusterNode, ClusterShard};
 pub use broker::{BrokerConfigs, BrokerInfo, ListenerInfo};
 pub use gain::Gain;
+pub use health::{Health, HotKey, LagHistory, LagSample, Stall};
 pub use messages::{Header, Message, Messages, Text};
 pub use offsets::{Offsets, Place, Reset, ResetOrder, ResetStep, ResetTo};
 pub use overview::{DiskSpace, GroupRow, OpenTransaction, Overview, TopicRow, Totals};
@@ -102,7 +104,7 @@ pub enum MemberState {
     Busy,
     /// It does not fetch.
     Paused,
-    /// It is stalled at a record at which another member was removed from the group.
+    /// It has unread records, and has committed none for much longer than usual.
     Stuck,
     /// Its partitions are being revoked.
     Leaving,
@@ -166,6 +168,9 @@ pub struct Bands {
     pub unread: Vec<u64>,
     /// Whether all records were counted; else it is an estimate from a sample.
     pub exact: bool,
+    /// By member id: pairs of a band and the member's records in it. The rest are in transit or have no owner.
+    #[serde(default)]
+    pub by_member: std::collections::BTreeMap<String, Vec<(u16, u64)>>,
 }
 
 /// The form of a cursor.

@@ -9,7 +9,7 @@ use schemars::{JsonSchema, Schema};
 use serde_json::{Value, json};
 
 use super::model::{self, Decisions, Order, Queues};
-use super::{events, groups, messages, routes, topics};
+use super::{events, groups, messages, records, routes, topics};
 
 /// What one path does with one method.
 struct Operation {
@@ -59,12 +59,13 @@ impl Operation {
 fn parameters<Q: JsonSchema>(generator: &mut SchemaGenerator) -> Vec<Value> {
     let schema = Q::json_schema(generator).to_value();
     let fields = schema["properties"].as_object().expect("a query is a struct");
+    let required = schema["required"].as_array().cloned().unwrap_or_default();
     let parameter = |(name, field): (&String, &Value)| {
         let mut schema = field.clone();
         let description = schema
             .as_object_mut()
             .and_then(|schema| schema.remove("description"));
-        json!({ "name": name, "in": "query", "required": false, "description": description, "schema": schema })
+        json!({ "name": name, "in": "query", "required": required.contains(&json!(name)), "description": description, "schema": schema })
     };
     fields.iter().map(parameter).collect()
 }
@@ -81,6 +82,9 @@ fn operations() -> Vec<Operation> {
             .query::<groups::How>(),
         get::<model::Offsets>("/api/v1/groups/{group}/offsets", "List a group's committed offsets and lag"),
         get::<Decisions>("/api/v1/groups/{group}/plan", "Show what the planner would decide now (a dry run)"),
+        get::<model::Health>("/api/v1/groups/{group}/health", "Diagnose a group: its state in a sentence, stalls and hot keys"),
+        get::<model::LagHistory>("/api/v1/groups/{group}/lag", "List a group's lag in the last hour, with joins and splits"),
+        get::<model::FoundRecord>("/api/v1/topics/{topic}/record", "Read one record").query::<records::Address>(),
         get::<model::Topic>("/api/v1/topics/{topic}", "Describe a topic: partitions, sizes, settings, groups")
             .query::<topics::Part>(),
         get::<model::Messages>("/api/v1/topics/{topic}/messages", "Read records of one partition")
@@ -91,7 +95,7 @@ fn operations() -> Vec<Operation> {
         get::<String>(
             "/api/v1/events",
             "Stream server-sent events: `overview` (Overview) every second, `group` (Group) every second and after a \
-             decision, `gone` (a group's id), `decisions` (Decisions)",
+             decision, `gone` (a group's id), `decisions` (Decisions), `health` (Health), `lag` (LagHistory)",
         )
         .query::<events::Watch>(),
         get::<model::Counters>("/api/v1/counters", "Read counters that start with the process"),

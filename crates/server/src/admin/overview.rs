@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use anabranch_core::cursor::{ChainState, Cursor};
-use anabranch_core::elastic::{PartitionView, Snapshot};
+use anabranch_core::elastic::Snapshot;
 use anabranch_core::group::{Listed, Topics};
 use anabranch_core::ids::{LogId, Now};
 use anabranch_core::meta::Topic;
@@ -14,6 +14,8 @@ use anabranch_engine::counting::Counted;
 
 use super::model::{GroupRow, OpenTransaction, Overview, TopicRow, Totals};
 use super::rates::{Numbers, Rates};
+use super::state::Admin;
+use super::unread::GroupCounts;
 use super::view::mode_name;
 use super::visibility::Visibility;
 use crate::broker::progress;
@@ -56,7 +58,7 @@ pub(super) struct Filter<'a> {
 }
 
 /// Takes an overview. `rates` is shared by all principals, and gets the numbers of hidden resources too.
-pub(super) fn take(broker: &Arc<Broker>, rates: &mut Rates, filter: &Filter<'_>) -> Overview {
+pub(super) fn take(admin: &Admin, broker: &Arc<Broker>, rates: &mut Rates, filter: &Filter<'_>) -> Overview {
     let visible = filter.visible;
     let mut seen = Seen::default();
     broker.each_topic(|core, one| {
@@ -66,7 +68,7 @@ pub(super) fn take(broker: &Arc<Broker>, rates: &mut Rates, filter: &Filter<'_>)
     let mut after = None;
     broker.in_portions(|core| {
         let now = core.group_clock.now(broker.clock.now());
-        after = groups(core, now, after.as_deref(), &mut seen, filter);
+        after = groups(admin, core, now, after.as_deref(), &mut seen, filter);
         after
             .as_ref()
             .map_or(ControlFlow::Break(()), |_| ControlFlow::Continue(()))
@@ -166,6 +168,7 @@ fn topic(core: &Core, topic: &Topic, seen: &mut Seen, filter: &Filter<'_>) {
 
 /// Looks at a portion of the groups after `after`. Returns the last of them; `None` if there was none.
 fn groups(
+    admin: &Admin,
     core: &mut Core,
     now: Now,
     after: Option<&str>,
@@ -178,18 +181,22 @@ fn groups(
         let (id, visible) = (&listed.group_id, filter.visible);
         let (mut row, done) = group(core, now, &listed, &Visibility::All);
         let mut snapshot = None;
-        if row.divided > 0 && seen.looks < LOOKS_MAX {
+        if (row.divided > 0 || admin.monitor().suspects(id)) && seen.looks < LOOKS_MAX {
             seen.looks += 1;
             snapshot = core.engine.look_at(now, id, &Counted::default());
         }
-        let unread = |lag, visible| {
-            snapshot
-                .as_ref()
-                .map_or(lag, |snapshot| unread(snapshot, visible).min(lag))
+        let split = snapshot.as_ref().filter(|_| row.divided > 0);
+        let counts = split.map(|_| admin.unread().of(id)).unwrap_or_default();
+        let unread = |lag, counts: &GroupCounts, visible| {
+            split.map_or(lag, |split| unread(core, split, counts, visible).min(lag))
         };
-        let ahead = row.lag - unread(row.lag, &Visibility::All);
-        let done = done.saturating_add(i64::try_from(ahead).unwrap_or(i64::MAX));
-        seen.numbers.groups.insert(id.clone(), done);
+        let done = |counts: &GroupCounts| {
+            done.saturating_add_unsigned(row.lag - unread(row.lag, counts, &Visibility::All))
+        };
+        seen.numbers.groups.insert(id.clone(), done(&GroupCounts::new()));
+        if !counts.is_empty() && counts.values().all(|count| count.is_exact) {
+            seen.numbers.counted.insert(id.clone(), done(&counts));
+        }
         if !visible.group(id) {
             seen.hidden_rates.insert(id.clone());
             continue;
@@ -198,7 +205,12 @@ fn groups(
             seen.hidden_rates.insert(id.clone());
             (row, _) = group(core, now, &listed, visible);
         }
-        row.unread = unread(row.lag, visible);
+        row.unread = unread(row.lag, &counts, visible);
+        let stalls = admin.monitor().stalls(core.node(), id, snapshot.as_ref());
+        let stall = stalls
+            .iter()
+            .find(|stall| row.members > 0 && !stall.commits_elsewhere && visible.topic(&stall.topic));
+        row.stalled_ms = stall.map(|stall| stall.waited_ms);
         row.topics.truncate(NAMES_MAX);
         seen.totals.groups += 1;
         seen.totals.members += u64::from(row.members);
@@ -255,13 +267,19 @@ fn group(core: &Core, now: Now, listed: &Listed, visible: &Visibility) -> (Group
     (row, done)
 }
 
-fn unread(snapshot: &Snapshot, visible: &Visibility) -> u64 {
-    let partitions = snapshot
+fn unread(core: &Core, snapshot: &Snapshot, counts: &GroupCounts, visible: &Visibility) -> u64 {
+    let (logs, mut sum) = (core.node().partitions(), 0_u64);
+    for (id, topic) in snapshot
         .topics
-        .values()
-        .filter(|topic| visible.topic(&topic.name))
-        .flat_map(|topic| topic.partitions.values());
-    partitions
-        .map(PartitionView::remaining)
-        .fold(0, u64::saturating_add)
+        .iter()
+        .filter(|(_, topic)| visible.topic(&topic.name))
+    {
+        for (partition, view) in &topic.partitions {
+            sum = sum.saturating_add(match counts.get(&(*id, *partition)) {
+                Some(count) => count.unread + logs.records_from(*id, *partition, count.end),
+                None => view.remaining(),
+            });
+        }
+    }
+    sum
 }

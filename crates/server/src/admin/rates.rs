@@ -19,6 +19,8 @@ pub(super) struct Numbers {
     pub(super) topics: HashMap<String, i64>,
     /// By group: the sum of what it has done.
     pub(super) groups: HashMap<String, i64>,
+    /// The same by exact counts, for split groups that have them. An estimate is never compared with a count.
+    pub(super) counted: HashMap<String, i64>,
 }
 
 /// The samples of the last seconds.
@@ -54,9 +56,11 @@ impl Rates {
             .front()
             .map_or_else(Told::default, |(at_ms, before)| {
                 let elapsed_ms = now_ms.saturating_sub(*at_ms);
+                let mut groups = growth(&before.groups, &numbers.groups, elapsed_ms);
+                groups.extend(growth(&before.counted, &numbers.counted, elapsed_ms));
                 Told {
                     topics: growth(&before.topics, &numbers.topics, elapsed_ms),
-                    groups: growth(&before.groups, &numbers.groups, elapsed_ms),
+                    groups,
                 }
             });
         let newest = self.samples.back().map(|(at_ms, _)| *at_ms);
@@ -89,7 +93,7 @@ mod tests {
     fn numbers(topic: i64) -> Numbers {
         Numbers {
             topics: HashMap::from([("t".to_owned(), topic)]),
-            groups: HashMap::new(),
+            ..Numbers::default()
         }
     }
 
@@ -125,7 +129,7 @@ mod tests {
         assert_eq!(rates.tell(1_000, numbers(5)).topics["t"], 0.0);
         let new = Numbers {
             topics: HashMap::from([("u".to_owned(), 7)]),
-            groups: HashMap::new(),
+            ..Numbers::default()
         };
         assert!(rates.tell(2_000, new).topics.is_empty());
     }

@@ -31,7 +31,8 @@ use super::queues::{force_queues, queues, wish_queues};
 use super::state::Admin;
 use super::visibility::Visibility;
 use super::{
-    broker_info, decisions, events, groups, guard, messages, offsets, search, skip, topic_changes, topics,
+    broker_info, decisions, events, groups, guard, health, messages, offsets, records, search, skip,
+    topic_changes, topics, unread,
 };
 use crate::broker::Broker;
 
@@ -56,6 +57,9 @@ pub(super) fn reads() -> Vec<Route> {
         ("/api/v1/groups/{group}", get(groups::group)),
         ("/api/v1/groups/{group}/offsets", get(offsets::offsets)),
         ("/api/v1/groups/{group}/plan", get(plan)),
+        ("/api/v1/groups/{group}/health", get(health::health)),
+        ("/api/v1/groups/{group}/lag", get(health::lag)),
+        ("/api/v1/topics/{topic}/record", get(records::record)),
         ("/api/v1/topics/{topic}", get(topics::topic)),
         ("/api/v1/topics/{topic}/messages", get(messages::messages)),
         ("/api/v1/topics/{topic}/queues", get(queues)),
@@ -239,6 +243,7 @@ async fn overview(
     Extension(visible): Extension<Visibility>,
     Query(rows): Query<Rows>,
 ) -> Response {
+    unread::refresh(&admin, &broker).await;
     match rows {
         Rows {
             contains: None,

@@ -4,6 +4,7 @@
 //! shows progress from them, and stops by not asking again. Each partition is scanned in offset order, forward or
 //! backward, and the scan that is first by timestamp goes next.
 
+mod escapes;
 mod filter;
 mod scan;
 

@@ -8,11 +8,14 @@ use axum::extract::FromRef;
 use tokio::sync::Semaphore;
 
 use super::guard::Guard;
+use super::health::KeySamples;
 use super::model::{BrokerInfo, Group, Overview};
+use super::monitor::Monitor;
 use super::overview;
 use super::rates::Rates;
 use super::routes::Door;
 use super::sessions::Sessions;
+use super::unread::UnreadCounts;
 use super::visibility::Visibility;
 use crate::broker::Broker;
 use crate::support::log_limit::LogLimit;
@@ -44,6 +47,9 @@ struct Inner {
     streams: Arc<Semaphore>,
     failed_logins: LogLimit,
     sessions: Sessions,
+    monitor: Monitor,
+    unread: UnreadCounts,
+    key_samples: KeySamples,
 }
 
 impl Admin {
@@ -57,6 +63,9 @@ impl Admin {
             groups: Mutex::default(),
             failed_logins: LogLimit::default(),
             sessions: Sessions::default(),
+            monitor: Monitor::default(),
+            unread: UnreadCounts::default(),
+            key_samples: KeySamples::default(),
             streams: Arc::new(Semaphore::new(ADMIN_STREAMS_MAX)),
         }))
     }
@@ -76,6 +85,18 @@ impl Admin {
 
     pub(super) fn sessions(&self) -> &Sessions {
         &self.0.sessions
+    }
+
+    pub(super) fn monitor(&self) -> &Monitor {
+        &self.0.monitor
+    }
+
+    pub(super) fn unread(&self) -> &UnreadCounts {
+        &self.0.unread
+    }
+
+    pub(super) fn key_samples(&self) -> &KeySamples {
+        &self.0.key_samples
     }
 
     pub(crate) fn door(&self) -> &Door {
@@ -110,6 +131,7 @@ impl Admin {
     ) -> Overview {
         let mut rates = self.0.rates.lock().unwrap_or_else(PoisonError::into_inner);
         overview::take(
+            self,
             broker,
             &mut rates,
             &overview::Filter {

@@ -14,6 +14,7 @@ use super::model::{
     Elastic, Form, Group, Loose, Member, MemberState, Partition, QueueGroup, QueueSettings, QueueUnread,
     Queues, Share, Transit, Unread,
 };
+use super::monitor::Monitor;
 use super::state::Wish;
 use super::visibility::Visibility;
 use super::{bands, decisions};
@@ -23,6 +24,7 @@ use crate::broker::{Broker, Core};
 /// assigns.
 pub(super) fn group(
     broker: &Broker,
+    monitor: &Monitor,
     wish: &Wish,
     counted: &Counted,
     banded: &BTreeSet<(TopicId, i32)>,
@@ -43,7 +45,7 @@ pub(super) fn group(
             state: described.state.to_owned(),
             protocol: if is_consumer { "consumer" } else { "classic" }.to_owned(),
             elastic: elastic(core, group, &snapshot),
-            members: members(core, group, &snapshot, now),
+            members: members(core, monitor, group, &snapshot, now),
             partitions: partitions(core, wish, &snapshot, now, banded),
         })
     })
@@ -82,16 +84,25 @@ fn elastic(core: &Core, group: &str, snapshot: &Snapshot) -> Elastic {
     }
 }
 
-fn members(core: &Core, group: &str, snapshot: &Snapshot, now: Now) -> Vec<Member> {
+fn members(core: &Core, monitor: &Monitor, group: &str, snapshot: &Snapshot, now: Now) -> Vec<Member> {
     let consumer = core
         .node()
         .groups()
         .groups()
         .get(group)
         .and_then(|group| group.consumer());
+    let stalls = monitor.stalls(core.node(), group, Some(snapshot));
     let member = |(id, view): (&String, &MemberView)| {
         let state = consumer.and_then(|consumer| consumer.members.get(id));
         let member = state.map(|state| &state.member);
+        let stall = stalls
+            .iter()
+            .find(|stall| !stall.commits_elsewhere && stall.member.as_ref() == Some(id));
+        let (state, since_ms) = match (member_state(view.state), stall) {
+            (MemberState::Busy | MemberState::Stuck, Some(stall)) => (MemberState::Stuck, stall.waited_ms),
+            (state, _) => (state, now.mono_ms.saturating_sub(view.since_ms)),
+        };
+        let is_stopped = matches!(state, MemberState::Stuck | MemberState::Away);
         Member {
             member: id.clone(),
             client_id: member.map_or_else(String::new, |member| member.client_id.clone()),
@@ -101,9 +112,13 @@ fn members(core: &Core, group: &str, snapshot: &Snapshot, now: Now) -> Vec<Membe
             software: member
                 .and_then(|member| member.client.software.as_ref())
                 .map_or_else(String::new, ToString::to_string),
-            state: member_state(view.state),
-            since_ms: now.mono_ms.saturating_sub(view.since_ms),
-            rate: records_per_second(view),
+            state,
+            since_ms,
+            rate: if is_stopped {
+                Some(0.0)
+            } else {
+                records_per_second(view)
+            },
             ineligible: match &view.eligibility {
                 Eligibility::Yes => None,
                 Eligibility::No(text) => Some(text.clone()),
@@ -114,7 +129,7 @@ fn members(core: &Core, group: &str, snapshot: &Snapshot, now: Now) -> Vec<Membe
 }
 
 /// Returns a member's rate, with a fraction if it is slow and has a backlog.
-fn records_per_second(view: &MemberView) -> Option<f64> {
+pub(super) fn records_per_second(view: &MemberView) -> Option<f64> {
     let record_us = view.progress.record_us.filter(|_| view.progress.is_behind);
     match record_us.filter(|us| *us > 100_000) {
         Some(record_us) => Some(1e6 / record_us as f64),

@@ -35,6 +35,10 @@ impl Visibility {
         self.allows(Describe, ResourceType::Topic, name)
     }
 
+    pub(super) fn records(&self, topic: &str) -> bool {
+        self.allows(Operation::Read, ResourceType::Topic, topic)
+    }
+
     pub(super) fn topic_configs(&self, name: &str) -> bool {
         self.allows(DescribeConfigs, ResourceType::Topic, name)
     }

@@ -9,6 +9,7 @@ use tokio::task::JoinHandle;
 
 use crate::admin::guard::{Guard, parse_token};
 use crate::admin::model::BrokerInfo;
+use crate::admin::monitor;
 use crate::admin::state::Admin;
 use crate::api::dispatch::Dispatch;
 use crate::broker::background::until_drained;
@@ -91,6 +92,10 @@ impl Sockets {
         tasks.extend(self.kafka.iter().map(|(bound, _)| accept(bound)));
         if let Some((socket, guard, tls)) = &self.http {
             let admin = Admin::new(Arc::downgrade(broker), guard.clone(), info);
+            tasks.push(until_drained(
+                broker,
+                monitor::run(admin.clone(), Arc::clone(broker)),
+            ));
             match socket.try_clone().and_then(tokio::net::TcpListener::from_std) {
                 Ok(socket) => tasks.push(http::spawn(
                     socket,

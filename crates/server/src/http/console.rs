@@ -57,6 +57,8 @@ static FILES: &[File] = files! {
     "/console/lib/format.js" SCRIPT "lib/format.js";
     "/console/lib/history.js" SCRIPT "lib/history.js";
     "/console/lib/json.js" SCRIPT "lib/json.js";
+    "/console/lib/lag.js" SCRIPT "lib/lag.js";
+    "/console/lib/links.js" SCRIPT "lib/links.js";
     "/console/lib/live.js" SCRIPT "lib/live.js";
     "/console/lib/load.js" SCRIPT "lib/load.js";
     "/console/lib/names.js" SCRIPT "lib/names.js";
@@ -73,8 +75,10 @@ static FILES: &[File] = files! {
     "/console/views/broker.js" SCRIPT "views/broker.js";
     "/console/views/decisions.js" SCRIPT "views/decisions.js";
     "/console/views/group.js" SCRIPT "views/group.js";
+    "/console/views/health.js" SCRIPT "views/health.js";
     "/console/views/help.js" SCRIPT "views/help.js";
     "/console/views/history.js" SCRIPT "views/history.js";
+    "/console/views/lag.js" SCRIPT "views/lag.js";
     "/console/views/members.js" SCRIPT "views/members.js";
     "/console/views/messages.js" SCRIPT "views/messages.js";
     "/console/views/nodes.js" SCRIPT "views/nodes.js";

@@ -80,12 +80,13 @@ async fn pages_have_every_match_once_in_the_order_of_time() {
             fill(&mut client, partition, batch.iter().copied(), 0).await;
         }
     }
-    let cases: [(Value, IsMatch); 11] = [
+    let cases: [(Value, IsMatch); 12] = [
         (json!({}), |_| true),
         (json!({"key": "K4"}), |n| n % 10 == 4),
         (json!({"key": "k", "exact_key": true}), |_| false),
         (json!({"key": "k4", "exact_key": true}), |n| n % 10 == 4),
         (json!({"value": "wert-Ä-1."}), |n| *n == 1),
+        (json!({"value": "Wert-\\u00e4-1."}), |n| *n == 1),
         (json!({"header_name": "trace"}), |n| n % 7 == 0),
         (json!({"header_name": "trac"}), |_| false),
         (json!({"header_value": "K1", "key": "k"}), |n| n % 70 == 21),

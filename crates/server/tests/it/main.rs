@@ -22,6 +22,7 @@ mod full_disk;
 mod groups;
 mod hostile;
 mod http_connections;
+mod http_health;
 mod http_search;
 mod http_topics;
 mod like_kafka;

@@ -131,4 +131,7 @@ pub struct GroupRow {
     pub out_rate: Option<f64>,
     /// Whether an operator has paused the planner for the group.
     pub paused: bool,
+    /// For how long it has been stalled at a record, in milliseconds; absent if it is not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stalled_ms: Option<u64>,
 }

@@ -3,6 +3,7 @@
 use anabranch_wire::batch::Record;
 use regex::bytes::{Regex, RegexBuilder};
 
+use super::escapes::unescaped;
 use crate::admin::model::SearchRequest;
 
 /// The longest text to search for, in bytes.
@@ -36,7 +37,7 @@ impl Filter {
         let contains = |wanted: &Option<Regex>, bytes: Option<&[u8]>| {
             wanted
                 .as_ref()
-                .is_none_or(|wanted| bytes.is_some_and(|bytes| wanted.is_match(bytes)))
+                .is_none_or(|wanted| bytes.is_some_and(|bytes| is_in(wanted, bytes)))
         };
         let is = |wanted: &Option<String>, bytes| {
             wanted
@@ -54,7 +55,11 @@ impl Filter {
     }
 }
 
-/// Returns a matcher for a literal text in any case.
+fn is_in(wanted: &Regex, bytes: &[u8]) -> bool {
+    wanted.is_match(bytes) || unescaped(bytes).is_some_and(|plain| wanted.is_match(&plain))
+}
+
+/// Returns a matcher for a literal text in any case, as it is or with its JSON escapes resolved.
 fn containing(field: &str, text: Option<&str>) -> Result<Option<Regex>, String> {
     let Some(text) = text else { return Ok(None) };
     if text.len() > TEXT_BYTES_MAX {
@@ -63,9 +68,11 @@ fn containing(field: &str, text: Option<&str>) -> Result<Option<Regex>, String> 
             text.len()
         ));
     }
-    let built = RegexBuilder::new(&regex::escape(text))
-        .case_insensitive(true)
-        .build();
+    let mut pattern = regex::escape(text);
+    if let Some(plain) = unescaped(text.as_bytes()) {
+        pattern = format!("{pattern}|{}", regex::escape(&String::from_utf8_lossy(&plain)));
+    }
+    let built = RegexBuilder::new(&pattern).case_insensitive(true).build();
     built
         .map(Some)
         .map_err(|error| format!("cannot search for this {field}: {error}"))

@@ -1,4 +1,4 @@
-//! Which routes of the HTTP API a node serves. It has no records to show, and a standby has no state.
+//! Which routes of the HTTP API a node serves. It does not search records, and a standby has no state.
 
 use axum::extract::Request;
 use axum::http::{Method, StatusCode};
@@ -14,7 +14,10 @@ fn is_served(method: &Method, route: &str) -> bool {
         ["groups", _, "split" | "merge" | "pause" | "resume" | "skip"] => true,
         ["overview" | "events" | "counters" | "decisions" | "broker"]
         | ["groups" | "topics", _]
-        | ["groups", _, "offsets" | "plan"] => method == Method::GET || method == Method::HEAD,
+        | ["topics", _, "record"]
+        | ["groups", _, "offsets" | "plan" | "health" | "lag"] => {
+            method == Method::GET || method == Method::HEAD
+        }
         _ => false,
     }
 }

@@ -1,6 +1,6 @@
 //! No route of the HTTP port shows a topic, a group or a transactional id that its principal may not describe.
 
-use anabranch_core::security::Operation::{All, Describe, DescribeConfigs};
+use anabranch_core::security::Operation::{All, Describe, DescribeConfigs, Read};
 use anabranch_core::security::ResourceType::{self, Cluster, Group, Topic, TransactionalId};
 use anabranch_core::security::{PatternType, Permission};
 use anabranch_wire::msg::*;
@@ -157,4 +157,21 @@ async fn a_team_sees_its_own_resources_without_a_rule_on_the_cluster() {
     assert_ne!(document(&server, "topics/t").await["configs"], json!([]));
     grant(&mut admin, &[(Group, Describe)]).await;
     assert_eq!(document(&server, "overview").await["groups"][0]["lag"], 0);
+}
+
+#[tokio::test]
+async fn a_hot_key_is_named_only_to_a_reader_of_its_topic() {
+    let server = start(http_too).await;
+    let mut admin = server.client().await;
+    let _member = crate::http_health::behind_a_hot_key(&server).await;
+    for (operation, has_topic, has_key) in [
+        (Read, true, true),
+        (Describe, true, false),
+        (DescribeConfigs, false, false),
+    ] {
+        grant(&mut admin, &[(Group, Describe), (Topic, operation)]).await;
+        let health = document(&server, "groups/g/health").await.to_string();
+        let shown = ["t-0", "\"unread\":1000", "tenant-big"].map(|sign| health.contains(sign));
+        assert_eq!(shown, [has_topic, has_topic, has_key], "{health}");
+    }
 }

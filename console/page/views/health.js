@@ -1,0 +1,95 @@
+// The top of a group's page: the broker's diagnosis, the records at which the group is stalled, and its hot keys.
+
+import { post } from "../lib/api.js";
+import { cli } from "../lib/cli.js";
+import { askToken, formDialog } from "../lib/dialog.js";
+import { attribute, h, text as put } from "../lib/dom.js";
+import * as text from "../lib/format.js";
+import { recordLink, searchLink } from "../lib/links.js";
+import { button, copyButton, toast } from "../lib/parts.js";
+import { upstream } from "../lib/upstream.js";
+import { loadRecord } from "./record.js";
+
+/**
+ * @import { Text } from "../lib/search.js"
+ * @typedef {{ topic: string, partition: number, offset: number }} Address
+ * @typedef {Address & { may_read: boolean }} Stall
+ * @typedef {Address & { key: Text | null, text: string }} HotKey
+ * @typedef {{ condition: string, summary: string, action: string | null, stalls: Stall[], hot_keys: HotKey[] }} Health
+ */
+
+/** @type {Record<string, string>} */
+const TONES = { stalled: "bad", "caught-up": "good", backlog: "", "no-offsets": "" };
+
+/** The broker sends a diagnosis every two seconds. After this time without one, the last is marked as old. */
+const VALID_MS = 15_000;
+
+/** @param {string} group */
+export function healthBanner(group) {
+  const [summary, action, rows] = [h("p", { class: "sentence" }), h("p", { class: "quiet" }), h("ul")];
+  const element = h("section", { class: "health", "aria-label": "State of the group", hidden: true }, summary, action, rows);
+  let [shownRows, timer] = ["", 0];
+  return {
+    element,
+    /** @param {Health} health */
+    show(health) {
+      attribute(element, "class", `health ${TONES[health.condition] ?? (health.action ? "warn" : "")}`);
+      put(summary, health.summary);
+      const pieces = (health.action ?? "").split("`");
+      if (action.textContent !== pieces.join("")) action.replaceChildren(...pieces.map((piece, at) => (at % 2 ? h("code", {}, piece) : piece)));
+      // Rows stay while they name the same records, so that their buttons keep the focus.
+      const wanted = JSON.stringify([health.stalls, health.hot_keys].map((all) => all.map(recordLink)));
+      if (wanted !== shownRows) rows.replaceChildren(...health.stalls.map((stall) => stallRow(group, stall)), ...health.hot_keys.map(hotKeyRow));
+      shownRows = wanted;
+      health.hot_keys.forEach((hot, at) => put(rows.querySelectorAll(".hot")[at], health.summary.includes(hot.text) ? "" : `A hot key: ${hot.text}.`));
+      const time = text.clock(Date.now());
+      clearTimeout(timer);
+      timer = setTimeout(() => {
+        attribute(element, "class", "health warn");
+        put(summary, `The broker has not reported the group's state since ${time}. Then: ${health.summary}`);
+      }, VALID_MS);
+    },
+  };
+}
+
+/**
+ * @param {string} group
+ * @param {Stall} stall
+ */
+function stallRow(group, stall) {
+  const open = stall.may_read ? h("a", { href: recordLink(stall) }, "Open the record") : copyButton(() => cli.record(stall));
+  return h("li", {}, h("code", {}, `${stall.topic}-${stall.partition}, offset ${stall.offset}`), open, button("Skip…", () => skipDialog(group, stall)));
+}
+
+/** @param {HotKey} hot */
+function hotKeyRow(hot) {
+  const row = h("li", {}, h("span", { class: "hot" }));
+  if (!hot.key) row.append("A user who may read the topic can print a record with this key:", copyButton(() => cli.record(hot)));
+  else if (upstream.role || hot.key.hex || !/^\P{Cc}{1,256}$/u.test(hot.key.text)) row.append(h("a", { href: recordLink(hot) }, "Open a record with this key"));
+  else row.append(h("a", { href: searchLink(hot.topic, { key: hot.key.text, exact: "1", partition: String(hot.partition) }) }, "Show the key's records"));
+  return row;
+}
+
+/**
+ * @param {string} group
+ * @param {Stall} stall
+ */
+function skipDialog(group, stall) {
+  const { topic, partition, offset } = stall;
+  const agreed = h("input", { type: "checkbox" });
+  formDialog({
+    title: `Skip offset ${offset} of ${topic}-${partition}`,
+    content: [
+      stall.may_read ? h("div", { class: "result" }, loadRecord(topic, String(partition), String(offset))) : null,
+      h("p", { class: "quiet" }, "The record stays in the topic for other groups. A member that has fetched it is assigned the partition again; restart one that no longer polls."),
+      h("label", {}, agreed, `Group ${group} will not process this record`),
+    ],
+    verb: "Skip",
+    confirmed: () => agreed.checked,
+    command: () => cli.skip(group, stall),
+    async submit() {
+      await post(["groups", group, "skip"], { topic, partition, offset }, askToken);
+      toast(`Skipped offset ${offset} of ${topic}-${partition}.`);
+    },
+  });
+}

@@ -1,0 +1,395 @@
+//! Turns what is known of a group into its condition, a sentence and an action. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::admin::model::{Health, HotKey, LagSample, Stall, Text};
+
+/// Stalls in a response.
+const STALLS_MAX: usize = 20;
+
+/// Less work than this is no backlog: members commit only every few seconds.
+const BACKLOG_MS_MIN: u64 = 10_000;
+
+/// The samples that a trend is taken from: about a minute.
+const TREND_SAMPLES: usize = 13;
+
+/// Characters of a key in a sentence.
+const KEY_CHARS_MAX: usize = 80;
+
+/// Whether the group's longest backlog may be split.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) enum Splitting {
+    Allowed,
+    Paused,
+    Off,
+    #[default]
+    Prevented,
+}
+
+/// What is known of a group in the topics that the user may see.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Facts {
+    pub(super) group: String,
+    /// By member id.
+    pub(super) client_ids: BTreeMap<String, String>,
+    /// Members without unread records.
+    pub(super) idle: usize,
+    /// Whether it may have members in Kafka, which this broker does not see.
+    pub(super) is_upstream: bool,
+    pub(super) is_rebalancing: bool,
+    pub(super) splitting: Splitting,
+    pub(super) has_offsets: bool,
+    /// An assigned partition with records and without a committed offset.
+    pub(super) without_offset: Option<String>,
+    pub(super) unread: u64,
+    /// Uncommitted records after the last stable offsets.
+    pub(super) unstable: u64,
+    /// How long the slowest member needs for its unread records; `None` if that is not known.
+    pub(super) work_ms: Option<u64>,
+    pub(super) stalls: Vec<Stall>,
+    pub(super) hot_keys: Vec<HotKey>,
+    pub(super) samples: Vec<LagSample>,
+}
+
+struct Diagnosis {
+    condition: &'static str,
+    /// The sentence after the group's name.
+    predicate: String,
+    action: Option<&'static str>,
+}
+
+fn found(condition: &'static str, predicate: String, action: impl Into<Option<&'static str>>) -> Diagnosis {
+    Diagnosis {
+        condition,
+        predicate,
+        action: action.into(),
+    }
+}
+
+impl Facts {
+    pub(super) fn into_health(mut self) -> Health {
+        self.hot_keys.sort_by_key(|hot| std::cmp::Reverse(hot.unread));
+        for hot in &mut self.hot_keys {
+            let key = hot
+                .key
+                .as_ref()
+                .map_or_else(|| format!("one key in slot {}", hot.slot), key_words);
+            let percent = hot.unread.saturating_mul(100) / hot.partition_unread.max(1);
+            let all = plural(hot.partition_unread, "unread record");
+            hot.text = format!(
+                "{key} has about {percent} % of the {all} of {}-{}",
+                hot.topic, hot.partition
+            );
+        }
+        let diagnosis = self.standstill().unwrap_or_else(|| self.progress());
+        self.stalls.dedup_by(|one, other| {
+            (&one.topic, one.partition, one.offset) == (&other.topic, other.partition, other.offset)
+        });
+        self.stalls.truncate(STALLS_MAX);
+        Health {
+            condition: diagnosis.condition.to_owned(),
+            summary: format!("Group {} {}.", self.group, diagnosis.predicate),
+            action: diagnosis.action.map(str::to_owned),
+            group: self.group,
+            unread: self.unread,
+            stalls: self.stalls,
+            hot_keys: self.hot_keys,
+        }
+    }
+
+    /// Diagnoses a group that does not advance, or not everywhere.
+    fn standstill(&self) -> Option<Diagnosis> {
+        let unread = plural(self.unread, "unread record");
+        if self.client_ids.is_empty() {
+            let (here, action) = if self.is_upstream {
+                (
+                    " at this node",
+                    "Start its consumers, unless they are connected to Kafka directly or to another shard.",
+                )
+            } else {
+                (
+                    "",
+                    "Start its consumers. If a record makes them exit, `anabranch group skip` takes the offset that they log.",
+                )
+            };
+            let backlog = if self.has_offsets {
+                format!(", and {unread}")
+            } else {
+                String::new()
+            };
+            return Some(found(
+                "no-members",
+                format!("has no members{here}{backlog}"),
+                (self.unread > 0).then_some(action),
+            ));
+        }
+        let Some(stall) = self.stalls.first() else {
+            return self
+                .is_rebalancing
+                .then(|| found("rebalancing", format!("is rebalancing, with {unread}"), None));
+        };
+        let place = format!("offset {} of {}-{}", stall.offset, stall.topic, stall.partition);
+        let (time, owner) = (
+            duration(stall.waited_ms),
+            stall.member.as_ref().map(|id| self.name(id)),
+        );
+        if stall.commits_elsewhere {
+            return Some(found(
+                "partition-waiting",
+                format!(
+                    "has {unread} and has not passed {place} for {time}, while member {} commits other records",
+                    owner?
+                ),
+                "The member may be working through other partitions first, or may have paused this one. Skip the record only if the member's log shows that it fails.",
+            ));
+        }
+        let stalled = self.stalls.iter().filter(|one| !one.commits_elsewhere);
+        let places = BTreeSet::from_iter(stalled.map(|one| (&one.topic, one.partition, one.offset)));
+        let others = match places.len() as u64 - 1 {
+            0 => String::new(),
+            more => format!(" and at {}", plural(more, "other record")),
+        };
+        let owner = owner.map(|name| format!(" (member {name})")).unwrap_or_default();
+        let action = if self.is_rebalancing {
+            "The group is rebalancing, and waits for all its members. Restart those that no longer poll."
+        } else if others.is_empty() {
+            "This is the first uncommitted record; the member's log shows whether it fails there or at a later one. Fix or restart the member, or skip the record that fails."
+        } else {
+            "These are the first uncommitted records. Check the members' logs for a common cause, such as a service that is down, before you skip one."
+        };
+        Some(found(
+            "stalled",
+            format!("has been stalled for {time} at {place}{owner}{others}, with {unread}"),
+            action,
+        ))
+    }
+
+    fn progress(&self) -> Diagnosis {
+        let unread = plural(self.unread, "unread record");
+        let work = self
+            .work_ms
+            .map(|ms| format!(", about {} of work at its members' rates", duration(ms)))
+            .unwrap_or_default();
+        let is_short = self.unread == 0 || self.work_ms.is_some_and(|ms| ms < BACKLOG_MS_MIN);
+        if is_short && (self.without_offset.is_some() || !self.has_offsets) {
+            let place = self
+                .without_offset
+                .as_deref()
+                .unwrap_or("any topic that you can see");
+            return found(
+                "no-offsets",
+                format!("has committed no offset in {place}, so its lag there is not known"),
+                "That is normal until a member has processed a record there. Otherwise check the members' logs.",
+            );
+        }
+        if self.unread == 0 && self.unstable > 0 {
+            return found(
+                "open-transaction",
+                format!(
+                    "has processed all but {} in or after an open transaction",
+                    plural(self.unstable, "record")
+                ),
+                "If that lasts, `anabranch txn list` shows the producer.",
+            );
+        }
+        if self.unread == 0 {
+            return found(
+                "caught-up",
+                "is caught up: it has no unread records".to_owned(),
+                None,
+            );
+        }
+        if is_short {
+            return found(
+                "caught-up",
+                format!("is nearly caught up: it has {unread}{work}"),
+                None,
+            );
+        }
+        // A key limits the group if it has clearly more than one member's part.
+        let parts = self.client_ids.len().max(2) as f64;
+        if let Some(hot) = self
+            .hot_keys
+            .first()
+            .filter(|hot| hot.unread as f64 * parts > 1.2 * self.unread as f64)
+        {
+            return found(
+                "hot-key",
+                format!("is limited by a hot key: {}", hot.text),
+                "One member processes a key's records in order, so more members do not speed them up. Produce them with a finer key, or set elastic.order=none if their order does not matter.",
+            );
+        }
+        match self.growth() {
+            Some((records, ms)) => found(
+                "falling-behind",
+                format!(
+                    "is falling behind: it has {unread}, and its lag grew by {} in the last {}",
+                    grouped(records),
+                    duration(ms)
+                ),
+                self.speed_up(),
+            ),
+            None => found(
+                "backlog",
+                format!("has a backlog of {unread}{work}"),
+                self.speed_up(),
+            ),
+        }
+    }
+
+    /// Returns by how many records the lag has grown in how many milliseconds, if it grew in both halves of that time.
+    fn growth(&self) -> Option<(u64, u64)> {
+        let recent = &self.samples[self.samples.len().saturating_sub(TREND_SAMPLES)..];
+        let (first, middle, last) = (recent.first()?, recent.get(recent.len() / 2)?, recent.last()?);
+        (first.lag < middle.lag && middle.lag < last.lag)
+            .then(|| (last.lag - first.lag, last.time_ms.abs_diff(first.time_ms)))
+    }
+
+    fn speed_up(&self) -> &'static str {
+        match (self.splitting, self.idle) {
+            (Splitting::Allowed, 0) => "To finish sooner, add members: the backlog is split among them.",
+            (Splitting::Allowed, _) => {
+                "Some members have no work. If that lasts, the planner's latest refusal says why."
+            }
+            (Splitting::Paused, _) => "The planner is paused. Resume it, so that the backlog can be split.",
+            (Splitting::Off, _) => {
+                "Splitting is off. If the application needs only the order of each key, `anabranch group enable` lets more members than partitions work."
+            }
+            (Splitting::Prevented, _) => {
+                "The backlog cannot be split now, so more members help only up to one for each partition."
+            }
+        }
+    }
+
+    /// Returns a member's client id, with the end of its member id if that is needed to tell it from others.
+    fn name(&self, member: &str) -> String {
+        match self.client_ids.get(member).filter(|id| !id.is_empty()) {
+            Some(id) if self.client_ids.values().filter(|other| *other == id).count() == 1 => id.clone(),
+            Some(id) => format!(
+                "{id}..{}",
+                &member[member.floor_char_boundary(member.len().saturating_sub(6))..]
+            ),
+            None => member.to_owned(),
+        }
+    }
+}
+
+fn key_words(key: &Text) -> String {
+    let start: String = key.text.chars().take(KEY_CHARS_MAX).collect();
+    let more = if start.len() < key.text.len() { "…" } else { "" };
+    if key.hex {
+        format!("key 0x{start}{more}")
+    } else {
+        format!("key {start:?}{more}")
+    }
+}
+
+fn grouped(number: u64) -> String {
+    match number {
+        ..1_000 => number.to_string(),
+        _ => format!("{},{:03}", grouped(number / 1_000), number % 1_000),
+    }
+}
+
+fn plural(count: u64, noun: &str) -> String {
+    format!("{} {noun}{}", grouped(count), if count == 1 { "" } else { "s" })
+}
+
+fn duration(ms: u64) -> String {
+    match ms / 1_000 {
+        seconds @ ..120 => format!("{} s", seconds.max(1)),
+        seconds @ ..7_200 => format!("{} min", seconds / 60),
+        seconds => format!("{} h", grouped(seconds / 3_600)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check(condition: &str, words: &str, change: impl FnOnce(&mut Facts)) {
+        let mut facts = Facts {
+            group: "g".to_owned(),
+            client_ids: ["app-111111", "app-222222"]
+                .map(|id| (id.to_owned(), "app".to_owned()))
+                .into(),
+            has_offsets: true,
+            unread: 9_000,
+            work_ms: Some(180_000),
+            ..Facts::default()
+        };
+        change(&mut facts);
+        let health = facts.into_health();
+        assert!(
+            health.condition == condition && health.summary.contains(words),
+            "{health:?}"
+        );
+    }
+
+    #[test]
+    fn a_stall_outweighs_the_former_rate() {
+        let stall = |partition, commits_elsewhere| Stall {
+            topic: "t".to_owned(),
+            partition,
+            offset: 3_000,
+            waited_ms: 90_000,
+            member: Some("app-222222".to_owned()),
+            commits_elsewhere,
+            may_read: false,
+        };
+        let sentence = "Group g has been stalled for 90 s at offset 3000 of t-0 (member app..222222), with 9,000 unread records.";
+        check("stalled", sentence, |facts| {
+            (facts.work_ms, facts.stalls) = (Some(3_600), vec![stall(0, false)]);
+        });
+        check("stalled", "at 1 other record,", |facts| {
+            facts.stalls = vec![stall(0, false), stall(1, false), stall(2, true)];
+        });
+        check("partition-waiting", "commits other records", |facts| {
+            facts.stalls = vec![stall(0, true)];
+        });
+        check("no-members", "and 9,000 unread", |facts| facts.client_ids.clear());
+    }
+
+    #[test]
+    fn a_group_is_caught_up_only_if_that_is_known() {
+        check("caught-up", "no unread records", |facts| facts.unread = 0);
+        check("caught-up", "about 3 s of work", |facts| {
+            facts.work_ms = Some(3_600);
+        });
+        check("backlog", "9,000 unread records.", |facts| facts.work_ms = None);
+        check("no-offsets", "in t-1", |facts| {
+            (facts.unread, facts.without_offset) = (0, Some("t-1".to_owned()));
+        });
+        check("open-transaction", "all but 7 records", |facts| {
+            (facts.unread, facts.unstable) = (0, 7);
+        });
+    }
+
+    #[test]
+    fn a_burst_is_no_trend_and_a_frequent_key_is_no_limit() {
+        let samples = |lags: [u64; 3]| {
+            Vec::from_iter((0..).zip(lags).map(|(n, lag)| LagSample {
+                time_ms: n * 5_000,
+                lag,
+                ..LagSample::default()
+            }))
+        };
+        check("falling-behind", "by 8,000 in the last 10 s", |facts| {
+            facts.samples = samples([1_000, 5_000, 9_000]);
+        });
+        check("backlog", "about 3 min", |facts| {
+            facts.samples = samples([0, 9_500, 9_000]);
+        });
+        let hot = |unread| {
+            vec![HotKey {
+                unread,
+                partition_unread: 9_000,
+                ..HotKey::default()
+            }]
+        };
+        check("hot-key", "one key in slot 0 has about 90 %", |facts| {
+            facts.hot_keys = hot(8_100);
+        });
+        check("backlog", "9,000", |facts| facts.hot_keys = hot(3_000));
+    }
+}

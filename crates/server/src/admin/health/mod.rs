@@ -1,0 +1,214 @@
+//! The state of a group in one sentence, with what helps. The console, `top` and `group explain` all show this one.
+//!
+//! Hidden topics are left out before anything is summed or worded.
+
+mod diagnosis;
+mod hot_keys;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use anabranch_core::elastic::{MemberState, Mode, PartitionView, Reading, Snapshot};
+use anabranch_core::group::Topics;
+use anabranch_core::ids::TopicId;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::{Extension, Json};
+
+use super::durably::unavailable;
+use super::messages::read_off_worker;
+use super::model::{Health, LagHistory};
+use super::records::SeesRecords;
+use super::routes::{Live, Rejection, refused};
+use super::state::Admin;
+use super::visibility::Visibility;
+use super::{groups, offsets, view};
+use crate::broker::backend::KafkaOffsets;
+use crate::broker::{Broker, Core, progress};
+use diagnosis::{Facts, Splitting};
+pub(super) use hot_keys::KeySamples;
+
+/// Partitions that are searched for a hot key.
+const HOT_PARTITIONS_MAX: usize = 3;
+
+fn no_group(group: &str) -> Rejection {
+    refused(
+        StatusCode::NOT_FOUND,
+        "not-found",
+        &format!("there is no group {group:?}"),
+    )
+    .into()
+}
+
+pub(super) async fn health(
+    State(admin): State<Admin>,
+    Live(broker): Live,
+    sees_records: SeesRecords,
+    Extension(visible): Extension<Visibility>,
+    Path(group): Path<String>,
+) -> Result<Json<Health>, Rejection> {
+    take(admin, broker, visible, sees_records, group).await.map(Json)
+}
+
+pub(super) async fn lag(
+    State(admin): State<Admin>,
+    Live(broker): Live,
+    Extension(visible): Extension<Visibility>,
+    Path(group): Path<String>,
+) -> Result<Json<LagHistory>, Rejection> {
+    if !broker.with(|core| core.node().groups().groups().contains_key(&group)) {
+        return Err(no_group(&group));
+    }
+    Ok(Json(LagHistory {
+        samples: admin.monitor().lag(&group, &visible),
+        group,
+    }))
+}
+
+/// Examines a group.
+pub(super) async fn take(
+    admin: Admin,
+    broker: Arc<Broker>,
+    visible: Visibility,
+    SeesRecords(sees_records): SeesRecords,
+    group: String,
+) -> Result<Health, Rejection> {
+    let in_kafka = broker.backend.stored_offsets(&group).await;
+    let in_kafka = in_kafka.map_err(|why| unavailable("unavailable", &why))?;
+    let mut fullest = groups::fullest(&broker, &group, |topic| visible.topic(topic), usize::MAX);
+    // Split partitions are counted anyway.
+    let mut unsplit = 0..HOT_PARTITIONS_MAX;
+    fullest.retain(|one| one.count.is_none() || unsplit.next().is_some());
+    let counted = groups::count_with(&broker, &group, &fullest).await;
+    let snapshot = broker.look_at(&group, &counted).map(|(snapshot, _)| snapshot);
+    let facts = broker.with(|core| {
+        let mut facts = members(&broker, core, &group)?;
+        add_backlog(&mut facts, core, &visible, snapshot.as_ref(), &in_kafka);
+        facts.stalls = admin.monitor().stalls(core.node(), &group, snapshot.as_ref());
+        Some(facts)
+    });
+    let mut facts = facts.ok_or_else(|| no_group(&group))?;
+    facts.is_upstream = broker.backend.cluster().is_some();
+    facts.samples = admin.monitor().lag(&group, &visible);
+    if let Some(snapshot) = snapshot.filter(|_| facts.unread > 0) {
+        fullest.sort_by_cached_key(|one| {
+            let view = snapshot
+                .topics
+                .get(&one.key.0)
+                .and_then(|topic| topic.partitions.get(&one.key.1));
+            std::cmp::Reverse(view.map(PartitionView::remaining))
+        });
+        fullest.truncate(HOT_PARTITIONS_MAX);
+        let found = read_off_worker(broker, move |broker| {
+            let find = |one: &groups::Banded| admin.key_samples().find(broker, &group, &snapshot, one.key);
+            Ok(fullest.iter().filter_map(find).collect())
+        });
+        facts.hot_keys = found.await?;
+    }
+    let may_read = |topic: &str| sees_records && visible.records(topic);
+    facts.stalls.retain(|stall| visible.topic(&stall.topic));
+    for stall in &mut facts.stalls {
+        stall.may_read = may_read(&stall.topic);
+    }
+    for hot in &mut facts.hot_keys {
+        hot.key.take_if(|_| !may_read(&hot.topic));
+    }
+    Ok(facts.into_health())
+}
+
+/// Starts the facts of a group with its members; `None` if there is no such group.
+fn members(broker: &Broker, core: &Core, group: &str) -> Option<Facts> {
+    let groups = core.node().groups();
+    groups.groups().get(group)?;
+    let members = groups.members(core.group_clock.now(broker.clock.now()), group);
+    Some(Facts {
+        group: group.to_owned(),
+        client_ids: members
+            .into_iter()
+            .map(|one| (one.member_id, one.client_id))
+            .collect(),
+        is_rebalancing: groups
+            .describe(&core.node().partitions(), group)
+            .state
+            .ends_with("Rebalance"),
+        ..Facts::default()
+    })
+}
+
+fn add_backlog(
+    facts: &mut Facts,
+    core: &Core,
+    visible: &Visibility,
+    snapshot: Option<&Snapshot>,
+    in_kafka: &KafkaOffsets,
+) {
+    let (node, group) = (core.node(), facts.group.clone());
+    let logs = node.partitions();
+    for one in progress::of(node, &group, ..).filter(|one| visible.topic(&one.topic.name)) {
+        let (topic, partition) = (one.topic.id, one.partition);
+        let view = snapshot.and_then(|all| all.topics.get(&topic)?.partitions.get(&partition));
+        let unstable = logs.records_between(
+            topic,
+            partition,
+            logs.log_end(topic, partition).max(one.committed),
+            one.end,
+        );
+        facts.unread += view.map_or(one.lag().saturating_sub(unstable), |view| {
+            view.remaining().min(one.lag())
+        });
+        facts.unstable += unstable;
+        facts.has_offsets = true;
+    }
+    for place in offsets::places_in_kafka(core, &group, in_kafka) {
+        if visible.topic(&place.topic) {
+            facts.unread += place.lag;
+            facts.has_offsets = true;
+        }
+    }
+    let Some(snapshot) = snapshot else { return };
+    // The unread records of each owner, and the topic with the most.
+    let (mut loads, mut fullest) = (BTreeMap::<&str, u64>::new(), None::<(u64, TopicId)>);
+    for (id, topic) in snapshot
+        .topics
+        .iter()
+        .filter(|(_, topic)| visible.topic(&topic.name))
+    {
+        for (partition, view) in &topic.partitions {
+            fullest = fullest.max(Some((view.remaining(), *id)));
+            match &view.reading {
+                Reading::Plain(unsplit) => {
+                    let Some(holder) = &unsplit.holder else { continue };
+                    *loads.entry(holder).or_default() += unsplit.remaining;
+                    if unsplit.without_position && !in_kafka.contains_key(&(*id, *partition)) {
+                        facts
+                            .without_offset
+                            .get_or_insert_with(|| format!("{}-{partition}", topic.name));
+                    }
+                }
+                Reading::Divided(split) => {
+                    for (holder, slice) in &split.shares {
+                        *loads.entry(holder).or_default() += slice.remaining;
+                    }
+                }
+            }
+        }
+    }
+    loads.retain(|_, unread| *unread > 0);
+    let is_all_owned = loads.values().sum::<u64>() >= facts.unread;
+    let work_ms = loads.iter().try_fold(0, |longest: u64, (member, unread)| {
+        let rate = view::records_per_second(snapshot.members.get(*member)?).filter(|rate| *rate > 0.0)?;
+        Some(longest.max((*unread as f64 * 1e3 / rate) as u64))
+    });
+    facts.work_ms = work_ms.filter(|_| is_all_owned);
+    facts.idle = snapshot
+        .members
+        .values()
+        .filter(|one| matches!(one.state, MemberState::Idle | MemberState::Drained))
+        .count();
+    facts.splitting = match fullest {
+        _ if snapshot.paused => Splitting::Paused,
+        Some((_, topic)) if node.groups().eligibility(&logs, &group, topic).is_ok() => Splitting::Allowed,
+        Some((_, topic)) if logs.elastic_mode(&group, topic) == Mode::Off => Splitting::Off,
+        _ => Splitting::Prevented,
+    };
+}

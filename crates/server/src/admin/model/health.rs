@@ -1,0 +1,101 @@
+//! The state of a group in words, and its lag over time.
+
+use serde::{Deserialize, Serialize};
+
+use super::Text;
+
+/// The state of a group in the topics that the user may describe.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct Health {
+    /// Id of the group.
+    pub group: String,
+    /// `no-members`, `stalled`, `rebalancing`, `partition-waiting`, `no-offsets`, `open-transaction`, `caught-up`,
+    /// `hot-key`, `falling-behind` or `backlog`.
+    pub condition: String,
+    /// The condition as one sentence.
+    pub summary: String,
+    /// What helps; `None` if nothing needs to be done.
+    pub action: Option<String>,
+    /// Records that are not yet processed.
+    pub unread: u64,
+    /// Up to 20 records at which the group does not advance, the longest wait first.
+    pub stalls: Vec<Stall>,
+    /// Keys with a tenth or more of a partition's unread records, of the three partitions with the most.
+    pub hot_keys: Vec<HotKey>,
+}
+
+/// The first uncommitted record of a partition or slice that does not advance.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct Stall {
+    /// Name of the topic.
+    pub topic: String,
+    /// Number of the partition.
+    pub partition: i32,
+    /// Log offset of the record. A member that commits in batches may be failing at a later one.
+    pub offset: i64,
+    /// For how long it has been the first while the group had members, in milliseconds.
+    pub waited_ms: u64,
+    /// Id of the member that owns it; `None` if there is none, or the broker does not know it.
+    pub member: Option<String>,
+    /// Whether that member still commits in other partitions.
+    pub commits_elsewhere: bool,
+    /// Whether this user may read the record over HTTP.
+    pub may_read: bool,
+}
+
+/// A key with many of a partition's unread records.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct HotKey {
+    /// Name of the topic.
+    pub topic: String,
+    /// Number of the partition.
+    pub partition: i32,
+    /// The key's slot.
+    pub slot: u16,
+    /// The key; `None` unless this user may read the topic over HTTP.
+    pub key: Option<Text>,
+    /// Log offset of a record with the key.
+    pub offset: i64,
+    /// An estimate of the key's unread records.
+    pub unread: u64,
+    /// The unread records of the partition.
+    pub partition_unread: u64,
+    /// All of this as a clause.
+    pub text: String,
+}
+
+/// The lag of a group in the last hour, as far as this process has served it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct LagHistory {
+    /// Id of the group.
+    pub group: String,
+    /// The samples, oldest first. None are kept of a group for which the broker's history has no room.
+    pub samples: Vec<LagSample>,
+}
+
+/// The lag of a group at one time, and what has changed since the sample before.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct LagSample {
+    /// When, milliseconds since 1970.
+    pub time_ms: i64,
+    /// Records after the committed offsets.
+    pub lag: u64,
+    /// Age of the oldest batch with an uncommitted record, in milliseconds; `None` if it is not known.
+    pub lag_ms: Option<u64>,
+    /// Members that have joined.
+    pub joined: u32,
+    /// Members that have left.
+    pub left: u32,
+    /// Slice holders that splits have added; negative after merges.
+    pub splits: i64,
+}

@@ -1,0 +1,313 @@
+//! Samples all groups in the background, so that the first look during an incident already has their past: the lag of
+//! the last hour (`history`), and for how long positions have not moved (`stalls`). It changes nothing in a group.
+
+mod history;
+mod stalls;
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, RandomState};
+use std::num::NonZeroI64;
+use std::ops::Bound::{Excluded, Unbounded};
+use std::ops::{ControlFlow, Range};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use anabranch_core::cursor::{ChainState, Cursor};
+use anabranch_core::elastic::Snapshot;
+use anabranch_core::ids::{LogId, Now, Offset, TopicId};
+use anabranch_core::node::Node;
+
+use super::model::{LagSample, Stall};
+use super::state::Admin;
+use super::visibility::Visibility;
+use crate::broker::portions::SHORT_PORTION;
+use crate::broker::{Broker, progress};
+use crate::support::on_thread;
+use crate::support::shutdown::Phase;
+use history::{GroupSample, History};
+use stalls::{FirstRecord, Place, STALL_MS_MIN, Wait, Waits};
+
+/// The time between two rounds.
+const INTERVAL_MS: u64 = 5_000;
+
+/// Positions that are followed, and those among them of groups without members.
+const POSITIONS_MAX: usize = 100_000;
+const IDLE_POSITIONS_MAX: usize = POSITIONS_MAX / 2;
+
+/// Reads from the disk or from Kafka in one round, and the time after which no more are started.
+const READS_MAX: usize = 64;
+const READ_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// Takes samples for as long as it is polled.
+pub(crate) async fn run(admin: Admin, broker: Arc<Broker>) {
+    loop {
+        let (admin, broker) = (admin.clone(), Arc::clone(&broker));
+        on_thread(move || admin.monitor().sample(&broker)).await;
+        tokio::time::sleep(Duration::from_millis(INTERVAL_MS)).await;
+    }
+}
+
+/// Its locks may be taken under the engine's, but not the other way round.
+#[derive(Default)]
+pub(super) struct Monitor {
+    history: Mutex<History>,
+    latest: Mutex<Arc<Round>>,
+    member_hasher: RandomState,
+}
+
+/// What one round leaves for requests and for the next.
+#[derive(Default)]
+struct Round {
+    /// When it began, by the groups' clock.
+    at_ms: u64,
+    waits: BTreeMap<String, Waits>,
+    /// The groups with lag in split partitions, the most first.
+    split_groups: Vec<String>,
+}
+
+/// A group as it was seen under the lock.
+#[derive(Default)]
+struct Observed {
+    sample: GroupSample,
+    backlogs: Vec<Backlog>,
+    split_lag: u64,
+}
+
+/// The uncommitted records of a partition.
+struct Backlog {
+    topic: String,
+    key: (TopicId, i32),
+    log: LogId,
+    offsets: Range<Offset>,
+    last_stable: Offset,
+    positions: Vec<Offset>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Monitor {
+    fn latest(&self) -> Arc<Round> {
+        Arc::clone(&lock(&self.latest))
+    }
+
+    /// Returns a number that grows with each sample.
+    pub(super) fn rounds(&self) -> u64 {
+        lock(&self.history).rounds
+    }
+
+    pub(super) fn lag(&self, group: &str, visible: &Visibility) -> Vec<LagSample> {
+        lock(&self.history).of(group, |topic| visible.topic(topic))
+    }
+
+    pub(super) fn split_groups(&self, most: usize) -> Vec<String> {
+        self.latest().split_groups.iter().take(most).cloned().collect()
+    }
+
+    /// Returns whether [`Self::stalls`] may find any.
+    pub(super) fn suspects(&self, group: &str) -> bool {
+        self.latest()
+            .waits
+            .get(group)
+            .is_some_and(|waits| waits.values().any(|wait| wait.stalled_at().is_some()))
+    }
+
+    /// Returns where a group does not advance. Without a snapshot the owners of unsplit partitions are not known.
+    pub(super) fn stalls(&self, node: &Node, group: &str, snapshot: Option<&Snapshot>) -> Vec<Stall> {
+        self.latest()
+            .waits
+            .get(group)
+            .map_or_else(Vec::new, |waits| stalls::current(node, group, waits, snapshot))
+    }
+
+    /// Runs one round. May block.
+    fn sample(&self, broker: &Broker) {
+        let (before, now) = (
+            self.latest(),
+            broker.with(|core| core.group_clock.now(broker.clock.now())),
+        );
+        let mut groups = self.observe(broker, now);
+        let (began, mut reads) = (Instant::now(), 0..READS_MAX);
+        let mut may_read = || {
+            reads.next().is_some()
+                && began.elapsed() < READ_TIME_MAX
+                && broker.shared.shutdown.phase() == Phase::Running
+        };
+        // Each round spends its reads on other groups first.
+        let first = (self.member_hasher.hash_one(now.mono_ms) as usize).checked_rem(groups.len());
+        groups.rotate_left(first.unwrap_or(0));
+        let mut round = Round {
+            at_ms: now.mono_ms,
+            ..Round::default()
+        };
+        for (id, group) in groups.iter_mut().filter(|(_, group)| !group.backlogs.is_empty()) {
+            let known = |place: &Place| before.waits.get(id.as_str())?.get(place).copied();
+            let mut waits = group.waits(known, now.mono_ms.saturating_sub(before.at_ms));
+            for (place, wait) in &mut waits {
+                if let FirstRecord::NotBefore(from) = wait.record
+                    && wait.waited_ms >= STALL_MS_MIN
+                    && may_read()
+                {
+                    wait.record = stalls::search(broker, id, *place, from).unwrap_or(wait.record);
+                }
+            }
+            group.date(broker, &mut waits, |place| known(place).is_some(), &mut may_read);
+            round.waits.insert(id.clone(), waits);
+        }
+        groups.sort_by_key(|(_, group)| Reverse(group.split_lag));
+        let split = groups.iter().take_while(|(_, group)| group.split_lag > 0);
+        round.split_groups = split.map(|(id, _)| id.clone()).collect();
+        *lock(&self.latest) = Arc::new(round);
+        let samples = groups.into_iter().map(|(id, group)| (id, group.sample)).collect();
+        lock(&self.history).add(now.wall_ms, samples);
+    }
+
+    /// Reads all groups under the lock, in portions.
+    fn observe(&self, broker: &Broker, now: Now) -> Vec<(String, Observed)> {
+        let mut groups: Vec<(String, Observed)> = Vec::new();
+        // The partition after which the last group continues.
+        let (mut after, mut followed) = (None, 0);
+        broker.in_paced_portions(|core| {
+            let (node, mut done) = (core.node(), 0);
+            while !broker.ends_portion(done) {
+                if after.is_none() {
+                    let from = groups.last().map_or(Unbounded, |(id, _)| Excluded(id.as_str()));
+                    let Some((id, _)) = node.groups().groups().range::<str, _>((from, Unbounded)).next()
+                    else {
+                        return ControlFlow::Break(());
+                    };
+                    let (mut group, members) = (Observed::default(), node.groups().members(now, id));
+                    group.sample.members.extend(
+                        members
+                            .iter()
+                            .map(|one| self.member_hasher.hash_one(&one.member_id)),
+                    );
+                    done += 4 + members.len();
+                    groups.push((id.clone(), group));
+                }
+                let Some((id, group)) = groups.last_mut() else {
+                    break;
+                };
+                for progress in progress::of(node, id, (after.take().map_or(Unbounded, Excluded), Unbounded))
+                {
+                    done += group.add(node, id, &progress, &mut followed);
+                    if broker.ends_portion(done) {
+                        after = Some((progress.topic.id, progress.partition));
+                        break;
+                    }
+                }
+            }
+            ControlFlow::Continue(())
+        });
+        groups
+    }
+}
+
+impl Observed {
+    /// Adds a partition, and its positions to `followed`. Returns the units of work.
+    fn add(
+        &mut self,
+        node: &Node,
+        group: &str,
+        progress: &progress::Progress<'_>,
+        followed: &mut usize,
+    ) -> usize {
+        let (lag, mut holders) = (progress.lag(), 0);
+        if let Cursor::Divided(split) = progress.cursor {
+            holders = split
+                .chains()
+                .filter(|(_, chain)| chain.state() == ChainState::Held)
+                .count();
+            self.split_lag = self.split_lag.saturating_add(lag);
+        } else if lag == 0 {
+            return 1;
+        }
+        let topic = self.sample.topics.entry(progress.topic.name.clone()).or_default();
+        topic.records = topic.records.saturating_add(lag);
+        topic.further_holders += holders.saturating_sub(1) as u32;
+        let most = if self.sample.members.is_empty() {
+            IDLE_POSITIONS_MAX
+        } else {
+            POSITIONS_MAX
+        };
+        if let Some(log) = progress
+            .log
+            .and_then(|log| node.log(log))
+            .filter(|_| lag > 0 && *followed < most)
+        {
+            let positions = stalls::positions(node, group, progress);
+            *followed += positions.len();
+            self.backlogs.push(Backlog {
+                topic: progress.topic.name.clone(),
+                key: (progress.topic.id, progress.partition),
+                log: log.id(),
+                offsets: progress.committed.max(progress.start)..progress.end,
+                last_stable: log.last_stable_offset(),
+                positions: positions.iter().map(|position| position.offset).collect(),
+            });
+        }
+        2 + holders * SHORT_PORTION
+    }
+
+    /// Continues the waits that are `known` from the round before, and starts the others.
+    fn waits(&self, known: impl Fn(&Place) -> Option<Wait>, elapsed_ms: u64) -> Waits {
+        let elapsed_ms = if self.sample.members.is_empty() {
+            0
+        } else {
+            elapsed_ms
+        };
+        let mut waits = Waits::new();
+        for backlog in &self.backlogs {
+            for place in backlog.positions.iter().map(|offset| (backlog.key, *offset)) {
+                let continued = known(&place).map(|wait| wait.after(elapsed_ms, backlog.last_stable));
+                waits.insert(place, continued.unwrap_or(Wait::at(place.1)));
+            }
+        }
+        waits
+    }
+
+    /// Finds the oldest uncommitted batch of each topic. Batches that are not in memory are read only for the longest
+    /// backlog of a topic, and once for a position that `stands`.
+    fn date(
+        &mut self,
+        broker: &Broker,
+        waits: &mut Waits,
+        stands: impl Fn(&Place) -> bool,
+        may_read: &mut impl FnMut() -> bool,
+    ) {
+        let records = broker.backend.records();
+        self.backlogs
+            .sort_by_key(|backlog| backlog.offsets.start - backlog.offsets.end);
+        for Backlog {
+            topic,
+            key,
+            log,
+            offsets,
+            ..
+        } in &self.backlogs
+        {
+            let place = (*key, offsets.start);
+            let (Some(topic), Some(wait)) = (self.sample.topics.get_mut(topic), waits.get_mut(&place)) else {
+                continue;
+            };
+            let read = |may_wait| {
+                Some(
+                    records
+                        .first_header(*log, offsets.start, offsets.end, may_wait)?
+                        .max_timestamp,
+                )
+            };
+            wait.time_ms = wait.time_ms.or_else(|| read(false));
+            if wait.time_ms.is_none() && (topic.oldest_ms.is_none() || stands(&place)) && may_read() {
+                wait.time_ms = read(true);
+            }
+            let time_ms = wait
+                .time_ms
+                .and_then(NonZeroI64::new)
+                .filter(|time| time.is_positive());
+            topic.oldest_ms = topic.oldest_ms.into_iter().chain(time_ms).min();
+        }
+    }
+}

@@ -1,0 +1,239 @@
+//! Finds where a group does not advance.
+//!
+//! A *position* is the first uncommitted offset of an unsplit partition, of a slice chain, or of slots without an owner.
+//! Its wait is counted by offset and not by member, so it outlasts rebalances and members that crash at a record.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+
+use anabranch_core::cursor::{ChainState, Cursor, Pieces};
+use anabranch_core::elastic::{MemberView, Reading, Snapshot};
+use anabranch_core::ids::{Offset, TopicId};
+use anabranch_core::node::Node;
+use anabranch_core::slots::SlotSet;
+
+use crate::admin::model::Stall;
+use crate::admin::records::LogReader;
+use crate::broker::Broker;
+use crate::broker::progress::{self, Progress};
+
+/// The shortest stall: three of Kafka's default commit intervals.
+pub(super) const STALL_MS_MIN: u64 = 15_000;
+
+/// Any member is stalled after Kafka's default `max.poll.interval.ms` without a commit.
+const STALL_MS_MAX: u64 = 300_000;
+
+/// The shortest wait that is reported while the owner commits in other partitions, or is not known.
+const WAIT_MS_MIN: u64 = 60_000;
+
+/// Bytes that one round reads to find a position's record.
+const SEARCH_BYTES: usize = 256 << 10;
+
+/// A partition and an offset in it.
+pub(super) type Place = ((TopicId, i32), Offset);
+
+/// The positions of a group that have records after them.
+pub(super) type Waits = BTreeMap<Place, Wait>;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Wait {
+    /// For how long the position has not moved while the group had members.
+    pub(super) waited_ms: u64,
+    pub(super) record: FirstRecord,
+    /// The timestamp of its batch, once that is read.
+    pub(super) time_ms: Option<i64>,
+}
+
+/// The record that a position waits at. Markers, aborted records and the records of other slices may lie before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FirstRecord {
+    NotBefore(Offset),
+    At(Offset),
+}
+
+impl Wait {
+    pub(super) fn at(offset: Offset) -> Self {
+        Self {
+            waited_ms: 0,
+            record: FirstRecord::NotBefore(offset),
+            time_ms: None,
+        }
+    }
+
+    /// Adds time. A position that is known to have no record up to `last_stable` does not wait.
+    pub(super) fn after(self, elapsed_ms: u64, last_stable: Offset) -> Self {
+        let waited_ms = match self.record {
+            FirstRecord::NotBefore(offset) if offset >= last_stable => 0,
+            _ => self.waited_ms + elapsed_ms,
+        };
+        Self { waited_ms, ..self }
+    }
+
+    pub(super) fn stalled_at(&self) -> Option<Offset> {
+        match self.record {
+            FirstRecord::At(offset) if self.waited_ms >= STALL_MS_MIN => Some(offset),
+            _ => None,
+        }
+    }
+}
+
+pub(super) struct Position {
+    pub(super) offset: Offset,
+    /// The slice holder and the slots; `None` in an unsplit partition.
+    slice: Option<(Option<String>, Pieces)>,
+}
+
+/// Returns the positions of a group in a partition.
+pub(super) fn positions(node: &Node, group: &str, progress: &Progress<'_>) -> Vec<Position> {
+    let lowest = progress.committed.max(progress.start);
+    let Cursor::Divided(split) = progress.cursor else {
+        return vec![Position {
+            offset: lowest,
+            slice: None,
+        }];
+    };
+    let (mut positions, mut unowned) = (Vec::new(), SlotSet::all());
+    for view in node
+        .groups()
+        .chains(group, (progress.topic.id, progress.partition))
+    {
+        if let (ChainState::Held, Some(offset), Some(chain)) =
+            (view.state, view.undone_from, split.chain(view.chain))
+        {
+            let mut pieces = Pieces::new();
+            chain
+                .slices()
+                .iter()
+                .rev()
+                .for_each(|slice| pieces.merge(&slice.pieces));
+            unowned.remove_all(&view.movable.slots());
+            positions.push(Position {
+                offset: offset.max(progress.start),
+                slice: Some((Some(view.member), pieces)),
+            });
+        }
+    }
+    if !unowned.is_empty() && positions.iter().all(|held| held.offset > lowest) {
+        positions.push(Position {
+            offset: lowest,
+            slice: Some((None, Pieces::of(lowest, &unowned))),
+        });
+    }
+    positions
+}
+
+/// Returns the positions that are at a place now. Slices that have not started since a split are at the same one.
+fn positions_at(node: &Node, group: &str, (key, offset): Place) -> Vec<Position> {
+    let all = progress::of(node, group, key..=key).flat_map(|progress| positions(node, group, &progress));
+    all.filter(|position| position.offset == offset).collect()
+}
+
+/// Continues the search for the record of a position at `from`. Returns `None` if the log cannot be read. May block.
+pub(super) fn search(broker: &Broker, group: &str, place: Place, from: Offset) -> Option<FirstRecord> {
+    let (reader, positions, rule, skipped) = broker.with(|core| {
+        let (node, key) = (core.node(), place.0);
+        let state = node.groups().groups().get(group)?;
+        let skipped = state.skipped.get(&key).cloned().unwrap_or_default();
+        Some((
+            LogReader::of(node, key)?,
+            positions_at(node, group, place),
+            state.cursors.get(&key)?.slot_rule(),
+            skipped,
+        ))
+    })?;
+    let found = reader.visit(broker, from, SEARCH_BYTES, |one| {
+        let has_record = |position: &Position| {
+            let slice = position.slice.as_ref();
+            slice.is_none_or(|(_, pieces)| {
+                pieces
+                    .from_of(one.slot(rule))
+                    .is_some_and(|from| from <= one.offset)
+            })
+        };
+        if !one.is_aborted && !skipped.contains(&one.offset) && positions.iter().any(has_record) {
+            return ControlFlow::Break(one.offset);
+        }
+        ControlFlow::Continue(())
+    });
+    Some(match found.ok()? {
+        ControlFlow::Continue(next) if next > from => FirstRecord::NotBefore(next),
+        // Members cannot pass a batch that cannot be decoded either.
+        ControlFlow::Break(offset) | ControlFlow::Continue(offset) => FirstRecord::At(offset),
+    })
+}
+
+/// Returns the waits that are stalls now, those of stalled members and the longest first.
+pub(super) fn current(node: &Node, group: &str, waits: &Waits, snapshot: Option<&Snapshot>) -> Vec<Stall> {
+    let mut stalls = Vec::new();
+    for (place @ ((topic, partition), _), wait) in waits {
+        let (Some(offset), Some(named)) = (wait.stalled_at(), node.topic_by_id(*topic)) else {
+            continue;
+        };
+        let whole_owner = || match &snapshot?.topics.get(topic)?.partitions.get(partition)?.reading {
+            Reading::Plain(unsplit) => unsplit.holder.clone(),
+            Reading::Divided(_) => None,
+        };
+        // The offsets of a topic outlive the subscriptions to it.
+        let is_abandoned = snapshot.is_some_and(|all| {
+            !all.members.is_empty() && !all.members.values().any(|member| member.topics.contains(topic))
+        });
+        for position in positions_at(node, group, *place)
+            .into_iter()
+            .filter(|_| !is_abandoned)
+        {
+            let member = position.slice.map_or_else(whole_owner, |(holder, _)| holder);
+            let owner = snapshot.and_then(|all| Some((all.members.get(member.as_ref()?)?, all.now.mono_ms)));
+            let commits_elsewhere = owner.is_some_and(|(owner, now_ms)| {
+                owner
+                    .commits
+                    .last_ms
+                    .is_some_and(|last_ms| now_ms.saturating_sub(last_ms) < patience_ms(owner))
+            });
+            let needed_ms = match owner {
+                Some((owner, _)) if commits_elsewhere => patience_ms(owner).max(WAIT_MS_MIN),
+                Some((owner, _)) => patience_ms(owner),
+                None if snapshot.is_some() => STALL_MS_MIN,
+                None => WAIT_MS_MIN,
+            };
+            if wait.waited_ms >= needed_ms {
+                stalls.push(Stall {
+                    topic: named.name.clone(),
+                    partition: *partition,
+                    offset,
+                    waited_ms: wait.waited_ms,
+                    member,
+                    commits_elsewhere,
+                    may_read: false,
+                });
+            }
+        }
+    }
+    stalls.sort_by_key(|stall| (stall.commits_elsewhere, std::cmp::Reverse(stall.waited_ms)));
+    stalls
+}
+
+/// Returns for how long a member may commit nothing before it counts as stalled.
+fn patience_ms(member: &MemberView) -> u64 {
+    member
+        .commits
+        .interval_ms
+        .unwrap_or(0)
+        .saturating_mul(3)
+        .clamp(STALL_MS_MIN, STALL_MS_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_position_before_a_last_marker_starts_to_wait_only_with_the_next_record() {
+        let mut wait = Wait::at(9).after(STALL_MS_MIN, 10);
+        assert_eq!(wait.stalled_at(), None);
+        wait.record = FirstRecord::NotBefore(10);
+        wait = wait.after(STALL_MS_MAX, 10).after(1, 11);
+        wait.record = FirstRecord::At(10);
+        assert_eq!(wait.stalled_at(), None);
+        assert_eq!(wait.after(STALL_MS_MIN, 11).stalled_at(), Some(10));
+    }
+}

@@ -1,0 +1,188 @@
+//! Reads single records, on either back end, and decides which requests may see them.
+
+use std::net::SocketAddr;
+use std::ops::ControlFlow;
+
+use anabranch_core::cursor::SliceOffset;
+use anabranch_core::ids::{LogId, Offset, TopicId};
+use anabranch_core::limits::DECOMPRESSED_BATCH_BYTES_MAX;
+use anabranch_core::log::AbortedRanges;
+use anabranch_core::node::Node;
+use anabranch_engine::slices::SourceError;
+use anabranch_wire::batch::{DecompressLimits, Record, RecordSet, records};
+use anabranch_wire::slot::SlotRule;
+use axum::Json;
+use axum::extract::{ConnectInfo, FromRequestParts, Path, Query};
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use serde::Deserialize;
+
+use super::guard::is_local;
+use super::messages::{BYTES_MAX, message, read_batches, read_off_worker};
+use super::model::FoundRecord;
+use super::routes::{Live, Rejection, broker, key_of, refused};
+use super::state::Admin;
+use super::topics::no_partition;
+use crate::broker::Broker;
+
+/// Whether a request may see records, as far as ACLs do not decide that.
+///
+/// Where Kafka has the permissions, the HTTP port knows no user. It then shows records only to a client that could
+/// fetch them from this node anyway: a local one, if a listener needs no login.
+#[derive(Clone, Copy)]
+pub(super) struct SeesRecords(pub(super) bool);
+
+impl FromRequestParts<Admin> for SeesRecords {
+    type Rejection = Rejection;
+
+    async fn from_request_parts(parts: &mut Parts, admin: &Admin) -> Result<Self, Rejection> {
+        let peer = parts.extensions.get::<ConnectInfo<SocketAddr>>();
+        let could_fetch =
+            !admin.guard().needs_login && peer.is_some_and(|peer| is_local(peer.ip(), &parts.headers));
+        Ok(Self(
+            could_fetch || broker(admin.door())?.backend.relay_login().is_none(),
+        ))
+    }
+}
+
+/// What is needed to read a log without the lock.
+pub(super) struct LogReader {
+    pub(super) log: LogId,
+    pub(super) start: Offset,
+    pub(super) last_stable: Offset,
+    end: Offset,
+    aborted: AbortedRanges,
+}
+
+/// A record within its batch.
+pub(super) struct Visited<'a> {
+    set: &'a RecordSet<'a>,
+    pub(super) record: Record<'a>,
+    pub(super) offset: Offset,
+    pub(super) is_aborted: bool,
+}
+
+impl Visited<'_> {
+    pub(super) fn slot(&self, rule: SlotRule) -> anabranch_wire::slot::Slot {
+        rule.slot(self.record.key, self.set.header().base_offset, self.offset)
+    }
+}
+
+impl LogReader {
+    pub(super) fn of(node: &Node, (topic, partition): (TopicId, i32)) -> Option<Self> {
+        let log = node.log(node.topic_by_id(topic)?.log(partition)?)?;
+        Some(Self {
+            log: log.id(),
+            start: log.start(),
+            last_stable: log.last_stable_offset(),
+            end: log.high_watermark(),
+            aborted: log.aborted(),
+        })
+    }
+
+    /// Visits the records of one read of about `bytes` until `visit` breaks. Otherwise returns the offset at which
+    /// to continue, which is `from` if nothing can be decoded there. May block.
+    pub(super) fn visit<T>(
+        &self,
+        broker: &Broker,
+        from: Offset,
+        bytes: usize,
+        mut visit: impl FnMut(&Visited<'_>) -> ControlFlow<T>,
+    ) -> Result<ControlFlow<T, Offset>, SourceError> {
+        let end = if from < self.last_stable {
+            self.last_stable
+        } else {
+            self.end
+        };
+        let batches = read_batches(broker, self.log, from..end, bytes)?;
+        let (mut next, mut decoded) = (if batches.is_empty() { end } else { from }, 0);
+        for (header, mut batch) in batches {
+            let is_aborted = match broker.backend.take_aborted(std::slice::from_mut(&mut batch)) {
+                Some(aborted) => !aborted.is_empty(),
+                None => {
+                    header.is_transactional()
+                        && self.aborted.is_aborted(header.producer_id, header.base_offset)
+                }
+            };
+            let Ok(set) = &records(&batch, &DecompressLimits::of_size(DECOMPRESSED_BATCH_BYTES_MAX)) else {
+                break;
+            };
+            for record in set
+                .into_iter()
+                .map_while(Result::ok)
+                .filter(|_| !header.is_control())
+            {
+                let offset = set.offset_of(&record);
+                decoded += record.raw.len();
+                if offset >= from
+                    && let ControlFlow::Break(found) = visit(&Visited {
+                        set,
+                        record,
+                        offset,
+                        is_aborted,
+                    })
+                {
+                    return Ok(ControlFlow::Break(found));
+                }
+            }
+            next = header.next_offset();
+            if decoded >= bytes {
+                break;
+            }
+        }
+        Ok(ControlFlow::Continue(next))
+    }
+}
+
+/// Where a record is.
+#[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(super) struct Address {
+    /// The partition.
+    partition: i32,
+    /// The log offset, or a slice offset.
+    offset: i64,
+}
+
+pub(super) async fn record(
+    Live(broker): Live,
+    SeesRecords(sees_records): SeesRecords,
+    Path(topic): Path<String>,
+    Query(Address { partition, offset }): Query<Address>,
+) -> Result<Json<FoundRecord>, Rejection> {
+    if !sees_records {
+        let text = "Kafka decides who may read this record; read it with `anabranch consume`";
+        return Err(refused(StatusCode::FORBIDDEN, "forbidden", text).into());
+    }
+    let key = key_of(&broker, &topic, partition)?;
+    let reader = broker.with(|core| LogReader::of(core.node(), key));
+    let reader = reader.ok_or_else(|| no_partition(&topic, partition))?;
+    let (start, end) = (reader.start, reader.end);
+    let offset = SliceOffset::log_offset(offset, end).unwrap_or(offset);
+    let missing = |why: &str| {
+        let text = format!("{topic}-{partition} has no record at offset {offset}: {why}");
+        Rejection::from(refused(StatusCode::NOT_FOUND, "not-found", &text))
+    };
+    if !(start..end).contains(&offset) {
+        return Err(missing(&format!("it starts at {start} and ends before {end}")));
+    }
+    let first = read_off_worker(broker, move |broker| {
+        reader.visit(broker, offset, 1, |one| {
+            let is_unstable = one.set.header().is_transactional() && offset >= reader.last_stable;
+            let transaction = one
+                .is_aborted
+                .then_some("aborted")
+                .or(is_unstable.then_some("unstable"));
+            ControlFlow::Break(FoundRecord {
+                partition,
+                message: message(SlotRule::CURRENT, one.set, &one.record, BYTES_MAX),
+                transaction: transaction.map(str::to_owned),
+            })
+        })
+    });
+    match first.await? {
+        ControlFlow::Break(found) if found.message.offset == offset => Ok(Json(found)),
+        ControlFlow::Continue(next) if next == offset => Err(missing("its batch cannot be decoded")),
+        _ => Err(missing("it was compacted away, or is a transaction marker")),
+    }
+}

@@ -1,0 +1,100 @@
+//! The diagnosis of a group, its lag over time and single records, on both back ends.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use anabranch_wire::batch::BatchBuilder;
+use serde_json::Value;
+
+use crate::common::group::*;
+use crate::common::*;
+use crate::upstream;
+
+/// Returns a member at offset 100 of 1,100 records, of which the last 900 have one key.
+pub(crate) async fn behind_a_hot_key(server: &impl Endpoint) -> Member {
+    let mut client = Client::connect(server.endpoint()).await;
+    client.create_topic("t", 1, &[]).await;
+    let mut hot = BatchBuilder::new();
+    for time_ms in 200..1_100 {
+        hot.append(time_ms, Some(b"tenant-big"), Some(b"v"), &[]);
+    }
+    for batch in [numbered(0..200), hot.finish().unwrap()] {
+        assert_eq!(client.produce("t", 0, batch).await.error_code, 0);
+    }
+    let mut member = Member::enter(server, LIBRDKAFKA).await;
+    member.client.fetch("t", 0, 0, 0).await;
+    member.commit(100).await;
+    member
+}
+
+async fn get(http: SocketAddr, route: &str) -> Value {
+    serde_json::from_str(parts(&http_get(http, &format!("/api/v1/{route}")).await).1).unwrap()
+}
+
+async fn check_a_stall(server: &impl Endpoint, http: SocketAddr) -> Member {
+    let mut member = behind_a_hot_key(server).await;
+    for _ in 0..240 {
+        if get(http, "overview").await["groups"][0]["stalled_ms"].is_u64() {
+            break;
+        }
+        member.follow().await;
+        tokio::time::sleep(Duration::from_millis(500)).await;
+    }
+    let health = get(http, "groups/g/health").await;
+    let summary = health["summary"].as_str().unwrap();
+    assert!(
+        summary.ends_with("at offset 100 of t-0 (member rdkafka), with 1,000 unread records."),
+        "{summary}"
+    );
+    let shown = &get(http, "groups/g").await["members"][0];
+    assert!(shown["state"] == "stuck" && shown["rate"] == 0.0, "{shown}");
+    assert_eq!(
+        get(http, "topics/t/record?partition=0&offset=100").await["value"]["text"],
+        "100"
+    );
+    assert_eq!(
+        get(http, "topics/t/record?partition=0&offset=1100").await["error"]["code"],
+        "not-found"
+    );
+    let history = get(http, "groups/g/lag").await;
+    let last = history["samples"].as_array().unwrap().last().unwrap();
+    assert_eq!(last["lag"], 1_000);
+    assert_eq!(last["lag_ms"], last["time_ms"].as_i64().unwrap() - 199);
+
+    member.commit(101).await;
+    assert_eq!(
+        get(http, "groups/g/health").await["summary"],
+        "Group g is limited by a hot key: key \"tenant-big\" has about 90 % of the 999 unread records of t-0."
+    );
+    member
+}
+
+#[tokio::test]
+async fn a_stall_is_reported_until_the_next_commit() {
+    let embedded = async {
+        let server = TestServer::with_http().await;
+        check_a_stall(&server, server.http()).await;
+    };
+    let in_front = async {
+        let kafka = upstream::kafka().await;
+        let node = upstream::node(&kafka).await;
+        let http = node.http_address().unwrap();
+        let _member = check_a_stall(&node, http).await;
+        // A node does not know what Kafka lets a remote user read.
+        let remote = "Host: localhost\r\nX-Forwarded-For: 192.0.2.7\r\n";
+        let health = http_with(http, "GET /api/v1/groups/g/health", remote, "").await;
+        assert!(
+            health.contains("one key in slot") && !health.contains("tenant-big"),
+            "{health}"
+        );
+        let record = http_with(
+            http,
+            "GET /api/v1/topics/t/record?partition=0&offset=100",
+            remote,
+            "",
+        )
+        .await;
+        assert_eq!(parts(&record).0, 403);
+    };
+    tokio::join!(Box::pin(embedded), Box::pin(in_front));
+}
