@@ -150,7 +150,7 @@ pub(crate) fn sim(args: &[String]) -> Result<String> {
     command.push("--".to_owned());
     command.extend_from_slice(args);
     run("cargo", &command)?;
-    if args.iter().any(|arg| arg == "--mutants") {
+    if args.iter().any(|arg| arg == "--mutants") && !args.iter().any(|arg| arg == "--share") {
         explore(&["--only".into(), "planted faults".into()])?;
     }
     Ok(match is_mutants {

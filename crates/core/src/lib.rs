@@ -24,6 +24,11 @@ pub mod node;
 pub mod queues;
 mod refused;
 pub mod security;
+#[expect(
+    clippy::redundant_closure_for_method_calls,
+    reason = "a method path is not generic over its type's lifetime"
+)]
+pub mod share;
 pub mod sieve;
 pub mod slots;
 pub mod txn;

@@ -224,6 +224,18 @@ limits! {
             "Committed offsets of a group without members are forgotten after so long, as in Kafka.";
     }
 
+    "Share groups" {
+        SHARE_MEMBERS_MAX: usize = 200, "share.members.max", "members", key "group.share.max.size", "Of one group; Kafka's default.";
+        SHARE_SESSIONS_MAX: usize = 2_000, "share.sessions.max", "sessions", key "group.share.max.share.sessions", "Kafka's default.";
+        SHARE_SESSION_PARTITIONS_MAX: usize = 2_000_000, "share.session.partitions.max", "partitions", "Of all sessions together.";
+        SHARE_RESPONSE_BYTES_MAX: usize = 4 * MIB, "share.response.bytes.max", "bytes", "Of one ShareFetch. A larger record comes alone.";
+        SHARE_LOOK_AHEAD_PARTITION_MAX: usize = 4_000_000, "share.look.ahead.partition.max", "records",
+            "Unfinished records of one partition that a group looks past to find other keys, at 4 bytes each.";
+        SHARE_LOOK_AHEAD_TOTAL_MAX: usize = 8_000_000, "share.look.ahead.total.max", "records",
+            "The same for all groups; the first record of a slot counts as 33. Beyond it each partition still has 256.";
+        SHARE_BACKOFF_MS_MAX: u64 = 900_000, "share.backoff.ms.max", "milliseconds", "The delay before a retry doubles up to this.";
+    }
+
     "Transactions" {
         TRANSACTIONAL_IDS_MAX: usize = 100_000, "transactional.ids.max", "ids", key "transactional.ids.max",
             "Transactional ids that the broker remembers, at about 400 bytes each.";

@@ -146,11 +146,16 @@ impl<J: Appender> Engine<J> {
     }
 
     /// Lets the coordinator act on what is due, and aborts transactions whose timeout is over.
+    #[expect(
+        clippy::redundant_closure_for_method_calls,
+        reason = "a method path is not generic over its type's lifetime"
+    )]
     pub fn on_time(&mut self, now: Now) -> Outcome {
         let ((), mut outcome) = self.group(now, |coordinator, topics, now| {
             ((), coordinator.on_time(now, topics))
         });
         outcome.absorb(self.time_out_transactions(now));
+        outcome.absorb(self.share(now, |shares| shares.on_time()).1);
         outcome
     }
 
@@ -159,6 +164,7 @@ impl<J: Appender> Engine<J> {
         let deadlines = [
             self.node.groups().next_deadline(),
             self.node.transactions().next_deadline(),
+            self.node.shares().next_deadline(),
         ];
         deadlines.into_iter().flatten().min()
     }

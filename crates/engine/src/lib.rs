@@ -28,6 +28,7 @@
 //! | `observed` | the bounds of logs that another cluster stores |
 //! | `slice_fetch` | the part of a Fetch that reads slices |
 //! | `slices` | what members that share a partition read of it, and what is left for them |
+//! | `share` | share groups: the loop of a ShareFetch, and dead letters |
 //! | `counting` | records by slot, for the planner of elastic groups |
 //! | `recalling` | which records were handed out before a restart |
 //! | `chores` | what happens without being asked: retention, expiry, deadlines, snapshots |
@@ -56,6 +57,7 @@ pub mod recalling;
 pub mod records;
 mod recovery;
 pub mod rights;
+pub mod share;
 pub mod slice_fetch;
 pub mod slices;
 mod transactions;

@@ -110,6 +110,11 @@ impl Denied {
         Some(Self { rest, errors })
     }
 
+    /// Returns the positions of the denied partitions in the fetch, and their errors.
+    pub fn errors(&self) -> &[(usize, ErrorCode)] {
+        &self.errors
+    }
+
     /// Puts the errors into a look at [`Self::rest`]. OFFSET_OUT_OF_RANGE would hide that a slice exists, but a member
     /// that has just lost its rights would then reset its position.
     pub fn mark(&self, look: &mut Look) {

@@ -121,6 +121,13 @@ async fn every_served_api_answers_a_plain_request_in_every_version() {
             group_ids: vec![group.clone()],
             ..Default::default()
         },
+        ShareGroupHeartbeatRequest::default(),
+        ShareGroupDescribeRequest::default(),
+        ShareFetchRequest::default(),
+        ShareAcknowledgeRequest::default(),
+        DescribeShareGroupOffsetsRequest::default(),
+        AlterShareGroupOffsetsRequest::default(),
+        DeleteShareGroupOffsetsRequest::default(),
         ListConfigResourcesRequest::default(),
         DescribeTopicPartitionsRequest::default(),
     );

@@ -39,6 +39,7 @@ pub mod plan;
 pub mod record;
 pub mod rng;
 pub mod run;
+pub mod share;
 pub mod sights;
 pub mod world;
 

@@ -41,6 +41,9 @@ struct Args {
     /// Runs the seeds in upstream mode, in front of a model Kafka.
     #[arg(long)]
     upstream: bool,
+    /// Runs a share group instead of consumer groups; with --mutants, breaks its rules.
+    #[arg(long, conflicts_with_all = ["upstream", "focus", "declared", "trace", "mutant", "twice", "jobs"])]
+    share: bool,
     /// Prints the whole trace of each run.
     #[arg(long)]
     trace: bool,
@@ -117,6 +120,19 @@ fn main() -> anyhow::Result<ExitCode> {
     let args = Args::parse();
     let mut out = std::io::stdout().lock();
     let started = Instant::now();
+    if args.share {
+        let seeds = args.first..args.first.saturating_add(args.seeds());
+        let is_good = if args.mutants {
+            anabranch_sim::share::mutants(&mut out, &seeds)
+        } else {
+            anabranch_sim::share::run(&mut out, seeds)
+        };
+        return Ok(if is_good? {
+            ExitCode::SUCCESS
+        } else {
+            ExitCode::FAILURE
+        });
+    }
     if args.mutants || args.mutant.is_some() {
         return mutants(&mut out, &args, started);
     }

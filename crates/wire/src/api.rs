@@ -116,6 +116,13 @@ apis! {
     72 PushTelemetry 0 -
     74 ListConfigResources 0 (0 1)
     75 DescribeTopicPartitions 0 (0 0)
+    76 ShareGroupHeartbeat 0 (1 1)
+    77 ShareGroupDescribe 0 (1 1)
+    78 ShareFetch 0 (1 2)
+    79 ShareAcknowledge 0 (1 2)
+    90 DescribeShareGroupOffsets 0 (0 1)
+    91 AlterShareGroupOffsets 0 (0 0)
+    92 DeleteShareGroupOffsets 0 (0 0)
 }
 
 /// Every API with structs here, served or not, ascending by key.

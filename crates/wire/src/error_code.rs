@@ -199,4 +199,5 @@ error_codes! {
     127 VoterNotFound 0 "no such voter";
     128 InvalidRegularExpression 0 "the regular expression is invalid";
     129 RebootstrapRequired 0 "the client must bootstrap again";
+    133 ShareSessionLimitReached 1 "the broker has its maximum of share sessions";
 }

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use crate::ErrorCode;
 use crate::chunks::Chunks;
 use crate::frame::PREFIX_LEN;
-use crate::prim::{DecodeError, EncodeError, Field, Message, Nullable, Reader, Writer};
+use crate::prim::{DecodeError, EncodeError, Field, Nullable, Reader, Writer};
 use Part::{Code, Each, Empty, Name, NullStruct, Reason, Since, Text, Zeros};
 
 /// Most names in a request that gets a response: each is repeated there, with the reason.
@@ -87,7 +87,6 @@ const TELEMETRY: Missing = (
     ErrorCode::UnsupportedVersion,
     "this broker collects no client metrics",
 );
-const SHARE: Missing = (ErrorCode::UnsupportedVersion, "this broker has no share groups");
 const STREAMS: Missing = (ErrorCode::UnsupportedVersion, "this broker has no streams groups");
 
 const THROTTLE: Part = Zeros(4);
@@ -104,21 +103,12 @@ const ROWS: &[Row] = &[
     Row(64, "UnregisterBroker", 0..=0, 0, NODES, &[THROTTLE, Code, Reason]),
     Row(71, "GetTelemetrySubscriptions", 0..=0, 0, TELEMETRY, &[THROTTLE, Code, Zeros(20), Empty, Zeros(9), Empty]),
     Row(72, "PushTelemetry", 0..=0, 0, TELEMETRY, &[THROTTLE, Code]),
-    Row(76, "ShareGroupHeartbeat", 1..=1, 0, SHARE, &[THROTTLE, Code, Reason, Text, Zeros(8), NullStruct]),
-    Row(77, "ShareGroupDescribe", 1..=1, 0, SHARE,
-        &[THROTTLE, Each(group_ids, &[Code, Reason, Name, Text, Zeros(8), Text, Empty, Zeros(4)])]),
-    Row(78, "ShareFetch", 1..=2, 0, SHARE, &[THROTTLE, Code, Reason, Zeros(4), Empty, Empty]),
-    Row(79, "ShareAcknowledge", 1..=2, 0, SHARE, &[THROTTLE, Code, Reason, Since(2, &Zeros(4)), Empty, Empty]),
     Row(80, "AddRaftVoter", 0..=1, 0, NODES, &[THROTTLE, Code, Reason]),
     Row(81, "RemoveRaftVoter", 0..=0, 0, NODES, &[THROTTLE, Code, Reason]),
     Row(88, "StreamsGroupHeartbeat", 0..=0, 0, STREAMS,
         &[THROTTLE, Code, Reason, Text, Zeros(16), Empty, Empty, Empty, Empty, Zeros(4), Empty]),
     Row(89, "StreamsGroupDescribe", 0..=0, 0, STREAMS,
         &[THROTTLE, Each(group_ids, &[Code, Reason, Name, Text, Zeros(8), NullStruct, Empty, Zeros(4)])]),
-    Row(90, "DescribeShareGroupOffsets", 0..=1, 0, SHARE,
-        &[THROTTLE, Each(share_groups, &[Name, Empty, Code, Reason])]),
-    Row(91, "AlterShareGroupOffsets", 0..=0, 0, SHARE, &[THROTTLE, Code, Reason, Empty]),
-    Row(92, "DeleteShareGroupOffsets", 0..=0, 0, SHARE, &[THROTTLE, Code, Reason, Empty]),
 ];
 
 /// Builds the response to a request frame (without its length prefix) of an API that is not served. Returns `None`
@@ -199,19 +189,6 @@ impl Response {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Message)]
-struct ShareGroup {
-    group_id: String,
-    #[kafka(nullable)]
-    topics: Option<Vec<ShareTopic>>,
-}
-
-#[derive(Clone, Debug, PartialEq, Message)]
-struct ShareTopic {
-    name: String,
-    partitions: Vec<i32>,
-}
-
 /// Makes one subject of each distinct name.
 fn named(names: impl IntoIterator<Item = String>) -> Vec<Subject> {
     let names: BTreeSet<String> = names.into_iter().collect();
@@ -220,11 +197,6 @@ fn named(names: impl IntoIterator<Item = String>) -> Vec<Subject> {
 
 fn group_ids(r: &mut Reader, version: i16) -> Result<Vec<Subject>, DecodeError> {
     Vec::<String>::read(r, version).map(named)
-}
-
-fn share_groups(r: &mut Reader, version: i16) -> Result<Vec<Subject>, DecodeError> {
-    let groups = Vec::<ShareGroup>::read(r, version)?;
-    Ok(named(groups.into_iter().map(|group| group.group_id)))
 }
 
 #[cfg(test)]

@@ -188,6 +188,10 @@ pub(super) const STEPS: &[Step] = &[
         run(
             &depth.build().path("anabranch-sim"),
             &["--seeds", depth.pick("2000", "10000")],
+        )?;
+        run(
+            &depth.build().path("anabranch-sim"),
+            &["--share", "--seeds", depth.pick("300", "10000")],
         )
     })
     .needs(&["build"])
@@ -211,6 +215,7 @@ pub(super) const STEPS: &[Step] = &[
         .tools(LINTERS)
         .full_only(),
     step("mutants", Background, |_| {
+        tasks::sim(&["--share".into(), "--mutants".into()])?;
         tasks::sim(&["--mutants".into()]).map(drop)
     })
     .after(&["build"])

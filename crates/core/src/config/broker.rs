@@ -6,7 +6,7 @@
 
 use super::ConfigType::{Boolean, Double, Int, List, Long, Short, String};
 use super::topic::{CODECS, POLICIES};
-use super::{Check, ConfigKey, elastic};
+use super::{Check, ConfigKey, elastic, share};
 use crate::limits::AUTO_CREATE_REFUSED_MS;
 
 const HOUR_MS: i64 = 3_600_000;
@@ -76,6 +76,8 @@ pub const KEYS: &[ConfigKey] = &[
     elastic::STEAL_MIN_REMAINING.broker,
     elastic::WATCHDOG_COMMIT.broker,
     elastic::WATCHDOG_FETCH.broker,
+    share::LETTER_AUTO_CREATE,
+    share::LETTER_PREFIX,
     ConfigKey::new("fetch.max.bytes", Int, Some("57671680"), Check::AtLeast(1024),
         "The most bytes of records in one Fetch answer, whatever the client asks for.")
         .read_only(),
@@ -120,6 +122,23 @@ pub const KEYS: &[ConfigKey] = &[
     ConfigKey::new("group.min.session.timeout.ms", Int, Some("6000"), Check::AtLeast(1),
         "The shortest session timeout that a classic member may ask for, in milliseconds.")
         .read_only(),
+    share::DELIVERY_LIMIT.broker,
+    share::HEARTBEAT.broker,
+    share::DELIVERY_LIMIT.max,
+    share::HEARTBEAT.max,
+    share::LOCKS.max,
+    share::LOCK_DURATION.max,
+    share::SESSION_TIMEOUT.max,
+    share::SESSIONS_MAX,
+    share::MEMBERS_MAX,
+    share::DELIVERY_LIMIT.min,
+    share::HEARTBEAT.min,
+    share::LOCKS.min,
+    share::LOCK_DURATION.min,
+    share::SESSION_TIMEOUT.min,
+    share::LOCKS.broker,
+    share::LOCK_DURATION.broker,
+    share::SESSION_TIMEOUT.broker,
     ConfigKey::new("inter.broker.protocol.version", String, Some("4.1"), Check::Any,
         "The release of Apache Kafka whose protocol this broker speaks; administration tools choose their \
          features by it.")

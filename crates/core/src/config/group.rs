@@ -1,7 +1,7 @@
 //! Configuration keys of groups (KIP-848), resource type GROUP.
 
 use super::ConfigType::{Boolean, Int};
-use super::{Check, ConfigKey, elastic};
+use super::{Check, ConfigKey, elastic, share};
 
 /// All group keys, in name order.
 pub const KEYS: &[ConfigKey] = &[
@@ -21,6 +21,8 @@ pub const KEYS: &[ConfigKey] = &[
     elastic::MERGE_DELAY.group,
     elastic::MODE.group,
     elastic::ORDER.group,
+    share::ORDER,
+    share::BACKOFF,
     elastic::SLICES_MAX.group,
     elastic::SPLIT_COOLDOWN.group,
     elastic::SPLIT_MIN_REMAINING.group,
@@ -31,4 +33,14 @@ pub const KEYS: &[ConfigKey] = &[
     elastic::STEAL_MIN_REMAINING.group,
     elastic::WATCHDOG_COMMIT.group,
     elastic::WATCHDOG_FETCH.group,
+    share::LETTER_COPY,
+    share::LETTER_TOPIC,
+    share::OFFSET_RESET,
+    share::DELIVERY_LIMIT.group,
+    share::HEARTBEAT.group,
+    share::ISOLATION,
+    share::LOCKS.group,
+    share::LOCK_DURATION.group,
+    share::RENEW,
+    share::SESSION_TIMEOUT.group,
 ];

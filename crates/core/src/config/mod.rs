@@ -21,6 +21,7 @@ mod elastic;
 pub mod group;
 mod resolve;
 pub mod settings;
+mod share;
 mod suggest;
 pub mod topic;
 mod value;

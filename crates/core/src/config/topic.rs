@@ -1,7 +1,7 @@
 //! Configuration keys of topics, with Kafka 4.3's names and defaults.
 
 use super::ConfigType::{Boolean, Double, Int, List, Long, String};
-use super::{Check, ConfigKey, elastic};
+use super::{Check, ConfigKey, elastic, share};
 
 const HOUR_MS: i64 = 3_600_000;
 const MINUTE_MS: i64 = 60_000;
@@ -58,6 +58,7 @@ pub const KEYS: &[ConfigKey] = &[
     elastic::STEAL_MIN_REMAINING.topic,
     elastic::WATCHDOG_COMMIT.topic,
     elastic::WATCHDOG_FETCH.topic,
+    share::LETTER_TARGET,
     ConfigKey::new("file.delete.delay.ms", Long, Some("60000"), Check::AtLeast(0),
         "Accepted without effect: there are no files per topic to delete.")
         .accepted_only().from(&[("log.segment.delete.delay.ms", 1)]),

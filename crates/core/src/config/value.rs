@@ -27,6 +27,8 @@ pub enum Check {
     Replicas,
     /// A decimal number above 0.
     Positive,
+    /// `earliest`, `latest`, or `by_duration:` with a duration of ISO 8601.
+    OffsetReset,
 }
 
 /// `Ok`, or what would have been allowed, to stand after a colon.
@@ -53,6 +55,8 @@ pub(super) fn check(kind: ConfigType, check: Check, value: &str) -> Result<(), S
         },
         Check::Positive if value.parse::<f64>().is_ok_and(|number| number > 0.0) => Ok(()),
         Check::Positive => Err("it must be above 0".to_owned()),
+        Check::OffsetReset if crate::share::settings::OffsetReset::parse(value).is_some() => Ok(()),
+        Check::OffsetReset => Err("it must be earliest, latest or by_duration:PnDTnHnMn.nS".to_owned()),
         Check::OneOf(words) if words.contains(&value) => Ok(()),
         Check::OneOf(words) => Err(format!("it must be one of {}", words.join(", "))),
         Check::SomeOf(words) => some_of(words, value),

@@ -236,6 +236,14 @@ impl<H: Hooks> GroupCoordinator<H> {
         Ok(())
     }
 
+    /// Rejects the ids under which no offsets can be committed.
+    pub(super) fn check_offsets_group(&self, topics: &dyn Topics, group: &str) -> Result<(), ErrorCode> {
+        if topics.is_share_group(group) {
+            return Err(ErrorCode::GroupIdNotFound);
+        }
+        self.check_group_id(group)
+    }
+
     /// Gives a notice unless it was given already.
     pub(super) fn notice_once(&mut self, step: &mut Step<'_>, group: &str, text: String) {
         if self.given.len() >= NOTICES_REMEMBERED_MAX {

@@ -45,7 +45,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         let mut step = Step::new(now, topics);
         let caller = self.with_software(caller);
         let done = self
-            .check_join(request)
+            .check_join(topics, request)
             .and_then(|()| self.host(&mut step, request));
         match done {
             Err(error) => step.reply_join(token, refused_join(error, &request.member_id)),
@@ -141,7 +141,7 @@ impl<H: Hooks> GroupCoordinator<H> {
     }
 
     /// The checks of JoinGroup that need no state.
-    fn check_join(&self, request: &JoinGroup) -> Result<(), ErrorCode> {
+    fn check_join(&self, topics: &dyn Topics, request: &JoinGroup) -> Result<(), ErrorCode> {
         let settings = &self.settings;
         self.check_group_id(&request.group_id)?;
         if reached::SESSION_TIMEOUT_MS_MIN.when(request.session_timeout_ms < settings.session_timeout_ms_min)
@@ -168,6 +168,9 @@ impl<H: Hooks> GroupCoordinator<H> {
             || is_unnamed
         {
             return Err(ErrorCode::InvalidRequest);
+        }
+        if topics.is_share_group(&request.group_id) {
+            return Err(ErrorCode::InconsistentGroupProtocol);
         }
         if !self.has_room_for(&request.group_id) {
             return Err(ErrorCode::GroupMaxSizeReached);

@@ -36,6 +36,10 @@ pub trait Topics {
     fn allows(&self, _origin: &str, _operation: Operation, _topic: TopicId) -> bool {
         true
     }
+    /// Returns whether a share group has this id, which no other group may then have.
+    fn is_share_group(&self, _group: &str) -> bool {
+        false
+    }
     /// Returns the leader epoch that the latest restore began; 0 if there was none.
     fn leader_epoch(&self) -> i32 {
         0

@@ -85,7 +85,8 @@ counters! {
         "A session is evicted or not created, and its client sends full requests.";
     TALLIES_MAX: "A log is counted again when it is needed.";
 
-    GROUPS_MAX, GROUP_MEMBERS_MAX: "GROUP_MAX_SIZE_REACHED.";
+    GROUPS_MAX, GROUP_MEMBERS_MAX, SHARE_MEMBERS_MAX: "GROUP_MAX_SIZE_REACHED.";
+    SHARE_SESSIONS_MAX, SHARE_SESSION_PARTITIONS_MAX: "SHARE_SESSION_LIMIT_REACHED.";
     GROUP_ID_BYTES_MAX: "INVALID_GROUP_ID.";
     MEMBER_METADATA_BYTES_MAX, MEMBER_ID_BYTES_MAX, GROUP_ASSIGNMENT_BYTES_MAX, TRANSACTIONAL_ID_BYTES_MAX:
         "INVALID_REQUEST.";
@@ -133,7 +134,7 @@ const UNCOUNTED: &[(&str, &[&str])] = &[
     ]),
     ("The next request gets the rest.", &[
         "fetch.bytes.max", "slice.answer.bytes.max", "admin.search.records.max", "admin.search.bytes.max",
-        "admin.answer.bytes.max",
+        "admin.answer.bytes.max", "share.response.bytes.max",
     ]),
     ("The response counts what it leaves out.", &["record.errors.max", "admin.rows.max", "admin.places.max"]),
     ("What does not fit is read again.", &["scan.cache.bytes.max", "slice.spill.bytes.max", "admin.views.max"]),
@@ -141,6 +142,7 @@ const UNCOUNTED: &[(&str, &[&str])] = &[
     ("The oldest entry leaves the history.", &[
         "decisions.per.group.max", "decisions.per.group.bytes.max", "queue.decisions.per.topic.max",
     ]),
+    ("Later records wait, and `group explain` says so.", &["share.look.ahead.partition.max", "share.look.ahead.total.max"]),
     ("Slots move later.", &["chain.slices.max", "chain.closed.ids.max", "handed.out.records.max"]),
     ("The topics stay unsplit, and `group explain` says so.", &["sibling.topics.max"]),
 ];

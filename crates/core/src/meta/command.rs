@@ -7,6 +7,7 @@ use crate::group::GroupChange;
 use crate::ids::{LogId, Offset, TopicId};
 use crate::queues::{Decision, Queues};
 use crate::security::{self, SecurityChange};
+use crate::share::ShareChange;
 use crate::txn::{self, TxnChange};
 
 /// The format version that commands are written in.
@@ -121,6 +122,8 @@ pub enum Command {
         /// The leader epoch that begins at the end of each log.
         leader_epoch: i32,
     },
+    /// A change of a share group.
+    Share(ShareChange),
 }
 
 impl Command {
@@ -191,6 +194,10 @@ impl Command {
                 e.u8(11);
                 e.ivar(i64::from(*leader_epoch));
             }
+            Self::Share(change) => {
+                e.u8(12);
+                change.put(&mut e);
+            }
             Self::Txn(change) => change.put(&mut e),
             Self::Compaction(change) => change.put(&mut e),
         }
@@ -256,6 +263,7 @@ impl Command {
             11 => Self::Restored {
                 leader_epoch: d.ivar32()?,
             },
+            12 => Self::Share(ShareChange::get(d)?),
             tag if txn::TAGS.contains(&tag) => Self::Txn(TxnChange::get(tag, d)?),
             tag if compaction::Change::has_tag(tag) => Self::Compaction(compaction::Change::get(tag, d)?),
             tag => {

@@ -232,6 +232,7 @@ impl Node {
     fn changed(&self, resource: &Resource, configs: Values) -> Result<Vec<Command>, Refused> {
         if let Resource::Group(id) = resource {
             self.check_group(id, &configs)?;
+            self.check_share_configs(id, &configs)?;
         }
         if let Resource::Topic(_) = resource {
             self.check_topic_configs(&configs)?;
@@ -275,11 +276,11 @@ impl Node {
             return Err(Refused::new(ErrorCode::PolicyViolation, message));
         }
         for (name, value) in configs {
-            let Some((_, what)) = name.split_once("consumer.") else {
+            let Some((kind @ ("consumer" | "share"), what)) = name.split_once('.') else {
                 continue;
             };
             let bound = |side: &str| {
-                let name = format!("group.consumer.{side}.{what}");
+                let name = format!("group.{kind}.{side}.{what}");
                 let bound = lookup(Scope::Broker, &name).map(|key| effective(key, None, self.layers()));
                 (bound.and_then(|bound| bound.parse::<i64>().ok()), name)
             };

@@ -41,6 +41,7 @@ mod records;
 mod recovery;
 mod restore;
 mod retention_clock;
+mod shares;
 mod snapshot;
 mod topics;
 mod transactions;
@@ -63,6 +64,7 @@ use crate::ids::{LogId, Lsn, Now, Offset, TopicId};
 use crate::log::{FetchBounds, Log};
 use crate::meta::{Command, Resource, State, Topic};
 use crate::queues::Watch;
+use crate::share::ShareGroups;
 use crate::txn::Transactions;
 use anabranch_wire::ErrorCode;
 use std::collections::{BTreeMap, VecDeque};
@@ -113,6 +115,7 @@ pub struct Node {
     state: State,
     logs: logs::Logs,
     groups: Coordinator,
+    shares: ShareGroups,
     transactions: Transactions,
     /// Derived from the configuration.
     settings: BrokerSettings,
@@ -165,6 +168,7 @@ impl Node {
             state,
             logs: logs::Logs::new(logs),
             groups,
+            shares: ShareGroups::default(),
             transactions: Transactions::default(),
             settings,
             producers_total,
@@ -257,6 +261,7 @@ impl Node {
         let partitions = Partitions {
             state: &self.state,
             logs: &self.logs,
+            shares: &self.shares,
             layers: layers(&self.options, &self.state),
             settings: &self.settings,
         };
@@ -268,6 +273,7 @@ impl Node {
         Partitions {
             state: &self.state,
             logs: &self.logs,
+            shares: &self.shares,
             layers: self.layers(),
             settings: &self.settings,
         }
@@ -288,6 +294,7 @@ impl Node {
             _ => Vec::new(),
         };
         self.capture_topic(command);
+        self.apply_to_shares(command);
         self.state.apply(command);
         match command {
             Command::CreateTopic { id, logs, .. } => {

@@ -21,6 +21,7 @@ pub struct Partitions<'a> {
     pub(super) state: &'a State,
     pub(super) logs: &'a BTreeMap<LogId, Log>,
     pub(super) layers: Layers<'a>,
+    pub(super) shares: &'a crate::share::ShareGroups,
     pub(super) settings: &'a BrokerSettings,
 }
 
@@ -67,6 +68,10 @@ impl Topics for Partitions<'_> {
             )
         };
         authorizer.settings().is_none() || self.state.topic_by_id(topic).is_some_and(allows)
+    }
+
+    fn is_share_group(&self, group: &str) -> bool {
+        self.shares.groups().contains_key(group)
     }
 
     fn leader_epoch(&self) -> i32 {

@@ -238,6 +238,7 @@ impl Node {
             state,
             logs,
             groups,
+            shares,
             settings,
             queue_watches,
             ..
@@ -245,6 +246,7 @@ impl Node {
         let partitions = Partitions {
             state,
             logs,
+            shares,
             layers: layers(options, state),
             settings,
         };

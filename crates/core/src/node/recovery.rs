@@ -28,6 +28,9 @@ pub(super) const COMPACTION_PART: u8 = 48;
 /// The tag of the optional part with the leader epoch.
 pub(super) const RESTORED_PART: u8 = 56;
 
+/// The tag of the optional part with share groups.
+pub(super) const SHARE_PART: u8 = 60;
+
 /// Why a node could not be restored.
 #[derive(Debug, Error)]
 pub enum RestoreError {
@@ -79,6 +82,12 @@ impl Node {
             d.u8()?;
             node.state.leader_epoch = d.ivar32()?;
         }
+        if d.clone().u8() == Ok(SHARE_PART) {
+            d.u8()?;
+            let mut section = d.section()?;
+            node.shares = crate::share::ShareGroups::get(&mut section)?;
+            section.finish()?;
+        }
         d.finish()?;
         Ok(node)
     }
@@ -91,6 +100,7 @@ impl Node {
     #[must_use = "what was said of a lost batch would be said of the next one"]
     pub fn recovered(&mut self, now: Now) -> Option<Command> {
         self.groups.restart_sessions(now);
+        self.shares_mut(now).recover();
         self.transactions.start_timers(now.mono_ms);
         let (log, _) = self.addressed.take()?;
         let partition = self.log(log)?.partition();

@@ -2,7 +2,7 @@
 
 use super::Node;
 use super::logs::{self, LogsCapture};
-use super::recovery::{COMPACTION_PART, RESTORED_PART, TRANSACTIONS_PART, VERSION};
+use super::recovery::{COMPACTION_PART, RESTORED_PART, SHARE_PART, TRANSACTIONS_PART, VERSION};
 use crate::capture::{Capture, Piece};
 use crate::codec::Encoder;
 use crate::compaction::Compaction;
@@ -134,6 +134,10 @@ impl Node {
         if self.state.leader_epoch != 0 {
             tail.u8(RESTORED_PART);
             tail.ivar(i64::from(self.state.leader_epoch));
+        }
+        if !self.shares.groups().is_empty() {
+            tail.u8(SHARE_PART);
+            tail.section(|e| self.shares.put(e));
         }
         Rest {
             before_topics: Piece::of(|e| self.state.put_before_topics(e)).bytes,

@@ -12,7 +12,10 @@ use std::collections::BTreeSet;
 /// Names that clients take for Kafka's own topics. They do not exist here, and nobody may put data under them.
 const RESERVED: &[(&str, &str)] = &[
     ("__cluster_metadata", "the broker's state is in its journal"),
-    ("__share_group_state", "there are no share groups"),
+    (
+        "__share_group_state",
+        "the broker keeps share groups in its own state",
+    ),
     (
         "__transaction_state",
         "the state of transactions is in the broker's journal",

@@ -34,6 +34,7 @@
 mod by_slot;
 mod drifting;
 mod eviction;
+mod picking;
 mod read;
 mod readers;
 mod recall;
@@ -46,6 +47,7 @@ mod tally;
 mod totals;
 mod walk;
 
+pub(crate) use picking::{Picked, ShareReader};
 pub use read::{ReadLimits, SliceQuery, SliceRead, Stop, read_slice};
 pub use recall::{Recalled, recall};
 pub use scan_cache::{Cost, ScanCache};

@@ -17,13 +17,15 @@ use crate::broker::Broker;
 use crate::net::connection::{Close, Pending, Reply};
 
 /// Features: name, lowest and highest level known, level in force.
-const FEATURES: [(&str, i16, i16, i16); 3] = [
+const FEATURES: [(&str, i16, i16, i16); 4] = [
     // 27 is the level of Kafka 4.1.
     ("metadata.version", 7, 27, 27),
     // 1: consumer groups of KIP-848.
     ("group.version", 0, 1, 1),
     // 2: transactions of KIP-890.
     ("transaction.version", 0, 2, 2),
+    // 1: share groups of KIP-932.
+    ("share.version", 0, 1, 1),
 ];
 
 pub(crate) fn handle(call: Call<'_>, request: ApiVersionsRequest) -> Result<Pending, Close> {

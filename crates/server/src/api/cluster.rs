@@ -102,7 +102,11 @@ fn coordinator(call: &Call<'_>, key: String, key_type: i8) -> Coordinator {
             port: i32::from(call.peer.advertised.port),
             ..Default::default()
         },
-        2 => refuse(key, ErrorCode::InvalidRequest, "this broker has no share groups"),
+        2 => refuse(
+            key,
+            ErrorCode::InvalidRequest,
+            "only brokers use a share coordinator",
+        ),
         _ => refuse(key, ErrorCode::InvalidRequest, "unknown type of coordinator"),
     }
 }

@@ -19,6 +19,7 @@ use anabranch_wire::msg::{
 
 use super::{check_names, check_partitions};
 use crate::api::dispatch::Call;
+use crate::api::rules::share::check_dead_letters;
 use crate::broker::Update;
 use crate::net::connection::{Close, Pending};
 
@@ -118,6 +119,14 @@ fn change(
         )),
         false => decide(update),
     };
+    let decided = decided.and_then(|commands| {
+        if let Some(access) = &call.access {
+            commands
+                .iter()
+                .try_for_each(|command| check_dead_letters(access, update.node(), command))?;
+        }
+        Ok(commands)
+    });
     match decided {
         Ok(commands) => {
             if !validate_only {

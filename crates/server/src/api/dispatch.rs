@@ -355,9 +355,11 @@ pub(crate) fn decode<R: Rule>(call: &Call<'_>, incoming: &Incoming) -> Result<R,
 /// Serves the APIs whose handler and rule are the same on every back end.
 pub(crate) fn route_common(call: Call<'_>, incoming: &Incoming) -> Result<Pending, Close> {
     use ApiKey as Key;
-    use api::{acls, api_versions, fetch, quotas, sasl, users};
+    use api::{acls, api_versions, fetch, quotas, sasl, share, users};
     match call.header.api_key {
         Key::Fetch => run(call, incoming, fetch::handle),
+        Key::ShareFetch => run(call, incoming, share::records::fetch),
+        Key::ShareAcknowledge => run(call, incoming, share::records::acknowledge),
         Key::ApiVersions => run(call, incoming, api_versions::handle),
         Key::DescribeAcls => run(call, incoming, acls::describe),
         Key::CreateAcls => run(call, incoming, acls::create),

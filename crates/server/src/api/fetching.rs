@@ -273,10 +273,10 @@ fn finish(
 }
 
 /// A place among the parked; given back when dropped.
-struct Ticket<'a> {
-    broker: &'a Broker,
-    parked: Arc<Parked>,
-    logs: Vec<LogId>,
+pub(super) struct Ticket<'a> {
+    pub(super) broker: &'a Broker,
+    pub(super) parked: Arc<Parked>,
+    pub(super) logs: Vec<LogId>,
 }
 
 impl Drop for Ticket<'_> {

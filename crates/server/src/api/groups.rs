@@ -274,6 +274,7 @@ pub(crate) fn leave(call: Call<'_>, request: LeaveGroupRequest) -> Result<Pendin
 }
 
 pub(crate) fn list(call: Call<'_>, request: ListGroupsRequest) -> Result<Pending, Close> {
+    let mut groups = super::share::members::listed(call.broker, &request);
     let (listed, after) = call
         .broker
         .group_read(|coordinator, _| coordinator.list(&request.states_filter, &request.types_filter));
@@ -283,7 +284,7 @@ pub(crate) fn list(call: Call<'_>, request: ListGroupsRequest) -> Result<Pending
         group_state: one.state.to_owned(),
         group_type: one.group_type.to_owned(),
     };
-    let groups = listed.into_iter().map(group).collect();
+    groups.extend(listed.into_iter().map(group));
     call.after(
         &ListGroupsResponse {
             groups,
@@ -349,9 +350,13 @@ pub(crate) fn delete(call: Call<'_>, request: DeleteGroupsRequest) -> Result<Pen
     check_names(request.groups_names.len())?;
     let mut results = Vec::with_capacity(request.groups_names.len());
     for group_id in each_once(request.groups_names) {
-        let (error, after) = call
-            .broker
-            .group(|coordinator, topics, now| coordinator.delete_group(now, topics, &group_id));
+        let (deleted, after) = call.broker.share(|shares| shares.delete_group(&group_id));
+        let (error, after) = match deleted.map_err(|refused| refused.code()) {
+            Err(ErrorCode::GroupIdNotFound) => call
+                .broker
+                .group(|coordinator, topics, now| coordinator.delete_group(now, topics, &group_id)),
+            other => (other.err().unwrap_or_default(), after),
+        };
         latest = latest.max(after);
         results.push(DeletableGroupResult {
             group_id,

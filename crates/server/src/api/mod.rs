@@ -20,6 +20,7 @@ pub(crate) mod quorum;
 pub(crate) mod quotas;
 pub(crate) mod rules;
 pub(crate) mod sasl;
+pub(crate) mod share;
 pub(crate) mod slice_offsets;
 pub(crate) mod topics;
 pub(crate) mod transaction_admin;

@@ -8,11 +8,14 @@ use std::sync::Arc;
 use anabranch_core::Refused;
 use anabranch_core::cursor::Plain;
 use anabranch_core::ids::{LogId, Lsn, Offset, TopicId};
+use anabranch_core::share::TimeTask;
 use anabranch_engine::compaction::Work;
 use anabranch_engine::fetch::{Fetch, Look, Reads, Source};
 use anabranch_engine::produce::Appended;
 use anabranch_engine::records::Records;
 use anabranch_engine::rights::Denied;
+use anabranch_engine::share::ShareFetch;
+use anabranch_engine::slices;
 use anabranch_store::{CleanUsage, Space, Usage};
 use anabranch_wire::msg::ApiVersionsResponse;
 use axum::extract::Request;
@@ -53,6 +56,16 @@ pub(crate) trait Backend: Send + Sync + 'static {
     /// Checks and appends a batch for the HTTP API. The caller waits until it is durable.
     fn produce<'a>(&'a self, topic: &'a str, partition: i32, batch: Bytes) -> Later<'a, Appended, Refused>;
 
+    /// Returns the records that can be read without blocking.
+    fn records_in_memory(&self) -> Box<dyn slices::Source + '_>;
+
+    /// Finds the first record at or after a time, for the start of a share group.
+    fn offset_at(self: Arc<Self>, task: TimeTask) -> Later<'static, Option<Offset>>;
+
+    /// Appends the dead letters of a source partition to their topic, and waits until they are durable.
+    fn write_letters<'a>(&'a self, topic: &'a str, source_index: i32, batch: Bytes)
+    -> Later<'a, (), Refused>;
+
     /// Waits until a scrape may show the state up to an entry. Returns `false` if the scrape must leave the state out.
     fn confirm_scrape(&self, after: Lsn) -> Later<'_, bool, Failed>;
 
@@ -73,8 +86,20 @@ pub(crate) trait Backend: Send + Sync + 'static {
         None
     }
 
+    /// Loads what a ShareFetch or ShareAcknowledge needs from another cluster.
+    fn prepare_share_fetch<'a>(
+        &'a self,
+        _fetch: &'a mut ShareFetch,
+        _client: Option<&'a Arc<dyn RelayedClient>>,
+    ) -> Later<'a, (), Close> {
+        Box::pin(async { Ok(()) })
+    }
+
     /// Watches the logs at whose end a Fetch waits.
     fn follow(&self, _fetch: &Fetch, _look: &Look, _until: Instant) {}
+
+    /// Watches the logs on which a ShareFetch waits.
+    fn follow_logs(&self, _logs: &[LogId], _until: Instant) {}
 
     /// Removes the marks of aborted batches, and returns their transactions. `None`: the engine knows them.
     fn take_aborted(&self, _batches: &mut [Bytes]) -> Option<Vec<(i64, Offset)>> {

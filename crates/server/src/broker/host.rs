@@ -52,6 +52,8 @@ pub(crate) struct EngineHost {
     pub(crate) plan_wanted: Notify,
     /// Queue counts may have to change: members came or went, or configurations changed.
     pub(crate) queues_wanted: Notify,
+    /// A record of a share group waits for its dead letter.
+    pub(super) letters_wanted: Notify,
     /// Something was decided or refused.
     pub(crate) decided: Notify,
     pub(super) counting: Mutex<Counting>,
@@ -98,6 +100,7 @@ impl EngineHost {
             deadline_moved: Notify::new(),
             plan_wanted: Notify::new(),
             queues_wanted: Notify::new(),
+            letters_wanted: Notify::new(),
             decided: Notify::new(),
             counting: Mutex::default(),
             fatal: watch::Sender::new(None),
@@ -224,6 +227,9 @@ impl EngineHost {
         if plan_soon {
             self.plan_wanted.notify_one();
             self.queues_wanted.notify_one();
+        }
+        if core.node().shares().may_have_letters() {
+            self.letters_wanted.notify_one();
         }
         let next = core.engine.next_deadline();
         if next.is_some_and(|next| core.armed.is_none_or(|armed| next < armed)) {

@@ -10,6 +10,11 @@ mod planner;
 pub(crate) mod portions;
 pub(crate) mod progress;
 mod queues;
+#[expect(
+    clippy::redundant_closure_for_method_calls,
+    reason = "a method path is not generic over its type's lifetime"
+)]
+mod shares;
 pub(crate) mod timed_lock;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -85,6 +90,7 @@ impl Broker {
     pub(crate) fn connection_closed(&self, connection: Connection) {
         self.fetch_sessions().connection_closed(connection);
         self.lock().engine.connection_closed(connection);
+        self.share(|shares| shares.connection_closed(connection));
     }
 
     /// Locks the cache of fetch sessions.

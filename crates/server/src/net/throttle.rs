@@ -181,4 +181,6 @@ have_throttle_time! {
     CreateAclsResponse DeleteAclsResponse DescribeClientQuotasResponse AlterClientQuotasResponse
     DescribeUserScramCredentialsResponse AlterUserScramCredentialsResponse ListTransactionsResponse
     DescribeTransactionsResponse AddPartitionsToTxnResponse AddOffsetsToTxnResponse TxnOffsetCommitResponse EndTxnResponse
+    ShareGroupHeartbeatResponse ShareGroupDescribeResponse ShareFetchResponse ShareAcknowledgeResponse
+    DescribeShareGroupOffsetsResponse AlterShareGroupOffsetsResponse DeleteShareGroupOffsetsResponse
 }

@@ -25,7 +25,7 @@ const REASONS: &[(&str, &[&str])] = &[
     ("metadata is stored in the data directory", &["metadata.", "internal.metadata."]),
     ("there is one data directory",
         &["alter.log.dirs.", "cordoned.log.dirs", "log.dir.failure.timeout.ms", "num.replica.alter.log.dirs.threads"]),
-    ("there are no share groups", &["share.", "group.share."]),
+    ("share groups need no share coordinator or assignor here", &["share.", "group.share."]),
     ("there are no streams groups", &["group.streams."]),
     ("a transaction ends with one write to the journal, which also keeps its state",
         &["transaction.", "transactional.", "add.partitions.to.txn."]),

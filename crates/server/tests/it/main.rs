@@ -33,6 +33,7 @@ mod produce_fetch;
 mod promql;
 mod security;
 mod settings;
+mod share;
 mod slice_bounds;
 mod slice_long_polls;
 mod transactions;

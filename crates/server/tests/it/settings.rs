@@ -12,7 +12,7 @@ use anabranch_wire::msg::*;
 use crate::common::*;
 
 /// Settings that change no typed value, and what reads each of them.
-const READ_ELSEWHERE: [(&str, &str); 7] = [
+const READ_ELSEWHERE: &[(&str, &str)] = &[
     (
         "elastic.order",
         "the coordinator, before it infers anything of a group",
@@ -31,6 +31,23 @@ const READ_ELSEWHERE: [(&str, &str); 7] = [
         "AlterConfigs of a group",
     ),
     ("group.consumer.min.session.timeout.ms", "AlterConfigs of a group"),
+    (
+        "errors.deadletterqueue.group.enable",
+        "the writer of dead letters",
+    ),
+    ("errors.deadletterqueue.topic.name.prefix", "AlterConfigs"),
+    ("group.share.max.size", "ShareGroupHeartbeat"),
+    ("group.share.max.share.sessions", "ShareFetch"),
+    ("group.share.max.delivery.count.limit", "AlterConfigs"),
+    ("group.share.max.heartbeat.interval.ms", "AlterConfigs"),
+    ("group.share.max.partition.max.record.locks", "AlterConfigs"),
+    ("group.share.max.record.lock.duration.ms", "AlterConfigs"),
+    ("group.share.max.session.timeout.ms", "AlterConfigs"),
+    ("group.share.min.delivery.count.limit", "AlterConfigs"),
+    ("group.share.min.heartbeat.interval.ms", "AlterConfigs"),
+    ("group.share.min.partition.max.record.locks", "AlterConfigs"),
+    ("group.share.min.record.lock.duration.ms", "AlterConfigs"),
+    ("group.share.min.session.timeout.ms", "AlterConfigs"),
     ("inter.broker.protocol.version", "tools, through DescribeConfigs"),
 ];
 
@@ -52,6 +69,7 @@ fn typed(scope: Scope, values: &Values) -> String {
         ConsumerGroupSettings::new(group, layers),
         ElasticKeys::new(topic, group, layers).all(),
         GroupElasticSettings::new(group, layers),
+        anabranch_core::share::ShareSettings::new(Some(group), layers),
     );
     format!("{all:?}")
 }
@@ -59,6 +77,7 @@ fn typed(scope: Scope, values: &Values) -> String {
 fn changes_something(scope: Scope, key: &ConfigKey) -> bool {
     let candidates: &[&str] = match key.check {
         Check::OneOf(words) | Check::SomeOf(words) | Check::AnyOf(words) => words,
+        Check::OffsetReset => &["earliest"],
         _ => &["true", "false", "0.25", "3", "5", "1234", "123456"],
     };
     // The level of a codec matters only with that codec.

@@ -8,6 +8,7 @@
 //! | [`offsets`], `split_mark` | whether a group's offsets are the shard's or Kafka's |
 //! | [`topics`], `topic_usage` | Kafka's topics in the state; which of them are watched and kept |
 //! | [`bounds`], `truncation` | the bounds that a Fetch needs; where groups resume after Kafka has lost records |
+//! | [`shares`] | what share groups need from Kafka |
 
 pub mod bounds;
 pub mod group_lock;
@@ -15,6 +16,7 @@ mod lease;
 mod mirror;
 pub mod offsets;
 mod role;
+pub mod shares;
 mod split_mark;
 mod topic_usage;
 pub mod topics;

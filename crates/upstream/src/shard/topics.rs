@@ -96,6 +96,7 @@ impl<H: Host> logs::Observer for Observer<H> {
             shard
                 .host
                 .with(|core| super::truncation::rewind_groups(core, log, offset));
+            super::shares::rewind(&shard, log, offset);
             self.changed(&[log]);
             shard.host.forget_counts(log);
         }
@@ -319,6 +320,8 @@ fn review_usage(shard: &Shard<impl Host>) {
             .values()
             .flat_map(|group| group.cursors.keys());
         used.extend(cursors.map(|(topic, _)| *topic));
+        let shared = node.shares().groups().keys().flat_map(|id| node.share_topics(id));
+        used.extend(shared.filter_map(|name| Some(node.topic_by_name(name)?.id)));
         used.extend(
             shard
                 .logs
@@ -412,6 +415,12 @@ async fn look_at_topics(shard: &Shard<impl Host>, is_sweep: bool) -> Result<(), 
                 patterns.extend(state.member.regex.clone());
             }
         }
+        let shared = node.shares().groups().keys().flat_map(|id| node.share_topics(id));
+        names.extend(
+            shared
+                .filter(|name| !adopted.contains_key(*name))
+                .map(str::to_owned),
+        );
         (adopted, Vec::from_iter(names), Vec::from_iter(patterns))
     });
     names.extend(adopted.keys().cloned());

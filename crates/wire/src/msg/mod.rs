@@ -18,6 +18,7 @@ pub mod alter_client_quotas;
 pub mod alter_configs;
 pub mod alter_partition_reassignments;
 pub mod alter_replica_log_dirs;
+pub mod alter_share_group_offsets;
 pub mod alter_user_scram_credentials;
 pub mod api_versions;
 pub mod consumer_group_describe;
@@ -29,6 +30,7 @@ pub mod create_topics;
 pub mod delete_acls;
 pub mod delete_groups;
 pub mod delete_records;
+pub mod delete_share_group_offsets;
 pub mod delete_topics;
 pub mod describe_acls;
 pub mod describe_client_quotas;
@@ -38,6 +40,7 @@ pub mod describe_groups;
 pub mod describe_log_dirs;
 pub mod describe_producers;
 pub mod describe_quorum;
+pub mod describe_share_group_offsets;
 pub mod describe_topic_partitions;
 pub mod describe_transactions;
 pub mod describe_user_scram_credentials;
@@ -65,6 +68,10 @@ pub mod produce;
 pub mod push_telemetry;
 pub mod sasl_authenticate;
 pub mod sasl_handshake;
+pub mod share_acknowledge;
+pub mod share_fetch;
+pub mod share_group_describe;
+pub mod share_group_heartbeat;
 pub mod sync_group;
 pub mod txn_offset_commit;
 
@@ -136,6 +143,13 @@ macro_rules! with_messages {
             push_telemetry: PushTelemetryRequest => PushTelemetryResponse;
             list_config_resources: ListConfigResourcesRequest => ListConfigResourcesResponse;
             describe_topic_partitions: DescribeTopicPartitionsRequest => DescribeTopicPartitionsResponse;
+            share_group_heartbeat: ShareGroupHeartbeatRequest => ShareGroupHeartbeatResponse;
+            share_group_describe: ShareGroupDescribeRequest => ShareGroupDescribeResponse;
+            share_fetch: ShareFetchRequest => ShareFetchResponse;
+            share_acknowledge: ShareAcknowledgeRequest => ShareAcknowledgeResponse;
+            describe_share_group_offsets: DescribeShareGroupOffsetsRequest => DescribeShareGroupOffsetsResponse;
+            alter_share_group_offsets: AlterShareGroupOffsetsRequest => AlterShareGroupOffsetsResponse;
+            delete_share_group_offsets: DeleteShareGroupOffsetsRequest => DeleteShareGroupOffsetsResponse;
         }
     };
 }

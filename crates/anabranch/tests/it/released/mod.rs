@@ -8,5 +8,6 @@ mod format_2;
 mod format_3;
 mod interface;
 mod no_order;
+mod share_groups;
 mod state_topic;
 mod stored_data;

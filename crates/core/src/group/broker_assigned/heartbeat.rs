@@ -205,6 +205,10 @@ impl<H: Hooks> GroupCoordinator<H> {
     fn open_to_consumers(&mut self, step: &mut Step<'_>, request: &ConsumerHeartbeat) -> Result<(), Refused> {
         let group = request.group_id.as_str();
         if request.member_epoch == JOIN {
+            if step.topics.is_share_group(group) {
+                let text = format!("{group:?} is a share group: use another group id");
+                return Err(Refused::new(ErrorCode::GroupIdNotFound, text));
+            }
             if !self.has_room_for(group) {
                 let text = "the broker has its maximum of groups: delete some, or raise groups.max";
                 return Err(Refused::new(ErrorCode::GroupMaxSizeReached, text));

@@ -49,7 +49,7 @@ impl<H: Hooks> GroupCoordinator<H> {
     ) -> (CommitAnswer, Effects) {
         let mut step = Step::new(now, topics);
         let right = self
-            .check_group_id(&request.group_id)
+            .check_offsets_group(topics, &request.group_id)
             .and_then(|()| self.may_commit(request))
             .and_then(|right| self.check_held(topics, request, right));
         if let Err(error) = right {

@@ -263,7 +263,7 @@ impl<H: Hooks> GroupCoordinator<H> {
     /// Checks the member as for an OffsetCommit, except that a request need not name one (before KIP-447), and may come
     /// while the leader assigns.
     fn may_stage(&self, topics: &dyn Topics, request: &OffsetCommit) -> Result<(), ErrorCode> {
-        self.check_group_id(&request.group_id)?;
+        self.check_offsets_group(topics, &request.group_id)?;
         if request.generation_or_epoch < 0 && request.member_id.is_empty() && request.instance_id.is_none() {
             return match self.has_room_for(&request.group_id) {
                 true => Ok(()),

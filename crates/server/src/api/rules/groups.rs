@@ -11,7 +11,7 @@ use anabranch_wire::msg::*;
 use super::{Judge, Rule, Verdict, message, remove};
 
 impl Judge<'_> {
-    fn deny_group(&self, operation: anabranch_core::security::Operation, id: &str) -> Option<i16> {
+    pub(super) fn deny_group(&self, operation: anabranch_core::security::Operation, id: &str) -> Option<i16> {
         (!self.access.group(operation, id)).then(|| self.group_error())
     }
 }

@@ -7,12 +7,13 @@
 //! ```
 //!
 //! Without Describe, a topic that exists and one that does not get the same response. Rules
-//! run only if ACLs are on. Three handlers decide under the broker's lock instead; their rules say so.
+//! run only if ACLs are on. Some handlers decide under the broker's lock instead; their rules say so.
 
 mod cluster;
 mod groups;
 mod offset_fetch;
 mod records;
+pub(crate) mod share;
 mod topics;
 mod transactions;
 

@@ -18,18 +18,21 @@ use std::sync::Arc;
 
 use anabranch_core::Refused;
 use anabranch_core::ids::{LogId, Lsn, Offset};
+use anabranch_core::share::TimeTask;
 use anabranch_engine::fetch::{Fetch, Look, Reads, Source};
 use anabranch_engine::produce::Appended;
 use anabranch_engine::records::Records;
-use anabranch_engine::slices::FromDisk;
+use anabranch_engine::slices::{self, FromDisk, InMemory};
 use anabranch_engine::undated::UndatedBatches;
 use anabranch_store::{Space, Store};
+use anabranch_wire::ErrorCode;
 use bytes::Bytes;
 
 use crate::broker::EngineHost;
 use crate::broker::backend::{Backend, Identity, Later, Statistics, TimeLookup};
 use crate::support::clock::fresh_id;
 use crate::support::durable::Failed;
+use crate::support::on_thread;
 
 /// An [`EngineHost`] with its store.
 pub(crate) struct Embedded {
@@ -74,6 +77,35 @@ impl Backend for Embedded {
 
     fn produce<'a>(&'a self, topic: &'a str, partition: i32, batch: Bytes) -> Later<'a, Appended, Refused> {
         Box::pin(produce::produce_batch(self, topic, partition, batch))
+    }
+
+    fn records_in_memory(&self) -> Box<dyn slices::Source + '_> {
+        Box::new(InMemory(&self.store))
+    }
+
+    fn offset_at(self: Arc<Self>, task: TimeTask) -> Later<'static, Option<Offset>> {
+        let find =
+            move || self.find_by_time(task.view.log, Some(task.time_ms), task.view.start..task.view.end);
+        Box::pin(async {
+            let found = on_thread(find).await.ok_or("the lookup was interrupted")?;
+            Ok(found
+                .map_err(|error| error.to_string())?
+                .map(|(offset, _)| offset))
+        })
+    }
+
+    fn write_letters<'a>(
+        &'a self,
+        topic: &'a str,
+        source_index: i32,
+        batch: Bytes,
+    ) -> Later<'a, (), Refused> {
+        Box::pin(async move {
+            let index = self.with(|core| core.node().dead_letter_partition(topic, source_index))?;
+            let appended = self.produce(topic, index, batch).await?;
+            let durable = self.shared.durable.reached(appended.after).await;
+            durable.map_err(|_| Refused::new(ErrorCode::KafkaStorageError, "the disk has failed"))
+        })
     }
 
     fn confirm_scrape(&self, after: Lsn) -> Later<'_, bool, Failed> {

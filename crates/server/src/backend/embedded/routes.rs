@@ -9,7 +9,7 @@ use super::{Embedded, log_dirs, produce};
 use crate::api::dispatch::{Call, route_common, run};
 use crate::api::{
     cluster, configs, consumer_groups, groups, list_offsets, metadata, offsets, partitions, producers,
-    quorum, topics, transaction_admin, transactions,
+    quorum, share, topics, transaction_admin, transactions,
 };
 use crate::net::connection::{Close, Pending};
 
@@ -31,6 +31,11 @@ pub(super) fn route(broker: &Arc<Embedded>, call: Call<'_>, incoming: &Incoming)
         Key::DeleteGroups => run(call, incoming, groups::delete),
         Key::ConsumerGroupHeartbeat => run(call, incoming, consumer_groups::heartbeat),
         Key::ConsumerGroupDescribe => run(call, incoming, consumer_groups::describe),
+        Key::ShareGroupHeartbeat => run(call, incoming, share::members::heartbeat),
+        Key::ShareGroupDescribe => run(call, incoming, share::members::describe),
+        Key::DescribeShareGroupOffsets => run(call, incoming, share::offsets::describe),
+        Key::AlterShareGroupOffsets => run(call, incoming, share::offsets::alter),
+        Key::DeleteShareGroupOffsets => run(call, incoming, share::offsets::delete),
         Key::CreateTopics => run(call, incoming, topics::create),
         Key::DeleteTopics => run(call, incoming, topics::delete),
         Key::CreatePartitions => run(call, incoming, topics::create_partitions),

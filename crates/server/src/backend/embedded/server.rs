@@ -301,6 +301,7 @@ impl Running {
         let (broker, door, tasks) = (self.embedded, self.door, self.tasks);
         let shared = Arc::clone(&broker.shared);
         let began = std::time::Instant::now();
+        broker.drain_shares(Duration::from_secs(2)).await;
         shared.shutdown.enter(Phase::Draining);
         broker.release_parked();
         if tokio::time::timeout(shared.limits.shutdown_timeout, door.empty())

@@ -5,13 +5,16 @@ use std::sync::Arc;
 
 use anabranch_core::Refused;
 use anabranch_core::ids::{LogId, Lsn, Offset};
+use anabranch_core::share::TimeTask;
 use anabranch_engine::fetch::{Fetch, Look, Reads, Source};
 use anabranch_engine::produce::Appended;
 use anabranch_engine::records::Records;
 use anabranch_engine::rights::Denied;
+use anabranch_engine::share::ShareFetch;
+use anabranch_engine::slices;
 use anabranch_store::{ReadError, Space};
 use anabranch_upstream::logs::unmark;
-use anabranch_upstream::shard::bounds;
+use anabranch_upstream::shard::{bounds, shares};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::api::ApiKey;
 use anabranch_wire::msg::ApiVersionsResponse;
@@ -66,6 +69,37 @@ impl Backend for Shard {
         Box::pin(async { Err(Refused::new(ErrorCode::InvalidRequest, ONLY_FORWARDED)) })
     }
 
+    fn records_in_memory(&self) -> Box<dyn slices::Source + '_> {
+        Box::new(self.logs.in_memory())
+    }
+
+    fn offset_at(self: Arc<Self>, task: TimeTask) -> Later<'static, Option<Offset>> {
+        Box::pin(async move { shares::offset_at(&self, &task).await })
+    }
+
+    fn write_letters<'a>(
+        &'a self,
+        topic: &'a str,
+        source_index: i32,
+        batch: Bytes,
+    ) -> Later<'a, (), Refused> {
+        Box::pin(shares::write_letters(self, topic, source_index, batch))
+    }
+
+    fn prepare_share_fetch<'a>(
+        &'a self,
+        fetch: &'a mut ShareFetch,
+        client: Option<&'a Arc<dyn RelayedClient>>,
+    ) -> Later<'a, (), Close> {
+        Box::pin(async move {
+            let resources = shares::prepare(self, fetch).await;
+            match client {
+                Some(client) => Relay::of(client).learn(resources).await,
+                None => Ok(()),
+            }
+        })
+    }
+
     fn confirm_scrape(&self, after: Lsn) -> Later<'_, bool, Failed> {
         // A node that waits for Kafka must not look dead.
         let durable = timeout(KAFKA_WAIT_MAX, self.host.0.shared.durable.reached(after));
@@ -109,6 +143,10 @@ impl Backend for Shard {
 
     fn follow(&self, fetch: &Fetch, look: &Look, until: Instant) {
         self.logs.follow(fetch.logs_at_end(look), until);
+    }
+
+    fn follow_logs(&self, logs: &[LogId], until: Instant) {
+        self.logs.follow(logs.iter().copied(), until);
     }
 
     fn take_aborted(&self, batches: &mut [Bytes]) -> Option<Vec<(i64, Offset)>> {

@@ -171,6 +171,11 @@ impl Driver for Brokers<'_> {
 
     async fn drain(&mut self) {
         let Some(owner) = &self.owner else { return };
+        // Half of the time that a shard handover has for all of this.
+        owner
+            .broker
+            .drain_shares(std::time::Duration::from_millis(500))
+            .await;
         self.owns.send_replace(false);
         owner.broker.shared.shutdown.enter(Phase::Draining);
         owner.broker.release_parked();

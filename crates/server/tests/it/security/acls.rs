@@ -191,3 +191,31 @@ async fn acls_are_not_turned_off_by_mistake_and_their_rules_are_kept() {
         (3, 29)
     );
 }
+
+#[tokio::test]
+async fn dead_letters_need_write_on_their_topic_and_copies_read_on_the_sources() {
+    use crate::share::consumer::{Consumer, configure};
+    use anabranch_core::security::{Operation, ResourceType};
+    let server = start(|config| {
+        config.broker.extend([(
+            "errors.deadletterqueue.topic.name.prefix".to_owned(),
+            "t".to_owned(),
+        )]);
+    })
+    .await;
+    let mut admin = server.client().await;
+    admin.create_topic("t", 1, &[]).await;
+    Consumer::join(server.address(), "1").await;
+    let mut rights = vec![(ResourceType::Group, Operation::AlterConfigs)];
+    grant(&mut admin, &rights).await;
+    for (name, value, needed) in [
+        ("topic.name", "t-dead", Operation::Write),
+        ("copy.record.enable", "true", Operation::Read),
+    ] {
+        let name = format!("errors.deadletterqueue.{name}");
+        assert_eq!(configure(&mut ann(&server).await, &name, value).await, 29);
+        rights.push((ResourceType::Topic, needed));
+        grant(&mut admin, &rights).await;
+        assert_eq!(configure(&mut ann(&server).await, &name, value).await, 0);
+    }
+}

@@ -32,6 +32,17 @@ fn heartbeat(group: &str) -> ConsumerGroupHeartbeatRequest {
     })
 }
 
+fn reset_share_group() -> AlterShareGroupOffsetsRequest {
+    let topic = alter_share_group_offsets::AlterShareGroupOffsetsRequestTopic {
+        topic_name: "t".into(),
+        partitions: vec![Default::default()],
+    };
+    AlterShareGroupOffsetsRequest {
+        group_id: "g-share-empty".into(),
+        topics: vec![topic],
+    }
+}
+
 fn init_transaction() -> InitProducerIdRequest {
     new!(InitProducerIdRequest {
         transactional_id: "x".to_owned(),
@@ -69,6 +80,7 @@ pub(super) async fn prepare(admin: &mut Client) -> Uuid {
                     }),
                 )
                 .await;
+            admin.call(0, &reset_share_group()).await;
             let initialized = admin.call(4, &init_transaction()).await.error_code;
             let committed = admin.call(8, &commit("g", "t", Uuid::default())).await;
             let assignment = admin.call(1, &heartbeat("g-assigned")).await.assignment;
@@ -101,6 +113,7 @@ pub(super) async fn send_all(table: &mut Table, id: Uuid) {
     Box::pin(groups(table, t)).await;
     Box::pin(cluster(table)).await;
     Box::pin(transactions(table)).await;
+    Box::pin(share_groups(table, id)).await;
 }
 
 fn shown(is_shown: bool) -> String {
@@ -238,4 +251,22 @@ async fn transactions(table: &mut Table) {
     table.case("", |_| new!(EndTxnRequest { transactional_id: "x-none" })).await;
     let topic = txn_offset_commit::TxnOffsetCommitRequestTopic { name: "t".into(), partitions: vec![Default::default()] };
     table.case("", |_| new!(TxnOffsetCommitRequest { transactional_id: "x-none", group_id: "g", topics: vec![topic.clone()] })).await;
+}
+
+#[rustfmt::skip] // a table
+async fn share_groups(table: &mut Table, topic_id: Uuid) {
+    let (group, member) = (|| "g-share".to_owned(), || "AAAAAAAAAAAAAAAAAAAAAQ".to_owned());
+    table.case("", |_| new!(ShareGroupHeartbeatRequest { group_id: group(), member_id: member(), subscribed_topic_names: vec!["t".to_owned()] })).await;
+    table.case("", |_| new!(ShareGroupDescribeRequest { group_ids: vec!["g-none".to_owned()] })).await;
+    let topic = share_fetch::FetchTopic { topic_id, partitions: vec![Default::default()] };
+    table.case("", |_| new!(ShareFetchRequest { group_id: group(), member_id: member(), max_records: 1, batch_size: 1, topics: vec![topic.clone()] })).await;
+    let range = new!(share_fetch::AcknowledgementBatch { acknowledge_types: vec![1_i8] });
+    let topic = share_acknowledge::AcknowledgeTopic { topic_id, partitions: vec![new!(share_acknowledge::AcknowledgePartition { acknowledgement_batches: vec![range] })] };
+    table.case("", |v| new!(ShareAcknowledgeRequest { group_id: group(), member_id: member(), share_session_epoch: v, topics: vec![topic.clone()] })).await;
+    let topic = describe_share_group_offsets::DescribeShareGroupOffsetsRequestTopic { topic_name: "t".into(), partitions: vec![0] };
+    let described = new!(describe_share_group_offsets::DescribeShareGroupOffsetsRequestGroup { group_id: group(), topics: vec![topic] });
+    table.case("", |_| DescribeShareGroupOffsetsRequest { groups: vec![described.clone()] }).await;
+    table.case("", |_| reset_share_group()).await;
+    let topic = delete_share_group_offsets::DeleteShareGroupOffsetsRequestTopic { topic_name: "t".into() };
+    table.case("", |_| new!(DeleteShareGroupOffsetsRequest { group_id: "g-share-empty", topics: vec![topic.clone()] })).await;
 }

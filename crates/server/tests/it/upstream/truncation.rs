@@ -109,3 +109,29 @@ async fn a_new_owner_finds_a_loss_from_before_its_takeover() {
     let _successor = link.node().await;
     until(async || committed(&link.kafka).await.0 == 1_000).await;
 }
+
+#[tokio::test]
+async fn a_share_group_goes_back_only_if_records_are_lost_with_or_without_an_owner() {
+    use crate::share::consumer::{ACCEPT, Consumer, configure};
+    for (kept, has_owner) in [(500, true), (500, false), (4_000, false)] {
+        let (link, mut node, election) = prepare(kept).await;
+        configure(&mut client(&node).await, "share.auto.offset.reset", "earliest").await;
+        let mut member = Consumer::join(node.endpoint(), "1").await;
+        let mut taken = 0;
+        while taken < 800 {
+            taken += member.take(800 - taken).await.len() as i32;
+        }
+        assert_eq!(member.acknowledge(&[(0, 799, &[ACCEPT])]).await, 0);
+        if has_owner {
+            elect(&link, &node, election).await;
+        } else {
+            node.shutdown().await;
+            link.set(|faults| faults.election = Some(election));
+            node = link.node().await;
+        }
+        assert_eq!(
+            Consumer::join(node.endpoint(), "2").await.take(1).await,
+            [(kept.min(800), 1)]
+        );
+    }
+}

@@ -258,7 +258,7 @@ pub(super) fn find_coordinator(shard: &Shard, call: Call<'_>, request: FindCoord
             node_id: -1,
             port: -1,
             error_code: call.code(ErrorCode::InvalidRequest),
-            error_message: Some("this node has no share groups; connect to Kafka".to_owned()),
+            error_message: Some("a node coordinates only groups and transactions".to_owned()),
             ..Default::default()
         },
     };

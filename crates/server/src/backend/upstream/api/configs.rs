@@ -22,8 +22,9 @@ use crate::broker::Broker;
 pub(super) const TOPIC: i8 = 2;
 pub(super) const GROUP: i8 = 32;
 
+/// Returns whether the shard keeps a setting. The node writes dead letters itself, and Kafka before 4.4 lacks their settings.
 pub(super) fn is_elastic(key: &str) -> bool {
-    key.starts_with("elastic.")
+    key.starts_with("elastic.") || key.starts_with("errors.deadletterqueue.")
 }
 
 pub(super) fn describe_resources(request: &DescribeConfigsRequest) -> Vec<Resource> {
@@ -264,6 +265,9 @@ async fn alter_one(
     validate_only: bool,
 ) -> Result<Lsn, Refused> {
     let broker = &call.broker;
+    if resource.0 == GROUP {
+        super::share::check_configs(call, resource.1, &changes).await?;
+    }
     if resource.0 == TOPIC {
         topics::adopt(shard, &topics::missing(shard, [resource.1]))
             .await

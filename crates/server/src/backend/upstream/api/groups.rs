@@ -149,9 +149,11 @@ pub(super) fn list(shard: &Shard, call: Call<'_>, request: ListGroupsRequest) ->
     }
     call.prepare(|mut call| async move {
         let (known, _) = call.broker.group_read(|groups, _| groups.list(&[], &[]));
+        let shares = api::share::members::listed(&call.broker, &request);
         let resources = known
             .iter()
             .map(|listed| group(&listed.group_id))
+            .chain(shares.iter().map(|listed| group(&listed.group_id)))
             .chain([configured(0, "")]);
         learn(&call, resources.collect()).await?;
         api::groups::list(call.call(), request)

@@ -12,6 +12,7 @@ mod identity;
 mod offsets;
 mod produce;
 mod records;
+mod share;
 mod topics;
 mod transactions;
 mod unserved;
@@ -49,6 +50,7 @@ pub(super) fn is_queue_mode(value: &str) -> bool {
 pub(crate) fn newest_version(shard: &Shard, key: ApiKey) -> Option<i16> {
     use ApiKey::*;
     match key {
+        _ if share::serves(key) => Some(i16::MAX),
         // Later versions belong to the transactions of KIP-890, which Kafka may lack.
         Produce => Some(11),
         EndTxn | TxnOffsetCommit => Some(4),
@@ -146,6 +148,7 @@ pub(super) fn route(shard: &Arc<Shard>, mut call: Call<'_>, incoming: &Incoming)
         Key::FindCoordinator => served(routed, cluster::coordinator_resources, |shard, call, r| {
             cluster::find_coordinator(&shard, call, r)
         }),
+        _ if share::serves(key) || share::is_misdirected(&routed)? => share::route(routed),
         Key::DescribeCluster => served(
             routed,
             |_| Vec::new(),

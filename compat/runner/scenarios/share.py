@@ -1,0 +1,119 @@
+"""Share groups, with the programs of docs/share-groups.md and with Kafka's tools."""
+
+import subprocess
+from pathlib import Path
+
+from .. import batch, messages
+from ..context import Context
+from ..guide import ROOT
+from ..wire import Out
+from . import tools
+from .registry import check, scenario
+
+WHO = ("librdkafka", "java-4.3")
+INCREMENTAL_ALTER_CONFIGS, GROUP = 44, 32
+RECORDS, KEYS, PARTITIONS, MEMBERS = 600, 20, 2, 2
+# Each has its key, its number, and what the programs do with it.
+PAYMENTS = [
+    f"{n % KEYS} {n} {'busy' if n % 17 == 0 else 'invalid' if n % 41 == 0 else 'good'}"
+    for n in range(RECORDS)
+]
+VALID = [payment for payment in PAYMENTS if not payment.endswith("invalid")]
+
+
+def _group(context: Context, settings: dict[str, str]) -> str:
+    group: str = context.name("share")
+    body = Out().pack("ib", 1, GROUP).text(group).pack("i", len(settings) + 1)
+    for name, value in {"share.auto.offset.reset": "earliest", **settings}.items():
+        body.text(name).pack("b", 0).text(value)
+    response = context.wire().call(INCREMENTAL_ALTER_CONFIGS, 0, body.pack("?", False).data())
+    check(response.unpack("iih")[2] == 0, lambda: f"the settings are rejected: {response.text()}")
+    return group
+
+
+def _program(context: Context) -> list[str]:
+    if context.client.name == "librdkafka":
+        # With PYTHONUNBUFFERED a line would take two writes.
+        python = context.environment.path("python", "bin", "python")
+        return [python, "-E", f"{ROOT}/docs/guide/python/payments.py"]
+    jars = context.environment.path("java", "jars-4.3.1", "*")
+    return [
+        "java",
+        "-Xmx128m",
+        "-XX:TieredStopAtLevel=1",
+        "-cp",
+        jars,
+        f"{ROOT}/docs/guide/java/Payments.java",
+    ]
+
+
+def _book(context: Context, settings: dict[str, str], letters: str | None = None) -> list[str]:
+    """Returns the payments in the order in which the members booked them."""
+    topic, group = context.topic(partitions=PARTITIONS), _group(context, settings)
+    for partition in range(PARTITIONS):
+        records = [(one.split()[0].encode(), one.encode()) for one in PAYMENTS[partition::PARTITIONS]]
+        context.raw_write(topic, batch.build(records), partition)
+    path, wire = Path(context.file("booked")), context.wire()
+    command = [*_program(context), context.broker.bootstrap, group, topic]
+    with path.open("ab") as booked, Path(context.file("members.log")).open("ab") as log:
+        members = [subprocess.Popen(command, stdout=booked, stderr=log) for _ in range(MEMBERS)]
+    try:
+        context.until(90, "all are booked", lambda: len(path.read_text().splitlines()) >= len(VALID))
+        if letters:
+            rejected = RECORDS - len(VALID)
+            context.until(
+                20,
+                "each rejected one has a letter",
+                lambda: messages.list_offset(wire, letters, 0, -1)[-1] == rejected,
+            )
+    finally:
+        for member in members:
+            member.kill()
+            member.wait()
+    return path.read_text().splitlines()
+
+
+@scenario("share-group", who=WHO, short=("librdkafka",))
+def unordered(context: Context) -> None:
+    """Members of a share group accept, release and reject; each valid record is booked once."""
+    booked = _book(context, {})
+    check(sorted(booked) == sorted(VALID), f"booked {booked}")
+
+
+@scenario("share-key-order", who=WHO, short=("librdkafka",), beyond_kafka="its share groups keep no order")
+def key_order(context: Context) -> None:
+    """Each key stays in order through delayed retries, and rejected records get dead letters."""
+    letters = f"dlq.{context.name('letters')}"
+    messages.create_topic(context.wire(), letters, configs={"errors.deadletterqueue.group.enable": "true"})
+    settings = {
+        "elastic.share.order": "key",
+        "elastic.share.retry.backoff.ms": "50",
+        "errors.deadletterqueue.topic.name": letters,
+    }
+    found, expected = (
+        sorted(lines, key=lambda line: line.split()[0])
+        for lines in (_book(context, settings, letters), VALID)
+    )
+    check(found == expected, f"booked by key: {found}")
+
+
+@scenario("tools-share-groups", who=tools.WHO, short=False)
+def share_tools(context: Context) -> None:
+    """The console share consumer; kafka-share-groups: list, describe, reset, delete of offsets, delete."""
+    topic, group = context.topic(), _group(context, {})
+    context.raw_write(topic, batch.build([(None, b"%d" % n) for n in range(10)]))
+    both = ["--topic", topic, "--group", group]
+    read = tools.run(
+        context, "share-consumer", *both, "--max-messages", "10", "--timeout-ms", tools.PATIENCE_MS
+    )
+    check(read.split() == [str(n) for n in range(10)], f"read {read!r}")
+
+    def words(*arguments: str) -> list[str]:
+        return str(tools.run(context, "share-groups", *arguments)).split()
+
+    check(group in words("--list"), "not listed")
+    check(words("--describe", "--group", group)[-2:] == ["10", "0"], "another start offset or lag")
+    words("--reset-offsets", *both, "--to-earliest", "--execute")
+    check(words("--describe", "--group", group)[-2] == "0", "not reset")
+    check("Successful" in words("--delete-offsets", *both), "the offsets are not deleted")
+    check("successful." in words("--delete", "--group", group), "not deleted")

@@ -1,0 +1,66 @@
+//! A stored directory with share groups; `tests/released/make_share_groups.py` says what is in it.
+
+use anabranch_wire::msg::share_fetch::{AcknowledgementBatch, FetchPartition, FetchTopic};
+use anabranch_wire::msg::{ShareFetchRequest, ShareGroupDescribeRequest};
+
+use super::fixture::Fixture;
+
+#[test]
+fn members_locks_retries_and_pending_letters_are_kept() {
+    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/share-groups.tar.gz");
+    let fixture = Fixture::of(&std::fs::read(archive).unwrap());
+    let server = fixture.serve_with(&[
+        "group.share.record.lock.duration.ms=600000",
+        "group.share.session.timeout.ms=600000",
+    ]);
+    server
+        .run("topic create dlq.jobs -p 1 -c errors.deadletterqueue.group.enable=true")
+        .expect(0);
+    server.run("consume dlq.jobs --from start -n 2").expect(0);
+    for group in ["old", "new"] {
+        let mut connection = server.connect();
+        let describe = ShareGroupDescribeRequest {
+            group_ids: vec![group.into()],
+            ..Default::default()
+        };
+        let member = connection.call(1, &describe).unwrap().groups[0].members.remove(0);
+        let mut fetch = |share_session_epoch, max_records, accepted: &[i64]| {
+            let batches = accepted.iter().map(|&offset| AcknowledgementBatch {
+                first_offset: offset,
+                last_offset: offset,
+                acknowledge_types: vec![1],
+            });
+            let partitions = vec![FetchPartition {
+                partition_index: 0,
+                acknowledgement_batches: batches.collect(),
+            }];
+            let request = ShareFetchRequest {
+                group_id: Some(group.into()),
+                member_id: Some(member.member_id.clone()),
+                topics: vec![FetchTopic {
+                    topic_id: member.assignment.topic_partitions[0].topic_id,
+                    partitions,
+                }],
+                share_session_epoch,
+                max_records,
+                max_wait_ms: 10_000,
+                ..Default::default()
+            };
+            connection.call(2, &request).unwrap().responses[0]
+                .partitions
+                .remove(0)
+        };
+        let acquired = fetch(0, 9, &[]).acquired_records;
+        assert_eq!(
+            Vec::from_iter(
+                acquired
+                    .iter()
+                    .map(|range| (range.first_offset, range.last_offset))
+            ),
+            [(6, 6)],
+            "{group}"
+        );
+        assert_eq!(fetch(1, 0, &[5, 6, 7]).acknowledge_error_code, 0, "{group}");
+    }
+    server.stop();
+}

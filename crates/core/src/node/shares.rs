@@ -1,0 +1,132 @@
+//! The node's share groups, and the checks of their settings.
+
+use std::collections::BTreeSet;
+
+use anabranch_wire::ErrorCode;
+
+use super::{Node, check_name, layers};
+use crate::Refused;
+use crate::config::{Reader, Scope, Values};
+use crate::ids::Now;
+use crate::meta::{Command, Resource};
+use crate::share::settings::DEAD_LETTER_TOPIC;
+use crate::share::{Context, Order, ShareGroups, ShareSettings, Shares};
+
+impl Node {
+    /// Returns the share groups.
+    pub fn shares(&self) -> &ShareGroups {
+        &self.shares
+    }
+
+    /// Opens the share groups for changes. Each of those must be journaled as a [`Command::Share`], and not applied again.
+    pub fn shares_mut(&mut self, now: Now) -> Shares<'_> {
+        let context = Context {
+            state: &self.state,
+            logs: &self.logs,
+            layers: layers(&self.options, &self.state),
+            consumer_groups: &self.groups,
+        };
+        self.shares.open(context, now)
+    }
+
+    /// Returns the settings of a share group, which need not exist.
+    pub fn share_settings(&self, group: &str) -> ShareSettings {
+        ShareSettings::new(self.state.group_configs(group), self.layers())
+    }
+
+    /// Returns the names of the topics that a share group subscribes to or has a position in.
+    pub fn share_topics(&self, id: &str) -> BTreeSet<&str> {
+        let Ok(group) = self.shares.find(id) else {
+            return BTreeSet::new();
+        };
+        let read = group
+            .positions()
+            .filter_map(|(key, _)| Some(&self.topic_by_id(key.0)?.name));
+        read.chain(group.members().values().flat_map(|member| &member.topics))
+            .map(String::as_str)
+            .collect()
+    }
+
+    /// Returns the partition of a dead-letter topic for the letters of a source partition, or what an operator must do.
+    pub fn dead_letter_partition(&self, name: &str, source_index: i32) -> Result<i32, Refused> {
+        const ENABLE: &str = "errors.deadletterqueue.group.enable";
+        let reject = |message: String| Err(Refused::new(ErrorCode::InvalidConfig, message));
+        match self.topic_by_name(name) {
+            Some(topic)
+                if topic
+                    .configs
+                    .get(ENABLE)
+                    .is_some_and(|value| value.trim().eq_ignore_ascii_case("true")) =>
+            {
+                Ok(source_index % topic.partitions().max(1))
+            }
+            Some(_) => reject(format!(
+                "the dead-letter topic {name} does not have {ENABLE}=true; set it"
+            )),
+            None => reject(format!(
+                "the dead-letter topic {name} does not exist; create it with {ENABLE}=true"
+            )),
+        }
+    }
+
+    /// Applies a command to the share groups, before the rest of the state.
+    pub(super) fn apply_to_shares(&mut self, command: &Command) {
+        match command {
+            Command::Share(change) => self.shares.apply(change),
+            Command::DeleteTopic { id, .. } => self.shares.topic_deleted(*id),
+            Command::SetConfigs {
+                resource: Resource::Group(id),
+                configs,
+            } if self.changes_order(id, configs) => self.shares.order_changed(id),
+            _ => {}
+        }
+    }
+
+    fn changes_order(&self, id: &str, configs: &Values) -> bool {
+        Order::of(self.state.group_configs(id)) != Order::of(Some(configs))
+    }
+
+    /// Checks the new settings of a group against its state. INVALID_CONFIG.
+    pub(super) fn check_share_configs(&self, id: &str, configs: &Values) -> Result<(), Refused> {
+        let reject = |message: String| Err(Refused::new(ErrorCode::InvalidConfig, message));
+        if self.changes_order(id, configs)
+            && self
+                .shares
+                .find(id)
+                .is_ok_and(|group| !group.members().is_empty())
+        {
+            return reject(format!(
+                "`elastic.share.order` cannot change while group {id:?} has members; stop them first"
+            ));
+        }
+        let before = self.state.group_configs(id);
+        let changed = configs.iter().filter(|(name, value)| {
+            !value.is_empty() && before.and_then(|before| before.get(*name)) != Some(value)
+        });
+        for (name, value) in changed {
+            if (name == DEAD_LETTER_TOPIC || name.starts_with("elastic.share."))
+                && self.groups.groups().contains_key(id)
+            {
+                return reject(format!(
+                    "`{name}` applies only to share groups, and {id:?} is a consumer group"
+                ));
+            }
+            if name != DEAD_LETTER_TOPIC {
+                continue;
+            }
+            let broker = Reader {
+                scope: Scope::Broker,
+                own: None,
+                layers: self.layers(),
+            };
+            let prefix = broker.text("errors.deadletterqueue.topic.name.prefix");
+            if check_name(value).is_err() || value.starts_with("__") || !value.starts_with(&*prefix) {
+                return reject(format!(
+                    "`{value}` is not a value of `{name}`: it must be a topic name that begins with `{prefix}` \
+                     (errors.deadletterqueue.topic.name.prefix), and not with `__`"
+                ));
+            }
+        }
+        Ok(())
+    }
+}

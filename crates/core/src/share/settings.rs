@@ -1,0 +1,145 @@
+//! The settings of a share group as typed values.
+
+use anabranch_wire::slot::{SLOTS, Slot};
+
+use super::Context;
+use crate::config::{Layers, Reader, Scope, Source, Values};
+use crate::ids::Offset;
+use crate::limits::SHARE_BACKOFF_MS_MAX;
+
+pub(crate) const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+
+/// The values of `elastic.share.order`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Order {
+    /// As on Kafka.
+    None,
+    /// A record is delivered only when the previous one of its key is finished.
+    Key,
+}
+
+impl Order {
+    /// Only the group sets it, so that a replay finds the same order whatever the broker's configuration.
+    pub(crate) fn of(configs: Option<&Values>) -> Self {
+        match configs.and_then(|configs| configs.get("elastic.share.order")) {
+            Some(value) if value.trim() == "key" => Self::Key,
+            _ => Self::None,
+        }
+    }
+
+    pub(super) fn slot(self, offset: Offset, of_key: Slot) -> u16 {
+        match self {
+            Self::None => offset.rem_euclid(SLOTS as i64) as u16,
+            Self::Key => of_key.get(),
+        }
+    }
+}
+
+/// The values of `share.auto.offset.reset`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OffsetReset {
+    Earliest,
+    Latest,
+    /// At the first record that is at most so many milliseconds old.
+    ByDuration(i64),
+}
+
+impl OffsetReset {
+    pub(crate) fn parse(value: &str) -> Option<Self> {
+        match value {
+            "earliest" => Some(Self::Earliest),
+            "latest" => Some(Self::Latest),
+            _ => duration_ms(value.strip_prefix("by_duration:")?).map(Self::ByDuration),
+        }
+    }
+}
+
+/// Parses `PnDTnHnMn.nS` of ISO 8601.
+fn duration_ms(text: &str) -> Option<i64> {
+    let text = text.to_ascii_uppercase();
+    let text = text
+        .strip_prefix('P')
+        .filter(|text| !text.is_empty() && !text.ends_with('T'))?;
+    let (days, time) = text.split_once('T').unwrap_or((text, ""));
+    let mut seconds = 0.0;
+    for (mut rest, units) in [
+        (days, &[('D', 86_400.0)][..]),
+        (time, &[('H', 3_600.0), ('M', 60.0), ('S', 1.0)]),
+    ] {
+        for (unit, factor) in units {
+            if let Some((number, after)) = rest.split_once(*unit) {
+                let is_plain = number
+                    .chars()
+                    .all(|c| c.is_ascii_digit() || (c, *unit) == ('.', 'S'));
+                seconds += number.parse::<f64>().ok().filter(|_| is_plain)? * factor;
+                rest = after;
+            }
+        }
+        if !rest.is_empty() {
+            return None;
+        }
+    }
+    Some((seconds * 1_000.0) as i64)
+}
+
+/// The settings in force for one group.
+#[derive(Clone, Debug)]
+pub struct ShareSettings {
+    /// `elastic.share.order`.
+    pub order: Order,
+    /// `share.record.lock.duration.ms`.
+    pub lock_ms: u64,
+    /// `errors.deadletterqueue.topic.name`, unless it is empty.
+    pub dead_letter_topic: Option<String>,
+    /// `errors.deadletterqueue.copy.record.enable`.
+    pub copies_records: bool,
+    pub(super) reset: OffsetReset,
+    pub(super) is_read_committed: bool,
+    pub(super) delivery_limit: i16,
+    pub(super) locks_max: usize,
+    pub(super) may_renew: bool,
+    pub(super) session_timeout_ms: u64,
+    pub(super) heartbeat_interval_ms: u64,
+    backoff_ms: u64,
+}
+
+impl ShareSettings {
+    /// Reads the settings of a group that has these values of its own.
+    pub fn new(own: Option<&Values>, layers: Layers<'_>) -> Self {
+        let read = Reader {
+            scope: Scope::Group,
+            own: own.map(|own| (own, Source::Group)),
+            layers,
+        };
+        Self {
+            order: Order::of(own),
+            lock_ms: read.count("share.record.lock.duration.ms"),
+            dead_letter_topic: Some(read.text(DEAD_LETTER_TOPIC).into_owned())
+                .filter(|name| !name.is_empty()),
+            copies_records: read.flag("errors.deadletterqueue.copy.record.enable"),
+            reset: OffsetReset::parse(&read.text("share.auto.offset.reset")).unwrap_or(OffsetReset::Latest),
+            is_read_committed: read.text("share.isolation.level") == "read_committed",
+            delivery_limit: i16::try_from(read.count("share.delivery.count.limit")).unwrap_or(i16::MAX),
+            locks_max: read.count("share.partition.max.record.locks") as usize,
+            may_renew: read.flag("share.renew.acknowledge.enable"),
+            session_timeout_ms: read.count("share.session.timeout.ms"),
+            heartbeat_interval_ms: read.count("share.heartbeat.interval.ms"),
+            backoff_ms: read.count("elastic.share.retry.backoff.ms"),
+        }
+    }
+
+    /// Returns how long a record waits after so many failed deliveries, in milliseconds.
+    pub(super) fn backoff_after(&self, deliveries: i16) -> u64 {
+        (self.backoff_ms << (deliveries.clamp(1, 32) - 1)).min(SHARE_BACKOFF_MS_MAX)
+    }
+}
+
+impl<'a> Context<'a> {
+    pub(super) fn broker(&self) -> Reader<'a> {
+        Reader {
+            scope: Scope::Broker,
+            own: None,
+            layers: self.layers,
+        }
+    }
+}

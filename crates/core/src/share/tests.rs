@@ -1,0 +1,262 @@
+//! The rules that depend on time or on large queues. The server's tests cover the protocol.
+
+use anabranch_wire::ErrorCode;
+use anabranch_wire::slot::Slot;
+
+use super::settings::OffsetReset;
+use super::*;
+use crate::group::{Caller, Connection};
+use crate::ids::Offset;
+use crate::log::ObservedBounds;
+use crate::meta::{Command, Resource};
+use crate::node::{Node, Options};
+
+const KEY: PartitionKey = (TopicId([1; 16]), 0);
+const ORDERED: (&str, &str) = ("elastic.share.order", "key");
+
+/// Group `g` with the members 0 and 1, on a log whose records have these slots.
+struct World {
+    node: Node,
+    now: Now,
+    slots: Vec<u16>,
+    sessions: Vec<SessionRef>,
+}
+
+impl World {
+    fn new(configs: &[(&str, &str)], slots: impl IntoIterator<Item = u16>) -> Self {
+        let (mut node, now) = (Node::new(Options::default()).unwrap(), Now::default());
+        node.apply(
+            &node
+                .adopt_topic(now, ("t", KEY.0), 1, Default::default())
+                .unwrap(),
+        );
+        let configs = configs.iter().chain(&[("share.auto.offset.reset", "earliest")]);
+        let configs = configs
+            .map(|(name, value)| (name.to_string(), value.to_string()))
+            .collect();
+        node.apply(&Command::SetConfigs {
+            resource: Resource::Group("g".into()),
+            configs,
+        });
+        let mut world = Self {
+            node,
+            now,
+            slots: slots.into_iter().collect(),
+            sessions: Vec::new(),
+        };
+        world.connect(0);
+        world
+    }
+
+    fn connect(&mut self, start: Offset) {
+        let log = self.node.logs().next().unwrap().id();
+        self.node.observe(
+            log,
+            ObservedBounds {
+                start,
+                last_stable: self.slots.len() as i64,
+                ..Default::default()
+            },
+        );
+        let mut shares = self.node.shares_mut(self.now);
+        self.sessions = Vec::from_iter((0..2).map(|id: u64| {
+            let join = Heartbeat {
+                group: "g".into(),
+                member: id.to_string(),
+                topics: Some(vec!["t".into()]),
+                ..Default::default()
+            };
+            shares.heartbeat(&Caller::default(), join).unwrap();
+            let open = SessionRequest {
+                group: "g".into(),
+                member: id.to_string().into(),
+                connection: Connection(id),
+                is_fetch: true,
+                ..Default::default()
+            };
+            shares.enter_session(&open).unwrap().0
+        }));
+    }
+
+    /// Returns the offset and delivery count of each record.
+    fn fetch(&mut self, member: usize) -> Vec<(Offset, i16)> {
+        let (mut shares, session) = (self.node.shares_mut(self.now), &self.sessions[member]);
+        let settings = shares.settings("g");
+        loop {
+            let plan = shares.acquire(session, &settings, &[KEY], 500);
+            let (None, Some(task)) = (plan.reads.first(), plan.scans.first()) else {
+                return plan
+                    .reads
+                    .iter()
+                    .flat_map(|read| &read.records)
+                    .map(|one| (one.offset, one.count))
+                    .collect();
+            };
+            let upto = task.view.end.min(task.from + task.records_max as i64);
+            let records = (task.from..upto)
+                .map(|offset| (offset, Slot::new(self.slots[offset as usize]).unwrap()))
+                .collect();
+            assert!(shares.scanned(session, &settings, task, &Scanned { records, upto }));
+        }
+    }
+
+    fn acknowledge(&mut self, member: usize, offset: Offset, kind: i8) -> Result<(), ErrorCode> {
+        let partitions = [(
+            KEY,
+            vec![Acknowledgement {
+                first: offset,
+                last: offset,
+                types: vec![kind],
+            }],
+        )]
+        .into();
+        let request = SessionRequest {
+            partitions,
+            is_renewal: true,
+            ..Default::default()
+        };
+        let mut shares = self.node.shares_mut(self.now);
+        shares
+            .acknowledge(&self.sessions[member], &shares.settings("g"), &request, KEY)
+            .map_err(|refused| refused.code())
+    }
+
+    fn wait(&mut self, ms: u64) {
+        self.now.mono_ms += ms;
+        self.node.shares_mut(self.now).on_time();
+    }
+
+    fn start_and_lag(&self) -> (Offset, u64) {
+        let view = self
+            .node
+            .shares()
+            .view(
+                "g",
+                &self.node.share_settings("g"),
+                self.node.logs().next().unwrap(),
+            )
+            .unwrap();
+        (view.start, view.lag)
+    }
+
+    fn restart(&mut self) {
+        self.node = Node::restore(Options::default(), &self.node.snapshot()).unwrap();
+        assert_eq!(self.node.recovered(self.now), None);
+        self.connect(0);
+    }
+}
+
+#[test]
+fn a_retry_waits_twice_as_long_each_time_and_its_key_waits_with_it() {
+    let mut world = World::new(&[ORDERED, ("elastic.share.retry.backoff.ms", "100")], [7, 7]);
+    for (count, wait_ms) in (1..).zip([100, 200, 400, 800]) {
+        assert_eq!(world.fetch(0), [(0, count)]);
+        world.acknowledge(0, 0, 2).unwrap();
+        world.wait(wait_ms - 1);
+        assert_eq!(world.fetch(1), []);
+        world.wait(1);
+    }
+    assert_eq!(world.fetch(0), [(0, 5)]);
+    world.acknowledge(0, 0, 2).unwrap();
+    assert_eq!(world.fetch(1), [(1, 1)]);
+}
+
+#[test]
+fn an_ordered_lock_outlasts_its_connection_and_a_restart_until_it_expires() {
+    let mut world = World::new(&[ORDERED], [7, 7]);
+    assert_eq!(world.fetch(0), [(0, 1)]);
+    world.node.shares_mut(world.now).connection_closed(Connection(0));
+    world.wait(20_000);
+    world.restart();
+    world.wait(10_000);
+    world.acknowledge(0, 0, 4).unwrap();
+    world.wait(29_999);
+    assert_eq!(world.fetch(1), []);
+    world.wait(1);
+    assert_eq!(world.fetch(1), [(0, 2)]);
+    assert_eq!(world.acknowledge(0, 0, 1), Err(ErrorCode::InvalidRecordState));
+}
+
+#[test]
+fn a_hot_key_travels_alone_and_hides_no_other() {
+    let mut world = World::new(&[ORDERED], std::iter::repeat_n(7, 100_000).chain([8, 9]));
+    assert_eq!(world.fetch(0), [(0, 1)]);
+    assert_eq!(world.fetch(0), [], "it still holds a record");
+    assert_eq!(world.fetch(1), [(100_000, 1), (100_001, 1)]);
+    let blocker = world.node.shares().groups()["g"].blocker(KEY).unwrap();
+    assert_eq!(
+        (blocker.offset, blocker.waiting, blocker.member.as_deref()),
+        (0, 99_999, Some("0"))
+    );
+    world.wait(45_000);
+    assert_eq!(
+        world.node.shares().usage.records,
+        3,
+        "an empty group keeps only what it has delivered"
+    );
+    world.node.shares_mut(world.now).delete_group("g").unwrap();
+    assert_eq!(world.node.shares().usage, Usage::default());
+}
+
+#[test]
+fn the_third_delivery_comes_alone() {
+    let mut world = World::new(&[], [0; 2]);
+    for count in 1..=2 {
+        assert_eq!(world.fetch(0), [(0, count), (1, count)]);
+        (0..2).for_each(|offset| world.acknowledge(0, offset, 2).unwrap());
+    }
+    assert_eq!([world.fetch(0), world.fetch(0)], [[(0, 3)], [(1, 3)]]);
+}
+
+#[test]
+fn the_lag_leaves_out_finished_and_deleted_records() {
+    let mut world = World::new(&[], [0; 10]);
+    world.fetch(0);
+    [0, 4, 5]
+        .into_iter()
+        .for_each(|offset| world.acknowledge(0, offset, 1).unwrap());
+    assert_eq!(world.start_and_lag(), (1, 7));
+    world.restart();
+    assert_eq!(world.start_and_lag(), (1, 7));
+    world.connect(8);
+    assert_eq!(
+        (world.start_and_lag(), world.fetch(0)),
+        ((8, 2), vec![(8, 1), (9, 1)])
+    );
+}
+
+#[test]
+fn a_change_has_the_bytes_of_the_format_page() {
+    let locked = |offset| progress::Attempt {
+        offset,
+        deliveries: 1,
+        stage: progress::Stage::Locked("m".into()),
+    };
+    let delta = Progress {
+        start: 10,
+        resume: [(3, 13), (4, 14)].into(),
+        attempts: [(7, locked(10)), (9, locked(11))].into(),
+    };
+    let command = Command::Share(ShareChange {
+        group: "g".into(),
+        kind: Kind::Records(KEY, delta),
+    });
+    let bytes = command.encode();
+    let hex = Vec::from_iter(bytes.iter().map(|byte| format!("{byte:02x}"))).join(" ");
+    assert!(
+        include_str!("../../../../docs/format/share-groups.md").contains(&hex),
+        "{hex}"
+    );
+    assert_eq!(Command::decode(&bytes), Ok(command));
+    assert!((0..bytes.len()).all(|cut| Command::decode(&bytes[..cut]).is_err()));
+}
+
+#[test]
+fn durations_are_those_of_iso_8601() {
+    let parse = |text| OffsetReset::parse(&format!("by_duration:{text}"));
+    assert_eq!(parse("P1DT1H1M1.5S"), Some(OffsetReset::ByDuration(90_061_500)));
+    assert_eq!(
+        ["", "P", "PT", "P1H", "PT-1S", "PT1S1M", "PT1e3S"].map(parse),
+        [None; 7]
+    );
+}

@@ -1,0 +1,322 @@
+//! The invariants of share groups, checked against what the members sent and received.
+
+use std::collections::BTreeMap;
+
+use anabranch_core::ids::Offset;
+use anabranch_core::share::Delivery;
+use anabranch_engine::slices::{FromDisk, Source};
+use anabranch_wire::batch::{BatchIter, DecompressLimits, Record as Stored, records};
+use anabranch_wire::slot::{SLOTS, SlotRule};
+use anyhow::{Context, Result, ensure};
+use bytes::Bytes;
+
+use super::Plan;
+use super::broker::{Broker, GROUP, LETTERS, TOPIC};
+use super::member::{ACCEPT, Held, REJECT, RELEASE, RENEW};
+
+#[derive(Debug, Default)]
+struct Record {
+    slot: u16,
+    /// The previous record of its slot.
+    previous: Option<usize>,
+    /// The highest delivery count that a member has seen.
+    count: u64,
+    /// [`Oracle::lost_fetches`] at its last delivery. Each later one may have been a delivery that no member saw.
+    lost_fetches: u64,
+    /// Whether a member that had received it has sent that.
+    is_accepted: bool,
+    is_rejected: bool,
+    /// Whether the broker has confirmed one of the two.
+    is_confirmed: bool,
+    /// After a confirmed release: the next delivery count, and the earliest time for it.
+    retry: Option<(i16, u64)>,
+    has_letter: bool,
+    /// Whether a durable state has had it as finished.
+    is_finished: bool,
+}
+
+#[derive(Debug, Default)]
+struct Partition {
+    records: Vec<Record>,
+    /// The member that works on each slot, and until when its lock certainly lasts.
+    workers: BTreeMap<u16, (usize, u64)>,
+    last_of_slot: BTreeMap<u16, usize>,
+    deleted_below: usize,
+    start: Offset,
+    letters_read: Offset,
+}
+
+pub(super) struct Oracle {
+    plan: Plan,
+    partitions: Vec<Partition>,
+    /// Fetches that may have locked records, and whose response no member got.
+    pub(super) lost_fetches: u64,
+    pub(super) deliveries: u64,
+}
+
+fn each_record(batches: &[Bytes], mut visit: impl FnMut(Offset, Stored<'_>) -> Result<()>) -> Result<()> {
+    let bytes = batches.concat();
+    for batch in BatchIter::new(&bytes) {
+        let (at, header) = batch?;
+        let set = records(
+            &bytes[at..at + header.size()],
+            &DecompressLimits::of_size(1 << 20),
+        )?;
+        for record in &set {
+            let record = record?;
+            visit(set.offset_of(&record), record)?;
+        }
+    }
+    Ok(())
+}
+
+impl Oracle {
+    pub(super) fn new(plan: Plan) -> Self {
+        Self {
+            plan,
+            partitions: (0..plan.partitions).map(|_| Partition::default()).collect(),
+            lost_fetches: 0,
+            deliveries: 0,
+        }
+    }
+
+    /// Notes a record, which replaces those from its offset on that a crash has lost.
+    pub(super) fn produced(&mut self, index: i32, offset: Offset, key: Option<&[u8]>) {
+        let partition = &mut self.partitions[index as usize];
+        if partition.records.len() > offset as usize {
+            partition.records.truncate(offset as usize);
+            partition.last_of_slot = partition
+                .records
+                .iter()
+                .map(|record| record.slot)
+                .zip(0..)
+                .collect();
+        }
+        let slot = if self.plan.is_ordered {
+            SlotRule::ByOffset.slot(key, 0, offset).get()
+        } else {
+            (offset % SLOTS as i64) as u16
+        };
+        let previous = partition.last_of_slot.insert(slot, offset as usize);
+        partition.records.push(Record {
+            slot,
+            previous,
+            lost_fetches: self.lost_fetches,
+            ..Record::default()
+        });
+    }
+
+    pub(super) fn deleted(&mut self, index: i32, below: Offset) {
+        let partition = &mut self.partitions[index as usize];
+        partition.deleted_below = partition.deleted_below.max(below as usize);
+    }
+
+    fn may_be_finished(&self, index: usize, offset: usize) -> bool {
+        let (partition, record) = (&self.partitions[index], &self.partitions[index].records[offset]);
+        let may_be_at_limit =
+            record.count + self.lost_fetches - record.lost_fetches >= self.plan.delivery_limit;
+        record.is_accepted || record.is_rejected || may_be_at_limit || offset < partition.deleted_below
+    }
+
+    /// Checks the records of one partition in a response that the broker made at `at_ms`.
+    pub(super) fn delivered(
+        &mut self,
+        member: usize,
+        at_ms: u64,
+        index: i32,
+        acquired: &[Delivery],
+        batches: &[Bytes],
+    ) -> Result<()> {
+        let mut sent = Vec::new();
+        each_record(batches, |offset, record| {
+            ensure!(
+                record.value == Some(&offset.to_be_bytes()[..]),
+                "content: t-{index} has a wrong value at {offset}"
+            );
+            sent.push(offset);
+            Ok(())
+        })?;
+        ensure!(
+            sent.is_sorted() && acquired.iter().all(|one| sent.binary_search(&one.offset).is_ok()),
+            "content: {sent:?} is sent for {acquired:?}"
+        );
+        let index = index as usize;
+        for &Delivery { offset, count } in acquired {
+            let record = &self.partitions[index].records[offset as usize];
+            ensure!(
+                !record.is_confirmed,
+                "durability: t-{index} delivers {offset} after its confirmed acknowledgement"
+            );
+            ensure!(
+                record
+                    .previous
+                    .is_none_or(|previous| self.may_be_finished(index, previous)),
+                "order: t-{index} delivers {offset} before {:?} is finished",
+                record.previous
+            );
+            ensure!(
+                record
+                    .retry
+                    .is_none_or(|(next, from_ms)| count > next || (count == next && at_ms >= from_ms)),
+                "retry: t-{index} delivers {offset} with count {count} at {at_ms}: {record:?}"
+            );
+            ensure!(
+                count as u64 <= self.plan.delivery_limit,
+                "retry: t-{index} delivers {offset} {count} times"
+            );
+            let partition = &mut self.partitions[index];
+            let record = &mut partition.records[offset as usize];
+            (record.count, record.lost_fetches) = (record.count.max(count as u64), self.lost_fetches);
+            let before = partition
+                .workers
+                .insert(record.slot, (member, at_ms + self.plan.lock_ms));
+            ensure!(
+                before.is_none_or(|(_, until_ms)| at_ms >= until_ms),
+                "one holder: t-{index} delivers {offset} at {at_ms}, while {before:?} has its slot"
+            );
+            self.deliveries += 1;
+        }
+        Ok(())
+    }
+
+    pub(super) fn sent(&mut self, member: usize, held: Held, kind: i8) {
+        let partition = &mut self.partitions[held.index as usize];
+        let record = &mut partition.records[held.record.offset as usize];
+        record.is_accepted |= kind == ACCEPT;
+        record.is_rejected |= kind == REJECT;
+        if kind != RENEW
+            && partition
+                .workers
+                .get(&record.slot)
+                .is_some_and(|(worker, _)| *worker == member)
+        {
+            partition.workers.remove(&record.slot);
+        }
+    }
+
+    pub(super) fn confirmed(&mut self, member: usize, sent_ms: u64, held: Held, kind: i8) {
+        let partition = &mut self.partitions[held.index as usize];
+        let (record, count) = (
+            &mut partition.records[held.record.offset as usize],
+            held.record.count,
+        );
+        match (kind, partition.workers.get_mut(&record.slot)) {
+            (RELEASE, _) => {
+                record.retry = record.retry.max(Some((
+                    count + 1,
+                    sent_ms + (self.plan.backoff_ms << (count - 1).min(4)),
+                )));
+            }
+            (RENEW, Some((worker, until_ms))) if *worker == member => *until_ms = sent_ms + self.plan.lock_ms,
+            (RENEW, _) => {}
+            _ => record.is_confirmed = true,
+        }
+    }
+
+    /// Notes that a member's records may go to others at once.
+    pub(super) fn gave_back(&mut self, member: usize) {
+        for partition in &mut self.partitions {
+            partition.workers.retain(|_, (worker, _)| *worker != member);
+        }
+    }
+
+    /// Checks the broker's state at a moment when all of it is durable.
+    pub(super) fn check_state(&mut self, broker: &Broker) -> Result<()> {
+        let group = broker.engine.node().shares().groups().get(GROUP);
+        for index in 0..self.partitions.len() {
+            self.read_letters(broker, index)?;
+            let none = Default::default();
+            let position = group
+                .and_then(|group| group.position((TOPIC, index as i32)))
+                .unwrap_or(&none);
+            let before = std::mem::replace(&mut self.partitions[index].start, position.start());
+            ensure!(
+                position.start() >= before,
+                "progress: the start of t-{index} falls from {before} to {}",
+                position.start()
+            );
+            for offset in before as usize..broker.log(TOPIC, index as i32).high_watermark() as usize {
+                let (partition, record) = (&self.partitions[index], &self.partitions[index].records[offset]);
+                if offset as Offset >= position.resume(record.slot) {
+                    ensure!(
+                        !record.is_finished,
+                        "progress: {offset} of t-{index} is no longer finished"
+                    );
+                    ensure!(
+                        !record.is_confirmed || record.is_rejected,
+                        "durability: the acknowledgement of {offset} in t-{index} is undone"
+                    );
+                } else if !record.is_finished {
+                    ensure!(
+                        self.may_be_finished(index, offset),
+                        "no loss: {offset} of t-{index} is finished: {record:?}"
+                    );
+                    let needs_letter =
+                        self.plan.has_letters && !record.is_accepted && offset >= partition.deleted_below;
+                    ensure!(
+                        record.has_letter || !needs_letter,
+                        "dead letter: {offset} of t-{index} is finished without one"
+                    );
+                    self.partitions[index].records[offset].is_finished = true;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn read_letters(&mut self, broker: &Broker, index: usize) -> Result<()> {
+        let (log, partition) = (broker.log(LETTERS, index as i32), &mut self.partitions[index]);
+        while partition.letters_read < log.high_watermark() {
+            let batches = FromDisk(broker.engine.store()).read(
+                log.id(),
+                partition.letters_read,
+                log.high_watermark(),
+                1 << 20,
+            )?;
+            ensure!(
+                !batches.is_empty(),
+                "dead letter: the letters from {} on cannot be read",
+                partition.letters_read
+            );
+            each_record(&batches, |at, letter| {
+                let header = letter
+                    .headers
+                    .flatten()
+                    .find(|header| header.key == b"__dlq.errors.offset");
+                let offset: usize = std::str::from_utf8(
+                    header
+                        .and_then(|header| header.value)
+                        .context("dead letter: no offset")?,
+                )?
+                .parse()?;
+                ensure!(
+                    letter.value == Some(&(offset as Offset).to_be_bytes()[..])
+                        || offset < partition.deleted_below,
+                    "dead letter: a wrong copy of {offset}"
+                );
+                partition.records[offset].has_letter = true;
+                partition.letters_read = at + 1;
+                Ok(())
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Returns an unfinished record outside the slots of `stuck`.
+    pub(super) fn unfinished(&self, stuck: &[Held]) -> Option<(i32, usize)> {
+        (0..).zip(&self.partitions).find_map(|(index, partition)| {
+            let slots = Vec::from_iter(
+                stuck
+                    .iter()
+                    .filter(|held| held.index == index)
+                    .map(|held| partition.records[held.record.offset as usize].slot),
+            );
+            let mut kept = partition.records.iter().enumerate().skip(partition.deleted_below);
+            Some((
+                index,
+                kept.find(|(_, record)| !record.is_finished && !slots.contains(&record.slot))?
+                    .0,
+            ))
+        })
+    }
+}

@@ -1,0 +1,241 @@
+//! What share groups need from Kafka: topics, bounds, times, and the writing of dead letters.
+//!
+//! Their state is the shard's alone, so Kafka needs no share groups. Each position has the leader epoch of its log, by which a
+//! new owner finds records that Kafka has lost while no owner watched.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anabranch_core::Refused;
+use anabranch_core::ids::{LogId, Offset};
+use anabranch_core::log::Log;
+use anabranch_core::node::Node;
+use anabranch_core::security::ResourceType;
+use anabranch_core::share::{PartitionKey, Shares, TimeTask};
+use anabranch_engine::fetch::{Fetch, Place, Want, WantTopic};
+use anabranch_engine::journal::Appender;
+use anabranch_engine::share::ShareFetch;
+use anabranch_wire::ErrorCode;
+use anabranch_wire::msg::produce::{PartitionProduceData, TopicProduceData};
+use anabranch_wire::msg::{ListGroupsRequest, ProduceRequest};
+use bytes::Bytes;
+
+use super::{Host, Locked, RESERVED_PREFIX, Shard, bounds, topics};
+use crate::Failure;
+use crate::cluster::{TIMEOUT, Target};
+
+impl<J: Appender> Locked<'_, J> {
+    fn share(&mut self, work: impl FnOnce(&mut Shares<'_>)) {
+        self.outcomes
+            .push(self.engine.share(self.group_clock.now(self.now), work).1);
+    }
+}
+
+fn log_of(node: &Node, key: PartitionKey) -> Option<&Log> {
+    node.log(node.topic_by_id(key.0)?.log(key.1)?)
+}
+
+/// Adopts the topics of a join or a reset. A new group must not have the id of a group in Kafka, whose positions it would ignore.
+pub async fn admit(shard: &Shard<impl Host>, group: &str, names: &[String]) -> Result<(), Refused> {
+    if group.is_empty() || group.starts_with(RESERVED_PREFIX) {
+        let text = format!("a group id must not be empty or begin with {RESERVED_PREFIX}");
+        return Err(Refused::new(ErrorCode::InvalidGroupId, text));
+    }
+    let failed = |failure: Failure| {
+        let retry = ErrorCode::CoordinatorLoadInProgress;
+        Refused::new(
+            if failure.is_transient() {
+                retry
+            } else {
+                failure.code_or(retry)
+            },
+            format!("the node cannot ask Kafka about the group and its topics: {failure}"),
+        )
+    };
+    topics::adopt(shard, &topics::unwatched(shard, names))
+        .await
+        .map_err(failed)?;
+    if shard.read(|node| node.shares().find(group).is_ok()) {
+        return Ok(());
+    }
+    // No other request shows a group of every type on every release of Kafka.
+    let (cluster, target) = (&shard.settings.cluster, Target::Group(group));
+    cluster.forget(target);
+    let listed = cluster
+        .call(target, 0..=4, &ListGroupsRequest::default(), TIMEOUT)
+        .await
+        .map_err(failed)?;
+    cluster.check(target, listed.error_code).map_err(failed)?;
+    if listed.groups.iter().any(|one| one.group_id == group) {
+        let text = format!(
+            "Kafka has a group {group:?}, which a share group at a node cannot continue; delete it there, or use another group id"
+        );
+        return Err(Refused::new(ErrorCode::GroupIdNotFound, text));
+    }
+    Ok(())
+}
+
+/// Has the leaders confirm the logs of a request's session. Returns the group and topics that its client must be allowed to read.
+pub async fn prepare(shard: &Shard<impl Host>, fetch: &mut ShareFetch) -> BTreeSet<(ResourceType, String)> {
+    let (request, group) = (fetch.request(), fetch.request().group.to_string());
+    let mut keys = BTreeSet::from_iter(request.partitions.keys().copied());
+    if request.is_fetch && !request.is_renewal && !request.closes() {
+        let as_fetch = shard.read(|node| {
+            keys.extend(node.shares().session_partitions(request));
+            as_fetch(node, &group, &Vec::from_iter(keys.iter().copied()))
+        });
+        let (denied, _) = bounds::prepare(shard, &as_fetch, false).await;
+        let listed = Vec::from_iter(&keys);
+        for (position, error) in denied.iter().flat_map(anabranch_engine::rights::Denied::errors) {
+            fetch.withhold(*listed[*position], *error);
+        }
+    }
+    follow_leader_epochs(shard, &group, &keys).await;
+    shard.read(|node| {
+        let topics = keys.iter().filter_map(|key| node.topic_by_id(key.0));
+        topics
+            .map(|topic| (ResourceType::Topic, topic.name.clone()))
+            .chain([(ResourceType::Group, group)])
+            .collect()
+    })
+}
+
+/// Describes where a group reads as a Fetch, with the partitions in the order of `keys`.
+fn as_fetch(node: &Node, group: &str, keys: &[PartitionKey]) -> Fetch {
+    let group = node.shares().groups().get(group);
+    let want = |key: &PartitionKey| {
+        let end = log_of(node, *key).map_or(0, Log::high_watermark);
+        let offset = group
+            .and_then(|group| group.position(*key))
+            .map_or(end, |position| position.start().min(end));
+        Want {
+            partition: key.1,
+            leader_epoch: -1,
+            offset,
+            bytes_max: 0,
+        }
+    };
+    let topics = keys.chunk_by(|a, b| a.0 == b.0).map(|keys| WantTopic {
+        place: Place::Id(keys[0].0),
+        partitions: keys.iter().map(want).collect(),
+    });
+    Fetch {
+        bytes_min: 0,
+        bytes_max: 0,
+        topics: topics.collect(),
+    }
+}
+
+/// Stores the leader epoch of each log before a request can finish records of that epoch.
+async fn follow_leader_epochs(shard: &Shard<impl Host>, group: &str, keys: &BTreeSet<PartitionKey>) {
+    let (mut due, mut unchecked) = (Vec::new(), BTreeMap::new());
+    shard.read(|node| {
+        let Ok(found) = node.shares().find(group) else {
+            return;
+        };
+        for (key, log) in keys
+            .iter()
+            .filter_map(|key| Some((*key, log_of(node, *key)?.id())))
+        {
+            let Some((stored, current)) = found.leader_epoch(key).zip(shard.logs.leader_epoch_at(log, 0))
+            else {
+                continue;
+            };
+            if !stored.is_checked {
+                unchecked.insert(log, stored.epoch);
+            }
+            if !stored.is_checked || stored.epoch != current {
+                due.push((key, log, current));
+            }
+        }
+    });
+    if due.is_empty() {
+        return;
+    }
+    let ends = shard.logs.epoch_ends(&unchecked).await;
+    shard.host.with(|core| {
+        core.share(|shares| {
+            for (key, log, current) in due {
+                if let Some(end) = shares.set_leader_epoch(group, key, current, ends.get(&log).copied()) {
+                    tracing::warn!(group, %log, "the share group goes back, since Kafka has lost its records from offset {end} on");
+                }
+            }
+        });
+    });
+}
+
+/// Moves share groups back, since Kafka has lost the records of a log from `offset` on.
+pub(super) fn rewind(shard: &Shard<impl Host>, log: LogId, offset: Offset) {
+    shard.host.with(|core| {
+        let found = core
+            .node()
+            .log(log)
+            .filter(|_| !core.node().shares().groups().is_empty());
+        if let Some(key) = found.map(|log| (log.topic(), log.partition())) {
+            core.share(|shares| shares.truncate(key, offset));
+            // Under the same lock, or a scan would go on to the former end.
+            topics::publish(shard, core, &[log]);
+        }
+    });
+}
+
+/// Asks Kafka for the first record at or after a time.
+pub async fn offset_at(shard: &Shard<impl Host>, task: &TimeTask) -> Result<Option<Offset>, String> {
+    let name = shard
+        .read(|node| Some(node.topic_by_id(task.view.key.0)?.name.clone()))
+        .ok_or("the topic is deleted")?;
+    let asked = BTreeMap::from([((name, task.view.key.1), task.time_ms)]);
+    let mut listed = crate::topics::list_offsets(&shard.settings.cluster, &asked, false).await;
+    let (_, found) = listed.pop_first().ok_or("Kafka's response lacks the partition")?;
+    let (offset, _) = found.map_err(|failure| failure.to_string())?;
+    Ok((offset >= 0).then_some(offset))
+}
+
+/// Produces dead letters as the service account, with `acks=all`.
+pub async fn write_letters(
+    shard: &Shard<impl Host>,
+    topic: &str,
+    source_index: i32,
+    batch: Bytes,
+) -> Result<(), Refused> {
+    let cluster = &shard.settings.cluster;
+    let failed = |failure: Failure| {
+        cluster.forget_leaders(topic);
+        Refused::new(
+            failure.code_or(ErrorCode::RequestTimedOut),
+            format!("the node's account cannot write to topic {topic}: {failure}"),
+        )
+    };
+    topics::adopt(shard, &topics::missing(shard, [topic]))
+        .await
+        .map_err(failed)?;
+    let index = shard.read(|node| node.dead_letter_partition(topic, source_index))?;
+    let leader = cluster
+        .leaders(&[(topic, index)])
+        .await
+        .swap_remove(0)
+        .map_err(failed)?;
+    let partition_data = vec![PartitionProduceData {
+        index,
+        records: Some(batch.into()),
+    }];
+    let request = ProduceRequest {
+        transactional_id: None,
+        acks: -1,
+        timeout_ms: TIMEOUT.as_millis() as i32,
+        topic_data: vec![TopicProduceData {
+            name: topic.to_owned(),
+            partition_data,
+            ..Default::default()
+        }],
+    };
+    let response = cluster
+        .call(Target::Broker(leader), 3..=9, &request, 2 * TIMEOUT)
+        .await
+        .map_err(failed)?;
+    let result = response
+        .responses
+        .first()
+        .and_then(|topic| topic.partition_responses.first());
+    Failure::check(result.map_or(ErrorCode::UnknownServerError.code(), |result| result.error_code))
+        .map_err(failed)
+}
