@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
-"""Measures reading through a node against reading the same Kafka directly, in one run, and prints ratios."""
+"""Measures clients of a node against clients of the same Kafka, in one run, and prints ratios."""
 
 import argparse
 import contextlib
 import os
 import random
+import re
 import shutil
 import signal
 import statistics
@@ -21,9 +22,10 @@ sys.path.insert(0, str(ROOT / "compat"))
 
 # ruff: noqa: E402
 from runner import batch, clients, direct, messages, setup
-from runner.cluster import Cluster, OptimisedServer
+from runner.cluster import Cluster, Listener, OptimisedServer
 from runner.context import Context, Pool
 from runner.errors import Failure
+from runner.link import DelayingLink
 from runner.node import PORTS, Node
 from runner.outages import Site
 from runner.rounds import Round
@@ -38,6 +40,7 @@ GB, MB = 10**9, 10**6
 LARGE_RECORD_BYTES = 10_000
 CACHE_BYTES = 128 << 20
 SLOW_SECONDS = 900
+ROUND_TRIP_SECONDS = 0.010
 
 
 class Figure(NamedTuple):
@@ -61,18 +64,24 @@ class Bench:
         self.environment, self.scale, self._nodes = environment, scale, 0
         self.pool = Pool(environment, environment.logs)
         directory, jars = os.path.join(environment.logs, "one"), environment.path("tools", "jars")
-        self.cluster = Cluster(directory, jars, [PORTS.take()], server=OptimisedServer, heap="1g")
+        port = PORTS.take()
+        far = Listener("FAR", "PLAINTEXT", [port], [port + 1])
+        # The same broker, behind a delay.
+        self.far, self.link = far.bootstrap, DelayingLink(far.advertised, far.ports, ROUND_TRIP_SECONDS)
+        stack.callback(self.link.close)
+        self.cluster = Cluster(directory, jars, [PORTS.take()], [far], server=OptimisedServer, heap="1g")
         stack.callback(self.cluster.close)
         stack.callback(self.pool.close)
         self.cluster.start()
 
     @contextlib.contextmanager
-    def node(self, **settings: str) -> Iterator[Context]:
-        """Runs a node with an empty cache."""
+    def node(self, upstream: str = "", /, **settings: str) -> Iterator[Context]:
+        """Runs a node with an empty cache, which reaches Kafka at `upstream` if that is given."""
         self._nodes += 1
         environment, name = self.environment, f"bench{self._nodes}"
         own = {"upstream.name": name, "group.consumer.session.timeout.ms": "45000", **settings}
-        node = Node(os.path.join(environment.logs, name), PORTS.take(), environment.binary, own, self.cluster)
+        directory = os.path.join(environment.logs, name)
+        node = Node(directory, PORTS.take(), environment.binary, own, self.cluster, upstream)
         context = Context(CLIENT, node, False, self.pool, environment.logs, environment)
         try:
             node.start()
@@ -81,6 +90,41 @@ class Bench:
             context.close()
             node.stop()
             node.remove()
+
+    def run(self, load: str, bootstrap: str, topic: str, count: int) -> float:
+        """Returns the result of a load of measure.py, or for "java" the records/s of Kafka's own test."""
+        if load != "java":
+            python = self.environment.path(CLIENT.part, "bin", "python")
+            script = ROOT / "compat" / "clients" / "python" / "measure.py"
+            command = [python, str(script), load, bootstrap, topic, str(count)]
+            return float(subprocess.check_output(command, timeout=SLOW_SECONDS))
+        command = ["java", "-Xmx256m", "-cp", self.environment.path("tools", "jars", "*")]
+        command += ["org.apache.kafka.tools.ProducerPerformance", "--bootstrap-server", bootstrap]
+        command += ["--topic", topic, "--num-records", str(count), "--record-size=1000", "--throughput=-1"]
+        output = subprocess.check_output(command, text=True, stderr=subprocess.STDOUT, timeout=SLOW_SECONDS)
+        rates = re.findall(rf"^{count} records sent, ([0-9.]+) records/sec", output, re.MULTILINE)
+        check(rates, f"Java's producer has not written {count} records")
+        return float(rates[-1])
+
+    def compare(self, load: str, kafka: str, topic: str, count: int) -> tuple[float, float]:
+        """Returns a load's result through a new node and directly: the median of three pairs, by ratio."""
+        # Warms up Kafka.
+        self.run(load, kafka, topic, count)
+        pairs = []
+        for _ in range(3):
+            with self.node(kafka) as context:
+                theirs = self.run(load, kafka, topic, count)
+                pairs.append((self.run(load, context.broker.bootstrap, topic, count), theirs))
+        return sorted(pairs, key=lambda pair: pair[0] / pair[1])[1]
+
+    @contextlib.contextmanager
+    def topic(self, partitions: int) -> Iterator[tuple[Context, str]]:
+        """Creates a topic in Kafka, and deletes it afterwards."""
+        kafka = Context(CLIENT, self.cluster, False, self.pool, self.environment.logs, self.environment)
+        with contextlib.closing(kafka):
+            topic = kafka.topic(partitions=partitions)
+            yield kafka, topic
+        self.cluster.delete_topic(topic)
 
 
 def cpu_seconds(node: Node) -> float:
@@ -96,15 +140,20 @@ def traffic(node: Node) -> tuple[float, float]:
 
 def fill(kafka: Context, topic: str, size: float, partitions: int = 1) -> int:
     """Writes so many bytes in batches of 100 records of 1 KB, the partitions in turn. Returns the records."""
-    data, wire = batch.build([(b"%d" % key, b"x" * 1000) for key in range(100)]), kafka.wire()
-    count = int(size / len(data))
+    data = batch.build([(b"%d" % key, b"x" * 1000) for key in range(100)])
+    return 100 * write_batches(kafka, topic, data, size, partitions)
+
+
+def write_batches(kafka: Context, topic: str, data: bytes, size: float, partitions: int) -> int:
+    """Writes so many bytes in copies of one batch, the partitions in turn. Returns the batches."""
+    wire, count = kafka.wire(), int(size / len(data))
     for number in range(count):
         kafka.until(
             60,
             "Kafka takes a batch",
             lambda n=number: not messages.produce(wire, topic, n % partitions, data)[0],
         )
-    return count * 100
+    return count
 
 
 def split_rate(bench: Bench) -> Iterator[Figure]:
@@ -274,9 +323,77 @@ def memory(bench: Bench) -> Iterator[Figure]:
         yield Figure(name, measured, (peak - CACHE_BYTES) / MB, "at most", 100)
 
 
+def produce(bench: Bench) -> Iterator[Figure]:
+    """Producers with default settings write to 48 partitions, with Kafka 10 ms away."""
+    for load, count, name, unit, bound, target in (
+        ("acknowledge", 3_000, "time to a produce's acknowledgement, median", "ms", "at most", 1.5),
+        ("produce", 200_000, "produce rate, librdkafka", "records/s", "at least", 0.7),
+        ("java", 200_000, "produce rate, Java", "records/s", "at least", 0.7),
+    ):
+        with bench.topic(48) as (_, topic):
+            ours, theirs = bench.compare(load, bench.far, topic, int(count * bench.scale))
+        measured = f"{ours:.1f} against {theirs:.1f} {unit}"
+        yield Figure(f"Kafka 10 ms away: {name}", measured, ours / theirs, bound, target)
+
+
+def commit(bench: Bench) -> Iterator[Figure]:
+    """Four members of an unsplit group commit and wait, with Kafka 10 ms away."""
+    with bench.topic(4) as (kafka, topic):
+        fill(kafka, topic, 3 * MB, 4)
+        ours, theirs = bench.compare("commit", bench.far, topic, int(500 * bench.scale))
+    name = "Kafka 10 ms away: time of an offset commit, median"
+    yield Figure(name, f"{ours:.1f} against {theirs:.1f} ms", ours / theirs, "at most", 1.5)
+
+
+def wide_catch_up(bench: Bench) -> Iterator[Figure]:
+    """One librdkafka reader on 1 GB in 400 partitions, in batches of three records of 20 KB."""
+    data = batch.build([(b"%d" % key, b"x" * 20_000) for key in range(3)])
+    with bench.topic(400) as (kafka, topic):
+        count = 3 * write_batches(kafka, topic, data, GB * bench.scale, 400)
+        for prefix, address in (("", bench.cluster.bootstrap), ("Kafka 10 ms away: ", bench.far)):
+            ours, theirs = bench.compare("read", address, topic, count)
+            name = f"{prefix}catch-up over 400 partitions: rate"
+            yield Figure(name, f"{ours:.0f} against {theirs:.0f} MB/s", ours / theirs, "at least", 0.8)
+
+
+def idle(bench: Bench) -> Iterator[Figure]:
+    """The traffic to Kafka of a node with one waiting member, beside 2,000 partitions that no group reads."""
+
+    def bytes_per_second() -> float:
+        time.sleep(6)
+        before, seconds = bench.link.carried_bytes, 60 * bench.scale
+        time.sleep(seconds)
+        return (bench.link.carried_bytes - before) / seconds
+
+    with bench.node(bench.far) as context:
+        others = [direct.directly(context).topic(f"other{n}", 4) for n in range(int(500 * bench.scale))]
+        crew = direct.workers(context, session_ms=45_000)
+        crew.write(10)
+        crew.join("member")
+        crew.drain()
+        before = bytes_per_second()
+        check(bench.run("visit", context.broker.bootstrap, crew.topic, 10) == 10, "the visitor lacks records")
+        after = bytes_per_second()
+    for topic in others:
+        bench.cluster.delete_topic(topic)
+    measured = f"{after:.0f} against {before:.0f} B/s before it"
+    yield Figure("idle traffic after a pattern subscription", measured, after / before, "at most", 3)
+
+
 CASES = {
     case.__name__.replace("_", "-"): case
-    for case in (split_rate, catch_up, latency, amplification, fail_over, memory)
+    for case in (
+        split_rate,
+        catch_up,
+        latency,
+        amplification,
+        fail_over,
+        memory,
+        produce,
+        commit,
+        wide_catch_up,
+        idle,
+    )
 }
 
 

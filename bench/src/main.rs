@@ -238,7 +238,17 @@ fn upstream(bench: &Path, binary: &Path, cache: Option<&Path>) -> Result<String>
     let mut python = std::process::Command::new("python3");
     python.arg(bench.join("upstream.py")).arg("--binary").arg(binary);
     python.args(cache.into_iter().flat_map(|cache| [Path::new("--cache"), cache]));
-    for case in ["split-rate", "catch-up", "latency", "amplification", "memory"] {
+    for case in [
+        "split-rate",
+        "catch-up",
+        "latency",
+        "amplification",
+        "memory",
+        "produce",
+        "commit",
+        "wide-catch-up",
+        "idle",
+    ] {
         python.args(["--only", case]);
     }
     let output = python

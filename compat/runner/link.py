@@ -1,8 +1,10 @@
 """A network between one node and Kafka that can be cut: TCP forwarders on loopback."""
 
 import contextlib
+import queue
 import socket
 import threading
+import time
 from collections.abc import Sequence
 
 from .cluster import HOST
@@ -60,3 +62,35 @@ class Link:
         self._is_open.wait()
         with contextlib.suppress(OSError):
             sink.shutdown(socket.SHUT_WR)
+
+
+class DelayingLink(Link):
+    """Delays all bytes by half of `round_trip` seconds each way, and counts them. It cannot be cut."""
+
+    def __init__(self, ports: Sequence[int], targets: Sequence[int], round_trip: float) -> None:
+        self.carried_bytes, self._delay, self._lock = 0, round_trip / 2, threading.Lock()
+        super().__init__(ports, targets)
+
+    def _copy(self, source: socket.socket, sink: socket.socket) -> None:
+        # The time at which each piece is due. An empty piece is the end.
+        pieces: queue.Queue[tuple[float, bytes]] = queue.Queue(256)
+
+        def deliver() -> None:
+            while (piece := pieces.get())[1]:
+                if (left := piece[0] - time.monotonic()) > 0:
+                    time.sleep(left)
+                with contextlib.suppress(OSError):
+                    sink.sendall(piece[1])
+            with contextlib.suppress(OSError):
+                sink.shutdown(socket.SHUT_WR)
+
+        thread = threading.Thread(target=deliver, daemon=True)
+        thread.start()
+        with contextlib.suppress(OSError):
+            sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            while data := source.recv(1 << 18):
+                with self._lock:
+                    self.carried_bytes += len(data)
+                pieces.put((time.monotonic() + self._delay, data))
+        pieces.put((0, b""))
+        thread.join()
