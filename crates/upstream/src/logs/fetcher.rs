@@ -13,8 +13,10 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::Logs;
+use super::ranges::Lane;
 use super::responses::{FETCH_VERSIONS, RESPONSE_BYTES_MAX, Sent, fetch_request};
 use super::table::Table;
+use super::tail::PARTITION_BYTES;
 use crate::Failure;
 use crate::cluster::{TIMEOUT, Target};
 use crate::kafka::Task;
@@ -64,6 +66,7 @@ enum Job {
     FindLeaders,
     Confirm(i32),
     Tail(i32),
+    UnstableTail(i32),
     /// From this broker; `None` is the disk tier.
     Load(Option<i32>),
 }
@@ -106,13 +109,29 @@ impl Logs {
             }
         };
         let (mut leaderless, mut tails) = (Vec::new(), BTreeSet::new());
+        let mut unstable = BTreeMap::<i32, Vec<Sent>>::new();
         for log in table.followed.union(&table.demanded) {
             let Some(partition) = table.partitions.get(log).filter(|one| one.may_fetch(now)) else {
                 continue;
             };
             match partition.leader {
                 None => leaderless.push(*log),
-                Some(leader) => tails.extend(partition.tail.map(|_| leader)),
+                Some(leader) if partition.tail.is_some() => {
+                    tails.insert(leader);
+                    if let Some(end) = partition.unstable_end(now) {
+                        let lane = Lane {
+                            log: *log,
+                            is_unstable: true,
+                        };
+                        unstable.entry(leader).or_default().push(Sent::new(
+                            lane,
+                            partition,
+                            end,
+                            PARTITION_BYTES,
+                        ));
+                    }
+                }
+                Some(_) => {}
             }
         }
         let mut unconfirmed = BTreeMap::<i32, Vec<LogId>>::new();
@@ -147,6 +166,11 @@ impl Logs {
             let logs = Arc::clone(self);
             let task = async move { logs.poll_tails(leader).await };
             start(Job::Tail(leader), Box::pin(task));
+        }
+        for (leader, all) in unstable {
+            let logs = Arc::clone(self);
+            let task = async move { logs.poll_unstable(leader, &all).await };
+            start(Job::UnstableTail(leader), Box::pin(task));
         }
         for ((from, _), mut sent) in self.due_loads(&mut table, now) {
             // Only the first partition gets a batch that is larger than what was asked for.

@@ -65,6 +65,8 @@ pub(super) struct Partition {
     pub(super) error: Option<ErrorCode>,
     pub(super) read_at: Option<Instant>,
     pub(super) split_at: Option<Instant>,
+    /// When a client last read above the last stable offset.
+    unstable_read_at: Option<Instant>,
     /// Where the last Fetch began, and when one last began before its predecessor: then there are several readers.
     read_from: Offset,
     shared_at: Option<Instant>,
@@ -95,6 +97,7 @@ impl Partition {
             error: None,
             read_at: None,
             split_at: None,
+            unstable_read_at: None,
             read_from: 0,
             shared_at: None,
             passed: None,
@@ -109,6 +112,14 @@ impl Partition {
 
     pub(super) fn may_fetch(&self, now: Instant) -> bool {
         self.retry_at.is_none_or(|at| at <= now)
+    }
+
+    /// Returns the high watermark if a transaction is open, and a client reads past its beginning.
+    pub(super) fn unstable_end(&self, now: Instant) -> Option<Offset> {
+        let bounds = self
+            .bounds
+            .filter(|bounds| bounds.last_stable < bounds.high_watermark)?;
+        (now < self.unstable_read_at? + ACTIVE_FOR).then_some(bounds.high_watermark)
     }
 
     /// Notes a Fetch. Returns whether its reader is the only one, and is not at the end of the log.
@@ -196,6 +207,9 @@ impl Table {
         };
         let portion = self.portion();
         let partition = self.partitions.get_mut(&log)?;
+        if goes_on && lane.is_unstable {
+            partition.unstable_read_at = Some(now);
+        }
         // A lone reader of a backlog must not push out what others need, and its memory is cheaper used again.
         let is_alone = goes_on && partition.is_read_alone(now, offsets.start) && partition.offset_bytes > 0.0;
         let kept = (portion.min(KEPT_BYTES / self.breadth) as f64 / partition.offset_bytes) as Offset;
@@ -338,6 +352,33 @@ mod tests {
         split.partitions.get_mut(&LOG).unwrap().split_at = Some(now);
         read(&mut split, 50_500);
         assert!(split.cache.covers(LANE, 0));
+    }
+
+    #[test]
+    fn the_end_of_a_backlog_stays_until_its_reader_has_taken_it() {
+        let (now, mut table) = (Instant::now(), filled());
+        table.partitions.get_mut(&LOG).unwrap().passed = Some(96_000);
+        table.read(now, LOG, 0..100_000, (1, true));
+        table.note_at_end(LOG);
+        assert!(table.cache.covers(LANE, 0), "it has read again");
+        table.partitions.get_mut(&LOG).unwrap().passed = Some(96_000);
+        table.note_at_end(LOG);
+        assert!(!table.cache.covers(LANE, 95_999) && table.cache.covers(LANE, 96_000));
+    }
+
+    #[test]
+    fn an_open_transaction_is_followed_only_for_a_reader_of_uncommitted_records() {
+        let (now, mut table) = (Instant::now(), filled());
+        let mut followed = |last_stable, from| {
+            let bounds = &mut table.partitions.get_mut(&LOG).unwrap().bounds;
+            bounds.as_mut().unwrap().last_stable = last_stable;
+            table.read(now, LOG, from..1 << 20, (1, true));
+            table.partitions[&LOG].unstable_end(now)
+        };
+        assert_eq!(
+            [followed(10, 9), followed(10, 10), followed(1 << 20, 10)],
+            [None, Some(1 << 20), None]
+        );
     }
 
     #[test]

@@ -18,7 +18,7 @@ use crate::{Failure, error_code};
 const WAIT_MS: i32 = 100;
 
 /// Bytes of one partition in one response.
-const PARTITION_BYTES: usize = 1 << 20;
+pub(super) const PARTITION_BYTES: usize = 1 << 20;
 
 impl Logs {
     /// Polls until the broker leads no followed log.
@@ -96,6 +96,24 @@ impl Logs {
                 .cluster
                 .call(Target::Broker(leader), FETCH_VERSIONS, &close, TIMEOUT)
                 .await;
+        }
+    }
+
+    /// Polls once at the high watermarks of logs with open transactions. Their records do not end the other poll,
+    /// which reads only committed ones.
+    pub(super) async fn poll_unstable(self: &Arc<Self>, leader: i32, all: &[Sent]) {
+        let (mut request, sent_at) = (fetch_request(all.iter(), true), self.now());
+        (request.max_wait_ms, request.min_bytes) = (WAIT_MS, 1);
+        let response = self
+            .cluster
+            .call(Target::Broker(leader), FETCH_VERSIONS, &request, TIMEOUT)
+            .await;
+        match response.and_then(|response| Failure::check(response.error_code).map(|()| response)) {
+            Ok(response) => {
+                let sent = all.iter().map(|sent| (sent.key, *sent)).collect();
+                self.take(&sent, sent_at, response).await;
+            }
+            Err(failure) => all.iter().for_each(|sent| self.failed(sent, &failure)),
         }
     }
 

@@ -6,7 +6,7 @@ use anabranch_core::security::Operation::{self, Describe, Read};
 use anabranch_core::security::ResourceType::{Cluster, Group, Topic, TransactionalId};
 use anabranch_core::security::{AuthorizerSettings, ScramMechanism};
 use anabranch_server::security::{ListenerSecurity, SaslConfig, SaslMechanism};
-use anabranch_server::upstream::{Auth, Node, NodeOptions, UpstreamConfig};
+use anabranch_server::upstream::{Auth, Checked, Node, NodeOptions, UpstreamConfig, check_with};
 use anabranch_wire::msg::*;
 
 use super::login::log_in;
@@ -62,12 +62,14 @@ async fn relaying_with(options: NodeOptions, of_kafka: ListenerSecurity) -> (Tes
         properties: Some(account.path().to_owned()),
         ..in_front_of(kafka.running.addresses()[1])
     };
-    let node = Node::start_with(
-        node_config().listen_secured("127.0.0.1:0", with_sasl()),
-        upstream,
-        options,
-    )
-    .await;
+    let config = node_config().listen_secured("127.0.0.1:0", with_sasl());
+    let names_setting = |one: &Checked| matches!(one, Checked::Warning(_, remedy) if remedy.contains("upstream.scram.writes"));
+    let doctor_warns = check_with(&config, &upstream, &options)
+        .await
+        .iter()
+        .any(names_setting);
+    assert_eq!(doctor_warns, !options.writes_for_scram);
+    let node = Node::start_with(config, upstream, options).await;
     (kafka, node.unwrap())
 }
 
