@@ -329,13 +329,10 @@ def admin_walk(context):
     topic, group = context.topic(), context.name("walk")
     wire = _coordinator(context, group)
     context.raw_write(topic, batch.build([(b"k", b"v" * 1000)]))
-    if context.broker.has_log:
-        folders = messages.log_dirs(wire)
-        check(folders and all(error == 0 for error, _, _ in folders), f"log dirs {folders}")
-        size = max(sizes.get((topic, 0), 0) for _, _, sizes in folders)
-        check(size >= 1000, f"the size of the log is {size}")
-    else:
-        check(messages.DESCRIBE_LOG_DIRS not in messages.api_versions(wire)[1], "a node advertises log directories")
+    folders = messages.log_dirs(wire)
+    check(folders and all(error == 0 for error, _, _ in folders), f"log dirs {folders}")
+    size = max(sizes.get((topic, 0), 0) for _, _, sizes in folders)
+    check(size >= 1000, f"the size of the log is {size}")
     member = OldMember(context, group, topic, 1)
     member.ask()
     member.joined()

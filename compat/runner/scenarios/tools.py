@@ -209,9 +209,6 @@ def versions(context):
     check("Produce(0)" in said, f"said {said[:300]}")
     check("ERROR" not in said, f"said {said[:300]}")
     check("Cluster ID" in run(context, "cluster", "cluster-id"), "no cluster id")
-    if not context.broker.has_log:
-        check("DescribeLogDirs(35): UNSUPPORTED" in said, "a node advertises log directories")
-        return
     topic = context.topic()
     _fill(context, topic, 10)
     said = run(context, "log-dirs", "--describe", "--topic-list", topic)
