@@ -3,10 +3,10 @@
 use std::fmt;
 use std::io::Read;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::error::reason;
-use crate::{Scram, Tls};
+use crate::{Scram, Tls, TokenEndpoint};
 
 /// The largest file with certificates, a key or a token that is read.
 const FILE_BYTES_MAX: u64 = 4 << 20;
@@ -102,17 +102,20 @@ pub enum Token {
     Given(Secret),
     /// A file that is read at each login, so that another program can renew the token.
     File(PathBuf),
+    /// An OAuth token endpoint.
+    Endpoint(TokenEndpoint),
 }
 
 impl Token {
-    /// Returns the current token.
+    /// Returns the current token. May block.
     ///
     /// # Errors
-    /// The file cannot be read, or the token is empty or not one word of ASCII.
+    /// The file cannot be read, the endpoint gives no token, or the token is empty or not one word of ASCII.
     pub fn read(&self) -> Result<Secret, String> {
         let text = match self {
             Self::Given(token) => token.0.clone(),
             Self::File(path) => String::from_utf8_lossy(&read_file(path)?).into_owned(),
+            Self::Endpoint(endpoint) => endpoint.token(Instant::now())?.0,
         };
         let token = text.trim();
         if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic()) {

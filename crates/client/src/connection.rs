@@ -210,7 +210,8 @@ impl Connection {
         let Some(credentials) = &config.credentials else {
             return Ok(());
         };
-        let (mut login, mut step) = Login::start(credentials, &config.client_id, self.sasl_version()?)?;
+        let version = self.sasl_version()?;
+        let (mut login, mut step) = Login::start(credentials, &config.client_id, version).await?;
         // A login has at most three round trips.
         loop {
             match step {

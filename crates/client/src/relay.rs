@@ -105,7 +105,7 @@ impl Session<'_> {
         let Some(credentials) = &self.config.credentials else {
             return Ok(());
         };
-        let (mut login, mut step) = Login::start(credentials, &self.config.client_id, self.version)?;
+        let (mut login, mut step) = Login::start(credentials, &self.config.client_id, self.version).await?;
         // A login has at most three round trips.
         loop {
             match step {

@@ -1,4 +1,4 @@
-//! A SASL login as a sequence of frames, without IO: a connection runs it alone, a relay between other requests.
+//! A SASL login as a sequence of frames: a connection runs it alone, a relay between other requests.
 
 use std::time::Duration;
 
@@ -42,11 +42,13 @@ pub(crate) struct Login<'a> {
     /// Of SaslAuthenticate.
     version: i16,
     state: State,
+    /// The token for OAUTHBEARER.
+    bearer: String,
 }
 
 impl<'a> Login<'a> {
     /// Starts a login, and returns its first frame.
-    pub(crate) fn start(
+    pub(crate) async fn start(
         credentials: &'a Credentials,
         client_id: &'a str,
         version: i16,
@@ -54,12 +56,19 @@ impl<'a> Login<'a> {
         let mechanism = credentials.mechanism().to_owned();
         let request = SaslHandshakeRequest { mechanism };
         let frame = encode(CORRELATION_ID, client_id, &request, HANDSHAKE_VERSION)?;
-        let login = Self {
+        let mut login = Self {
             credentials,
             client_id,
             version,
             state: State::Handshake,
+            bearer: String::new(),
         };
+        if let Credentials::Token { token, .. } = credentials {
+            let token = token.clone();
+            let read = tokio::task::spawn_blocking(move || token.read()).await;
+            let read = read.unwrap_or_else(|error| Err(error.to_string()));
+            login.bearer = read.map_err(|reason| login.failed(&reason))?.0;
+        }
         Ok((login, Step::Send(frame)))
     }
 
@@ -119,15 +128,12 @@ impl<'a> Login<'a> {
                 Ok(message)
             }
             Credentials::Password { user, password, .. } => Ok(format!("\0{user}\0{}", password.0)),
-            Credentials::Token { token, extensions } => {
+            Credentials::Token { extensions, .. } => {
                 let extensions = extensions
                     .iter()
                     .map(|(name, value)| format!("{name}={value}\x01"));
                 let extensions: String = extensions.collect();
-                Ok(format!(
-                    "n,,\x01auth=Bearer {}\x01{extensions}\x01",
-                    token.read()?.0
-                ))
+                Ok(format!("n,,\x01auth=Bearer {}\x01{extensions}\x01", self.bearer))
             }
         }
     }

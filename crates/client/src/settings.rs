@@ -1,18 +1,30 @@
 //! Turns client properties into a [`Config`]. It knows the names of the Java client and those of librdkafka.
 
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use anabranch_tls::CONVERT_STORE;
 use rustls::version::{TLS12, TLS13};
 
+use crate::oauth::OAuthSettings;
 use crate::tls::{Pem, TlsSettings};
-use crate::{Config, Credentials, Family, Scram, Secret, Tls, Token, jaas};
+use crate::{Config, Credentials, Family, Scram, Secret, Tls, Token, TokenEndpoint, jaas};
 
 const MECHANISMS: &str = "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER";
 
-const GIVEN_TOKEN: &str =
-    "tokens are not fetched; write one to a file, and set sasl.oauthbearer.token.endpoint.url=file:///PATH";
+const STRIMZI_HANDLER: &str = "io.strimzi.kafka.oauth.client.JaasClientOauthLoginCallbackHandler";
+
+/// The options of the OAuth login module, Kafka's and Strimzi's, with the properties that mean the same.
+const OAUTH_OPTIONS: [(&str, &str); 8] = [
+    ("clientId", "sasl.oauthbearer.client.id"),
+    ("clientSecret", "sasl.oauthbearer.client.secret"),
+    ("scope", "sasl.oauthbearer.scope"),
+    ("oauth.client.id", "sasl.oauthbearer.client.id"),
+    ("oauth.client.secret", "sasl.oauthbearer.client.secret"),
+    ("oauth.scope", "sasl.oauthbearer.scope"),
+    ("oauth.access.token", "sasl.oauthbearer.token"),
+    ("oauth.token.endpoint.uri", "sasl.oauthbearer.token.endpoint.url"),
+];
 
 /// What a property does to a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,12 +35,16 @@ pub enum Effect {
     Tls,
     /// It applies if the protocol has SASL.
     Sasl,
-    /// It is about security, and this client does not need it: a store's password, a time for refreshing tickets.
+    /// It is about security, and this client does not need it, such as a time for refreshing tickets.
     Needless,
     /// It applies to every connection, and librdkafka has it under the same name.
     Connection,
     /// This client does not know it.
     Unknown,
+    /// It opens a store or a key. Unlike [`Effect::Tls`], it is no sign that TLS was meant.
+    StorePassword,
+    /// It applies if tokens come from an OAuth token endpoint.
+    TokenRequest,
 }
 
 /// Properties that have been read one by one. Of two that mean the same, the later counts.
@@ -42,6 +58,9 @@ pub struct Settings {
     user: Option<String>,
     password: Option<Secret>,
     token: Option<Token>,
+    oauth: OAuthSettings,
+    /// Shared with clones, so that a command requests one token.
+    endpoint: Arc<OnceLock<Result<TokenEndpoint, String>>>,
     extensions: Vec<(String, String)>,
     /// Properties that cannot be honoured, with the reason. They are errors once TLS or SASL is used.
     unsupported: Vec<(Effect, String, String)>,
@@ -54,6 +73,10 @@ impl Settings {
     /// The value is wrong. The text has no secret.
     pub fn set(&mut self, name: &str, value: &str, directory: &Path) -> Result<Effect, String> {
         self.unsupported.retain(|(_, earlier, _)| earlier != name);
+        self.endpoint = Arc::default();
+        if self.set_token_request(name, value, directory) {
+            return Ok(Effect::TokenRequest);
+        }
         let number = || {
             value
                 .parse::<u32>()
@@ -112,8 +135,12 @@ impl Settings {
             "ssl.certificate.pem" | "ssl.keystore.certificate.chain" => tls.certificate = inline,
             "ssl.key.location" => tls.key = file,
             "ssl.key.pem" | "ssl.keystore.key" => tls.key = inline,
-            "ssl.keystore.type" | "ssl.truststore.type" if lower == "pem" => {}
-            "ssl.keystore.type" | "ssl.truststore.type" => self.reject(Effect::Tls, name, CONVERT_STORE),
+            // The content tells the format. Java, too, reads PKCS#12 under the default type, JKS.
+            "ssl.keystore.type" | "ssl.truststore.type"
+                if matches!(lower.as_str(), "pem" | "pkcs12" | "jks") => {}
+            "ssl.keystore.type" | "ssl.truststore.type" => {
+                self.reject(Effect::Tls, name, "only PEM, PKCS12 and JKS are supported");
+            }
             "ssl.endpoint.identification.algorithm" => {
                 tls.skips_host_name = match lower.as_str() {
                     "https" => false,
@@ -148,10 +175,16 @@ impl Settings {
                     self.reject(Effect::Tls, name, "this client cannot honour it; remove it");
                 }
             }
-            "ssl.key.password"
-            | "ssl.keystore.password"
-            | "ssl.truststore.password"
-            | "ssl.engine.id"
+            "ssl.key.password" | "ssl.keystore.password" | "ssl.truststore.password" => {
+                let password = match name {
+                    "ssl.key.password" => &mut tls.key_password,
+                    "ssl.keystore.password" => &mut tls.keystore_password,
+                    _ => &mut tls.truststore_password,
+                };
+                *password = (!value.is_empty()).then(|| Secret(value.to_owned()));
+                return Ok(Effect::StorePassword);
+            }
+            "ssl.engine.id"
             | "ssl.keymanager.algorithm"
             | "ssl.trustmanager.algorithm"
             | "ssl.ca.certificate.stores"
@@ -168,14 +201,14 @@ impl Settings {
             "sasl.mechanism" | "sasl.mechanisms" => self.mechanism = Some(value.to_uppercase()),
             "sasl.username" => self.user = given,
             "sasl.password" => self.password = given.map(Secret),
-            "sasl.jaas.config" => self.set_jaas(name, value)?,
+            "sasl.jaas.config" => self.set_jaas(name, value, directory)?,
             "sasl.oauthbearer.token" => self.token = given.map(|token| Token::Given(Secret(token))),
             "sasl.oauthbearer.token.endpoint.url" => match value.strip_prefix("file:") {
                 Some(path) => {
                     let path: PathBuf = directory.join(path.strip_prefix("//").unwrap_or(path));
                     self.token = Some(Token::File(path));
                 }
-                None => self.reject(Effect::Sasl, name, GIVEN_TOKEN),
+                None => (self.token, self.oauth.url) = (None, given.map(Secret)),
             },
             "sasl.oauthbearer.extensions" => {
                 self.extensions.clear();
@@ -184,8 +217,9 @@ impl Settings {
                     self.extend(name.trim(), value.trim())?;
                 }
             }
-            // Kafka's own classes do what this client does: they read the token of a file: address.
-            _ if name.ends_with(".class") && value.starts_with("org.apache.kafka.") => {}
+            // These classes do what this client does: they get a token from a file or an endpoint.
+            _ if name.ends_with(".class")
+                && (value.starts_with("org.apache.kafka.") || value == STRIMZI_HANDLER) => {}
             _ if name.ends_with(".class") => {
                 self.reject(Effect::Sasl, name, "this client runs no Java classes");
             }
@@ -203,7 +237,7 @@ impl Settings {
         Ok(Effect::Sasl)
     }
 
-    fn set_jaas(&mut self, name: &str, value: &str) -> Result<(), String> {
+    fn set_jaas(&mut self, name: &str, value: &str, directory: &Path) -> Result<(), String> {
         let (module, options) = jaas::parse(value)?;
         if !["PlainLoginModule", "ScramLoginModule", "OAuthBearerLoginModule"].contains(&module.as_str()) {
             self.reject(
@@ -220,7 +254,11 @@ impl Settings {
                 (_, Some(extension)) => self.extend(extension, &value)?,
                 // Only Kerberos reads it.
                 ("serviceName", _) => {}
-                _ if module == "OAuthBearerLoginModule" => self.reject(Effect::Sasl, name, GIVEN_TOKEN),
+                _ if module == "OAuthBearerLoginModule" => {
+                    if let Err(why) = self.set_oauth_option(&option, &value, directory) {
+                        self.reject(Effect::Sasl, name, &why);
+                    }
+                }
                 _ => self.reject(
                     Effect::Sasl,
                     name,
@@ -229,6 +267,72 @@ impl Settings {
             }
         }
         Ok(())
+    }
+
+    fn set_oauth_option(&mut self, option: &str, value: &str, directory: &Path) -> Result<(), String> {
+        if let Some((_, property)) = OAUTH_OPTIONS.iter().find(|(known, _)| *known == option) {
+            return self.set(property, value, directory).map(drop);
+        }
+        if option == "oauth.audience" {
+            self.oauth.audience = Some(value.to_owned());
+            return Ok(());
+        }
+        // The others are the TLS settings of the token endpoint.
+        let mut https = Self {
+            tls: self.oauth.tls.clone(),
+            ..Self::default()
+        };
+        if https.set_tls(option.trim_start_matches("oauth."), value, directory)? == Effect::Unknown {
+            return Err("only the options of the client credentials grant are supported: clientId, clientSecret, scope, ssl.* and extension_*".to_owned());
+        }
+        https.check_supported(Effect::Tls)?;
+        self.oauth.tls = https.tls;
+        Ok(())
+    }
+
+    /// Reads a property of the request to a token endpoint. Returns false for any other.
+    fn set_token_request(&mut self, name: &str, value: &str, directory: &Path) -> bool {
+        const GRANT: &str = "only the client credentials grant with a secret is supported";
+        let (oauth, given) = (
+            &mut self.oauth,
+            Some(value.to_owned()).filter(|value| !value.is_empty()),
+        );
+        match name.strip_prefix("sasl.oauthbearer.") {
+            Some("client.id" | "client.credentials.client.id") => oauth.client_id = given,
+            Some("client.secret" | "client.credentials.client.secret") => {
+                oauth.client_secret = given.map(Secret);
+            }
+            Some("scope") => oauth.scope = given,
+            Some("header.urlencode") => oauth.encodes_header = value.eq_ignore_ascii_case("true"),
+            Some("method") => {}
+            Some("grant.type") if value == "client_credentials" => {}
+            Some("metadata.authentication.type") if value == "none" => {}
+            Some("grant.type" | "metadata.authentication.type") => {
+                self.reject(Effect::TokenRequest, name, GRANT);
+            }
+            Some(rest) if rest.starts_with("assertion.") => self.reject(Effect::TokenRequest, name, GRANT),
+            None if name == "https.ca.location" => {
+                oauth.tls.ca = given
+                    .filter(|path| path != "probe")
+                    .map(|path| Pem::File(name.to_owned(), directory.join(path)));
+            }
+            None if name == "https.ca.pem" => {
+                oauth.tls.ca = given.map(|text| Pem::Inline(name.to_owned(), Secret(text)));
+            }
+            _ => return false,
+        }
+        true
+    }
+
+    fn token(&self) -> Result<Token, String> {
+        match (&self.token, &self.oauth.url) {
+            (Some(token), _) => token.read().map(|_| token.clone()),
+            (None, Some(url)) => {
+                self.check_supported(Effect::TokenRequest)?;
+                self.endpoint.get_or_init(|| self.oauth.endpoint(url)).clone().map(Token::Endpoint)
+            }
+            (None, None) => Err("OAUTHBEARER has no token: set sasl.oauthbearer.token.endpoint.url to https://HOST/PATH or file:///PATH".to_owned()),
+        }
     }
 
     fn extend(&mut self, name: &str, value: &str) -> Result<(), String> {
@@ -256,7 +360,8 @@ impl Settings {
     pub fn uses(&self, effect: Effect) -> bool {
         match effect {
             Effect::Protocol | Effect::Connection => true,
-            Effect::Tls => self.has_tls,
+            Effect::Tls | Effect::StorePassword => self.has_tls,
+            Effect::TokenRequest => self.has_sasl && self.token.is_none() && self.oauth.url.is_some(),
             Effect::Sasl => self.has_sasl,
             Effect::Needless | Effect::Unknown => false,
         }
@@ -298,11 +403,7 @@ impl Settings {
             .as_deref()
             .ok_or(format!("sasl.mechanism is missing: set it to {MECHANISMS}"))?;
         if mechanism == "OAUTHBEARER" {
-            let token = self
-                .token
-                .clone()
-                .ok_or(format!("OAUTHBEARER has no token: {GIVEN_TOKEN}"))?;
-            token.read()?;
+            let token = self.token()?;
             let extensions = self.extensions.clone();
             return Ok(Some(Credentials::Token { token, extensions }));
         }
@@ -335,99 +436,4 @@ impl Settings {
 fn software(text: &str) -> String {
     let inner = text.trim_matches(|c: char| !c.is_ascii_alphanumeric());
     inner.replace(|c: char| !c.is_ascii_alphanumeric() && c != '.', "-")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn config(lines: &str) -> Result<Config, String> {
-        let mut settings = Settings::default();
-        for (name, value) in lines.lines().filter_map(|line| line.split_once('=')) {
-            settings.set(name, value, Path::new(""))?;
-        }
-        settings.config()
-    }
-
-    #[test]
-    fn both_dialects_give_the_same_login_and_hide_it() {
-        let java = config(
-            "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\n\
-             sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=\"ann\" password=\"sesame\";",
-        );
-        let librdkafka = config(
-            "security.protocol=sasl_plaintext\nsasl.mechanisms=SCRAM-SHA-512\nsasl.username=ann\nsasl.password=sesame",
-        );
-        let expected = Some(Credentials::Password {
-            scram: Some(Scram::Sha512),
-            user: "ann".to_owned(),
-            password: Secret("sesame".to_owned()),
-        });
-        assert!(!format!("{java:?}").contains("sesame"));
-        assert_eq!(java.unwrap().credentials, expected);
-        assert_eq!(librdkafka.unwrap().credentials, expected);
-    }
-
-    #[test]
-    fn what_cannot_be_honoured_is_named() {
-        for (lines, reason) in [
-            ("security.protocol=TLS", "is not PLAINTEXT"),
-            (
-                "security.protocol=SSL\nssl.truststore.type=JKS",
-                "ssl.truststore.type: only PEM",
-            ),
-            (
-                "security.protocol=SSL\nssl.crl.location=x",
-                "ssl.crl.location: this client cannot",
-            ),
-            (
-                "security.protocol=SSL\nssl.ca.location=no-such-file",
-                "ssl.ca.location: cannot read no-such-file",
-            ),
-            (
-                "security.protocol=SSL\nssl.ca.pem=sesame",
-                "ssl.ca.pem has no certificate",
-            ),
-            ("ssl.enabled.protocols=TLSv1.1", "expected TLSv1.2"),
-            ("security.protocol=SASL_PLAINTEXT", "sasl.mechanism is missing"),
-            (
-                "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=GSSAPI",
-                "\"GSSAPI\" is not PLAIN",
-            ),
-            (
-                "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=a",
-                "needs sasl.password",
-            ),
-            (
-                "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=OAUTHBEARER",
-                "has no token",
-            ),
-            (
-                "security.protocol=SASL_PLAINTEXT\nsasl.oauthbearer.token.endpoint.url=https://x",
-                "not fetched",
-            ),
-            (
-                "security.protocol=SASL_PLAINTEXT\nsasl.jaas.config=ScramLoginModule required tokenauth=true;",
-                "only the options",
-            ),
-            (
-                "security.protocol=SASL_PLAINTEXT\nsasl.client.callback.handler.class=a.B",
-                "no Java classes",
-            ),
-            (
-                "sasl.jaas.config=ScramLoginModule required password=sesame",
-                "semicolon",
-            ),
-        ] {
-            let error = config(lines).unwrap_err();
-            assert!(
-                error.contains(reason) && !error.contains("sesame"),
-                "{lines}: {error}"
-            );
-        }
-        assert!(
-            config("ssl.truststore.type=JKS").is_ok(),
-            "without TLS nothing needs the store"
-        );
-    }
 }

@@ -5,10 +5,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use anabranch_tls::{
-    CONVERT_STORE, KeyError, ServerVerifier, Truststore, certified_key, explain_certificate_error,
-    pem_sections, provider,
+    KeyError, Keystore, ServerVerifier, StoreError, Truststore, certified_key, decrypt_key,
+    explain_certificate_error, pem_sections, provider,
 };
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::SingleCertAndKey;
 use rustls::{AlertDescription, CertificateError, ClientConfig, SupportedProtocolVersion};
 
@@ -32,7 +35,7 @@ impl std::fmt::Debug for Tls {
     }
 }
 
-/// PEM text, with the name of the property that gave it.
+/// PEM text or a store, with the name of the property that gave it.
 #[derive(Clone, Debug)]
 pub(crate) enum Pem {
     File(String, PathBuf),
@@ -69,9 +72,40 @@ impl Pem {
     fn sections<T: PemObject>(&self, kind: &str) -> Result<Vec<T>, String> {
         let sections = pem_sections(&self.read()?).map_err(|reason| self.wrong(&reason))?;
         if sections.is_empty() {
-            return Err(self.wrong(&format!("has no {kind}: {CONVERT_STORE}")));
+            return Err(self.wrong(&format!("has no {kind}: expected PEM, PKCS#12 or JKS")));
         }
         Ok(sections)
+    }
+
+    /// Returns the store that the file is, if it is one. `property` names its password.
+    fn store(&self, password: Option<&Secret>, property: &str) -> Result<Option<Keystore>, String> {
+        Keystore::read(&self.read()?, password.map(|password| password.0.as_str()))
+            .map_err(|error| self.unreadable(&error, property))
+    }
+
+    fn unreadable(&self, error: &StoreError, password_property: &str) -> String {
+        match error {
+            StoreError::StorePassword | StoreError::KeyPassword => {
+                self.wrong(&format!("{error}: check {password_property}"))
+            }
+            _ => self.wrong(&error.to_string()),
+        }
+    }
+
+    fn private_key(&self, password: &str) -> Result<PrivateKeyDer<'static>, String> {
+        let text = String::from_utf8_lossy(&self.read()?).into_owned();
+        let encrypted = text
+            .split("-----")
+            .skip_while(|part| *part != "BEGIN ENCRYPTED PRIVATE KEY")
+            .nth(1);
+        match (self.sections("private key"), encrypted) {
+            (Err(_), Some(section)) => {
+                let der = STANDARD.decode(String::from_iter(section.split_whitespace()));
+                let der = der.map_err(|_| self.wrong("has a malformed PEM section"))?;
+                decrypt_key(&der, password).map_err(|error| self.unreadable(&error, "ssl.key.password"))
+            }
+            (keys, _) => Ok(keys?.swap_remove(0)),
+        }
     }
 }
 
@@ -82,6 +116,9 @@ pub(crate) struct TlsSettings {
     pub(crate) ca: Option<Pem>,
     pub(crate) certificate: Option<Pem>,
     pub(crate) key: Option<Pem>,
+    pub(crate) truststore_password: Option<Secret>,
+    pub(crate) keystore_password: Option<Secret>,
+    pub(crate) key_password: Option<Secret>,
     pub(crate) skips_host_name: bool,
     pub(crate) skips_verification: bool,
     /// Empty is TLS 1.2 and 1.3.
@@ -112,11 +149,8 @@ impl TlsSettings {
             // The key may be in the certificate's file.
             (Some(certificate), key) => {
                 let key = key.as_ref().unwrap_or(certificate);
-                let certified = certified_key(
-                    certificate.sections("certificate")?,
-                    &key.sections("private key")?[0],
-                );
-                let certified = certified.map_err(|error| match error {
+                let (chain, private_key) = self.identity(certificate, key)?;
+                let certified = certified_key(chain, &private_key).map_err(|error| match error {
                     KeyError::Mismatch => certificate.wrong("does not belong to the key"),
                     KeyError::Unsupported(why) => key.wrong(&format!("cannot be used: {why}")),
                 })?;
@@ -126,13 +160,34 @@ impl TlsSettings {
         Ok(Tls(Arc::new(config)))
     }
 
+    fn identity(
+        &self,
+        certificate: &Pem,
+        key: &Pem,
+    ) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), String> {
+        let password = self.key_password.as_ref().or(self.keystore_password.as_ref());
+        let password = password.map_or("", |password| &password.0);
+        match certificate.store(self.keystore_password.as_ref(), "ssl.keystore.password")? {
+            Some(_) if self.key.is_some() => {
+                Err(key.wrong("cannot be combined with a keystore, which has its own key"))
+            }
+            Some(store) => store
+                .into_identity(password)
+                .map_err(|error| certificate.unreadable(&error, "ssl.key.password")),
+            None => Ok((certificate.sections("certificate")?, key.private_key(password)?)),
+        }
+    }
+
     fn truststore(&self) -> Result<Truststore, String> {
         let certificates = match &self.ca {
             None => rustls_native_certs::load_native_certs().certs,
             Some(Pem::File(_, path)) if path.is_dir() => {
                 rustls_native_certs::load_certs_from_paths(None, Some(path)).certs
             }
-            Some(pem) => pem.sections("certificate")?,
+            Some(pem) => match pem.store(self.truststore_password.as_ref(), "ssl.truststore.password")? {
+                Some(store) => store.into_trusted(),
+                None => pem.sections("certificate")?,
+            },
         };
         Truststore::of_parsable(certificates).ok_or_else(|| match &self.ca {
             Some(pem) => pem.wrong("has no certificate that can be used"),

@@ -4,7 +4,7 @@
 //! | file | job |
 //! |---|---|
 //! | `provider` | the algorithms: ring's, and RustCrypto's where ring has none |
-//! | `pem`, `keys` | reading files; loading a private key with its chain |
+//! | `pem`, `keystore`, `keys` | reading files; loading a private key with its chain |
 //! | `certificate`, `leaf` | the fields of a certificate; a peer's certificate in a form that webpki accepts |
 //! | `truststore`, `revocation` | which certificates are trusted |
 //! | `verifiers`, `https` | adapters for rustls and ureq |
@@ -16,6 +16,7 @@ mod certificate;
 mod errors;
 mod https;
 mod keys;
+mod keystore;
 mod leaf;
 mod pem;
 mod provider;
@@ -26,6 +27,7 @@ mod verifiers;
 pub use errors::explain_certificate_error;
 pub use https::https_agent;
 pub use keys::{KeyError, certified_key};
+pub use keystore::{Keystore, StoreError, decrypt_key};
 pub use leaf::verify_host;
 pub use pem::{CONVERT_STORE, pem_sections};
 pub use provider::provider;

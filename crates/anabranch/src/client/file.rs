@@ -15,7 +15,9 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 const PROFILE_SUFFIX: &str = ".properties";
 
 /// Names that only librdkafka has, and whose values may have a backslash. There it is no escape.
-const LITERAL: [&str; 5] = [
+const LITERAL: [&str; 7] = [
+    "https.ca.location",
+    "sasl.oauthbearer.client.secret",
     "sasl.username",
     "sasl.password",
     "ssl.ca.location",

@@ -176,7 +176,7 @@ impl Properties {
             .is_some_and(|url| url.value.starts_with("https:"));
         let is_used = |one: &Property, effect| match effect {
             Effect::Unknown => has_librdkafka || one.name == HIDDEN_TOPICS,
-            Effect::Tls if has_https => true,
+            Effect::Tls | Effect::StorePassword if has_https => true,
             effect => sorted.settings.uses(effect),
         };
         let unused: Vec<_> = self

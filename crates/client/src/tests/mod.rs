@@ -3,3 +3,6 @@
 mod login;
 mod mock;
 mod routing;
+mod settings;
+mod stores;
+mod token_endpoint;
