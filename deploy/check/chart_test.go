@@ -195,6 +195,8 @@ func TestMistakesAreRefused(t *testing.T) {
 		"{http: {ingress: {enabled: true}}}":  "which name does the console have",
 		"{settings: {listen: 'a:1'}}":         "the chart sets it from its own values",
 		"{settings: {log: {level: debug}}}":   "log",
+		"{settings: {elastic.mod: slices}}":   "no such setting",
+		"{settings: {elastic.mode: on}}":      "expected slices, queues or off",
 		"{security: {tlsSecret: own}}":        "secure nothing without",
 		"{persistence: {size: a lot}}":        "size",
 		"{keda: {consumers: [{group: a}]}}":   "deployment",
@@ -207,6 +209,21 @@ func TestMistakesAreRefused(t *testing.T) {
 		if _, err := render(found, "events", values); err == nil || !strings.Contains(err.Error(), part) {
 			t.Errorf("%s: %v", text, err)
 		}
+	}
+}
+
+func TestABareOffTurnsSplittingOff(t *testing.T) {
+	values, err := chartutil.ReadValues([]byte("{settings: {elastic.mode: off, auto.create.topics.enable: off, zookeeper.connect: a}}"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	release, err := render(loadChart(t), "events", values)
+	if err != nil {
+		t.Fatal(err)
+	}
+	file := release.objects["ConfigMap events-anabranch"]
+	if !strings.Contains(file, `elastic.mode = "off"`) || !strings.Contains(file, "auto.create.topics.enable = false") {
+		t.Error(file)
 	}
 }
 

@@ -177,4 +177,9 @@ fn the_pages_of_reference_are_up_to_date() {
     holds("cli.md", &run(&["reference"]).expect(0).text());
     holds("metrics.md", &run(&["config", "metrics"]).expect(0).text());
     holds("limits.md", &run(&["config", "limits"]).expect(0).text());
+    let names = Vec::from_iter(anabranch_server::settings::Settings::accepted_names());
+    holds(
+        "../deploy/helm/anabranch/files/settings.txt",
+        &(names.join("\n") + "\n"),
+    );
 }

@@ -59,6 +59,20 @@ const REASONS: &[(&str, &[&str])] = &[
     ("it belongs to Confluent Platform", &["confluent.", "rest."]),
 ];
 
+impl super::Settings {
+    /// Returns the names that a file of settings may have. One that ends in a dot stands for all that begin with it.
+    pub fn accepted_names() -> std::collections::BTreeSet<&'static str> {
+        let own = super::ITEMS
+            .iter()
+            .flat_map(|item| item.kafka_names.iter().copied().chain([item.name]));
+        let without_effect = REASONS.iter().flat_map(|(_, names)| names.iter().copied());
+        own.chain(super::kafka::keys().map(|key| key.name))
+            .chain(without_effect)
+            .chain(["listener.security.protocol.map", super::security::ALLOW_PLAINTEXT])
+            .collect()
+    }
+}
+
 /// Returns why the setting `name` has no effect here; `None` if the table does not have it.
 pub(super) fn reason(name: &str) -> Option<&'static str> {
     let matches = |known: &&str| *known == name || (known.ends_with('.') && name.starts_with(known));

@@ -68,6 +68,19 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- .Values.security.usersSecret | default (printf "%s-admin" (include "anabranch.fullname" .)) -}}
 {{- end -}}
 
+{{/* Fails for a name that the broker would reject. In the generated list, a name that ends in a dot is a prefix. */}}
+{{- define "anabranch.checkSetting" -}}
+{{- $key := last . -}}
+{{- $isKnown := false -}}
+{{- range (first .).Files.Lines "files/settings.txt" -}}
+{{- $name := trim . -}}
+{{- $isKnown = or $isKnown (eq $name $key) (and (hasSuffix "." $name) (hasPrefix $name $key)) -}}
+{{- end -}}
+{{- if not $isKnown -}}
+{{- fail (printf "settings.%s: there is no such setting; `anabranch config list` shows all. One that is newer than this chart goes into extraEnv" $key) -}}
+{{- end -}}
+{{- end -}}
+
 {{/* The file of settings. JSON's numbers, strings and lists are TOML's as well. */}}
 {{- define "anabranch.toml" -}}
 {{- include "anabranch.upstream.check" . -}}
@@ -127,6 +140,14 @@ admin.token.file = "/etc/anabranch-token/{{ .Values.http.tokenSecret.key }}"
 {{- range $key, $value := .Values.settings }}
 {{- if has $key $own }}
 {{- fail (printf "settings.%s: the chart sets it from its own values (kafka, external, http, security, upstream)" $key) }}
+{{- end }}
+{{- include "anabranch.checkSetting" (list $ $key) }}
+{{- if and (eq $key "elastic.mode") (kindIs "bool" $value) }}
+{{- /* YAML reads a bare off as false, and on as true. */}}
+{{- if $value }}
+{{- fail "settings.elastic.mode: expected slices, queues or off" }}
+{{- end }}
+{{- $value = "off" }}
 {{- end }}
 {{ hasPrefix "upstream." $key | ternary (quote $key) $key }} = {{ toJson $value }}
 {{- end }}
