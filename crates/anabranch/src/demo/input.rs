@@ -107,13 +107,10 @@ impl InputFile {
                 let mut warnings = BTreeMap::new();
                 while let Some(row) = table.next()? {
                     let key = table.cell(&row, table.index(column)?)?;
-                    let why = match row.looks_like_totals() {
-                        true => Some("it looks like a row of totals, and is sent as a record"),
-                        false => key
-                            .is_empty()
-                            .then_some("the key column is empty; all such rows have one key"),
-                    };
-                    if let Some(why) = why {
+                    let no_key = key
+                        .is_empty()
+                        .then_some("the key column is empty; all such rows have one key");
+                    if let Some(why) = table.doubt(&row).or(no_key) {
                         warnings
                             .entry(why)
                             .or_insert_with(|| table.wrong(row.line, why).to_string());
@@ -215,6 +212,30 @@ mod tests {
     fn parse(flags: &[&str], bytes: &[u8], records_max: usize) -> Outcome<Contents> {
         let flags = Flags::parse_from([&["demo", "--input", "file"], flags].concat());
         flags.file.parse("file", bytes, records_max)
+    }
+
+    #[test]
+    fn rows_that_are_no_data_are_warned_of() {
+        for (rows, expected) in [
+            ("name,EUR\nann,1\nbob,2", "line 2: it looks like a row of units"),
+            (",[m2]\nann,1\nbob,2", "line 2: it looks like a row of units"),
+            (
+                "ann,1\nbob,2\nSubtotal:,3",
+                "line 4: it looks like a row of totals",
+            ),
+            ("ann,1\ncustomer,amount\nbob,2", "line 3: it repeats the header"),
+            ("ann,\nbob,2\nsummer,3", ""),
+        ] {
+            let file = format!("customer,amount\n{rows}");
+            let said = parse(&["--key-column", "customer"], file.as_bytes(), 9)
+                .unwrap()
+                .warnings
+                .concat();
+            assert!(
+                said.contains(expected) && said.is_empty() == expected.is_empty(),
+                "{rows}: {said}"
+            );
+        }
     }
 
     #[test]

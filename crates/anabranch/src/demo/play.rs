@@ -175,8 +175,15 @@ impl Play<'_> {
             self.event(now_us, text);
         }
         for decision in self.broker.decisions(self.decisions.len()) {
-            let text = self.with_names(decisions::sentence(&decision));
-            self.event(now_us, text);
+            // A run ends with a rest too small to split, and members that leave. Before the first split these explain a wait.
+            let is_rest = matches!(
+                decision.reason.as_str(),
+                "below-threshold" | "finishing-soon" | "nothing-to-serve" | "no-receiver"
+            );
+            if !is_rest || self.decisions.iter().all(|earlier| earlier.moves.is_empty()) {
+                let text = self.with_names(decisions::sentence(&decision));
+                self.event(now_us, text);
+            }
             self.decisions.push(decision);
         }
     }
@@ -216,6 +223,9 @@ impl Play<'_> {
             member.join()?;
         }
         self.listen(now_us);
+        if last.remaining == 0 {
+            self.event(now_us, "the backlog is drained".to_owned());
+        }
         last.phase = if last.remaining == 0 { "done" } else { "ended" }.to_owned();
         last.events.clone_from(&self.events);
         screen.show(&last)?;

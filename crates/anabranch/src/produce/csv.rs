@@ -79,9 +79,10 @@ impl<R: BufRead> CsvRecords<R> {
             None => self.json(&cells).into_bytes(),
         };
         let mut warn = |why| notes.once(why, || format!("warning: {}", self.table.wrong(row.line, why)));
-        if row.looks_like_totals() {
-            warn("it looks like a row of totals, and is sent as a record");
-        } else if cell(self.key)?.is_some_and(<[u8]>::is_empty) {
+        if let Some(why) = self.table.doubt(&row) {
+            warn(why);
+        }
+        if cell(self.key)?.is_some_and(<[u8]>::is_empty) {
             warn("the key column is empty; such rows are sent without a key");
         }
         Ok(Some(Record {

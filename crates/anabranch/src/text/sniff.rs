@@ -38,9 +38,6 @@ pub(super) fn has_header(rows: &[Cells]) -> Option<bool> {
     let Some((first, rest)) = rows.split_first() else {
         return Some(false);
     };
-    let has_digit = |cell: &[u8]| cell.iter().any(u8::is_ascii_digit);
-    let is_numeric =
-        |cell: &[u8]| has_digit(cell) && !cell.iter().any(|byte| byte.is_ascii_alphabetic() || *byte > 127);
     let below = |column: usize| {
         let cells = rest.iter().filter_map(move |row| row.get(column));
         cells.filter(|cell| !cell.is_empty())
@@ -58,4 +55,42 @@ pub(super) fn has_header(rows: &[Cells]) -> Option<bool> {
         (false, true) => Some(false),
         _ => None,
     }
+}
+
+/// Returns the first of the rows below a header if it has no number, and text above a column of numbers.
+pub(super) fn units(rows: &[Cells]) -> Option<&Cells> {
+    let (first, rest) = rows.split_first()?;
+    let heads_numbers = |(column, cell): (usize, &Vec<u8>)| {
+        let below = rest.iter().filter_map(|row| row.get(column));
+        !cell.is_empty() && below.filter(|cell| is_numeric(cell)).count() * 2 > rest.len()
+    };
+    (!first.iter().any(|cell| is_numeric(cell)) && first.iter().enumerate().any(heads_numbers))
+        .then_some(first)
+}
+
+/// Returns whether the first filled cell has what spreadsheets write into a row of sums.
+pub(super) fn is_totals(row: &Cells) -> bool {
+    const LABELS: [&str; 7] = [
+        "total",
+        "totals",
+        "subtotal",
+        "grand total",
+        "sum",
+        "summe",
+        "gesamt",
+    ];
+    row.iter().find(|cell| !cell.is_empty()).is_some_and(|cell| {
+        let label = cell.strip_suffix(b":").unwrap_or(cell);
+        LABELS
+            .iter()
+            .any(|known| known.as_bytes().eq_ignore_ascii_case(label))
+    })
+}
+
+fn has_digit(cell: &[u8]) -> bool {
+    cell.iter().any(u8::is_ascii_digit)
+}
+
+fn is_numeric(cell: &[u8]) -> bool {
+    has_digit(cell) && !cell.iter().any(|byte| byte.is_ascii_alphabetic() || *byte > 127)
 }

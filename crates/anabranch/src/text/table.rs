@@ -68,19 +68,6 @@ pub(crate) struct Row {
     pub(crate) text: Vec<u8>,
 }
 
-impl Row {
-    /// Returns whether its first cell has what spreadsheets write into a row of sums.
-    pub(crate) fn looks_like_totals(&self) -> bool {
-        let is_total = |first: &Vec<u8>| {
-            let words = ["total", "totals", "grand total", "sum"];
-            words
-                .iter()
-                .any(|word| word.as_bytes().eq_ignore_ascii_case(first))
-        };
-        self.cells.first().is_some_and(is_total)
-    }
-}
-
 type Line = (u64, Vec<u8>);
 
 /// The data rows of one source.
@@ -93,6 +80,8 @@ pub(crate) struct Table<R> {
     header: Option<Row>,
     title_rows: usize,
     is_empty: bool,
+    /// The row below the header, if it seems to have units.
+    units: Option<Cells>,
 }
 
 impl<R: BufRead> Table<R> {
@@ -152,6 +141,11 @@ impl<R: BufRead> Table<R> {
             header: None,
             title_rows,
             is_empty: rows.is_empty(),
+            units: rows
+                .get(title_rows + 1..)
+                .filter(|_| has_header)
+                .and_then(sniff::units)
+                .cloned(),
         };
         for _ in 0..title_rows {
             table.next()?;
@@ -171,6 +165,21 @@ impl<R: BufRead> Table<R> {
         };
         read_row(&mut self.parser, next_line)?
             .map_err(|line| self.wrong(line, "a quotation mark opens a cell, and none closes it"))
+    }
+
+    /// Returns a warning if a row may not be meant as data.
+    pub(crate) fn doubt(&self, row: &Row) -> Option<&'static str> {
+        if self.units.as_ref() == Some(&row.cells) {
+            Some("it looks like a row of units, and is sent as a record")
+        } else if self
+            .header
+            .as_ref()
+            .is_some_and(|header| header.cells == row.cells)
+        {
+            Some("it repeats the header, and is sent as a record")
+        } else {
+            sniff::is_totals(&row.cells).then_some("it looks like a row of totals, and is sent as a record")
+        }
     }
 
     /// Returns whether the source has no row at all.
