@@ -67,6 +67,8 @@ pub(crate) enum Command {
     Init(init::Args),
     /// Watch one partition's backlog split among members that join and leave, and check every record.
     Demo(demo::Args),
+    /// Estimate what splitting would gain for the groups of any Kafka cluster. Only reads.
+    Advise(crate::advise::Args),
     /// Create, list, describe, alter and delete topics.
     Topic(topic::Args),
     /// Send lines, key:value pairs, JSON or CSV to a topic.
@@ -200,6 +202,7 @@ impl Command {
     fn connection(&mut self) -> Option<&mut Connection> {
         match self {
             Command::Topic(args) => Some(&mut args.connection),
+            Command::Advise(args) => Some(&mut args.connection),
             Command::Produce(args) => Some(&mut args.connection),
             Command::Consume(args) => Some(&mut args.connection),
             Command::Group(args) => Some(&mut args.connection),

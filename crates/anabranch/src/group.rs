@@ -18,7 +18,7 @@ use clap::Subcommand;
 use serde::Serialize;
 
 use crate::client::{Admin, AdminUrl, ApiError, ConfigOwner, Connection, GroupDescription};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Exit, Failure, Outcome};
 use crate::output::{self, Format};
 use crate::stored_config;
 
@@ -113,7 +113,21 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
         GroupCommand::Resume(what) => elastic::switch(&api()?, "resume", what.name(), format),
         GroupCommand::Skip(what) => elastic::skip(&args.admin, what, format),
         GroupCommand::Plan(what) => elastic::plan(&api()?, what, format),
-        GroupCommand::Explain(what) => elastic::explain(&api()?, what, format),
+        GroupCommand::Explain(what) => explain(args, what, format),
+    }
+}
+
+/// Explains a group. For one that a node's Kafka cluster still has, it says what splitting would gain.
+fn explain(args: &Args, what: &elastic::ExplainArgs, format: Format) -> Outcome {
+    let api = args.admin.open()?;
+    match elastic::explain(&api, what, format) {
+        Err(unknown) if unknown.exit == Exit::NotFound => match args.admin.broker_of(&api) {
+            Some(admin) if matches!(find(&admin, &what.group), Ok(Some(_))) => {
+                crate::advise::explain(&admin, &args.connection, &what.group, format)
+            }
+            _ => Err(unknown),
+        },
+        result => result,
     }
 }
 
@@ -191,7 +205,7 @@ fn group_failure(error: &ApiError, group: &str, verb: &str) -> Failure {
     error.failure(&format!("{verb} group \"{group}\""))
 }
 
-fn no_group(group: &str) -> Failure {
+pub(crate) fn no_group(group: &str) -> Failure {
     Failure::not_found(format!("there is no group \"{group}\""))
         .hint("`anabranch group list` shows all groups")
 }

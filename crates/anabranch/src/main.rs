@@ -5,6 +5,7 @@
 //!      ->  config     the table of settings, explained
 //!      ->  demo       a broker, a backlog, members that come and go, and a check of every record
 //!      ->  topic, group, txn, user, acl, quota, cluster  ->  client::Admin  ->  any Kafka broker
+//!      ->  advise     what splitting would gain for the groups of any Kafka cluster
 //!      ->  produce, consume       ->  librdkafka  ->  any Kafka broker
 //!      ->  doctor, bundle         what is wrong here, and what to send to somebody who is to help
 //!      ->  verify, backup, accept-loss  ->  the files of a data directory
@@ -17,6 +18,7 @@
 //! The client commands use nothing of the server: they are an ordinary client of an ordinary broker.
 
 mod acl;
+mod advise;
 mod bundle;
 mod cli;
 mod client;
@@ -84,6 +86,7 @@ fn main() -> ExitCode {
 fn run(cli: &Cli) -> Outcome {
     match &cli.command {
         Command::Serve(args) => serve::run(args, cli.format),
+        Command::Advise(args) => advise::run(args, cli.format),
         Command::Init(args) => init::run(args, cli.format),
         Command::Config(args) => config::run(args, cli.format),
         Command::Topic(args) => topic::run(args, cli.format),

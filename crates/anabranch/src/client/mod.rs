@@ -10,6 +10,7 @@
 mod admin;
 mod admin_url;
 mod connection;
+mod fetcher;
 mod file;
 mod http;
 mod message;
@@ -25,6 +26,7 @@ pub(crate) use admin::{
 };
 pub(crate) use admin_url::{AdminUrl, Invocation};
 pub(crate) use connection::{Connection, Early, is_loopback, property};
+pub(crate) use fetcher::Fetcher;
 pub(crate) use file::{ClientFile, read_text};
 pub(crate) use http::{AdminApi, Wanted};
 pub(crate) use message::received;

@@ -47,7 +47,7 @@ pub(crate) struct GroupArgs {
 #[derive(Debug, clap::Args)]
 pub(crate) struct ExplainArgs {
     /// The group.
-    group: String,
+    pub(super) group: String,
     /// How many of the latest decisions are shown.
     #[arg(short = 'n', long, value_name = "N", default_value_t = 20, value_parser = number("a whole number of decisions", 1..=1_000u32))]
     limit: u32,

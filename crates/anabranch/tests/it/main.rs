@@ -5,6 +5,8 @@
 
 #[cfg(test)]
 mod addressing;
+#[cfg(test)]
+mod advise;
 mod broker;
 #[cfg(test)]
 mod care;

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anabranch_client::{Error, ErrorKind, Route, is_moved};
 use anabranch_wire::ErrorCode;
-use anabranch_wire::msg::consumer_protocol::ConsumerProtocolAssignment;
-use anabranch_wire::msg::describe_groups::DescribedGroupMember;
+use anabranch_wire::msg::consumer_protocol::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
+use anabranch_wire::msg::describe_groups::{DescribedGroup, DescribedGroupMember};
 use anabranch_wire::msg::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use anabranch_wire::msg::{
     ConsumerGroupDescribeRequest, DeleteGroupsRequest, DescribeGroupsRequest, ListGroupsRequest,
@@ -37,7 +37,7 @@ pub(crate) struct GroupListing {
 }
 
 /// What the coordinator says about a group.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct GroupDescription {
     pub(crate) group: String,
     pub(crate) state: String,
@@ -49,13 +49,15 @@ pub(crate) struct GroupDescription {
 }
 
 /// A member of a group.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct GroupMember {
     pub(crate) consumer_id: String,
     pub(crate) instance_id: Option<String>,
     pub(crate) client_id: String,
     pub(crate) host: String,
     pub(crate) assignment: Vec<TopicPartition>,
+    /// The topics that it subscribes to by name; empty if the coordinator does not say.
+    pub(crate) subscription: Vec<String>,
 }
 
 impl Admin {
@@ -128,15 +130,7 @@ impl Admin {
             let mut response =
                 response.ok_or_else(|| ApiError::new(ErrorCode::UnsupportedVersion.code(), None))?;
             let found = response.groups.pop().ok_or_else(ApiError::missing)?;
-            ApiError::check(found.error_code, found.error_message.as_deref())?;
-            Ok(GroupDescription {
-                group: found.group_id,
-                state: known(&STATES, &found.group_state),
-                kind: CONSUMER.to_owned(),
-                assignor: found.assignor_name,
-                coordinator: None,
-                members: found.members.into_iter().map(consumer_member).collect(),
-            })
+            consumer_group(found)
         }))
     }
 
@@ -150,26 +144,7 @@ impl Admin {
         })?;
         Ok(response.and_then(|mut response| {
             let found = response.groups.pop().ok_or_else(ApiError::missing)?;
-            ApiError::check(found.error_code, None)?;
-            if !has_consumers(&found.protocol_type) {
-                let text = format!("it is not a consumer group ({})", found.protocol_type);
-                return Err(ApiError::new(
-                    ErrorCode::InconsistentGroupProtocol.code(),
-                    Some(&text),
-                ));
-            }
-            Ok(GroupDescription {
-                group: found.group_id,
-                state: known(&STATES, &found.group_state),
-                kind: CLASSIC.to_owned(),
-                assignor: found.protocol_data,
-                coordinator: None,
-                members: found
-                    .members
-                    .into_iter()
-                    .map(classic_member)
-                    .collect::<Result<_, _>>()?,
-            })
+            classic_group(found)
         }))
     }
 
@@ -283,6 +258,43 @@ impl Admin {
     }
 }
 
+pub(super) fn consumer_group(
+    found: consumer_group_describe::DescribedGroup,
+) -> Result<GroupDescription, ApiError> {
+    ApiError::check(found.error_code, found.error_message.as_deref())?;
+    Ok(GroupDescription {
+        group: found.group_id,
+        state: known(&STATES, &found.group_state),
+        kind: CONSUMER.to_owned(),
+        assignor: found.assignor_name,
+        coordinator: None,
+        members: found.members.into_iter().map(consumer_member).collect(),
+    })
+}
+
+pub(super) fn classic_group(found: DescribedGroup) -> Result<GroupDescription, ApiError> {
+    ApiError::check(found.error_code, None)?;
+    if !has_consumers(&found.protocol_type) {
+        let text = format!("it is not a consumer group ({})", found.protocol_type);
+        return Err(ApiError::new(
+            ErrorCode::InconsistentGroupProtocol.code(),
+            Some(&text),
+        ));
+    }
+    Ok(GroupDescription {
+        group: found.group_id,
+        state: known(&STATES, &found.group_state),
+        kind: CLASSIC.to_owned(),
+        assignor: found.protocol_data,
+        coordinator: None,
+        members: found
+            .members
+            .into_iter()
+            .map(classic_member)
+            .collect::<Result<_, _>>()?,
+    })
+}
+
 /// Whether a group is one of consumers, or only has offsets. Kafka Connect's workers, for one, are neither.
 fn has_consumers(protocol_type: &str) -> bool {
     matches!(protocol_type, "" | "consumer")
@@ -314,6 +326,7 @@ fn consumer_member(member: consumer_group_describe::Member) -> GroupMember {
         client_id: member.client_id,
         host: member.client_host,
         assignment: partitions(topics.map(|topic| (topic.topic_name, topic.partitions))),
+        subscription: member.subscribed_topic_names,
     }
 }
 
@@ -335,5 +348,8 @@ fn classic_member(member: DescribedGroupMember) -> Result<GroupMember, ApiError>
         client_id: member.client_id,
         host: member.client_host,
         assignment: partitions(topics.into_iter().map(|topic| (topic.topic, topic.partitions))),
+        subscription: ConsumerProtocolSubscription::parse_lenient(&member.member_metadata)
+            .map(|(_, subscription)| subscription.topics)
+            .unwrap_or_default(),
     })
 }

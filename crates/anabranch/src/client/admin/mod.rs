@@ -1,5 +1,6 @@
 //! Administrative requests through `anabranch-client`, blocking, with the CLI's failures and exit codes.
 
+mod bulk;
 mod configs;
 mod groups;
 mod offsets;

@@ -1,0 +1,184 @@
+//! `anabranch advise`: estimates what splitting would gain for the groups of any Kafka cluster. It only reads.
+//!
+//! ```text
+//! watch (offsets over time) -> load (rates, backlogs) -> sample (keys) -> forecast (times) -> advice -> text
+//!                                                                         obstacles --------'
+//! ```
+
+mod advice;
+mod forecast;
+mod load;
+mod obstacles;
+mod sample;
+#[cfg(test)]
+mod tests;
+mod text;
+mod watch;
+
+use std::cmp::Reverse;
+use std::time::{Duration, Instant};
+
+use anabranch_core::elastic::{ElasticSettings, UNDETECTABLE_HABITS};
+use anabranch_server::settings::{parse_duration_ms, parse_size_bytes};
+use indicatif::{ProgressBar, ProgressFinish};
+use serde::Serialize;
+
+use self::advice::{Advice, Advisor};
+use self::load::GroupLoad;
+use self::obstacles::Catalog;
+use self::sample::Samples;
+use crate::client::{Admin, Connection, Fetcher};
+use crate::failure::{Failure, Outcome};
+use crate::number::number;
+use crate::output::{self, Format, human_bytes};
+
+const EXAMPLES: &str = "\
+Examples:
+  anabranch advise -b kafka1:9092                             every group that you may describe
+  anabranch advise -b kafka1:9092 billing --members 12,24
+  anabranch advise --command-config client.properties billing --watch 2m
+
+It joins no group and commits nothing. It needs Describe on the groups, and Read on their topics.";
+
+/// Sampling ends after this time, even if its budget is not used up.
+const SAMPLE_TIME_MAX: Duration = Duration::from_secs(15);
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Args {
+    /// The groups [default: all].
+    #[arg(value_name = "GROUP", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    groups: Vec<String>,
+    #[command(flatten)]
+    options: Options,
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+}
+
+#[derive(Debug, Default, clap::Args)]
+struct Options {
+    /// How long to watch. A member's rate is measured between two of its commits.
+    #[arg(long, value_name = "DURATION", default_value = "20s", value_parser = watch_time)]
+    watch: Duration,
+    /// The budget for reading keys, for all groups together; 0 reads no record.
+    #[arg(long, value_name = "SIZE", default_value = "64MiB", value_parser = parse_size_bytes)]
+    sample_bytes: u64,
+    /// Member counts to estimate, beside today's [default: 2, 4 and 8 times as many].
+    #[arg(long, value_name = "N,N", value_delimiter = ',', value_parser = number("a whole number of members", 1..=100_000u64))]
+    members: Vec<u64>,
+    /// Records that one member processes in a second, in place of the measured rate.
+    #[arg(long, value_name = "RECORDS", value_parser = rate)]
+    rate: Option<f64>,
+}
+
+fn watch_time(text: &str) -> Result<Duration, String> {
+    match parse_duration_ms(text)? {
+        ms @ 1_000..=3_600_000 => Ok(Duration::from_millis(ms)),
+        _ => Err("expected a time from 1s to 1h, with its unit".to_owned()),
+    }
+}
+
+fn rate(text: &str) -> Result<f64, &'static str> {
+    let rate = text.parse().ok().filter(|rate| (1e-6..=1e9).contains(rate));
+    rate.ok_or("expected records a second above 0, such as 200 or 0.5")
+}
+
+/// The result of the command.
+#[derive(Serialize)]
+struct Report {
+    watched_ms: u128,
+    sampled_bytes: u64,
+    sample_budget_bytes: u64,
+    /// Those that gain come first, each kind by falling lag.
+    groups: Vec<Advice>,
+    /// Each completes "a split gives wrong results in an application that ...".
+    check_in_code: &'static [&'static str],
+}
+
+pub(crate) fn run(args: &Args, format: Format) -> Outcome {
+    let admin = Admin::connect(&args.connection)?;
+    advise(&admin, &args.connection, &args.groups, &args.options, format)
+}
+
+/// Prints the advice for a group that a node's Kafka cluster coordinates. The node forwards the requests.
+pub(crate) fn explain(admin: &Admin, connection: &Connection, group: &str, format: Format) -> Outcome {
+    // Long enough for two commits at the clients' default interval.
+    let options = Options {
+        watch: Duration::from_secs(12),
+        sample_bytes: 16 << 20,
+        ..Options::default()
+    };
+    output::note(
+        &format!("Kafka coordinates group {group}; watching it as `anabranch advise` does"),
+        format,
+    );
+    advise(admin, connection, &[group.to_owned()], &options, format)
+}
+
+fn advise(
+    admin: &Admin,
+    connection: &Connection,
+    named: &[String],
+    options: &Options,
+    format: Format,
+) -> Outcome {
+    let progress = match format {
+        Format::Text => ProgressBar::new_spinner().with_finish(ProgressFinish::AndClear),
+        Format::Json => ProgressBar::hidden(),
+    };
+    progress.set_message("describing groups");
+    progress.enable_steady_tick(Duration::from_millis(200));
+    // A group that cannot be read fails the command, but only after the others are printed.
+    let mut failures: Vec<Failure> = Vec::new();
+    let groups = watch::describe(admin, named, &mut failures)?;
+    let history = watch::watch(admin, groups, options.watch, &progress, &mut failures)?;
+    if history.groups.is_empty() && !failures.is_empty() {
+        return crate::topic::merge(failures);
+    }
+    let settings = ElasticSettings::default();
+    let loads = Vec::from_iter(
+        history
+            .groups
+            .iter()
+            .map(|group| GroupLoad::of(&history, group, options.rate, &settings)),
+    );
+    let (fetcher, deadline) = (Fetcher::new(connection)?, Instant::now() + SAMPLE_TIME_MAX);
+    let samples = Samples::take(&loads, options.sample_bytes, |places, spent| {
+        progress.set_message(format!(
+            "sampling keys: {} of at most {}",
+            human_bytes(spent),
+            human_bytes(options.sample_bytes)
+        ));
+        (Instant::now() < deadline).then(|| fetcher.fetch(places))
+    });
+    let advisor = Advisor {
+        options,
+        settings: &settings,
+        samples: &samples,
+        catalog: &Catalog::read(admin, &history)?,
+        bootstrap: connection.broker(),
+        has_properties: connection.has_properties(),
+        is_anabranch: matches!(admin.instance(), Ok(Some(_))),
+    };
+    let mut groups = Vec::from_iter(
+        history
+            .groups
+            .iter()
+            .zip(&loads)
+            .map(|(group, load)| advisor.advise(&group.description, load)),
+    );
+    groups.sort_by_key(|advice| (advice.verdict, Reverse(advice.lag)));
+    progress.finish_and_clear();
+    let report = Report {
+        watched_ms: Duration::from_secs_f64(history.seconds()).as_millis(),
+        sampled_bytes: samples.bytes,
+        sample_budget_bytes: options.sample_bytes,
+        groups,
+        check_in_code: &UNDETECTABLE_HABITS,
+    };
+    match format {
+        Format::Json => output::print_json(&report)?,
+        Format::Text => output::print(&text::report(&report, !named.is_empty()))?,
+    }
+    crate::topic::merge(failures)
+}

@@ -1,0 +1,145 @@
+//! Finds what would keep a group from being split, as far as Kafka shows it. Kafka does not report a member's library.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anabranch_core::group::elastic::Reason;
+use anabranch_core::group::state::{ClassicMember, Member};
+use serde::Serialize;
+
+use super::load::GroupLoad;
+use super::watch::History;
+use crate::client::{Admin, GroupDescription, GroupMember};
+use crate::failure::Outcome;
+
+/// A reason why the broker would not split a group.
+#[derive(Debug, Serialize)]
+pub(super) struct Obstacle {
+    pub(super) text: String,
+    /// Whether `anabranch group enable` lifts it.
+    pub(super) lifted_by_enable: bool,
+}
+
+/// The cluster's topics.
+#[derive(Default)]
+pub(super) struct Catalog {
+    /// Topics that are named as Kafka Streams, Faust and Quix Streams name their changelogs.
+    pub(super) changelogs: BTreeSet<String>,
+    /// Whether a topic is compacted; absent if its configuration cannot be read.
+    pub(super) compacted: BTreeMap<String, bool>,
+}
+
+impl Catalog {
+    pub(super) fn read(admin: &Admin, history: &History) -> Outcome<Self> {
+        let mut topics = Vec::from_iter(history.logs.keys().map(|at| at.topic.clone()));
+        topics.dedup();
+        let compacted = admin
+            .topic_configs(&topics)?
+            .into_iter()
+            .filter_map(|(topic, entries)| {
+                let policy = entries
+                    .ok()?
+                    .into_iter()
+                    .find(|entry| entry.name == "cleanup.policy")?;
+                Some((topic, policy.value.contains("compact")))
+            });
+        let names = admin.topic_names()?.into_iter();
+        Ok(Self {
+            changelogs: names
+                .filter(|name| name.starts_with("changelog__") || name.ends_with("-changelog"))
+                .collect(),
+            compacted: compacted.collect(),
+        })
+    }
+
+    pub(super) fn obstacles(&self, group: &GroupDescription, load: &GroupLoad) -> Vec<Obstacle> {
+        let mut lasting = Vec::from_iter(group.members.iter().find_map(|member| of_member(group, member)));
+        if group.members.is_empty() && load.readers.iter().any(|reader| reader.committed_per_s > 0.0) {
+            lasting.push(
+                "it commits without having members, as Flink and consumers that use assign() do".to_owned(),
+            );
+        }
+        if let Some(largest) = load
+            .backlogs()
+            .first()
+            .filter(|one| one.at.topic.starts_with("__"))
+        {
+            lasting.push(format!("{} is an internal topic", largest.at.topic));
+        }
+        let mut partitions: BTreeMap<&str, usize> = BTreeMap::new();
+        for one in load.readers.iter().flat_map(|reader| &reader.backlogs) {
+            *partitions.entry(&one.at.topic).or_default() += 1;
+        }
+        let mut signs = Vec::new();
+        for (state, words) in [
+            (
+                Some(&true),
+                "is compacted, so members may keep state by partition",
+            ),
+            (
+                None,
+                "may be compacted: its configuration cannot be read without DescribeConfigs",
+            ),
+        ] {
+            let topic = partitions
+                .keys()
+                .find(|topic| self.compacted.get(**topic) == state);
+            signs.extend(topic.map(|topic| format!("topic {topic} {words}")));
+        }
+        let prefixes = [
+            format!("{}-", group.group),
+            format!("changelog__{}--", group.group),
+        ];
+        let is_its = |name: &&String| {
+            partitions.contains_key(name.as_str()) || prefixes.iter().any(|prefix| name.starts_with(prefix))
+        };
+        if let Some(name) = self.changelogs.iter().find(is_its) {
+            signs.push(format!(
+                "the changelog topic {name} suggests that members keep state by partition"
+            ));
+        }
+        if group.group.starts_with("connect-") {
+            signs.push(
+                "its id is like that of a Kafka Connect sink, which keeps offsets of its own".to_owned(),
+            );
+        }
+        if group.assignor == "range" && BTreeSet::from_iter(partitions.values()).len() < partitions.len() {
+            signs.push(
+                "it reads co-partitioned topics with the range assignor, so members may join them by key"
+                    .to_owned(),
+            );
+        }
+        let obstacle = |lifted_by_enable| {
+            move |text| Obstacle {
+                text,
+                lifted_by_enable,
+            }
+        };
+        lasting
+            .into_iter()
+            .map(obstacle(false))
+            .chain(signs.into_iter().map(obstacle(true)))
+            .collect()
+    }
+}
+
+/// Applies the broker's own rules to a member's client id and assignor.
+fn of_member(group: &GroupDescription, member: &GroupMember) -> Option<String> {
+    if group.assignor == "stream" {
+        return Some("Kafka Streams keeps state by partition".to_owned());
+    }
+    let is_classic = group.kind == "Classic" && !group.assignor.is_empty();
+    let member = Member {
+        client_id: member.client_id.clone(),
+        classic: is_classic.then(|| ClassicMember {
+            session_timeout_ms: 0,
+            protocols: vec![group.assignor.clone()],
+        }),
+        ..Member::default()
+    };
+    let why = member.eligibility().err()?;
+    matches!(
+        why.reason,
+        Reason::Connect | Reason::ClientUnfit | Reason::CustomAssignor
+    )
+    .then(|| format!("member {}: {}", member.client_id, why.text))
+}
