@@ -1,10 +1,10 @@
-//! The chart of the README: a pair of bars for each of a few rows.
+//! The chart of the results: a pair of bars for each of a few rows.
 
 use crate::report::{Line, amount};
 use std::fmt::Write as _;
 
 /// The rows that are drawn, by their metric, with a title each.
-const SHOWN: [(&str, &str); 8] = [
+const SHOWN: [(&str, &str); 6] = [
     (
         "e2_partitions_1.records_s",
         "8 consumers on one partition, 1 ms a record",
@@ -12,9 +12,7 @@ const SHOWN: [(&str, &str); 8] = [
     ("p1.mb_s", "Produce 1 KB, 1 partition"),
     ("p3_256.mb_s", "Produce 1 KB, 256 partitions"),
     ("p2.records_s", "Produce 100 B"),
-    ("c2_10.mb_s", "Catch up on 10 GB"),
     ("p1.cpu_s_per_gb", "CPU to produce (less is better)"),
-    ("l1.p99_us", "End to end, p99 (less is better)"),
     ("p5_1.ack_us", "One synchronous producer (less is better)"),
 ];
 
