@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::support::{Broker, Run, finish, program};
+use crate::support::{Broker, Run, finish, program, serve};
 
 /// Runs a command line, whose arguments are separated by spaces.
 fn cli(address: &str, line: &str, input: &str) -> Run {
@@ -62,4 +62,30 @@ fn it_names_hot_keys_and_obstacles_and_changes_nothing() {
     let unread = run("advise --watch 1s --sample-bytes 0 --format json".to_owned()).json();
     assert_eq!(unread["sampled_bytes"], 0);
     assert_eq!(state(), before);
+}
+
+#[test]
+fn a_node_explains_a_group_that_only_its_cluster_knows() {
+    let cluster = Broker::start();
+    let name = cluster.name("direct");
+    for line in [
+        "topic create N -p 1",
+        "produce N",
+        "consume N -g N --from start -n 10",
+    ] {
+        cli(&cluster.address, &line.replace('N', &name), &"a\n".repeat(100)).expect(0);
+    }
+    let data = tempfile::TempDir::new().unwrap();
+    let (_node, started) = serve(data.path(), &["--upstream", &cluster.address]);
+    let node = started["kafka"][0]["address"].as_str().unwrap();
+    // It is served once the node owns its shard.
+    cli(node, &format!("group describe {name} --timeout 60s"), "").expect(0);
+    let report = cli(node, &format!("group explain {name} --format json"), "")
+        .expect(0)
+        .json();
+    assert_eq!(
+        report["groups"][0]["partitions"][0]["sampled_records"], 90,
+        "{report}"
+    );
+    cli(node, "group explain absent", "").expect(3);
 }
