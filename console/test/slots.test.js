@@ -65,6 +65,11 @@ test("a bar has the colours of the owners of its records, whoever has most of it
   assert.deepEqual([...slots.barPaths(stacks, 10)], [["a", "M0 10v-9h1v9z"], ["b", "M0 1v-1h1v1z"]]);
 });
 
+test("the owner of a single slot keeps a band", () => {
+  const shares = [share("a", [[0, 0]]), share("b", [[1, 4095]])];
+  assert.deepEqual(slots.bandOwners(partition({ shares }), 4, true), ["a", "b", "b", "b"]);
+});
+
 test("shares add up by member, what is worked off included", () => {
   const divided = partition({
     shares: [

@@ -35,7 +35,7 @@ export function bandOwners(partition, bands, isProportional = false) {
   // What waits for a member that is to get it is as good as on its way.
   for (const loose of partition.loose) vote(loose.slot_runs, loose.to == null ? LOOSE : MOVING);
   const carried = new Map();
-  return votes.map((of) => {
+  const owners = votes.map((of) => {
     let [owner, most] = [null, -Infinity];
     if (!isProportional) carried.clear();
     for (const [candidate, slots] of of) {
@@ -45,6 +45,13 @@ export function bandOwners(partition, bands, isProportional = false) {
     if (owner != null) carried.set(owner, most - width);
     return owner;
   });
+  // A member with a single hot slot may have most of the records, and must not vanish from the picture.
+  for (const { member } of isProportional ? partition.shares : []) {
+    if (owners.includes(member)) continue;
+    const band = votes.findIndex((of, at) => of.has(member) && owners.indexOf(owners[at]) !== owners.lastIndexOf(owners[at]));
+    if (band >= 0) owners[band] = member;
+  }
+  return owners;
 }
 
 /** Neighbouring bands of one owner as runs: {owner, from, to} with `to` not included. */

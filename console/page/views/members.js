@@ -64,6 +64,6 @@ function state(cell, row) {
 function holds(load) {
   if (load.partitions === 0) return "nothing";
   const whole = load.slots / 4096;
-  if (whole < 1) return `${Math.round(whole * 100)}% of slots`;
+  if (whole < 1) return whole < 0.01 ? text.plural(load.slots, "slot") : `${Math.round(whole * 100)}% of slots`;
   return whole === 1 ? "1 partition" : `${whole.toFixed(whole % 1 === 0 ? 0 : 1)} partitions`;
 }

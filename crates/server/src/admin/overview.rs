@@ -1,11 +1,11 @@
 //! The broker at one look: sums under the lock of the core, in portions; sizes beside it.
 
 use std::collections::{BTreeSet, HashMap};
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, RangeInclusive};
 use std::sync::Arc;
 
 use anabranch_core::cursor::{ChainState, Cursor};
-use anabranch_core::elastic::Snapshot;
+use anabranch_core::elastic::{MemberState, MemberView, Snapshot};
 use anabranch_core::group::{Listed, Topics};
 use anabranch_core::ids::{LogId, Now};
 use anabranch_core::meta::Topic;
@@ -16,7 +16,7 @@ use super::model::{GroupRow, OpenTransaction, Overview, TopicRow, Totals};
 use super::rates::{Numbers, Rates};
 use super::state::Admin;
 use super::unread::GroupCounts;
-use super::view::mode_name;
+use super::view::{mode_name, records_per_second};
 use super::visibility::Visibility;
 use crate::broker::progress;
 use crate::broker::{Broker, Core};
@@ -41,6 +41,8 @@ struct Seen {
     looks: usize,
     totals: Totals,
     numbers: Numbers,
+    /// Of split groups; see [`rate_bounds`].
+    rate_bounds: HashMap<String, RangeInclusive<f64>>,
     /// Groups that are hidden, or whose rate includes a hidden topic.
     hidden_rates: BTreeSet<String>,
     open_transactions: u64,
@@ -92,6 +94,11 @@ pub(super) fn take(admin: &Admin, broker: &Arc<Broker>, rates: &mut Rates, filte
                 });
     });
     let mut told = rates.tell(now.mono_ms, seen.numbers);
+    for (id, bounds) in &seen.rate_bounds {
+        if let Some(rate) = told.groups.get_mut(id) {
+            *rate = rate.max(*bounds.start()).min(*bounds.end());
+        }
+    }
     told.topics.retain(|name, _| visible.topic(name));
     told.groups.retain(|id, _| !seen.hidden_rates.contains(id));
     let mut disk = super::broker_info::disk_space(broker);
@@ -197,6 +204,8 @@ fn groups(
         if !counts.is_empty() && counts.values().all(|count| count.is_exact) {
             seen.numbers.counted.insert(id.clone(), done(&counts));
         }
+        seen.rate_bounds
+            .extend(split.and_then(rate_bounds).map(|bounds| (id.clone(), bounds)));
         if !visible.group(id) {
             seen.hidden_rates.insert(id.clone());
             continue;
@@ -265,6 +274,34 @@ fn group(core: &Core, now: Now, listed: &Listed, visible: &Visibility) -> (Group
     }
     row.topics = names.into_iter().collect();
     (row, done)
+}
+
+/// Returns the least and the most that a group can be processing, by its members' commits. The rate of a split group
+/// comes from estimates of its unread records, which jump when slots move.
+fn rate_bounds(snapshot: &Snapshot) -> Option<RangeInclusive<f64>> {
+    let members = || {
+        snapshot
+            .members
+            .values()
+            .filter(|one| one.state != MemberState::Idle)
+    };
+    let fastest = members().filter_map(records_per_second).reduce(f64::max)?;
+    let works = |one: &&MemberView| {
+        one.state == MemberState::Busy
+            && one.progress.is_behind
+            && one.uncommitted_ms.is_some()
+            && !one.progress.is_stalled
+    };
+    let least = members()
+        .filter(works)
+        .filter_map(records_per_second)
+        .fold(0.0, |sum, rate| sum + rate);
+    Some(
+        least
+            ..=members()
+                .map(|one| records_per_second(one).unwrap_or(fastest))
+                .sum(),
+    )
 }
 
 fn unread(core: &Core, snapshot: &Snapshot, counts: &GroupCounts, visible: &Visibility) -> u64 {

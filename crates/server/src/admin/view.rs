@@ -20,6 +20,9 @@ use super::visibility::Visibility;
 use super::{bands, decisions};
 use crate::broker::{Broker, Core};
 
+/// A member without work keeps its rate for so long after its last commit.
+const RATE_VALID_MS: u64 = 15_000;
+
 /// A group as it is now, with bands for the partitions in `banded`; `None` if there is none whose partitions the broker
 /// assigns.
 pub(super) fn group(
@@ -102,7 +105,14 @@ fn members(core: &Core, monitor: &Monitor, group: &str, snapshot: &Snapshot, now
             (MemberState::Busy | MemberState::Stuck, Some(stall)) => (MemberState::Stuck, stall.waited_ms),
             (state, _) => (state, now.mono_ms.saturating_sub(view.since_ms)),
         };
-        let is_stopped = matches!(state, MemberState::Stuck | MemberState::Away);
+        let is_stopped = match state {
+            MemberState::Stuck | MemberState::Away => true,
+            MemberState::Idle | MemberState::Drained => view
+                .commits
+                .last_ms
+                .is_some_and(|last_ms| now.mono_ms >= last_ms + RATE_VALID_MS),
+            _ => false,
+        };
         Member {
             member: id.clone(),
             client_id: member.map_or_else(String::new, |member| member.client_id.clone()),
