@@ -114,6 +114,11 @@ pub(crate) trait Backend: Send + Sync + 'static {
         None
     }
 
+    /// Returns whether a group may have members at another coordinator, which this broker does not see.
+    fn has_other_coordinators(&self) -> bool {
+        false
+    }
+
     /// Returns the first step of a SASL login; `None` if the broker's own users decide.
     fn relay_login(&self) -> Option<RelayStep> {
         None

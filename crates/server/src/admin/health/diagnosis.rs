@@ -35,7 +35,7 @@ pub(super) struct Facts {
     /// Members without unread records.
     pub(super) idle: usize,
     /// Whether it may have members in Kafka, which this broker does not see.
-    pub(super) is_upstream: bool,
+    pub(super) may_be_elsewhere: bool,
     pub(super) is_rebalancing: bool,
     pub(super) splitting: Splitting,
     pub(super) has_offsets: bool,
@@ -101,7 +101,7 @@ impl Facts {
     fn standstill(&self) -> Option<Diagnosis> {
         let unread = plural(self.unread, "unread record");
         if self.client_ids.is_empty() {
-            let (here, action) = if self.is_upstream {
+            let (here, action) = if self.may_be_elsewhere {
                 (
                     " at this node",
                     "Start its consumers, unless they are connected to Kafka directly or to another shard.",

@@ -88,7 +88,7 @@ pub(super) async fn take(
         Some(facts)
     });
     let mut facts = facts.ok_or_else(|| no_group(&group))?;
-    facts.is_upstream = broker.backend.cluster().is_some();
+    facts.may_be_elsewhere = broker.backend.has_other_coordinators();
     facts.samples = admin.monitor().lag(&group, &visible);
     if let Some(snapshot) = snapshot.filter(|_| facts.unread > 0) {
         fullest.sort_by_cached_key(|one| {

@@ -172,6 +172,10 @@ impl Backend for Shard {
         http::reject(self, request)
     }
 
+    fn has_other_coordinators(&self) -> bool {
+        true
+    }
+
     fn relay_login(&self) -> Option<RelayStep> {
         (self.node.config.auth == Auth::Relay).then(|| relay::step(Arc::clone(&self.node), None))
     }
