@@ -73,7 +73,6 @@ export function groupView(app, name) {
     buttons.element.hidden = isNobody();
     if (!group) return rowOnly(row);
     last = group;
-    owners.note(group.members);
     const loads = loadsOf(group);
     head(badges, about, group);
     buttons.show(group, group.members.length);
@@ -134,6 +133,8 @@ export function groupView(app, name) {
     lag: (news) => lag.show(news.samples),
     watch: { group: name, bands: 256 },
     group(group) {
+      // Before the decisions name any, so that members get the letters that `top` gives them.
+      owners.note(group.members);
       past.note(app.now(), pictured(group.partitions));
     },
     update(news) {
