@@ -54,6 +54,7 @@ def _book(context: Context, settings: dict[str, str], letters: str | None = None
         records = [(one.split()[0].encode(), one.encode()) for one in PAYMENTS[partition::PARTITIONS]]
         context.raw_write(topic, batch.build(records), partition)
     path, wire = Path(context.file("booked")), context.wire()
+    path.unlink(missing_ok=True)
     command = [*_program(context), context.broker.bootstrap, group, topic]
     with path.open("ab") as booked, Path(context.file("members.log")).open("ab") as log:
         members = [subprocess.Popen(command, stdout=booked, stderr=log) for _ in range(MEMBERS)]
@@ -112,7 +113,9 @@ def share_tools(context: Context) -> None:
         return str(tools.run(context, "share-groups", *arguments)).split()
 
     check(group in words("--list"), "not listed")
-    check(words("--describe", "--group", group)[-2:] == ["10", "0"], "another start offset or lag")
+    start, lag = words("--describe", "--group", group)[-2:]
+    # Kafka reports a start offset that is behind the acknowledgements.
+    check(lag == "0" and (start == "10" or not context.ours), f"start offset {start}, lag {lag}")
     words("--reset-offsets", *both, "--to-earliest", "--execute")
     check(words("--describe", "--group", group)[-2] == "0", "not reset")
     check("Successful" in words("--delete-offsets", *both), "the offsets are not deleted")
