@@ -73,7 +73,7 @@ limits! {
         REQUEST_ELEMENTS_BYTES_MAX: usize = DECODE_MEMORY_MAX, "request.elements.bytes.max", "bytes",
             "Memory for the decoded elements of one request, strings and records aside: a frame full of one-byte elements would otherwise become gigabytes. A fetch for 10,000 partitions takes about 1 MiB.";
         RESPONSE_MEMORY_BYTES_MAX: usize = 256 * MIB, "response.memory.bytes.max", "bytes", key "queued.max.response.bytes",
-            "Fetch answers that are on their way, over all connections. Further ones wait until clients have taken earlier ones.";
+            "Fetch responses in flight, over all connections. Further ones wait until clients have taken earlier ones.";
         CONNECTIONS_MAX: usize = 20_000, "connections.max", "connections", key "max.connections",
             "Open connections. Each costs a file descriptor and some ten kilobytes.";
         CONNECTIONS_PER_ADDRESS_MAX: usize = 20_000, "connections.per.address.max", "connections", key "max.connections.per.ip",
@@ -87,7 +87,7 @@ limits! {
         RESPONSE_WRITE_MS_MAX: u64 = 30_000, "response.write.ms.max", "milliseconds", key "response.write.timeout.ms",
             "Time without progress while a response is written; then the peer does not read and the connection is closed.";
         REQUESTS_IN_FLIGHT_PER_CONNECTION_MAX: usize = 64, "requests.in.flight.per.connection.max", "requests",
-            "Requests of one connection that wait for their answers. Clients keep 5; beyond 64 the broker stops reading.";
+            "Requests of one connection that wait for their responses. Clients keep 5; beyond 64 the broker stops reading.";
         REQUEST_BYTES_IN_FLIGHT_PER_CONNECTION_MAX: usize = 8 * MIB, "request.bytes.in.flight.per.connection.max", "bytes",
             "The same in bytes; one request is always admitted, whatever its size.";
         FORWARDED_REQUESTS_IN_FLIGHT_PER_CONNECTION_MAX: usize = 1_024, "upstream.requests.in.flight.per.connection.max", "requests",
@@ -102,7 +102,7 @@ limits! {
         TOPIC_NAME_BYTES_MAX: usize = 249, "topic.name.bytes.max", "bytes",
             "Kafka's bound on topic names, which clients check as well.";
         PARTITIONS_PER_TOPIC_MAX: usize = 10_000, "partitions.per.topic.max", "partitions",
-            "Partitions of one topic: a typing error must not create a million logs. Kafka refuses more than this in one request, too.";
+            "Partitions of one topic: a typing error must not create a million logs. Kafka rejects more than this in one request, too.";
         PARTITIONS_TOTAL_MAX: usize = 100_000, "partitions.total.max", "partitions",
             "Partitions of the broker. Each costs about a kilobyte of memory and some bytes in every snapshot.";
         TOPICS_PER_REQUEST_MAX: usize = 10_000, "topics.per.request.max", "topics",
@@ -139,9 +139,9 @@ limits! {
         PRODUCER_ID_BLOCK: i64 = 1_000, "producer.id.block", "ids",
             "Producer ids that one journal entry reserves. The rest of a block is skipped at a restart.";
         REFUSED_PRODUCERS_PER_LOG_MAX: usize = 64, "refused.producers.per.log.max", "producers",
-            "Producers still unknown to a partition whose first batch was refused, remembered so that the batch behind it is refused as well.";
+            "Producers still unknown to a partition whose first batch was rejected, remembered so that the batch after it is rejected as well.";
         REFUSED_PRODUCER_MS: u64 = 120_000, "refused.producer.ms", "milliseconds",
-            "How long such a refusal is remembered: the usual delivery timeout of clients.";
+            "How long such a rejection is remembered: the usual delivery timeout of clients.";
     }
 
     "Decompression" {
@@ -161,9 +161,9 @@ limits! {
 
     "Fetching" {
         FETCH_BYTES_MAX: usize = 55 * MIB, "fetch.bytes.max", "bytes", key "fetch.max.bytes",
-            "Records in one Fetch answer, whatever the client asks for; the first batch is always sent whole.";
+            "Records in one Fetch response, whatever the client asks for; the first batch is always sent whole.";
         FETCH_WAIT_MS_MAX: u64 = 300_000, "fetch.wait.ms.max", "milliseconds",
-            "Longest wait of a Fetch for new records; a longer wish is shortened, not refused.";
+            "Longest wait of a Fetch for new records; a longer one is shortened, not rejected.";
         FETCH_PARTITIONS_MAX: usize = 100_000, "fetch.partitions.max", "partitions",
             "Partitions that one Fetch may name: all that can exist.";
         FETCH_SESSIONS_MAX: usize = 1_000, "fetch.sessions.max", "sessions", key "max.incremental.fetch.session.cache.slots",
@@ -176,15 +176,15 @@ limits! {
             "A full cache evicts a session that was idle for so long, or one of this age that has fewer partitions than the new one, as in Kafka.";
     }
 
-    "Reading slices of a divided partition" {
+    "Reading slices of a split partition" {
         SCAN_CACHE_BYTES_MAX: usize = 64 * MIB, "scan.cache.bytes.max", "bytes",
             "Batches that are kept with their records found, for all members that read slices of the same log: what they read is near together while a backlog is new, and drifts apart with their speed.";
         SLICE_SPILL_BYTES_MAX: u64 = 8 << 30, "slice.spill.bytes.max", "bytes", key "slice.spill.bytes",
             "Disk space for records that have left that cache while slower members still need them. At most a quarter of the free space is taken.";
         SLICE_SCAN_BYTES_MAX: usize = 8 * MIB, "slice.scan.bytes.max", "bytes",
-            "Records, decompressed, that one read of a slice looks at. A slice whose records are rare is searched in several turns, so that nobody waits for it.";
+            "Records, decompressed, that one read of a slice looks at. A slice whose records are rare is searched in several turns, so that no other request waits for it.";
         SLICE_ANSWER_BYTES_MAX: usize = 256 * KIB, "slice.answer.bytes.max", "bytes",
-            "Most records of a slice in one answer: what is handed out to one member cannot move to another.";
+            "Most records of a slice in one response: what is delivered to one member cannot move to another.";
         SURVEY_BYTES_MAX: usize = 2 * MIB, "survey.bytes.max", "bytes",
             "Records that are read to learn how a backlog is spread over the slots at the time of a decision: counted if it has no more, sampled if it has. A decision is to take milliseconds, however large the backlog.";
         TALLY_STEP_BYTES: usize = 8 * MIB, "tally.step.bytes", "bytes",
@@ -207,7 +207,7 @@ limits! {
         MEMBER_ID_BYTES_MAX: usize = 4_096, "member.id.bytes.max", "bytes",
             "Length of a member id or an instance id: both are kept with every change of the member.";
         MEMBER_IDS_OFFERED_MAX: usize = 10_000, "member.ids.offered.max", "ids",
-            "Member ids that were handed out and nobody has joined with yet. Whoever comes with one that is forgotten gets another.";
+            "Member ids that were issued and not yet used to join. A client with a forgotten one gets another.";
         GROUP_ASSIGNMENT_BYTES_MAX: usize = 8 * MIB, "group.assignment.bytes.max", "bytes",
             "All assignments that the leader of a classic group may hand in at once: they are kept in memory and in the journal.";
         SUBSCRIPTION_REGEX_BYTES_MAX: usize = 4 * KIB, "subscription.regex.bytes.max", "bytes",
@@ -271,19 +271,19 @@ limits! {
         ADMIN_STREAMS_MAX: usize = 64, "admin.streams.max", "streams",
             "Streams of events at a time, one for each page of the console: each looks at topics and groups every second, though they share what was seen.";
         ADMIN_DISK_WAIT_MS_MAX: u64 = 5_000, "admin.disk.wait.ms.max", "milliseconds",
-            "How long an answer waits for what it tells to be durable; then it says that the disk stands still (503).";
+            "How long a response waits for its state to be durable; then it reports a stalled disk (503).";
         ADMIN_ROWS_MAX: usize = 1_000, "admin.rows.max", "rows",
-            "Topics, groups, partitions or decisions in one answer; what is left out is counted, and can be asked for by name.";
+            "Topics, groups, partitions or decisions in one response; what is left out is counted, and can be asked for by name.";
         ADMIN_PLACES_MAX: usize = 10_000, "admin.places.max", "rows",
-            "Committed offsets of one group in one answer.";
+            "Committed offsets of one group in one response.";
         ADMIN_VIEWS_MAX: usize = 64, "admin.views.max", "groups",
             "Pictures of groups that are kept for a moment, so that many who look at one group cost as much as one.";
         ADMIN_SEARCH_RECORDS_MAX: u64 = 100_000, "admin.search.records.max", "records",
-            "Records that one request for messages looks at; the answer says where to go on.";
+            "Records that one request for messages looks at; the response says where to continue.";
         ADMIN_SEARCH_BYTES_MAX: usize = 16 * MIB, "admin.search.bytes.max", "bytes",
             "The same in bytes of batches as they are stored.";
         ADMIN_ANSWER_BYTES_MAX: usize = 4 * MIB, "admin.answer.bytes.max", "bytes",
-            "Keys and values in one answer with messages; the last one may exceed it.";
+            "Keys and values in one response with messages; the last one may exceed it.";
     }
 
     "Decisions about elastic groups" {
@@ -295,17 +295,17 @@ limits! {
             "Decisions about the queues of a topic that are kept, the newest of them.";
     }
 
-    "Divided cursors" {
+    "Split cursors" {
         CHAIN_SLICES_MAX: usize = 8, "chain.slices.max", "slices",
-            "Slices that a member's share of a partition may consist of before moves wait for its commits.";
+            "Slices that a member's chain may have before moves wait for its commits.";
         CHAIN_CLOSED_IDS_MAX: usize = 1_024, "chain.closed.ids.max", "ids",
-            "Ids of finished slices that a member's share remembers, since a paused client may stand on any of them. Beyond half of it the member's next commit makes it forget the oldest; at the limit slots move from or to the member only after that.";
+            "Ids of finished slices that a member's chain remembers, since a paused client may stand on any of them. Beyond half of it the member's next commit makes it forget the oldest; at the limit slots move from or to the member only after that.";
         HANDED_OUT_RECORDS_MAX: usize = 65_536, "handed.out.records.max", "records",
             "Records handed out to a member and not yet committed that are remembered one by one (16 bytes each). Beyond it the oldest half is remembered as a block: slots in it move later, never earlier.";
         HANDED_OUT_RECORDS_MIN: u64 = 100, "handed.out.records.min", "records",
             "What a member may have taken and not committed, however slow it is.";
         HANDED_OUT_RECORDS_START: u64 = 1_000, "handed.out.records.start", "records",
-            "The same for a member of a group of which nobody's speed is known yet; it doubles every second until the first commit.";
+            "The same for a member of a group in which no member's speed is known yet; it doubles every second until the first commit.";
         GAPS_CROSSED_MIN: usize = 64, "gaps.crossed.min", "gaps",
             "Gaps in the offsets of one slice that a member has to commit across before its group is known to cope with them.";
         GAP_TRIAL_STEP: usize = 3, "gap.trial.step", "gaps",
@@ -340,9 +340,9 @@ limits! {
         SLOW_STILL_MS_MIN: u64 = 2_000, "slow.still.ms.min", "milliseconds",
             "A member stands still when it has committed none of its records for so long, and for three times its usual time between two commits. Members that commit more often get one record after the first gap of a slice, until one has committed across a gap.";
         SLOW_SEARCH_MS: u64 = 30_000, "slow.search.ms", "milliseconds",
-            "They are handed out in portions that get a member through all of them in this time. After twice this time nobody is held back for them any more. The window of a member that has not committed for this long is twice what its speed asks for.";
+            "They are delivered in portions that get a member through all of them in this time. After twice this time no member is held back for them any more. The window of a member that has not committed for this long is twice what its speed asks for.";
         SLOW_WAIT_MS_MAX: u64 = 600_000, "slow.wait.ms.max", "milliseconds",
-            "The slot of a slow record waits for a member without a share as long as its last member stood at it: at least `slow.search.ms`, at most this.";
+            "The slot of a slow record waits for a member without a slice as long as its last member stood at it: at least `slow.search.ms`, at most this.";
         SLICE_ID_QUARANTINE_MS: u64 = 604_800_000, "slice.id.quarantine.ms", "milliseconds",
             "How long a retired slice id rests before it names another slice: applications store offsets and come back to them.";
         MEMBER_RECONNECT_MS: u64 = 5_000, "member.reconnect.ms", "milliseconds",

@@ -79,7 +79,7 @@ pub const KEYS: &[ConfigKey] = &[
     share::LETTER_AUTO_CREATE,
     share::LETTER_PREFIX,
     ConfigKey::new("fetch.max.bytes", Int, Some("57671680"), Check::AtLeast(1024),
-        "The most bytes of records in one Fetch answer, whatever the client asks for.")
+        "The most bytes of records in one Fetch response, whatever the client asks for.")
         .read_only(),
     ConfigKey::new("group.consumer.assignors", List, Some("uniform,range"), Check::SomeOf(&["range", "uniform"]),
         "The assignors that members of KIP-848 groups can choose from; the first is the default.")
@@ -104,7 +104,7 @@ pub const KEYS: &[ConfigKey] = &[
         "The shortest session timeout that a group can be configured with, in milliseconds.")
         .read_only(),
     ConfigKey::new("group.consumer.session.timeout.ms", Int, Some("45000"), Check::AtLeast(1),
-        "A KIP-848 member that is silent for so long is expelled, in milliseconds.")
+        "A KIP-848 member that is silent for so long is removed from its group, in milliseconds.")
         .read_only(),
     ConfigKey::new("group.coordinator.rebalance.protocols", List, Some("classic,consumer"), Check::SomeOf(&["classic", "consumer"]),
         "The group protocols that the broker offers. classic is always offered.")

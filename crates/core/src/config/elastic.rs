@@ -33,9 +33,9 @@ rows! {
          previous: the commit before the newest one must cover them, since many clients commit what they are still \
          working on. latest: the newest commit is enough; only for applications that commit after the work.";
     FENCE_TIMEOUT: "elastic.fence.timeout.ms", Long, "30000", Check::AtLeast(100),
-        "How long slots wait for the commits of the member that gives them up, in milliseconds; no longer than \
-         elastic.split.cooldown.ms once that member has nothing left to do. After that they go back to it, and the next \
-         attempt takes the whole share away and grants it anew.";
+        "Only with elastic.handover=seamless: how long slots wait for the commits of the member that releases them, in \
+         milliseconds; no longer than elastic.split.cooldown.ms once that member has nothing left to do. After that they \
+         go back to it, and the next attempt revokes the whole slice and grants it again.";
     HANDOVER: "elastic.handover", String, "revoke", Check::OneOf(&["revoke", "seamless"]),
         "How keys change owner in a split partition. revoke: a member that loses keys has the partition revoked, and has \
          finished its callback, before another gets them; a member that gains keys gets an assignment callback first. \
@@ -44,13 +44,13 @@ rows! {
          splits co-partitioned topics at any time, and leaves out the small first deliveries that test whether commits cross \
          gaps.";
     MERGE_DELAY: "elastic.merge.delay.ms", Long, "300000", Check::AtLeast(0),
-        "A divided partition without any record to read for so long, in milliseconds, flows together at one member and \
-         becomes plain again. Shares of members that left do not wait for it.";
+        "How long a split partition must have no unread records before its slices merge at one member, in milliseconds. \
+         That member keeps slice offsets until all members that held a slice have left. Slices of members that left do \
+         not wait for it.";
     MODE: "elastic.mode", String, "slices", Check::OneOf(&["off", "queues", "slices"]),
-        "How a topic follows the size of its groups. slices: the unread records of a partition are divided by key among \
-         the members, when some have nothing to do. off: as Apache Kafka; nothing is divided any more. \
-         queues: the number of queues of the topic follows the largest group, and only groups with a declared elastic.order are split; \
-         on a group it is as off.";
+        "How a topic follows the size of its groups. slices: the unread records of a partition are split by key among the members, when \
+         some have nothing to do. off: as Apache Kafka; existing splits merge. queues: the number of queues of the topic follows the \
+         largest group, and only groups with a declared elastic.order are split; on a group it is as off.";
     ORDER: "elastic.order", String, "auto", Check::OneOf(&["auto", "key", "none"]),
         "What the application needs of a partition. auto: that is not known, so the broker does not split while it sees a sign \
          that a split could do harm. key: the order of each key and nothing else; the broker then looks for no such signs, and \
@@ -59,24 +59,25 @@ rows! {
     SLICES_MAX: "elastic.slices.max", Int, "64", Check::Between(1, 4096),
         "The most members that share one partition of a group.";
     SPLIT_COOLDOWN: "elastic.split.cooldown.ms", Long, "1000", Check::AtLeast(0),
-        "The least time between two divisions of a topic in one group, in milliseconds.";
+        "The least time between two splits of a topic in one group, in milliseconds.";
     SPLIT_MIN_REMAINING: "elastic.split.min.remaining", Long, "1000", Check::AtLeast(1),
-        "A share is divided for members without work only if so many of its records are still to be processed. While \
-         this is set in no scope, fewer are enough if they take the owner 10 seconds (4 once the partition is split).";
+        "A partition or slice is split for members without work only if so many of its records are still to be \
+         processed. While this is set in no scope, fewer are enough if they take the owner 10 seconds (4 once the \
+         partition is split).";
     STEAL_MIN_MS: "elastic.steal.min.ms", Long, "500", Check::AtLeast(0),
-        "A member that has drained its own share takes from another only if that one has work for so long, in \
+        "A member that has drained its own slice takes from another only if that one has work for so long, in \
          milliseconds at its measured rate. While this is set in no scope, a steal by revocation also needs twice the \
          measured time of a handover.";
     STEAL_MIN_REMAINING: "elastic.steal.min.remaining", Long, "1000", Check::AtLeast(1),
-        "A member that has drained its own share takes from another only if so many of that one's records are still to \
+        "A member that has drained its own slice takes from another only if so many of that one's records are still to \
          be processed. While this is set in no scope, fewer are enough if they take their owner 4 seconds.";
     WATCHDOG_COMMIT: "elastic.watchdog.commit.ms", Long, "60000", Check::AtLeast(1000),
-        "A member that was handed records and has not committed anything for so long, in milliseconds, counts as one \
+        "A member that was sent records and has not committed anything for so long, in milliseconds, counts as one \
          that never commits: nothing is moved away from it until it does.";
     WATCHDOG_FETCH: "elastic.watchdog.fetch.ms", Long, "10000", Check::AtLeast(100),
-        "A member that could have records of its share, has none in its hands, and asks for none for so long, in \
-         milliseconds, counts as paused until its next fetch: it gets no more keys, and the partition is not revoked \
-         from it. With elastic.handover=seamless, other members may take the keys that it does not read.";
+        "A member that could have records of its slice, has none delivered and uncommitted, and asks for none for so \
+         long, in milliseconds, counts as paused until its next fetch: it gets no more keys, and the partition is not \
+         revoked from it. With elastic.handover=seamless, other members may take the keys that it does not read.";
 }
 
 /// A key of queue mode, in the scopes that have it: a topic's queues are the same for all its groups.

@@ -10,7 +10,7 @@ pub const KEYS: &[ConfigKey] = &[
          must lie between group.consumer.min.heartbeat.interval.ms and group.consumer.max.heartbeat.interval.ms.")
         .from(&[("group.consumer.heartbeat.interval.ms", 1)]),
     ConfigKey::new("consumer.session.timeout.ms", Int, Some("45000"), Check::AtLeast(1),
-        "A member that is silent for so long is expelled, in milliseconds. It must lie between \
+        "A member that is silent for so long is removed from its group, in milliseconds. It must lie between \
          group.consumer.min.session.timeout.ms and group.consumer.max.session.timeout.ms.")
         .from(&[("group.consumer.session.timeout.ms", 1)]),
     elastic::GROUP_BALANCE_COOLDOWN,

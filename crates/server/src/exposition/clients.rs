@@ -11,13 +11,13 @@ use crate::metrics::Metrics;
 rows! {
     CONNECTIONS: Gauge "anabranch_connections" [] "Open connections of clients";
     ACCEPTED: Counter "anabranch_connections_accepted_total" [] "Connections accepted";
-    REFUSED: Counter "anabranch_connections_refused_total" [] "Connections refused because of a limit";
+    REFUSED: Counter "anabranch_connections_refused_total" [] "Connections rejected because of a limit";
     EXPELLED: Counter "anabranch_connections_expelled_total" [] "Connections closed for what they sent, or failed to send or take in time";
     RECEIVED: Counter "anabranch_received_bytes_total" [] "Bytes read from clients";
     SENT: Counter "anabranch_sent_bytes_total" [] "Bytes written to clients";
     REQUESTS: Counter "anabranch_requests_total" ["api"] "Requests";
-    ERRORS: Counter "anabranch_errors_total" ["error"] "Errors in answers, by Kafka's name; one answer can hold several";
-    TOOK: Histogram "anabranch_request_seconds" ["api"] "Time from a request's arrival until its answer may leave: waiting for the disk, for new records and for other members of a group included";
+    ERRORS: Counter "anabranch_errors_total" ["error"] "Errors in responses, by Kafka's name; one response can hold several";
+    TOOK: Histogram "anabranch_request_seconds" ["api"] "Time from a request's arrival until its response may leave: waiting for the disk, for new records and for other members of a group included";
     PRODUCED_RECORDS: Counter "anabranch_produced_records_total" [] "Records appended";
     PRODUCED_BYTES: Counter "anabranch_produced_bytes_total" [] "Bytes of batches appended, compressed as they are stored";
     DUPLICATES: Counter "anabranch_produced_duplicate_batches_total" [] "Batches of idempotent producers that were there already";

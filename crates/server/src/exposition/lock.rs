@@ -7,7 +7,7 @@ use crate::metrics::Counter;
 
 rows! {
     WAIT: Histogram "anabranch_lock_wait_seconds" [] "Time that a request, a commit or a background task waited for the lock on the broker's state";
-    HOLD: Histogram "anabranch_lock_hold_seconds" [] "Time that the lock was held. The rate of the sum is the share of time in which it is taken; near 1, more cores do not help";
+    HOLD: Histogram "anabranch_lock_hold_seconds" [] "Time that the lock was held. The rate of the sum is the fraction of time in which it is taken; near 1, more cores do not help";
 }
 
 pub(super) fn families(broker: &Broker) -> Vec<Family> {

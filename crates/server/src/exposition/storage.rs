@@ -14,7 +14,7 @@ rows! {
     SEGMENTS: Gauge "anabranch_segments" [] "Files of the log in use";
     SPARE: Gauge "anabranch_spare_segments" [] "Files that wait to be used again";
     SEALED: Gauge "anabranch_sealed_segment_bytes" [] "Length of the files that are full";
-    LIVE: Gauge "anabranch_live_bytes" [] "Bytes in them that somebody can still read";
+    LIVE: Gauge "anabranch_live_bytes" [] "Bytes in them that are still retained";
     TAIL_CACHE: Gauge "anabranch_tail_cache_bytes" [] "Memory that holds the newest records";
     READ_CACHE: Gauge "anabranch_read_cache_bytes" [] "Memory that holds records read from the disk";
     SCAN_CACHE: Gauge "anabranch_scan_cache_bytes" [] "Memory that holds batches with their records found, for readers of slices";
@@ -27,7 +27,7 @@ rows! {
     SPILL_READ: Counter "anabranch_slice_spill_read_bytes_total" [] "Bytes read back from the spill";
     DISK: Gauge "anabranch_disk_size_bytes" [] "Size of the file system that holds the data";
     FREE: Gauge "anabranch_disk_free_bytes" [] "Bytes free on it for this process";
-    SHORT: Gauge "anabranch_disk_almost_full" [] "1 while produces are refused for want of space, else 0";
+    SHORT: Gauge "anabranch_disk_almost_full" [] "1 while records are rejected for lack of space, else 0";
 }
 
 pub(super) fn families(broker: &Arc<Broker>, scrape: &Scrape, statistics: &Statistics) -> Vec<Family> {
