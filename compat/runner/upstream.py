@@ -16,6 +16,7 @@ PREFIX = "upstream-"
 SAMPLE = (
     ("librdkafka", "elastic-split"),
     ("librdkafka", "upstream-move"),
+    ("librdkafka", "upstream-release"),
     ("java-4.3", "upstream-move-kip848"),
 )
 
@@ -26,14 +27,12 @@ _OWN_USERS = {
     "super.users": "User:ANONYMOUS;User:ann;User:CN=client",
 }
 
-_EXACTLY_ONCE = "a node refuses groups that commit in transactions, which upstream-refusals checks"
+_EXACTLY_ONCE = "a node does not split groups that commit in transactions"
 # By the beginning of a scenario's name.
 NOT_APPLICABLE = {
     "queues": "a node refuses queue mode, which upstream-refusals checks",
-    "transactions-pipeline": _EXACTLY_ONCE,
     "transactions-split": _EXACTLY_ONCE,
     "framework-transactions": _EXACTLY_ONCE,
-    "framework-word-count": _EXACTLY_ONCE,
     "compaction-ends-in-tombstone": "the log is Kafka's, which never compacts the active segment",
     "compaction-transactions": "the log is Kafka's, which never compacts the active segment",
     "transactions-table": "it needs the transactions of KIP-890, which a node does not offer",

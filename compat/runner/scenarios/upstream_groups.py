@@ -1,22 +1,20 @@
 """Groups at a node: the way in from Kafka and back, fail-over, and what is refused."""
 
+import subprocess
 from typing import Any
 
 from .. import direct, messages
 from ..context import Context
 from ..node import PORTS
-from ..wire import Out
 from ..workers import FENCED_SECONDS, Workers, now_us
 from ..worklog import Judge
+from . import console
 from .registry import check, scenario
 
 # At the slow pace, one member needs two minutes for these.
 RECORDS = 60_000
 # How long a member that must be kept out is watched.
 KEPT_OUT_SECONDS = 3
-ADD_OFFSETS_TO_TXN, INIT_PRODUCER_ID = 25, 22
-# The errors after which a client asks again.
-RETRIABLE = (7, 14, 15, 16, 51)
 
 
 def _family(context: Context) -> dict[str, Any]:
@@ -32,17 +30,29 @@ def _mirrored(crew: Workers) -> int:
     return offset
 
 
+def _await_members(crew: Workers, at_node: int, in_kafka: int) -> None:
+    """Waits until the group is passed through, with so many members on each side."""
+    names = ("kafka_consumergroup_members", "anabranch_upstream_group_direct_members")
+
+    def is_so() -> bool:
+        try:
+            return [crew.context.broker.metric(name) for name in names] == [at_node, in_kafka]
+        except KeyError:
+            return False
+
+    crew.until(FENCED_SECONDS, f"{at_node} members at the node and {in_kafka} in Kafka", is_so)
+
+
 def _move_in(crew: Workers, in_kafka: str) -> int:
     """Replaces a member in Kafka by one at the node. Returns the offset at which that began."""
     crew.join("old", bootstrap=in_kafka)
     crew.until_committed("old", FENCED_SECONDS)
     crew.join("first")
-    crew.context.stays(KEPT_OUT_SECONDS, "no work at the node yet", lambda: crew.done_by("first") == 0)
+    _await_members(crew, 1, 1)
     crew.leave("old")
     crew.until_begun("first", seconds=FENCED_SECONDS)
     old, first = crew.log_of("old").deliveries, crew.log_of("first").deliveries[0]
-    check(first.begun >= old[-1].ended, f"both sides were at work: {old[-1]}, and {first}")
-    # Whether a committed record came again is for the judge.
+    # Whether both worked at once, or a committed record came again, is for the judge.
     check(0 < first.offset <= old[-1].offset + 1, f"after {old[-1]} came {first}")
     return first.offset
 
@@ -105,6 +115,35 @@ def move_kip848(context: Context) -> None:
     _move(context, protocol="consumer")
 
 
+def _release(context: Context, **options: Any) -> None:
+    crew = direct.workers(context, **options)
+    crew.write(RECORDS)
+    crew.gather("first", "second")
+    crew.spread(2)
+    crew.until_committed("second", FENCED_SECONDS)
+    command = console.command(context, "group", "release", crew.group, "--wait", "90s")
+    done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
+    check("No committed record is repeated" in done.stdout, f"group release: {done.stdout}{done.stderr}")
+    crew.join("back", bootstrap=context.broker.cluster.servers[0].bootstrap)
+    _await_members(crew, 2, 1)
+    crew.leave("second")
+    crew.leave("first")
+    crew.drain()
+    crew.check()
+
+
+@scenario("upstream-release", needs=("shares",))
+def release(context: Context) -> None:
+    """A split group is released and moves back one member at a time, and no committed record is repeated."""
+    _release(context, **_family(context))
+
+
+@scenario("upstream-release-kip848", needs=("shares", "kip848"))
+def release_kip848(context: Context) -> None:
+    """The same by KIP-848."""
+    _release(context, protocol="consumer")
+
+
 def _await_commits(crew: Workers, *names: str) -> None:
     since = now_us()
     crew.context.until(
@@ -164,19 +203,9 @@ def fail_over_kip848(context: Context) -> None:
 
 @scenario("upstream-refusals", who=("raw",))
 def refusals(context: Context) -> None:
-    """Queue mode and offsets in a transaction are refused with final errors, and leave nothing in Kafka."""
-    wire, topic, own_id = context.wire(), context.name("queues"), context.name("id")
+    """Queue mode is refused with a final error, and leaves nothing in Kafka."""
+    wire, topic = context.wire(), context.name("queues")
     error, text = messages.create_topic(wire, topic, 4, {"elastic.mode": "queues"})
     check(error == 40 and "queue" in text, f"a topic in queue mode: error {error} ({text})")
     in_kafka = messages.metadata(direct.directly(context).wire(), [topic], 4, False)["topics"]
     check(in_kafka[topic][0] == 3, "the refused topic was created in Kafka")
-
-    def producer() -> tuple[int, int] | None:
-        answer = wire.call(INIT_PRODUCER_ID, 0, Out().text(own_id).pack("i", 60_000).data())
-        _, error, number, epoch = answer.unpack("ihqh")
-        check(error == 0 or error in RETRIABLE, f"InitProducerId: error {error}")
-        return None if error else (number, epoch)
-
-    body = Out().text(own_id).pack("qh", *context.until(60, "a producer id", producer))
-    _, error = wire.call(ADD_OFFSETS_TO_TXN, 0, body.text(context.name("group")).data()).unpack("ih")
-    check(error != 0 and error not in RETRIABLE, f"AddOffsetsToTxn: error {error}")

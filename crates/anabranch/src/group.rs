@@ -9,6 +9,7 @@ mod describe;
 mod elastic;
 mod enable;
 mod list;
+mod release;
 mod reset;
 mod shares;
 mod status;
@@ -75,6 +76,8 @@ enum GroupCommand {
     },
     /// Turn splitting on for a group, and declare what its application needs of a partition.
     Enable(enable::Args),
+    /// Upstream mode: merge the slices of a group, and give it back to Kafka while its members run.
+    Release(release::Args),
     /// Split a partition's backlog: give a slice to another member.
     Split(elastic::MoveArgs),
     /// Merge slices: one member's slice goes to the others.
@@ -105,6 +108,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
         }
         GroupCommand::Reset(what) => reset::run(&kafka()?, &args.admin, what, format),
         GroupCommand::Enable(what) => enable::run(&kafka()?, what, format),
+        GroupCommand::Release(what) => release::run(&args.connection, &args.admin, what, format),
         GroupCommand::Delete { groups } => delete(&kafka()?, groups, format),
         GroupCommand::Config { group, changes } => config(&kafka()?, group, changes, format),
         GroupCommand::Split(what) => elastic::move_slots(&api()?, "split", what, format),

@@ -10,9 +10,10 @@
 //! - `transactions`: offsets that are committed in transactions.
 //! - `admin_offsets`: offsets that operators name, to skip a record, reset a group or delete records.
 //! - `planning`: planning rounds, the decision log, and admin requests.
-//! - `upstream`: what only a node in front of Kafka needs.
+//! - `upstream`, `custody`: what only a node in front of Kafka needs.
 
 mod admin_offsets;
+mod custody;
 mod deleted_records;
 mod planning;
 mod requests;

@@ -2,3 +2,4 @@
 
 pub use crate::backend::upstream::{Checked, Node, NodeError, check, check_with, remove_deployment};
 pub use crate::config::deployment::{Auth, NodeOptions, UpstreamConfig};
+pub use anabranch_upstream::shard::release::{Repeat, Unlocked, unlock_group};

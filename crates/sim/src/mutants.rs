@@ -13,7 +13,7 @@ use crate::plan::{Backend, Plan};
 use crate::world::{Keep, World};
 use crate::{Outcome, Run};
 
-const UPSTREAM: [Mutant; 9] = [
+const UPSTREAM: [Mutant; 11] = [
     Mutant::GapUnread,
     Mutant::NoLease,
     Mutant::LeaseNotAwaited,
@@ -23,6 +23,8 @@ const UPSTREAM: [Mutant; 9] = [
     Mutant::GuessMirrored,
     Mutant::LockNeverEnds,
     Mutant::UncleanCache,
+    Mutant::TakenUnrevoked,
+    Mutant::ReleasedUnrevoked,
 ];
 
 /// The rule that a mutant breaks.

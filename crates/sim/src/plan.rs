@@ -105,6 +105,7 @@ impl Plan {
         broker.upstream = (!is_embedded).then(|| Upstream {
             producers: 1..clients.len(),
             visitors: 0..0,
+            protocol: crate::oracle::moves::Protocol::draw(rng),
             failing_percent: rng.below(4),
             mutant: None,
         });

@@ -55,6 +55,10 @@ pub enum Mutant {
     LockNeverEnds,
     /// A new leader's log is not checked against the cache.
     UncleanCache,
+    /// Members of the consumer protocol leave Kafka's group while they still own partitions.
+    TakenUnrevoked,
+    /// A group is given back before its members have revoked their partitions.
+    ReleasedUnrevoked,
 }
 
 /// Time and tasks. The default is tokio's.

@@ -12,6 +12,7 @@
 //! | [`kafka`] | time and tasks, and the model that the simulator puts behind a cluster |
 
 pub mod cluster;
+mod description;
 mod failure;
 pub mod journal;
 pub mod kafka;

@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anabranch_client::ErrorKind;
 use anabranch_core::group::{FetchedOffset, InheritedOffsets};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::consumer_protocol::{
@@ -15,13 +14,12 @@ use anabranch_wire::msg::consumer_protocol::{
 };
 use anabranch_wire::msg::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use anabranch_wire::msg::offset_fetch::OffsetFetchRequestTopic;
-use anabranch_wire::msg::{
-    ConsumerGroupDescribeRequest, DescribeGroupsRequest, OffsetCommitRequest, OffsetFetchRequest,
-};
+use anabranch_wire::msg::{OffsetCommitRequest, OffsetFetchRequest};
 use anabranch_wire::prim::Uuid;
 use bytes::Bytes;
 
 use crate::cluster::{Cluster, TIMEOUT, Target};
+use crate::description::Description;
 use crate::member::Member;
 use crate::{Failure, error_code};
 
@@ -85,7 +83,7 @@ fn shrink(mut offsets: Offsets) -> Vec<Offsets> {
 pub enum Occupants {
     /// No member.
     None,
-    /// Only this shard's placeholder, so no other has committed since that joined.
+    /// This shard's placeholder, so no other member has got an assignment since that joined.
     Placeholder,
     /// Others; the text says who.
     Others(String),
@@ -124,55 +122,8 @@ impl Placeholder {
     /// # Errors
     /// [`Failure`]
     pub async fn occupants(&self) -> Result<Occupants, Failure> {
-        let Member {
-            cluster,
-            group,
-            instance,
-            ..
-        } = &self.member;
-        let target = self.member.target();
-        let request = DescribeGroupsRequest {
-            groups: vec![group.clone()],
-            ..Default::default()
-        };
-        let found = cluster
-            .call(target, 4..=5, &request, TIMEOUT)
-            .await?
-            .groups
-            .pop()
-            .unwrap_or_default();
-        cluster.check(target, found.error_code)?;
-        let others = |count: usize| {
-            Occupants::Others(format!("{count} of its members are connected to Kafka directly"))
-        };
-        match &found.members[..] {
-            [one] if one.group_instance_id.as_ref() == Some(instance) => return Ok(Occupants::Placeholder),
-            [one] if one.group_instance_id.as_ref() == Some(&found.protocol_data) => {
-                let name = anabranch_client::printable(&found.protocol_data);
-                return Ok(Occupants::Others(format!("it is in use at {name}")));
-            }
-            [] if found.group_state == "Empty" => return Ok(Occupants::None),
-            [] => {}
-            members => return Ok(others(members.len())),
-        }
-        // DescribeGroups calls a group of the consumer protocol (KIP-848) dead.
-        let request = ConsumerGroupDescribeRequest {
-            group_ids: vec![group.clone()],
-            ..Default::default()
-        };
-        let found = match cluster.call(target, 0..=1, &request, TIMEOUT).await {
-            Err(Failure::NotSent(error)) if matches!(error.kind, ErrorKind::Unsupported(_)) => {
-                return Ok(Occupants::None);
-            }
-            response => response?.groups.pop().unwrap_or_default(),
-        };
-        match cluster.check(target, found.error_code) {
-            Ok(()) if !found.members.is_empty() => Ok(others(found.members.len())),
-            Ok(()) | Err(Failure::Rejected(ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion)) => {
-                Ok(Occupants::None)
-            }
-            Err(failure) => Err(failure),
-        }
+        let found = Description::of(&self.member.cluster, &self.member.group).await?;
+        Ok(found.occupants(&self.member.instance))
     }
 
     /// Joins, or joins again, and lists these partitions beside those that it has listed before.
@@ -206,9 +157,13 @@ impl Placeholder {
             .join(subscription.to_bytes(1).map_err(invalid)?)
             .await?;
         // A live group of KIP-848 admits any classic member, and names no leader.
-        if joined.leader.is_empty() || joined.members.len() > 1 {
+        if joined.leader.is_empty() {
             self.member.leave().await?;
             return Err(Failure::Rejected(ErrorCode::InconsistentGroupProtocol));
+        }
+        // Joins that a node has forwarded list this assignor too. The caller removes those members.
+        if joined.members.len() > 1 {
+            return Err(Failure::Rejected(ErrorCode::RebalanceInProgress));
         }
         let own = (self.member.id.clone(), assignment.to_bytes(1).map_err(invalid)?);
         let assigns = joined.leader == joined.member_id && !joined.skip_assignment;

@@ -201,6 +201,11 @@ impl AdminApi {
         self.get(&format!("groups/{}/plan", escape(group)), Duration::ZERO)
     }
 
+    /// Returns whether Kafka or the node coordinates a group.
+    pub(crate) fn custody(&self, group: &str) -> Outcome<anabranch_server::admin::model::Custody> {
+        self.get(&format!("groups/{}/custody", escape(group)), Duration::ZERO)
+    }
+
     /// Decisions that were taken.
     pub(crate) fn decisions(&self, wanted: Wanted<'_>) -> Outcome<Decisions> {
         let mut path = format!("decisions?limit={}", wanted.limit);

@@ -17,6 +17,7 @@ mod message;
 mod properties;
 mod retried;
 pub(crate) mod tunnel;
+mod unlock;
 mod watch;
 
 pub(crate) use admin::{

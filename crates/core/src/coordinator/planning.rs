@@ -169,7 +169,7 @@ impl Coordinator {
         let result = self.inner.with_hooks(&mut step, group, |elastic, group| {
             order.plan(group, (&elastic.control, &elastic.ownership), snapshot)
         });
-        if !dry_run && result.wanted.is_empty() {
+        if !dry_run && result.wanted.is_empty() && self.model().view(group).passed().is_none() {
             for decision in &result.decisions {
                 self.apply_decision(&mut step, group, decision.clone(), counts);
             }
@@ -282,7 +282,7 @@ impl Coordinator {
         self.change(step, group, |elastic, group| {
             elastic.delivery.check_gaps(group, &mut elastic.ownership)
         });
-        if self.inner.awaits_leader(group) {
+        if self.inner.awaits_leader(group) || self.model().view(group).is_returning() {
             return BTreeSet::new();
         }
         let Some(snapshot) = self.snapshot(step, group, counts) else {
@@ -298,7 +298,10 @@ impl Coordinator {
                 .siblings
                 .for_round(group, &elastic.ownership, snapshot)
         });
-        let plan = elastic::plan(&snapshot);
+        let mut plan = elastic::plan(&snapshot);
+        if self.defer_plan(step.topics, group, &snapshot, &mut plan) {
+            return BTreeSet::new();
+        }
         for decision in plan.decisions {
             self.apply_decision(step, group, decision, counts);
         }
@@ -325,12 +328,17 @@ impl Coordinator {
             if group
                 .view()
                 .consumer()
-                .is_some_and(|consumer| consumer.led.is_some())
+                .is_some_and(|consumer| consumer.led.is_some() || group.view().passed().is_some())
             {
                 elastic.ownership.update_siblings(group, subscriptions.iter());
             }
             let parts = (&elastic.clients, &elastic.ownership, &mut elastic.delivery);
             let mut snapshot = elastic.control.snapshot(group, parts, subscriptions, counts);
+            if let Some(obstacle) = group.view().passed().and_then(|passed| passed.obstacle.as_ref()) {
+                for topic in snapshot.topics.values_mut() {
+                    topic.excluded.get_or_insert_with(|| obstacle.clone());
+                }
+            }
             if let Some(inference) = Inference::of(group.view(), group.topics()) {
                 inference.annotate(
                     (&elastic.clients, &elastic.ownership, &elastic.steering),

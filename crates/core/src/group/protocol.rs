@@ -109,7 +109,7 @@ pub fn encode_assignment(topics: &[(String, Vec<i32>)]) -> Bytes {
 }
 
 /// Reads the partitions in a leader's assignment, by topic name. Zero bytes are an empty assignment.
-pub(super) fn decode_assignment(bytes: &Bytes) -> Option<Vec<(String, Vec<i32>)>> {
+pub fn decode_assignment(bytes: &Bytes) -> Option<Vec<(String, Vec<i32>)>> {
     if bytes.is_empty() {
         return Some(Vec::new());
     }

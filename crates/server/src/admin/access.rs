@@ -120,7 +120,9 @@ fn rights<'a>(path: &str, name: &'a str) -> Option<Vec<Right<'a>>> {
             vec![DESCRIBE_CLUSTER]
         }
         ["broker", "configs"] => vec![(DescribeConfigs, ResourceType::Cluster, CLUSTER_NAME)],
-        ["groups", _] | ["groups", _, "offsets" | "plan" | "health" | "lag"] => vec![group(Describe)],
+        ["groups", _] | ["groups", _, "offsets" | "plan" | "custody" | "health" | "lag"] => {
+            vec![group(Describe)]
+        }
         ["groups", _, "split" | "merge" | "pause" | "resume"] => vec![group(AlterConfigs)],
         ["groups", _, "reset" | "skip"] => vec![group(Read)],
         ["topics", _, "messages" | "record" | "search"] => vec![topic(Read)],

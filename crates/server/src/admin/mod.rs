@@ -34,6 +34,7 @@
 pub(crate) mod access;
 mod bands;
 pub(crate) mod broker_info;
+mod custody;
 mod decisions;
 mod durably;
 mod events;

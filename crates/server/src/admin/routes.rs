@@ -57,6 +57,7 @@ pub(super) fn reads() -> Vec<Route> {
         ("/api/v1/groups/{group}", get(groups::group)),
         ("/api/v1/groups/{group}/offsets", get(offsets::offsets)),
         ("/api/v1/groups/{group}/plan", get(plan)),
+        ("/api/v1/groups/{group}/custody", get(super::custody::custody)),
         ("/api/v1/groups/{group}/health", get(health::health)),
         ("/api/v1/groups/{group}/lag", get(health::lag)),
         ("/api/v1/topics/{topic}/record", get(records::record)),
@@ -316,7 +317,21 @@ async fn ordered(
         Ok((visible, key_of(broker, &body.topic, body.partition)?))
     };
     match authorized() {
-        Ok((visible, key)) => order(broker, &visible, group, kind(key), body.dry_run).await,
+        Ok((visible, key)) => {
+            let is_in_kafka =
+                |custody: super::model::Custody| matches!(custody.state.as_str(), "passed" | "taking");
+            let splits = !body.dry_run && matches!(kind(key), Order::Split(_));
+            if splits
+                && broker.backend.custody(group).is_some_and(is_in_kafka)
+                && broker
+                    .group_read(|groups, topics| groups.allows_splits(topics, group, key.0))
+                    .0
+                && let Err(why) = broker.backend.hold_group(group, &body.topic, key.1).await
+            {
+                return *unavailable("unavailable", &why);
+            }
+            order(broker, &visible, group, kind(key), body.dry_run).await
+        }
         Err(response) => *response,
     }
 }

@@ -95,7 +95,7 @@ pub(crate) async fn run(
                 &fetch,
                 progress.look(),
                 reads,
-                (after, permit, delay),
+                (after.max(backend.fetch_waits_for(&fetch)), permit, delay),
             ));
         }
         if let (Step::Park(until_ms), Some(ticket)) = (step, ticket) {

@@ -136,7 +136,19 @@ pub(crate) fn serve(
         .flatten()
         .all(|(_, place)| matches!(place, Place::Known(_)))
     {
-        return call.now(&response(call.broker, &caller, version, names, places));
+        // A former owner of a shard must not report the bounds of a slice.
+        let is_of_slice = |(_, place): &(i32, Place)| match place {
+            Place::Known(Ok(spot)) => SliceOffset::from_wire(spot.offset)
+                .and_then(SliceOffset::slice)
+                .is_some(),
+            _ => false,
+        };
+        let needs_lease = listed.is_some() && places.iter().flatten().any(is_of_slice);
+        let after = needs_lease.then(|| call.broker.with(|core| core.node().state_lsn()));
+        return call.after(
+            &response(call.broker, &caller, version, names, places),
+            after.unwrap_or_default(),
+        );
     }
     // Lookups by time may have to read, and perhaps to decompress.
     let broker = Arc::clone(call.broker);

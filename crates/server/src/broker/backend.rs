@@ -23,7 +23,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, Custody};
 use crate::net::connection::Close;
 use crate::net::session::RelayStep;
 use crate::security::RelayedClient;
@@ -95,6 +95,11 @@ pub(crate) trait Backend: Send + Sync + 'static {
         Box::pin(async { Ok(()) })
     }
 
+    /// Returns the entry that the response to a Fetch waits for, whatever it has read.
+    fn fetch_waits_for(&self, _fetch: &Fetch) -> Lsn {
+        Lsn(0)
+    }
+
     /// Watches the logs at whose end a Fetch waits.
     fn follow(&self, _fetch: &Fetch, _look: &Look, _until: Instant) {}
 
@@ -126,6 +131,11 @@ pub(crate) trait Backend: Send + Sync + 'static {
 
     /// Describes the nodes and shards; `None` for a single broker.
     fn cluster(&self) -> Option<Cluster> {
+        None
+    }
+
+    /// Returns who coordinates a group; `None` if that is always this broker.
+    fn custody(&self, _group: &str) -> Option<Custody> {
         None
     }
 
@@ -174,6 +184,8 @@ pub(crate) struct Statistics {
     /// Groups that are locked in Kafka, and those that wait for their lock.
     pub(crate) held_groups: usize,
     pub(crate) waiting_groups: usize,
+    /// Groups whose members are forwarded to Kafka.
+    pub(crate) passed_groups: usize,
 }
 
 /// What the cleaner has done since the start.

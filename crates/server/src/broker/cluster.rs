@@ -49,3 +49,21 @@ pub struct ClusterShard {
     /// The HTTP address.
     pub http: Option<String>,
 }
+
+/// Whether Kafka or the node coordinates a group.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct Custody {
+    /// Kafka: `free` without members at the node, `passed` with some, `taking` while the node takes them over. The node:
+    /// `held`, and during a release `merging` and then `returning`.
+    pub state: String,
+    /// The members of a passed group that do not connect through this shard.
+    pub direct_members: usize,
+    /// Why a passed group cannot be taken, or a held one cannot be given back while it has members.
+    pub obstacle: Option<String>,
+    /// The number of split partitions.
+    pub split_partitions: usize,
+    /// About so many committed records are delivered again if the group resumes in Kafka now.
+    pub repeated_records: u64,
+}

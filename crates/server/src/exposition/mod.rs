@@ -139,6 +139,9 @@ fn families(broker: &Arc<Broker>, scrape: &Scrape, outlook: &Outlook, is_serving
     let statistics = broker.backend.statistics();
     if let Some(cluster) = broker.backend.cluster() {
         families.extend(shard::families(cluster, &statistics, is_serving));
+        if is_serving {
+            families.extend(shard::of_groups(&*broker.backend, scrape));
+        }
     }
     if !is_serving {
         return families;

@@ -1,8 +1,9 @@
 //! A shard in upstream mode.
 
 use super::row::{Family, Value, level, rows};
-use crate::broker::backend::Statistics;
-use crate::broker::cluster::Cluster;
+use super::scrape::Scrape;
+use crate::broker::backend::{Backend, Statistics};
+use crate::broker::cluster::{Cluster, Custody};
 
 rows! {
     INFO: Gauge "anabranch_upstream_info" ["name", "shard"] "Always 1. The labels are the setting `upstream.name`, and the shard whose port this is";
@@ -10,7 +11,10 @@ rows! {
     OWNER: Gauge "anabranch_upstream_owner" [] "1 if this node serves the shard. 0 if it is a standby, or an owner whose writes Kafka does not confirm; then it shows no topics and groups";
     READ: Counter "anabranch_upstream_read_bytes_total" [] "Bytes of records read from Kafka since this node became the owner. Their rate over that of `anabranch_fetched_bytes_total` is the read amplification";
     CACHE: Gauge "anabranch_upstream_cache_bytes" ["tier"] "Bytes of Kafka's batches that are cached, in `memory` and on `disk`";
-    GROUPS: Gauge "anabranch_upstream_groups" ["state"] "Groups that are `held`, which means locked in Kafka and served here, and those whose members are `waiting` because the group cannot be locked";
+    GROUPS: Gauge "anabranch_upstream_groups" ["state"] "Groups that are `passed` through to Kafka; `held`, which means locked in Kafka and served here; and those whose members are `waiting` because neither is possible";
+    HELD: Gauge "anabranch_upstream_group_held" ["consumergroup"] "1 if the group is locked in Kafka, so that it needs `anabranch group release` before a roll-back; else 0";
+    DIRECT: Gauge "anabranch_upstream_group_direct_members" ["consumergroup"] "Members of a passed group that do not connect through this shard";
+    REPEATED: Gauge "anabranch_upstream_group_repeated_records" ["consumergroup"] "Estimate of the committed records of split partitions that are delivered again if the group moves back to Kafka without a release";
 }
 
 pub(super) fn families(cluster: Cluster, usage: &Statistics, is_serving: bool) -> Vec<Family> {
@@ -25,6 +29,30 @@ pub(super) fn families(cluster: Cluster, usage: &Statistics, is_serving: bool) -
             labelled("memory", level(usage.cached_memory_bytes)),
             labelled("disk", level(usage.cached_disk_bytes as usize)),
         ]),
-        GROUPS.with([labelled("held", level(held)), labelled("waiting", level(waiting))]),
+        GROUPS.with([
+            labelled("held", level(held)),
+            labelled("passed", level(usage.passed_groups)),
+            labelled("waiting", level(waiting)),
+        ]),
+    ]
+}
+
+pub(super) fn of_groups(backend: &dyn Backend, scrape: &Scrape) -> [Family; 3] {
+    let all = Vec::from_iter(
+        scrape
+            .groups
+            .iter()
+            .filter_map(|group| Some((&group.id, backend.custody(&group.id)?))),
+    );
+    let each = |value: fn(&Custody) -> usize| {
+        all.iter()
+            .map(move |(id, one)| (vec![(*id).clone()], level(value(one))))
+    };
+    [
+        HELD.with(each(|one| {
+            (!matches!(one.state.as_str(), "free" | "passed")).into()
+        })),
+        DIRECT.with(each(|one| one.direct_members)),
+        REPEATED.with(each(|one| one.repeated_records as usize)),
     ]
 }

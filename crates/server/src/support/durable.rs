@@ -76,7 +76,7 @@ impl Durable {
         }
     }
 
-    /// Starts with nothing durable, and lets nothing pass without a lease.
+    /// Starts with nothing durable, and without a lease lets pass only what depends on no entry.
     pub(crate) fn leased(holds: impl Fn() -> bool + Send + Sync + 'static) -> Self {
         Self {
             lease: Some(Box::new(holds)),
@@ -87,7 +87,7 @@ impl Durable {
     /// Returns whether what depends on this entry may be shown now.
     fn lets_pass(&self, lsn: Lsn) -> bool {
         let lease = self.lease.as_ref();
-        self.committed() >= lsn && lease.is_none_or(|holds| !self.has_failed() && holds())
+        self.committed() >= lsn && lease.is_none_or(|holds| !self.has_failed() && (lsn == Lsn(0) || holds()))
     }
 
     /// The last durable entry.
@@ -218,19 +218,20 @@ mod tests {
     }
 
     #[test]
-    fn nothing_passes_without_a_lease_and_a_renewal_wakes_the_waiters() {
+    fn no_state_passes_without_a_lease_and_a_renewal_wakes_the_waiters() {
         static HOLDS: AtomicBool = AtomicBool::new(false);
         let durable = Durable::leased(|| HOLDS.load(Ordering::SeqCst));
         let count = Arc::new(Count::default());
         let waker = Waker::from(Arc::clone(&count));
         let (cx, mut gate) = (Context::from_waker(&waker), Gate::default());
         for (lsn, holds) in [(1, false), (2, true)] {
-            assert_eq!(gate.poll(&durable, Lsn(0), &cx), Poll::Pending);
+            assert_eq!(gate.poll(&durable, Lsn(0), &cx), Poll::Ready(Ok(())));
+            assert_eq!(gate.poll(&durable, Lsn(1), &cx), Poll::Pending);
             HOLDS.store(holds, Ordering::SeqCst);
             durable.advance(Lsn(lsn));
             assert_eq!(count.0.load(Ordering::SeqCst) as u64, lsn);
         }
-        assert_eq!(gate.poll(&durable, Lsn(0), &cx), Poll::Ready(Ok(())));
+        assert_eq!(gate.poll(&durable, Lsn(1), &cx), Poll::Ready(Ok(())));
         durable.fail();
         assert_eq!(gate.poll(&durable, Lsn(0), &cx), Poll::Ready(Err(Failed::Store)));
     }

@@ -36,7 +36,7 @@ pub async fn soon<T>(what: impl Future<Output = T>) -> T {
 }
 
 /// Waits until it is so.
-pub async fn until(is_so: impl AsyncFn() -> bool) {
+pub async fn until(mut is_so: impl AsyncFnMut() -> bool) {
     soon(async {
         while !is_so().await {
             tokio::time::sleep(Duration::from_millis(5)).await;

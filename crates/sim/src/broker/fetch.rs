@@ -192,7 +192,11 @@ impl Process {
                         .zip(fetching.progress.look())
                         .zip(reads);
                     let got = found.map(|((topic, seen), read)| self.got(ctx, topic, seen, read));
-                    return Some((got.collect(), after));
+                    let leased = self
+                        .owner
+                        .as_ref()
+                        .map(|_| anabranch_upstream::shard::bounds::waits_for(&fetching.fetch));
+                    return Some((got.collect(), after.max(leased.unwrap_or_default())));
                 }
             };
         }

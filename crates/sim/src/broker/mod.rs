@@ -386,8 +386,8 @@ impl Process {
         let Some((call, slot)) = self.lanes.get_mut(&lane).and_then(VecDeque::pop_front) else {
             return false;
         };
-        let answer = match slot {
-            Slot::Ready(answer, after) if self.may_leave(after) => *answer,
+        let (answer, after) = match slot {
+            Slot::Ready(answer, after) if self.may_leave(after) => (*answer, after),
             Slot::Fetch(fetching) if !fetching.looks(ctx.world.now().mono_ms) => {
                 self.unflush(lane, call, Slot::Fetch(fetching));
                 return false;
@@ -409,7 +409,9 @@ impl Process {
             }
         };
         if let Some(owner) = &mut self.owner {
-            owner.has_responded = true;
+            let is_slice = |got: &crate::message::Got| crate::oracle::slice_of(got.asked).is_some();
+            owner.has_responded |=
+                after > Lsn(0) || matches!(&answer, Answer::Fetched(all) if all.iter().any(is_slice));
         }
         ctx.net.answer(ctx.world, lane, call, answer);
         true
@@ -418,7 +420,10 @@ impl Process {
     /// Whether what an answer tells is durable, and in upstream mode whether the lease holds.
     fn may_leave(&self, after: Lsn) -> bool {
         (after <= self.committed() || self.fault == Some(Fault::AnswersBeforeDurable))
-            && self.owner.as_ref().is_none_or(|owner| owner.shard.lease.holds())
+            && self
+                .owner
+                .as_ref()
+                .is_none_or(|owner| after == Lsn(0) || owner.shard.lease.holds())
     }
 
     fn unflush(&mut self, lane: Lane, call: CallId, slot: Slot) {

@@ -1,7 +1,9 @@
 //! A member of the group that moves between Kafka and a node, in upstream mode.
 //!
-//! It speaks the consumer protocol, one request at a time. After a few records it commits the offset of the record
+//! It speaks either group protocol, one request at a time. After a few records it commits the offset of the record
 //! that it will process next, so it can revoke at any heartbeat.
+
+mod classic;
 
 use std::collections::VecDeque;
 
@@ -39,6 +41,9 @@ struct Membership {
     /// Empty while it is away.
     id: String,
     epoch: i32,
+    stage: classic::Stage,
+    /// Its last ConsumerGroupHeartbeat has succeeded, so the next leaves the subscription out.
+    is_known: bool,
     next_heartbeat_ms: u64,
     position: Position,
     fetched: VecDeque<(i64, RecordId)>,
@@ -65,7 +70,19 @@ impl Visitor {
 }
 
 impl Membership {
-    fn heartbeat(&self, member_epoch: i32) -> Request {
+    fn set_assigned(&mut self, is_assigned: bool) {
+        if is_assigned == (self.position == Position::Unassigned) {
+            self.position = if is_assigned {
+                Position::Unknown
+            } else {
+                Position::Unassigned
+            };
+            self.fetched.clear();
+            self.next_heartbeat_ms = 0;
+        }
+    }
+
+    fn heartbeat(&mut self, member_epoch: i32) -> Request {
         let owned = (self.position != Position::Unassigned).then(|| (PARTITION.0, vec![PARTITION.1]));
         Request::ConsumerHeartbeat(ConsumerHeartbeat {
             version: 1,
@@ -73,21 +90,29 @@ impl Membership {
             member_id: self.id.clone(),
             member_epoch,
             rebalance_timeout_ms: REBALANCE_MS,
-            topic_names: Some(vec![TOPIC.to_owned()]),
+            topic_names: (!std::mem::take(&mut self.is_known)).then(|| vec![TOPIC.to_owned()]),
             owned: Some(Vec::from_iter(owned)),
             ..ConsumerHeartbeat::default()
         })
     }
 
-    fn next_request(&mut self, ctx: &mut Ctx<'_>) -> Option<Request> {
+    fn next_request(&mut self, ctx: &mut Ctx<'_>, client: usize) -> Option<Request> {
+        let protocol = ctx.oracle.moves.protocol;
         if !ctx.oracle.moves.is_visiting {
             self.fetched.clear();
             self.position = Position::Unassigned;
             self.epoch = -1;
+            ctx.oracle.moves.reads_until_ms.remove(&client);
+        } else if self.id.is_empty() && protocol.assignor().is_some() {
+            *self = Self::default();
         } else if self.id.is_empty() {
             (self.id, self.epoch) = (format!("visitor-{}", ctx.world.step()), 0);
         }
-        if !self.id.is_empty() && ctx.world.elapsed_ms() >= self.next_heartbeat_ms {
+        if (self.epoch >= 0 || !self.id.is_empty()) && ctx.world.elapsed_ms() >= self.next_heartbeat_ms {
+            if protocol.assignor().is_some() {
+                let instance = client.is_multiple_of(2).then(|| format!("static{client}"));
+                return Some(self.classic_request(protocol, instance));
+            }
             return Some(self.heartbeat(self.epoch));
         }
         Some(match self.position {
@@ -179,7 +204,7 @@ impl Client for Visitor {
     }
 
     fn wake(&mut self, ctx: &mut Ctx<'_>, _what: u32) {
-        let Some(request) = self.member.next_request(ctx) else {
+        let Some(request) = self.member.next_request(ctx, self.seat.index) else {
             return self.seat.wake_in(ctx, HEARTBEAT_MS, 0);
         };
         let call = self.seat.send(ctx, Line::Group, request);
@@ -192,6 +217,7 @@ impl Client for Visitor {
             return;
         };
         let (member, mut pause_ms_max) = (&mut self.member, 20);
+        let before_ms = member.next_heartbeat_ms;
         match answer {
             Some(_) if member.epoch < 0 => *member = Membership::default(),
             Some(Answer::Refused(FencedMemberEpoch | GroupIdNotFound | UnknownMemberId)) => {
@@ -206,14 +232,14 @@ impl Client for Visitor {
                 let is_assigned = answer
                     .assignment
                     .map(|all| all.iter().any(|(_, indexes)| !indexes.is_empty()));
-                if is_assigned == Some(member.position == Position::Unassigned) {
-                    member.position = if is_assigned == Some(true) {
-                        Position::Unknown
-                    } else {
-                        Position::Unassigned
-                    };
-                    member.fetched.clear();
-                    member.next_heartbeat_ms = 0;
+                member.is_known = true;
+                if let Some(is_assigned) = is_assigned {
+                    member.set_assigned(is_assigned);
+                }
+            }
+            Some(answer @ (Answer::Joined(_) | Answer::Synced(..) | Answer::Heartbeat(_))) => {
+                if !member.classic_response(ctx, &answer, sent_ms) {
+                    pause_ms_max = 300;
                 }
             }
             Some(Answer::Offsets(topics)) => match topics[0].1.first().filter(|found| found.error.is_ok()) {
@@ -226,6 +252,12 @@ impl Client for Visitor {
             // The time that its next records take, or a pause after an error.
             _ => pause_ms_max = 300,
         }
+        let readers = &mut ctx.oracle.moves.reads_until_ms;
+        if member.position == Position::Unassigned {
+            readers.remove(&self.seat.index);
+        } else if member.next_heartbeat_ms != before_ms {
+            readers.insert(self.seat.index, member.next_heartbeat_ms);
+        }
         let pause_ms = ctx.world.rng.between(1, pause_ms_max);
         self.seat.wake_in(ctx, pause_ms, 0);
     }
@@ -234,6 +266,7 @@ impl Client for Visitor {
 
     fn die(&mut self, ctx: &mut Ctx<'_>) {
         self.seat.reborn(ctx);
+        ctx.oracle.moves.reads_until_ms.remove(&self.seat.index);
         (self.member, self.call) = (Membership::default(), None);
         self.start(ctx);
     }

@@ -28,6 +28,7 @@ exemptions! {
     IdleWhileMarked: "a look for idle members was left out: the group was marked",
     IdleInFirstSession: "a look for idle members was left out: a member was silent since a takeover in upstream mode",
     UnseenLoss: "a group skipped a record in upstream mode: it replaced a lost one that the owner could not know of",
+    ReadAfterLoss: "a member read beside a direct consumer until its next heartbeat: Kafka had lost records",
     PauseUnderDeclaration: "a revocation ended a pause, which the operator had allowed by `elastic.order=key`",
     PauseCancelled: "a paused member had to revoke its slice: the group was marked",
     CommitFell: "a committed offset fell: a member had gone back",

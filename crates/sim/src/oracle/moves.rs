@@ -15,6 +15,8 @@ use crate::record::RecordId;
 
 /// The sentence about the lock.
 pub const ONE_SIDE: &str = "members never work in Kafka and at a node at once";
+/// The sentence about takeovers and releases.
+pub const ONE_READER: &str = "no partition is read in Kafka and at a node at once";
 /// The sentence about the mirror.
 pub const SAFE_OFFSET: &str = "the offset in Kafka never passes an unprocessed record";
 /// The sentence about the end of the lock.
@@ -30,6 +32,43 @@ pub const TOPIC: &str = "moving";
 /// That topic's only partition.
 pub const PARTITION: Tp = (TopicId([2; 16]), 0);
 
+/// The group protocol of the moving group.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Protocol {
+    /// KIP-848 in front of a Kafka without it: the group is held whenever it has members at the node.
+    #[default]
+    Held,
+    /// KIP-848.
+    Consumer,
+    /// Classic; members revoke before they join.
+    Eager,
+    /// Classic; members keep the partition through a rebalance.
+    Cooperative,
+}
+
+impl Protocol {
+    /// Chooses one.
+    pub fn draw(rng: &mut crate::rng::Rng) -> Self {
+        [
+            Self::Held,
+            Self::Held,
+            Self::Consumer,
+            Self::Consumer,
+            Self::Eager,
+            Self::Cooperative,
+        ][rng.index(6)]
+    }
+
+    /// Returns the assignor of classic members.
+    pub fn assignor(self) -> Option<&'static str> {
+        match self {
+            Self::Held | Self::Consumer => None,
+            Self::Eager => Some("range"),
+            Self::Cooperative => Some("cooperative-sticky"),
+        }
+    }
+}
+
 /// Where a member is connected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Side {
@@ -44,6 +83,12 @@ pub enum Side {
 pub struct Moves {
     /// Whether the group's members at the node are to run.
     pub is_visiting: bool,
+    /// Their protocol.
+    pub protocol: Protocol,
+    /// Until when each of those clients may process records without another heartbeat, in milliseconds.
+    pub reads_until_ms: BTreeMap<usize, u64>,
+    /// The losses of records that have not excused a second reader yet.
+    unused_losses: u32,
     log: Vec<RecordId>,
     /// The offset of each lost record, and when it was lost, in milliseconds since the start of the run.
     lost: BTreeMap<RecordId, (i64, u64)>,
@@ -65,6 +110,7 @@ impl Moves {
 
     /// Notes that Kafka loses the records from an offset on. `is_followed` says whether an owner knows the partition.
     pub fn lost(&mut self, from: i64, now_ms: u64, is_followed: bool) {
+        self.unused_losses += 1;
         let lost = self.log.split_off(from as usize);
         let was_read_directly = lost.iter().any(|id| self.processed.get(id) == Some(&Side::Kafka));
         self.lost
@@ -118,7 +164,10 @@ impl Moves {
 
     /// Checks that a node has accepted the heartbeat which a member sent at the step `sent`.
     pub fn check_member(&self, member: &str, sent: u64) -> Verdict {
-        match self.direct_since.filter(|since| *since < sent) {
+        match self
+            .direct_since
+            .filter(|since| *since < sent && self.protocol == Protocol::Held)
+        {
             Some(since) => Err(Violation::new(
                 ONE_SIDE,
                 format!("{member} is a member at a node, and Kafka has had one since step {since}"),
@@ -129,6 +178,23 @@ impl Moves {
 }
 
 impl Oracles {
+    /// Checks that no member at a node may process records while the direct consumer does. After Kafka has lost records
+    /// the node removes the members, which hear of that at their next heartbeat.
+    pub fn read_directly(&mut self, now_ms: u64) {
+        let mut readers = self.moves.reads_until_ms.iter();
+        let Some((client, until_ms)) = readers.find(|(_, until_ms)| now_ms < **until_ms) else {
+            return;
+        };
+        let detail =
+            format!("client {client} reads until {until_ms} ms, and the direct consumer at {now_ms} ms");
+        if self.moves.unused_losses == 0 {
+            return self.judge(Err(Violation::new(ONE_READER, detail)));
+        }
+        self.moves.unused_losses -= 1;
+        self.moves.reads_until_ms.clear();
+        self.exemptions.note(Exemption::ReadAfterLoss);
+    }
+
     /// Checks an offset that a placeholder has committed in Kafka.
     pub fn mirrored(&mut self, key: &Key, offset: i64) {
         if key.0 == GROUP {

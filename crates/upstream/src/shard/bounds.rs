@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anabranch_core::cursor::SliceOffset;
-use anabranch_core::ids::{LogId, Offset};
+use anabranch_core::ids::{LogId, Lsn, Offset};
 use anabranch_core::security::ResourceType;
 use anabranch_engine::fetch::{Fetch, Place};
 use anabranch_engine::rights::Denied;
@@ -135,6 +135,17 @@ fn find_obstacles(
         topics::publish(shard, core, &outdated);
     });
     found
+}
+
+/// Returns the entry that the response to a Fetch waits for at least. Whatever is said of a slice needs the lease, even
+/// an error. Kafka's own records do not.
+pub fn waits_for(fetch: &Fetch) -> Lsn {
+    let is_slice = |offset| SliceOffset::from_wire(offset).is_some_and(|at| at.slice().is_some());
+    if fetch.wants().any(|want| is_slice(want.offset)) {
+        super::FIRST_WRITE
+    } else {
+        Lsn(0)
+    }
 }
 
 /// Returns the partitions that get an error without a look at the state. With `lists_resources` it also returns

@@ -1,9 +1,11 @@
 //! Which groups this shard has taken over from Kafka.
 //!
-//! A group is *held* while it has members here; its offsets are then the shard's. Otherwise they are Kafka's. A request
-//! reads that under the group's read lock, and a takeover or a release changes it under the write lock.
+//! A *held* group has its members and offsets here. Any other is Kafka's, and is [passed through](super::passage) if
+//! members connect here. A request reads that under the group's read lock, and a takeover or a release changes it under
+//! the write lock.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -15,12 +17,16 @@ use tokio::sync::{Notify, OwnedRwLockReadGuard, RwLock, mpsc, oneshot};
 use tokio::time::Instant;
 
 use super::mirror::{Mirror, State};
+use super::passage::{self, Passage};
 use super::{Host, RESERVED_PREFIX, Shard, topics};
 use crate::cluster::Cluster;
 use crate::lock;
 
 /// Requests of placeholders that are in flight at most.
 const REQUESTS_MAX: usize = 64;
+
+/// Forwarded requests of members that are in flight at most. All members of a group wait in Kafka during a rebalance.
+const FORWARDS_MAX: usize = 16_384;
 
 /// How long a request waits for a takeover or a release. Then its client is told to repeat it.
 const WAIT_MAX: Duration = Duration::from_secs(8);
@@ -39,6 +45,8 @@ struct Notes {
     join_expected_until: Option<Instant>,
     refusal: Option<(Refused, Instant)>,
     logged_at: Option<Instant>,
+    /// Why Kafka could not coordinate the members of the held group.
+    pinned: Option<&'static str>,
 }
 
 /// One group.
@@ -49,16 +57,31 @@ pub(super) struct Lock {
     pub(super) wake: Notify,
     /// Its [`Mirror`] drops these after its next round.
     pub(super) flushes: Mutex<Vec<mpsc::Sender<()>>>,
+    /// The held group is to be given back once it has merged.
+    pub(super) is_released: AtomicBool,
+    /// Locked before the engine.
+    pub(super) passage: Mutex<Passage>,
     notes: Mutex<Notes>,
 }
 
 impl Lock {
     /// Returns whether the group has members here, or is about to.
     pub(super) fn is_in_use(&self, shard: &Shard<impl Host>, group: &str) -> bool {
-        let is_expected = lock(&self.notes)
+        self.expects_join(shard.now()) || shard.read(|node| node.groups().has_members(group))
+    }
+
+    pub(super) fn expects_join(&self, now: Instant) -> bool {
+        lock(&self.notes)
             .join_expected_until
-            .is_some_and(|until| shard.now() < until);
-        is_expected || shard.read(|node| node.groups().has_members(group))
+            .is_some_and(|until| now < until)
+    }
+
+    pub(super) fn pinned(&self) -> Option<&'static str> {
+        lock(&self.notes).pinned
+    }
+
+    pub(super) fn pin(&self, why: Option<&'static str>) {
+        lock(&self.notes).pinned = why;
     }
 
     /// Returns the refusal of the last takeover, if it is younger than `age`.
@@ -84,7 +107,7 @@ impl Lock {
 
 /// Keeps a group held, or not held.
 pub struct Entered {
-    lock: Arc<Lock>,
+    pub(super) lock: Arc<Lock>,
     guard: OwnedRwLockReadGuard<bool>,
 }
 
@@ -93,11 +116,17 @@ impl Entered {
     pub fn is_held(&self) -> bool {
         *self.guard
     }
+
+    /// Keeps a held group held while it has members. `why` says why Kafka could not coordinate them.
+    pub fn pin(&self, why: &'static str) {
+        self.lock.pin(Some(why));
+    }
 }
 
 /// The locks of a shard's groups.
 pub struct Locks {
     pub(super) cluster: Arc<Cluster>,
+    pub(super) forwarding: Arc<Cluster>,
     groups: Mutex<BTreeMap<String, Arc<Lock>>>,
 }
 
@@ -105,16 +134,17 @@ impl Locks {
     pub(super) fn new(cluster: &Cluster) -> Self {
         Self {
             cluster: cluster.separate(REQUESTS_MAX),
+            forwarding: cluster.separate(FORWARDS_MAX),
             groups: Mutex::default(),
         }
     }
 
-    fn of(&self, group: &str) -> Arc<Lock> {
+    pub(super) fn of(&self, group: &str) -> Arc<Lock> {
         Arc::clone(lock(&self.groups).entry(group.to_owned()).or_default())
     }
 
     /// Returns `None` during a takeover or a release.
-    pub(super) fn try_enter(&self, group: &str) -> Option<Entered> {
+    pub fn try_enter(&self, group: &str) -> Option<Entered> {
         let lock = self.of(group);
         let guard = Arc::clone(&lock.is_held).try_read_owned().ok()?;
         Some(Entered { lock, guard })
@@ -159,6 +189,12 @@ impl Locks {
         )
     }
 
+    /// Counts the groups that are passed through.
+    pub fn passed_count(&self) -> usize {
+        let groups = Vec::from_iter(lock(&self.groups).values().cloned());
+        groups.iter().filter(|group| lock(&group.passage).is_open).count()
+    }
+
     fn is_waiting(&self, group: &Lock) -> bool {
         group.refusal(self.cluster.runtime.now(), WAIT_MAX).is_some()
     }
@@ -196,7 +232,7 @@ pub struct Admission {
 }
 
 impl Admission {
-    /// Admits the member at once. Returns `None` if Kafka must be asked.
+    /// Admits the member to a held group at once. Returns `None` if Kafka must be asked.
     pub fn try_admit(&self, shard: &Shard<impl Host>) -> Option<Entered> {
         let entered = shard.locks.try_enter(&self.group).filter(Entered::is_held);
         entered.filter(|_| self.pattern.is_none() && topics::unwatched(shard, &self.topics).is_empty())
@@ -204,6 +240,39 @@ impl Admission {
 
     /// Adopts the member's topics and takes its group over. The error is for the member.
     pub async fn admit(&self, shard: &Shard<impl Host>) -> Result<Entered, Refused> {
+        self.adopt_topics(shard).await?;
+        take_over(shard, &self.group).await
+    }
+
+    /// Adopts the member's topics, and passes its group through unless it is held or has a split to continue.
+    pub async fn enter(&self, shard: &Shard<impl Host>) -> Result<Entered, Refused> {
+        self.adopt_topics(shard).await?;
+        let entered = enter(shard, &self.group).await;
+        let entered = entered.map_err(|_| retriable("the group is moving to or from Kafka".to_owned()))?;
+        if entered.is_held() {
+            return Ok(entered);
+        }
+        let opened = passage::open(shard, &self.group, &entered.lock).await;
+        entered
+            .lock
+            .note_takeover(shard.now(), &self.group, &opened.clone().map(drop));
+        if matches!(opened, Ok(true)) {
+            return Ok(entered);
+        }
+        drop(entered);
+        if let Err(refused) = opened {
+            shard.runtime.wait(REFUSAL_TIME).await;
+            return Err(refused);
+        }
+        take_over(shard, &self.group).await
+    }
+
+    async fn adopt_topics(&self, shard: &Shard<impl Host>) -> Result<(), Refused> {
+        let bytes_max = shard.read(|node| node.groups().settings().group_id_bytes_max);
+        if self.group.len() > bytes_max {
+            let text = format!("a group id must not have more than {bytes_max} bytes");
+            return Err(Refused::new(ErrorCode::InvalidGroupId, text));
+        }
         if self.group.is_empty() || self.group.starts_with(RESERVED_PREFIX) {
             let text = format!("a group id must not be empty or begin with {RESERVED_PREFIX}");
             return Err(Refused::new(ErrorCode::InvalidGroupId, text));
@@ -212,14 +281,15 @@ impl Admission {
         let unwatched = topics::unwatched(shard, &self.topics);
         topics::adopt(shard, &unwatched).await.map_err(failed)?;
         let matched = topics::adopt_matching(shard, self.pattern.as_slice()).await;
-        matched.map_err(failed)?;
-        take_over(shard, &self.group).await
+        matched.map_err(failed)
     }
 
     /// Notes that the coordinator has handled the join.
     pub fn joined(&self, shard: &Shard<impl Host>, entered: &Entered, caller: &Caller) {
         let has_members = shard.read(|node| node.groups().has_members(&self.group));
         lock(&entered.lock.notes).join_expected_until = (!has_members).then(|| shard.now() + JOIN_TIME);
+        // If this join completes a release, the member's SyncGroup then goes to Kafka, and it joins there at once.
+        entered.lock.wake.notify_one();
         if let (true, grace_ms @ 1..) = (self.is_new_member, shard.session_grace_ms) {
             shard.host.with(|core| {
                 core.group(|groups, _, now| {
@@ -238,16 +308,21 @@ pub(super) fn retriable(why: String) -> Refused {
 /// Takes a group over unless it is held. The error says why it cannot be locked in Kafka now.
 pub async fn take_over(shard: &Shard<impl Host>, group: &str) -> Result<Entered, Refused> {
     let (lock, (reply, replied)) = (shard.locks.of(group), oneshot::channel());
-    // In a task, so that a client that goes away leaves nothing half done.
-    shard.spawn(Mirror::new(shard, group, &lock).run(State::Taking(reply)));
-    match shard.runtime.within(WAIT_MAX, replied).await {
+    // Members of the consumer protocol hear at their next heartbeat that they must revoke.
+    let time = if crate::lock(&lock.passage).is_open {
+        2 * WAIT_MAX
+    } else {
+        WAIT_MAX
+    };
+    Mirror::new(shard, group, &lock).spawn_taking(reply);
+    match shard.runtime.within(time, replied).await {
         Some(Ok(taken)) => taken.map(|guard| Entered { lock, guard }),
         _ => Err(retriable("the group is being taken over from Kafka".to_owned())),
     }
 }
 
 /// Locks the groups again that the former owner held. It is unknown how long those locks still last, so this waits
-/// until each is confirmed or its members are removed.
+/// until each is confirmed, its members are removed, or it turns out to be passed through.
 pub(super) async fn resume(shard: &Shard<impl Host>) {
     let held = shard.read(|node| {
         let is_unsplit = |cursor| matches!(cursor, &Cursor::Plain(_));

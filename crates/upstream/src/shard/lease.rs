@@ -13,12 +13,14 @@ use tokio::time::Instant;
 use super::{Host, Shard};
 use crate::journal::{Error, Kind, LEASE, RECORD_OVERHEAD_BYTES, Writer, put_entry};
 use crate::kafka::{Mutant, Runtime, unless};
+use crate::nodes::{self, View};
 use crate::{Failure, lock};
 
 /// An idle owner writes this often.
 const RENEWAL: Duration = Duration::from_secs(1);
 
-/// If one write takes longer, the shard closes its connections, so that clients look for another node.
+/// If one write takes longer, the shard closes its connections, so that clients look for another node. It does not
+/// while the nodes' group confirms this node: then there is no other, and groups that are passed through need no write.
 const WRITE_TIME_MAX: Duration = Duration::from_secs(20);
 
 /// Partitions or committed offsets that a snapshot encodes in one hold of the lock.
@@ -119,6 +121,7 @@ pub(super) async fn write(
     shard: Shard<impl Host>,
     mut writer: Writer,
     mut bytes: usize,
+    view: watch::Receiver<View>,
 ) -> Result<(), String> {
     let (host, lease, queue, runtime) = (&shard.host, &shard.lease, &shard.queue, &shard.runtime);
     let mut snapshot_bytes = 0;
@@ -136,11 +139,11 @@ pub(super) async fn write(
         });
         let sent = (runtime.now(), runtime.wall());
         bytes += payload.len() + RECORD_OVERHEAD_BYTES;
-        append(runtime, &mut writer, Kind::Entries, payload).await?;
+        append(runtime, &view, &mut writer, Kind::Entries, payload).await?;
         lease.renewal.send_replace(Some(Renewal { upto, sent }));
         host.committed(upto);
         if is_last {
-            return append(runtime, &mut writer, Kind::Release, Vec::new()).await;
+            return append(runtime, &view, &mut writer, Kind::Release, Vec::new()).await;
         }
         if is_due {
             let snapshot = loop {
@@ -150,7 +153,7 @@ pub(super) async fn write(
                 }
             };
             (snapshot_bytes, bytes) = (snapshot.len(), 0);
-            append(runtime, &mut writer, Kind::Snapshot, snapshot).await?;
+            append(runtime, &view, &mut writer, Kind::Snapshot, snapshot).await?;
         }
         while queue.last() == upto {
             tokio::select! {
@@ -163,11 +166,28 @@ pub(super) async fn write(
     }
 }
 
-async fn append(runtime: &Runtime, writer: &mut Writer, kind: Kind, payload: Vec<u8>) -> Result<(), String> {
-    match runtime
-        .within(WRITE_TIME_MAX, writer.append(kind, payload.into()))
-        .await
-    {
+async fn append(
+    runtime: &Runtime,
+    view: &watch::Receiver<View>,
+    writer: &mut Writer,
+    kind: Kind,
+    payload: Vec<u8>,
+) -> Result<(), String> {
+    let is_confirmed = || {
+        view.borrow()
+            .confirmed_at
+            .is_some_and(|at| runtime.now() < at + 2 * nodes::SESSION)
+    };
+    let abandoned = async {
+        runtime.wait(WRITE_TIME_MAX).await;
+        if is_confirmed() {
+            tracing::warn!("the state topic cannot be written; held groups wait, and the others continue");
+        }
+        while is_confirmed() {
+            runtime.wait(RENEWAL).await;
+        }
+    };
+    match unless(abandoned, writer.append(kind, payload.into())).await {
         Some(Err(Error::Request(failure))) => Err(format!("the state topic cannot be written: {failure}")),
         Some(written) => written.map_err(|error| error.to_string()),
         None => Err(format!(

@@ -1,10 +1,11 @@
-//! The task of one held group: it keeps the placeholder in Kafka, mirrors the offsets, and gives the group back.
+//! The task of one group: it keeps the placeholder in Kafka, mirrors the offsets, and gives the group back.
 //!
 //! ```text
-//! Free -> Taking -> Held <-> Releasing -> Free
-//!                    ^ |        |
-//!                    | v        v a request fails
-//!   new shard owner -> Unconfirmed -> Free, and the members are removed
+//! Free <-> Passing -.
+//! Free --> Taking --+-> Held <-> Releasing -> Free
+//!                        ^ |        |
+//!                        | v        v a request fails
+//!     new shard owner -> Unconfirmed -> Passing; or Free, and the members are removed
 //! ```
 //!
 //! Only durable offsets are mirrored, and only an owner with a lease joins, so a former owner cannot undo its successor.
@@ -13,34 +14,33 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anabranch_core::Refused;
-use anabranch_core::cursor::{Cursor, Live};
+use anabranch_core::cursor::Cursor;
 use anabranch_core::group::InheritedOffsets;
-use anabranch_core::ids::{LogId, Lsn, TopicId};
+use anabranch_core::ids::{LogId, Lsn};
 use anabranch_wire::ErrorCode;
 use tokio::sync::{OwnedRwLockReadGuard, mpsc, oneshot};
 use tokio::time::Instant;
 
 use super::group_lock::{Lock, REFUSAL_TIME, retriable};
+use super::mirrored_offsets::HEARTBEAT_INTERVAL;
 use super::offsets::{drop_cursors, drop_outdated};
 use super::role::PATIENCE;
-use super::{Host, Shard, truncation};
-use crate::kafka::Mutant;
-use crate::placeholder::{self, LeaderEpochs, Occupants, Offsets, Placeholder, SESSION};
+use super::{Host, Shard, passage, truncation};
+use crate::description::{self, Description};
+use crate::kafka::{Mutant, Task, unless};
+use crate::placeholder::{self, Occupants, Offsets, Placeholder, SESSION};
 use crate::{Failure, lock};
 
 const MIRROR_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Without a commit, the placeholder sends a heartbeat after this time.
-const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
+/// How often the task looks whether members have revoked, and first whether the placeholder's join waits for members.
+const SHORT_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Without a sign that the group is still locked, its members are removed after this time: before Kafka lets others in.
 const UNCONFIRMED_MAX: Duration = SESSION.saturating_sub(Duration::from_secs(15));
 
 /// How long the last commit of a group is repeated after an error that waiting does not cure. Joining again may.
 const REJECTED_MAX: Duration = Duration::from_secs(2);
-
-/// Offsets that one log line lists.
-const LOGGED_OFFSETS_MAX: usize = 100;
 
 /// Returns whether a group is given back without its last commit, which has been failing for so long.
 fn abandons_commit(failure: &Failure, failing_for: Duration) -> bool {
@@ -52,33 +52,52 @@ fn abandons_commit(failure: &Failure, failing_for: Duration) -> bool {
         }
 }
 
-type Reply = oneshot::Sender<Result<OwnedRwLockReadGuard<bool>, Refused>>;
+pub(super) type Reply = oneshot::Sender<Result<OwnedRwLockReadGuard<bool>, Refused>>;
+
+/// Removes the members beside the shard's placeholder. They have joined through the shard, or Kafka would have rejected
+/// one of the two. The lease shows that the placeholder is no successor's.
+async fn remove_others(shard: &Shard<impl Host>, group: &str, found: &Description) {
+    let Some(own) = found
+        .locked_by(&shard.settings.placeholder_name())
+        .filter(|_| shard.lease.holds())
+    else {
+        return;
+    };
+    let others = Vec::from_iter(found.members.iter().filter(|member| member.id != own.id));
+    if let Err(failure) = description::remove(&shard.locks.cluster, group, &others).await {
+        tracing::debug!(group, %failure, "the members beside the placeholder were not removed");
+    }
+}
 
 /// The state of a group's lock in Kafka.
 pub(super) enum State {
     /// This task does not hold it, and ends.
     Free,
+    /// Kafka coordinates the group.
+    Passing,
     /// A request waits for it.
     Taking(Reply),
     Held,
     /// The placeholder must join again. A new shard owner waits until the sender is dropped.
     Unconfirmed(Option<mpsc::Sender<()>>),
-    /// The group has no members.
+    /// The group has no members, or they have revoked all partitions.
     Releasing,
 }
 
 pub(super) struct Mirror<H> {
-    shard: Shard<H>,
-    group: String,
-    lock: Arc<Lock>,
-    placeholder: Placeholder,
+    pub(super) shard: Shard<H>,
+    pub(super) group: String,
+    pub(super) lock: Arc<Lock>,
+    pub(super) placeholder: Placeholder,
     /// Shard handovers that wait for the present round.
     flushes: Vec<mpsc::Sender<()>>,
-    mirrored: Offsets,
-    confirmed_at: Instant,
-    warned_at: Option<Instant>,
+    pub(super) mirrored: Offsets,
+    pub(super) confirmed_at: Instant,
+    pub(super) warned_at: Option<Instant>,
     /// Since when the group has had no members, and its last commit has failed.
     failing_since: Option<Instant>,
+    /// Whether a join has seen the placeholder in Kafka's group.
+    pub(super) has_locked: bool,
 }
 
 impl<H: Host> Mirror<H> {
@@ -94,7 +113,15 @@ impl<H: Host> Mirror<H> {
             confirmed_at: shard.now(),
             warned_at: None,
             failing_since: None,
+            has_locked: false,
         }
+    }
+
+    /// Takes the group in a task of its own, so that a client that goes away leaves nothing half done.
+    pub(super) fn spawn_taking(&self, reply: Reply) {
+        let task: Task<()> =
+            Box::pin(Self::new(&self.shard, &self.group, &self.lock).run(State::Taking(reply)));
+        self.shard.spawn(task);
     }
 
     /// Runs until the group is given back or lost.
@@ -102,6 +129,7 @@ impl<H: Host> Mirror<H> {
         loop {
             let next = match state {
                 State::Free => return,
+                State::Passing => Ok(self.pass().await),
                 State::Taking(reply) => Ok(self.take(reply).await),
                 State::Held => self.hold().await,
                 State::Unconfirmed(takeover) => Ok(self.confirm(takeover).await),
@@ -118,7 +146,19 @@ impl<H: Host> Mirror<H> {
     }
 
     async fn take(&mut self, reply: Reply) -> State {
-        let mut is_held = Arc::clone(&self.lock.is_held).write_owned().await;
+        let mut is_held = loop {
+            // The task of a passed group takes it. A waiting writer would hold up the heartbeats of its members.
+            if let Some(mut passage) = Some(lock(&self.lock.passage)).filter(|passage| passage.is_open) {
+                passage.requests.push(reply);
+                self.lock.wake.notify_one();
+                return State::Free;
+            }
+            let exclusive = Arc::clone(&self.lock.is_held).write_owned();
+            let exclusive = self.shard.runtime.within(MIRROR_INTERVAL, exclusive).await;
+            if let Some(is_held) = exclusive.filter(|_| !lock(&self.lock.passage).is_open) {
+                break is_held;
+            }
+        };
         let mut next = State::Free;
         if !*is_held && !reply.is_closed() {
             let mut taken = self
@@ -142,10 +182,17 @@ impl<H: Host> Mirror<H> {
     }
 
     async fn hold(&mut self) -> Result<State, Failure> {
-        let woken = self.lock.wake.notified();
-        self.shard.runtime.within(MIRROR_INTERVAL, woken).await;
+        let interval = if self.review_release().await {
+            SHORT_INTERVAL
+        } else {
+            MIRROR_INTERVAL
+        };
+        self.shard
+            .runtime
+            .within(interval, self.lock.wake.notified())
+            .await;
         self.flushes = std::mem::take(&mut lock(&self.lock.flushes));
-        if !self.lock.is_in_use(&self.shard, &self.group) {
+        if !self.lock.is_in_use(&self.shard, &self.group) || self.is_vacated() {
             return Ok(State::Releasing);
         }
         self.failing_since = None;
@@ -169,27 +216,55 @@ impl<H: Host> Mirror<H> {
             && !self.shard.runtime.breaks(Mutant::LapseIgnored)
     }
 
+    /// Waits until an entry is durable and the lease holds, but not for so long that the lock could lapse unnoticed.
+    pub(super) async fn covered(&self, entry: Lsn) -> Result<(), Failure> {
+        let covered = self
+            .shard
+            .runtime
+            .within(HEARTBEAT_INTERVAL, self.shard.lease.covers(entry))
+            .await;
+        covered.unwrap_or(Err(Failure::Rejected(ErrorCode::RequestTimedOut)))
+    }
+
     fn free(&self, is_held: &mut bool) -> State {
+        self.set_released(false);
+        self.lock.pin(None);
         *is_held = false;
         lock(&self.lock.flushes).clear();
         State::Free
     }
 
-    async fn committed(&self) -> Result<InheritedOffsets, Failure> {
+    pub(super) async fn committed(&self) -> Result<InheritedOffsets, Failure> {
         let cluster = &self.shard.locks.cluster;
         placeholder::committed_with_epochs(cluster, &self.group, None, false).await
     }
 
-    /// Returns the offsets that the group had in Kafka before.
-    async fn join(&mut self) -> Result<InheritedOffsets, Failure> {
+    /// Joins, and removes the other members from Kafka's group. Returns the offsets that the group had there before.
+    pub(super) async fn join(&mut self) -> Result<InheritedOffsets, Failure> {
         let committed = self.committed().await?;
         let listed = committed
             .iter()
             .map(|(topic, offsets)| (topic.clone(), offsets.keys().copied().collect()))
             .collect();
-        self.shard.lease.covers(Lsn(0)).await?;
-        let sent_at = self.shard.now();
-        self.placeholder.join(&listed).await?;
+        self.covered(Lsn(0)).await?;
+        let (sent_at, name) = (self.shard.now(), self.shard.settings.placeholder_name());
+        let removing = async {
+            for doublings in 0..30 {
+                self.shard
+                    .runtime
+                    .wait(SHORT_INTERVAL * (1 << doublings.min(5)))
+                    .await;
+                let Ok(found) = Description::of(&self.shard.locks.cluster, &self.group).await else {
+                    continue;
+                };
+                if found.locked_by(&name).is_some() {
+                    self.has_locked = true;
+                    remove_others(&self.shard, &self.group, &found).await;
+                }
+            }
+        };
+        let joined = unless(removing, self.placeholder.join(&listed)).await;
+        joined.unwrap_or(Err(Failure::Rejected(ErrorCode::RequestTimedOut)))?;
         self.confirmed_at = sent_at;
         Ok(committed)
     }
@@ -239,7 +314,24 @@ impl<H: Host> Mirror<H> {
     /// members. At the takeover of a shard it also checks the cursors against Kafka's logs.
     async fn confirm(&mut self, takeover: Option<mpsc::Sender<()>>) -> State {
         let why = loop {
-            let failure = match self.placeholder.occupants().await {
+            let found = Description::of(&self.shard.locks.cluster, &self.group).await;
+            if let Ok(found) = &found {
+                if takeover.is_some() && self.is_passed(found) {
+                    let mut is_held = self.lock.is_held.write().await;
+                    *is_held = false;
+                    passage::begin(&self.shard, &self.group, &self.lock);
+                    // Direct members see leader epochs, and find a loss themselves.
+                    let is_own = |id: &str| self.shard.read(|node| node.groups().is_member(&self.group, id));
+                    if found.members.iter().all(|member| is_own(&member.id))
+                        && let Ok(committed) = self.committed().await
+                    {
+                        truncation::check_cursors(&self.shard, &self.group, &committed).await;
+                    }
+                    return State::Passing;
+                }
+                remove_others(&self.shard, &self.group, found).await;
+            }
+            let failure = match found.map(|found| found.occupants(&self.shard.settings.placeholder_name())) {
                 Ok(Occupants::Placeholder) => match self.join().await {
                     Ok(committed) => {
                         if takeover.is_some() {
@@ -282,125 +374,27 @@ impl<H: Host> Mirror<H> {
         self.free(&mut is_held)
     }
 
-    /// Adds the offset to the bare marks of a group whose lock has lapsed while it had members. Such a mark was written
-    /// with what only its writer knew of the slices, so its offset may be anywhere between their positions.
-    async fn complete_bare_marks(&mut self) -> Result<(), Failure> {
-        let upstream = self.committed().await?;
-        let (mut offsets, after) = self.offsets();
-        self.shard.read(|node| {
-            offsets.retain(|(name, id, partition), (lowest, _)| {
-                let found = upstream.get(name).and_then(|offsets| offsets.get(partition));
-                let cursor = node.groups().cursor_of(&self.group, (TopicId(*id), *partition));
-                let (Some(found), Some(Cursor::Divided(split))) = (found, cursor) else {
-                    return false;
-                };
-                let highest = split.resume(&Live::default()).highest().unwrap_or(*lowest);
-                self.shard.mark.is_bare(&found.metadata) && (*lowest..=highest).contains(&found.offset)
-            });
-        });
-        self.shard.lease.covers(after).await?;
-        self.placeholder
-            .commit_each(&offsets, &LeaderEpochs::new())
-            .await
-            .map(drop)
-    }
-
-    fn warn_of_lag(&mut self, failure: &Failure) {
-        if self.warned_at.is_none_or(|at| self.shard.now() - at >= SESSION) {
-            tracing::warn!(group = self.group, "its offsets in Kafka lag behind: {failure}");
-            self.warned_at = Some(self.shard.now());
-        }
-    }
-
-    /// Returns the offsets at which the group could resume in Kafka, and the entry that makes them durable.
-    fn offsets(&self) -> (Offsets, Lsn) {
-        let breaks = |rule| self.shard.runtime.breaks(rule);
-        self.shard.read(|node| {
-            let (groups, group) = (node.groups(), node.groups().groups().get(&self.group));
-            let cursors = group.into_iter().flat_map(|group| &group.cursors);
-            let offsets = cursors.filter_map(|(&key @ (id, partition), cursor)| {
-                let offset = match cursor {
-                    Cursor::Divided(split) if breaks(Mutant::HighestMirrored) => {
-                        split.resume(&Live::default()).highest()?
-                    }
-                    _ if breaks(Mutant::GuessMirrored) => groups.committed(&self.group, key)?,
-                    _ => groups.resume_offset(&self.group, key)?,
-                };
-                let metadata = match cursor {
-                    Cursor::Plain(plain) => plain.metadata.clone(),
-                    Cursor::Divided(_) => self.shard.mark.at(offset),
-                };
-                let name = node.topic_by_id(id)?.name.clone();
-                Some(((name, id.0, partition), (offset, metadata)))
-            });
-            (offsets.collect(), node.state_lsn())
-        })
-    }
-
-    /// Returns the offsets that Kafka may lack, and the entry that makes them durable.
-    fn unmirrored(&mut self) -> (Offsets, Lsn) {
-        let (mut offsets, after) = self.offsets();
-        // A commit that fails may have been stored all the same, so Kafka's value is unknown from here on.
-        self.mirrored.retain(|key, value| offsets.get(key) == Some(value));
-        offsets.retain(|key, _| !self.mirrored.contains_key(key));
-        (offsets, after)
-    }
-
-    fn leader_epochs(&self, offsets: &Offsets) -> LeaderEpochs {
-        self.shard.read(|node| {
-            let epochs = offsets.iter().filter_map(|((_, id, partition), (offset, _))| {
-                let log = node.topic_by_id(TopicId(*id))?.log(*partition)?;
-                let epoch = self.shard.logs.leader_epoch_at(log, *offset)?;
-                Some(((*id, *partition), epoch))
-            });
-            epochs.collect()
-        })
-    }
-
-    /// Commits the offsets that have changed, and keeps the placeholder's session. If Kafka has rejected some offsets
-    /// while the lock holds, it returns the first error; the next call tries those again.
-    async fn mirror(&mut self) -> Result<Option<Failure>, Failure> {
-        let (mut changed, after) = self.unmirrored();
-        let needs_heartbeat = self.shard.now() - self.confirmed_at >= HEARTBEAT_INTERVAL;
-        if changed.is_empty() && !needs_heartbeat {
-            return Ok(None);
-        }
-        let epochs = self.leader_epochs(&changed);
-        self.shard.lease.covers(after).await?;
-        let sent_at = self.shard.now();
-        let rejected = self.placeholder.commit_each(&changed, &epochs).await?;
-        changed.retain(|key, _| !rejected.contains_key(key));
-        self.mirrored.extend(changed);
-        // A commit that Kafka rejects does not count as a heartbeat.
-        if needs_heartbeat {
-            self.placeholder.commit(&Offsets::new()).await?;
-            self.confirmed_at = sent_at;
-        }
-        let rejection = rejected.into_values().next().map(Failure::Rejected);
-        Ok(rejection.inspect(|failure| self.warn_of_lag(failure)))
-    }
-
-    /// Logs the offsets that Kafka has not stored, so that an operator can set them.
-    fn report_unmirrored(&mut self, why: &str) {
-        let offsets = self.unmirrored().0;
-        let listed = offsets.iter().take(LOGGED_OFFSETS_MAX);
-        let listed = Vec::from_iter(
-            listed.map(|((topic, _, partition), (offset, _))| format!("{topic}-{partition}={offset}")),
-        );
-        if !listed.is_empty() {
-            tracing::warn!(
-                group = self.group,
-                partitions = offsets.len(),
-                "Kafka may lack its last offsets, and records are then delivered again: {why}. The offsets are {}",
-                listed.join(", ")
-            );
-        }
+    /// Returns whether the members in the journal are the copy of a group that Kafka coordinates.
+    fn is_passed(&self, found: &Description) -> bool {
+        found.locked_by(&self.shard.settings.placeholder_name()).is_none()
+            && self.shard.read(|node| {
+                let (groups, id) = (node.groups(), &self.group);
+                !groups.has_own_state(id)
+                    && found
+                        .members
+                        .iter()
+                        .any(|member| groups.is_member(id, &member.id))
+            })
     }
 
     /// Gives the group back, unless a member has come meanwhile.
     async fn give_back(&mut self) -> Result<State, Failure> {
         let mut is_held = Arc::clone(&self.lock.is_held).write_owned().await;
-        if self.lock.is_in_use(&self.shard, &self.group) {
+        if self.is_vacated() {
+            self.shard.host.with(|core| {
+                core.group(|groups, topics, now| groups.remove_members(now, topics, &self.group))
+            });
+        } else if self.lock.is_in_use(&self.shard, &self.group) {
             return Ok(State::Held);
         }
         if let Ok(Some(failure)) | Err(failure) = self.mirror().await {
@@ -429,7 +423,7 @@ impl<H: Host> Mirror<H> {
     }
 
     /// A split cursor stays: if the members come back before anybody commits in Kafka, nothing is repeated.
-    fn drop_unsplit_cursors(&self) -> Lsn {
+    pub(super) fn drop_unsplit_cursors(&self) -> Lsn {
         drop_cursors(&self.shard, &self.group, |_, _, cursor| {
             matches!(cursor, Cursor::Plain(_))
         })

@@ -4,7 +4,8 @@
 //! |---|---|
 //! | `role` | the way from standby to owner and back |
 //! | `lease` | the journal's writes, snapshots, and the lease that they renew |
-//! | [`group_lock`], `mirror` | which groups are held; the states of one group's lock, and its offsets in Kafka |
+//! | [`group_lock`], `mirror`, `mirrored_offsets` | which groups are held; the states of one group's lock; its offsets in Kafka |
+//! | [`passage`], [`release`] | groups that Kafka coordinates, and taking them; giving them back |
 //! | [`offsets`], `split_mark` | whether a group's offsets are the shard's or Kafka's |
 //! | [`topics`], `topic_usage` | Kafka's topics in the state; which of them are watched and kept |
 //! | [`bounds`], `truncation` | the bounds that a Fetch needs; where groups resume after Kafka has lost records |
@@ -14,7 +15,10 @@ pub mod bounds;
 pub mod group_lock;
 mod lease;
 mod mirror;
+mod mirrored_offsets;
 pub mod offsets;
+pub mod passage;
+pub mod release;
 mod role;
 pub mod shares;
 mod split_mark;
@@ -22,7 +26,7 @@ mod topic_usage;
 pub mod topics;
 mod truncation;
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use anabranch_core::group::{Coordinator, Effects, Topics};
 use anabranch_core::ids::{LogId, Lsn, Now};
@@ -35,6 +39,7 @@ pub use lease::{Lease, Queue};
 pub use role::{Driver, replay, run};
 
 use crate::cluster::Cluster;
+use crate::description::PLACEHOLDER_PREFIX;
 use crate::kafka::{Runtime, unless};
 use crate::logs::{Logs, Sizes};
 
@@ -44,6 +49,9 @@ const READS_MAX: usize = 256;
 /// What the names of the state topics and of the nodes' groups begin with.
 pub const RESERVED_PREFIX: &str = "_anabranch.";
 
+/// An owner's first write. A response that waits for it, or for a later entry, leaves only while the lease holds.
+pub const FIRST_WRITE: Lsn = Lsn(1);
+
 /// The broker around a shard's engine.
 pub trait Host: Clone + Send + Sync + 'static {
     /// The engine's journal, which appends to a [`Queue`].
@@ -52,6 +60,10 @@ pub trait Host: Clone + Send + Sync + 'static {
     fn with<T>(&self, work: impl FnOnce(&mut Locked<'_, Self::Journal>) -> T) -> T;
     /// Gives the lock to its waiters, between two portions of a snapshot.
     fn let_others_pass(&self) {}
+    /// Returns whether the host forwards the requests of members. Otherwise a group is held while it has any.
+    fn passes_groups(&self) -> bool {
+        true
+    }
     /// Reports that the entries up to this one are durable, and that the lease is renewed.
     fn committed(&self, upto: Lsn);
     /// Drops the scanned batches of a log. It may be called under the lock.
@@ -114,7 +126,7 @@ pub struct Settings {
 impl Settings {
     /// Returns the instance id of the shard's placeholders, which is also their assignor.
     pub fn placeholder_name(&self) -> String {
-        format!("anabranch-{}-{}", self.deployment, self.index)
+        format!("{PLACEHOLDER_PREFIX}{}-{}", self.deployment, self.index)
     }
 }
 
@@ -133,6 +145,7 @@ pub struct ShardState {
     runtime: Runtime,
     mark: split_mark::SplitMark,
     topics: topics::Directory,
+    earlier_losses: Mutex<truncation::EarlierLosses>,
     /// Until when an unknown slice id may be from a journal that was lost.
     distrusts_slices_until: Option<Instant>,
     /// What the takeover has added to the first sessions of the members.
@@ -152,6 +165,7 @@ impl ShardState {
             mark: split_mark::SplitMark::new(&settings.deployment, settings.index),
             settings: settings.clone(),
             topics: topics::Directory::default(),
+            earlier_losses: Mutex::default(),
             distrusts_slices_until: None,
             session_grace_ms: 0,
         }

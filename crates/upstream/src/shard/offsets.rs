@@ -1,7 +1,6 @@
 //! Committed offsets: the shard's while it holds the group, and Kafka's otherwise.
 //!
-//! Offsets are not copied at a takeover. A partition has Kafka's until its first commit here, so a group that commits
-//! past the node is never split.
+//! A partition of a held group that has no cursor here has Kafka's offset.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -9,11 +8,12 @@ use std::time::Duration;
 use anabranch_core::cursor::{Cursor, SliceOffset};
 use anabranch_core::group::InheritedOffsets;
 use anabranch_core::ids::Lsn;
+use anabranch_core::node::Node;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::{OffsetCommitRequest, OffsetCommitResponse};
 
 use super::group_lock::{self, Entered};
-use super::{Host, Shard, truncation};
+use super::{Host, Shard, passage, release};
 use crate::Failure;
 use crate::cluster::{TIMEOUT, Target};
 use crate::placeholder::{self, Partitions};
@@ -28,6 +28,10 @@ pub async fn look_up(
     require_stable: bool,
 ) -> Result<(Entered, InheritedOffsets), ErrorCode> {
     let entered = group_lock::enter(shard, group).await?;
+    if entered.is_held() {
+        // The member that gets a merged partition asks for its offset first, and should not fetch far ahead.
+        release::update_returning(shard, group, &entered.lock);
+    }
     let has_cursors = |partitions: &Partitions| {
         shard.read(|node| {
             partitions.iter().all(|(name, indexes)| {
@@ -42,10 +46,8 @@ pub async fn look_up(
     if entered.is_held() && partitions.is_some_and(has_cursors) {
         return Ok((entered, InheritedOffsets::new()));
     }
-    let cluster = &shard.settings.cluster;
-    let offsets = placeholder::committed_with_epochs(cluster, group, partitions, require_stable).await;
-    let mut offsets = offsets.map_err(|failure| failure.code_or(ErrorCode::CoordinatorNotAvailable))?;
-    truncation::apply_leader_epochs(shard, &mut offsets);
+    let offsets = passage::copy_offsets(shard, (group, &entered.lock), partitions, require_stable).await;
+    let offsets = offsets.map_err(|failure| failure.code_or(ErrorCode::CoordinatorNotAvailable))?;
     Ok((entered, offsets))
 }
 
@@ -68,12 +70,13 @@ pub async fn commit_in_kafka(
     for one in response.topics.iter().flat_map(|topic| &topic.partitions) {
         let _ = cluster.check(target, one.error_code);
     }
+    let before = shard.read(Node::state_lsn);
     let after = drop_cursors(shard, &request.group_id, |name, index, _| {
         let of_topic = response.topics.iter().filter(|topic| topic.name == name);
         let mut results = of_topic.flat_map(|topic| &topic.partitions);
         results.any(|one| one.partition_index == index && one.error_code == 0)
     });
-    Ok((response, after))
+    Ok((response, if after > before { after } else { Lsn(0) }))
 }
 
 /// Drops the cursors of a group without members, but for the split ones whose mark Kafka still has.

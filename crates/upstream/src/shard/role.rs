@@ -20,7 +20,7 @@ use anabranch_wire::ErrorCode;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
-use super::{Host, Settings, Shard, ShardState, group_lock, lease, offsets, topics, truncation};
+use super::{FIRST_WRITE, Host, Settings, Shard, ShardState, group_lock, lease, offsets, topics, truncation};
 use crate::Failure;
 use crate::journal::{Contents, Error, Follower, StateTopic, Writer};
 use crate::kafka::{Mutant, Runtime, unless};
@@ -237,6 +237,11 @@ impl<D: Driver> Supervisor<D> {
                 core.engine
                     .observe_at_start(log, bounds.unwrap_or(topics::UNKNOWN_BOUNDS));
             }
+            // From here on, every response that shows state waits for the lease.
+            let journaled = |update: &mut anabranch_engine::Update<'_, _>| {
+                update.node_mut().journaled(FIRST_WRITE, Vec::new());
+            };
+            core.outcomes.push(core.engine.update(core.now, journaled).1);
             core.outcomes.push(core.engine.note_retention_clock(core.now));
             core.outcomes.push(core.engine.resume_slices(core.now));
             unknown
@@ -247,11 +252,16 @@ impl<D: Driver> Supervisor<D> {
         logs.observe_with(Box::new(topics::Observer(Arc::downgrade(&observed))));
         let mut owner = Ownership {
             shard: observed,
-            writer: runtime.spawn(lease::write(shard.clone(), writer, journal.stored_bytes)),
+            writer: runtime.spawn(lease::write(
+                shard.clone(),
+                writer,
+                journal.stored_bytes,
+                self.view.clone(),
+            )),
             fetcher: runtime.spawn(logs.run()),
         };
         let resumed = async {
-            shard.lease.covers(Lsn(1)).await.ok()?;
+            shard.lease.covers(FIRST_WRITE).await.ok()?;
             group_lock::resume(&shard).await;
             Some(())
         };

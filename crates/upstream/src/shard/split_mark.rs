@@ -9,6 +9,12 @@ pub(super) struct SplitMark {
     bare: String,
 }
 
+/// Returns the deployment and the shard that have written a mark; `None` for other metadata.
+pub(super) fn writer(metadata: &str) -> Option<(&str, u16)> {
+    let mut parts = metadata.strip_prefix("anabranch:")?.split(':');
+    Some((parts.next()?, parts.next()?.parse().ok()?))
+}
+
 impl SplitMark {
     pub(super) fn new(deployment: &str, shard: u16) -> Self {
         Self {

@@ -12,6 +12,10 @@ use anabranch_core::node::Node;
 use anabranch_engine::journal::Appender;
 
 use super::{Host, Locked, Shard};
+use crate::lock;
+
+/// Where the leader epochs end that [`check_cursors`] has found cut off below a group's commits, by group, log and epoch.
+pub(super) type EarlierLosses = BTreeMap<String, BTreeMap<(LogId, i32), Offset>>;
 
 /// Makes the groups that read a log resume at `offset` at the latest, since Kafka has lost the records from there on.
 pub(super) fn rewind_groups(core: &mut Locked<'_, impl Appender>, log: LogId, offset: Offset) {
@@ -57,8 +61,12 @@ pub(super) async fn check_cursors(shard: &Shard<impl Host>, group: &str, mirrore
     });
     let epochs = BTreeMap::from_iter(commits.iter().map(|(_, log, epoch, _)| (*log, *epoch)));
     let ends = shard.logs.epoch_ends(&epochs).await;
-    for (key, log, _, reached) in commits {
+    for (key, log, epoch, reached) in commits {
         if let Some(&end) = ends.get(&log).filter(|end| **end < reached) {
+            lock(&shard.earlier_losses)
+                .entry(group.to_owned())
+                .or_default()
+                .insert((log, epoch), end);
             shard
                 .host
                 .with(|core| restart(core, group, key, end, &lost_from(end)));
@@ -81,14 +89,19 @@ pub(super) fn end_splits(core: &mut Locked<'_, impl Appender>, log: LogId) {
 }
 
 /// Lowers the offsets from Kafka that were committed among records that are lost since, and removes their leader epochs.
-pub(super) fn apply_leader_epochs(shard: &Shard<impl Host>, offsets: &mut InheritedOffsets) {
+pub(super) fn apply_leader_epochs(shard: &Shard<impl Host>, group: &str, offsets: &mut InheritedOffsets) {
+    let earlier = lock(&shard.earlier_losses)
+        .get(group)
+        .cloned()
+        .unwrap_or_default();
     shard.read(|node| {
         for (name, partitions) in offsets {
             let topic = node.topic_by_name(name);
             for one in partitions.values_mut() {
                 let epoch = std::mem::replace(&mut one.leader_epoch, -1);
                 if let Some(log) = topic.and_then(|topic| topic.log(one.partition)) {
-                    one.offset = shard.logs.resume_offset(log, one.offset, epoch);
+                    let end = earlier.get(&(log, epoch)).copied().unwrap_or(Offset::MAX);
+                    one.offset = shard.logs.resume_offset(log, one.offset, epoch).min(end);
                 }
             }
         }

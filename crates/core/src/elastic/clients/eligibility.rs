@@ -330,6 +330,9 @@ impl Clients {
             return Err(Ineligible::new(Reason::NoMembers, "there is no such group"));
         };
         check_mark(group)?;
+        if let Some(obstacle) = group.passed().and_then(|passed| passed.obstacle.as_ref()) {
+            return Err(Ineligible::new(Reason::Topic, obstacle));
+        }
         check_rights(topics, group, topic)?;
         // First: one that is taken for another may seem not to have asked, too.
         match self.indistinct(group).pop_first() {

@@ -15,6 +15,9 @@ use crate::group::model::{GroupView, Model, TopicPartition};
 use crate::group::state::Sharing;
 use crate::limits::{COMMIT_INTERVAL_ASSUMED_MS, HANDED_OUT_AHEAD_MS, LOOKALIKE_WAIT_MS_MAX};
 
+/// The wait when a group is given back to Kafka. Its partitions are unsplit, so a member may have fetched far ahead.
+const RETURN_WAIT_MS: u64 = 30_000;
+
 /// The members that are waited for, by group and member id.
 #[derive(Debug, Default)]
 pub(crate) struct Draining {
@@ -33,12 +36,15 @@ struct Wait {
 /// Iterates over the partitions that their owners have to yield, each with that member's id.
 fn yields(group: GroupView<'_>) -> impl Iterator<Item = (TopicPartition, &str)> {
     let shared = group.consumer().into_iter().flat_map(|consumer| &consumer.shared);
-    shared.flat_map(move |(tp, sharers)| {
+    let returning = group.consumer().filter(|_| group.is_returning()).into_iter();
+    let owned = returning.flat_map(|consumer| &consumer.owners);
+    let all = owned.flat_map(|(tp, owners)| owners.iter().map(|id| (*tp, id.as_str())));
+    all.chain(shared.flat_map(move |(tp, sharers)| {
         let yielding = sharers
             .iter()
             .filter(move |(id, sharing)| **sharing == Sharing::Yields && group.is_owner(*tp, id));
         yielding.map(|(id, _)| (*tp, id.as_str()))
-    })
+    }))
 }
 
 impl Draining {
@@ -62,7 +68,11 @@ impl Draining {
                 epoch,
                 since_ms: now_ms,
                 // The work of a full flow control window, and one more commit.
-                until_ms: now_ms.saturating_add(interval_ms * 5 / 2 + HANDED_OUT_AHEAD_MS),
+                until_ms: now_ms.saturating_add(if group.is_returning() {
+                    RETURN_WAIT_MS
+                } else {
+                    interval_ms * 5 / 2 + HANDED_OUT_AHEAD_MS
+                }),
             });
             self.groups
                 .entry(group.id.to_owned())
@@ -100,10 +110,13 @@ impl Elastic {
             self.clients
                 .likely_fetcher(group, caller, (tp, at))
                 .is_some_and(|member_id| {
-                    let is_recent =
-                        |wait: &Wait| now_ms.saturating_sub(wait.since_ms) < LOOKALIKE_WAIT_MS_MAX;
+                    let is_recent = |wait: &Wait| {
+                        now_ms.saturating_sub(wait.since_ms) < LOOKALIKE_WAIT_MS_MAX
+                            || (group.is_returning() && now_ms < wait.until_ms + LOOKALIKE_WAIT_MS_MAX)
+                    };
                     let sharing = group.sharers(tp).and_then(|sharers| sharers.get(member_id));
-                    sharing == Some(&Sharing::Yields) && waits.get(member_id).is_some_and(is_recent)
+                    (sharing == Some(&Sharing::Yields) || group.is_returning())
+                        && waits.get(member_id).is_some_and(is_recent)
                 })
         })
     }

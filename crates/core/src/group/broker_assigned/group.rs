@@ -79,11 +79,18 @@ impl<H: Hooks> GroupCoordinator<H> {
     pub(in crate::group) fn next_epoch(&mut self, step: &mut Step<'_>, group: &str, modern: bool) {
         let mut problem = self.problem(step, group);
         self.note_new_reader(step.topics, group, &problem.topics);
-        let plan = self.with_hooks(step, group, |hooks, group| hooks.assign(group, &mut problem));
+        let mut plan = self.with_hooks(step, group, |hooks, group| hooks.assign(group, &mut problem));
+        if self.model.view(group).passed().is_some() {
+            return self.copy_header(step, group);
+        }
         let Some(consumer) = self.consumer(group) else {
             return;
         };
-        let topics_hash = hash_topics(&problem.topics, &consumer.shared);
+        let mut topics_hash = hash_topics(&problem.topics, &consumer.shared);
+        if self.model.view(group).is_returning() {
+            plan.values_mut().for_each(Partitions::clear);
+            topics_hash = 0;
+        }
         let epoch = consumer.epoch.saturating_add(1);
         let is_empty = consumer.members.is_empty();
         let targets: Vec<GroupChange> = plan

@@ -448,7 +448,12 @@ fn resting(current: &Current) -> Current {
 }
 
 /// The member as the request leaves it: a missing field means unchanged.
-fn updated(old: Option<&Member>, id: &str, caller: &Caller, request: &ConsumerHeartbeat) -> Member {
+pub(in crate::group) fn updated(
+    old: Option<&Member>,
+    id: &str,
+    caller: &Caller,
+    request: &ConsumerHeartbeat,
+) -> Member {
     let mut member = old.cloned().unwrap_or_default();
     id.clone_into(&mut member.member_id);
     member.client = ClientFacts::of(old, caller, request.version);
@@ -476,7 +481,7 @@ fn updated(old: Option<&Member>, id: &str, caller: &Caller, request: &ConsumerHe
     member
 }
 
-fn to_partitions(owned: &[(TopicId, Vec<i32>)]) -> Partitions {
+pub(in crate::group) fn to_partitions(owned: &[(TopicId, Vec<i32>)]) -> Partitions {
     let mut partitions = Partitions::new();
     for (topic, owned) in owned {
         partitions.entry(*topic).or_default().extend(owned);

@@ -24,6 +24,7 @@ mod tests;
 pub(super) use classic::{by_name, owned_by, to_member};
 pub(crate) use group::Subscriptions;
 pub(crate) use heartbeat::LEAVE_FOR_A_WHILE;
+pub(super) use heartbeat::{to_partitions, updated};
 pub(super) use holds::Holds;
 pub(super) use parked::Parked;
 pub(super) use pending_ids::PendingIds;

@@ -230,7 +230,13 @@ impl<H: Hooks> GroupCoordinator<H> {
         }
     }
 
-    fn mirror_current(&mut self, step: &mut Step<'_>, group: &str, member_id: &str, current: Current) {
+    pub(in crate::group) fn mirror_current(
+        &mut self,
+        step: &mut Step<'_>,
+        group: &str,
+        member_id: &str,
+        current: Current,
+    ) {
         let before = self.member(group, member_id).map(|state| &state.current);
         let Some(before) = before.filter(|before| **before != current).cloned() else {
             return;

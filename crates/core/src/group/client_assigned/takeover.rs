@@ -125,6 +125,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         let view = self.model.view(group);
         let subscribed: BTreeSet<&String> = view.members().flat_map(|state| &state.member.topics).collect();
         let must = self.always_assigns()
+            || view.is_returning()
             || view
                 .consumer()
                 .is_some_and(|consumer| !consumer.shared.is_empty())
@@ -133,7 +134,8 @@ impl<H: Hooks> GroupCoordinator<H> {
                 .any(|name| self.is_topic_split(topics, group, name));
         // An application's own assignor goes before the broker's placements and queues.
         must || (!view.members().any(|state| state.member.own_assignor().is_some())
-            && (self.hooks.has_placements(view, topics)
+            && (view.is_adopted()
+                || self.hooks.has_placements(view, topics)
                 || subscribed.iter().any(|name| follows_queues(topics, group, name))))
     }
 

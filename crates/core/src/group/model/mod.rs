@@ -9,6 +9,7 @@ mod access;
 pub(crate) mod change;
 pub(crate) mod client;
 pub(crate) mod codec;
+pub(crate) mod custody;
 pub(crate) mod decisions;
 mod draft;
 mod generation_codec;
@@ -41,6 +42,8 @@ pub(crate) struct Model {
     totals: Totals,
     /// The snapshot in progress.
     drafting: Option<GroupsDraft>,
+    /// Not durable.
+    custody: std::collections::BTreeMap<String, custody::Custody>,
 }
 
 impl Model {
@@ -51,8 +54,7 @@ impl Model {
             groups,
             slice_ids,
             decisions,
-            totals: Totals::default(),
-            drafting: None,
+            ..Self::default()
         })
     }
 

@@ -14,7 +14,7 @@ use anabranch_engine::share::ShareFetch;
 use anabranch_engine::slices;
 use anabranch_store::{ReadError, Space};
 use anabranch_upstream::logs::unmark;
-use anabranch_upstream::shard::{bounds, shares};
+use anabranch_upstream::shard::{bounds, release, shares};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::api::ApiKey;
 use anabranch_wire::msg::ApiVersionsResponse;
@@ -26,7 +26,7 @@ use tokio::time::{Instant, timeout};
 use super::skip::HeldGroup;
 use super::{Auth, RESERVED_PREFIX, Relay, Shard, api, http, relay, shown};
 use crate::broker::backend::{Backend, Hold, Identity, KafkaOffsets, Later, Statistics, TimeLookup};
-use crate::broker::cluster::Cluster;
+use crate::broker::cluster::{Cluster, Custody};
 use crate::net::connection::Close;
 use crate::net::session::RelayStep;
 use crate::security::RelayedClient;
@@ -118,6 +118,7 @@ impl Backend for Shard {
             cached_disk_bytes: usage.disk_bytes,
             held_groups,
             waiting_groups,
+            passed_groups: self.locks.passed_count(),
             ..Statistics::default()
         }
     }
@@ -139,6 +140,10 @@ impl Backend for Shard {
             Ok(withheld)
         };
         is_due.then(|| Box::pin(prepared) as _)
+    }
+
+    fn fetch_waits_for(&self, fetch: &Fetch) -> Lsn {
+        bounds::waits_for(fetch)
     }
 
     fn follow(&self, fetch: &Fetch, look: &Look, until: Instant) {
@@ -182,6 +187,17 @@ impl Backend for Shard {
 
     fn cluster(&self) -> Option<Cluster> {
         Some(shown::cluster(self))
+    }
+
+    fn custody(&self, group: &str) -> Option<Custody> {
+        let status = release::status(self, group);
+        Some(Custody {
+            state: status.state.to_owned(),
+            direct_members: status.direct_members,
+            obstacle: status.obstacle,
+            split_partitions: status.split_partitions,
+            repeated_records: status.repeated_records,
+        })
     }
 
     fn stored_offsets<'a>(&'a self, group: &'a str) -> Later<'a, KafkaOffsets> {

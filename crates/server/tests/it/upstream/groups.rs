@@ -4,6 +4,7 @@ use anabranch_core::cursor::SliceOffset;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::*;
 
+use super::passage::held_member;
 use super::*;
 use crate::common::group::*;
 use crate::divided::divided;
@@ -28,7 +29,7 @@ pub(super) async fn leave(mut member: Member) {
     assert_eq!(member.client.call(1, &request).await.error_code, 0);
 }
 
-async fn join_error(at: &impl Endpoint) -> Option<ErrorCode> {
+pub(super) async fn join_error(at: &impl Endpoint) -> Option<ErrorCode> {
     let joined = Client::connect(at.endpoint())
         .await
         .call(3, &join("g", "", "range", subscription("t")))
@@ -58,19 +59,10 @@ async fn a_group_moves_in_and_out_and_never_works_on_both_sides() {
     kafka.client().await.create_topic("t", 1, &[]).await;
     kafka.client().await.produce("t", 0, numbered(0..100)).await;
     let mut direct = Member::enter(&kafka, LIBRDKAFKA).await;
-    direct.commit(10).await;
-    assert_eq!(
-        join_error(&node).await,
-        Some(ErrorCode::CoordinatorLoadInProgress)
-    );
-    assert_eq!(
-        metric(&node, "anabranch_upstream_groups{state=\"waiting\"}").await,
-        1.0
-    );
     direct.commit(20).await;
     leave(direct).await;
 
-    let mut member = Member::enter(&node, LIBRDKAFKA).await;
+    let mut member = held_member(&node).await;
     assert_eq!(member.position().await, Some(20));
     assert_eq!(
         join_error(&kafka).await,
@@ -123,7 +115,7 @@ async fn members_are_removed_when_an_operator_removes_the_placeholder() {
     let kafka = kafka().await;
     let node = node(&kafka).await;
     kafka.client().await.create_topic("t", 1, &[]).await;
-    let member = Member::enter(&node, LIBRDKAFKA).await;
+    let member = held_member(&node).await;
     let instance = members_in(&kafka).await.remove(0).group_instance_id;
     assert_eq!(instance.as_deref(), Some("anabranch-default-0"));
     let members = vec![leave_group::MemberIdentity {

@@ -29,6 +29,8 @@ pub(super) struct Faults {
     pub(super) election: Option<Election>,
     /// Returns the error for a commit that is not to be stored.
     pub(super) commit_error: Option<fn(&offset_commit::OffsetCommitRequestPartition) -> Option<ErrorCode>>,
+    /// Each Produce loses its connection.
+    pub(super) rejects_writes: bool,
     /// The pause before each 100 bytes of a Fetch response.
     pub(super) fetch_pause: Option<Duration>,
     /// The topic whose records take a second to arrive from tiered storage, as in Kafka 3.6.
@@ -84,6 +86,9 @@ async fn relay(mut node: TcpStream, kafka: SocketAddr, faults: Arc<Mutex<Faults>
         node.read_exact(&mut frame).await.ok()?;
         let incoming = Incoming::parse(frame.clone().into()).unwrap();
         let faults = *faults.lock().unwrap();
+        if faults.rejects_writes && incoming.header.api_key == ApiKey::Produce {
+            return None;
+        }
         let response = match alter(&mut kafka, &incoming, faults).await {
             Some(response) => response,
             None => {

@@ -5,6 +5,7 @@ use anabranch_wire::msg::*;
 
 use super::groups::{committed, leave, members_in};
 use super::link::Link;
+use super::passage::held_member;
 use super::*;
 use crate::common::group::*;
 use crate::divided::divided;
@@ -38,7 +39,7 @@ async fn held(link: &Link) -> (Node, Member) {
     link.kafka.client().await.create_topic("t", 1, &[]).await;
     commit(&link.kafka, None, 40, "").await;
     let node = link.node().await;
-    let member = Member::enter(&node, LIBRDKAFKA).await;
+    let member = held_member(&node).await;
     (node, member)
 }
 

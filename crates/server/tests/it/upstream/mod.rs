@@ -6,6 +6,7 @@ mod journal;
 mod link;
 mod mirror;
 mod owners;
+mod passage;
 mod records;
 mod requests;
 mod truncation;

@@ -54,7 +54,7 @@ async fn the_standby_names_the_owner_and_goes_on_with_its_split() {
 }
 
 #[tokio::test]
-async fn a_shard_moves_to_a_new_node_and_a_group_belongs_to_one_shard() {
+async fn a_shard_moves_to_a_new_node_and_a_held_group_belongs_to_one_shard() {
     let kafka = kafka().await;
     let upstream = UpstreamConfig {
         shards: 2,
@@ -79,8 +79,7 @@ async fn a_shard_moves_to_a_new_node_and_a_group_belongs_to_one_shard() {
     };
     let first = start().await;
     assert_eq!(first.owned_shards(), [0, 1]);
-    kafka.client().await.create_topic("t", 1, &[]).await;
-    let _member = Member::enter(&first, LIBRDKAFKA).await;
+    let _members = divided(&first, LIBRDKAFKA).await;
     let mut other_shard = Client::connect((first.endpoint().ip(), first.endpoint().port() + 1).into()).await;
     let joined = other_shard
         .call(3, &join("g", "", "range", subscription("t")))

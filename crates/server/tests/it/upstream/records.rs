@@ -209,8 +209,6 @@ async fn elastic_settings_stay_in_the_shard_and_what_cannot_work_is_rejected() {
             .unwrap()
             .contains("not available in upstream mode")
     );
-    let offsets = through.call(3, &AddOffsetsToTxnRequest::default()).await;
-    assert_eq!(offsets.error_code, ErrorCode::InvalidTxnState.code());
     let page = http_get(node.http_address().unwrap(), "/api/v1/topics/t/messages").await;
     assert_eq!(parts(&page).0, 501, "{page}");
     assert_eq!(

@@ -5,6 +5,7 @@ use anabranch_wire::msg::*;
 
 use super::groups::{committed, leave, members_in};
 use super::link::{Election, Link};
+use super::passage::held_member;
 use super::*;
 use crate::common::group::*;
 use crate::divided::{listed, split_backlog};
@@ -69,7 +70,7 @@ async fn a_group_that_was_away_gets_the_records_that_replace_lost_ones() {
 async fn an_unsplit_group_goes_back_only_if_records_are_lost() {
     for (kept, commit) in [(4_000, 3_000), (1_000, 3_000), (1_000, 500)] {
         let (link, node, election) = prepare(kept).await;
-        let mut member = Member::enter(&node, LIBRDKAFKA).await;
+        let mut member = held_member(&node).await;
         first_value(&mut member.client, 0).await;
         member.commit(commit).await;
         elect(&link, &node, election).await;
@@ -102,7 +103,7 @@ async fn a_loss_ends_a_split_and_no_later_slice_has_a_lost_record() {
 #[tokio::test]
 async fn a_new_owner_finds_a_loss_from_before_its_takeover() {
     let (link, node, election) = prepare(1_000).await;
-    Member::enter(&node, LIBRDKAFKA).await.commit(3_000).await;
+    held_member(&node).await.commit(3_000).await;
     until(async || committed(&link.kafka).await.0 == 3_000).await;
     node.shutdown().await;
     link.set(|faults| faults.election = Some(election));
@@ -133,5 +134,29 @@ async fn a_share_group_goes_back_only_if_records_are_lost_with_or_without_an_own
             Consumer::join(node.endpoint(), "2").await.take(1).await,
             [(kept.min(800), 1)]
         );
+    }
+}
+
+#[tokio::test]
+async fn a_passed_member_joins_again_and_resumes_at_the_first_lost_offset() {
+    for is_unseen in [false, true] {
+        let (link, mut node, election) = prepare(1_000).await;
+        let mut member = Member::enter(&node, LIBRDKAFKA).await;
+        first_value(&mut member.client, 0).await;
+        member.commit(3_000).await;
+        if is_unseen {
+            node.shutdown().await;
+            link.set(|faults| faults.election = Some(election));
+            node = link.node().await;
+            member.client = LIBRDKAFKA.connect(&node).await;
+        }
+        elect(&link, &node, election).await;
+        let heartbeat = request::heartbeat(&member.joined);
+        assert_eq!(
+            member.client.call(3, &heartbeat).await.error_code,
+            ErrorCode::IllegalGeneration.code()
+        );
+        member.join().await;
+        assert_eq!(member.position().await, Some(1_000));
     }
 }

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use anabranch_core::group::{FetchAnswer, InheritedOffsets, OffsetCommit, OffsetFetch, TopicRef};
+use anabranch_core::group::{Caller, FetchAnswer, InheritedOffsets, OffsetCommit, OffsetFetch, TopicRef};
 use anabranch_core::ids::Lsn;
 use anabranch_upstream::placeholder::Partitions;
 use anabranch_upstream::shard::group_lock::{self, Admission, Entered};
-use anabranch_upstream::shard::{Shard, offsets, topics};
+use anabranch_upstream::shard::passage::{self, Forwarder};
+use anabranch_upstream::shard::{Host, Shard, offsets, topics};
 use anabranch_upstream::{Failure, error_code};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::OffsetCommitRequest;
@@ -14,12 +15,13 @@ use anabranch_wire::msg::consumer_protocol::ConsumerProtocolSubscription;
 use anabranch_wire::msg::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use tokio::sync::oneshot;
 
-use super::lock;
 use super::node::Handle;
+use super::{forwarding, lock};
 use crate::broker::handle::ready;
 use crate::broker::{Process, Settings};
 use crate::message::{Answer, Request};
 use crate::net::{CallId, Lane};
+use crate::oracle::moves::GROUP;
 use crate::run::Ctx;
 use crate::sights::Sight;
 
@@ -65,12 +67,15 @@ impl Instance {
     /// Handles the requests that need not wait any longer.
     pub(super) fn take_requests(&mut self, ctx: &mut Ctx<'_>, settings: &Settings) {
         for (lane, inbox) in &mut self.inboxes {
-            while let Some((_, request)) = inbox.requests.front() {
-                if inbox.first.is_none() && needs_kafka(request) {
+            while let Some((call, request)) = inbox.requests.front() {
+                if inbox.first.is_none() && needs_kafka(&self.shard, request) {
+                    let caller = lock(&self.shard.host.process).caller(ctx, *lane, *call);
                     let (shard, request) = (self.shard.clone(), request.clone());
                     inbox.first = Some(self.shard.host.prepare(async move {
                         let refused = |error| Prepared::Respond(Answer::Refused(error), Lsn(0));
-                        prepare(&shard, request).await.unwrap_or_else(refused)
+                        prepare(&shard, Caller::clone(&caller), request)
+                            .await
+                            .unwrap_or_else(refused)
                     }));
                 }
                 let first = inbox.first.as_mut().map(oneshot::Receiver::try_recv);
@@ -94,14 +99,15 @@ impl Instance {
         from: (Lane, CallId),
         request: Request,
     ) {
-        if !needs_kafka(&request) {
+        if !needs_kafka(&self.shard, &request) {
             complete(&self.shard, ctx, settings, from, request, Prepared::Pass(None));
         }
     }
 }
 
-fn needs_kafka(request: &Request) -> bool {
+fn needs_kafka(shard: &Shard<Handle>, request: &Request) -> bool {
     match request {
+        _ if shard.host.passes_groups() && forwarding::version(request).is_some() => true,
         Request::OffsetFetch(_) | Request::ListOffsets { .. } => true,
         Request::OffsetCommit(commit) => commit.generation_or_epoch < 0,
         other => admission(other).is_some(),
@@ -128,7 +134,26 @@ fn admission(request: &Request) -> Option<Admission> {
     })
 }
 
-async fn prepare(shard: &Shard<Handle>, request: Request) -> Result<Prepared, ErrorCode> {
+async fn prepare(shard: &Shard<Handle>, caller: Caller, request: Request) -> Result<Prepared, ErrorCode> {
+    if let Some(version) = forwarding::version(&request).filter(|_| shard.host.passes_groups()) {
+        if let Request::Join(join) = &request
+            && join.member_id.is_empty()
+        {
+            passage::take_before_join(shard, GROUP, join.instance_id.as_deref(), &join.protocols[0].0).await;
+        }
+        let entered = match admission(&request) {
+            Some(admission) => admission.enter(shard).await.map_err(|refused| refused.code())?,
+            None => group_lock::enter(shard, GROUP).await?,
+        };
+        if entered.is_held() {
+            return Ok(Prepared::Pass(Some(entered)));
+        }
+        let forwarder = Forwarder::new(shard, entered, caller, version);
+        return Ok(Prepared::Respond(
+            forwarding::forward(forwarder, request).await,
+            Lsn(0),
+        ));
+    }
     if let Some(admission) = admission(&request) {
         return Ok(Prepared::Pass(Some(match admission.try_admit(shard) {
             Some(entered) => entered,
@@ -136,7 +161,7 @@ async fn prepare(shard: &Shard<Handle>, request: Request) -> Result<Prepared, Er
         })));
     }
     match request {
-        Request::OffsetFetch(request) => look_up(shard, &request).await,
+        Request::OffsetFetch(request) => look_up(shard, &caller, &request).await,
         Request::OffsetCommit(request) => commit_as_tool(shard, &request).await,
         Request::ListOffsets { tp, .. } => {
             let log = lock(&shard.host.process).log_of(tp)?;
@@ -157,7 +182,11 @@ fn name_of(shard: &Shard<Handle>, topic: &TopicRef) -> Option<String> {
     }
 }
 
-async fn look_up(shard: &Shard<Handle>, request: &OffsetFetch) -> Result<Prepared, ErrorCode> {
+async fn look_up(
+    shard: &Shard<Handle>,
+    caller: &Caller,
+    request: &OffsetFetch,
+) -> Result<Prepared, ErrorCode> {
     let (asked, mut partitions) = (request.topics.as_deref().unwrap_or_default(), Partitions::new());
     for (topic, indexes) in asked {
         if let Some(name) = name_of(shard, topic) {
@@ -168,6 +197,7 @@ async fn look_up(shard: &Shard<Handle>, request: &OffsetFetch) -> Result<Prepare
     if entered.is_held() {
         return Ok(Prepared::Inherit(entered, stored));
     }
+    passage::note_offset_fetch(shard, caller, request, &stored);
     let found = FetchAnswer::from_iter(asked.iter().map(|(topic, indexes)| {
         let all = name_of(shard, topic).and_then(|name| stored.get(&name));
         (

@@ -10,6 +10,7 @@
 
 mod executor;
 mod faults;
+mod forwarding;
 mod instance;
 mod kafka;
 mod moving;
@@ -36,6 +37,7 @@ use node::{Report, Term};
 use super::life::see_restart;
 use super::{Settings, node_options};
 use crate::oracle::commits::Key;
+use crate::oracle::moves::Protocol;
 use crate::oracle::{Oracles, Violation};
 use crate::run::Ctx;
 use crate::sights::Sight;
@@ -47,7 +49,8 @@ const SHARDS: u16 = 2;
 /// The sentence about the state partition.
 const USABLE: &str = "the state partition can be read and written, whichever requests fail";
 /// The sentence about the lease.
-const EXCLUSIVE: &str = "a former owner responds to nobody once its successor may read the ends of the logs";
+const EXCLUSIVE: &str =
+    "a former owner responds to nobody from its state once its successor may read the ends of the logs";
 
 /// What chance has chosen for a run in upstream mode.
 #[derive(Clone, Debug)]
@@ -56,6 +59,8 @@ pub struct Upstream {
     pub producers: Range<usize>,
     /// The numbers of the clients of shard 1.
     pub visitors: Range<usize>,
+    /// The protocol of those clients.
+    pub protocol: Protocol,
     /// How many of a hundred requests to Kafka fail.
     pub failing_percent: u64,
     /// A rule that is broken on purpose.
@@ -129,6 +134,8 @@ impl Cluster {
     }
 
     pub(super) fn start(&mut self, ctx: &mut Ctx<'_>) {
+        ctx.oracle.moves.protocol = self.upstream.protocol;
+        self.moving.loses_records = self.upstream.protocol == Protocol::Held || ctx.world.rng.percent(30);
         for node in 0..NODES {
             Step::Start(node).after_us(ctx.world, 0);
         }
@@ -374,7 +381,14 @@ impl Cluster {
     /// Handles an event of upstream mode.
     pub fn happen(&mut self, ctx: &mut Ctx<'_>, Happening(step): Happening) {
         match step {
-            Step::Arrive(request, ticket) => return lock(&self.kafka).serve(ctx, request, ticket),
+            Step::Arrive(request, ticket) => {
+                // The direct consumer tries its luck between the steps of a takeover or a release.
+                let kafka = &mut lock(&self.kafka);
+                if !self.is_calm && request.changes_movers() && ctx.world.rng.percent(10) {
+                    self.moving.consume(ctx, kafka, true);
+                }
+                return kafka.serve(ctx, request, ticket);
+            }
             Step::Expire => return lock(&self.kafka).logs.serve_parked(ctx, None),
             Step::Respond(reply, response) => drop(reply.send(response)),
             Step::Wake => {}

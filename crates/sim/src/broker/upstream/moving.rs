@@ -1,16 +1,20 @@
 //! The group that moves between Kafka and shard 1, again and again: its producer, its direct consumer, and the faults
 //! that only it meets. Its members at the node are in `client/visitor.rs`.
 
+use anabranch_core::meta::{Command, Resource};
+use anabranch_upstream::kafka::Kafka as _;
+use anabranch_upstream::shard::{Host, group_lock, release};
+
 use super::kafka::{Commit, Kafka};
 use super::{Cluster, lock};
 use crate::oracle::Violation;
-use crate::oracle::moves::{GIVEN_BACK, GROUP, PARTITION, Side};
+use crate::oracle::moves::{GIVEN_BACK, GROUP, PARTITION, Protocol, Side};
 use crate::record;
 use crate::run::Ctx;
 use crate::sights::Sight;
 
-/// How many runs of a hundred end with a lock that lapses.
-const LAPSE_PERCENT: u64 = 8;
+/// How many of a hundred runs whose group is always held end with a lock that lapses.
+const LAPSE_PERCENT: u64 = 20;
 /// For how long no node reaches the group's coordinator then: longer than the placeholder's session. In milliseconds.
 const LAPSE_MS: u64 = 66_000;
 /// How long the nodes have run without a fault before that, in milliseconds.
@@ -39,11 +43,18 @@ enum Phase {
 #[derive(Default)]
 pub(super) struct Moving {
     phase: Phase,
+    pub(super) loses_records: bool,
+    /// The direct consumer stays while the others are at the node.
+    has_canaries: bool,
+    /// The operator has set the group's `elastic.mode`.
+    has_mode: bool,
+    /// Whether the group was last seen held or passed through, during this visit.
+    was_held: Option<bool>,
     /// When the owner is killed during a lapse.
     kill_ms: Option<u64>,
     /// When the members at the node come or leave next.
     turn_ms: u64,
-    /// The position of the direct consumer, while it is a member.
+    /// The position of the direct consumer, while it owns the partition.
     position: Option<i64>,
 }
 
@@ -61,10 +72,11 @@ impl Moving {
         let (rng, moves) = (&mut ctx.world.rng, &mut ctx.oracle.moves);
         if now_ms >= self.turn_ms {
             moves.is_visiting ^= true;
+            (self.has_canaries, self.was_held) = (rng.percent(25), None);
             self.turn_ms = now_ms + rng.between(500, if moves.is_visiting { 20_000 } else { 5_000 });
         }
         kafka.groups.rejects_commits ^= rng.below(if kafka.groups.rejects_commits { 50 } else { 200 }) == 0;
-        if rng.below(100) == 0 {
+        if self.loses_records && rng.below(100) == 0 {
             let from = kafka.logs.truncate(PARTITION, end - rng.between(1, 200) as i64);
             self.position = self.position.min(Some(from));
             moves.lost(from, now_ms, is_followed);
@@ -77,12 +89,10 @@ impl Moving {
         kafka.logs.append(ctx, PARTITION, &batch);
     }
 
-    /// Takes one turn of the direct consumer. It tries to join whenever it is no member.
-    fn consume(&mut self, ctx: &mut Ctx<'_>, kafka: &mut Kafka) {
+    /// Takes one turn of the direct consumer. It tries to join while `is_wanted`, and leaves otherwise.
+    pub(super) fn consume(&mut self, ctx: &mut Ctx<'_>, kafka: &mut Kafka, is_wanted: bool) {
         let (key, end) = ((GROUP.to_owned(), PARTITION), kafka.logs.offsets(PARTITION).end);
-        let is_wanted = !ctx.oracle.moves.is_visiting || self.is_unreachable();
-        let is_member = (is_wanted || ctx.world.rng.percent(40)) && kafka.groups.is_free(GROUP);
-        kafka.groups.has_direct_member = is_member;
+        let is_member = kafka.groups.direct(ctx, is_wanted);
         ctx.oracle.moves.direct_member(is_member, ctx.world.step());
         let stored = kafka
             .groups
@@ -92,6 +102,7 @@ impl Moving {
         if !is_member {
             return;
         }
+        ctx.oracle.read_directly(ctx.world.elapsed_ms());
         let count = if matches!(self.phase, Phase::Faults) {
             4
         } else {
@@ -127,6 +138,10 @@ impl Cluster {
         {
             self.restart(ctx, node);
         }
+        let is_always_held = self.upstream.protocol == Protocol::Held;
+        if !is_always_held && !self.is_calm {
+            self.operate_movers(ctx);
+        }
         let owner = self.owner(1).map(|owner| &owner.shard);
         let is_followed = owner.is_some_and(|shard| {
             shard
@@ -142,7 +157,7 @@ impl Cluster {
                 moving.strike(ctx, kafka, is_followed);
                 Phase::Faults
             }
-            Phase::Faults if ctx.world.rng.percent(LAPSE_PERCENT) => Phase::BeforeLapse {
+            Phase::Faults if is_always_held && ctx.world.rng.percent(LAPSE_PERCENT) => Phase::BeforeLapse {
                 steady_since_ms: now_ms,
             },
             Phase::Faults => Phase::MovingBack { since_ms: now_ms },
@@ -175,6 +190,64 @@ impl Cluster {
             ctx.oracle.moves.is_visiting =
                 matches!(moving.phase, Phase::BeforeLapse { .. } | Phase::Lapse { .. });
         }
-        moving.consume(ctx, kafka);
+        let intrudes = if is_always_held || moving.was_held == Some(true) {
+            ctx.world.rng.percent(40)
+        } else {
+            moving.has_canaries
+        };
+        moving.consume(
+            ctx,
+            kafka,
+            intrudes || !ctx.oracle.moves.is_visiting || moving.is_unreachable(),
+        );
+    }
+
+    /// Lets an operator enable or release the group, or ask for a split.
+    fn operate_movers(&mut self, ctx: &mut Ctx<'_>) {
+        let Some(owner) = self.owner(1).filter(|owner| !self.is_frozen(ctx, owner)) else {
+            return;
+        };
+        let shard = owner.shard.clone();
+        self.executor.advance(ctx.world);
+        let (state, moving) = (release::status(&shard, GROUP).state, &mut self.moving);
+        if matches!(state, "passed" | "held") {
+            match (moving.was_held.replace(state == "held"), state) {
+                (Some(false), "held") if self.upstream.protocol == Protocol::Consumer => {
+                    ctx.saw(Sight::TakenConsumers);
+                }
+                (Some(false), "held") => ctx.saw(Sight::TakenClassic),
+                (Some(true), "passed") => ctx.saw(Sight::ReturnedWithMembers),
+                (_, "passed") if !shard.lease.holds() => ctx.saw(Sight::PassedWithoutLease),
+                _ => {}
+            }
+        }
+        let mode = if state == "held" { "off" } else { "slices" };
+        let percent = if matches!(state, "merging" | "returning") {
+            2
+        } else {
+            8
+        };
+        if !moving.has_mode || ctx.world.rng.percent(percent) {
+            moving.has_mode = true;
+            ctx.world
+                .trace(format_args!("** {GROUP} is {state}, and gets the mode {mode}"));
+            let configs = [("elastic.mode", mode), ("elastic.split.min.remaining", "5")];
+            let command = Command::SetConfigs {
+                resource: Resource::Group(GROUP.to_owned()),
+                configs: configs
+                    .map(|(key, value)| (key.to_owned(), value.to_owned()))
+                    .into(),
+            };
+            shard.host.with(|core| {
+                core.outcomes
+                    .push(core.engine.update(core.now, |update| update.run(vec![command])).1);
+            });
+        }
+        if state == "passed" && ctx.world.rng.percent(5) {
+            let link = shard.host.link.clone();
+            link.spawn(Box::pin(async move {
+                drop(group_lock::take_over(&shard, GROUP).await);
+            }));
+        }
     }
 }

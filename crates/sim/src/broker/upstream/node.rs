@@ -26,6 +26,7 @@ use super::{SHARDS, lock};
 use crate::broker::journal::Watched;
 use crate::broker::{Process, Settings, node_options};
 use crate::disk::FaultDisk;
+use crate::oracle::moves::Protocol;
 use crate::rng::Rng;
 
 /// A snapshot is due after so many bytes: far fewer than in the server.
@@ -150,6 +151,12 @@ impl Driver for Roles {
         let process = Process::new(&Rng::new(0), engine, disk, &self.settings);
         let host = Handle {
             term: self.term,
+            passes_groups: self.term.shard == 1
+                && self
+                    .settings
+                    .upstream
+                    .as_ref()
+                    .is_some_and(|one| one.protocol != Protocol::Held),
             link: self.link.clone(),
             scans: Arc::clone(&process.scans),
             process: Arc::new(Mutex::new(process)),
@@ -184,6 +191,7 @@ pub(in crate::broker) struct Handle {
     pub(super) term: Term,
     pub(super) link: Link,
     pub(super) process: Arc<Mutex<Process>>,
+    passes_groups: bool,
     scans: Arc<ScanCache>,
     is_stirred: Arc<AtomicBool>,
 }
@@ -232,6 +240,10 @@ impl Host for Handle {
             self.stir();
         }
         result
+    }
+
+    fn passes_groups(&self) -> bool {
+        self.passes_groups
     }
 
     fn committed(&self, upto: Lsn) {

@@ -1,146 +1,19 @@
-//! Group membership. A join first takes the group over; a group that is not held is described by Kafka.
+//! Groups as tools see them. A group that is not held is described by Kafka.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use anabranch_core::Refused;
 use anabranch_core::group::Kind;
 use anabranch_upstream::Failure;
 use anabranch_upstream::cluster::{TIMEOUT, Target};
-use anabranch_upstream::shard::group_lock::{self, Admission, Entered};
+use anabranch_upstream::shard::group_lock::{self, Entered};
 use anabranch_wire::ErrorCode;
-use anabranch_wire::msg::consumer_protocol::ConsumerProtocolSubscription;
 use anabranch_wire::msg::*;
 
-use super::{Handled, Resource, Shard, configured, group, learn, topic, versions};
+use super::{Handled, Shard, configured, group, learn, topic, versions};
 use crate::api::dispatch::{Call, OwnedCall};
 use crate::api::{self, check_names};
 use crate::net::connection::Close;
-
-/// Lets `handle` see a join while the group is held, at once if nothing must be asked of Kafka.
-fn when_held<R: Send + 'static>(
-    shard: Arc<Shard>,
-    call: Call<'_>,
-    admission: Admission,
-    request: R,
-    handle: fn(Call<'_>, R) -> Handled,
-    reject: fn(Call<'_>, R, Refused) -> Handled,
-) -> Handled {
-    check_names(admission.topics.len())?;
-    let complete = move |shard: &Shard, call: Call<'_>, admission: &Admission, entered: Entered, request| {
-        let caller = api::groups::caller(&call);
-        let pending = handle(call, request);
-        admission.joined(shard, &entered, &caller);
-        pending
-    };
-    if let Some(entered) = admission.try_admit(&shard) {
-        return complete(&shard, call, &admission, entered, request);
-    }
-    call.prepare(|mut call| async move {
-        match admission.admit(&shard).await {
-            Ok(entered) => complete(&shard, call.call(), &admission, entered, request),
-            Err(refused) => reject(call.call(), request, refused),
-        }
-    })
-}
-
-pub(super) fn join(shard: Arc<Shard>, call: Call<'_>, request: JoinGroupRequest) -> Handled {
-    let first = request
-        .protocols
-        .first()
-        .filter(|_| request.protocol_type == "consumer");
-    let subscription =
-        first.and_then(|first| ConsumerProtocolSubscription::parse_lenient(&first.metadata).ok());
-    let subscribed = subscription
-        .map(|(_, subscription)| subscription.topics)
-        .unwrap_or_default();
-    when_held(
-        shard,
-        call,
-        Admission {
-            group: request.group_id.clone(),
-            topics: subscribed,
-            pattern: None,
-            is_new_member: request.member_id.is_empty(),
-        },
-        request,
-        api::groups::join,
-        |call, request, refused| {
-            call.now(&api::groups::refused_join(
-                call.code(refused.code()),
-                request.member_id,
-            ))
-        },
-    )
-}
-
-pub(super) fn leave(shard: &Shard, call: Call<'_>, request: LeaveGroupRequest) -> Handled {
-    let id = request.group_id.clone();
-    let pending = api::groups::leave(call, request);
-    shard.locks.wake(&id);
-    pending
-}
-
-pub(super) fn heartbeat_resources(request: &ConsumerGroupHeartbeatRequest) -> Vec<Resource> {
-    let topics = request
-        .subscribed_topic_names
-        .iter()
-        .flatten()
-        .map(|name| topic(name));
-    topics.chain([group(&request.group_id)]).collect()
-}
-
-pub(super) fn heartbeat(
-    shard: Arc<Shard>,
-    call: Call<'_>,
-    request: ConsumerGroupHeartbeatRequest,
-) -> Handled {
-    let reject = |call: Call<'_>, _, refused: Refused| {
-        call.now(&ConsumerGroupHeartbeatResponse {
-            error_code: call.code(refused.code()),
-            error_message: Some(refused.message().to_owned()),
-            ..Default::default()
-        })
-    };
-    let has_pattern = request
-        .subscribed_topic_regex
-        .as_ref()
-        .is_some_and(|pattern| !pattern.is_empty());
-    if has_pattern && call.relay.is_some() {
-        let text = "with a relayed login the node cannot match a pattern against the topics that you may describe; \
-                    subscribe by names, or with a pattern that the client evaluates";
-        return reject(
-            call,
-            request,
-            Refused::new(ErrorCode::InvalidRegularExpression, text),
-        );
-    }
-    let id = request.group_id.clone();
-    if request.member_epoch == 0
-        || (request.member_epoch > 0 && (has_pattern || request.subscribed_topic_names.is_some()))
-    {
-        let admission = Admission {
-            group: id,
-            topics: request.subscribed_topic_names.clone().unwrap_or_default(),
-            pattern: request.subscribed_topic_regex.clone().filter(|_| has_pattern),
-            is_new_member: request.member_epoch == 0,
-        };
-        return when_held(
-            shard,
-            call,
-            admission,
-            request,
-            api::consumer_groups::heartbeat,
-            reject,
-        );
-    }
-    let leaves = request.member_epoch < 0;
-    let pending = api::consumer_groups::heartbeat(call, request);
-    if leaves {
-        shard.locks.wake(&id);
-    }
-    pending
-}
 
 /// Lists the groups that the shard knows. Kafka lists them all.
 pub(super) fn list(shard: &Shard, call: Call<'_>, request: ListGroupsRequest) -> Handled {
@@ -160,13 +33,14 @@ pub(super) fn list(shard: &Shard, call: Call<'_>, request: ListGroupsRequest) ->
     })
 }
 
-/// Returns those of these groups that have no members here.
-fn elsewhere(call: &Call<'_>, ids: &[String]) -> Result<BTreeSet<String>, Close> {
+/// Returns those of these groups whose members the shard does not coordinate.
+fn elsewhere(shard: &Shard, call: &Call<'_>, ids: &[String]) -> Result<BTreeSet<String>, Close> {
     check_names(ids.len())?;
-    Ok(call
-        .broker
-        .group_read(|groups, _| ids.iter().filter(|id| !groups.has_members(id)).cloned().collect())
-        .0)
+    let is_served = |id: &str| {
+        call.broker.group_read(|groups, _| groups.has_members(id)).0
+            && shard.locks.try_enter(id).as_ref().is_none_or(Entered::is_held)
+    };
+    Ok(ids.iter().filter(|id| !is_served(id)).cloned().collect())
 }
 
 /// Returns Kafka's view of a group without the placeholder that is just leaving it.
@@ -185,7 +59,7 @@ async fn ask_kafka<R: anabranch_wire::prim::Request>(
 }
 
 pub(super) fn describe(shard: Arc<Shard>, call: Call<'_>, request: DescribeGroupsRequest) -> Handled {
-    let elsewhere = elsewhere(&call, &request.groups)?;
+    let elsewhere = elsewhere(&shard, &call, &request.groups)?;
     call.prepare(|mut call| async move {
         let mut found = BTreeMap::new();
         for id in elsewhere {
@@ -225,7 +99,7 @@ pub(super) fn describe_consumers(
     call: Call<'_>,
     request: ConsumerGroupDescribeRequest,
 ) -> Handled {
-    let elsewhere = elsewhere(&call, &request.group_ids)?;
+    let elsewhere = elsewhere(&shard, &call, &request.group_ids)?;
     call.prepare(|mut call| async move {
         let mut found = BTreeMap::new();
         for id in elsewhere {

@@ -9,6 +9,7 @@ mod cluster;
 mod configs;
 mod groups;
 mod identity;
+mod members;
 mod offsets;
 mod produce;
 mod records;
@@ -33,9 +34,9 @@ use anabranch_wire::prim::Message;
 use self::identity::{to_any, written};
 use super::relay::{Relay, Resource};
 use super::{Auth, Shard};
+use crate::api::check_partitions;
 use crate::api::dispatch::{Call, OwnedCall, authorized, decode, route_common};
 use crate::api::rules::Rule;
-use crate::api::{self, check_partitions};
 use crate::net::connection::{Close, Peer, Pending};
 use crate::net::throttle::Response;
 use crate::support::shutdown::Phase;
@@ -162,24 +163,26 @@ pub(super) fn route(shard: &Arc<Shard>, mut call: Call<'_>, incoming: &Incoming)
         Key::JoinGroup => served(
             routed,
             |r: &JoinGroupRequest| vec![group(&r.group_id)],
-            groups::join,
+            members::join,
         ),
         Key::SyncGroup => served(
             routed,
             |r: &SyncGroupRequest| vec![group(&r.group_id)],
-            |_, call, r| api::groups::sync(call, r),
+            members::sync,
         ),
         Key::Heartbeat => served(
             routed,
             |r: &HeartbeatRequest| vec![group(&r.group_id)],
-            |_, call, r| api::groups::heartbeat(call, r),
+            members::heartbeat,
         ),
         Key::LeaveGroup => served(
             routed,
             |r: &LeaveGroupRequest| vec![group(&r.group_id)],
-            |shard, call, r| groups::leave(&shard, call, r),
+            members::leave,
         ),
-        Key::ConsumerGroupHeartbeat => served(routed, groups::heartbeat_resources, groups::heartbeat),
+        Key::ConsumerGroupHeartbeat => {
+            served(routed, members::heartbeat_resources, members::consumer_heartbeat)
+        }
         Key::ListGroups => served(
             routed,
             |_| Vec::new(),
@@ -206,8 +209,8 @@ pub(super) fn route(shard: &Arc<Shard>, mut call: Call<'_>, incoming: &Incoming)
         Key::DeleteRecords => forwarded(routed, records::delete),
         Key::InitProducerId => identity::init_producer(routed, transactions::init),
         Key::AddPartitionsToTxn => written(routed, transactions::add_partitions),
-        Key::AddOffsetsToTxn => forwarded(routed, |_, call, r| transactions::add_offsets(&call, &r)),
-        Key::TxnOffsetCommit => forwarded(routed, |_, call, r| transactions::commit_offsets(&call, r)),
+        Key::AddOffsetsToTxn => written(routed, transactions::add_offsets),
+        Key::TxnOffsetCommit => written(routed, transactions::commit_offsets),
         Key::EndTxn => written(routed, transactions::end),
         Key::CreateTopics => to_any(routed, topics::create),
         Key::DeleteTopics => to_any(routed, topics::delete),

@@ -7,14 +7,16 @@ use anabranch_core::group::{FetchAnswer, InheritedOffsets, OffsetFetch, TopicRef
 use anabranch_core::ids::Lsn;
 use anabranch_upstream::cluster::{TIMEOUT, Target};
 use anabranch_upstream::placeholder::Partitions;
-use anabranch_upstream::shard::{group_lock, offsets, topics};
+use anabranch_upstream::shard::{group_lock, offsets, passage, topics};
 use anabranch_upstream::{Failure, error_code};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::*;
 
+use super::members::forwarder;
 use super::{Handled, Resource, Shard, add, group, learn, sender, topic, versions};
 use crate::api::dispatch::Call;
 use crate::api::{self, check_names, check_partitions};
+use crate::net::connection::{Close, Pending};
 
 /// What clients retry after they have looked the coordinator up again.
 const UNAVAILABLE: ErrorCode = ErrorCode::CoordinatorNotAvailable;
@@ -32,18 +34,30 @@ pub(super) fn commit(shard: Arc<Shard>, call: Call<'_>, request: OffsetCommitReq
     check_partitions(request.topics.iter().map(|topic| topic.partitions.len()))?;
     let missing = topics::missing(&shard, request.topics.iter().map(|topic| topic.name.as_str()));
     let is_member = request.generation_id_or_member_epoch >= 0;
-    if is_member && missing.is_empty() {
+    if is_member
+        && missing.is_empty()
+        && let Some(entered) = shard.locks.try_enter(&request.group_id)
+        && entered.is_held()
+    {
         return api::offsets::commit(call, request);
     }
     call.prepare(|mut call| async move {
         let broker = Arc::clone(&call.broker);
         let entered = group_lock::enter(&shard, &request.group_id).await;
-        let error = match &entered {
-            Ok(entered) if is_member || entered.is_held() => match topics::adopt(&shard, &missing).await {
+        let error = match entered {
+            Ok(entered) if entered.is_held() => match topics::adopt(&shard, &missing).await {
                 Ok(()) => return api::offsets::commit(call.call(), request),
                 Err(_) => UNAVAILABLE,
             },
-            Ok(_) => {
+            Ok(entered) if is_member => {
+                let (response, to) = (
+                    forwarder(&shard, &mut call, entered).commit(request),
+                    call.call().reply_to(),
+                );
+                let reply = async move { to.encode(&response.await.or(Err(Close::Standby))?, Lsn(0)) };
+                return Ok(Pending::Later(Box::pin(reply)));
+            }
+            Ok(_entered) => {
                 let request = api::slice_offsets::in_commit(&broker, request.clone());
                 match offsets::commit_in_kafka(&shard, versions::<OffsetCommitRequest>(&call), &request).await
                 {
@@ -51,7 +65,7 @@ pub(super) fn commit(shard: Arc<Shard>, call: Call<'_>, request: OffsetCommitReq
                     Err(failure) => failure.code_or(UNAVAILABLE),
                 }
             }
-            Err(error) => *error,
+            Err(error) => error,
         };
         call.now(&rejected_commit(request, || broker.code(error)))
     })
@@ -126,6 +140,7 @@ pub(super) fn fetch(shard: Arc<Shard>, call: Call<'_>, request: OffsetFetchReque
     call.prepare(|mut call| async move {
         let (broker, mut found, mut resources) = (Arc::clone(&call.broker), BTreeMap::new(), BTreeSet::new());
         for (id, partitions) in &asked {
+            passage::await_commits(&shard, id, call.peer.connection).await;
             let looked_up = offsets::look_up(&shard, id, partitions.as_ref(), request.require_stable).await;
             if let (Ok((_, offsets)), None) = (&looked_up, partitions) {
                 resources.extend(offsets.keys().map(|name| topic(name)));
@@ -145,7 +160,10 @@ pub(super) fn fetch(shard: Arc<Shard>, call: Call<'_>, request: OffsetFetchReque
             Some(Ok((entered, offsets))) if entered.is_held() => {
                 api::offsets::fetch_one(call, asked, require_stable, offsets)
             }
-            Some(Ok((_, offsets))) => (Ok(of_kafka(asked, offsets)), Lsn(0)),
+            Some(Ok((_, offsets))) => {
+                passage::note_offset_fetch(&shard, &api::groups::caller(call), asked, offsets);
+                (Ok(of_kafka(asked, offsets)), Lsn(0))
+            }
             Some(Err(error)) => (Err(*error), Lsn(0)),
             None => (Err(ErrorCode::InvalidGroupId), Lsn(0)),
         })

@@ -1,14 +1,15 @@
-//! Producer ids and transactions, which Kafka coordinates. Offsets cannot be part of a transaction.
+//! Producer ids and transactions, which Kafka coordinates. A group that commits in them stays Kafka's.
 
 use std::sync::Arc;
 
 use anabranch_upstream::Failure;
 use anabranch_upstream::cluster::{TIMEOUT, Target};
+use anabranch_upstream::shard::passage;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::*;
 use anabranch_wire::prim::Request;
 
-use super::{Handled, Shard, add, sender, versions, warn};
+use super::{Handled, Shard, add, sender, versions};
 use crate::api::dispatch::Call;
 use crate::net::throttle::Response;
 
@@ -89,27 +90,29 @@ pub(super) fn add_partitions(
     forward(shard, call, id, request, code, failed)
 }
 
-/// Logs the reason, and returns an error that Java and librdkafka take as fatal, before anything is committed.
-fn reject_offsets(call: &Call<'_>, group: &str) -> i16 {
-    warn(
-        call,
-        &format!(
-            "group {group:?} commits offsets in transactions, which upstream mode does not support; connect it to Kafka directly"
-        ),
-    );
-    call.code(ErrorCode::InvalidTxnState)
-}
-
-pub(super) fn add_offsets(call: &Call<'_>, request: &AddOffsetsToTxnRequest) -> Handled {
-    call.now(&AddOffsetsToTxnResponse {
-        error_code: reject_offsets(call, &request.group_id),
+pub(super) fn add_offsets(shard: Arc<Shard>, call: Call<'_>, request: AddOffsetsToTxnRequest) -> Handled {
+    let failed = |_: &_, error_code| AddOffsetsToTxnResponse {
+        error_code,
         ..Default::default()
-    })
+    };
+    let id = Some(request.transactional_id.clone());
+    forward(shard, call, id, request, |response| response.error_code, failed)
 }
 
-pub(super) fn commit_offsets(call: &Call<'_>, request: TxnOffsetCommitRequest) -> Handled {
-    let error_code = reject_offsets(call, &request.group_id);
-    call.now(&rejected_offsets(request, error_code))
+pub(super) fn commit_offsets(
+    shard: Arc<Shard>,
+    call: Call<'_>,
+    mut request: TxnOffsetCommitRequest,
+) -> Handled {
+    crate::api::check_partitions(request.topics.iter().map(|topic| topic.partitions.len()))?;
+    call.prepare(|mut call| async move {
+        let (cluster, versions) = (sender(&shard, &call)?, versions::<TxnOffsetCommitRequest>(&call));
+        let response = match passage::commit_in_transaction(&shard, &cluster, versions, &mut request).await {
+            Ok(response) => response,
+            Err(error) => rejected_offsets(request, call.broker.code(error)),
+        };
+        call.now(&response)
+    })
 }
 
 pub(super) fn rejected_offsets(request: TxnOffsetCommitRequest, code: i16) -> TxnOffsetCommitResponse {

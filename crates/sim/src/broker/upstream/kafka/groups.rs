@@ -1,20 +1,20 @@
-//! The model Kafka's coordinator: static members of the classic protocol, and committed offsets.
+//! The model Kafka's coordinator: groups of both protocols, and committed offsets.
 
 use std::collections::BTreeMap;
 
 use anabranch_core::ids::TopicId;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::describe_groups::{DescribedGroup, DescribedGroupMember};
-use anabranch_wire::msg::join_group::JoinGroupResponseMember;
 use anabranch_wire::msg::offset_commit::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
 use anabranch_wire::msg::offset_fetch::{OffsetFetchResponsePartition, OffsetFetchResponseTopic};
 use anabranch_wire::msg::*;
-use bytes::Bytes;
 
+use super::classic::{DIRECT, Group, Phase};
+use super::consumers::Consumers;
 use super::logs::Logs;
-use super::{NODES_GROUP, Ticket, code, named, partition, topic};
+use super::{Ticket, code, named, partition, topic};
 use crate::oracle::commits::Key;
-use crate::oracle::moves::GROUP;
+use crate::oracle::moves::{GROUP, Protocol};
 use crate::run::Ctx;
 use crate::sights::Sight;
 
@@ -26,131 +26,11 @@ pub(crate) struct Commit {
 }
 
 #[derive(Default)]
-struct Member {
-    id: String,
-    metadata: Bytes,
-    assignment: Bytes,
-    session_ms: u64,
-    heard_ms: u64,
-    /// Its JoinGroup or SyncGroup that waits, by the group's phase.
-    waiting: Option<Ticket>,
-}
-
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum Phase {
-    #[default]
-    Joining,
-    Syncing,
-    Stable,
-}
-
-#[derive(Default)]
-struct Group {
-    /// By instance id. The first is the leader.
-    members: BTreeMap<String, Member>,
-    generation: i32,
-    phase: Phase,
-}
-
-impl Group {
-    /// Finds the sender of a request, and renews its session.
-    fn member(
-        &mut self,
-        ctx: &Ctx<'_>,
-        instance: Option<&String>,
-        id: &str,
-        generation: i32,
-    ) -> Result<&mut Member, ErrorCode> {
-        match instance.and_then(|instance| self.members.get_mut(instance)) {
-            None => Err(ErrorCode::UnknownMemberId),
-            Some(member) if member.id != id => Err(ErrorCode::FencedInstanceId),
-            Some(_) if generation != self.generation => Err(ErrorCode::IllegalGeneration),
-            Some(member) => {
-                member.heard_ms = ctx.world.elapsed_ms();
-                Ok(member)
-            }
-        }
-    }
-
-    fn check_not(&self, phase: Phase) -> Result<(), ErrorCode> {
-        if self.phase == phase {
-            Err(ErrorCode::RebalanceInProgress)
-        } else {
-            Ok(())
-        }
-    }
-
-    fn begin_rebalance(&mut self, ctx: &mut Ctx<'_>) {
-        if std::mem::take(&mut self.phase) == Phase::Syncing {
-            self.end_syncs(ctx, ErrorCode::RebalanceInProgress);
-        }
-    }
-
-    fn end_syncs(&mut self, ctx: &mut Ctx<'_>, error: ErrorCode) {
-        for member in self.members.values_mut() {
-            if let Some(ticket) = member.waiting.take() {
-                member.heard_ms = ctx.world.elapsed_ms();
-                ticket.respond(
-                    &SyncGroupResponse {
-                        error_code: error.code(),
-                        assignment: member.assignment.clone(),
-                        ..Default::default()
-                    },
-                    ctx,
-                );
-            }
-        }
-    }
-
-    /// Responds to the joins that wait: at once in a stable group, and otherwise when all members have joined.
-    fn end_joins(&mut self, ctx: &mut Ctx<'_>) {
-        if self.phase == Phase::Joining {
-            if self.members.values().any(|member| member.waiting.is_none()) {
-                return;
-            }
-            (self.generation, self.phase) = (self.generation + 1, Phase::Syncing);
-        }
-        let all = Vec::from_iter(self.members.values().map(|member| JoinGroupResponseMember {
-            member_id: member.id.clone(),
-            metadata: member.metadata.clone(),
-            ..Default::default()
-        }));
-        for (index, member) in self.members.values_mut().enumerate() {
-            let Some(ticket) = member.waiting.take() else {
-                continue;
-            };
-            member.heard_ms = ctx.world.elapsed_ms();
-            let response = JoinGroupResponse {
-                generation_id: self.generation,
-                leader: all[0].member_id.clone(),
-                skip_assignment: self.phase == Phase::Stable,
-                member_id: member.id.clone(),
-                members: if index == 0 { all.clone() } else { Vec::new() },
-                ..Default::default()
-            };
-            ticket.respond(&response, ctx);
-        }
-    }
-
-    fn remove(&mut self, ctx: &mut Ctx<'_>, is_removed: impl Fn(&str, &Member) -> bool) {
-        if self
-            .members
-            .extract_if(.., |instance, member| is_removed(instance, member))
-            .count()
-            > 0
-        {
-            self.begin_rebalance(ctx);
-            self.end_joins(ctx);
-        }
-    }
-}
-
-#[derive(Default)]
 pub(crate) struct Groups {
     all: BTreeMap<String, Group>,
     commits: BTreeMap<Key, Commit>,
-    /// The moving group has its direct consumer as a member.
-    pub(crate) has_direct_member: bool,
+    /// The moving group, while it has members of the consumer protocol.
+    pub(super) consumers: Consumers,
     /// The service account may not commit for the moving group's topic.
     pub(crate) rejects_commits: bool,
 }
@@ -160,9 +40,39 @@ impl Groups {
         self.all.entry(id.to_owned()).or_default()
     }
 
-    /// Returns whether a group has no placeholder.
-    pub(crate) fn is_free(&self, group: &str) -> bool {
+    /// Returns whether a group has no classic member.
+    fn is_free(&self, group: &str) -> bool {
         self.all.get(group).is_none_or(|group| group.members.is_empty())
+    }
+
+    /// Lets the moving group's direct consumer join, stay or leave. Returns whether it owns the partition.
+    pub(crate) fn direct(&mut self, ctx: &mut Ctx<'_>, is_wanted: bool) -> bool {
+        match ctx.oracle.moves.protocol {
+            Protocol::Consumer => self.is_free(GROUP) && self.consumers.direct(ctx, is_wanted),
+            other => self
+                .group(GROUP)
+                .direct(ctx, other.assignor().unwrap_or("range"), is_wanted),
+        }
+    }
+
+    pub(super) fn consumer_heartbeat(
+        &mut self,
+        ctx: &mut Ctx<'_>,
+        request: &ConsumerGroupHeartbeatRequest,
+    ) -> ConsumerGroupHeartbeatResponse {
+        let response = if self.is_free(GROUP) {
+            self.consumers.heartbeat(ctx, request)
+        } else {
+            Err(ErrorCode::GroupIdNotFound)
+        };
+        ctx.world.trace(format_args!(
+            "kafka: {} at {}: {response:?}",
+            request.member_id, request.member_epoch
+        ));
+        response.unwrap_or_else(|error| ConsumerGroupHeartbeatResponse {
+            error_code: error.code(),
+            ..Default::default()
+        })
     }
 
     pub(crate) fn committed(&self, key: &Key) -> Option<&Commit> {
@@ -184,6 +94,7 @@ impl Groups {
     /// Removes the members whose sessions are over.
     pub(crate) fn expire(&mut self, ctx: &mut Ctx<'_>) {
         let now_ms = ctx.world.elapsed_ms();
+        self.consumers.expire(ctx);
         for group in self.all.values_mut() {
             group.remove(ctx, |_, member| {
                 member.waiting.is_none() && now_ms >= member.heard_ms + member.session_ms
@@ -191,15 +102,21 @@ impl Groups {
         }
     }
 
-    pub(super) fn join(&mut self, ctx: &mut Ctx<'_>, request: JoinGroupRequest, ticket: Ticket) {
-        let is_taken = request.group_id == GROUP && self.has_direct_member;
-        let (group, instance) = (
-            self.group(&request.group_id),
-            request.group_instance_id.unwrap_or_default(),
-        );
+    pub(super) fn join(&mut self, ctx: &mut Ctx<'_>, request: &JoinGroupRequest, ticket: Ticket) {
+        let is_taken = request.group_id == GROUP && !self.consumers.is_empty();
+        let protocols = Vec::from_iter(request.protocols.iter().map(|one| one.name.clone()));
+        let name = request.group_instance_id.as_deref().unwrap_or("member");
+        let fresh = format!("{name}-{}", ctx.world.step());
+        let own_id = if request.member_id.is_empty() {
+            &fresh
+        } else {
+            &request.member_id
+        };
+        let instance = request.group_instance_id.as_ref().unwrap_or(own_id).clone();
+        let group = self.group(&request.group_id);
         let admitted = match request.member_id.as_str() {
-            _ if is_taken => Err(ErrorCode::InconsistentGroupProtocol),
-            "" => Ok(format!("{instance}-{}", ctx.world.step())),
+            _ if is_taken || group.common(&protocols).is_none() => Err(ErrorCode::InconsistentGroupProtocol),
+            "" => Ok(fresh),
             id => group
                 .member(ctx, Some(&instance), id, group.generation)
                 .map(|_| id.to_owned()),
@@ -217,6 +134,9 @@ impl Groups {
                 ctx,
             );
         };
+        if request.group_id == GROUP && group.members.contains_key(DIRECT) {
+            ctx.saw(Sight::JoinedBesideDirect);
+        }
         // A static member that replaces its predecessor causes no rebalance.
         if !(request.member_id.is_empty()
             && group.phase == Phase::Stable
@@ -225,7 +145,7 @@ impl Groups {
             group.begin_rebalance(ctx);
         }
         let member = group.members.entry(instance).or_default();
-        (member.id, member.waiting) = (id, Some(ticket));
+        (member.id, member.waiting, member.protocols) = (id, Some(ticket), protocols);
         member.metadata = request.protocols[0].metadata.clone();
         member.session_ms = request.session_timeout_ms.unsigned_abs().into();
         group.end_joins(ctx);
@@ -278,26 +198,39 @@ impl Groups {
     }
 
     pub(super) fn leave(&mut self, ctx: &mut Ctx<'_>, request: &LeaveGroupRequest) -> LeaveGroupResponse {
-        let (group, id) = (&request.group_id, &request.members[0].member_id);
-        ctx.world.trace(format_args!("kafka: {id} leaves {group}"));
-        if group != NODES_GROUP {
-            ctx.saw(Sight::GivenBack);
+        let (group, mut response) = (&request.group_id, LeaveGroupResponse::default());
+        for id in request.members.iter().map(|member| &member.member_id) {
+            ctx.world.trace(format_args!("kafka: {id} leaves {group}"));
+            if id.starts_with("anabranch-") {
+                ctx.saw(Sight::GivenBack);
+            }
+            self.group(group).remove(ctx, |_, member| member.id == *id);
+            response.members.push(leave_group::MemberResponse {
+                member_id: id.clone(),
+                ..Default::default()
+            });
         }
-        self.group(group).remove(ctx, |_, member| member.id == *id);
-        LeaveGroupResponse::default()
+        response
     }
 
     pub(super) fn describe(&mut self, id: &str) -> DescribeGroupsResponse {
-        let direct = (id == GROUP && self.has_direct_member).then_some(None);
-        let instances = self.group(id).members.keys().cloned().map(Some).chain(direct);
-        let members = Vec::from_iter(instances.map(|group_instance_id| DescribedGroupMember {
-            group_instance_id,
+        let has_consumers = id == GROUP && !self.consumers.is_empty();
+        let group = self.group(id);
+        let members = Vec::from_iter(group.members.iter().map(|(key, member)| DescribedGroupMember {
+            member_id: member.id.clone(),
+            group_instance_id: (*key != member.id).then(|| key.clone()),
             ..Default::default()
         }));
-        let group_state = if members.is_empty() { "Empty" } else { "Stable" }.to_owned();
+        let (state, protocol) = match (group.members.values().next(), group.phase) {
+            _ if has_consumers => ("Dead", None),
+            (None, _) => ("Empty", None),
+            (Some(leader), Phase::Stable) => ("Stable", group.common(&leader.protocols)),
+            _ => ("PreparingRebalance", None),
+        };
         DescribeGroupsResponse {
             groups: vec![DescribedGroup {
-                group_state,
+                group_state: state.to_owned(),
+                protocol_data: protocol.unwrap_or_default(),
                 members,
                 ..Default::default()
             }],
@@ -315,7 +248,9 @@ impl Groups {
         let allowed = if id == GROUP && self.rejects_commits {
             ctx.saw(Sight::MirrorRejected);
             Err(ErrorCode::TopicAuthorizationFailed)
-        } else if generation < 0 && self.is_free(id) && !(id == GROUP && self.has_direct_member) {
+        } else if id == GROUP && !self.consumers.is_empty() {
+            self.consumers.check_commit(&request.member_id, generation)
+        } else if generation < 0 && self.is_free(id) {
             Ok(())
         } else {
             let (group, instance) = (self.group(id), request.group_instance_id.as_ref());

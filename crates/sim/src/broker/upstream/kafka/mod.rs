@@ -1,5 +1,7 @@
 //! A model of a Kafka cluster. Nodes speak Kafka's protocol to it, and the model's clients their own messages.
 
+mod classic;
+mod consumers;
 mod groups;
 mod journals;
 mod logs;
@@ -94,6 +96,8 @@ requests! {
     Heartbeat(HeartbeatRequest),
     LeaveGroup(LeaveGroupRequest),
     DescribeGroups(DescribeGroupsRequest),
+    ConsumerGroupHeartbeat(ConsumerGroupHeartbeatRequest),
+    ConsumerGroupDescribe(ConsumerGroupDescribeRequest),
     OffsetCommit(OffsetCommitRequest),
     OffsetFetch(OffsetFetchRequest),
 }
@@ -106,10 +110,22 @@ impl Request {
             Self::Heartbeat(request) => &request.group_id,
             Self::LeaveGroup(request) => &request.group_id,
             Self::DescribeGroups(request) => &request.groups[0],
+            Self::ConsumerGroupHeartbeat(request) => &request.group_id,
+            Self::ConsumerGroupDescribe(request) => &request.group_ids[0],
             Self::OffsetCommit(request) => &request.group_id,
             Self::OffsetFetch(request) => &request.group_id,
             _ => return None,
         })
+    }
+
+    /// Returns whether the placeholder joins the moving group, or any member leaves it.
+    pub(super) fn changes_movers(&self) -> bool {
+        match self {
+            Self::ConsumerGroupHeartbeat(request) => request.member_epoch < 0,
+            Self::JoinGroup(request) => request.group_id == moves::GROUP && request.protocols.len() == 1,
+            Self::LeaveGroup(request) => request.group_id == moves::GROUP,
+            _ => false,
+        }
     }
 
     pub(super) fn is_of_state(&self) -> bool {
@@ -211,13 +227,17 @@ impl Kafka {
                     ctx,
                 );
             }
-            Request::JoinGroup(request) => self.groups.join(ctx, request, ticket),
+            Request::JoinGroup(request) => self.groups.join(ctx, &request, ticket),
             Request::SyncGroup(request) => self.groups.sync(ctx, request, ticket),
             Request::Heartbeat(request) => ticket.respond(&self.groups.heartbeat(ctx, &request), ctx),
             Request::LeaveGroup(request) => ticket.respond(&self.groups.leave(ctx, &request), ctx),
             Request::DescribeGroups(request) => {
                 ticket.respond(&self.groups.describe(&request.groups[0]), ctx);
             }
+            Request::ConsumerGroupHeartbeat(request) => {
+                ticket.respond(&self.groups.consumer_heartbeat(ctx, &request), ctx);
+            }
+            Request::ConsumerGroupDescribe(_) => ticket.respond(&self.groups.consumers.describe(), ctx),
             Request::OffsetCommit(request) => {
                 ticket.respond(&self.groups.commit(ctx, &self.logs, request), ctx);
             }

@@ -1,0 +1,250 @@
+//! Groups that move between Kafka's coordinator and this one, in upstream mode.
+
+use anabranch_wire::slot::SLOTS;
+
+use super::Coordinator;
+use crate::cursor::{Cursor, Live};
+use crate::elastic::{self, MemberState, Mode, Plan, SlotCounts, Snapshot};
+use crate::group::state::{Kind, Member, Progress};
+use crate::group::step::Step;
+use crate::group::{Counts, Effects, GroupChange, Observed, Topics};
+use crate::ids::{Now, Offset, TopicId};
+
+/// The mark of a group that stays Kafka's. It is stored, so its text must not change.
+const TRANSACTIONAL: &str = "it commits offsets in transactions, so Kafka coordinates it";
+
+/// With these counts the planner only names the partitions that it would split.
+struct Uncounted;
+
+impl Counts for Uncounted {
+    fn records_from(&self, _: TopicId, _: i32, _: Offset) -> Option<SlotCounts> {
+        None
+    }
+}
+
+impl Coordinator {
+    /// Leaves a group without splits to Kafka's coordinator. From now on only [`Self::observe`] changes its members.
+    pub fn pass_through(&mut self, group: &str) {
+        self.inner.pass_through(group);
+    }
+
+    /// Updates the copy of a group that is passed through.
+    pub fn observe(&mut self, now: Now, topics: &dyn Topics, group: &str, observed: Observed<'_>) -> Effects {
+        let mut step = Step::new(now, topics);
+        self.inner.observe(&mut step, group, observed);
+        step.effects
+    }
+
+    /// Coordinates a group that was passed through. Its members keep their ids, epochs and partitions.
+    pub fn adopt(&mut self, now: Now, topics: &dyn Topics, group: &str) -> Effects {
+        let mut step = Step::new(now, topics);
+        self.inner.adopt_copy(&mut step, group);
+        step.effects
+    }
+
+    /// Makes the members of a group without splits revoke all partitions, or assigns those again.
+    pub fn set_returning(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        group: &str,
+        is_returning: bool,
+    ) -> Effects {
+        let mut step = Step::new(now, topics);
+        self.inner.set_returning(&mut step, group, is_returning);
+        step.effects
+    }
+
+    /// Sets why a group that is passed through cannot be taken now. Its status and its refusals show the sentence.
+    pub fn set_obstacle(&mut self, group: &str, obstacle: Option<String>) {
+        if let Some(passed) = self.model_mut().passed_mut(group) {
+            passed.is_wanted &= obstacle.is_none();
+            passed.obstacle = obstacle;
+        }
+    }
+
+    /// Returns why a group that is passed through cannot be taken now.
+    pub fn obstacle<'a>(&'a self, group: &'a str) -> Option<&'a str> {
+        self.model().view(group).passed()?.obstacle.as_deref()
+    }
+
+    /// Ends all limits on the fetches of a group that is passed through. They would not expire while group time stands.
+    pub fn lift_fetch_limits(&mut self, group: &str) {
+        if self.model().view(group).passed().is_some() {
+            self.inner.parts_mut().1.forget_group(group);
+        }
+    }
+
+    /// Returns whether the planner would move work in a group that is passed through.
+    pub fn is_wanted(&self, group: &str) -> bool {
+        let passed = self.model().view(group).passed();
+        passed.is_some_and(|passed| passed.is_wanted)
+    }
+
+    /// Returns whether a new classic member with this instance id and assignor would get no partition from Kafka, and a
+    /// slice from the planner. Its group is then taken before it joins, which saves a rebalance.
+    pub fn is_wanted_for(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        group: &str,
+        instance: Option<&str>,
+        assignor: &str,
+    ) -> bool {
+        let view = self.model().view(group);
+        let is_peer = |member: &Member| {
+            let first = member
+                .classic
+                .as_ref()
+                .and_then(|classic| classic.protocols.first());
+            first.is_some_and(|first| first == assignor)
+                && (instance.is_none() || member.instance_id.as_deref() != instance)
+        };
+        let is_ready = view
+            .passed()
+            .is_some_and(|passed| passed.has_committed && passed.obstacle.is_none())
+            && view
+                .consumer()
+                .is_some_and(|consumer| consumer.owners.len() <= consumer.members.len())
+            && view.members().all(|state| is_peer(&state.member))
+            && self.is_settled(group);
+        let snapshot = is_ready
+            .then(|| self.look_at(now, topics, group, &Uncounted))
+            .flatten();
+        let Some((mut newcomer, mut snapshot)) =
+            snapshot.and_then(|all| Some((all.members.values().next()?.clone(), all)))
+        else {
+            return false;
+        };
+        (newcomer.state, newcomer.progress) = (MemberState::Idle, elastic::Progress::default());
+        // Members that are idle already have had their planning round.
+        let is_first_idle = !snapshot.members.values().any(elastic::MemberView::is_needy);
+        snapshot.members.insert(String::new(), newcomer);
+        let mut candidates = elastic::plan(&snapshot).uncounted.into_iter();
+        is_first_idle && candidates.any(|one| self.eligibility(topics, group, one.topic).is_ok())
+    }
+
+    /// Returns whether all members of a group have their assignments of one epoch.
+    pub fn is_settled(&self, group: &str) -> bool {
+        self.model().view(group).consumer().is_some_and(|consumer| {
+            let mut all = consumer.members.values().map(|state| &state.current);
+            consumer.epoch > 0
+                && all.all(|one| one.epoch == consumer.epoch && one.progress == Progress::Stable)
+        })
+    }
+
+    /// Returns whether a group has a member with this id.
+    pub fn is_member(&self, group: &str, member_id: &str) -> bool {
+        match self.groups().get(group).map(|state| &state.kind) {
+            Some(Kind::Consumer(consumer)) => consumer.members.contains_key(member_id),
+            Some(Kind::Classic(generation)) => generation.members.contains_key(member_id),
+            Some(Kind::Simple) | None => false,
+        }
+    }
+
+    /// Returns whether the members of a group are known to work on no partition.
+    pub fn has_revoked_all(&self, group: &str) -> bool {
+        let consumer = self.model().view(group).consumer();
+        consumer.is_some_and(|consumer| consumer.led.is_none() && consumer.owners.is_empty())
+    }
+
+    /// Returns whether a group has state that Kafka cannot keep: a split, or a record that it has yet to skip.
+    pub fn has_own_state(&self, group: &str) -> bool {
+        let view = self.model().view(group);
+        let mut skipped = view.state.into_iter().flat_map(|state| &state.skipped);
+        view.split_cursors().next().is_some()
+            || view
+                .consumer()
+                .is_some_and(|consumer| !consumer.shared.is_empty())
+            || skipped.any(|(tp, offsets)| {
+                self.resume_offset(group, *tp)
+                    .is_some_and(|at| Some(&at) <= offsets.last())
+            })
+    }
+
+    /// Returns whether a group is to be Kafka's: it commits in transactions, or its mode is `off` in all its topics.
+    pub fn is_released(&self, topics: &dyn Topics, group: &str) -> bool {
+        let view = self.model().view(group);
+        let names = view.members().flat_map(|state| &state.member.topics);
+        let committed = view.state.into_iter().flat_map(|state| state.cursors.keys());
+        let mut read = committed
+            .map(|tp| tp.0)
+            .chain(names.filter_map(|name| Some(topics.by_name(name)?.id)));
+        // No topic has the default id, so that gives the mode of the group or the broker.
+        let first = read.next().unwrap_or_default();
+        self.is_transactional(group)
+            || [first]
+                .into_iter()
+                .chain(read)
+                .all(|topic| topics.elastic_mode(group, topic) == Mode::Off)
+    }
+
+    /// Returns whether [`Self::mark_transactional`] has marked a group.
+    pub fn is_transactional(&self, group: &str) -> bool {
+        self.model().view(group).never_split() == Some(TRANSACTIONAL)
+    }
+
+    /// Marks a group with members as one whose offsets are part of Kafka's transactions. That ends its splits.
+    pub fn mark_transactional(&mut self, now: Now, topics: &dyn Topics, group: &str) -> Effects {
+        let mut step = Step::new(now, topics);
+        if self.has_members(group) && !self.is_transactional(group) {
+            step.notice(group, format!("the group is not split: {TRANSACTIONAL}"));
+            let (group, reason) = (group.to_owned(), Some(TRANSACTIONAL.to_owned()));
+            self.model_mut()
+                .record(&mut step, GroupChange::NeverSplit { group, reason });
+        }
+        step.effects
+    }
+
+    /// Estimates how many committed records a single consumer gets again if it resumes a partition at `offset`. All
+    /// slots are taken to have equally many. Also returns the offset below which those records are.
+    pub fn repeated_from(&self, group: &str, key: (TopicId, i32), offset: Offset) -> (u64, Offset) {
+        let ahead = |at: Offset| u64::try_from(at.saturating_sub(offset)).unwrap_or(0);
+        match self.cursor_of(group, key) {
+            None => (0, offset),
+            Some(Cursor::Plain(plain)) => (ahead(plain.offset), plain.offset),
+            Some(Cursor::Divided(split)) => {
+                let pieces = split.resume(&Live::default());
+                let each = pieces
+                    .iter()
+                    .map(|(at, slots)| ahead(at).saturating_mul(slots.len() as u64));
+                let records = each.fold(0, u64::saturating_add).div_ceil(SLOTS as u64);
+                (records, pieces.highest().unwrap_or(offset))
+            }
+        }
+    }
+
+    /// Takes the decisions out of the plan of a group that is passed through. Returns whether they are a reason to take
+    /// the group.
+    pub(super) fn defer_plan(
+        &mut self,
+        topics: &dyn Topics,
+        group: &str,
+        snapshot: &Snapshot,
+        plan: &mut Plan,
+    ) -> bool {
+        let view = self.model().view(group);
+        let Some(passed) = view.passed() else {
+            return false;
+        };
+        if !passed.has_committed || !self.is_settled(group) {
+            *plan = Plan::default();
+        }
+        let decisions = std::mem::take(&mut plan.decisions);
+        // A partition without an owner here is a direct member's, or on its way to a member.
+        let mut moves = decisions.iter().flat_map(|decision| &decision.change.moves);
+        let pays =
+            moves.any(|one| one.from.is_some() && self.eligibility(topics, group, one.of.topic).is_ok());
+        // Members of the consumer protocol revoke everything when they are taken.
+        let may_revoke =
+            snapshot.unrevocable.is_empty() || view.members().all(|state| state.member.is_classic());
+        if let Some(passed) = self
+            .model_mut()
+            .passed_mut(group)
+            .filter(|_| pays || plan.uncounted.is_empty())
+        {
+            passed.is_wanted = pays && may_revoke;
+        }
+        pays && may_revoke
+    }
+}

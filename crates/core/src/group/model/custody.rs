@@ -1,0 +1,59 @@
+//! Which groups of a node in upstream mode are Kafka's, or on their way back to it. Volatile: a new owner asks Kafka.
+
+use super::{GroupView, Model};
+
+/// The state of a group that this coordinator does not simply serve.
+#[derive(Debug)]
+pub(crate) enum Custody {
+    /// Kafka coordinates it. The model has a copy of the members that connect through the node.
+    Kafka(Passed),
+    /// It was taken from Kafka with its members. The broker assigns, since a client leader would cost them a rebalance.
+    Adopted,
+    /// Its members revoke all partitions, so that it can be given back to Kafka.
+    Returning,
+}
+
+/// What decides whether a group is taken from Kafka.
+#[derive(Debug, Default)]
+pub(crate) struct Passed {
+    /// Why it cannot be taken now, as a sentence without a full stop.
+    pub(crate) obstacle: Option<String>,
+    /// A member has committed through the node. Other groups commit past it, or in transactions.
+    pub(crate) has_committed: bool,
+    /// The latest planning round would have moved work.
+    pub(crate) is_wanted: bool,
+}
+
+impl Model {
+    pub(crate) fn set_custody(&mut self, group: &str, custody: Option<Custody>) {
+        match custody {
+            Some(custody) => self.custody.insert(group.to_owned(), custody),
+            None => self.custody.remove(group),
+        };
+    }
+
+    pub(crate) fn passed_mut(&mut self, group: &str) -> Option<&mut Passed> {
+        match self.custody.get_mut(group)? {
+            Custody::Kafka(passed) => Some(passed),
+            Custody::Adopted | Custody::Returning => None,
+        }
+    }
+}
+
+impl<'a> GroupView<'a> {
+    /// Returns `None` unless Kafka coordinates the group.
+    pub(crate) fn passed(self) -> Option<&'a Passed> {
+        match self.model.custody.get(self.id)? {
+            Custody::Kafka(passed) => Some(passed),
+            Custody::Adopted | Custody::Returning => None,
+        }
+    }
+
+    pub(crate) fn is_adopted(self) -> bool {
+        matches!(self.model.custody.get(self.id), Some(Custody::Adopted))
+    }
+
+    pub(crate) fn is_returning(self) -> bool {
+        matches!(self.model.custody.get(self.id), Some(Custody::Returning))
+    }
+}

@@ -1,0 +1,166 @@
+//! Who is in a group in Kafka, in either group protocol.
+
+use anabranch_client::ErrorKind;
+use anabranch_core::ids::TopicId;
+use anabranch_wire::ErrorCode;
+use anabranch_wire::msg::leave_group::MemberIdentity;
+use anabranch_wire::msg::{ConsumerGroupDescribeRequest, DescribeGroupsRequest, LeaveGroupRequest};
+
+use crate::Failure;
+use crate::cluster::{Cluster, TIMEOUT, Target};
+use crate::placeholder::Occupants;
+
+/// What the names of all placeholders begin with.
+pub(crate) const PLACEHOLDER_PREFIX: &str = "anabranch-";
+
+pub(crate) struct DescribedMember {
+    pub(crate) id: String,
+    pub(crate) instance: Option<String>,
+    /// Empty in a classic group.
+    pub(crate) assignment: Vec<(TopicId, Vec<i32>)>,
+}
+
+/// A group as its coordinator describes it. One that does not exist has no members.
+#[derive(Default)]
+pub(crate) struct Description {
+    /// The assignor of a classic group, which may be empty during a rebalance. `None` in the consumer protocol.
+    pub(crate) protocol: Option<String>,
+    pub(crate) is_stable: bool,
+    pub(crate) members: Vec<DescribedMember>,
+}
+
+/// Returns whether Kafka lacks an API, or has it turned off.
+pub(crate) fn is_unsupported(failure: &Failure) -> bool {
+    match failure {
+        Failure::NotSent(error) => matches!(error.kind, ErrorKind::Unsupported(_)),
+        other => *other == Failure::Rejected(ErrorCode::UnsupportedVersion),
+    }
+}
+
+impl Description {
+    pub(crate) async fn of(cluster: &Cluster, group: &str) -> Result<Self, Failure> {
+        let request = DescribeGroupsRequest {
+            groups: vec![group.to_owned()],
+            ..Default::default()
+        };
+        let mut response = cluster
+            .call(Target::Group(group), 4..=5, &request, TIMEOUT)
+            .await?;
+        let found = response.groups.pop().unwrap_or_default();
+        cluster.check(Target::Group(group), found.error_code)?;
+        // DescribeGroups calls a group of the consumer protocol (KIP-848) dead.
+        if found.members.is_empty() && found.group_state != "Empty" {
+            return match Self::of_consumers(cluster, group).await {
+                Err(failure) if is_unsupported(&failure) => Ok(Self::default()),
+                described => described,
+            };
+        }
+        let members = found.members.into_iter().map(|one| DescribedMember {
+            id: one.member_id,
+            instance: one.group_instance_id,
+            assignment: Vec::new(),
+        });
+        Ok(Self {
+            protocol: Some(found.protocol_data),
+            is_stable: found.group_state == "Stable",
+            members: members.collect(),
+        })
+    }
+
+    /// Describes a group of the consumer protocol. A classic group has no members in the result.
+    pub(crate) async fn of_consumers(cluster: &Cluster, group: &str) -> Result<Self, Failure> {
+        let request = ConsumerGroupDescribeRequest {
+            group_ids: vec![group.to_owned()],
+            ..Default::default()
+        };
+        let mut response = cluster
+            .call(Target::Group(group), 0..=1, &request, TIMEOUT)
+            .await?;
+        let found = response.groups.pop().unwrap_or_default();
+        if found.error_code != ErrorCode::GroupIdNotFound.code() {
+            cluster.check(Target::Group(group), found.error_code)?;
+        }
+        let members = found.members.into_iter().map(|one| {
+            let topics = one.assignment.topic_partitions.into_iter();
+            DescribedMember {
+                id: one.member_id,
+                instance: one.instance_id,
+                assignment: Vec::from_iter(topics.map(|topic| (TopicId(topic.topic_id), topic.partitions))),
+            }
+        });
+        Ok(Self {
+            protocol: None,
+            is_stable: found.group_state == "Stable",
+            members: members.collect(),
+        })
+    }
+
+    /// Returns the placeholder that locks the group, with its name. Other members get no assignment beside it.
+    pub(crate) fn placeholder(&self) -> Option<(&str, &DescribedMember)> {
+        let protocol = self.protocol.as_deref()?;
+        self.members.iter().find_map(|member| {
+            let name = member.instance.as_deref()?;
+            let is_joining = !self.is_stable && parse_placeholder(name).is_some();
+            (name == protocol || is_joining).then_some((name, member))
+        })
+    }
+
+    /// Returns the placeholder with this name, if it locks the group.
+    pub(crate) fn locked_by(&self, name: &str) -> Option<&DescribedMember> {
+        self.protocol.as_ref()?;
+        self.members
+            .iter()
+            .find(|member| member.instance.as_deref() == Some(name))
+    }
+
+    pub(crate) fn occupants(&self, own_name: &str) -> Occupants {
+        match (self.placeholder(), self.members.len()) {
+            _ if self.locked_by(own_name).is_some() => Occupants::Placeholder,
+            (Some((name, _)), _) => {
+                Occupants::Others(format!("it is in use at {}", anabranch_client::printable(name)))
+            }
+            (None, 0) => Occupants::None,
+            (None, count) => Occupants::Others(direct_members(count)),
+        }
+    }
+}
+
+pub(crate) fn direct_members(count: usize) -> String {
+    let verb = if count == 1 { "is" } else { "are" };
+    format!("{count} of its members {verb} connected to Kafka directly")
+}
+
+/// Returns the deployment and the shard in a placeholder's name.
+pub(crate) fn parse_placeholder(name: &str) -> Option<(&str, u16)> {
+    let (deployment, shard) = name.strip_prefix(PLACEHOLDER_PREFIX)?.rsplit_once('-')?;
+    Some((deployment, shard.parse().ok()?))
+}
+
+/// Removes members from a classic group. They are named by id, so that no successor of a static member is removed.
+pub(crate) async fn remove(
+    cluster: &Cluster,
+    group: &str,
+    members: &[&DescribedMember],
+) -> Result<(), Failure> {
+    if members.is_empty() {
+        return Ok(());
+    }
+    let members = members.iter().map(|member| MemberIdentity {
+        member_id: member.id.clone(),
+        group_instance_id: member.instance.clone(),
+        reason: None,
+    });
+    let request = LeaveGroupRequest {
+        group_id: group.to_owned(),
+        members: members.collect(),
+        ..Default::default()
+    };
+    let response = cluster
+        .call(Target::Group(group), 3..=5, &request, TIMEOUT)
+        .await?;
+    cluster.check(Target::Group(group), response.error_code)?;
+    let codes = response.members.iter().map(|member| member.error_code);
+    codes
+        .filter(|code| *code != ErrorCode::UnknownMemberId.code())
+        .try_for_each(Failure::check)
+}

@@ -1,0 +1,143 @@
+//! Commits the offsets of a held group in Kafka, as its placeholder.
+
+use std::time::Duration;
+
+use anabranch_core::cursor::{Cursor, Live};
+use anabranch_core::ids::{Lsn, TopicId};
+
+use super::Host;
+use super::mirror::Mirror;
+use crate::Failure;
+use crate::kafka::Mutant;
+use crate::placeholder::{LeaderEpochs, Offsets, SESSION};
+
+/// Without a commit, the placeholder sends a heartbeat after this time.
+pub(super) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
+
+/// Offsets that one log line lists.
+const LOGGED_OFFSETS_MAX: usize = 100;
+
+impl<H: Host> Mirror<H> {
+    /// Adds the offset to the bare marks of a group whose lock has lapsed while it had members. Such a mark was written
+    /// with what only its writer knew of the slices, so its offset may be anywhere between their positions.
+    pub(super) async fn complete_bare_marks(&mut self) -> Result<(), Failure> {
+        let upstream = self.committed().await?;
+        let (mut offsets, after) = self.offsets();
+        self.shard.read(|node| {
+            offsets.retain(|(name, id, partition), (lowest, _)| {
+                let found = upstream.get(name).and_then(|offsets| offsets.get(partition));
+                let cursor = node.groups().cursor_of(&self.group, (TopicId(*id), *partition));
+                let (Some(found), Some(Cursor::Divided(split))) = (found, cursor) else {
+                    return false;
+                };
+                let highest = split.resume(&Live::default()).highest().unwrap_or(*lowest);
+                self.shard.mark.is_bare(&found.metadata) && (*lowest..=highest).contains(&found.offset)
+            });
+        });
+        self.covered(after).await?;
+        self.placeholder
+            .commit_each(&offsets, &LeaderEpochs::new())
+            .await
+            .map(drop)
+    }
+
+    pub(super) fn warn_of_lag(&mut self, failure: &Failure) {
+        if self.warned_at.is_none_or(|at| self.shard.now() - at >= SESSION) {
+            tracing::warn!(group = self.group, "its offsets in Kafka lag behind: {failure}");
+            self.warned_at = Some(self.shard.now());
+        }
+    }
+
+    /// Returns the offsets at which the group could resume in Kafka, and the entry that makes them durable.
+    fn offsets(&self) -> (Offsets, Lsn) {
+        let breaks = |rule| self.shard.runtime.breaks(rule);
+        self.shard.read(|node| {
+            let (groups, group) = (node.groups(), node.groups().groups().get(&self.group));
+            let cursors = group.into_iter().flat_map(|group| &group.cursors);
+            let offsets = cursors.filter_map(|(&key @ (id, partition), cursor)| {
+                let offset = match cursor {
+                    Cursor::Divided(split) if breaks(Mutant::HighestMirrored) => {
+                        split.resume(&Live::default()).highest()?
+                    }
+                    _ if breaks(Mutant::GuessMirrored) => groups.committed(&self.group, key)?,
+                    _ => groups.resume_offset(&self.group, key)?,
+                };
+                let metadata = match cursor {
+                    Cursor::Plain(plain) => plain.metadata.clone(),
+                    Cursor::Divided(_) => self.shard.mark.at(offset),
+                };
+                let name = node.topic_by_id(id)?.name.clone();
+                Some(((name, id.0, partition), (offset, metadata)))
+            });
+            (offsets.collect(), node.state_lsn())
+        })
+    }
+
+    /// Returns the offsets that Kafka may lack, and the entry that makes them durable.
+    fn unmirrored(&mut self) -> (Offsets, Lsn) {
+        let (mut offsets, after) = self.offsets();
+        // A commit that fails may have been stored all the same, so Kafka's value is unknown from here on.
+        self.mirrored.retain(|key, value| offsets.get(key) == Some(value));
+        offsets.retain(|key, _| !self.mirrored.contains_key(key));
+        (offsets, after)
+    }
+
+    fn leader_epochs(&self, offsets: &Offsets) -> LeaderEpochs {
+        self.shard.read(|node| {
+            let epochs = offsets.iter().filter_map(|((_, id, partition), (offset, _))| {
+                let log = node.topic_by_id(TopicId(*id))?.log(*partition)?;
+                let epoch = self.shard.logs.leader_epoch_at(log, *offset)?;
+                Some(((*id, *partition), epoch))
+            });
+            epochs.collect()
+        })
+    }
+
+    /// Commits the offsets that have changed, and keeps the placeholder's session. If Kafka has rejected some offsets
+    /// while the lock holds, it returns the first error; the next call tries those again.
+    pub(super) async fn mirror(&mut self) -> Result<Option<Failure>, Failure> {
+        let (mut changed, after) = self.unmirrored();
+        let needs_heartbeat = self.shard.now() - self.confirmed_at >= HEARTBEAT_INTERVAL;
+        if changed.is_empty() && !needs_heartbeat {
+            return Ok(None);
+        }
+        let epochs = self.leader_epochs(&changed);
+        // While the state topic is unavailable, the group stays locked. A successor's placeholder fences this one.
+        while self.covered(after).await.is_err() {
+            self.heartbeat().await?;
+        }
+        let rejected = self.placeholder.commit_each(&changed, &epochs).await?;
+        changed.retain(|key, _| !rejected.contains_key(key));
+        self.mirrored.extend(changed);
+        // A commit that Kafka rejects does not count as a heartbeat.
+        if needs_heartbeat {
+            self.heartbeat().await?;
+        }
+        let rejection = rejected.into_values().next().map(Failure::Rejected);
+        Ok(rejection.inspect(|failure| self.warn_of_lag(failure)))
+    }
+
+    /// Logs the offsets that Kafka has not stored, so that an operator can set them.
+    pub(super) fn report_unmirrored(&mut self, why: &str) {
+        let offsets = self.unmirrored().0;
+        let listed = offsets.iter().take(LOGGED_OFFSETS_MAX);
+        let listed = Vec::from_iter(
+            listed.map(|((topic, _, partition), (offset, _))| format!("{topic}-{partition}={offset}")),
+        );
+        if !listed.is_empty() {
+            tracing::warn!(
+                group = self.group,
+                partitions = offsets.len(),
+                "Kafka may lack its last offsets, and records are then delivered again: {why}. The offsets are {}",
+                listed.join(", ")
+            );
+        }
+    }
+
+    async fn heartbeat(&mut self) -> Result<(), Failure> {
+        let sent_at = self.shard.now();
+        self.placeholder.commit(&Offsets::new()).await?;
+        self.confirmed_at = sent_at;
+        Ok(())
+    }
+}

@@ -1,0 +1,154 @@
+//! Forwards the heartbeats of the consumer protocol (KIP-848), and withholds assignments while the group is taken.
+
+use anabranch_core::group::{ConsumerHeartbeat, Observed};
+use anabranch_core::ids::TopicId;
+use anabranch_wire::ErrorCode;
+use anabranch_wire::msg::consumer_group_heartbeat::{Assignment, TopicPartitions};
+use anabranch_wire::msg::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+
+use super::{Forwarder, UNAVAILABLE, observe};
+use crate::cluster::TIMEOUT;
+use crate::description::{Description, is_unsupported};
+use crate::shard::Host;
+
+/// The member epoch that leaves the group for good.
+pub(super) const LEAVE: i32 = -1;
+
+type Partitions = Vec<(TopicId, Vec<i32>)>;
+
+/// Returns the partitions in a fixed order, without empty topics.
+fn sorted(topics: &[TopicPartitions]) -> Partitions {
+    let topics = topics.iter().filter(|topic| !topic.partitions.is_empty());
+    let mut all = Vec::from_iter(topics.map(|topic| (TopicId(topic.topic_id), topic.partitions.clone())));
+    all.iter_mut().for_each(|(_, indexes)| indexes.sort_unstable());
+    all.sort_unstable();
+    all
+}
+
+fn rejected(error: ErrorCode, why: &str) -> ConsumerGroupHeartbeatResponse {
+    ConsumerGroupHeartbeatResponse {
+        error_code: error.code(),
+        error_message: Some(why.to_owned()),
+        ..Default::default()
+    }
+}
+
+fn fenced() -> ConsumerGroupHeartbeatResponse {
+    rejected(
+        ErrorCode::FencedMemberEpoch,
+        "the member is not in the group: join with epoch 0",
+    )
+}
+
+impl<H: Host> Forwarder<H> {
+    /// Forwards a ConsumerGroupHeartbeat. The error is UNSUPPORTED_VERSION if Kafka lacks the protocol.
+    pub async fn consumer_heartbeat(
+        self,
+        request: ConsumerGroupHeartbeatRequest,
+    ) -> ConsumerGroupHeartbeatResponse {
+        let (group, id, epoch) = (&request.group_id, &request.member_id, request.member_epoch);
+        if epoch > 0 && !self.is_member(group, id) {
+            return fenced();
+        }
+        let _in_flight = (epoch == 0).then(|| self.begin_join());
+        // A response that is lost may have had an assignment.
+        let was_verified = self.passage().verified.remove(id);
+        let mut response = match self.send(group, &request, 2 * TIMEOUT).await {
+            Ok(response) => response,
+            Err(failure) if is_unsupported(&failure) => {
+                rejected(ErrorCode::UnsupportedVersion, &failure.to_string())
+            }
+            Err(failure) => rejected(failure.code_or(UNAVAILABLE), &failure.to_string()),
+        };
+        match self.check(group, id, response.error_code) {
+            ErrorCode::None if epoch == LEAVE => self.forget(group, id),
+            ErrorCode::None => {
+                let mut assignment = response
+                    .assignment
+                    .as_ref()
+                    .map(|new| sorted(&new.topic_partitions));
+                if assignment.is_none() && epoch > 0 && !was_verified {
+                    let found = Description::of_consumers(&self.shard.locks.cluster, group).await;
+                    let own = found
+                        .ok()
+                        .and_then(|found| found.members.into_iter().find(|one| one.id == *id));
+                    let Some(own) = own else { return response };
+                    self.passage().overridden.insert(own.id);
+                    assignment = Some(own.assignment);
+                }
+                self.copy_heartbeat(request, assignment.as_deref(), &mut response);
+            }
+            // Kafka's error for a group that has become a classic one is fatal to clients.
+            ErrorCode::GroupIdNotFound if epoch != 0 => return fenced(),
+            ErrorCode::GroupIdNotFound if self.may_be_locked(group).await => {
+                return rejected(
+                    ErrorCode::CoordinatorLoadInProgress,
+                    "the group is locked in Kafka",
+                );
+            }
+            _ => {}
+        }
+        response
+    }
+
+    /// Copies an accepted heartbeat, and puts the assignment that the member is to have into the response.
+    fn copy_heartbeat(
+        &self,
+        request: ConsumerGroupHeartbeatRequest,
+        assignment: Option<&[(TopicId, Vec<i32>)]>,
+        response: &mut ConsumerGroupHeartbeatResponse,
+    ) {
+        let request = &ConsumerHeartbeat {
+            version: self.version,
+            group_id: request.group_id,
+            member_id: response.member_id.clone().unwrap_or(request.member_id),
+            member_epoch: request.member_epoch,
+            instance_id: request.instance_id,
+            rack_id: request.rack_id,
+            rebalance_timeout_ms: request.rebalance_timeout_ms,
+            topic_names: request.subscribed_topic_names,
+            topic_regex: request.subscribed_topic_regex,
+            assignor: request.server_assignor,
+            owned: request.topic_partitions.as_deref().map(sorted),
+        };
+        let (group, id, mut passage) = (&request.group_id, &request.member_id, self.passage());
+        let (caller, epoch, is_withheld) = (&self.caller, response.member_epoch, passage.is_draining);
+        observe(
+            &self.shard,
+            group,
+            Observed::ConsumerHeartbeat {
+                caller,
+                request,
+                epoch,
+                assignment,
+                is_withheld,
+            },
+        );
+        if request.member_epoch == 0 {
+            passage.note_member_change();
+        }
+        if epoch < 0 || !passage.is_open {
+            return;
+        }
+        passage.verified.insert(id.clone());
+        if is_withheld {
+            passage.overridden.insert(id.clone());
+            response.assignment = Some(Assignment::default());
+            self.entered.lock.wake.notify_one();
+        } else if passage.overridden.contains(id) {
+            let target = self
+                .member(group, id, |state| state.target.clone())
+                .unwrap_or_default();
+            let topic_partitions =
+                Vec::from_iter(target.into_iter().map(|(topic, indexes)| TopicPartitions {
+                    topic_id: topic.0,
+                    partitions: Vec::from_iter(indexes),
+                }));
+            // Kafka does not send an unchanged assignment again, so it is repeated until the member reports it.
+            if request.owned == Some(sorted(&topic_partitions)) {
+                passage.overridden.remove(id);
+            }
+            response.assignment = Some(Assignment { topic_partitions });
+        }
+    }
+}

@@ -1,0 +1,174 @@
+//! The task of a group that is passed through. It follows the group in Kafka, and takes it when the planner wants it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anabranch_core::group::{Effects, Observed};
+use tokio::time::Instant;
+
+use super::taking::NotTaken;
+use super::{Passage, copy_offsets, observe, remove_stale_placeholder};
+use crate::description::{Description, direct_members};
+use crate::shard::Host;
+use crate::shard::group_lock::retriable;
+use crate::shard::mirror::{Mirror, Reply, State};
+use crate::{Failure, lock};
+
+const TICK: Duration = Duration::from_millis(250);
+
+/// How often Kafka is asked for the group's members and offsets.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+
+/// A group is not taken for so long after it had a direct member, which may only be restarting.
+const DIRECT_MEMBER_TIME: Duration = Duration::from_secs(30);
+
+/// How long members may take to revoke, and the pause after a failed attempt. It doubles with each failure.
+const PATIENCE_MIN: Duration = Duration::from_secs(10);
+const PATIENCE_MAX: Duration = Duration::from_secs(320);
+
+impl<H: Host> Mirror<H> {
+    /// Runs until the group is held, or has no members here.
+    pub(in crate::shard) async fn pass(&mut self) -> State {
+        let (mut poll_at, mut patience) = (self.shard.now(), PATIENCE_MIN);
+        let mut failed: Option<(String, Instant)> = None;
+        loop {
+            self.shard.runtime.within(TICK, self.lock.wake.notified()).await;
+            lock(&self.lock.flushes).clear();
+            let is_requested = {
+                let requests = &mut lock(&self.lock.passage).requests;
+                requests.retain(|reply| !reply.is_closed());
+                !requests.is_empty()
+            };
+            if self.end_if_empty(is_requested) {
+                return State::Free;
+            }
+            if self.shard.now() >= poll_at {
+                if let Err(failure) = self.poll().await {
+                    tracing::debug!(group = self.group, %failure, "the group was not looked at in Kafka");
+                }
+                poll_at = self.shard.now() + POLL_INTERVAL;
+            }
+            failed.take_if(|(_, until)| self.shard.now() >= *until);
+            if !self.review(failed.as_ref().map(|(why, _)| why)) && !is_requested {
+                continue;
+            }
+            match self.take_members(patience).await {
+                Ok(next) => return next,
+                Err(NotTaken::Rebalancing) => {}
+                Err(NotTaken::Obstacle(why)) => self.reject_requests(&why),
+                Err(NotTaken::Failed(why)) => {
+                    let why = format!("the group could not be taken from Kafka: {why}");
+                    tracing::warn!(
+                        group = self.group,
+                        "{why}; it stays there for at least {} s",
+                        patience.as_secs()
+                    );
+                    self.reject_requests(&why);
+                    failed = Some((why, self.shard.now() + patience));
+                    (poll_at, patience) = (self.shard.now(), PATIENCE_MAX.min(2 * patience));
+                }
+            }
+        }
+    }
+
+    fn reject_requests(&self, why: &str) {
+        for reply in lock(&self.lock.passage).requests.drain(..) {
+            drop(reply.send(Err(retriable(why.to_owned()))));
+        }
+    }
+
+    /// Ends the passage of a group without members. A caller that wants it held does not wait for an expected join.
+    fn end_if_empty(&self, is_requested: bool) -> bool {
+        let has_members = || self.shard.read(|node| node.groups().has_members(&self.group));
+        if has_members() || (!is_requested && self.lock.is_in_use(&self.shard, &self.group)) {
+            return false;
+        }
+        let exclusive = Arc::clone(&self.lock.is_held).try_write_owned();
+        if exclusive.is_err() || has_members() {
+            return false;
+        }
+        self.drop_unsplit_cursors();
+        self.end_passage();
+        true
+    }
+
+    /// Gives the group to the shard's coordinator. The caller has the write lock, for which the requests then wait.
+    pub(super) fn end_passage(&self) {
+        let requests: Vec<Reply> = std::mem::take::<Passage>(&mut lock(&self.lock.passage)).requests;
+        self.shard
+            .host
+            .with(|core| core.group(|groups, topics, now| groups.adopt(now, topics, &self.group)));
+        for reply in requests {
+            self.spawn_taking(reply);
+        }
+    }
+
+    async fn poll(&self) -> Result<(), Failure> {
+        self.compare_members().await?;
+        copy_offsets(&self.shard, (&self.group, &self.lock), None, false)
+            .await
+            .map(drop)
+    }
+
+    /// Removes the members from the copy that Kafka has removed, and counts the direct ones. Returns `None` if members
+    /// have joined or left here meanwhile.
+    pub(super) async fn compare_members(&self) -> Result<Option<Description>, Failure> {
+        let asked_at = lock(&self.lock.passage).sequence;
+        let found = Description::of(&self.shard.locks.cluster, &self.group).await?;
+        remove_stale_placeholder(&self.shard, &self.group, &found).await;
+        let mut passage = lock(&self.lock.passage);
+        if passage.members_changed > asked_at || passage.is_joining() {
+            return Ok(None);
+        }
+        let in_kafka = BTreeSet::from_iter(found.members.iter().map(|member| member.id.clone()));
+        let here = self
+            .shard
+            .host
+            .with(|core| core.node().groups().members(core.now, &self.group));
+        let here = BTreeSet::from_iter(here.into_iter().map(|member| member.member_id));
+        let gone = &here - &in_kafka;
+        if !gone.is_empty() {
+            observe(&self.shard, &self.group, Observed::Left(&gone));
+        }
+        passage.verified.retain(|id| in_kafka.contains(id));
+        passage.overridden.retain(|id| in_kafka.contains(id));
+        if found.placeholder().is_none() {
+            passage.note_direct(self.shard.now(), in_kafka.difference(&here).count());
+        }
+        Ok(Some(found))
+    }
+
+    /// Reports to the coordinator why the group cannot be taken. Returns whether it is to be taken now.
+    fn review(&self, failure: Option<&String>) -> bool {
+        let (passage, has_lease) = (lock(&self.lock.passage), self.shard.lease.holds());
+        let is_recent = |at| self.shard.now() < at + DIRECT_MEMBER_TIME;
+        let obstacle = if passage.direct_members > 0 {
+            Some(format!(
+                "Kafka coordinates the group, since {}",
+                direct_members(passage.direct_members)
+            ))
+        } else if passage.direct_seen_at.is_some_and(is_recent) {
+            let seconds = DIRECT_MEMBER_TIME.as_secs();
+            Some(format!(
+                "Kafka coordinates the group until its last direct member has been gone for {seconds} s"
+            ))
+        } else if has_lease {
+            failure.cloned()
+        } else {
+            Some("Kafka coordinates the group while the state topic cannot be written".to_owned())
+        };
+        self.shard.host.with(|core| {
+            if !has_lease || core.node().groups().obstacle(&self.group) != obstacle.as_deref() {
+                core.group(|groups, _, _| {
+                    groups.set_obstacle(&self.group, obstacle);
+                    if !has_lease {
+                        groups.lift_fetch_limits(&self.group);
+                    }
+                    Effects::default()
+                });
+            }
+            core.node().groups().is_wanted(&self.group)
+        })
+    }
+}

@@ -1,0 +1,270 @@
+//! Gives a held group back to Kafka while its members run, or while no node does.
+//!
+//! A group whose mode is `off` merges its slices. Its members then revoke their partitions and commit, and are removed.
+//! They join again through the node once Kafka has the offsets.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use anabranch_client::{Address, Config};
+use anabranch_core::cursor::Cursor;
+use anabranch_core::ids::Offset;
+use anabranch_core::node::{Node, Options};
+
+use super::group_lock::Lock;
+use super::mirror::Mirror;
+use super::{Host, RESERVED_PREFIX, Settings, Shard, replay};
+use crate::cluster::Cluster;
+use crate::description::{self, Description, is_unsupported, parse_placeholder};
+use crate::journal::{Follower, StateTopic};
+use crate::kafka::Mutant;
+use crate::{lock, placeholder};
+
+/// Why a group with members of the consumer protocol stays held in front of an older Kafka.
+pub const NO_CONSUMER_PROTOCOL: &str = "its members use the consumer protocol (KIP-848), which Kafka lacks";
+
+/// Has the members of a held group revoke if it is released and has merged, and otherwise not. Returns which.
+pub(super) fn update_returning(shard: &Shard<impl Host>, group: &str, entry: &Lock) -> bool {
+    shard.host.with(|core| {
+        let is_due = entry.is_released.load(Ordering::Relaxed) && !core.node().groups().has_own_state(group);
+        core.group(|groups, topics, now| groups.set_returning(now, topics, group, is_due));
+        is_due
+    })
+}
+
+impl<H: Host> Mirror<H> {
+    /// Starts or stops a release. Returns whether the members are revoking their partitions.
+    pub(super) async fn review_release(&self) -> bool {
+        let (mut is_released, is_modern) = self.shard.read(|node| {
+            let (groups, id) = (node.groups(), &self.group);
+            let consumer = groups.groups().get(id).and_then(|group| group.consumer());
+            let is_modern =
+                consumer.is_some_and(|one| one.members.values().any(|state| !state.member.is_classic()));
+            (
+                consumer.is_some() && groups.is_released(&node.partitions(), id),
+                is_modern,
+            )
+        });
+        is_released &= self.shard.host.passes_groups() && self.lock.pinned().is_none();
+        if is_released && !self.lock.is_released.load(Ordering::Relaxed) {
+            // An operator's request may just have taken the group.
+            is_released = !self.lock.expects_join(self.shard.now());
+            if is_released
+                && is_modern
+                && let Err(failure) = Description::of_consumers(&self.shard.locks.cluster, &self.group).await
+            {
+                self.lock
+                    .pin(is_unsupported(&failure).then_some(NO_CONSUMER_PROTOCOL));
+                is_released = false;
+            }
+        }
+        self.set_released(is_released)
+    }
+
+    /// Returns whether the members are revoking their partitions.
+    pub(super) fn set_released(&self, is_released: bool) -> bool {
+        self.lock.is_released.store(is_released, Ordering::Relaxed);
+        update_returning(&self.shard, &self.group, &self.lock)
+    }
+
+    /// Returns whether the group is returning, and its members have revoked all partitions.
+    pub(super) fn is_vacated(&self) -> bool {
+        let (id, is_broken) = (&self.group, self.shard.runtime.breaks(Mutant::ReleasedUnrevoked));
+        self.lock.is_released.load(Ordering::Relaxed)
+            && self.shard.read(|node| {
+                (is_broken || node.groups().has_revoked_all(id)) && !node.groups().has_own_state(id)
+            })
+    }
+}
+
+/// Who coordinates a group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Status {
+    /// `free`, `passed`, `taking`, `held`, `merging` or `returning`.
+    pub state: &'static str,
+    /// The members of a passed group that do not connect through this shard.
+    pub direct_members: usize,
+    /// Why a passed group cannot be taken, or a held one cannot be given back while it has members.
+    pub obstacle: Option<String>,
+    /// The number of split partitions.
+    pub split_partitions: usize,
+    /// About so many committed records are delivered again if the group resumes in Kafka now.
+    pub repeated_records: u64,
+}
+
+/// Returns the estimate of repeated records for each split partition of a group.
+fn repeats<'a>(node: &'a Node, group: &'a str) -> impl Iterator<Item = u64> {
+    let groups = node.groups();
+    let cursors = groups
+        .groups()
+        .get(group)
+        .into_iter()
+        .flat_map(|state| &state.cursors);
+    let split = cursors.filter(|(_, cursor)| matches!(cursor, Cursor::Divided(_)));
+    split.map(move |(key, _)| {
+        groups
+            .repeated_from(group, *key, groups.resume_offset(group, *key).unwrap_or(0))
+            .0
+    })
+}
+
+/// Returns who coordinates a group. One that the shard does not know is `free`.
+pub fn status(shard: &Shard<impl Host>, group: &str) -> Status {
+    let entry = shard.locks.of(group);
+    let (is_held, passage) = (
+        entry.is_held.try_read().map(|is_held| *is_held).ok(),
+        lock(&entry.passage),
+    );
+    let pinned = entry.pinned();
+    shard.read(|node| {
+        let (groups, found) = (node.groups(), node.groups().groups().get(group));
+        let is_opaque = groups.has_members(group) && found.is_some_and(|state| state.consumer().is_none());
+        let stays = pinned.or(is_opaque.then_some("only its clients know its assignor"));
+        let (state, obstacle) = match is_held {
+            Some(false) if passage.is_open && !passage.is_draining => ("passed", groups.obstacle(group)),
+            _ if passage.is_open => ("taking", None),
+            Some(false) => ("free", None),
+            _ if !groups.is_released(&node.partitions(), group) => ("held", stays),
+            _ if groups.has_own_state(group) => ("merging", None),
+            _ if stays.is_some() => ("held", stays),
+            _ => ("returning", None),
+        };
+        Status {
+            state,
+            direct_members: passage.direct_members,
+            obstacle: obstacle.map(str::to_owned),
+            split_partitions: repeats(node, group).count(),
+            repeated_records: repeats(node, group).fold(0, u64::saturating_add),
+        }
+    })
+}
+
+/// Committed records of one partition that a group gets again in Kafka.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Repeat {
+    /// The topic's name.
+    pub topic: String,
+    /// The partition.
+    pub partition: i32,
+    /// The offset at which the group resumes.
+    pub from: Offset,
+    /// The group has committed no record from this offset on.
+    pub upto: Offset,
+    /// About so many records in between were committed.
+    pub records: u64,
+}
+
+/// The result of [`unlock_group`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Unlocked {
+    /// The name of the placeholder that was removed; `None` if the group had none.
+    pub placeholder: Option<String>,
+    /// What is delivered again, or why the state topic cannot tell.
+    pub repeats: Result<Vec<Repeat>, String>,
+}
+
+/// Removes a group's placeholder from Kafka while no node of its deployment runs.
+///
+/// # Errors
+/// A sentence: Kafka fails, does not know the group, or a node is running.
+pub async fn unlock_group(bootstrap: &[Address], config: Config, group: &str) -> Result<Unlocked, String> {
+    if bootstrap.is_empty() {
+        return Err("no Kafka cluster is named".to_owned());
+    }
+    let cluster = &Cluster::new(bootstrap, config, 4);
+    let failed = |failure| format!("cannot release group {group:?} in Kafka: {failure}");
+    let found = Description::of(cluster, group).await.map_err(failed)?;
+    let offsets = placeholder::committed(cluster, group, None, false)
+        .await
+        .map_err(failed)?;
+    if found.protocol.is_none() && found.members.is_empty() && offsets.is_empty() {
+        return Err(format!("Kafka has no group {group:?}"));
+    }
+    let lock = found
+        .placeholder()
+        .and_then(|(name, member)| Some((parse_placeholder(name)?, member)));
+    let mut metadata = offsets
+        .values()
+        .flat_map(|all| all.values())
+        .map(|one| one.metadata.as_str());
+    let Some((deployment, index)) = lock
+        .map(|(shard, _)| shard)
+        .or(metadata.find_map(super::split_mark::writer))
+    else {
+        return Ok(Unlocked {
+            placeholder: None,
+            repeats: Ok(Vec::new()),
+        });
+    };
+    if let Some((_, member)) = lock {
+        let nodes = format!("{RESERVED_PREFIX}{deployment}.nodes");
+        // Kafka lists a node that has died until its session ends.
+        let deadline = cluster.runtime.now() + 2 * crate::nodes::SESSION;
+        let unknown =
+            |failure| format!("cannot see whether nodes are running, from the group {nodes}: {failure}");
+        while !Description::of(cluster, &nodes)
+            .await
+            .map_err(unknown)?
+            .members
+            .is_empty()
+        {
+            if cluster.runtime.now() >= deadline {
+                return Err(format!(
+                    "a node of the deployment {deployment:?} is running; name that node with --bootstrap, and no record is repeated"
+                ));
+            }
+            cluster.runtime.wait(crate::nodes::SESSION / 12).await;
+        }
+        description::remove(cluster, group, &[member])
+            .await
+            .map_err(failed)?;
+    }
+    let settings = Settings {
+        cluster: Arc::clone(cluster),
+        deployment: deployment.to_owned(),
+        state_topic: format!("{RESERVED_PREFIX}{deployment}.state"),
+        node_id: -1,
+        index,
+        shards: index.saturating_add(1),
+        snapshot_after_bytes: 0,
+    };
+    let repeats = async {
+        let unreadable = |error| format!("cannot read the topic {}: {error}", settings.state_topic);
+        let topic = StateTopic::find(cluster, &settings.state_topic, settings.shards)
+            .await
+            .map_err(unreadable)?;
+        let topic = topic.ok_or_else(|| format!("the topic {} does not exist", settings.state_topic))?;
+        let journal = Follower::open(Arc::clone(cluster), topic, index)
+            .await
+            .map_err(unreadable)?;
+        let state = replay(&settings, Options::default(), journal.contents())?;
+        let (node, groups) = (state.node(), state.node().groups());
+        let keys = groups
+            .groups()
+            .get(group)
+            .into_iter()
+            .flat_map(|state| state.cursors.keys());
+        Ok(Vec::from_iter(keys.filter_map(|&key @ (topic, partition)| {
+            let topic = node.topic_by_id(topic)?.name.clone();
+            let from = offsets
+                .get(&topic)
+                .and_then(|all| all.get(&partition))
+                .map_or(0, |one| one.offset.max(0));
+            let (records, upto) = groups.repeated_from(group, key, from);
+            (records > 0).then_some(Repeat {
+                topic,
+                partition,
+                from,
+                upto,
+                records,
+            })
+        })))
+    };
+    Ok(Unlocked {
+        placeholder: lock.and_then(|(_, member)| member.instance.clone()),
+        repeats: repeats.await,
+    })
+}
