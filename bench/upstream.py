@@ -3,6 +3,7 @@
 
 import argparse
 import contextlib
+import itertools
 import os
 import random
 import re
@@ -380,6 +381,74 @@ def idle(bench: Bench) -> Iterator[Figure]:
     yield Figure("idle traffic after a pattern subscription", measured, after / before, "at most", 3)
 
 
+def _pause(crew: Workers, since_us: int) -> float:
+    """Waits for one more record, and returns the most seconds without any since a moment."""
+    asked_us = now_us()
+
+    def has_worked() -> bool:
+        return any(one.begun > asked_us for name in crew.members for one in crew.log_of(name).deliveries[-1:])
+
+    crew.until(180, "a member works again", has_worked)
+    times = sorted(one.begun for one in crew.judge().deliveries if one.begun > since_us)
+    return max(after - before for before, after in itertools.pairwise([since_us, *times])) / 1e6
+
+
+def _split_crew(context: Context, **options: str) -> Workers:
+    """Returns three members with librdkafka's default timeouts, once they share a backlog."""
+    crew = direct.workers(context, record_us=10_000, session_ms=45_000, heartbeat_ms=3_000, **options)
+    crew.write(50_000, keys=1_000)
+    crew.gather(*MEMBERS[:3])
+    crew.spread(3)
+    return crew
+
+
+def group_pauses(bench: Bench) -> Iterator[Figure]:
+    """The pauses of a group that is taken from Kafka and released, with Kafka's default group settings."""
+    environment = bench.environment
+    directory, jars = os.path.join(environment.logs, "defaults"), environment.path("tools", "jars")
+    timings = {"group.consumer.session.timeout.ms": "45000", "group.consumer.heartbeat.interval.ms": "5000"}
+    settings = {**timings, "group.initial.rebalance.delay.ms": "3000"}
+    with contextlib.closing(Cluster(directory, jars, [PORTS.take()], settings=settings)) as cluster:
+        cluster.start()
+        for protocol in ("classic", "consumer"):
+            home, own = os.path.join(directory, protocol), {**timings, "upstream.name": protocol}
+            node = Node(home, PORTS.take(), environment.binary, own, cluster)
+            context = Context(CLIENT, node, False, bench.pool, environment.logs, environment)
+            with contextlib.ExitStack() as stack:
+                stack.callback(node.stop)
+                stack.callback(context.close)
+                node.start()
+                crew = _split_crew(context, protocol=protocol)
+                taken, begun = _pause(crew, crew.log_of(MEMBERS[0]).deliveries[0].begun), now_us()
+                command = console.command(context, "group", "release", crew.group)
+                subprocess.run(command, capture_output=True, check=True, timeout=SLOW_SECONDS)
+                for verb, seconds in (("taken", taken), ("released", _pause(crew, begun))):
+                    name = f"seconds of pause when a group is {verb}, {protocol} protocol"
+                    yield Figure(name, f"{seconds:.1f} s", seconds, "at most", 10)
+
+
+def frozen_owner(bench: Bench) -> Iterator[Figure]:
+    """The owner of a split group stops for good. librdkafka leaves it after its socket.timeout.ms."""
+    client_seconds = 60
+    with bench.node() as context, contextlib.ExitStack() as stack:
+        owner, standby = context.broker, context.broker.peer(PORTS.take())
+        stack.callback(standby.stop)
+        standby.start()
+        crew = _split_crew(context, bootstrap=f"{owner.bootstrap},{standby.bootstrap}")
+        owner.pause()
+        stack.callback(owner.resume)
+        context.broker, begun = standby, now_us()
+
+        def has_committed() -> bool:
+            # No standby takes over sooner.
+            return any((crew.log_of(name).last_commit or 0) > begun + 5e6 for name in crew.members)
+
+        context.until(180, "a member commits at the standby", has_committed)
+        seconds = (now_us() - begun) / 1e6
+    name = "seconds beyond the client's timeout until a commit after a frozen owner"
+    yield Figure(name, f"{seconds:.1f} against {client_seconds} s", seconds - client_seconds, "at most", 5)
+
+
 CASES = {
     case.__name__.replace("_", "-"): case
     for case in (
@@ -393,6 +462,8 @@ CASES = {
         commit,
         wide_catch_up,
         idle,
+        group_pauses,
+        frozen_owner,
     )
 }
 

@@ -248,6 +248,8 @@ fn upstream(bench: &Path, binary: &Path, cache: Option<&Path>) -> Result<String>
         "commit",
         "wide-catch-up",
         "idle",
+        "group-pauses",
+        "frozen-owner",
     ] {
         python.args(["--only", case]);
     }
