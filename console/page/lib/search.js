@@ -1,11 +1,13 @@
 // A search of a topic from the client's side: the broker does one bounded step per request, and this keeps the position.
 
 /**
- * @typedef {{ text: string, bytes: number, hex?: boolean, cut?: boolean }} Text
+ * @typedef {{ text: string, bytes: number, hex?: boolean, cut?: boolean, decode_error?: string,
+ *   decoded?: { format: string, schema: string, json: string, cut: boolean } }} Text
  * @typedef {{ partition: number, start: number, end?: number }} Range
  * @typedef {{ partition: number, offset: number, time_ms: number, slot: number, key: Text | null, value: Text | null,
  *   headers: { name: string, value: Text | null }[], transaction?: string }} FoundRecord
- * @typedef {{ records: FoundRecord[], remaining: Range[], tail: Range[], searched: number, unreadable_batches: number }} Step
+ * @typedef {{ records: FoundRecord[], remaining: Range[], tail: Range[], searched: number, unreadable_batches: number,
+ *   decode_error?: string }} Step
  * @typedef {{ key?: string, exact_key?: boolean, value?: string, header_name?: string, header_value?: string,
  *   oldest_first?: boolean, partition?: number, offset?: number, time_ms?: number, ranges?: Range[], limit?: number,
  *   bytes?: number }} Request
@@ -20,6 +22,8 @@ export class Search {
   total = 0;
   isComplete = false;
   hasUnreadable = false;
+  /** Why records with a schema were searched only as bytes; empty if none was. */
+  decodeError = "";
   /** @type {Range[]} Where the records begin that were produced after the first step. */
   tail = [];
 
@@ -46,6 +50,7 @@ export class Search {
     this.total = step.remaining.reduce((sum, range) => sum + (range.end ?? range.start) - range.start, this.searched);
     this.isComplete = step.remaining.length === 0;
     this.hasUnreadable ||= step.unreadable_batches > 0;
+    this.decodeError ||= step.decode_error ?? "";
     return step.records;
   }
 

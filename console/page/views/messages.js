@@ -133,8 +133,9 @@ export function messagesPanel(topic, changed, query) {
     const extent = search.isComplete ? `all ${text.count(search.total)}` : `${text.count(search.searched)} of ${text.count(search.total)}`;
     const searched = search.total > 0 ? ` Searched ${extent} offsets in ${where}.` : "";
     const unreadable = search.hasUnreadable ? " Batches that cannot be decoded were skipped." : "";
+    const undecoded = search.decodeError && ` Some records were searched only as bytes: ${search.decodeError}.`;
     attribute(progress, "value", search.total > 0 ? search.searched / search.total : null);
-    show(`${running ? `Searching: ${found} so far` : `${found}, ${order}`}.${searched}${unreadable}`);
+    show(`${running ? `Searching: ${found} so far` : `${found}, ${order}`}.${searched}${unreadable}${undecoded}`);
   }
 
   function show(words, isProblem = false) {

@@ -85,6 +85,8 @@ export function recordView(topic, partition, offset) {
  */
 function preview(bytes, absent) {
   if (!bytes || bytes.bytes === 0) return h("i", { class: "quiet" }, bytes ? "empty" : absent);
+  if (bytes.decoded) return h("span", {}, badge(bytes.decoded.format), " ", bytes.decoded.json.slice(0, PREVIEW));
+  if (bytes.decode_error) return h("span", { title: bytes.decode_error }, badge("not decoded", "warn"), " ", bytes.text.slice(0, PREVIEW));
   return h("span", {}, bytes.hex ? [badge("hex"), " "] : [], bytes.text.slice(0, PREVIEW));
 }
 
@@ -117,18 +119,21 @@ function whole(bytes, absent) {
  * @param {string} [more]
  */
 function section(title, bytes, more) {
-  const size = bytes && `${text.bytes(bytes.bytes)}${bytes.cut ? ", of which the first 64 KiB are shown" : ""}`;
+  const decoded = bytes?.decoded;
+  const isCut = (decoded ?? bytes)?.cut;
+  const size = bytes && `${text.bytes(bytes.bytes)}${isCut ? ", of which the first 64 KiB are shown" : ""}`;
   const header = h("header", {}, h("b", {}, title), h("span", { class: "quiet" }, [size, more].filter(Boolean).join(" · ")));
   const content = h("pre", {}, whole(bytes, "null"));
-  const pieces = bytes && !bytes.hex ? indentJson(bytes.text) : null;
+  let pieces = bytes && !bytes.hex ? indentJson(bytes.text) : null;
+  if (decoded) pieces = indentJson(decoded.json) ?? [{ kind: "plain", text: decoded.json }];
   if (pieces) {
     const indented = h("span");
     for (const one of pieces) indented.append(one.kind === "plain" ? one.text : h("span", { class: `json-${one.kind}` }, one.text));
     const raw = h("input", { type: "checkbox" });
     raw.addEventListener("change", () => content.replaceChildren(raw.checked ? whole(bytes, "null") : indented));
     content.replaceChildren(indented);
-    header.append(badge("JSON"), h("label", {}, raw, "raw"));
+    header.append(badge(decoded ? `${decoded.format}, schema ${decoded.schema}` : "JSON"), h("label", {}, raw, "raw"));
   }
-  if (bytes && !bytes.cut) header.append(button(`Copy ${title.toLowerCase()}`, () => copy(bytes.text, `Copied the ${title.toLowerCase()}.`), "small"));
-  return h("section", {}, header, content);
+  if (bytes && !isCut) header.append(button(`Copy ${title.toLowerCase()}`, () => copy(decoded?.json ?? bytes.text, `Copied the ${title.toLowerCase()}.`), "small"));
+  return h("section", {}, header, bytes?.decode_error ? h("p", { class: "problem" }, `Not decoded: ${bytes.decode_error}.`) : null, content);
 }

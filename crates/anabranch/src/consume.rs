@@ -8,6 +8,7 @@
 //!
 //! Ctrl-C ends in good order: the output is complete, the group is left, and so nobody waits for a dead member.
 
+mod decoding;
 mod layout;
 mod position;
 mod printed;
@@ -24,6 +25,7 @@ use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::{Message, Offset, TopicPartitionList};
 
+use self::decoding::Decoding;
 use self::layout::Layout;
 use self::position::{From, Plan};
 use self::printed::Printed;
@@ -88,6 +90,9 @@ pub(crate) struct Args {
     /// What separates key and value in the layout kv.
     #[arg(short = 'K', long, value_name = "TEXT", default_value = ":")]
     key_separator: String,
+    /// Print Avro, Protobuf and JSON Schema records as JSON, with this registry's schemas; none turns that off [default: schema.registry.url of the client properties].
+    #[arg(long, value_name = "URL")]
+    schema_registry: Option<String>,
     #[command(flatten)]
     pub(crate) connection: Connection,
 }
@@ -120,6 +125,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
 struct Reader<'a> {
     args: &'a Args,
     layout: Layout,
+    decoding: Option<Decoding>,
     consumer: BaseConsumer<Printed>,
     /// Partitions whose end has not been reached; only kept where there is an end to reach.
     remaining: Option<BTreeSet<i32>>,
@@ -137,6 +143,15 @@ struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     fn start(args: &'a Args, layout: Layout, format: Format) -> Outcome<Reader<'a>> {
+        let decoding = match (&layout, args.schema_registry.as_deref()) {
+            (Layout::Raw, None | Some("none")) => None,
+            (Layout::Raw, _) => {
+                return Err(Failure::usage(
+                    "the layout raw prints the stored bytes; leave out --schema-registry",
+                ));
+            }
+            (_, url) => Decoding::open(&args.connection, url)?,
+        };
         let admin = Admin::open(&args.connection)??;
         let plan = position::plan(&admin, &args.topic, &args.partitions, args.from, format)?;
         let consumer = connect(args)?;
@@ -157,6 +172,7 @@ impl<'a> Reader<'a> {
         Ok(Reader {
             args,
             layout,
+            decoding,
             consumer,
             remaining,
             plan,
@@ -192,7 +208,10 @@ impl<'a> Reader<'a> {
             match polled {
                 Some(Ok(message)) => {
                     self.down_since = None;
-                    let record = crate::client::received(&message);
+                    let mut record = crate::client::received(&message);
+                    if let Some(decoding) = &mut self.decoding {
+                        decoding.apply(&mut record);
+                    }
                     match self.is_terminal {
                         true => self.layout.write_escaped(&mut self.out, &record)?,
                         false => self.layout.write(&mut self.out, &record)?,

@@ -42,6 +42,30 @@ pub(crate) struct Received<'a> {
     pub(crate) key: Option<&'a [u8]>,
     pub(crate) value: Option<&'a [u8]>,
     pub(crate) headers: Vec<(&'a str, Option<&'a [u8]>)>,
+    pub(crate) decoded_key: Decoded,
+    pub(crate) decoded_value: Decoded,
+}
+
+/// The JSON of bytes that name a schema, or why there is none.
+pub(crate) type Decoded = Option<Result<String, String>>;
+
+impl Received<'_> {
+    /// Returns the key's JSON if it was decoded, else its bytes.
+    pub(crate) fn shown_key(&self) -> &[u8] {
+        shown(&self.decoded_key, self.key)
+    }
+
+    /// Returns the value's JSON if it was decoded, else its bytes.
+    pub(crate) fn shown_value(&self) -> &[u8] {
+        shown(&self.decoded_value, self.value)
+    }
+}
+
+fn shown<'a>(decoded: &'a Decoded, bytes: Option<&'a [u8]>) -> &'a [u8] {
+    match decoded {
+        Some(Ok(json)) => json.as_bytes(),
+        _ => bytes.unwrap_or_default(),
+    }
 }
 
 /// Writes a record as a line of JSON.
@@ -59,6 +83,13 @@ pub(crate) fn write_json(out: &mut impl Write, record: &Received<'_>) -> io::Res
     }
     write_bytes(out, "key", record.key)?;
     write_bytes(out, "value", record.value)?;
+    for (name, decoded) in [("key", &record.decoded_key), ("value", &record.decoded_value)] {
+        match decoded {
+            Some(Ok(json)) => write!(out, ",\"{name}_decoded\":{json}")?,
+            Some(Err(reason)) => write_bytes(out, &format!("{name}_decode_error"), Some(reason.as_bytes()))?,
+            None => {}
+        }
+    }
     out.write_all(b",\"headers\":[")?;
     for (i, (key, value)) in record.headers.iter().enumerate() {
         out.write_all(if i == 0 { b"{\"key\":" } else { b",{\"key\":" })?;

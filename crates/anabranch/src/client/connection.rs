@@ -208,6 +208,11 @@ impl Connection {
         Some(&self.all.last(names)?.value)
     }
 
+    /// Returns the schema registry at `url`, else the one that the properties name, if any.
+    pub(crate) fn registry(&self, url: Option<&str>) -> Outcome<Option<anabranch_registry::Registry>> {
+        self.all.registry(url)
+    }
+
     pub(super) fn properties(&self) -> &Arc<Properties> {
         &self.all
     }

@@ -22,6 +22,8 @@ pub(crate) fn received<'a>(message: &'a BorrowedMessage<'_>) -> Received<'a> {
         key: message.key(),
         value: message.payload(),
         headers: message.headers().map(headers).unwrap_or_default(),
+        decoded_key: None,
+        decoded_value: None,
     }
 }
 

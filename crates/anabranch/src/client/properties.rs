@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::OnceLock;
 
 use anabranch_client::{Effect, Secret, Settings};
+use anabranch_registry::{Registry, Settings as RegistrySettings, URL_PROPERTY};
 use anabranch_server::settings::PASSWORD_VARIABLE;
 use rdkafka::ClientConfig;
 use rdkafka::error::KafkaError;
@@ -76,6 +77,8 @@ pub(crate) struct Properties {
     sorted: OnceLock<Outcome<Sorted>>,
     password: OnceLock<Outcome<Option<Secret>>>,
     noted: OnceLock<()>,
+    /// The properties that a schema registry has taken.
+    of_registry: OnceLock<Vec<String>>,
 }
 
 impl std::fmt::Debug for Properties {
@@ -126,7 +129,9 @@ impl Properties {
                             "providers are not supported; {PASSWORD_VARIABLE} may hold the password"
                         )));
                     }
-                    Effect::Unknown if one.is_java_only() => Effect::Needless,
+                    Effect::Unknown if one.is_java_only() || RegistrySettings::is_property(&one.name) => {
+                        Effect::Needless
+                    }
                     Effect::Unknown => one.check().map(|()| Effect::Unknown)?,
                     effect => effect,
                 });
@@ -168,6 +173,33 @@ impl Properties {
             .map(|(one, _)| one))
     }
 
+    /// Returns the schema registry at `url`, else the one that the properties name, if any.
+    pub(super) fn registry(&self, url: Option<&str>) -> Outcome<Option<Registry>> {
+        if url.is_none() && self.last(&[URL_PROPERTY]).is_none() {
+            return Ok(None);
+        }
+        let (mut settings, mut taken) = (RegistrySettings::default(), Vec::new());
+        for one in self
+            .all
+            .iter()
+            .filter(|one| url.is_none() || one.name != URL_PROPERTY)
+        {
+            if settings
+                .set(&one.name, &one.value, &one.directory)
+                .map_err(|reason| one.wrong(&reason))?
+            {
+                taken.push(one.name.clone());
+            }
+        }
+        if let Some(url) = url {
+            settings
+                .set(URL_PROPERTY, url, "".as_ref())
+                .map_err(|reason| Failure::usage(format!("--schema-registry: {reason}")))?;
+        }
+        self.of_registry.get_or_init(|| taken);
+        settings.open().map(Some).map_err(Failure::usage)
+    }
+
     /// Names the properties that do nothing, once. `has_librdkafka`: whether the command produces or consumes.
     pub(super) fn note_unused(&self, has_librdkafka: bool) -> Outcome {
         let sorted = self.sorted()?;
@@ -175,6 +207,13 @@ impl Properties {
             .last(&[ADMIN_URL])
             .is_some_and(|url| url.value.starts_with("https:"));
         let is_used = |one: &Property, effect| match effect {
+            _ if self
+                .of_registry
+                .get()
+                .is_some_and(|taken| taken.contains(&one.name)) =>
+            {
+                true
+            }
             Effect::Unknown => has_librdkafka || one.name == HIDDEN_TOPICS,
             Effect::Tls | Effect::StorePassword if has_https => true,
             effect => sorted.settings.uses(effect),

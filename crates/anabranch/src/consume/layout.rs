@@ -87,13 +87,13 @@ impl Layout {
             Layout::Json => record::write_json(out, record),
             Layout::Raw => out.write_all(record.value.unwrap_or_default()),
             Layout::Value => {
-                out.write_all(record.value.unwrap_or_default())?;
+                out.write_all(record.shown_value())?;
                 out.write_all(b"\n")
             }
             Layout::KeyValue(separator) => {
-                out.write_all(record.key.unwrap_or_default())?;
+                out.write_all(record.shown_key())?;
                 out.write_all(separator)?;
-                out.write_all(record.value.unwrap_or_default())?;
+                out.write_all(record.shown_value())?;
                 out.write_all(b"\n")
             }
             Layout::Template(pieces) => {
@@ -117,9 +117,9 @@ fn escaped(out: &mut impl Write, write: impl FnOnce(&mut Vec<u8>) -> io::Result<
 
 fn write_field(out: &mut impl Write, field: Field, record: &Received<'_>) -> io::Result<()> {
     match field {
-        Field::Value => out.write_all(record.value.unwrap_or_default()),
+        Field::Value => out.write_all(record.shown_value()),
         Field::ValueSize => write_size(out, record.value),
-        Field::Key => out.write_all(record.key.unwrap_or_default()),
+        Field::Key => out.write_all(record.shown_key()),
         Field::KeySize => write_size(out, record.key),
         Field::Topic => out.write_all(record.topic.as_bytes()),
         Field::Partition => write!(out, "{}", record.partition),
@@ -218,6 +218,8 @@ mod tests {
             key,
             value,
             headers: vec![("a", Some(b"1".as_slice())), ("b", None)],
+            decoded_key: None,
+            decoded_value: None,
         };
         let mut out = Vec::new();
         Layout::parse(layout, "::")

@@ -10,8 +10,8 @@ use serde_json::value::RawValue;
 use crate::record::{Header, Record};
 use crate::time::{check_timestamp_ms, parse_date_ms};
 
-/// The fields of a record. The last four are skipped.
-const RECORD_FIELDS: [&str; 11] = [
+/// The fields of a record. The last eight are skipped.
+const RECORD_FIELDS: [&str; 15] = [
     "key",
     "value",
     "key_base64",
@@ -23,6 +23,10 @@ const RECORD_FIELDS: [&str; 11] = [
     "offset",
     "tstype",
     "broker",
+    "key_decoded",
+    "value_decoded",
+    "key_decode_error",
+    "value_decode_error",
 ];
 
 const HEADER_FIELDS: [&str; 3] = ["key", "value", "value_base64"];
@@ -230,31 +234,33 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
-        #[test]
-        fn what_consume_writes_is_read_back(
-            key in proptest::option::of(proptest::collection::vec(any::<u8>(), 0..20)),
-            value in proptest::option::of(proptest::collection::vec(any::<u8>(), 0..50)),
-            header in proptest::option::of(proptest::collection::vec(any::<u8>(), 0..9)),
-            name in "\\PC*",
-            timestamp_ms in proptest::option::of(0..i64::MAX),
-        ) {
-            let received = Received {
-                topic: &name,
-                partition: 3,
-                offset: 9,
-                timestamp_ms,
-                key: key.as_deref(),
-                value: value.as_deref(),
-                headers: vec![(&name, header.as_deref())],
-            };
-            let mut line = Vec::new();
-            write_json(&mut line, &received).unwrap();
-            let mut stream = super::super::json_stream::JsonStream::new("input", line.as_slice());
-            let (_, object) = stream.next().unwrap().unwrap();
-            prop_assert_eq!(&line[..line.len() - 1], &object);
-            prop_assert!(!object.contains(&b'\n'));
-            let headers = vec![Header { key: name.clone(), value: header }];
-            prop_assert_eq!(record(&object).unwrap(), Record { key, value, headers, timestamp_ms, partition: Some(3) });
+            #[test]
+            fn what_consume_writes_is_read_back(
+                key in proptest::option::of(proptest::collection::vec(any::<u8>(), 0..20)),
+                value in proptest::option::of(proptest::collection::vec(any::<u8>(), 0..50)),
+                header in proptest::option::of(proptest::collection::vec(any::<u8>(), 0..9)),
+                name in "\\PC*",
+                timestamp_ms in proptest::option::of(0..i64::MAX),
+            ) {
+                let received = Received {
+                    topic: &name,
+                    partition: 3,
+                    offset: 9,
+                    timestamp_ms,
+                    key: key.as_deref(),
+                    value: value.as_deref(),
+                    headers: vec![(&name, header.as_deref())],
+    decoded_key: None,
+    decoded_value: None,
+                };
+                let mut line = Vec::new();
+                write_json(&mut line, &received).unwrap();
+                let mut stream = super::super::json_stream::JsonStream::new("input", line.as_slice());
+                let (_, object) = stream.next().unwrap().unwrap();
+                prop_assert_eq!(&line[..line.len() - 1], &object);
+                prop_assert!(!object.contains(&b'\n'));
+                let headers = vec![Header { key: name.clone(), value: header }];
+                prop_assert_eq!(record(&object).unwrap(), Record { key, value, headers, timestamp_ms, partition: Some(3) });
+            }
         }
-    }
 }

@@ -8,17 +8,20 @@ use anabranch_core::limits::{
     ADMIN_ANSWER_BYTES_MAX, ADMIN_SEARCH_BYTES_MAX, ADMIN_SEARCH_RECORDS_MAX, DECOMPRESSED_BATCH_BYTES_MAX,
 };
 use anabranch_engine::slices::SourceError;
+use anabranch_registry::Part;
 use anabranch_wire::batch::{BatchHeader, BatchIter, DecompressLimits, Record, RecordSet, records};
 use anabranch_wire::slot::{SlotRule, murmur2};
 use axum::Json;
-use axum::extract::{Path, Query};
+use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use bytes::Bytes;
 use serde::Deserialize;
 
+use super::decoder::Decoder;
 use super::model::{Header, Message, Messages, Text};
 use super::routes::{Live, Rejection, bad_request, refused};
+use super::state::Admin;
 use super::topics::{no_partition, no_topic};
 use crate::broker::Broker;
 
@@ -66,12 +69,15 @@ struct Range {
 }
 
 pub(super) async fn messages(
+    State(admin): State<Admin>,
     Live(broker): Live,
     Path(topic): Path<String>,
     Query(wanted): Query<Wanted>,
 ) -> Result<Json<Messages>, Rejection> {
     let range = range(&broker, &topic, &wanted)?;
-    let search = move |broker: &Broker| Search::of(&wanted, topic, &range).run(broker, &wanted, &range);
+    let search = move |broker: &Broker| {
+        Search::of(&wanted, topic, &range, admin.decoder()).run(broker, &wanted, &range)
+    };
     read_off_worker(broker, search).await.map(Json)
 }
 
@@ -162,6 +168,7 @@ fn range(broker: &Arc<Broker>, topic: &str, wanted: &Wanted) -> Result<Range, Bo
 /// A search under way.
 struct Search {
     found: Messages,
+    decoder: Decoder,
     rule: SlotRule,
     limit: usize,
     bytes_max: usize,
@@ -169,7 +176,7 @@ struct Search {
 }
 
 impl Search {
-    fn of(wanted: &Wanted, topic: String, range: &Range) -> Self {
+    fn of(wanted: &Wanted, topic: String, range: &Range, decoder: Decoder) -> Self {
         Self {
             found: Messages {
                 topic,
@@ -178,6 +185,7 @@ impl Search {
                 log_end: range.end,
                 ..Messages::default()
             },
+            decoder,
             rule: range.rule,
             limit: wanted.limit.unwrap_or(LIMIT).clamp(1, LIMIT_MAX),
             bytes_max: wanted.bytes.unwrap_or(BYTES).min(BYTES_MAX),
@@ -222,6 +230,7 @@ impl Search {
     fn is_full(&self) -> bool {
         self.found.messages.len() >= self.limit
             || self.found.searched >= ADMIN_SEARCH_RECORDS_MAX
+            || self.decoder.is_spent()
             || self.text_bytes >= ADMIN_ANSWER_BYTES_MAX
     }
 
@@ -248,7 +257,7 @@ impl Search {
             self.found.searched += 1;
             let key = wanted.key.as_ref().map(String::as_bytes);
             if key.is_none() || key == record.key {
-                let message = message(self.rule, set, &record, self.bytes_max);
+                let message = message(&self.decoder, self.rule, set, &record, self.bytes_max);
                 self.text_bytes += text_bytes(&message);
                 self.found.messages.push(message);
             }
@@ -258,7 +267,13 @@ impl Search {
 }
 
 /// Converts a record for a response, with at most `bytes_max` of its key, value and each header.
-pub(super) fn message(rule: SlotRule, set: &RecordSet<'_>, record: &Record<'_>, bytes_max: usize) -> Message {
+pub(super) fn message(
+    decoder: &Decoder,
+    rule: SlotRule,
+    set: &RecordSet<'_>,
+    record: &Record<'_>,
+    bytes_max: usize,
+) -> Message {
     let offset = set.offset_of(record);
     let headers = record.headers.into_iter().flatten().take(HEADERS_MAX);
     let headers = headers.map(|header| Header {
@@ -269,8 +284,8 @@ pub(super) fn message(rule: SlotRule, set: &RecordSet<'_>, record: &Record<'_>, 
         offset,
         time_ms: set.timestamp_of(record),
         slot: rule.slot(record.key, set.header().base_offset, offset).get(),
-        key: record.key.map(|key| text(key, bytes_max)),
-        value: record.value.map(|value| text(value, bytes_max)),
+        key: decoder.text(record, Part::Key, bytes_max),
+        value: decoder.text(record, Part::Value, bytes_max),
         headers: headers.collect(),
     }
 }
@@ -279,7 +294,13 @@ pub(super) fn message(rule: SlotRule, set: &RecordSet<'_>, record: &Record<'_>, 
 pub(super) fn text_bytes(message: &Message) -> usize {
     let headers = message.headers.iter().map(|header| &header.value);
     let texts = headers.chain([&message.key, &message.value]).flatten();
-    texts.map(|text| text.text.len()).sum()
+    texts
+        .map(|text| text.text.len() + text.decoded.as_ref().map_or(0, |decoded| decoded.json.len()))
+        .sum()
+}
+
+pub(super) fn hexadecimal(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Bytes as they are shown: UTF-8 as it is, cut at a character; anything else in hexadecimal.
@@ -297,11 +318,12 @@ pub(super) fn text(bytes: &[u8], bytes_max: usize) -> Text {
     Text {
         text: match valid {
             Some(text) => text.to_owned(),
-            None => shown.iter().map(|byte| format!("{byte:02x}")).collect(),
+            None => hexadecimal(shown),
         },
         hex: valid.is_none(),
         bytes: bytes.len() as u64,
         cut,
+        ..Text::default()
     }
 }
 

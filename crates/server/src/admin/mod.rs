@@ -19,6 +19,7 @@
 //! | `records` | one record, on either back end |
 //! | `decisions` | what was decided and refused |
 //! | `topics`, `queues`, `messages`, `offsets` | one topic, its queues, its records, what groups have committed |
+//! | `decoder` | keys and values with a schema in the registry |
 //! | `search` | records of all partitions, by key, value and header |
 //! | `topic_changes` | creating, configuring and deleting a topic; producing a record |
 //! | `broker_info` | the broker's disk, listeners and settings |
@@ -36,6 +37,7 @@ mod bands;
 pub(crate) mod broker_info;
 mod custody;
 mod decisions;
+mod decoder;
 mod durably;
 mod events;
 mod groups;

@@ -22,7 +22,7 @@ pub use crate::broker::cluster::{Cluster, ClusterNode, ClusterShard, Custody};
 pub use broker::{BrokerConfigs, BrokerInfo, ListenerInfo};
 pub use gain::Gain;
 pub use health::{Health, HotKey, LagHistory, LagSample, Stall};
-pub use messages::{Header, Message, Messages, Text};
+pub use messages::{DecodedText, Header, Message, Messages, Text};
 pub use offsets::{Offsets, Place, Reset, ResetOrder, ResetStep, ResetTo};
 pub use overview::{DiskSpace, GroupRow, OpenTransaction, Overview, TopicRow, Totals};
 pub use search::{

@@ -12,7 +12,7 @@ use anabranch_engine::slices::SourceError;
 use anabranch_wire::batch::{DecompressLimits, Record, RecordSet, records};
 use anabranch_wire::slot::SlotRule;
 use axum::Json;
-use axum::extract::{ConnectInfo, FromRequestParts, Path, Query};
+use axum::extract::{ConnectInfo, FromRequestParts, Path, Query, State};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use serde::Deserialize;
@@ -145,6 +145,7 @@ pub(super) struct Address {
 }
 
 pub(super) async fn record(
+    State(admin): State<Admin>,
     Live(broker): Live,
     SeesRecords(sees_records): SeesRecords,
     Path(topic): Path<String>,
@@ -175,7 +176,13 @@ pub(super) async fn record(
                 .or(is_unstable.then_some("unstable"));
             ControlFlow::Break(FoundRecord {
                 partition,
-                message: message(SlotRule::CURRENT, one.set, &one.record, BYTES_MAX),
+                message: message(
+                    &admin.decoder(),
+                    SlotRule::CURRENT,
+                    one.set,
+                    &one.record,
+                    BYTES_MAX,
+                ),
                 transaction: transaction.map(str::to_owned),
             })
         })

@@ -17,23 +17,25 @@ use anabranch_core::limits::ADMIN_ANSWER_BYTES_MAX;
 use anabranch_core::node::Node;
 use anabranch_engine::slices::SourceError;
 use axum::Json;
-use axum::extract::Path;
+use axum::extract::{Path, State};
 
 use super::durably::seen_is_durable;
 use super::messages::{BYTES, BYTES_MAX, LIMIT, LIMIT_MAX, first_offset_at, read_off_worker, text_bytes};
 use super::model::{SearchRange, SearchRequest, SearchResponse};
 use super::routes::{Live, Rejection, bad_request};
+use super::state::Admin;
 use super::topics::{no_partition, no_topic};
 use crate::broker::Broker;
 use filter::Filter;
 use scan::{Budget, PartitionScan, Query};
 
 pub(super) async fn search(
+    State(admin): State<Admin>,
     Live(broker): Live,
     Path(topic): Path<String>,
     Json(request): Json<SearchRequest>,
 ) -> Result<Json<SearchResponse>, Rejection> {
-    let query = query_of(&request)?;
+    let query = query_of(&admin, &request)?;
     let (mut scans, tail) = broker.with(|core| scans_of(core.node(), &topic, &request))?;
     let found = read_off_worker(Arc::clone(&broker), move |broker| {
         if let Some(time_ms) = request.time_ms {
@@ -48,7 +50,7 @@ pub(super) async fn search(
     Ok(Json(SearchResponse { tail, ..found }))
 }
 
-fn query_of(request: &SearchRequest) -> Result<Query, Rejection> {
+fn query_of(admin: &Admin, request: &SearchRequest) -> Result<Query, Rejection> {
     if request.offset.is_some() && request.time_ms.is_some() {
         return Err(bad_request("offset and time_ms exclude each other; give one").into());
     }
@@ -66,6 +68,7 @@ fn query_of(request: &SearchRequest) -> Result<Query, Rejection> {
     }
     Ok(Query {
         filter: Filter::of(request).map_err(|text| bad_request(&text))?,
+        decoder: admin.decoder(),
         is_oldest_first: request.oldest_first,
         limit,
         bytes_max,
@@ -145,7 +148,7 @@ fn merge(
                 bytes += text_bytes(&record.message);
                 records.push(record);
             }
-            None if budget.is_spent() => break,
+            None if budget.is_spent(query) => break,
             None => scan.advance(broker, query, &mut budget)?,
         }
         turns.extend(turn(index, scan));
@@ -156,5 +159,6 @@ fn merge(
         tail: Vec::new(),
         searched: before - offsets_left(&scans),
         unreadable_batches: budget.unreadable_batches,
+        decode_error: budget.decode_error,
     })
 }

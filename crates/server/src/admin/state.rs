@@ -4,9 +4,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anabranch_core::limits::{ADMIN_ROWS_MAX, ADMIN_STREAMS_MAX, ADMIN_VIEWS_MAX};
+use anabranch_registry::Registry;
 use axum::extract::FromRef;
 use tokio::sync::Semaphore;
 
+use super::decoder::Decoder;
 use super::guard::Guard;
 use super::health::KeySamples;
 use super::model::{BrokerInfo, Group, Overview};
@@ -47,17 +49,24 @@ struct Inner {
     streams: Arc<Semaphore>,
     failed_logins: LogLimit,
     sessions: Sessions,
+    registry: Option<Arc<Registry>>,
     monitor: Monitor,
     unread: UnreadCounts,
     key_samples: KeySamples,
 }
 
 impl Admin {
-    pub(crate) fn new(door: Door, guard: Guard, at_start: BrokerInfo) -> Self {
+    pub(crate) fn new(
+        door: Door,
+        guard: Guard,
+        at_start: BrokerInfo,
+        registry: Option<Arc<Registry>>,
+    ) -> Self {
         Self(Arc::new(Inner {
             door,
             guard: Arc::new(guard),
             at_start,
+            registry,
             rates: Mutex::default(),
             overview: Mutex::default(),
             groups: Mutex::default(),
@@ -85,6 +94,11 @@ impl Admin {
 
     pub(super) fn sessions(&self) -> &Sessions {
         &self.0.sessions
+    }
+
+    /// Returns a decoder for one request.
+    pub(super) fn decoder(&self) -> Decoder {
+        Decoder::new(self.0.registry.clone())
     }
 
     pub(super) fn monitor(&self) -> &Monitor {

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use anabranch_core::limits::RECEIVE_BUFFERS_LARGE_MAX;
+use anabranch_registry::Registry;
 use tokio::task::JoinHandle;
 
 use crate::admin::guard::{Guard, parse_token};
@@ -28,6 +29,7 @@ pub(super) struct Sockets {
     http: Option<(std::net::TcpListener, Guard, Option<Arc<Tls>>)>,
     pub(super) certificates: Arc<Certificates>,
     metrics: Arc<Metrics>,
+    registry: Option<Arc<Registry>>,
 }
 
 impl Sockets {
@@ -37,12 +39,14 @@ impl Sockets {
         metrics: Arc<Metrics>,
         open: impl Future<Output = Result<T, StartError>>,
     ) -> Result<(Self, T), StartError> {
+        let registry = crate::settings::registry::open(&config).map_err(StartError::Security)?;
         let mut certificates = Certificates::default();
         let kafka = listener::bind_all(&config, &mut certificates).await?;
         let opened = open.await?;
         let sockets = Self {
             http: bind_http(&config, &mut certificates).await?,
             kafka,
+            registry: registry.map(Arc::new),
             certificates: Arc::new(certificates),
             metrics,
             config,
@@ -91,7 +95,7 @@ impl Sockets {
         let accept = |bound| listener::spawn(Arc::clone(bound), Arc::clone(&dispatch), Arc::clone(door));
         tasks.extend(self.kafka.iter().map(|(bound, _)| accept(bound)));
         if let Some((socket, guard, tls)) = &self.http {
-            let admin = Admin::new(Arc::downgrade(broker), guard.clone(), info);
+            let admin = Admin::new(Arc::downgrade(broker), guard.clone(), info, self.registry.clone());
             tasks.push(until_drained(
                 broker,
                 monitor::run(admin.clone(), Arc::clone(broker)),

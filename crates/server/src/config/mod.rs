@@ -54,6 +54,10 @@ pub struct Config {
     pub storage: Storage,
     /// TLS, SASL and users.
     pub security: SecurityConfig,
+    /// URLs of the schema registry with which the HTTP API decodes records, separated by commas.
+    pub schema_registry_url: Option<String>,
+    /// Client properties for that registry: its login, its TLS, and its URL unless that is given above.
+    pub schema_registry_config: Option<PathBuf>,
 }
 
 /// One socket for Kafka clients.
@@ -153,6 +157,8 @@ impl Default for Config {
             limits: Limits::default(),
             storage: Storage::default(),
             security: SecurityConfig::default(),
+            schema_registry_url: None,
+            schema_registry_config: None,
         }
     }
 }

@@ -28,6 +28,7 @@ mod no_effect;
 mod oauth_items;
 mod protocols;
 mod reference;
+pub(crate) mod registry;
 mod resolve;
 mod security;
 mod security_items;
@@ -126,6 +127,18 @@ pub struct Settings {
     pub upstream: crate::config::deployment::UpstreamConfig,
     /// Further settings of upstream mode.
     pub node: crate::config::deployment::NodeOptions,
+}
+
+/// Reads the names and values in a file of client properties.
+pub(crate) fn client_properties(path: &std::path::Path) -> Result<Vec<(String, String)>, String> {
+    let bytes = std::fs::read(path).map_err(|error| format!("cannot read it: {error}"))?;
+    let text = decode_file(&bytes)?;
+    let mut pairs = Vec::new();
+    java_properties::PropertiesIter::new_with_encoding(text.as_bytes(), encoding_rs::UTF_8)
+        .read_into(|name, value| pairs.push((name, value)))
+        // The error could quote a password.
+        .map_err(|error| format!("line {} is not NAME=VALUE", error.line_number().unwrap_or(0)))?;
+    Ok(pairs)
 }
 
 impl Settings {

@@ -182,6 +182,8 @@ pub static ITEMS: &[Item] = &[
             Some(path) => path.display().to_string(),
         },
     },
+    super::registry::URL,
+    super::registry::PROPERTIES,
     Item {
         name: "durability",
         flag: Some(Flag {

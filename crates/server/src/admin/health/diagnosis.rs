@@ -275,9 +275,12 @@ impl Facts {
 }
 
 fn key_words(key: &Text) -> String {
-    let start: String = key.text.chars().take(KEY_CHARS_MAX).collect();
-    let more = if start.len() < key.text.len() { "…" } else { "" };
-    if key.hex {
+    let text = key.decoded.as_ref().map_or(&key.text, |decoded| &decoded.json);
+    let start: String = text.chars().take(KEY_CHARS_MAX).collect();
+    let more = if start.len() < text.len() { "…" } else { "" };
+    if key.decoded.is_some() {
+        format!("key {start}{more}")
+    } else if key.hex {
         format!("key 0x{start}{more}")
     } else {
         format!("key {start:?}{more}")

@@ -8,10 +8,12 @@ use std::time::{Duration, Instant};
 use anabranch_core::elastic::Snapshot;
 use anabranch_core::ids::{LogId, Offset, TopicId};
 use anabranch_core::limits::ADMIN_VIEWS_MAX;
+use anabranch_registry::Part;
 use anabranch_wire::slot::{Slot, SlotRule};
 
 use crate::admin::bands;
-use crate::admin::messages::{BYTES, text};
+use crate::admin::decoder::Decoder;
+use crate::admin::messages::BYTES;
 use crate::admin::model::{HotKey, Text};
 use crate::admin::records::LogReader;
 use crate::broker::Broker;
@@ -46,6 +48,7 @@ impl KeySamples {
     pub(super) fn find(
         &self,
         broker: &Broker,
+        decoder: &Decoder,
         group: &str,
         snapshot: &Snapshot,
         key: (TopicId, i32),
@@ -61,7 +64,7 @@ impl KeySamples {
         samples().retain(|_, (at, _)| at.elapsed() < VALID_FOR);
         let kept = samples().get(&id).map(|(_, sample)| sample.clone());
         let sample = kept.unwrap_or_else(|| {
-            let sample = sample(broker, &reader, committed.max(reader.start), slot);
+            let sample = sample(broker, decoder, &reader, committed.max(reader.start), slot);
             if samples().len() < ADMIN_VIEWS_MAX {
                 samples().insert(id, (Instant::now(), sample.clone()));
             }
@@ -81,7 +84,13 @@ impl KeySamples {
     }
 }
 
-fn sample(broker: &Broker, reader: &LogReader, from: Offset, slot: Slot) -> Option<Sample> {
+fn sample(
+    broker: &Broker,
+    decoder: &Decoder,
+    reader: &LogReader,
+    from: Offset,
+    slot: Slot,
+) -> Option<Sample> {
     // By key: its records, and the offset of the last.
     let mut keys = BTreeMap::<Vec<u8>, (u64, Offset)>::new();
     let (mut next, mut total, mut key_bytes) = (from, 0_u64, 0);
@@ -108,9 +117,16 @@ fn sample(broker: &Broker, reader: &LogReader, from: Offset, slot: Slot) -> Opti
         });
         next = read.ok()?.continue_value()?;
     }
-    let (key, (records, offset)) = keys.into_iter().max_by_key(|(_, seen)| *seen)?;
+    let (records, offset) = keys.into_values().max()?;
+    let key = reader.visit(broker, offset, 1, |one| {
+        ControlFlow::Break(
+            decoder
+                .text(&one.record, Part::Key, BYTES)
+                .filter(|_| one.offset == offset),
+        )
+    });
     Some(Sample {
-        key: text(&key, BYTES),
+        key: key.ok()?.break_value()??,
         offset,
         fraction: records as f64 / total as f64,
     })

@@ -100,7 +100,11 @@ pub(super) async fn take(
         });
         fullest.truncate(HOT_PARTITIONS_MAX);
         let found = read_off_worker(broker, move |broker| {
-            let find = |one: &groups::Banded| admin.key_samples().find(broker, &group, &snapshot, one.key);
+            let find = |one: &groups::Banded| {
+                admin
+                    .key_samples()
+                    .find(broker, &admin.decoder(), &group, &snapshot, one.key)
+            };
             Ok(fullest.iter().filter_map(find).collect())
         });
         facts.hot_keys = found.await?;

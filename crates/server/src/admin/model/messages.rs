@@ -54,7 +54,7 @@ pub struct Header {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Text {
-    /// The bytes as text if they are UTF-8, else in hexadecimal; what is beyond the bound that was asked for is left out.
+    /// The bytes as text if they are UTF-8 and have no schema, else in hexadecimal; what is beyond the bound that was asked for is left out.
     pub text: String,
     /// Whether `text` is hexadecimal.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -63,5 +63,26 @@ pub struct Text {
     pub bytes: u64,
     /// Whether bytes were left out.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub cut: bool,
+    /// The bytes as their schema describes them; absent without a schema registry, or if they name no schema.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub decoded: Option<DecodedText>,
+    /// Why bytes that name a schema are not decoded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub decode_error: Option<String>,
+}
+
+/// A key or value that was decoded with a schema of the registry.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct DecodedText {
+    /// `Avro`, `Protobuf` or `JSON`.
+    pub format: String,
+    /// The schema's id or GUID.
+    pub schema: String,
+    /// The JSON text, up to the bound that was asked for.
+    pub json: String,
+    /// Whether the end of `json` was left out.
     pub cut: bool,
 }

@@ -11,7 +11,7 @@ use super::Message;
 pub struct SearchRequest {
     /// Text that the key contains, in any case.
     pub key: Option<String>,
-    /// Whether `key` is the whole key, byte for byte.
+    /// Whether `key` is the whole key: byte for byte, or as its schema decodes it.
     pub exact_key: bool,
     /// Text that the value contains, in any case.
     pub value: Option<String>,
@@ -66,6 +66,9 @@ pub struct SearchResponse {
     pub searched: u64,
     /// How many batches were skipped because they cannot be decoded. The next step may count one of them again.
     pub unreadable_batches: u64,
+    /// Why a key or value with a schema was searched only as bytes; absent if none was.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub decode_error: Option<String>,
 }
 
 /// A record that matches a search.

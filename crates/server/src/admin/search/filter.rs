@@ -1,9 +1,11 @@
 //! Decides whether a record matches a search.
 
+use anabranch_registry::Part;
 use anabranch_wire::batch::Record;
 use regex::bytes::{Regex, RegexBuilder};
 
 use super::escapes::unescaped;
+use crate::admin::decoder::{Decoder, bytes_of};
 use crate::admin::model::SearchRequest;
 
 /// The longest text to search for, in bytes.
@@ -33,7 +35,13 @@ impl Filter {
         })
     }
 
-    pub(super) fn matches(&self, record: &Record<'_>) -> bool {
+    /// Checks a record's bytes, and its decoded key and value. Notes the first `decode_error` that may hide a match.
+    pub(super) fn matches(
+        &self,
+        record: &Record<'_>,
+        decoder: &Decoder,
+        decode_error: &mut Option<String>,
+    ) -> bool {
         let contains = |wanted: &Option<Regex>, bytes: Option<&[u8]>| {
             wanted
                 .as_ref()
@@ -48,10 +56,26 @@ impl Filter {
             let mut headers = record.headers.into_iter().flatten();
             headers.any(|one| is(&self.header_name, Some(one.key)) && contains(&self.header_value, one.value))
         };
-        is(&self.exact_key, record.key)
-            && contains(&self.key, record.key)
-            && contains(&self.value, record.value)
-            && ((self.header_name.is_none() && self.header_value.is_none()) || has_header())
+        let mut json = |part| match decoder.decode(record, part)? {
+            Ok(decoded) => Some(decoded.json),
+            Err(reason) => {
+                decode_error.get_or_insert(reason);
+                None
+            }
+        };
+        // A key that is a string is given without its quotes.
+        let is_key = |json: String| {
+            self.exact_key.as_ref() == Some(&json)
+                || serde_json::from_str::<String>(&json).ok() == self.exact_key
+        };
+        ((self.header_name.is_none() && self.header_value.is_none()) || has_header())
+            && (is(&self.exact_key, record.key) || json(Part::Key).is_some_and(is_key))
+            && [(&self.key, Part::Key), (&self.value, Part::Value)]
+                .into_iter()
+                .all(|(wanted, part)| {
+                    contains(wanted, bytes_of(record, part))
+                        || contains(wanted, json(part).as_ref().map(String::as_bytes))
+                })
     }
 }
 

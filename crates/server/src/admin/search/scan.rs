@@ -17,6 +17,7 @@ use anabranch_wire::slot::SlotRule;
 use bytes::Bytes;
 
 use super::filter::Filter;
+use crate::admin::decoder::Decoder;
 use crate::admin::messages::{READ_BYTES, message, read_batches};
 use crate::admin::model::{FoundRecord, SearchRange};
 use crate::broker::Broker;
@@ -32,6 +33,7 @@ type Batches = Vec<(BatchHeader, Bytes)>;
 /// What a request searches for, checked.
 pub(super) struct Query {
     pub(super) filter: Filter,
+    pub(super) decoder: Decoder,
     pub(super) is_oldest_first: bool,
     pub(super) limit: usize,
     /// Of each key, value and header.
@@ -45,11 +47,13 @@ pub(super) struct Budget {
     read_bytes: usize,
     decoded_bytes: usize,
     pub(super) unreadable_batches: u64,
+    pub(super) decode_error: Option<String>,
 }
 
 impl Budget {
-    pub(super) fn is_spent(&self) -> bool {
-        self.records >= ADMIN_SEARCH_RECORDS_MAX
+    pub(super) fn is_spent(&self, query: &Query) -> bool {
+        query.decoder.is_spent()
+            || self.records >= ADMIN_SEARCH_RECORDS_MAX
             || self.read_bytes.max(self.decoded_bytes) >= ADMIN_SEARCH_BYTES_MAX
     }
 }
@@ -152,7 +156,7 @@ impl PartitionScan {
                 }
                 break;
             }
-            if budget.is_spent() {
+            if budget.is_spent(query) {
                 let edge = if query.is_oldest_first {
                     header.next_offset()
                 } else {
@@ -248,7 +252,10 @@ impl PartitionScan {
             if query.is_oldest_first || reached_ms.is_none() {
                 reached_ms = Some(set.timestamp_of(&record));
             }
-            if query.filter.matches(&record) {
+            if query
+                .filter
+                .matches(&record, &query.decoder, &mut budget.decode_error)
+            {
                 match query.is_oldest_first {
                     true => found.push_back(record),
                     false => found.push_front(record),
@@ -264,7 +271,7 @@ impl PartitionScan {
         };
         self.matches.extend(found.iter().map(|record| FoundRecord {
             partition: self.partition,
-            message: message(SlotRule::CURRENT, &set, record, query.bytes_max),
+            message: message(&query.decoder, SlotRule::CURRENT, &set, record, query.bytes_max),
             transaction: transaction.map(str::to_owned),
         }));
     }

@@ -84,13 +84,7 @@ fn is_loopback(bind: &str) -> bool {
 }
 
 fn read_properties(path: &Path) -> Result<anabranch_client::Config, String> {
-    let bytes = std::fs::read(path).map_err(|error| format!("cannot read it: {error}"))?;
-    let text = crate::settings::decode_file(&bytes)?;
-    let mut pairs = Vec::new();
-    java_properties::PropertiesIter::new_with_encoding(text.as_bytes(), encoding_rs::UTF_8)
-        .read_into(|name, value| pairs.push((name, value)))
-        // The error could quote a password.
-        .map_err(|error| format!("line {} is not NAME=VALUE", error.line_number().unwrap_or(0)))?;
+    let pairs = crate::settings::client_properties(path)?;
     let (mut settings, mut effects) = (Settings::default(), Vec::new());
     for (name, value) in pairs {
         let effect = settings.set(&name, value.trim(), path.parent().unwrap_or(Path::new("")));

@@ -1,0 +1,118 @@
+//! The registry's address and login, under the property names of Confluent's serializers.
+
+use std::path::Path;
+
+use anabranch_client::Effect;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use ureq::http::{HeaderMap, HeaderValue, Uri};
+
+use crate::Registry;
+use crate::http::{Api, Server};
+
+/// The property with the registry's URLs, separated by commas.
+pub const URL_PROPERTY: &str = "schema.registry.url";
+
+const PREFIX: &str = "schema.registry.";
+
+/// Properties that have been read one by one. Of two that mean the same, the later counts.
+#[derive(Default)]
+pub struct Settings {
+    urls: Vec<Uri>,
+    headers: HeaderMap,
+    tls: anabranch_client::Settings,
+}
+
+impl Settings {
+    /// Returns whether a client property is about the registry.
+    pub fn is_property(name: &str) -> bool {
+        [PREFIX, "basic.auth.", "bearer.auth."]
+            .iter()
+            .any(|prefix| name.starts_with(prefix))
+    }
+
+    /// Reads a property, and returns whether it is known. A relative path in it starts at `directory`.
+    ///
+    /// # Errors
+    /// The value is wrong or not supported. The text has no secret.
+    pub fn set(&mut self, name: &str, value: &str, directory: &Path) -> Result<bool, String> {
+        match name.strip_prefix(PREFIX).unwrap_or(name) {
+            _ if !Self::is_property(name) => return Ok(false),
+            "url" => self.urls = value.split(',').map(url).collect::<Result<_, _>>()?,
+            "basic.auth.user.info" if !value.contains(':') => return Err("expected USER:PASSWORD".to_owned()),
+            "basic.auth.user.info" => {
+                self.header("authorization", &format!("Basic {}", STANDARD.encode(value)))?;
+            }
+            "bearer.auth.token" => self.header("authorization", &format!("Bearer {value}"))?,
+            "bearer.auth.logical.cluster" => self.header("target-sr-cluster", value)?,
+            "bearer.auth.identity.pool.id" => self.header("confluent-identity-pool-id", value)?,
+            "basic.auth.credentials.source" | "bearer.auth.credentials.source" => {
+                if !["USER_INFO", "URL", "STATIC_TOKEN"].contains(&value.to_uppercase().as_str()) {
+                    return Err(format!(
+                        "{value:?} is not supported; use USER_INFO with basic.auth.user.info, or STATIC_TOKEN with bearer.auth.token"
+                    ));
+                }
+            }
+            tls if tls.starts_with("ssl.") => {
+                return Ok(!matches!(self.tls.set(tls, value, directory)?, Effect::Unknown));
+            }
+            _ => return Ok(false),
+        }
+        Ok(true)
+    }
+
+    fn header(&mut self, name: &'static str, value: &str) -> Result<(), String> {
+        let mut value = HeaderValue::from_str(value).map_err(|_| "it has a control character")?;
+        value.set_sensitive(true);
+        self.headers.insert(name, value);
+        Ok(())
+    }
+
+    /// Returns a client of the registry. Nothing is sent yet.
+    ///
+    /// # Errors
+    /// There is no URL, or a TLS file cannot be used.
+    pub fn open(self) -> Result<Registry, String> {
+        if self.urls.is_empty() {
+            return Err(format!("{URL_PROPERTY} is not set"));
+        }
+        let server = |url: &Uri| {
+            // A redirect could take the login elsewhere.
+            let config = ureq::Agent::config_builder()
+                .proxy(None)
+                .max_redirects(0)
+                .http_status_as_error(false)
+                .build();
+            let agent = match url.scheme_str() {
+                Some("http") => config.into(),
+                _ => anabranch_tls::https_agent(
+                    config,
+                    self.tls
+                        .tls()
+                        .map_err(|why| format!("the schema registry's TLS: {why}"))?
+                        .rustls(),
+                ),
+            };
+            Ok(Server {
+                base: url.to_string().trim_end_matches('/').to_owned(),
+                agent,
+            })
+        };
+        let servers = self.urls.iter().map(server).collect::<Result<_, String>>()?;
+        Ok(Registry {
+            api: Api::new(servers, self.headers),
+            cache: Default::default(),
+        })
+    }
+}
+
+fn url(text: &str) -> Result<Uri, String> {
+    if text.contains('@') {
+        return Err(
+            "the URL has a login, which messages would show; put it into basic.auth.user.info".to_owned(),
+        );
+    }
+    let url = text.trim().parse::<Uri>().ok();
+    url.filter(|url| matches!(url.scheme_str(), Some("http" | "https")) && url.query().is_none())
+        .ok_or_else(|| "expected http://HOST[:PORT][/PATH] or https://HOST[:PORT][/PATH]".to_owned())
+}

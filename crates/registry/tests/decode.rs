@@ -1,0 +1,158 @@
+//! Records from Confluent's serializers (see `make_records.py`), and hostile ones, against a mock of the registry's API.
+
+#![cfg(test)]
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
+use std::path::Path;
+
+use anabranch_registry::{Part, Registry, Settings, URL_PROPERTY};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::{Value, json};
+
+const LOGIN: &str = "ann:sesame";
+
+/// Serves documents by path, to requests with [`LOGIN`]. Below `/down` it closes the connection. Returns its URL.
+fn serve(responses: Value) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().take(1_000).flatten() {
+            let head = Vec::from_iter(
+                BufReader::new(&stream)
+                    .lines()
+                    .map(Result::unwrap)
+                    .take_while(|line| !line.is_empty()),
+            );
+            let path = head[0].split(' ').nth(1).unwrap();
+            let status = match responses[path] {
+                _ if path.starts_with("/down") => continue,
+                _ if !head
+                    .iter()
+                    .any(|line| line.ends_with(&format!("Basic {}", STANDARD.encode(LOGIN)))) =>
+                {
+                    401
+                }
+                Value::Null => 404,
+                _ => 200,
+            };
+            let body = responses[path].to_string();
+            write!(
+                stream,
+                "HTTP/1.1 {status} X\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}",
+                body.len()
+            )
+            .unwrap();
+        }
+    });
+    url
+}
+
+fn open(url: &str, login: &str) -> Registry {
+    let mut settings = Settings::default();
+    for (name, value) in [(URL_PROPERTY, url), ("basic.auth.user.info", login)] {
+        assert_eq!(settings.set(name, value, Path::new("")), Ok(true));
+    }
+    settings.open().unwrap()
+}
+
+/// Decodes a payload with schema 1.
+fn decode(registry: &Registry, payload: &[u8]) -> Result<String, String> {
+    Ok(registry
+        .decode(Part::Value, &[&[0, 0, 0, 0, 1], payload].concat(), None)
+        .unwrap()?
+        .json)
+}
+
+fn with_schema(kind: &str, schema: &str) -> Registry {
+    open(
+        &serve(json!({"/schemas/ids/1": {"schemaType": kind, "schema": schema}})),
+        LOGIN,
+    )
+}
+
+#[test]
+fn records_of_confluents_serializers_are_decoded_and_corrupt_ones_give_json_or_a_reason() {
+    let fixture: Value = serde_json::from_str(include_str!("records.json")).unwrap();
+    let url = serve(fixture["responses"].clone());
+    let registry = open(&format!("{url}/down, {url}/"), LOGIN);
+    for (name, record) in fixture["records"].as_object().unwrap() {
+        let bytes = |field: &str| Some(STANDARD.decode(record[field].as_str()?).unwrap());
+        let (value, header) = (bytes("value").unwrap(), bytes("header"));
+        let decode = |value: &[u8]| registry.decode(Part::Value, value, header.as_deref()).unwrap();
+        assert_eq!(decode(&value).expect(name).json, record["json"], "{name}");
+        for at in 5..value.len() {
+            for byte in [0, 1, 0x7e, 0xff] {
+                let changed = [&value[..at], &[byte], &value[at + 1..]].concat();
+                for decoded in [decode(&changed), decode(&changed[..at])].into_iter().flatten() {
+                    serde_json::from_str::<Value>(&decoded.json).expect(name);
+                }
+            }
+        }
+    }
+    for unframed in [&b"text"[..], b"", &[0, 0, 0, 1], &42_u64.to_be_bytes()] {
+        assert_eq!(registry.decode(Part::Key, unframed, None), None);
+    }
+}
+
+#[test]
+fn a_failure_has_its_reason_and_no_secret() {
+    let url = serve(json!({}));
+    let list =
+        r#"{"type": "record", "name": "L", "fields": [{"name": "next", "type": ["null", {"type": "L"}]}]}"#;
+    let tree = "syntax = 'proto2'; message T { optional T t = 1; }";
+    let nested = (0..500).fold(Vec::new(), |inner: Vec<u8>, _| {
+        [
+            &[0x0a, inner.len() as u8 | 0x80, (inner.len() >> 7) as u8],
+            &inner[..],
+        ]
+        .concat()
+    });
+    for (registry, payload, reason) in [
+        (open(&url, LOGIN), &[][..], "does not have this schema"),
+        (open(&url, "bob:sesame"), &[], "rejects the login"),
+        (open(&format!("{url}/down"), LOGIN), &[], "cannot be reached"),
+        (with_schema("AVRO", "{"), &[], "cannot be parsed"),
+        (with_schema("AVRO", "\"int\""), &[2, 2], "bytes are left"),
+        (with_schema("AVRO", list), &[2; 100_000], "recursi"),
+        (
+            with_schema("AVRO", r#"{"type": "array", "items": "null"}"#),
+            &[0xfe, 0xff, 0xff, 0x7f],
+            "the JSON has more",
+        ),
+        (with_schema("PROTOBUF", tree), &[2, 8], "name no message"),
+        (
+            with_schema("PROTOBUF", tree),
+            &[&[0], &nested[..]].concat(),
+            "recursion limit",
+        ),
+        (with_schema("JSON", "{}"), b"{", "cannot be read as JSON"),
+    ] {
+        let error = decode(&registry, payload).unwrap_err();
+        assert!(
+            error.starts_with("schema 1: ") && error.contains(reason) && !error.contains("sesame"),
+            "{reason}: {error}"
+        );
+    }
+    let error = Settings::default().set(URL_PROPERTY, "https://ann:sesame@registry.invalid", Path::new(""));
+    assert!(!error.unwrap_err().contains("sesame"));
+}
+
+#[test]
+fn a_schema_as_kafka_connect_writes_it_needs_no_references() {
+    let schema = r#"syntax = "proto3"; import "confluent/meta.proto"; import "confluent/type/decimal.proto";
+        message Row {
+          confluent.type.Decimal price = 1 [(confluent.field_meta) = { params: [{ key: "scale", value: "2" }] }];
+          repeated TagsEntry tags = 2;
+          message TagsEntry { option map_entry = true; string key = 1; string value = 2; }
+        }"#;
+    assert_eq!(
+        decode(
+            &with_schema("PROTOBUF", schema),
+            b"\0\x0a\x02\x18\x02\x12\x03\x0a\x01k"
+        )
+        .unwrap(),
+        r#"{"price":{"value":"","precision":0,"scale":2},"tags":{"k":""}}"#
+    );
+}
