@@ -105,11 +105,24 @@ export function groupView(app, name) {
     return gone && overview?.groups_left_out === 0 && !overview.groups.some((one) => one.group === name);
   }
 
+  function shareGroup(row) {
+    columns.hidden = lag.element.hidden = buttons.element.hidden = true;
+    badges.replaceChildren(badge(row.state), badge("share group", "accent"));
+    put(about, "Its members lock and acknowledge single records. “anabranch group describe” lists them, with the lag of each partition.");
+    sums.hide(["Unread", "In transit"]);
+    sums.set("Lag", text.count(row.lag), "unfinished records");
+    sums.set("Drain", text.drain(row.lag, row.out_rate));
+    sums.set("Out", text.rate(row.out_rate));
+    sums.set("Members", text.count(row.members));
+    sums.set("Partitions", text.count(row.partitions));
+  }
+
   /** A group that the broker does not assign: what is known of it all the same. */
   function rowOnly(row) {
     if (isNobody()) put(about, upstream.role ? `The group "${name}" has not used this shard.` : `There is no group "${name}": it has no members and no committed offsets.`);
     if (!row || !state.gone) return;
     badges.dataset.words = row.state;
+    if (row.kind === "Share") return shareGroup(row);
     badges.replaceChildren(badge(row.state));
     put(about, row.members > 0 ? "Its members assign the partitions themselves, so the broker does not know their owners." : "");
     // The overview does not count the offsets that Kafka has.

@@ -102,7 +102,7 @@ function groupsTable() {
 
 /** Returns a figure of a group, or null where it is not known: in upstream mode, Kafka has the offsets of a group without members. */
 function known(row, figure) {
-  return upstream.role && row.members === 0 ? null : figure;
+  return upstream.role && row.members === 0 && row.kind !== "Share" ? null : figure;
 }
 
 /** A stalled group does not drain, however fast its other members are. */

@@ -9,6 +9,7 @@ mod describe;
 mod elastic;
 mod enable;
 mod list;
+mod redrive;
 mod release;
 mod reset;
 mod shares;
@@ -88,6 +89,8 @@ enum GroupCommand {
     Resume(elastic::GroupArgs),
     /// Keep one record from a group, with or without members.
     Skip(elastic::SkipArgs),
+    /// Append the records of a share group's dead letters to their partitions again.
+    Redrive(redrive::Args),
     /// Show what would be decided about a group now, without doing it.
     Plan(elastic::GroupArgs),
     /// Explain the latest decisions about a group, and why it is not split if it is not.
@@ -116,6 +119,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
         GroupCommand::Pause(what) => elastic::switch(&api()?, "pause", what.name(), format),
         GroupCommand::Resume(what) => elastic::switch(&api()?, "resume", what.name(), format),
         GroupCommand::Skip(what) => elastic::skip(&args.admin, what, format),
+        GroupCommand::Redrive(what) => redrive::run(&kafka()?, &args.connection, what, format),
         GroupCommand::Plan(what) => elastic::plan(&api()?, what, format),
         GroupCommand::Explain(what) => explain(args, what, format),
     }

@@ -32,6 +32,8 @@ pub(super) fn faults(file: &str, text: &str) -> Vec<String> {
             "elastic code does not call the coordinator; use `GroupEdit`, and return `Rebalance::Needed`"
         } else if is_group && !is_test && (names_elastic_state || words.contains(&"Coordinator")) {
             "group code reaches elastic groups only through group/hooks.rs"
+        } else if file.contains("/src/share/") && (code.contains("elastic::") || code.contains("cursor::")) {
+            "share groups use nothing of `elastic` or `cursor`"
         } else {
             continue;
         };
@@ -54,6 +56,7 @@ mod tests {
             ("group/join.rs", "use crate::elastic::ownership::Ownership;"),
             ("group/join.rs", "use crate::elastic::{Elastic, Mode};"),
             ("group/join.rs", "impl Coordinator {"),
+            ("share/acquire.rs", "use crate::cursor::Pieces;"),
         ] {
             let file = format!("crates/core/src/{file}");
             let found = faults(&file, &format!("\n{line}\n"));

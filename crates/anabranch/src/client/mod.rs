@@ -22,7 +22,7 @@ mod watch;
 
 pub(crate) use admin::{
     Admin, ApiError, ConfigChange, ConfigEntry, ConfigOwner, Entity, GroupDescription, GroupMember, NewTopic,
-    Node, OffsetSpec, PartitionDescription, PartitionOffset, Rule, RuleFilter, TopicDescription,
+    Node, OffsetSpec, PartitionDescription, PartitionOffset, Rule, RuleFilter, SHARE, TopicDescription,
     TopicPartition, Transaction,
 };
 pub(crate) use admin_url::{AdminUrl, Invocation};

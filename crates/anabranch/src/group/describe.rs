@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use super::shares::{self, Part, Slices};
 use super::{find, group_failure, no_group};
-use crate::client::{Admin, GroupDescription, OffsetSpec, TopicPartition};
+use crate::client::{Admin, GroupDescription, OffsetSpec, SHARE, TopicPartition};
 use crate::failure::Outcome;
 use crate::output::{self, Format, Table, plural};
 use crate::table::terminal_width;
@@ -119,9 +119,16 @@ pub(crate) fn run(admin: &Admin, slices: &Slices, args: &Args, format: Format) -
 
 /// Adds committed offsets, the ends of the partitions, and slices.
 fn complete(admin: &Admin, slices: &Slices, found: GroupDescription) -> Outcome<Group> {
-    let committed = admin
-        .committed(&found.group)?
-        .map_err(|error| group_failure(&error, &found.group, "describe"))?;
+    let (is_share, mut share_lags) = (found.kind == SHARE, BTreeMap::new());
+    let committed = if is_share {
+        admin.share_offsets(&found.group)?.map(|offsets| {
+            share_lags.extend(offsets.iter().map(|one| (one.start.at.clone(), one.lag)));
+            offsets.into_iter().map(|one| one.start).collect()
+        })
+    } else {
+        admin.committed(&found.group)?
+    };
+    let committed = committed.map_err(|error| group_failure(&error, &found.group, "describe"))?;
     let mut rows: BTreeMap<TopicPartition, Partition> = BTreeMap::new();
     let row = |at: &TopicPartition| Partition {
         topic: at.topic.clone(),
@@ -155,10 +162,15 @@ fn complete(admin: &Admin, slices: &Slices, found: GroupDescription) -> Outcome<
     for end in admin.list_offsets(&wishes)? {
         if let Some(row) = rows.get_mut(&end.at).filter(|_| end.error.is_none()) {
             row.log_end_offset = Some(end.offset);
-            row.lag = row.current_offset.map(|current| (end.offset - current).max(0));
+            let behind = row.current_offset.map(|current| (end.offset - current).max(0));
+            row.lag = share_lags.get(&end.at).copied().unwrap_or(behind);
         }
     }
-    let sliced = slices.of_group(&found.group, &found.members);
+    let sliced = if is_share {
+        None
+    } else {
+        slices.of_group(&found.group, &found.members)
+    };
     for one in sliced.iter().flat_map(|group| &group.partitions) {
         let at = TopicPartition {
             topic: one.topic.clone(),

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
-use crate::client::{Admin, OffsetSpec, PartitionOffset, TopicPartition};
+use crate::client::{Admin, OffsetSpec, PartitionOffset, SHARE, TopicPartition};
 use crate::failure::Outcome;
 use crate::output::{self, Format, Table, or_dash};
 
@@ -33,19 +33,30 @@ pub(super) fn run(admin: &Admin, regex: Option<&str>, format: Format) -> Outcome
     let names: Vec<String> = groups.iter().map(|one| one.group.clone()).collect();
     let described = admin.describe_groups(&names)?;
     let mut committed = Vec::new();
-    for name in &names {
-        let mut offsets = admin.committed(name)?.unwrap_or_default();
+    let mut share_lags = BTreeMap::new();
+    for one in &groups {
+        if one.kind == SHARE {
+            let offsets = admin.share_offsets(&one.group)?.unwrap_or_default();
+            let lag: Option<i64> = offsets.iter().map(|one| one.lag).sum();
+            share_lags.extend(
+                lag.filter(|_| !offsets.is_empty())
+                    .map(|lag| (one.group.clone(), lag)),
+            );
+            committed.push(Vec::new());
+            continue;
+        }
+        let mut offsets = admin.committed(&one.group)?.unwrap_or_default();
         offsets.retain(|one| one.offset >= 0);
         committed.push(offsets);
     }
     let ends = end_offsets(admin, &committed, format);
     let rows = groups.into_iter().zip(described).zip(&committed);
     let rows = rows.map(|((listed, (_, described)), committed)| Row {
+        lag: lag(committed, &ends).or(share_lags.get(&listed.group).copied()),
         group: listed.group,
         r#type: listed.kind,
         state: listed.state,
         members: described.ok().map(|found| found.members.len()),
-        lag: lag(committed, &ends),
     });
     if format == Format::Json {
         return output::print_json(&rows.collect::<Vec<_>>());

@@ -8,7 +8,7 @@ use anabranch_wire::ErrorCode;
 use serde::Serialize;
 
 use super::{find, group_failure};
-use crate::client::{Admin, AdminUrl, OffsetSpec, PartitionOffset, TopicPartition};
+use crate::client::{Admin, AdminUrl, OffsetSpec, PartitionOffset, SHARE, TopicPartition};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::number::{number, slice_offset_note};
 use crate::output::{self, Format, Table};
@@ -93,8 +93,15 @@ pub(crate) fn run(admin: &Admin, url: &AdminUrl, args: &Args, format: Format) ->
     if let Target::Time(ms) = target {
         output::note(&understood(ms), format);
     }
-    require_no_members(admin, &args.group)?;
-    let committed = match admin.committed(&args.group)? {
+    let is_share = require_no_members(admin, &args.group)?.is_some_and(|kind| kind == SHARE);
+    let committed = if is_share {
+        admin
+            .share_offsets(&args.group)?
+            .map(|offsets| offsets.into_iter().map(|one| one.start).collect())
+    } else {
+        admin.committed(&args.group)?
+    };
+    let committed = match committed {
         Ok(offsets) => offsets,
         Err(error) if error.is(ErrorCode::GroupIdNotFound) => Vec::new(),
         Err(error) => return Err(group_failure(&error, &args.group, "reset")),
@@ -119,7 +126,7 @@ pub(crate) fn run(admin: &Admin, url: &AdminUrl, args: &Args, format: Format) ->
     }
     let steps = plan(admin, &args.group, &scope, &current, target)?;
     if args.execute {
-        execute(admin, &args.group, &steps)?;
+        execute(admin, &args.group, is_share, &steps)?;
     }
     print_plan(&steps, args, target, format)
 }
@@ -153,7 +160,7 @@ pub(super) fn past_next_record(admin: &Admin, group: &str, record: Skip) -> Outc
         new_offset: offset + 1,
         current_offset: Some(offset),
     };
-    execute(admin, group, &[step])?;
+    execute(admin, group, false, &[step])?;
     Ok(Some(Skip { offset, ..record }))
 }
 
@@ -201,8 +208,8 @@ fn target(args: &TargetArgs, now_ms: i64) -> Outcome<Target> {
     Ok(Target::Latest)
 }
 
-/// Offsets of a group with members would be overwritten by the members' next commit.
-fn require_no_members(admin: &Admin, group: &str) -> Outcome {
+/// Offsets of a group with members would be overwritten by the members' next commit. Returns the group's type, if it exists.
+fn require_no_members(admin: &Admin, group: &str) -> Outcome<Option<String>> {
     match find(admin, group)? {
         Some(found) if !found.members.is_empty() || !matches!(found.state.as_str(), "Empty" | "Dead") => {
             let message = format!(
@@ -212,7 +219,7 @@ fn require_no_members(admin: &Admin, group: &str) -> Outcome {
             Err(Failure::failed(message)
                 .hint("stop its consumers first, and wait for their session timeout if they crashed"))
         }
-        _ => Ok(()),
+        found => Ok(found.map(|found| found.kind)),
     }
 }
 
@@ -339,7 +346,7 @@ fn plan(
     Ok(steps)
 }
 
-fn bounds(
+pub(super) fn bounds(
     admin: &Admin,
     scope: &[TopicPartition],
     spec: OffsetSpec,
@@ -356,7 +363,7 @@ fn bounds(
     Ok(answers.into_iter().filter_map(good).collect())
 }
 
-fn execute(admin: &Admin, group: &str, steps: &[Step]) -> Outcome {
+fn execute(admin: &Admin, group: &str, is_share: bool, steps: &[Step]) -> Outcome {
     let offsets: Vec<(TopicPartition, i64)> = steps
         .iter()
         .map(|step| {
@@ -369,9 +376,12 @@ fn execute(admin: &Admin, group: &str, steps: &[Step]) -> Outcome {
             )
         })
         .collect();
-    let results = admin
-        .commit(group, &offsets)?
-        .map_err(|error| group_failure(&error, group, "reset"))?;
+    let results = if is_share {
+        admin.set_share_offsets(group, &offsets)
+    } else {
+        admin.commit(group, &offsets)
+    };
+    let results = results?.map_err(|error| group_failure(&error, group, "reset"))?;
     for one in results {
         if let Some(error) = one.error {
             let failure = group_failure(&error, group, "reset");

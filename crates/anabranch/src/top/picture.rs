@@ -73,6 +73,8 @@ pub(crate) struct GroupLine {
     pub(super) unread: u64,
     /// Whether the broker reports it as stalled.
     pub(super) stalled: bool,
+    #[serde(skip)]
+    pub(super) is_share_group: bool,
     /// Age of its oldest unread record.
     pub(super) lag_seconds: Option<f64>,
     /// For how long a committed offset has not moved that should have.
@@ -96,7 +98,8 @@ impl Picture {
             let Some(row) = rows.get(&line.group) else {
                 continue;
             };
-            if row.divided > 0 {
+            line.is_share_group = row.kind == crate::client::SHARE;
+            if row.divided > 0 || line.is_share_group {
                 (line.unread, line.out_per_s) = (row.unread, row.out_rate.or(line.out_per_s));
             }
             line.stalled = row.stalled_ms.is_some();
@@ -247,10 +250,12 @@ fn read(text: &str) -> (Picture, f64) {
             ..GroupLine::default()
         });
         match sample.name {
-            "kafka_consumergroup_members" => group.members = count,
+            "kafka_consumergroup_members" | "anabranch_share_group_members" => group.members = count,
             "anabranch_group_idle_members" => group.idle_members = Some(count),
             "anabranch_group_desired_members" => group.desired_members = Some(count),
-            "kafka_consumergroup_lag_sum" => group.lag = group.lag.saturating_add(count),
+            "kafka_consumergroup_lag_sum" | "anabranch_share_group_lag" => {
+                group.lag = group.lag.saturating_add(count);
+            }
             "kafka_consumergroup_current_offset_sum" => group.committed += sample.value,
             "anabranch_group_lag_seconds" => {
                 let oldest = group

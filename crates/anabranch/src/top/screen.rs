@@ -223,6 +223,9 @@ fn body(picture: &Picture, room: Room, is_zoomed: bool, width: usize) -> Vec<Lin
     } else if let Some(group) = &picture.shown {
         let line = picture.groups.iter().find(|line| line.group == *group);
         let why = match line.map(|line| line.members) {
+            _ if line.is_some_and(|line| line.is_share_group) => {
+                "a share group; its members lock single records"
+            }
             Some(0) => "it has no members; its committed offsets are kept",
             _ => "its members assign its partitions themselves; who reads what is not known here",
         };

@@ -12,6 +12,10 @@ use crate::meta::{Command, Resource};
 use crate::share::settings::DEAD_LETTER_TOPIC;
 use crate::share::{Context, Order, ShareGroups, ShareSettings, Shares};
 
+fn needs_share_group(setting: &str) -> bool {
+    setting == DEAD_LETTER_TOPIC || setting.starts_with("elastic.share.")
+}
+
 impl Node {
     /// Returns the share groups.
     pub fn shares(&self) -> &ShareGroups {
@@ -69,6 +73,19 @@ impl Node {
         }
     }
 
+    /// Returns the consumer groups that got a setting of share groups before they existed, each with that setting's name.
+    pub fn misplaced_share_settings(&self) -> BTreeSet<(String, String)> {
+        let mut found = BTreeSet::new();
+        for (id, configs) in self.state.all_group_configs() {
+            for (name, value) in configs {
+                if needs_share_group(name) && !value.is_empty() && self.groups.groups().contains_key(id) {
+                    found.insert((id.clone(), name.clone()));
+                }
+            }
+        }
+        found
+    }
+
     /// Applies a command to the share groups, before the rest of the state.
     pub(super) fn apply_to_shares(&mut self, command: &Command) {
         match command {
@@ -104,9 +121,7 @@ impl Node {
             !value.is_empty() && before.and_then(|before| before.get(*name)) != Some(value)
         });
         for (name, value) in changed {
-            if (name == DEAD_LETTER_TOPIC || name.starts_with("elastic.share."))
-                && self.groups.groups().contains_key(id)
-            {
+            if needs_share_group(name) && self.groups.groups().contains_key(id) {
                 return reject(format!(
                     "`{name}` applies only to share groups, and {id:?} is a consumer group"
                 ));

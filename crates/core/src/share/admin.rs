@@ -43,6 +43,8 @@ pub struct PartitionView {
 pub struct Blocker {
     /// Its offset.
     pub offset: Offset,
+    /// Its slot.
+    pub slot: u16,
     /// The queued records of its slot after it.
     pub waiting: usize,
     /// How often it was delivered.
@@ -95,6 +97,7 @@ impl ShareGroup {
         let waiting = ahead.depth(head.slot) - 1;
         (waiting > 0).then(|| Blocker {
             offset: *offset,
+            slot: head.slot,
             waiting,
             deliveries: head.deliveries,
             state: match head.state {

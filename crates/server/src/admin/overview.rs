@@ -19,7 +19,7 @@ use super::unread::GroupCounts;
 use super::view::{mode_name, records_per_second};
 use super::visibility::Visibility;
 use crate::broker::progress;
-use crate::broker::{Broker, Core};
+use crate::broker::{Broker, Core, ShareView};
 use crate::support::clock::wall_ms;
 
 /// Divided groups that are looked into for one answer; of others the lag stands for what is unread.
@@ -75,6 +75,10 @@ pub(super) fn take(admin: &Admin, broker: &Arc<Broker>, rates: &mut Rates, filte
             .as_ref()
             .map_or(ControlFlow::Break(()), |_| ControlFlow::Continue(()))
     });
+    for view in broker.share_views() {
+        share_group(view, &mut seen, filter);
+    }
+    seen.groups.sort_by(|a, b| a.group.cmp(&b.group));
     let now = broker.clock.now();
     broker.with(|core| {
         let now = core.group_clock.now(now);
@@ -220,20 +224,56 @@ fn groups(
             .iter()
             .find(|stall| row.members > 0 && !stall.commits_elsewhere && visible.topic(&stall.topic));
         row.stalled_ms = stall.map(|stall| stall.waited_ms);
-        row.topics.truncate(NAMES_MAX);
-        seen.totals.groups += 1;
-        seen.totals.members += u64::from(row.members);
-        seen.totals.unread = seen.totals.unread.saturating_add(row.unread);
-        if !row.group.contains(filter.part) {
-            continue;
-        }
-        if seen.groups.len() >= filter.rows_max {
-            seen.left_out.1 += 1;
-        } else {
-            seen.groups.push(row);
-        }
+        add_group(row, seen, filter);
     }
     Some(last)
+}
+
+fn add_group(mut row: GroupRow, seen: &mut Seen, filter: &Filter<'_>) {
+    row.topics.truncate(NAMES_MAX);
+    seen.totals.groups += 1;
+    seen.totals.members += u64::from(row.members);
+    seen.totals.unread = seen.totals.unread.saturating_add(row.unread);
+    if !row.group.contains(filter.part) {
+        return;
+    }
+    if seen.groups.len() >= filter.rows_max {
+        seen.left_out.1 += 1;
+    } else {
+        seen.groups.push(row);
+    }
+}
+
+fn share_group(mut view: ShareView, seen: &mut Seen, filter: &Filter<'_>) {
+    let finished = view
+        .partitions
+        .iter()
+        .map(|(_, one)| one.view.end - one.lag as i64);
+    seen.numbers
+        .groups
+        .insert(view.id.clone(), finished.fold(0, i64::saturating_add));
+    let (all, is_visible) = (view.partitions.len(), filter.visible.group(&view.id));
+    view.partitions.retain(|(topic, _)| filter.visible.topic(topic));
+    if !is_visible || view.partitions.len() < all {
+        seen.hidden_rates.insert(view.id.clone());
+    }
+    let lag = view.partitions.iter().map(|(_, one)| one.lag).sum();
+    let row = GroupRow {
+        group: view.id,
+        state: view.state.to_owned(),
+        kind: "Share".to_owned(),
+        members: view.members as u32,
+        partitions: view.partitions.len() as u32,
+        topics: Vec::from_iter(BTreeSet::from_iter(
+            view.partitions.into_iter().map(|(topic, _)| topic),
+        )),
+        lag,
+        unread: lag,
+        ..GroupRow::default()
+    };
+    if is_visible {
+        add_group(row, seen, filter);
+    }
 }
 
 /// The row of a group, and the sum of its committed offsets.

@@ -34,12 +34,13 @@ const PLAN_PAUSE: Duration = Duration::from_millis(50);
 const QUEUES_PAUSE: Duration = Duration::from_millis(10);
 
 /// Starts the tasks of groups, which run on either back end.
-pub(crate) fn spawn_for_groups(broker: &Arc<Broker>) -> [JoinHandle<()>; 4] {
+pub(crate) fn spawn_for_groups(broker: &Arc<Broker>) -> [JoinHandle<()>; 5] {
     [
         until_drained(broker, deadlines(Arc::clone(broker))),
         until_drained(broker, planning(Arc::clone(broker))),
         until_drained(broker, expire_offsets(Arc::clone(broker))),
         until_drained(broker, super::shares::dead_letters(Arc::clone(broker))),
+        until_drained(broker, super::shares::misplaced_settings(Arc::clone(broker))),
     ]
 }
 

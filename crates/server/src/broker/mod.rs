@@ -36,6 +36,7 @@ use crate::support::budget::Budget;
 use crate::support::log_limit::LogLimit;
 use backend::Backend;
 pub(crate) use host::{BrokerJournal, Core, EngineHost, Update};
+pub(crate) use shares::ShareView;
 
 /// Requests that are worked on by threads of their own at a time. Each may hold one batch, decompressed.
 const TURNS: usize = 4;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anabranch_core::ids::Lsn;
-use anabranch_core::share::{Letters, Shares};
+use anabranch_core::share::{Letters, PartitionView, ShareSettings, Shares};
 use anabranch_engine::share::letter_batch;
 use anabranch_wire::ErrorCode;
 use tokio::time::{sleep, timeout};
@@ -12,8 +12,20 @@ use tokio::time::{sleep, timeout};
 use super::{Broker, EngineHost};
 use crate::support::on_thread;
 
+const SETTINGS_INTERVAL: Duration = Duration::from_secs(10);
+
 /// The pause while no letter can be written.
 const LETTERS_PAUSE: Duration = Duration::from_millis(100);
+
+/// A share group as the metrics and the HTTP API see it.
+pub(crate) struct ShareView {
+    pub(crate) id: String,
+    pub(crate) state: &'static str,
+    pub(crate) members: usize,
+    pub(crate) settings: ShareSettings,
+    /// Each with the name of its topic.
+    pub(crate) partitions: Vec<(String, PartitionView)>,
+}
 
 impl EngineHost {
     /// Changes share groups. Returns with the entry that a response must wait for.
@@ -22,6 +34,36 @@ impl EngineHost {
         let (mut core, now) = self.lock_for_groups();
         let (result, outcome) = core.engine.share(now, work);
         (result, self.pass_on(&mut core, outcome))
+    }
+
+    /// Describes a share group; `None` if there is none of this id.
+    pub(crate) fn share_view(&self, id: &str) -> Option<ShareView> {
+        let core = self.lock();
+        let node = core.node();
+        let (group, settings) = (node.shares().groups().get(id)?, node.share_settings(id));
+        let partitions = Vec::from_iter(group.positions().filter_map(|(key, _)| {
+            let topic = node.topic_by_id(key.0)?;
+            Some((
+                topic.name.clone(),
+                node.shares().view(id, &settings, node.log(topic.log(key.1)?)?)?,
+            ))
+        }));
+        Some(ShareView {
+            id: id.to_owned(),
+            state: group.state(),
+            members: group.members().len(),
+            settings,
+            partitions,
+        })
+    }
+
+    /// Describes all share groups, and gives up the lock after each.
+    pub(crate) fn share_views(&self) -> impl Iterator<Item = ShareView> {
+        let ids = self.with(|core| Vec::from_iter(core.node().shares().groups().keys().cloned()));
+        ids.into_iter().filter_map(|id| {
+            self.let_others_pass();
+            self.share_view(&id)
+        })
     }
 
     /// Stops locking records, and waits briefly for those that members hold.
@@ -33,6 +75,19 @@ impl EngineHost {
             }
         };
         let _ = timeout(wait_max.min(self.shared.limits.shutdown_timeout), acknowledged).await;
+    }
+}
+
+/// Warns once of each setting of share groups that a consumer group has.
+pub(super) async fn misplaced_settings(broker: Arc<Broker>) {
+    let mut known = std::collections::BTreeSet::new();
+    loop {
+        sleep(SETTINGS_INTERVAL).await;
+        let found = broker.with(|core| core.node().misplaced_share_settings());
+        for (group, name) in found.difference(&known) {
+            tracing::warn!(%group, "{name} has no effect: it applies only to share groups, and this is a consumer group");
+        }
+        known = found;
     }
 }
 
@@ -51,7 +106,7 @@ pub(super) async fn dead_letters(broker: Arc<Broker>) {
             };
             // Otherwise a crash could leave a letter of a record that is then delivered again.
             if broker.shared.durable.reached(after).await.is_err() {
-                return;
+                break;
             }
             match write(&broker, letters.clone()).await {
                 Ok(count) => {

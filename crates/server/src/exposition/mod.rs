@@ -31,6 +31,7 @@ mod row;
 mod scrape;
 mod security;
 mod shard;
+mod share_groups;
 mod storage;
 mod text;
 mod topics;
@@ -58,7 +59,7 @@ use text::Format;
 use trend::Outlook;
 
 /// All rows, in the order in which they are shown.
-const ROWS: [&[Row]; 11] = [
+const ROWS: [&[Row]; 12] = [
     process::ROWS,
     lock::ROWS,
     clients::ROWS,
@@ -68,6 +69,7 @@ const ROWS: [&[Row]; 11] = [
     topics::ROWS,
     groups::ROWS,
     elastic::ROWS,
+    share_groups::ROWS,
     transactions::ROWS,
     shard::ROWS,
 ];
@@ -151,6 +153,7 @@ fn families(broker: &Arc<Broker>, scrape: &Scrape, outlook: &Outlook, is_serving
     families.extend(topics::families(scrape));
     families.extend(groups::families(scrape, outlook));
     families.extend(elastic::families(scrape));
+    families.extend(share_groups::families(broker));
     families.extend_from_slice(&scrape.transactions);
     families
 }

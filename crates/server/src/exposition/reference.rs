@@ -25,6 +25,7 @@ const HEADINGS: [&str; ROWS.len()] = [
     "Topics",
     "Groups",
     "Elastic groups",
+    "Share groups",
     "Transactions",
     "Upstream mode",
 ];

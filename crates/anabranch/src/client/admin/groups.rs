@@ -23,7 +23,8 @@ const STATES: [&str; 5] = [
     "Dead",
     "Empty",
 ];
-const TYPES: [&str; 2] = [CLASSIC, CONSUMER];
+const TYPES: [&str; 3] = [CLASSIC, CONSUMER, SHARE];
+pub(crate) const SHARE: &str = "Share";
 const CLASSIC: &str = "Classic";
 const CONSUMER: &str = "Consumer";
 
@@ -32,7 +33,7 @@ const CONSUMER: &str = "Consumer";
 pub(crate) struct GroupListing {
     pub(crate) group: String,
     pub(crate) state: String,
-    /// The protocol of its members: `Classic` or `Consumer`.
+    /// The protocol of its members: `Classic`, `Consumer` or `Share`.
     pub(crate) kind: String,
 }
 
@@ -61,7 +62,7 @@ pub(crate) struct GroupMember {
 }
 
 impl Admin {
-    /// All consumer groups, and the errors of coordinators that did not list theirs.
+    /// All consumer and share groups, and the errors of coordinators that did not list theirs.
     pub(crate) fn list_groups(&self) -> Outcome<(Vec<GroupListing>, Vec<ApiError>)> {
         let (mut groups, mut errors) = (BTreeMap::new(), Vec::new());
         for node in self.node_ids()? {
@@ -76,7 +77,7 @@ impl Admin {
         }
         let groups = groups
             .into_values()
-            .filter(|one| has_consumers(&one.protocol_type));
+            .filter(|one| has_consumers(&one.protocol_type) || one.protocol_type == "share");
         let groups = groups.map(|one| GroupListing {
             state: known(&STATES, &one.group_state),
             kind: known(&TYPES, &one.group_type),
@@ -98,6 +99,12 @@ impl Admin {
                 {
                     self.describe_classic_group(group)?
                 }
+                described => described,
+            };
+            let described = match described {
+                Ok(dead) if dead.state == "Dead" => self
+                    .describe_share_group(group)?
+                    .map(|found| found.unwrap_or(dead)),
                 described => described,
             };
             let coordinator = Some(format!("{address} ({id})"));
@@ -308,7 +315,7 @@ fn known(names: &[&str], name: &str) -> String {
     found.unwrap_or("Unknown").to_owned()
 }
 
-fn partitions(topics: impl Iterator<Item = (String, Vec<i32>)>) -> Vec<TopicPartition> {
+pub(super) fn partitions(topics: impl Iterator<Item = (String, Vec<i32>)>) -> Vec<TopicPartition> {
     let each = topics.flat_map(|(topic, partitions)| {
         partitions.into_iter().map(move |partition| TopicPartition {
             topic: topic.clone(),

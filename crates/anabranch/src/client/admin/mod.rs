@@ -5,6 +5,7 @@ mod configs;
 mod groups;
 mod offsets;
 mod security;
+mod share_groups;
 mod topics;
 mod transactions;
 
@@ -22,7 +23,7 @@ use super::{Connection, is_loopback};
 use crate::failure::{Failure, Outcome};
 
 pub(crate) use configs::{ConfigChange, ConfigEntry, ConfigOwner, Instance};
-pub(crate) use groups::{GroupDescription, GroupMember};
+pub(crate) use groups::{GroupDescription, GroupMember, SHARE};
 pub(crate) use offsets::{OffsetSpec, PartitionOffset, TopicPartition};
 pub(crate) use security::{Entity, Rule, RuleFilter};
 pub(crate) use topics::{NewTopic, Node, PartitionDescription, TopicDescription};

@@ -5,10 +5,14 @@ use anabranch_wire::msg::{ShareFetchRequest, ShareGroupDescribeRequest};
 
 use super::fixture::Fixture;
 
+fn unpack() -> Fixture {
+    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/share-groups.tar.gz");
+    Fixture::of(&std::fs::read(archive).unwrap())
+}
+
 #[test]
 fn members_locks_retries_and_pending_letters_are_kept() {
-    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/share-groups.tar.gz");
-    let fixture = Fixture::of(&std::fs::read(archive).unwrap());
+    let fixture = unpack();
     let server = fixture.serve_with(&[
         "group.share.record.lock.duration.ms=600000",
         "group.share.session.timeout.ms=600000",
@@ -62,5 +66,48 @@ fn members_locks_retries_and_pending_letters_are_kept() {
         );
         assert_eq!(fetch(1, 0, &[5, 6, 7]).acknowledge_error_code, 0, "{group}");
     }
+    server.stop();
+}
+
+#[test]
+fn the_commands_show_redrive_and_reset_them() {
+    let fixture = unpack();
+    let server = fixture.serve_with(&["group.share.session.timeout.ms=1"]);
+    let json = |line: &str| server.run(&format!("{line} --format json")).expect(0).json();
+    server
+        .run("group config new errors.deadletterqueue.copy.record.enable=true")
+        .expect(0);
+    server
+        .run("topic create dlq.jobs -p 1 -c errors.deadletterqueue.group.enable=true")
+        .expect(0);
+    server.run("consume dlq.jobs --from start -n 2").expect(0);
+    // Only the letter of `new` has a copy.
+    for group in ["old", "new"] {
+        for (flag, records) in [
+            ("--dry-run", Some(1)),
+            ("--execute", Some(1)),
+            ("--execute", None),
+        ] {
+            assert_eq!(
+                json(&format!("group redrive {group} {flag}"))["partitions"][0]["records"].as_i64(),
+                records
+            );
+        }
+    }
+    assert_eq!(
+        server.run("consume jobs --from 8 --until-end").expect(0).text(),
+        "c\nc\n"
+    );
+    json("group reset old --topic jobs --to-offset 7 --execute");
+    for shown in [json("group list ^old$"), json("group describe old")] {
+        assert_eq!(
+            (shown[0]["type"].as_str(), shown[0]["lag"].as_i64()),
+            (Some("Share"), Some(3))
+        );
+    }
+    assert_eq!(
+        json("group explain old")["health"]["summary"],
+        "Share group old has no members and 3 unfinished records."
+    );
     server.stop();
 }

@@ -274,7 +274,7 @@ impl Facts {
     }
 }
 
-fn key_words(key: &Text) -> String {
+pub(super) fn key_words(key: &Text) -> String {
     let text = key.decoded.as_ref().map_or(&key.text, |decoded| &decoded.json);
     let start: String = text.chars().take(KEY_CHARS_MAX).collect();
     let more = if start.len() < text.len() { "…" } else { "" };
@@ -294,7 +294,7 @@ fn grouped(number: u64) -> String {
     }
 }
 
-fn plural(count: u64, noun: &str) -> String {
+pub(super) fn plural(count: u64, noun: &str) -> String {
     format!("{} {noun}{}", grouped(count), if count == 1 { "" } else { "s" })
 }
 

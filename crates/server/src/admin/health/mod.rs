@@ -4,6 +4,7 @@
 
 mod diagnosis;
 mod hot_keys;
+mod share_groups;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -73,6 +74,9 @@ pub(super) async fn take(
     SeesRecords(sees_records): SeesRecords,
     group: String,
 ) -> Result<Health, Rejection> {
+    if let Some(view) = broker.share_view(&group) {
+        return Ok(share_groups::examine(&broker, &visible, sees_records, view).await);
+    }
     let in_kafka = broker.backend.stored_offsets(&group).await;
     let in_kafka = in_kafka.map_err(|why| unavailable("unavailable", &why))?;
     let mut fullest = groups::fullest(&broker, &group, |topic| visible.topic(topic), usize::MAX);

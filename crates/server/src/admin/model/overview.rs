@@ -107,7 +107,7 @@ pub struct GroupRow {
     pub group: String,
     /// State under Kafka's names: `Stable`, `Empty`, ...
     pub state: String,
-    /// `Consumer` or `Classic`.
+    /// `Consumer`, `Classic` or `Share`.
     pub kind: String,
     /// Whether the broker assigns its partitions, so that `GET /api/v1/groups/{group}` knows it.
     pub assigned_here: bool,

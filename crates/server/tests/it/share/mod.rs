@@ -348,6 +348,17 @@ async fn a_group_id_has_one_type() {
 }
 
 #[tokio::test]
+async fn a_consumer_group_gets_no_dead_letter_topic() {
+    let server = TestServer::start().await;
+    let mut admin = prepare(server.address(), "a", &[]).await;
+    admin.call(8, &request::commit("g", 0, 1)).await;
+    assert_eq!(
+        configure(&mut admin, "errors.deadletterqueue.topic.name", "dlq.t").await,
+        InvalidConfig.code()
+    );
+}
+
+#[tokio::test]
 async fn malformed_ranges_wrong_epochs_and_limits_get_kafkas_errors() {
     let limits = [
         ("group.share.max.size", "2"),
@@ -412,4 +423,39 @@ async fn malformed_ranges_wrong_epochs_and_limits_get_kafkas_errors() {
         configure(&mut admin, "share.delivery.count.limit", "11").await,
         InvalidConfig.code()
     );
+}
+
+#[tokio::test]
+async fn the_http_api_and_the_metrics_show_what_holds_a_group_up() {
+    let server = TestServer::with_http().await;
+    prepare(
+        server.address(),
+        "aaab",
+        &[ORDERED, ("errors.deadletterqueue.topic.name", "dlq.t")],
+    )
+    .await;
+    let mut member = Consumer::join(server.address(), "1").await;
+    member.take(1).await;
+    let health = "/api/v1/groups/g/health";
+    for (path, expected) in [
+        (
+            health,
+            r#"key \"a\" has 2 records of t-0 after offset 0, which is at member 1 in delivery 1"#,
+        ),
+        ("/api/v1/overview", r#""kind":"Share""#),
+        (
+            "/metrics",
+            r#"anabranch_share_group_lag{consumergroup="g",topic="t"} 4"#,
+        ),
+    ] {
+        let page = http_get(server.http(), path).await;
+        assert!(page.contains(expected), "{page}");
+    }
+    member.acknowledge(&[(0, 0, &[REJECT])]).await;
+    until(async || {
+        http_get(server.http(), health)
+            .await
+            .contains("dlq.t does not exist")
+    })
+    .await;
 }

@@ -1,0 +1,161 @@
+//! The state of a share group in one sentence, with the keys for which other records wait.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use anabranch_core::share::{Blocker, Order, PartitionView};
+use anabranch_engine::share::key_at;
+
+use super::HOT_PARTITIONS_MAX;
+use super::diagnosis::{key_words, plural};
+use crate::admin::messages::{BYTES, read_off_worker, text};
+use crate::admin::model::{Health, HotKey};
+use crate::admin::visibility::Visibility;
+use crate::broker::{Broker, ShareView};
+
+pub(super) async fn examine(
+    broker: &Arc<Broker>,
+    visible: &Visibility,
+    sees_records: bool,
+    mut group: ShareView,
+) -> Health {
+    group.partitions.retain(|(topic, _)| visible.topic(topic));
+    group
+        .partitions
+        .sort_by_key(|(_, one)| Reverse((one.is_look_ahead_full, one.lag)));
+    let mut hot_keys = Vec::new();
+    for (topic, one) in group
+        .partitions
+        .iter()
+        .take(HOT_PARTITIONS_MAX)
+        .filter(|_| group.settings.order == Order::Key)
+    {
+        let blocker = broker.with(|core| {
+            core.node()
+                .shares()
+                .groups()
+                .get(&group.id)?
+                .blocker(one.view.key)
+        });
+        if let Some(blocker) =
+            blocker.filter(|blocker| one.is_look_ahead_full || (blocker.waiting as u64 + 1) * 10 >= one.lag)
+        {
+            hot_keys.push(
+                hot_key(
+                    broker,
+                    topic,
+                    one,
+                    &blocker,
+                    sees_records && visible.records(topic),
+                )
+                .await,
+            );
+        }
+    }
+    let unread: u64 = group.partitions.iter().map(|(_, one)| one.lag).sum();
+    let (condition, predicate, action) = diagnose(&group, visible, unread, hot_keys.first());
+    Health {
+        summary: format!("Share group {} {predicate}.", group.id),
+        group: group.id,
+        condition: condition.to_owned(),
+        action: action.map(str::to_owned),
+        unread,
+        hot_keys,
+        ..Health::default()
+    }
+}
+
+async fn hot_key(
+    broker: &Arc<Broker>,
+    topic: &str,
+    partition: &PartitionView,
+    blocker: &Blocker,
+    may_read: bool,
+) -> HotKey {
+    let (view, offset, index) = (partition.view.clone(), blocker.offset, partition.view.key.1);
+    let read = move |broker: &Broker| key_at(&*broker.backend.records(), &broker.scans, &view, offset);
+    // Retention may have deleted the record meanwhile.
+    let key = if may_read {
+        read_off_worker(Arc::clone(broker), read).await.ok().flatten()
+    } else {
+        None
+    };
+    let key = key.map(|key| text(&key, BYTES));
+    let state = match (blocker.state, &blocker.member) {
+        (_, Some(member)) => format!("is at member {member} in delivery {}", blocker.deliveries),
+        ("retrying", _) => format!("waits for a retry after delivery {}", blocker.deliveries),
+        ("parking", _) => "waits for its dead letter".to_owned(),
+        _ => "waits for a member".to_owned(),
+    };
+    let name = key
+        .as_ref()
+        .map_or_else(|| format!("slot {}", blocker.slot), key_words);
+    HotKey {
+        text: format!(
+            "{name} has {} of {topic}-{index} after offset {offset}, which {state}",
+            plural(blocker.waiting as u64, "record")
+        ),
+        topic: topic.to_owned(),
+        partition: index,
+        slot: blocker.slot,
+        key,
+        offset,
+        unread: blocker.waiting as u64 + 1,
+        partition_unread: partition.lag,
+    }
+}
+
+/// Returns the condition, the predicate of the sentence, and what helps.
+fn diagnose(
+    group: &ShareView,
+    visible: &Visibility,
+    unread: u64,
+    hot: Option<&HotKey>,
+) -> (&'static str, String, Option<&'static str>) {
+    let partitions = || group.partitions.iter().map(|(_, one)| one);
+    let unfinished = plural(unread, "unfinished record");
+    if let Some(why) = partitions().find_map(|one| one.letter_failure.as_deref()) {
+        let is_shown = group
+            .settings
+            .dead_letter_topic
+            .as_ref()
+            .is_some_and(|topic| visible.topic(topic));
+        let why = if is_shown {
+            why
+        } else {
+            "the broker's log says why"
+        };
+        return (
+            "stalled",
+            format!("cannot write its dead letters: {why}"),
+            Some("Their records wait until that is fixed, or the group has no dead-letter topic."),
+        );
+    }
+    if group.members == 0 {
+        return (
+            "no-members",
+            format!("has no members and {unfinished}"),
+            (unread > 0).then_some("Start its consumers."),
+        );
+    }
+    if group.partitions.is_empty() {
+        return ("no-offsets", "has not fetched yet".to_owned(), None);
+    }
+    if unread == 0 {
+        return ("caught-up", "is caught up".to_owned(), None);
+    }
+    let (locked, retrying) =
+        partitions().fold((0, 0), |sums, one| (sums.0 + one.locked, sums.1 + one.retrying));
+    let mut predicate = format!("has {unfinished}, {locked} locked and {retrying} waiting for a retry");
+    if partitions().any(|one| one.is_look_ahead_full) {
+        predicate += "; its look-ahead is full, so later records of all keys wait";
+    }
+    match hot.filter(|hot| hot.unread * group.members.max(2) as u64 > unread) {
+        Some(hot) => (
+            "hot-key",
+            format!("{predicate}: {}", hot.text),
+            Some("A key gets one record at a time, so more members do not help it."),
+        ),
+        None => ("backlog", predicate, None),
+    }
+}

@@ -1,0 +1,61 @@
+//! Share groups, by topic.
+
+use std::collections::BTreeMap;
+
+use super::row::{Family, Value, level, rows};
+use crate::broker::Broker;
+
+rows! {
+    MEMBERS: Gauge "anabranch_share_group_members" ["consumergroup"] "Members of a share group";
+    LAG: Gauge "anabranch_share_group_lag" ["consumergroup", "topic"] "Records that a share group has not finished";
+    RECORDS: Gauge "anabranch_share_group_records" ["consumergroup", "topic", "state"] "Unfinished records that are `locked` by a member, `retrying` after a delay, or `parking` until their dead letter is written";
+    GIVEN_UP: Counter "anabranch_share_group_given_up_total" ["consumergroup", "topic"] "Records that were rejected or reached the delivery limit";
+}
+
+#[derive(Default)]
+struct Sums {
+    lag: u64,
+    states: BTreeMap<&'static str, usize>,
+    given_up: u64,
+}
+
+pub(super) fn families(broker: &Broker) -> Vec<Family> {
+    let (mut members, mut topics) = (Vec::new(), BTreeMap::<Vec<String>, Sums>::new());
+    for group in broker.share_views() {
+        for (topic, one) in group.partitions {
+            let sums = topics.entry(vec![group.id.clone(), topic]).or_default();
+            sums.lag += one.lag;
+            sums.given_up += one.given_up;
+            for (state, count) in [
+                ("locked", one.locked),
+                ("retrying", one.retrying),
+                ("parking", one.parking),
+            ] {
+                *sums.states.entry(state).or_default() += count;
+            }
+        }
+        members.push((vec![group.id], level(group.members)));
+    }
+    let states = topics.iter().flat_map(|(labels, sums)| {
+        sums.states.iter().map(move |(state, count)| {
+            (
+                [labels.clone(), vec![(*state).to_owned()]].concat(),
+                level(*count),
+            )
+        })
+    });
+    vec![
+        MEMBERS.with(members),
+        LAG.with(
+            topics
+                .iter()
+                .map(|(labels, sums)| (labels.clone(), Value::Level(sums.lag as i64))),
+        ),
+        RECORDS.with(states),
+        GIVEN_UP.with(
+            topics
+                .iter()
+                .map(|(labels, sums)| (labels.clone(), Value::Count(sums.given_up))),
+        ),
+    ]
+}
