@@ -1,4 +1,4 @@
-//! Runs the procedures of `docs/operations.md` for backups and missing files, with the commands that stand there.
+//! Runs the procedures of the manual for backups and missing files, with the commands that stand there.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -9,7 +9,10 @@ use tempfile::TempDir;
 
 use crate::support::{Process, Run, finish, program, run, run_with, serve};
 
-const OPERATIONS: &str = include_str!("../../../../docs/operations.md");
+const OPERATIONS: &str = concat!(
+    include_str!("../../../../docs/backup.md"),
+    include_str!("../../../../docs/disk-problems.md")
+);
 
 /// A broker with small segments.
 struct Broker {
