@@ -6,6 +6,7 @@ import os
 import sys
 
 from runner import clients, sample, scenarios, setup, table, target, upstream
+from runner.checkpoint import Checkpoint, commit_of
 from runner.jobs import Brokers, Run
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
@@ -32,7 +33,8 @@ def arguments():
     parser.add_argument("--lanes", type=int, default=3, help="clients run side by side (default 3)")
     once = parser.add_mutually_exclusive_group()
     once.add_argument("--repeat", type=int, default=1, metavar="N", help="everything N times, to find what fails now and then")
-    once.add_argument("--write-results", action="store_true", help="write compat/RESULTS.md, of a real Kafka compat/RESULTS-kafka.md; of a selection, only its rows")
+    once.add_argument("--write-results", action="store_true", help="as --resume, and then write all rows of this commit to the target's compat/RESULTS*.md")
+    once.add_argument("--resume", action="store_true", help="keep each result of this commit, and run only the rows that have none")
     parser.add_argument("--install-only", action="store_true", help="install the selected clients and end")
     parser.add_argument("--list", action="store_true", help="print clients and scenarios and end")
     options = parser.parse_args()
@@ -78,7 +80,6 @@ def main():
         for client, scenario in pairs:
             print(f"{client.name:<14} {scenario.name:<24} {scenario.purpose}")
         return 0
-    earlier = before(options)
     # `cargo xtask test` may run two targets at once, and the names of a scenario's files are unique only within a run.
     logs = "logs-upstream" if options.target == "upstream" else "logs"
     environment = setup.Environment(options.cache, os.path.abspath(options.binary), logs)
@@ -99,15 +100,29 @@ def main():
         sys.exit(f"set-up failed: {error}")
     if options.install_only:
         return 0
-    results = table.Table(clients.CLIENTS_TABLE, [scenario.name for scenario in scenarios.ALL])
+    checkpoint = None
+    if options.resume or options.write_results:
+        commit = commit_of(ROOT, environment.binary if wants_binary else None)
+        checkpoint = Checkpoint(environment.path("results", f"{commit}-{options.target}-{options.brokers or 1}-{depth(options)}"))
+    results = table.Table(clients.CLIENTS_TABLE, [scenario.name for scenario in scenarios.ALL], checkpoint)
+    if checkpoint:
+        final = {(client.name, scenario.name) for client, scenario in pairs if checkpoint.is_final(client.name, scenario.name)}
+        results.results = [one for one in checkpoint.results() if (one.client, one.scenario) in final]
+        pairs = [(client, scenario) for client, scenario in pairs if (client.name, scenario.name) not in final]
+        print(f"commit {commit}: {len(final)} rows have their result, {len(pairs)} are to run", flush=True)
     brokers = upstream.Nodes(environment, options.brokers or 1) if options.target == "upstream" else Brokers(options.target, environment)
     try:
         Run(environment, brokers, options.short or options.sample, results).work(pairs * options.repeat, options.lanes)
     finally:
+        if checkpoint:
+            checkpoint.close()
         brokers.close()
     if options.write_results:
         broker = target.version_line(options.target, environment)
-        results.write(page(options), broker, depth(options), earlier, ABOUT[options.target])
+        results.results = checkpoint.results()
+        options.client = options.scenario = []
+        not_run = {(client.name, scenario.name) for client, scenario in selected(options)} - {(r.client, r.scenario) for r in results.results}
+        results.write(page(options), broker, depth(options), commit, len(not_run), ABOUT[options.target])
     return table.verdict(results)
 
 
@@ -118,17 +133,7 @@ def page(options):
 
 def depth(options):
     """What RESULTS.md calls the depth of a run."""
-    return "short" if options.short else "full"
-
-
-def before(options):
-    """The results that a run of a selection is to be written into; None if there are none, or all run anew."""
-    if not options.write_results or not (options.client or options.scenario) or not os.path.exists(page(options)):
-        return None
-    earlier = table.Earlier(page(options))
-    if earlier.depth != depth(options):
-        sys.exit(f"{RESULTS[options.target]} is of a {earlier.depth} run, so that a {depth(options)} one cannot be written into it; run all")
-    return earlier
+    return "short" if options.short or options.sample else "full"
 
 
 if __name__ == "__main__":

@@ -18,4 +18,5 @@ How the parts play together, from the command line inwards:
   oracle.py      what was acknowledged against what was read: loss, order, duplicates
   scenarios/     the expectations, written once
   table.py       live lines, the summary, RESULTS.md
+  checkpoint.py  the rows that a commit has so far, for --resume
 """

@@ -1,9 +1,7 @@
 """Live lines, the summary and RESULTS.md."""
 
-import copy
 import os
 import platform
-import re
 import sys
 import threading
 import time
@@ -12,7 +10,6 @@ from . import frameworks
 
 PASSED, FAILED, NOT_APPLICABLE = "passed", "FAILED", "n/a"
 _SECOND_TRY = " at the second try; the first: "
-_AGAIN = "Run again since then, alone: "
 
 
 class Result:
@@ -32,35 +29,11 @@ class Result:
         return f"{sign} (2nd try)" if self.first_try else sign
 
 
-class Earlier:
-    """What RESULTS.md has from before: a run of a selection replaces its own rows and leaves the others."""
-
-    _ROW = re.compile(r"\| (\S+) \| (.*?) \| (\S+) \| (passed|FAILED|n/a)(.*) \| ([\d.]+) \|")
-
-    def __init__(self, path):
-        self.depth, self.results, self.again = None, [], []
-        with open(path, encoding="utf-8") as text:
-            for line in text.read().splitlines():
-                self._take(line)
-
-    def _take(self, line):
-        depth = re.search(r" Depth: (\w+)\. ", line)
-        row = self._ROW.fullmatch(line)
-        if depth:
-            self.depth = depth.group(1)
-        elif line.startswith(_AGAIN):
-            self.again = line.removeprefix(_AGAIN).removesuffix(".").split(", ")
-        elif row:
-            client, version, scenario, outcome, more, seconds = row.groups()
-            result = Result(client, version, scenario, outcome, float(seconds), more.removeprefix(": "))
-            result.first_try = more.partition(_SECOND_TRY)[2]
-            self.results.append(result)
-
-
 class Table:
     """All results of a run; safe to fill from several lanes."""
 
-    def __init__(self, clients, scenarios):
+    def __init__(self, clients, scenarios, checkpoint=None):
+        self._checkpoint = checkpoint
         self._clients = [client.name for client in clients]
         self._scenarios = scenarios
         self.results = []
@@ -70,6 +43,8 @@ class Table:
     def add(self, result):
         """Takes a result and prints its line."""
         with self._lock:
+            if self._checkpoint:
+                self._checkpoint.add(result)
             self.results.append(result)
             name = f"{result.client:<14} {result.scenario:<24}"
             line = f"{time.monotonic() - self._begun:6.1f}  {name} {result.outcome:<7} {result.seconds:6.2f} s"
@@ -94,14 +69,6 @@ class Table:
         """The rows that passed only at the second try."""
         return [result for result in self.results if result.first_try and result.outcome == PASSED]
 
-    def _with(self, earlier):
-        """These results in the place of the earlier ones of the same clients and scenarios."""
-        whole = copy.copy(self)
-        fresh = {(r.client, r.scenario) for r in self.results}
-        known = [r for r in earlier.results if r.client in self._clients and r.scenario in self._scenarios]
-        whole.results = [*(r for r in known if (r.client, r.scenario) not in fresh), *self.results]
-        return whole
-
     def summary(self):
         """The matrix as lines: a column for each client, a row for each scenario."""
         clients = [name for name in self._clients if any(r.client == name for r in self.results)]
@@ -121,16 +88,8 @@ class Table:
         failed = [result for result in self.results if result.outcome == FAILED]
         return [f"{result.client} {result.scenario}: {result.detail}".replace("\n", "\n        ") for result in failed]
 
-    def write(self, path, target, depth, earlier=None, about=""):
-        """Writes the results as a document that says what it is `about`; with `earlier` ones, in their place in those."""
-        if earlier is None:
-            return self._write(path, target, depth, [], about)
-        known = {(r.client, r.scenario) for r in earlier.results}
-        ran = [f"{r.client} {r.scenario}" for r in self.results if r.outcome != NOT_APPLICABLE and (r.client, r.scenario) in known]
-        again = [*earlier.again, *(name for name in ran if name not in earlier.again)]
-        return self._with(earlier)._write(path, target, depth, again, about)
-
-    def _write(self, path, target, depth, again, about):
+    def write(self, path, target, depth, commit, not_run=0, about=""):
+        """Writes the results of one commit as a document that says what it is `about`."""
         clients = [name for name in self._clients if any(r.client == name for r in self.results)]
         versions = {r.client: r.version for r in self.results if r.version}
         passed, failed, none = (self.count(outcome) for outcome in (PASSED, FAILED, NOT_APPLICABLE))
@@ -142,9 +101,8 @@ class Table:
             *([about, ""] if about else []),
             "Written by `cargo xtask compat --write-results`; do not edit.",
             "",
-            f"Broker: {target}. Depth: {depth}. {counts}, {none} not applicable.",
+            f"Commit: `{commit}`. Broker: {target}. Depth: {depth}. {counts}, {none} not applicable, {not_run} not run.",
             f"Machine: {os.cpu_count()} cores, {platform.system()} {platform.machine()}, Python {platform.python_version()}.",
-            *(["", f"{_AGAIN}{', '.join(again)}."] if again else []),
             "",
             "| client | version | passed | failed | n/a | seconds |",
             "|---|---|---|---|---|---|",

@@ -30,6 +30,7 @@ usage: cargo xtask COMMAND [ARGS]
              --full               also the whole client matrix, the chart, rustdoc, fuzzing and the long runs
              --only STEP[,STEP]   just these steps          --skip STEP[,STEP]   all but these
              --list               names of the steps
+             --resume             leave out what has passed on this commit in such a run
   compat   real clients against the real binary            (ARGS go to compat/run.py; try --help)
   guides   the programs of docs/first-split.md, done        (part of compat)
   crash    kill -9 under load, then verify                 (--cycles N, default 100; --seed S)

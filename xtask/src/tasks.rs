@@ -30,6 +30,7 @@ pub(crate) fn run_compat<S: AsRef<OsStr>>(build: Build, args: &[S]) -> Result<()
     finish(
         command("python3")
             .args(["compat/run.py", "--binary", &build.path("anabranch")])
+            .args(std::env::var_os(crate::suite::RESUME_VARIABLE).map(|_| "--resume"))
             .args(args),
     )
 }

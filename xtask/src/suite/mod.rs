@@ -3,6 +3,7 @@
 //! Each step is a child process (`xtask step NAME`), so that it has a priority and a log of its own. Its output is
 //! printed whole when it ends. The first failure stops all other steps.
 
+mod checkpoint;
 mod process;
 mod schedule;
 mod steps;
@@ -17,6 +18,8 @@ use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 
 use crate::setup::{self, Host};
 use crate::step::{command, root, say, target};
+use checkpoint::Checkpoint;
+pub(crate) use checkpoint::RESUME_VARIABLE;
 use process::Process;
 use steps::{Depth, STEPS, Step};
 
@@ -41,7 +44,17 @@ const ENVIRONMENT: [(&str, &str); 6] = [
 
 /// Runs all steps or the chosen ones, and prints a table of their times.
 pub(crate) fn test(args: &[String]) -> Result<String> {
-    let choice = schedule::choose(STEPS, args)?;
+    let mut choice = schedule::choose(STEPS, args)?;
+    let checkpoint = choice
+        .resumes
+        .then(|| Checkpoint::of_commit(choice.depth))
+        .transpose()?;
+    if let Some(checkpoint) = &checkpoint {
+        let passed = choice.steps.extract_if(.., |step| checkpoint.has_passed(step));
+        passed.for_each(|step| say(&format!("{}: has passed on this commit", step.name)));
+        // Builds run again: another commit may have replaced their programs.
+        choice.steps = schedule::with_needs(STEPS, &choice.steps);
+    }
     if choice.is_listing {
         choice.steps.iter().for_each(|step| say(step.name));
         return Ok(format!("{} steps", choice.steps.len()));
@@ -59,6 +72,7 @@ pub(crate) fn test(args: &[String]) -> Result<String> {
     let mut run = Run {
         started,
         depth: choice.depth,
+        checkpoint,
         chosen: choice.steps.clone(),
         waiting: choice.steps,
         running: Vec::new(),
@@ -88,6 +102,7 @@ pub(crate) fn step(args: &[String]) -> Result<()> {
 struct Run {
     started: Instant,
     depth: Depth,
+    checkpoint: Option<Checkpoint>,
     chosen: Vec<&'static Step>,
     waiting: Vec<&'static Step>,
     running: Vec<(&'static Step, Process)>,
@@ -141,6 +156,7 @@ impl Run {
                 &schedule::niceness(step, &self.chosen).to_string(),
             ])
             .args((self.depth == Depth::Full).then_some("--full"));
+        child.envs(self.checkpoint.as_ref().map(|_| (RESUME_VARIABLE, "1")));
         child.envs(
             ENVIRONMENT
                 .into_iter()
@@ -177,6 +193,9 @@ impl Run {
                     step.name,
                     process.log.display()
                 );
+            }
+            if let Some(checkpoint) = &self.checkpoint {
+                checkpoint.add(step, self.depth)?;
             }
         }
         Ok(())

@@ -13,18 +13,20 @@ const TIMED_MAX: usize = 2;
 pub(super) struct Choice<'a> {
     pub(super) depth: Depth,
     pub(super) is_listing: bool,
+    pub(super) resumes: bool,
     /// The chosen steps and those that they need, in the table's order.
     pub(super) steps: Vec<&'a Step>,
 }
 
 pub(super) fn choose<'a>(table: &'a [Step], args: &[String]) -> Result<Choice<'a>> {
-    let (mut depth, mut is_listing) = (Depth::Default, false);
+    let (mut depth, mut is_listing, mut resumes) = (Depth::Default, false, false);
     let (mut chosen, mut named): (Vec<&Step>, _) = (table.iter().collect(), Vec::new());
     let mut args = args.iter();
     while let Some(arg) = args.next() {
         match arg.as_str() {
             "--full" => depth = Depth::Full,
             "--list" => is_listing = true,
+            "--resume" => resumes = true,
             "--only" => {
                 named = names(table, args.next())?;
                 chosen.retain(|step| named.contains(&step.name));
@@ -40,6 +42,16 @@ pub(super) fn choose<'a>(table: &'a [Step], args: &[String]) -> Result<Choice<'a
     if chosen.is_empty() {
         bail!("--only and --skip leave no step to run");
     }
+    Ok(Choice {
+        depth,
+        is_listing,
+        resumes,
+        steps: with_needs(table, &chosen),
+    })
+}
+
+/// Returns some steps and those that they need, in the table's order.
+pub(super) fn with_needs<'a>(table: &'a [Step], chosen: &[&Step]) -> Vec<&'a Step> {
     // A step comes after those that it needs, so one pass backwards finds them all.
     let mut wanted: Vec<&str> = chosen.iter().map(|step| step.name).collect();
     for step in table.iter().rev() {
@@ -47,12 +59,7 @@ pub(super) fn choose<'a>(table: &'a [Step], args: &[String]) -> Result<Choice<'a
             wanted.extend(step.needs);
         }
     }
-    let steps = table.iter().filter(|step| wanted.contains(&step.name)).collect();
-    Ok(Choice {
-        depth,
-        is_listing,
-        steps,
-    })
+    table.iter().filter(|step| wanted.contains(&step.name)).collect()
 }
 
 fn names<'a>(table: &[Step], list: Option<&'a String>) -> Result<Vec<&'a str>> {
