@@ -401,6 +401,16 @@ impl GapStalls {
                     .committed
                     .or(recovered)
                     .filter(|committed| (*committed < first || may_be_moved) && has_gaps(chain));
+                // The step to the next slice id is a gap too, also between slices of all slots.
+                let is_at_next_slice = match state.committed {
+                    Some(committed) => committed.slice != first.slice,
+                    None => {
+                        recovered.is_none()
+                            && first.slice != name
+                            && ownership.is_recovered(view.id, tp, name)
+                    }
+                };
+                let gap = gap.or(is_at_next_slice.then(|| chain.position()));
                 let heard_ms = *gaps.heard_ms.entry(chain.member().to_owned()).or_default();
                 let one = Waiting {
                     tp,

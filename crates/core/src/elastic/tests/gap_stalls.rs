@@ -368,3 +368,32 @@ fn commits_count_as_progress_while_a_chain_has_no_gaps() {
     world.live(8);
     assert_eq!(mark(&world), None);
 }
+
+#[test]
+fn a_stall_between_two_slices_of_all_slots_is_noticed() {
+    for restarts in [false, true] {
+        let mut world = World::revoking(&["a", "b"], 20_000);
+        world.split("a", "b");
+        world.leave("b");
+        world.live(3);
+        let first = world.position("a");
+        world.read(first, &[(100, 5)], 101);
+        world.step(|coordinator, step, key| {
+            let (model, elastic) = coordinator.inner_mut().parts_mut();
+            let next = elastic
+                .ownership
+                .edit_cursor(&mut model.edit(step, "g"), key, |edit| {
+                    edit.undo_skip(first.slice().unwrap())
+                });
+            assert!(next.unwrap().is_ok());
+        });
+        world.read(moved(first, 101), &[(101, 5)], 102);
+        world.commit("a", moved(first, 101));
+        if restarts {
+            world.restart();
+            world.recall(&[(100, 5), (101, 5)]);
+        }
+        world.live(65);
+        assert!(mark(&world).is_some(), "{restarts}");
+    }
+}
