@@ -142,9 +142,10 @@ impl Elastic {
         let mut own = yields(group).filter(|(_, id)| *id == member_id);
         own.any(|(tp, _)| {
             if group.is_split(tp) {
-                return group
-                    .held_chain(tp, member_id)
-                    .is_some_and(|(name, _)| positions.uncommitted(tp, name) > 0);
+                return group.held_chain(tp, member_id).is_some_and(|(name, _)| {
+                    positions.uncommitted(tp, name) > 0
+                        && self.steering.is_in_slice(group.id, tp, member_id, name)
+                });
             }
             let signs = self
                 .steering

@@ -128,6 +128,19 @@ impl Steering {
         self.progress.get(group, tp, member_id)?.committed
     }
 
+    /// Returns whether a member is known to be at an offset of its chain, so that it will commit what it has got of it.
+    pub(super) fn is_in_slice(
+        &self,
+        group: &str,
+        tp: TopicPartition,
+        member_id: &str,
+        chain: SliceId,
+    ) -> bool {
+        self.progress
+            .fetched(group, tp, member_id, chain)
+            .is_some_and(|last| !last.is_out_of_range)
+    }
+
     /// Returns when a member's latest Fetch of a chain ends, in monotonic milliseconds, if its connection is open.
     pub(crate) fn fetches_until_ms(
         &self,

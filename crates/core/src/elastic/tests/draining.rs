@@ -61,3 +61,43 @@ fn the_wait_is_bounded_and_an_eager_member_has_none() {
         assert_eq!(told_after, Some(expected));
     }
 }
+
+#[test]
+fn a_member_whose_fetch_is_out_of_range_is_not_waited_for() {
+    let (room, a) = about_to_split("cooperative-sticky");
+    let mut world = super::moves::World {
+        bench: room.bench,
+        members: [].into(),
+        read_last: None,
+        paused: Vec::new(),
+    };
+    world.step(|coordinator, step, key| {
+        let (model, elastic) = coordinator.inner_mut().parts_mut();
+        assert!(
+            elastic
+                .ownership
+                .make_whole_slice(&mut model.edit(step, "g"), key, &a)
+        );
+    });
+    let (name, _) = world
+        .bench
+        .coordinator
+        .model()
+        .view("g")
+        .held_chain(world.key(), &a)
+        .unwrap();
+    let at = |offset| crate::cursor::SliceOffset::new(Some(name), offset).unwrap();
+    world.read(at(100), &[(100, 5)], 101);
+    let mut is_awaited = Vec::new();
+    for log_start in [0, 1_000] {
+        world.delete_below(log_start);
+        world.fetch_at("a", at(101).to_wire());
+        let (coordinator, now_ms) = (&world.bench.coordinator, world.bench.now.mono_ms);
+        is_awaited.push(
+            coordinator
+                .elastic()
+                .awaits_commits(coordinator.model().view("g"), &a, now_ms),
+        );
+    }
+    assert_eq!(is_awaited, [true, false]);
+}
