@@ -43,9 +43,9 @@ pub static ITEMS: &[Item] = &[
         kafka_names: &["log.dirs", "log.dir"],
         kind: Kind::Path,
         default: "$XDG_DATA_HOME/anabranch",
-        summary: "folder that keeps messages, topics, groups and offsets",
+        summary: "directory that keeps records, topics, groups and offsets",
         details: "Made if it does not exist. One process at a time may use it. Where $XDG_DATA_HOME is not set, the \
-                  default is ~/.local/share/anabranch; without a home folder, ./anabranch-data. A leading ~ is the \
+                  default is ~/.local/share/anabranch; without a home directory, ./anabranch-data. A leading ~ is the \
                   home directory. A directory that holds Apache Kafka's data is rejected and left as it is.",
         set: |settings, item, texts| {
             settings.server.data_dir = item.one(texts)?.into();
@@ -118,12 +118,11 @@ pub static ITEMS: &[Item] = &[
         kafka_names: &[],
         kind: Kind::Address,
         default: "127.0.0.1:9099",
-        summary: "where the console, its API, metrics and health answer; none turns them off",
-        details: "/ is the console, /api/v1 its API, /metrics is for Prometheus; /healthz answers as long as the process \
-                  lives, /readyz once clients are served and until a shutdown begins. Without ACLs, everyone who reaches this port can read, \
-                  messages included: open it to machines you trust. Orders are taken from this machine only, unless \
-                  admin.token.file is set. If the default address is in use, the broker starts without it and warns; an \
-                  address that was set must be free.",
+        summary: "where the console, its API, metrics and health listen; none turns them off",
+        details: "/ is the console, /api/v1 its API, /metrics is for Prometheus; /healthz responds as long as the process lives, /readyz once \
+                  clients are served and until a shutdown begins. Without ACLs, everyone who reaches this port can read, messages included: \
+                  open it to machines you trust. Admin requests are accepted from this machine only, unless admin.token.file is set. If the \
+                  default address is in use, the broker starts without it and warns; an address that was set must be free.",
         set: |settings, item, texts| {
             let text = item.one(texts)?;
             settings.server.http = if text == "none" {
@@ -147,10 +146,10 @@ pub static ITEMS: &[Item] = &[
         kind: Kind::Names,
         default: "none",
         summary: "names under which browsers may reach the console",
-        details: "A web page of somebody else can have a name of its own lead to this machine and so have a browser here read the \
-                  console for it (DNS rebinding). So the console and its API answer only to addresses, localhost, names \
-                  without a dot, and the names listed here: broker.example.com, say, if a proxy serves it under that name. * \
-                  answers to every name. /metrics and the health paths are not restricted.",
+        details: "A hostile web page can point its own host name at this machine, and so read the console through a local browser \
+                  (DNS rebinding). So the console and its API respond only to addresses, localhost, names without a dot, and the \
+                  names listed here: broker.example.com, say, if a proxy serves it under that name. * responds to every name. \
+                  /metrics and the health paths are not restricted.",
         set: |settings, item, texts| {
             settings.server.admin_hosts = item.names(texts)?;
             Ok(())
@@ -250,9 +249,9 @@ pub static ITEMS: &[Item] = &[
         kind: Kind::DurationMs(0, 600_000),
         default: "10s",
         summary: "longest time that a shutdown waits for requests in flight",
-        details: "SIGTERM and Ctrl-C stop accepting, answer what is in flight, and end. What is not answered after this \
-                  time is cut off; nothing acknowledged is lost by that. Keep it below the patience of whoever stops \
-                  the process (Kubernetes waits 30 s).",
+        details: "SIGTERM and Ctrl-C stop accepting, finish the requests in flight, and end. Requests that take longer \
+                  are cut off; nothing acknowledged is lost by that. Keep it below the grace period of the service manager \
+                  (Kubernetes waits 30 s).",
         set: |settings, item, texts| {
             settings.server.limits.shutdown_timeout = item.duration(texts)?;
             Ok(())
@@ -323,7 +322,7 @@ pub static ITEMS: &[Item] = &[
         kafka_names: &[],
         kind: Kind::SizeBytes(0, 1024 * 1024 * GIB),
         default: "256MiB",
-        summary: "free disk space below which messages are refused",
+        summary: "free disk space below which records are rejected",
         details: "Producers then get a storage error until there is space again; reading, deleting and committing go on, from a reserve that the broker holds in addition. Batches that are not yet written count as used space.",
         set: |settings, item, texts| {
             settings.server.storage.free_bytes_min = item.size(texts)?;
@@ -379,8 +378,8 @@ pub static ITEMS: &[Item] = &[
         kafka_names: &[],
         kind: Kind::SizeBytes(MIB, 1024 * GIB),
         default: "256MiB",
-        summary: "memory for the fetch answers of all connections together",
-        details: "Answers beyond it wait until clients have taken earlier ones.",
+        summary: "memory for the Fetch responses of all connections together",
+        details: "Responses beyond it wait until clients have taken earlier ones.",
         set: |settings, item, texts| {
             settings.server.limits.response_budget_bytes = item.memory(texts)?;
             Ok(())
@@ -451,7 +450,7 @@ pub static ITEMS: &[Item] = &[
         kafka_names: &[],
         kind: Kind::DurationMs(100, HOUR_MS),
         default: "30s",
-        summary: "an answer that the client does not take for this long costs the connection",
+        summary: "a connection is closed if its client does not read a response for this long",
         details: "",
         set: |settings, item, texts| {
             settings.server.limits.write_timeout = item.duration(texts)?;
