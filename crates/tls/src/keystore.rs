@@ -1,4 +1,4 @@
-//! Reads Java's keystores and truststores: PKCS#12 (RFC 7292) and JKS.
+//! Reads Java's keystores and truststores: PKCS#12 (RFC 7292) and the certificates of JKS.
 
 mod encryption;
 mod jks;
@@ -16,6 +16,8 @@ pub enum StoreError {
     KeyPassword,
     /// The store has this many private keys, and not one.
     KeyCount(usize),
+    /// The private key is encrypted with the cipher of JKS.
+    JksKey,
     /// It uses this algorithm or format.
     Unsupported(String),
     /// It does not follow its format.
@@ -24,7 +26,8 @@ pub enum StoreError {
 
 impl std::fmt::Display for StoreError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        const COPY: &str = "`keytool -importkeystore -srckeystore FILE -destkeystore NEW.p12";
+        const COPY: &str =
+            "`keytool -importkeystore -srckeystore FILE -destkeystore NEW.p12 -deststoretype PKCS12";
         match self {
             Self::StorePassword => f.write_str("is corrupt, or its password is wrong or missing"),
             Self::KeyPassword => f.write_str("has an encrypted key whose password is wrong or missing"),
@@ -32,6 +35,10 @@ impl std::fmt::Display for StoreError {
             Self::KeyCount(count) => write!(
                 f,
                 "has {count} private keys; copy one with {COPY} -srcalias ALIAS`"
+            ),
+            Self::JksKey => write!(
+                f,
+                "is a JKS store, whose cipher for private keys is not supported; convert it with {COPY}`"
             ),
             Self::Unsupported(what) => write!(
                 f,

@@ -38,10 +38,6 @@ fn every_form_gives_the_same_identity() {
             "keytool.p12",
             "ssl.keystore.password=fixture\nssl.keystore.type=JKS",
         ),
-        (
-            "keytool.jks",
-            "ssl.keystore.password=fixture\nssl.key.password=of-the-key",
-        ),
         ("v1.pem", &encrypted),
     ] {
         assert_eq!(
@@ -61,7 +57,11 @@ fn a_wrong_password_is_named_and_not_shown() {
             "ssl.keystore.password",
         ),
         ("legacy.p12", "", "ssl.keystore.password"),
-        ("keytool.jks", "ssl.keystore.password=fixture", "ssl.key.password"),
+        (
+            "keytool.p12",
+            "ssl.keystore.password=fixture\nssl.key.password=sesame",
+            "ssl.key.password",
+        ),
         (
             "v1.pem",
             "ssl.truststore.password=sesame",
@@ -71,6 +71,15 @@ fn a_wrong_password_is_named_and_not_shown() {
         let error = presented(file, more).unwrap_err();
         assert!(error.ends_with(property) && !error.contains("sesame"), "{error}");
     }
+}
+
+#[test]
+fn a_key_in_jks_is_rejected_with_the_command_that_converts_it() {
+    let error = presented("keytool.jks", "ssl.keystore.password=fixture").unwrap_err();
+    assert!(
+        error.contains("is a JKS store") && error.contains("keytool -importkeystore"),
+        "{error}"
+    );
 }
 
 #[test]

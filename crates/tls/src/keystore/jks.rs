@@ -3,7 +3,6 @@
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY as SHA1, SHA1_OUTPUT_LEN, digest};
 use rustls::pki_types::CertificateDer;
 
-use super::encryption::utf16;
 use super::{Keystore, StoreError, StoredKey};
 
 const PRIVATE_KEY: usize = 1;
@@ -36,6 +35,10 @@ impl<'a> Cursor<'a> {
         let _type = self.sized(2)?;
         Ok(self.sized(4)?.to_vec().into())
     }
+}
+
+fn utf16(password: &str) -> Vec<u8> {
+    password.encode_utf16().flat_map(u16::to_be_bytes).collect()
 }
 
 pub(super) fn read(file: &[u8], password: Option<&str>) -> Result<Keystore, StoreError> {
