@@ -107,7 +107,7 @@ impl Line {
     }
 
     /// Returns whether the target is met; `None` if no round could be compared.
-    fn is_met(&self) -> Option<bool> {
+    pub(crate) fn is_met(&self) -> Option<bool> {
         let (target, is_minimum) = self.row.against.target();
         let value = match self.row.against {
             Against::AlwaysAtMost(..) => *self.values.last()?,

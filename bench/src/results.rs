@@ -57,6 +57,13 @@ impl Results {
              [results.json](results.json) has every number of every round.\n",
             self.command, self.minutes, self.profile, self.kafka
         );
+        let all = lines(&self.rounds);
+        let [met, missed, open] = [Some(true), Some(false), None]
+            .map(|verdict| all.iter().filter(|line| line.is_met() == verdict).count());
+        let _ = writeln!(
+            text,
+            "\nTargets on the embedded log: {met} met, {missed} missed, {open} not compared."
+        );
         if let Some(note) = &self.note {
             let _ = writeln!(text, "\n{note}");
         }
@@ -64,7 +71,6 @@ impl Results {
             "\n![The main rows as bars](chart.svg)\n\nValues are medians of the rounds. A ratio is computed within each round, and \
              shown with its range. A row with one round is a rough number.\n",
         );
-        let all = lines(&self.rounds);
         let (elastic, broker): (Vec<_>, Vec<_>) =
             all.iter().partition(|line| line.row.id.starts_with(['E', 'Q']));
         for (heading, lines) in [("The broker", broker), ("Elastic groups and queue mode", elastic)] {
@@ -143,6 +149,7 @@ mod tests {
             "| 400 MB/s | K0: 200 MB/s | 2.00; 0.80 of the disk |",
             "| 1 | durable | 100 | 500 | 1,000 |",
             "| a table |",
+            "missed, 0 not compared.",
             "- K0, R1: it did not start",
         ] {
             assert!(text.contains(part), "{part} in {text}");

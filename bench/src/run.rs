@@ -156,7 +156,7 @@ impl Turn<'_> {
         self.case("M2", |numbers| life::many_partitions(who, places, numbers));
         self.case("M3", |numbers| life::idle_connections(who, places, numbers));
         self.case("R1", |numbers| life::restart(who, places, scale, numbers));
-        self.case("K1", |numbers| compaction::run(who, places, scale, numbers));
+        self.case("W1", |numbers| compaction::run(who, places, scale, numbers));
         self.case("T1", |numbers| transactions::run(who, places, scale, numbers));
         self.case("X1", |numbers| security::tls(who, places, scale, numbers));
         if who == Contender::Durable {

@@ -144,6 +144,8 @@ class Context:
         self._pool, self._folder = pool, folder
         self._extra, self._wires = [], []
         self.notes = []
+        # Shown beside the result of a scenario that has passed.
+        self.remark = ""
         self._topics = 0
         self.run_id = next(_NUMBERS)
 

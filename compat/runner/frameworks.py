@@ -160,7 +160,7 @@ def page(passed: Mapping[tuple[str, str], bool], can_split: bool) -> list[str]:
         "",
         "## Frameworks",
         "",
-        "| framework | version | application | right? | split? |",
+        "| framework | version | application | right, with up to 5 % repeated? | split? |",
         "|---" * 5 + "|",
     ]
     return [*head, *lines] if lines else []

@@ -151,6 +151,7 @@ class Run:
             context = Context(client, broker, self._short, pool, self._environment.logs, self._environment)
             version = scenarios.version_of(context)
             scenario.run(context)
+            detail = context.remark
             if not broker.alive():
                 raise Failure("the broker is gone")
         except NotApplicable as reason:

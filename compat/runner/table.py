@@ -48,7 +48,7 @@ class Table:
             self.results.append(result)
             name = f"{result.client:<14} {result.scenario:<24}"
             line = f"{time.monotonic() - self._begun:6.1f}  {name} {result.outcome:<7} {result.seconds:6.2f} s"
-            if result.outcome == NOT_APPLICABLE:
+            if result.detail and result.outcome != FAILED:
                 line += f"  ({result.detail})"
             if result.first_try:
                 line += f"  (2nd try; the first: {result.first_try})"
@@ -121,7 +121,7 @@ class Table:
         for client in clients:
             rows = sorted((r for r in self.results if r.client == client), key=lambda r: order[r.scenario])
             for r in rows:
-                outcome = f"{r.outcome}: {r.detail}" if r.outcome == NOT_APPLICABLE else r.outcome
+                outcome = f"{r.outcome}: {r.detail}" if r.detail and r.outcome != FAILED else r.outcome
                 if r.first_try:
                     outcome += f"{_SECOND_TRY}{r.first_try}".replace("|", "/")
                 lines.append(f"| {r.client} | {r.version or versions.get(client, '')} | {r.scenario} | {outcome} | {r.seconds:.1f} |")
@@ -134,7 +134,7 @@ class Table:
         columns = [name for name in clients if any(client == name for _, client in cells)]
         if all(cell.outcome == NOT_APPLICABLE for cell in cells.values()):
             return []
-        lines = ["", "## Divided groups", "", f"| scenario | {' | '.join(columns)} |", f"|---|{'---|' * len(columns)}"]
+        lines = ["", "## Split groups", "", f"| scenario | {' | '.join(columns)} |", f"|---|{'---|' * len(columns)}"]
         for scenario in self._scenarios:
             row = [cells.get((scenario, client)) for client in columns]
             if any(row):

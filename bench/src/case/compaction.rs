@@ -1,4 +1,4 @@
-//! K1: compacts one partition while a producer writes to another topic.
+//! W1: compacts one partition while a producer writes to another topic.
 //!
 //! The topic is filled under `cleanup.policy=delete`, and the clock runs from the change to `compact`. Both brokers clean
 //! oldest first, so they are done when the first of two final records with one key is gone.
@@ -29,21 +29,21 @@ const TIME_MAX: Duration = Duration::from_secs(600);
 
 pub(crate) const ROWS: &[Row] = &[
     row(
-        "K1",
+        "W1",
         "compaction, MB/s",
         "k1.mb_s",
         Durable,
         Against::AtLeast(KafkaStock, 1.0),
     ),
     row(
-        "K1",
+        "W1",
         "compaction: extra memory, MB",
         "k1.extra_memory_mb",
         Durable,
         Against::Absolute(128.0),
     ),
     row(
-        "K1",
+        "W1",
         "producer's p99 during compaction to before",
         "k1.p99_ratio",
         Durable,

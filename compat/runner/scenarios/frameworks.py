@@ -51,6 +51,7 @@ def _check(context: Context, application: Application, row: Row) -> None:
     judge = application.judge()
     judge.check()
     check(judge.repeats() <= REPEATS_MAX, f"{judge.repeats()} records were delivered again")
+    context.remark = f"{judge.repeats()} of {len(application.written)} records repeated"
     if row.splits is False:
         check(application.members_with_slices() == 0, "the partition was split")
 
