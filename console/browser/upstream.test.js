@@ -56,6 +56,7 @@ test("an owner lists nodes and shards, and asks for nothing that upstream mode l
   const { page, faults, close } = await openNode({ cluster: OWNER }, "#/topics/orders");
   await page.getByRole("table", { name: "Partitions of the topic" }).waitFor();
   await page.getByText(/^Kafka has this topic's records/).waitFor();
+  await page.getByRole("region", { name: "Search" }).getByRole("button", { name: "Copy as CLI" }).waitFor();
   await absent(page, /^(Messages|Size|Created|Add partitions…|Delete…|Change…)$/);
   await shots(page, "upstream-topic");
   await page.keyboard.press("o");

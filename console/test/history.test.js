@@ -77,3 +77,14 @@ test("the streams of a river keep their order", () => {
   const order = streams(owners, (id) => ({ a: 0, b: 1 })[id]).map(([owner]) => owner);
   assert.deepEqual(order, ["a", "b", MOVING, null]);
 });
+
+test("a member has no part of the past before its split, however fine the cut", () => {
+  const thirds = ["a", "b", "c"].map((member, third) => {
+    const slots = Array.from({ length: 4096 }, (_, slot) => [slot, slot]);
+    return { member, end: null, slot_runs: slots.filter(([slot]) => slot % 3 === third) };
+  });
+  const seen = new Seen();
+  seen.note(20_000, { shares: thirds, transits: [], loose: [] });
+  const moves = thirds.map(({ member, slot_runs }) => ({ topic: "t", partition: 0, from: "a", to: member, slot_runs }));
+  assert.deepEqual(shares(history(seen.pictures, [split({ moves })], "t", 0)[0]), { a: 1 });
+});

@@ -1,7 +1,7 @@
 // Who had which slots at which time, over the last minutes. What the page has seen is kept as it was; what lies before is
 // worked out from the decisions, by taking back one after the other from the first picture on. Pure.
 
-import { SLOTS, bandOwners, LOOSE, MOVING } from "./slots.js";
+import { SLOTS, bandOwners, LOOSE, MOVING, runsOf } from "./slots.js";
 
 /** How far back it goes, milliseconds. */
 export const SPAN_MS = 10 * 60_000;
@@ -20,7 +20,8 @@ export class Seen {
     const owners = bandOwners(partition, BANDS, true);
     const last = this.#pictures.at(-1);
     if (last && same(last.owners, owners)) return;
-    this.#pictures.push({ at, owners });
+    // The past is worked out from the slots of the first picture.
+    this.#pictures.push(last ? { at, owners } : { at, owners, partition });
     const edge = at - SPAN_MS;
     // One stays from before the edge: it holds up to the next.
     while (this.#pictures.length > KEPT_MAX || (this.#pictures.length > 1 && this.#pictures[1].at < edge)) {
@@ -37,16 +38,15 @@ function same(a, b) {
   return a.length === b.length && a.every((owner, band) => owner === b[band]);
 }
 
-/** The slots that a move changes hands of, as bands: those of which it has at least half. */
-function bandsOf(runs) {
-  const width = SLOTS / BANDS;
-  const slots = new Array(BANDS).fill(0);
-  for (const [first, last] of runs) {
-    for (let band = Math.floor(first / width); band <= Math.floor(last / width); band++) {
-      slots[band] += Math.min(last + 1, (band + 1) * width) - Math.max(first, band * width);
-    }
+/** Reduces the owners of all slots to bands, as many for each owner as its part of the slots. */
+function bandsOf(slotOwners) {
+  const bands = [];
+  let sum = 0;
+  for (const [owner, part] of tally(slotOwners)) {
+    sum += part;
+    while (bands.length < Math.round(sum * BANDS)) bands.push(owner);
   }
-  return slots.flatMap((many, band) => (many * 2 >= width ? [band] : []));
+  return bands;
 }
 
 /**
@@ -55,9 +55,10 @@ function bandsOf(runs) {
  */
 export function history(seen, decisions, topic, partition) {
   const first = seen[0];
-  if (!first) return [];
+  if (!first?.partition) return [...seen];
   const past = [];
-  let owners = first.owners;
+  const slots = bandOwners(first.partition, SLOTS);
+  const give = (move, owner) => move.slot_runs.forEach(([low, high]) => slots.fill(owner, low, high + 1));
   const earlier = decisions.filter((one) => one.outcome === "decided" && one.time_ms < first.at);
   for (const decision of earlier.sort((a, b) => b.seq - a.seq)) {
     const moves = (decision.moves ?? []).filter((move) => {
@@ -67,15 +68,14 @@ export function history(seen, decisions, topic, partition) {
     // What did not come about changed nothing.
     if (decision.result !== "undone") {
       const settled = decision.time_ms + (decision.handover_ms ?? 0);
-      if (settled < first.at) past.push({ at: settled, owners });
-      const between = [...owners];
-      for (const move of moves) for (const band of bandsOf(move.slot_runs)) between[band] = MOVING;
-      past.push({ at: decision.time_ms, owners: between });
+      if (settled < first.at) past.push({ at: settled, owners: bandsOf(slots) });
+      for (const move of moves) give(move, MOVING);
+      past.push({ at: decision.time_ms, owners: bandsOf(slots) });
     }
-    owners = [...owners];
-    for (const move of moves) for (const band of bandsOf(move.slot_runs)) owners[band] = move.from;
+    for (const move of moves) give(move, move.from);
+    if (decision.time_ms < first.at - SPAN_MS) break;
   }
-  past.push({ at: first.at - SPAN_MS, owners, assumed: true });
+  past.push({ at: first.at - SPAN_MS, owners: bandsOf(slots), assumed: true });
   past.reverse();
   // Hand-overs may overlap: a picture never ends before it began.
   for (let i = 1; i < past.length; i++) past[i].at = Math.max(past[i].at, past[i - 1].at);
@@ -101,6 +101,6 @@ export function streams(owners, mark) {
 /** How many bands each owner has, most first: [[owner, share]]. */
 export function tally(owners) {
   const by = new Map();
-  for (const owner of owners) by.set(owner, (by.get(owner) ?? 0) + 1 / owners.length);
+  for (const { owner, from, to } of runsOf(owners)) by.set(owner, (by.get(owner) ?? 0) + (to - from) / owners.length);
   return [...by].sort((a, b) => b[1] - a[1]);
 }

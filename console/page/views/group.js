@@ -77,7 +77,7 @@ export function groupView(app, name) {
     head(badges, about, group);
     buttons.show(group, group.members.length);
     showLag(offsets.update(group.partitions, row?.partitions ?? 0));
-    numbers(sums, group, loads, row);
+    numbers(sums, group, loads, row, health);
     const shown = pictured(group.partitions);
     picture.element.hidden = past.element.hidden = shown.length === 0;
     picture.note(shown.length < group.partitions.length ? `${shown.length} of ${text.count(group.partitions.length)} partitions` : "");
@@ -119,7 +119,7 @@ export function groupView(app, name) {
 
   /** A group that the broker does not assign: what is known of it all the same. */
   function rowOnly(row) {
-    if (isNobody()) put(about, upstream.role ? `The group "${name}" has not used this shard.` : `There is no group "${name}": it has no members and no committed offsets.`);
+    if (isNobody()) put(about, upstream.role ? `The group "${name}" has not used this shard. For a group on Kafka, “anabranch advise” estimates what splitting would gain.` : `There is no group "${name}": it has no members and no committed offsets.`);
     if (!row || !state.gone) return;
     badges.dataset.words = row.state;
     if (row.kind === "Share") return shareGroup(row);
@@ -172,12 +172,20 @@ function head(badges, about, group) {
   put(about, statusText(group));
 }
 
-function numbers(sums, group, loads, row) {
+function numbers(sums, group, loads, row, health) {
   const left = group.partitions.reduce((sum, one) => sum + unread(one), 0);
-  const drain = row?.stalled_ms ? Infinity : drainMs(group.members, loads, left);
+  const slowest = row?.stalled_ms ? Infinity : drainMs(group.members, loads, left);
+  // As in the broker's sentence: with splits, the other members relieve a slow one.
+  const isRelieved = group.elastic.eligible && !group.elastic.paused && ["backlog", "falling-behind"].includes(health?.condition);
+  const rate = group.members.reduce((sum, one) => sum + (loads.get(one.member)?.unread > 0 ? one.rate : 0), 0);
+  const drain = isRelieved && Number.isFinite(slowest) && rate > 0 ? Math.min(slowest, (left / rate) * 1000) : slowest;
   // Whose rate is not known yet works as fast as the others, as far as anybody knows.
   const guess = row?.out_rate > 0 ? (left / row.out_rate) * 1000 : null;
   sums.set("Drain", left === 0 ? "empty" : drainWords(drain ?? guess, text), drain == null && guess != null ? "at the current rate" : "");
+  if (left === 0 && group.partitions.some((one) => one.committed < 0 && one.lag > 0)) {
+    sums.set("Unread", "–", "no committed offset");
+    sums.set("Drain", "–");
+  }
   sums.set("Out", text.rate(row?.out_rate));
   const idle = group.members.filter((member) => member.state === "idle").length;
   const stuck = group.members.filter((member) => member.state === "stuck").length;

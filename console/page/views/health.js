@@ -24,6 +24,12 @@ const TONES = { stalled: "bad", "caught-up": "good", backlog: "", "no-offsets": 
 /** The broker sends a diagnosis every two seconds. After this time without one, the last is marked as old. */
 const VALID_MS = 15_000;
 
+/** @param {Health} health */
+function toneOf({ condition, action, stalls }) {
+  if (condition === "no-offsets" && stalls.length > 0) return "warn";
+  return TONES[condition] ?? (action ? "warn" : "");
+}
+
 /** @param {string} group */
 export function healthBanner(group) {
   const [summary, action, rows] = [h("p", { class: "sentence" }), h("p", { class: "quiet" }), h("ul")];
@@ -33,7 +39,7 @@ export function healthBanner(group) {
     element,
     /** @param {Health} health */
     show(health) {
-      attribute(element, "class", `health ${TONES[health.condition] ?? (health.action ? "warn" : "")}`);
+      attribute(element, "class", `health ${toneOf(health)}`);
       put(summary, health.summary);
       const pieces = (health.action ?? "").split("`");
       if (action.textContent !== pieces.join("")) action.replaceChildren(...pieces.map((piece, at) => (at % 2 ? h("code", {}, piece) : piece)));

@@ -5,6 +5,7 @@ import * as text from "../lib/format.js";
 import { drainMs, drainWords } from "../lib/load.js";
 import { say } from "../lib/names.js";
 import * as slots from "../lib/slots.js";
+import { upstream } from "../lib/upstream.js";
 
 const TALL = 44;
 const STRIP = 5;
@@ -85,12 +86,16 @@ function isFree(cursor) {
 function describe(form, partition) {
   const readers = slots.readers(partition);
   const shared = readers > 1;
-  const words = shared ? `split among ${readers}` : readers === 0 ? "no owner" : partition.form === "divided" ? "split, 1 owner" : "unsplit";
+  // A member that is connected to Kafka directly may own it.
+  const mayBeElsewhere = upstream.role != null && partition.form !== "divided";
+  const unowned = mayBeElsewhere ? "no owner at this node" : "no owner";
+  const words = shared ? `split among ${readers}` : readers === 0 ? unowned : partition.form === "divided" ? "split, 1 owner" : "unsplit";
   put(form, words);
-  attribute(form, "class", `badge ${shared ? "accent" : readers === 0 ? "warn" : ""}`);
+  attribute(form, "class", `badge ${shared ? "accent" : readers === 0 && !mayBeElsewhere ? "warn" : ""}`);
 }
 
 function tell(facts, partition, { group, loads, stalls }) {
+  if (partition.committed < 0 && partition.lag > 0) return put(facts, "no committed offset");
   const here = new Set(partition.shares.map((share) => share.member));
   const left = slots.unread(partition);
   const drain = drainMs(group.members.filter((member) => here.has(member.member)), loads, left);

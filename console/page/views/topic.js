@@ -16,6 +16,8 @@ const EVERY_MS = 5000;
 
 const IN_KAFKA = "Kafka has this topic's records, size and other settings. Read or change them with the anabranch CLI or a Kafka tool, so that Kafka's rights apply.";
 
+const NO_SEARCH = "A node does not search records. “Copy as CLI” gives a command that searches for TEXT with your own permissions in Kafka.";
+
 export function topicView(app, name, query) {
   const isInKafka = upstream.role != null;
   const badges = h("span", { class: "badges" });
@@ -52,13 +54,15 @@ export function topicView(app, name, query) {
   readers.body.append(readerRows.element);
   const configs = settingsPanel(() => cli.topic(name), isInKafka ? undefined : (setting) => settingDialog(name, topic.configs, setting, load));
   const messages = messagesPanel(name, load, query);
+  const elsewhere = panel("Search", { command: () => cli.consume(name, { value: "TEXT" }) });
+  elsewhere.body.append(h("p", { class: "quiet" }, NO_SEARCH));
   const grow = button("Add partitions…", () => partitionsDialog(name, topic.partition_count, load));
   const actions = h("div", { class: "actions" }, grow, button("Delete…", () => deleteDialog(topic)));
   const queues = queuesPanels(name);
   const problem = h("p", { class: "problem", role: "alert", hidden: true });
   const heading = h("div", { class: "heading" }, h("h1", {}, name), badges, isInKafka ? h("p", { class: "about" }, IN_KAFKA) : actions);
   const columns = h("div", { class: "columns" }, h("div", { class: "stack" }, partitions.element), h("div", { class: "stack" }, readers.element, configs.element));
-  const parts = [badges, actions, sums.element, columns, messages.element];
+  const parts = [badges, actions, sums.element, columns, messages.element, elsewhere.element];
   for (const part of parts) part.hidden = true;
   let topic = null;
   let inQueues = null;
@@ -110,7 +114,7 @@ export function topicView(app, name, query) {
   const timer = setInterval(load, EVERY_MS);
   return {
     title: name,
-    element: [heading, problem, sums.element, queues.element, ...(isInKafka ? [] : [messages.element]), columns],
+    element: [heading, problem, sums.element, queues.element, (isInKafka ? elsewhere : messages).element, columns],
     update(state) {
       const row = state.overview?.topics.find((one) => one.topic === name);
       sums.set("In", text.rate(row?.in_rate));

@@ -164,6 +164,13 @@ fn check(file: &Path) -> Outcome {
     let sourcing = Sourcing::of_file(file);
     let resolved = sourcing.resolve(&SettingFlags::default())?;
     say_warnings(&resolved);
+    let settings = &resolved.settings;
+    if settings.upstream.is_on() {
+        settings
+            .upstream
+            .validate(&settings.config())
+            .map_err(Failure::usage)?;
+    }
     let changed = resolved.set_by_someone().count() as u64;
     output::print(&format!(
         "{}: no errors, {} set\n",

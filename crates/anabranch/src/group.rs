@@ -128,13 +128,25 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
 /// Explains a group. For one that a node's Kafka cluster still has, it says what splitting would gain.
 fn explain(args: &Args, what: &elastic::ExplainArgs, format: Format) -> Outcome {
     let api = args.admin.open()?;
-    match elastic::explain(&api, what, format) {
-        Err(unknown) if unknown.exit == Exit::NotFound => match args.admin.broker_of(&api) {
-            Some(admin) if matches!(find(&admin, &what.group), Ok(Some(_))) => {
-                crate::advise::explain(&admin, &args.connection, &what.group, format)
-            }
-            _ => Err(unknown),
+    let custody = || api.custody(&what.group).ok();
+    let in_kafka = || {
+        let admin = args.admin.broker_of(&api)?;
+        let group = find(&admin, &what.group).ok()??;
+        Some((admin, group))
+    };
+    let advise = |admin| crate::advise::explain(&admin, &args.connection, &what.group, format);
+    match elastic::explain(&api, what, &args.admin, format) {
+        Err(unknown) if unknown.exit == Exit::NotFound => match in_kafka() {
+            Some((admin, _)) => advise(admin),
+None => Err(unknown.hint("`anabranch group list` shows all groups; for one that is still on Kafka, name the node with -b")),
         },
+        // The node remembers the group, whose members may have gone back to Kafka.
+        Ok(()) if format == Format::Text && custody().is_some_and(|one| one.state == "free") => {
+            match in_kafka().filter(|(_, group)| !group.members.is_empty()) {
+                Some((admin, _)) => output::print("\n").and_then(|()| advise(admin)),
+                None => Ok(()),
+            }
+        }
         result => result,
     }
 }

@@ -301,7 +301,7 @@ limits! {
         CHAIN_CLOSED_IDS_MAX: usize = 1_024, "chain.closed.ids.max", "ids",
             "Ids of finished slices that a member's chain remembers, since a paused client may stand on any of them. Beyond half of it the member's next commit makes it forget the oldest; at the limit slots move from or to the member only after that.";
         HANDED_OUT_RECORDS_MAX: usize = 65_536, "handed.out.records.max", "records",
-            "Records handed out to a member and not yet committed that are remembered one by one (16 bytes each). Beyond it the oldest half is remembered as a block: slots in it move later, never earlier.";
+            "Records delivered to a member and not yet committed that are remembered one by one (16 bytes each). Beyond it the oldest half is remembered as a block: slots in it move later, never earlier.";
         HANDED_OUT_RECORDS_MIN: u64 = 100, "handed.out.records.min", "records",
             "What a member may have taken and not committed, however slow it is.";
         HANDED_OUT_RECORDS_START: u64 = 1_000, "handed.out.records.start", "records",
@@ -321,7 +321,7 @@ limits! {
         SIBLING_TOPICS_MAX: usize = 64, "sibling.topics.max", "topics",
             "Co-partitioned topics that are split together; every move is journaled for each. A group with more is not split in those topics.";
         SERVED_CEILING_STEP: u64 = 65_536, "served.ceiling.step", "offsets",
-            "How far ahead the mark of what was handed out is made durable: one journal entry per so many offsets, and at most so many are read again after a restart.";
+            "How far ahead the mark of what was delivered is made durable: one journal entry per so many offsets, and at most so many are read again after a restart.";
         SMALL_SLICE_IDS_RESERVED: u32 = 64, "small.slice.ids.reserved", "ids",
             "Free slice ids below 128 that a partition keeps for groups whose clients may be JavaScript, which cannot represent the offsets of larger ones. Other groups get one of these only when no larger id is free.";
     }
@@ -330,7 +330,7 @@ limits! {
         COMMIT_INTERVAL_ASSUMED_MS: u64 = 5_000, "commit.interval.assumed.ms", "milliseconds",
             "Time between two commits of a member that has not been seen to commit twice: the default of Kafka's clients. A longer measured handover counts as this, so that one stall does not prevent later steals.";
         HANDED_OUT_AHEAD_MS: u64 = 1_000, "handed.out.ahead.ms", "milliseconds of work",
-            "What a member is handed beyond what it works off until its next commit. What was handed out cannot move to another member; less than this, and a member would wait for the broker.";
+            "What a member is sent beyond what it can process until its next commit. Delivered records cannot move to another member; less than this, and a member would wait for the broker.";
         SPLIT_FIRST_WORK_MS: u64 = 10_000, "split.first.work.ms", "milliseconds of work",
             "Unless `elastic.split.min.remaining` is set, a partition with fewer records than that is split too if its owner needs so long for them, plus its time between two commits. A slow start lasts no longer.";
         SPLIT_WORK_MS: u64 = 4_000, "split.work.ms", "milliseconds of work",
@@ -338,7 +338,7 @@ limits! {
         HANDOVER_ASSUMED_MS: u64 = 2_000, "handover.assumed.ms", "milliseconds",
             "Time that a move by revocation is taken to need until one has been measured in the group. Unless `elastic.steal.min.ms` is set, a steal by revocation needs twice that time in remaining work. A backlog that is held back after a lull is delivered unsplit if no split is decided within this time.";
         SLOW_STILL_MS_MIN: u64 = 2_000, "slow.still.ms.min", "milliseconds",
-            "A member stands still when it has committed none of its records for so long, and for three times its usual time between two commits. Members that commit more often get one record after the first gap of a slice, until one has committed across a gap.";
+            "A member is stalled when it has committed none of its records for so long, and for three times its usual time between two commits. Members that commit more often get one record after the first gap of a slice, until one has committed across a gap.";
         SLOW_SEARCH_MS: u64 = 30_000, "slow.search.ms", "milliseconds",
             "They are delivered in portions that get a member through all of them in this time. After twice this time no member is held back for them any more. The window of a member that has not committed for this long is twice what its speed asks for.";
         SLOW_WAIT_MS_MAX: u64 = 600_000, "slow.wait.ms.max", "milliseconds",

@@ -254,9 +254,8 @@ impl Advisor<'_> {
             ],
             Verdict::Gains | Verdict::GainsWithMoreMembers => vec![
                 format!("anabranch serve --upstream {bootstrap}{node_file} --set elastic.mode=off"),
-                format!("anabranch group enable -b NODE {group}"),
-                "# then set its members' bootstrap.servers to NODE, the address that `serve` prints"
-                    .to_owned(),
+"# set bootstrap.servers to NODE, the address that `serve` prints: first in one member, then in all".to_owned(),
+format!("anabranch group enable -b NODE {group}"),
             ],
             Verdict::Unknown if advice.member_records_per_s.is_none() => {
                 let minutes = (self.options.watch.as_secs() / 10).clamp(2, 60);

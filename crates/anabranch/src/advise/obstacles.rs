@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use anabranch_core::elastic::names::{CONNECT_PREFIX, changelog_prefixes, is_changelog};
 use anabranch_core::group::elastic::Reason;
 use anabranch_core::group::state::{ClassicMember, Member};
 use serde::Serialize;
@@ -44,9 +45,7 @@ impl Catalog {
             });
         let names = admin.topic_names()?.into_iter();
         Ok(Self {
-            changelogs: names
-                .filter(|name| name.starts_with("changelog__") || name.ends_with("-changelog"))
-                .collect(),
+            changelogs: names.filter(|name| is_changelog(name)).collect(),
             compacted: compacted.collect(),
         })
     }
@@ -85,10 +84,7 @@ impl Catalog {
                 .find(|topic| self.compacted.get(**topic) == state);
             signs.extend(topic.map(|topic| format!("topic {topic} {words}")));
         }
-        let prefixes = [
-            format!("{}-", group.group),
-            format!("changelog__{}--", group.group),
-        ];
+        let prefixes = changelog_prefixes(&group.group);
         let is_its = |name: &&String| {
             partitions.contains_key(name.as_str()) || prefixes.iter().any(|prefix| name.starts_with(prefix))
         };
@@ -97,7 +93,7 @@ impl Catalog {
                 "the changelog topic {name} suggests that members keep state by partition"
             ));
         }
-        if group.group.starts_with("connect-") {
+        if group.group.starts_with(CONNECT_PREFIX) {
             signs.push(
                 "its id is like that of a Kafka Connect sink, which keeps offsets of its own".to_owned(),
             );

@@ -70,6 +70,19 @@ impl AdminUrl {
         self.named().is_some()
     }
 
+    /// Returns the flags that take a suggested command to the same broker, each after a space.
+    pub(crate) fn broker_flags(&self) -> String {
+        self.connection.flags()
+    }
+
+    /// Returns `--admin` for a suggested command, after a space, if it was typed.
+    pub(crate) fn listener_flag(&self) -> String {
+        match self.named() {
+            Some((url, NamedBy::Flag)) => format!(" --admin {}", output::argument(url)),
+            _ => String::new(),
+        }
+    }
+
     /// Returns the listener that was named; an empty environment variable names nothing.
     fn named(&self) -> Option<(&str, NamedBy)> {
         match self.admin.as_deref().filter(|url| !url.is_empty()) {

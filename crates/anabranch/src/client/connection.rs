@@ -127,6 +127,24 @@ pub(crate) fn property(text: &str) -> Result<(String, String), String> {
 }
 
 impl Connection {
+    /// Returns the flags that name the broker and the file, each after a space. `-X` may hold a secret, and is left out.
+    pub(super) fn flags(&self) -> String {
+        let file = self
+            .file
+            .command_config
+            .as_ref()
+            .map(|path| path.to_string_lossy());
+        let flags = [
+            ("-b", (self.named_by == NamedBy::Flag).then(|| self.broker())),
+            ("--command-config", file.as_deref()),
+            ("--profile", self.file.profile.as_deref()),
+        ];
+        flags
+            .into_iter()
+            .filter_map(|(flag, value)| Some(format!(" {flag} {}", output::argument(value?))))
+            .collect()
+    }
+
     /// Fills in what was not said behind the command, from the flags before it and then from `environment`. Reads the file.
     pub(crate) fn complete(&mut self, early: &Early, environment: &Connection) -> Outcome {
         let early_file = ClientFile {
@@ -136,6 +154,7 @@ impl Connection {
         let files = [&self.file, &early_file, &environment.file];
         let named = files.into_iter().find(|file| file.is_named());
         let mut all = named.map_or(Ok(Vec::new()), ClientFile::read)?;
+        self.file = named.cloned().unwrap_or_default();
         // The last value of a property counts.
         all.extend(
             early

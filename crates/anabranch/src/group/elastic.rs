@@ -187,7 +187,7 @@ fn place(group: &Group, text: &str) -> Outcome<(String, i32)> {
 }
 
 /// What a group looks like to the planner, and what was decided about it lately.
-pub(super) fn explain(api: &AdminApi, args: &ExplainArgs, format: Format) -> Outcome {
+pub(super) fn explain(api: &AdminApi, args: &ExplainArgs, url: &AdminUrl, format: Format) -> Outcome {
     let (group, health) = match (api.group(&args.group), api.health(&args.group)) {
         // The broker does not assign this group's partitions, and knows only its offsets.
         (Err(unknown), Ok(Some(health))) if unknown.exit == Exit::NotFound => {
@@ -196,7 +196,9 @@ pub(super) fn explain(api: &AdminApi, args: &ExplainArgs, format: Format) -> Out
                     output::print_json(&serde_json::json!({ "group": health.group, "health": health }))
                 }
                 Format::Text => output::print(&String::from_iter(
-                    status::diagnosis(&health).iter().map(|line| output::line(line)),
+                    status::diagnosis(&health, url)
+                        .iter()
+                        .map(|line| output::line(line)),
                 )),
             };
         }
@@ -218,7 +220,7 @@ pub(super) fn explain(api: &AdminApi, args: &ExplainArgs, format: Format) -> Out
         })),
         Format::Text => {
             if let Some(health) = &health {
-                let lines = status::diagnosis(health);
+                let lines = status::diagnosis(health, url);
                 output::print(&(String::from_iter(lines.iter().map(|line| output::line(line))) + "\n"))?;
             }
             let mut lines = describe(&group);

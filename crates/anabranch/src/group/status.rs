@@ -2,6 +2,8 @@
 
 use anabranch_server::admin::model::{Group, Health};
 
+use crate::client::AdminUrl;
+
 /// Returns a line for the broker's mark and one for what splitting would gain, as far as the group has them.
 pub(super) fn lines(group: &Group) -> Vec<String> {
     let (name, elastic) = (&group.group, &group.elastic);
@@ -13,8 +15,9 @@ pub(super) fn lines(group: &Group) -> Vec<String> {
     });
     let gain = elastic.gain.as_ref().map(|gain| {
         let how = match gain.obstacle {
-            None => format!(" `anabranch group config {id} elastic.mode=slices` switches it on. If the application needs only \
-                 the order of each key, run `anabranch group enable {id}`."),
+            None => format!(
+                " If the application needs only the order of each key, run `anabranch group enable {id}`."
+            ),
             Some(_) => String::new(),
         };
         format!("What splitting would gain now: {}.{how}", gain.text)
@@ -29,11 +32,12 @@ pub(super) fn repeats_mark(group: &Group, reason: &str) -> bool {
 }
 
 /// Returns the broker's diagnosis, with the commands for the records that it names.
-pub(super) fn diagnosis(health: &Health) -> Vec<String> {
+pub(super) fn diagnosis(health: &Health, url: &AdminUrl) -> Vec<String> {
+    let (broker, listener) = (url.broker_flags(), url.listener_flag());
     let id = crate::output::argument(&health.group);
     let print = |topic: &str, partition: i32, offset: i64, layout: &str| {
         format!(
-            "`anabranch consume -p {partition} --from {offset} -n 1 -f {layout} {}`",
+            "`anabranch consume{broker} -p {partition} --from {offset} -n 1 -f {layout} {}`",
             crate::output::argument(topic)
         )
     };
@@ -42,7 +46,7 @@ pub(super) fn diagnosis(health: &Health) -> Vec<String> {
     for stall in &health.stalls {
         let (topic, partition, offset) = (&stall.topic, stall.partition, stall.offset);
         lines.push(format!(
-            "  {} prints the record; `anabranch group skip {id} {topic}:{partition} {offset}` skips it.",
+            "  {} prints the record; `anabranch group skip{broker}{listener} {id} {topic}:{partition} {offset}` skips it.",
             print(topic, partition, offset, "json")
         ));
     }

@@ -333,7 +333,11 @@ fn a_group_is_explained() {
     let text = fake.run(&["group", "explain", "billing"]).expect(0).text();
     assert!(text.starts_with("It is stalled.\nAct.\n"), "{text}");
     for line in [
-        "`anabranch group skip billing orders:0 3000` skips it",
+        format!(
+            "`anabranch group skip --admin {} billing orders:0 3000` skips it",
+            fake.url
+        )
+        .as_str(),
         "Group billing (Stable, 2 members, protocol classic), elastic.mode=slices.\n",
         "Its partitions may be split.\n",
         "orders-0 is split among 1 member, 700 records remaining, 2000 slots in transit.\n",

@@ -183,3 +183,25 @@ fn the_pages_of_reference_are_up_to_date() {
         &(names.join("\n") + "\n"),
     );
 }
+
+#[test]
+fn a_check_opens_the_properties_of_the_service_account() {
+    let directory = TempDir::new().unwrap();
+    let [file, account] = ["node.toml", "account.properties"].map(|name| directory.path().join(name));
+    fs::write(
+        &file,
+        format!("upstream = \"kafka.invalid:9092\"\n\"upstream.config\" = {account:?}\n"),
+    )
+    .unwrap();
+    let check = || run(&["config", "check", file.to_str().unwrap()]);
+    assert!(
+        check()
+            .expect(2)
+            .err
+            .contains("(upstream.config): cannot read it")
+    );
+    fs::write(&account, "security.protocol=TLS\n").unwrap();
+    assert!(check().expect(2).err.contains("security.protocol"));
+    fs::write(&account, "security.protocol=PLAINTEXT\n").unwrap();
+    check().expect(0);
+}

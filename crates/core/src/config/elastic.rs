@@ -29,7 +29,7 @@ macro_rules! rows {
 
 rows! {
     COMMIT_EVIDENCE: "elastic.commit.evidence", String, "previous", Check::OneOf(&["latest", "previous"]),
-        "Which commit proves that records are done, so that slots whose records were already handed out can move. \
+        "Which commit proves that records are done, so that slots whose records were already delivered can move. \
          previous: the commit before the newest one must cover them, since many clients commit what they are still \
          working on. latest: the newest commit is enough; only for applications that commit after the work.";
     FENCE_TIMEOUT: "elastic.fence.timeout.ms", Long, "30000", Check::AtLeast(100),

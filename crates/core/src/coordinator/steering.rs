@@ -11,6 +11,12 @@ use crate::group::{Caller, Effects, Topics};
 use crate::ids::Now;
 
 impl Coordinator {
+    /// Returns the Fetch with which a member started at the beginning or the end of a partition, if that is known.
+    pub fn first_fetch(&self, group: &str, member_id: &str, key: TopicPartition) -> Option<PartitionRequest> {
+        let state = self.model().view(group).member(member_id)?;
+        self.elastic().steering.first_fetch(&state.member, key)
+    }
+
     /// Notes one partition of a Fetch, each time before it is read, and carries out a seek that it shows. Locate
     /// the offset afterwards: the cursor may have changed.
     pub fn screen_fetch(

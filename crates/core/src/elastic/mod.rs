@@ -28,6 +28,7 @@ pub(crate) mod delivery;
 mod gain;
 mod hooks;
 pub(crate) mod inference;
+pub mod names;
 pub(crate) mod ownership;
 mod partition_map;
 mod planner;

@@ -86,7 +86,7 @@ pub(super) async fn read_off_worker<T: Send + 'static>(
     broker: Arc<Broker>,
     read: impl FnOnce(&Broker) -> Result<T, SourceError> + Send + 'static,
 ) -> Result<T, Rejection> {
-    let turn = Arc::clone(&broker.turns).acquire_owned().await;
+    let turn = Arc::clone(&broker.http_turns).acquire_owned().await;
     let found = tokio::task::spawn_blocking(move || {
         let _turn = turn;
         read(&broker).map_err(|error| error.to_string())

@@ -51,6 +51,8 @@ pub(crate) struct Broker {
     pub(crate) responses: Budget,
     /// Turns of requests that are worked on by threads of their own.
     pub(crate) turns: Arc<Semaphore>,
+    /// Turns of the HTTP API's reads. They may wait for a schema registry, so no Kafka request shares them.
+    pub(crate) http_turns: Arc<Semaphore>,
     pub(crate) logins: Logins,
     pub(crate) rights: Rights,
     pub(crate) throttle: Throttle,
@@ -76,6 +78,7 @@ impl Broker {
             fetch_sessions: Mutex::new(FetchSessions::new(host.at_start.fetch_sessions_max)),
             responses: Budget::new(host.shared.limits.response_budget_bytes),
             turns: Arc::new(Semaphore::new(TURNS)),
+            http_turns: Arc::new(Semaphore::new(TURNS)),
             logins: Logins::default(),
             rights: Rights::new(security.authorizer(), identity.hidden_prefix),
             throttle: Throttle::new(security.quotas()),

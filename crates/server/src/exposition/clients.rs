@@ -21,7 +21,7 @@ rows! {
     PRODUCED_RECORDS: Counter "anabranch_produced_records_total" [] "Records appended";
     PRODUCED_BYTES: Counter "anabranch_produced_bytes_total" [] "Bytes of batches appended, compressed as they are stored";
     DUPLICATES: Counter "anabranch_produced_duplicate_batches_total" [] "Batches of idempotent producers that were there already";
-    FETCHED_BYTES: Counter "anabranch_fetched_bytes_total" [] "Bytes of batches handed out";
+    FETCHED_BYTES: Counter "anabranch_fetched_bytes_total" [] "Bytes of batches in Fetch responses";
     PARKED: Counter "anabranch_fetches_parked_total" [] "Fetches that had to wait for records";
     FROM_DISK: Counter "anabranch_fetches_from_disk_total" [] "Fetches that had to read from the disk";
     SESSIONS: Gauge "anabranch_fetch_sessions" [] "Open fetch sessions";

@@ -98,3 +98,41 @@ async fn a_stall_is_reported_until_the_next_commit() {
     };
     tokio::join!(Box::pin(embedded), Box::pin(in_front));
 }
+
+/// Starts a member at the beginning or the end of 200 records, and writes more. The member commits nothing.
+async fn check_a_start(server: &impl Endpoint, http: SocketAddr, offset: i64) {
+    let mut client = Client::connect(server.endpoint()).await;
+    client.create_topic("t", 1, &[]).await;
+    client.produce("t", 0, numbered(0..200)).await;
+    let mut member = Member::enter(server, LIBRDKAFKA).await;
+    member.client.call(7, &request::list_offsets("t", -1)).await;
+    member.client.fetch("t", 0, offset, 0).await;
+    client.produce("t", 0, numbered(200..300)).await;
+    member.client.fetch("t", 0, 200, 0).await;
+    for _ in 0..240 {
+        if get(http, "groups/g/health").await["stalls"][0].is_object() {
+            break;
+        }
+        member.follow().await;
+        tokio::time::sleep(Duration::from_millis(500)).await;
+    }
+    let health = get(http, "groups/g/health").await;
+    assert!(
+        health["condition"] == "no-offsets" && health["stalls"][0]["offset"] == offset,
+        "{health}"
+    );
+}
+
+#[tokio::test]
+async fn without_a_committed_offset_the_first_fetched_record_is_named() {
+    let embedded = async {
+        let server = TestServer::with_http().await;
+        check_a_start(&server, server.http(), 200).await;
+    };
+    let in_front = async {
+        let kafka = upstream::kafka().await;
+        let node = upstream::node(&kafka).await;
+        check_a_start(&node, node.http_address().unwrap(), 0).await;
+    };
+    tokio::join!(Box::pin(embedded), Box::pin(in_front));
+}

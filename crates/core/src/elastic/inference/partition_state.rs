@@ -4,17 +4,9 @@ use std::collections::BTreeSet;
 
 use super::Inference;
 use crate::elastic::clients::{Family, Reason};
+use crate::elastic::names::{CHANGELOG_SUFFIX, CONNECT_PREFIX, changelog_prefixes, is_changelog};
 use crate::group::Topics;
 use crate::group::model::GroupView;
-
-/// Quix Streams names its changelog topics `changelog__GROUP--TOPIC--STORE`.
-const CHANGELOG_PREFIX: &str = "changelog__";
-
-/// Kafka Streams and Faust name theirs `GROUP-STORE-changelog`.
-const CHANGELOG_SUFFIX: &str = "-changelog";
-
-/// Kafka Connect names the group of a sink connector `connect-NAME`.
-const CONNECT_PREFIX: &str = "connect-";
 
 impl Inference<'_> {
     /// Returns the first such sign, as a refusal.
@@ -60,8 +52,7 @@ fn state_topic(group: GroupView<'_>, topics: &dyn Topics) -> Option<String> {
     }
     subscribed.into_iter().find_map(|id| {
         let name = topics.by_id(*id)?.name;
-        let is_changelog = name.starts_with(CHANGELOG_PREFIX) || name.ends_with(CHANGELOG_SUFFIX);
-        let kind = match is_changelog {
+let kind = match is_changelog(name) {
             true => "changelog",
             false => topics.is_compacted(*id).then_some("compacted")?,
         };
@@ -74,11 +65,12 @@ fn state_topic(group: GroupView<'_>, topics: &dyn Topics) -> Option<String> {
 
 /// Looks for a changelog topic that is named after the group. Its members may read it by `assign()`.
 fn own_changelog(group: GroupView<'_>, topics: &dyn Topics) -> Option<String> {
+    let [quix, streams] = changelog_prefixes(group.id);
     let mut found = None;
-    topics.each_with_prefix(&format!("{CHANGELOG_PREFIX}{}--", group.id), &mut |topic| {
+    topics.each_with_prefix(&quix, &mut |topic| {
         found.get_or_insert_with(|| topic.name.to_owned());
     });
-    topics.each_with_prefix(&format!("{}-", group.id), &mut |topic| {
+    topics.each_with_prefix(&streams, &mut |topic| {
         let stem = topic.name.strip_suffix(CHANGELOG_SUFFIX);
         if stem.is_some_and(|stem| is_named_after(group, stem)) {
             found.get_or_insert_with(|| topic.name.to_owned());

@@ -210,6 +210,9 @@ impl Steering {
             .replace((request, fetch.log_end))
             .map(|(before, _)| before);
         let is_new = before != Some(request);
+        if before.is_none() && (request.offset == fetch.log_start || watched.is_end(request.offset)) {
+            watched.first_fetch = Some(request);
+        }
         // Another seek to the beginning would look it up again. A later Fetch there is a repetition, or a retry.
         let is_at_start = watched.start.take_if(|start| *start == request.offset).is_some();
         // A seek to a log offset that is deleted leads there too, by the client's offset reset.

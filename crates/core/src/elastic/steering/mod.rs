@@ -23,6 +23,7 @@ mod readers;
 mod seeks;
 mod signs;
 mod slice_readers;
+mod starts;
 
 pub(super) use commits::Verdict;
 pub use fetches::Screening;

@@ -73,6 +73,9 @@ pub(super) struct Watched {
     pub(super) fetch: Option<(PartitionRequest, Offset)>,
     /// Whether that Fetch would pass over records of a slice that were deleted unread.
     pub(super) is_out_of_range: bool,
+    /// The first Fetch, if it was at the log start or at an end that was looked up. Any other may continue a closed
+    /// connection.
+    pub(super) first_fetch: Option<PartitionRequest>,
     /// The chain that was served last.
     pub(super) chain: Option<SliceId>,
     /// The latest offset that was fetched as the holder of a slice.

@@ -26,6 +26,30 @@ pub(super) enum Splitting {
     Prevented,
 }
 
+/// The backlog and the rate of a member.
+pub(super) struct Pace {
+    pub(super) unread: u64,
+    pub(super) per_second: f64,
+}
+
+impl Splitting {
+    /// Returns how long members need for their backlogs. With splits the others relieve a slow one.
+    pub(super) fn work_ms(self, paces: &[Pace]) -> u64 {
+        let slowest = paces
+            .iter()
+            .map(|one| one.unread as f64 / one.per_second)
+            .fold(0.0, f64::max);
+        let unread: u64 = paces.iter().map(|one| one.unread).sum();
+        let together = unread as f64 / paces.iter().map(|one| one.per_second).sum::<f64>();
+        // A hot key cannot be moved, so a group counts as caught up only by its slowest member.
+        let seconds = match self {
+            Self::Allowed => together.max(BACKLOG_MS_MIN as f64 / 1e3).min(slowest),
+            _ => slowest,
+        };
+        (seconds * 1e3) as u64
+    }
+}
+
 /// What is known of a group in the topics that the user may see.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Facts {
@@ -36,15 +60,19 @@ pub(super) struct Facts {
     pub(super) idle: usize,
     /// Whether it may have members in Kafka, which this broker does not see.
     pub(super) may_be_elsewhere: bool,
+    /// The members of a passed group that do not use this shard.
+    pub(super) direct_members: u64,
     pub(super) is_rebalancing: bool,
     pub(super) splitting: Splitting,
     pub(super) has_offsets: bool,
     /// An assigned partition with records and without a committed offset.
     pub(super) without_offset: Option<String>,
+    /// The records at which the owners of such partitions started. They are no proof of a stall: some groups never commit.
+    pub(super) uncommitted_starts: Vec<Stall>,
     pub(super) unread: u64,
     /// Uncommitted records after the last stable offsets.
     pub(super) unstable: u64,
-    /// How long the slowest member needs for its unread records; `None` if that is not known.
+    /// How long the members need for their unread records; `None` if that is not known.
     pub(super) work_ms: Option<u64>,
     pub(super) stalls: Vec<Stall>,
     pub(super) hot_keys: Vec<HotKey>,
@@ -82,13 +110,23 @@ impl Facts {
             );
         }
         let diagnosis = self.standstill().unwrap_or_else(|| self.progress());
+        if diagnosis.condition == "no-offsets" {
+            self.stalls.append(&mut self.uncommitted_starts);
+        }
         self.stalls.dedup_by(|one, other| {
             (&one.topic, one.partition, one.offset) == (&other.topic, other.partition, other.offset)
         });
         self.stalls.truncate(STALLS_MAX);
+        let elsewhere = match self.direct_members {
+            0 => String::new(),
+            count => format!(
+                "; it also has {} directly on Kafka, not shown here",
+                plural(count, "member")
+            ),
+        };
         Health {
             condition: diagnosis.condition.to_owned(),
-            summary: format!("Group {} {}.", self.group, diagnosis.predicate),
+            summary: format!("Group {} {}{elsewhere}.", self.group, diagnosis.predicate),
             action: diagnosis.action.map(str::to_owned),
             group: self.group,
             unread: self.unread,
@@ -104,7 +142,7 @@ impl Facts {
             let (here, action) = if self.may_be_elsewhere {
                 (
                     " at this node",
-                    "Start its consumers, unless they are connected to Kafka directly or to another shard.",
+                    "Start its consumers, unless they use Kafka directly or another shard. `anabranch advise` estimates the gain for a group on Kafka.",
                 )
             } else {
                 (
@@ -171,6 +209,23 @@ impl Facts {
             .map(|ms| format!(", about {} of work at its members' rates", duration(ms)))
             .unwrap_or_default();
         let is_short = self.unread == 0 || self.work_ms.is_some_and(|ms| ms < BACKLOG_MS_MIN);
+        if is_short
+            && let Some(start) = self.uncommitted_starts.first()
+            && let Some(member) = &start.member
+        {
+            return found(
+                "no-offsets",
+                format!(
+                    "has committed nothing in {}-{}, where member {} started at offset {} about {} ago",
+                    start.topic,
+                    start.partition,
+                    self.name(member),
+                    start.offset,
+                    duration(start.waited_ms)
+                ),
+                "If that lasts, the member may be failing at this record or soon after it: check its log. It is normal for an application that stores its offsets elsewhere.",
+            );
+        }
         if is_short && (self.without_offset.is_some() || !self.has_offsets) {
             let place = self
                 .without_offset
@@ -247,6 +302,9 @@ impl Facts {
 
     fn speed_up(&self) -> &'static str {
         match (self.splitting, self.idle) {
+            _ if self.direct_members > 0 => {
+                "No backlog is split until all members connect through this node."
+            }
             (Splitting::Allowed, 0) => "To finish sooner, add members: the backlog is split among them.",
             (Splitting::Allowed, _) => {
                 "Some members have no work. If that lasts, the planner's latest refusal says why."
@@ -365,6 +423,24 @@ mod tests {
         });
         check("open-transaction", "all but 7 records", |facts| {
             (facts.unread, facts.unstable) = (0, 7);
+        });
+    }
+
+    #[test]
+    fn a_member_that_resumes_after_a_stall_does_not_set_the_time_of_a_split_group() {
+        let paces = [1.0, 19.0].map(|per_second| Pace {
+            unread: 600,
+            per_second,
+        });
+        assert_eq!(Splitting::Allowed.work_ms(&paces), 60_000);
+        assert_eq!(Splitting::Off.work_ms(&paces), 600_000);
+        assert_eq!(Splitting::Allowed.work_ms(&[]), 0);
+    }
+
+    #[test]
+    fn a_canary_is_not_the_whole_group() {
+        check("backlog", "also has 3 members directly on Kafka", |facts| {
+            facts.direct_members = 3;
         });
     }
 

@@ -18,7 +18,8 @@ use axum::{Extension, Json};
 
 use super::durably::unavailable;
 use super::messages::read_off_worker;
-use super::model::{Health, LagHistory};
+use super::model::{Health, LagHistory, Stall};
+use super::monitor::STALL_MS_MIN;
 use super::records::SeesRecords;
 use super::routes::{Live, Rejection, refused};
 use super::state::Admin;
@@ -26,7 +27,7 @@ use super::visibility::Visibility;
 use super::{groups, offsets, view};
 use crate::broker::backend::KafkaOffsets;
 use crate::broker::{Broker, Core, progress};
-use diagnosis::{Facts, Splitting};
+use diagnosis::{Facts, Pace, Splitting};
 pub(super) use hot_keys::KeySamples;
 
 /// Partitions that are searched for a hot key.
@@ -87,12 +88,24 @@ pub(super) async fn take(
     let snapshot = broker.look_at(&group, &counted).map(|(snapshot, _)| snapshot);
     let facts = broker.with(|core| {
         let mut facts = members(&broker, core, &group)?;
-        add_backlog(&mut facts, core, &visible, snapshot.as_ref(), &in_kafka);
+        add_backlog(
+            &mut facts,
+            core,
+            &visible,
+            snapshot.as_ref(),
+            &in_kafka,
+            broker.clock.now().mono_ms,
+        );
         facts.stalls = admin.monitor().stalls(core.node(), &group, snapshot.as_ref());
         Some(facts)
     });
     let mut facts = facts.ok_or_else(|| no_group(&group))?;
     facts.may_be_elsewhere = broker.backend.has_other_coordinators();
+    let passed = broker
+        .backend
+        .custody(&group)
+        .filter(|custody| custody.state == "passed");
+    facts.direct_members = passed.map_or(0, |custody| custody.direct_members as u64);
     facts.samples = admin.monitor().lag(&group, &visible);
     if let Some(snapshot) = snapshot.filter(|_| facts.unread > 0) {
         fullest.sort_by_cached_key(|one| {
@@ -115,7 +128,7 @@ pub(super) async fn take(
     }
     let may_read = |topic: &str| sees_records && visible.records(topic);
     facts.stalls.retain(|stall| visible.topic(&stall.topic));
-    for stall in &mut facts.stalls {
+    for stall in facts.stalls.iter_mut().chain(&mut facts.uncommitted_starts) {
         stall.may_read = may_read(&stall.topic);
     }
     for hot in &mut facts.hot_keys {
@@ -149,6 +162,7 @@ fn add_backlog(
     visible: &Visibility,
     snapshot: Option<&Snapshot>,
     in_kafka: &KafkaOffsets,
+    now_ms: u64,
 ) {
     let (node, group) = (core.node(), facts.group.clone());
     let logs = node.partitions();
@@ -191,6 +205,19 @@ fn add_backlog(
                         facts
                             .without_offset
                             .get_or_insert_with(|| format!("{}-{partition}", topic.name));
+                        let log = logs.log_start(*id, *partition)..logs.log_end(*id, *partition);
+                        let first = node.groups().first_fetch(&group, holder, (*id, *partition));
+                        let first = first.filter(|first| {
+                            log.contains(&first.offset) && first.arrived_ms + STALL_MS_MIN <= now_ms
+                        });
+                        facts.uncommitted_starts.extend(first.map(|first| Stall {
+                            topic: topic.name.clone(),
+                            partition: *partition,
+                            offset: first.offset,
+                            waited_ms: now_ms - first.arrived_ms,
+                            member: Some(holder.clone()),
+                            ..Stall::default()
+                        }));
                     }
                 }
                 Reading::Divided(split) => {
@@ -203,11 +230,17 @@ fn add_backlog(
     }
     loads.retain(|_, unread| *unread > 0);
     let is_all_owned = loads.values().sum::<u64>() >= facts.unread;
-    let work_ms = loads.iter().try_fold(0, |longest: u64, (member, unread)| {
-        let rate = view::records_per_second(snapshot.members.get(*member)?).filter(|rate| *rate > 0.0)?;
-        Some(longest.max((*unread as f64 * 1e3 / rate) as u64))
-    });
-    facts.work_ms = work_ms.filter(|_| is_all_owned);
+    let paces: Option<Vec<_>> = loads
+        .iter()
+        .map(|(member, unread)| {
+            let per_second =
+                view::records_per_second(snapshot.members.get(*member)?).filter(|rate| *rate > 0.0)?;
+            Some(Pace {
+                unread: *unread,
+                per_second,
+            })
+        })
+        .collect();
     facts.idle = snapshot
         .members
         .values()
@@ -219,4 +252,7 @@ fn add_backlog(
         Some((_, topic)) if logs.elastic_mode(&group, topic) == Mode::Off => Splitting::Off,
         _ => Splitting::Prevented,
     };
+    facts.work_ms = paces
+        .filter(|_| is_all_owned)
+        .map(|paces| facts.splitting.work_ms(&paces));
 }

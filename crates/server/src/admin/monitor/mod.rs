@@ -26,7 +26,8 @@ use crate::broker::{Broker, progress};
 use crate::support::on_thread;
 use crate::support::shutdown::Phase;
 use history::{GroupSample, History};
-use stalls::{FirstRecord, Place, STALL_MS_MIN, Wait, Waits};
+pub(super) use stalls::STALL_MS_MIN;
+use stalls::{FirstRecord, Place, Wait, Waits};
 
 /// The time between two rounds.
 const INTERVAL_MS: u64 = 5_000;

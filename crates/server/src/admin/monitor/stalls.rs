@@ -18,7 +18,7 @@ use crate::broker::Broker;
 use crate::broker::progress::{self, Progress};
 
 /// The shortest stall: three of Kafka's default commit intervals.
-pub(super) const STALL_MS_MIN: u64 = 15_000;
+pub(in crate::admin) const STALL_MS_MIN: u64 = 15_000;
 
 /// Any member is stalled after Kafka's default `max.poll.interval.ms` without a commit.
 const STALL_MS_MAX: u64 = 300_000;

@@ -9,6 +9,14 @@ use super::{Auth, UpstreamConfig};
 use crate::Config;
 
 impl UpstreamConfig {
+    /// Reads the files and applies the rules that the start of a node would, without connecting to Kafka.
+    ///
+    /// # Errors
+    /// The first reason why a node would not start.
+    pub fn validate(&self, server: &Config) -> Result<(), String> {
+        self.client_config(server).map(drop)
+    }
+
     /// Reads the properties of the service account, and checks that `server` opens nothing that Kafka protects.
     pub(super) fn client_config(&self, server: &Config) -> Result<anabranch_client::Config, String> {
         let mut client = match &self.properties {
