@@ -9,11 +9,13 @@
 //! - `steering`: what Fetch and ListOffsets show of seeks and pauses.
 //! - `transactions`: offsets that are committed in transactions.
 //! - `admin_offsets`: offsets that operators name, to skip a record, reset a group or delete records.
+//! - `dead_letters`: records at which the members of a consumer group fail.
 //! - `planning`: planning rounds, the decision log, and admin requests.
 //! - `upstream`, `custody`: what only a node in front of Kafka needs.
 
 mod admin_offsets;
 mod custody;
+mod dead_letters;
 mod deleted_records;
 mod planning;
 mod requests;

@@ -316,6 +316,10 @@ limits! {
             "And at most so many (16 bytes each). Between the two: twice what it did from one commit to the next.";
         SKIPPED_RECORDS_MAX: usize = 1_024, "skipped.records.max", "records",
             "Records that `group skip` keeps from a group in one partition.";
+        DEAD_LETTER_SEARCHES_MAX: usize = 64, "dead.letter.searches.max", "searches",
+            "Failing records that are searched for at a time, in a consumer group with a dead-letter topic.";
+        DEAD_LETTERS_IN_A_ROW_MAX: usize = 3, "dead.letters.in.a.row.max", "records",
+            "Dead letters of a consumer group, or of one of its partitions, with no record committed in between. An outage must not empty a topic.";
         SLOW_SEARCHES_MAX: usize = 8, "slow.searches.max", "searches",
             "Slow records that are looked for or known at a time, in one partition of a group. Beyond it the oldest is forgotten.";
         SIBLING_TOPICS_MAX: usize = 64, "sibling.topics.max", "topics",

@@ -93,7 +93,7 @@ pub struct Seen {
     pub shows_end: bool,
     /// Its transactions.
     pub stability: Stability,
-    /// The most records in the response during a slow start.
+    /// The most records in the response during a slow start, or a search for a failing record.
     pub records_max: Option<usize>,
 }
 
@@ -273,7 +273,12 @@ impl Fetch {
                 Ok(_) if !is_first && bytes_max == 0 => Ok(Read::default()),
                 Ok(seen) => match &seen.part {
                     Part::Slice(slice) => slice.read(from, scans, (seen, bytes_max)),
-                    Part::First(_) => first_record::read(from, scans, (seen, want.offset), (1, usize::MAX)),
+                    Part::First(_) => {
+                        let limits = seen
+                            .records_max
+                            .map_or((1, usize::MAX), |count| (count, bytes_max));
+                        first_record::read(from, scans, (seen, want.offset), limits)
+                    }
                     Part::Whole
                         if seen.records_max.is_some() && seen.stability.shows_only_committed(seen.end()) =>
                     {

@@ -52,6 +52,7 @@ pub mod isolation;
 pub mod journal;
 mod observed;
 mod outside_reader;
+mod portions;
 pub mod produce;
 pub mod recalling;
 pub mod records;

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use anabranch_core::cursor::{ReadPlan, Record, SliceOffset};
-use anabranch_core::group::elastic::{DeletedRecords, GapLimit, Screening};
+use anabranch_core::group::elastic::{DeletedRecords, GapLimit, Screening, SearchLimit};
 use anabranch_core::group::{
     Caller, Connection, Effects, OffsetLookup, PartitionRequest, SliceFetch, SliceRead,
 };
@@ -38,22 +38,22 @@ pub enum Part {
     Later(Arc<SliceSeen>),
     /// None: the slice was another member's, or is over. Whoever asks waits as for a log without new records.
     Nothing,
-    /// Only the one at the requested log offset of this partition; see [`Screening::FirstRecord`].
+    /// Only one, or [`Seen::records_max`], from the requested log offset of this partition; see [`Screening::FirstRecord`].
     First((TopicId, i32)),
     /// All from this offset on, for a reader outside the group; see [`Screening::WholeLog`].
     WholeFrom(SliceOffset),
 }
 
 /// One look at a slice.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct SliceSeen {
     group: String,
-    key: (TopicId, i32),
-    plan: ReadPlan,
+    pub(crate) key: (TopicId, i32),
+    pub(crate) plan: ReadPlan,
     /// Most records that the member is to be handed at once.
     records_max: usize,
     /// Where this answer ends at the latest, if not where the slice does.
-    until: Option<Offset>,
+    pub(crate) until: Option<Offset>,
     gap_limit: Option<GapLimit>,
     deleted: DeletedRecords,
 }
@@ -61,7 +61,7 @@ pub struct SliceSeen {
 /// Records of a slice that were read.
 #[derive(Debug)]
 pub struct OfSlice {
-    records: Vec<Record>,
+    pub(crate) records: Vec<Record>,
     /// The offset behind the last batch.
     end: Offset,
     /// No record lies between `end` and here.
@@ -309,14 +309,15 @@ impl<J: Appender> Engine<J> {
                 };
                 let now = self.node.dated(now);
                 let (groups, topics) = self.node.groups_mut();
-                let (screening, effects) = groups.screen_fetch(now, &topics, caller, request);
+                let (mut screening, effects) = groups.screen_fetch(now, &topics, caller, request);
+                let portion = groups.search_limit(now, &topics, caller, request, &mut screening);
                 // A client that sets `fetch.min.bytes` has asked for large responses.
                 let may_limit = screening == Screening::Serve && fetch.bytes_min <= 1;
                 let limit = may_limit
                     .then(|| groups.response_limit(now, &topics, caller, request))
                     .flatten();
-                if screening != Screening::Serve || limit.is_some() {
-                    screened.push((at - 1, request.key, screening, limit));
+                if screening != Screening::Serve || limit.is_some() || portion != SearchLimit::All {
+                    screened.push((at - 1, request.key, screening, limit, portion));
                 }
                 if effects != Effects::default() {
                     let settled = self.settle(effects);
@@ -327,7 +328,7 @@ impl<J: Appender> Engine<J> {
             }
         }
         let mut look = fetch.look(&self.node);
-        for (at, key, screening, limit) in screened {
+        for (at, key, screening, limit, portion) in screened {
             match (screening, &mut look[at]) {
                 (Screening::Withhold { shows_end }, Ok(seen)) => {
                     (seen.part, seen.shows_end) = (Part::Nothing, shows_end);
@@ -342,6 +343,9 @@ impl<J: Appender> Engine<J> {
                 (Screening::Reject, seen) => *seen = Err(ErrorCode::InvalidRequest),
                 (Screening::Serve, Ok(seen)) => seen.records_max = limit,
                 (_, Err(_)) => {}
+            }
+            if let Ok(seen) = &mut look[at] {
+                crate::portions::limit(seen, key, portion);
             }
         }
         (look, outcome)
@@ -466,6 +470,7 @@ impl<J: Appender> Engine<J> {
         for pair in look.iter().zip(reads) {
             if let (Ok(seen), Ok(read)) = pair
                 && let Part::First(key) = seen.part
+                && seen.records_max.is_none()
                 && let Some(record) = read.of_slice.as_ref().and_then(|read| read.records.first())
             {
                 self.node.groups_mut().0.first_record_read(key, *record);

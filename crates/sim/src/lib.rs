@@ -31,6 +31,7 @@ pub mod declaration;
 pub mod disk;
 pub mod faults;
 pub mod focus;
+pub mod letters;
 pub mod message;
 pub mod mutants;
 pub mod net;

@@ -44,6 +44,9 @@ struct Args {
     /// Runs a share group instead of consumer groups; with --mutants, breaks its rules.
     #[arg(long, conflicts_with_all = ["upstream", "focus", "declared", "trace", "mutant", "twice", "jobs"])]
     share: bool,
+    /// Runs a consumer group with a dead-letter topic, whose members fail at some records.
+    #[arg(long, conflicts_with_all = ["share", "upstream", "focus", "declared", "mutants", "mutant", "twice", "jobs"])]
+    letters: bool,
     /// Prints the whole trace of each run.
     #[arg(long)]
     trace: bool,
@@ -119,6 +122,14 @@ struct Total {
 fn main() -> anyhow::Result<ExitCode> {
     let args = Args::parse();
     let mut out = std::io::stdout().lock();
+    if args.letters {
+        let is_good = anabranch_sim::letters::run(
+            &mut out,
+            args.first..args.first.saturating_add(args.seeds()),
+            args.trace,
+        )?;
+        return Ok(ExitCode::from(u8::from(!is_good)));
+    }
     let started = Instant::now();
     if args.share {
         let seeds = args.first..args.first.saturating_add(args.seeds());

@@ -187,6 +187,10 @@ pub(super) const STEPS: &[Step] = &[
     step("sim", Background, |depth| {
         run(
             &depth.build().path("anabranch-sim"),
+            &["--letters", "--seeds", depth.pick("100", "750")],
+        )?;
+        run(
+            &depth.build().path("anabranch-sim"),
             &["--seeds", depth.pick("2000", "10000")],
         )?;
         run(

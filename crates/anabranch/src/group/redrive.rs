@@ -1,4 +1,4 @@
-//! `anabranch group redrive`: appends the records of a share group's dead letters to their partitions again.
+//! `anabranch group redrive`: appends the records of a group's dead letters to their partitions again.
 //!
 //! Letters stay in their topic. The consumer group `GROUP.redrive` stores how far they have been sent back.
 
@@ -32,7 +32,7 @@ const PORTION: i64 = 500;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// The share group.
+    /// The consumer group or share group.
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     group: String,
     /// Send the records. Every group that reads their topic gets them again. Without this, it is a dry run.
@@ -307,6 +307,17 @@ fn unseen(admin: &Admin, group: &str, progress: &str) -> Outcome<Vec<(TopicParti
     scope.into_iter().map(range).collect()
 }
 
+/// Returns the partitions in which a group of either kind has a position.
+fn sources(admin: &Admin, group: &str) -> Outcome<BTreeSet<TopicPartition>> {
+    let found = match admin.share_offsets(group)? {
+        Ok(all) if !all.is_empty() => return Ok(all.into_iter().map(|one| one.start.at).collect()),
+        Err(error) if !error.is(ErrorCode::GroupIdNotFound) => Err(error),
+        _ => admin.committed(group)?,
+    };
+    let committed = found.map_err(|error| group_failure(&error, group, "redrive"))?;
+    Ok(committed.into_iter().map(|one| one.at).collect())
+}
+
 fn store_progress(admin: &Admin, progress: &str, at: &TopicPartition, offset: i64) -> Outcome {
     let results = admin.commit(progress, &[(at.clone(), offset)])?;
     let error = results.map_or_else(Some, |results| results.into_iter().find_map(|one| one.error));
@@ -316,12 +327,10 @@ fn store_progress(admin: &Admin, progress: &str, at: &TopicPartition, offset: i6
 pub(super) fn run(admin: &Admin, connection: &Connection, args: &Args, format: Format) -> Outcome {
     let progress = format!("{}.redrive", args.group);
     let unseen = unseen(admin, &args.group, &progress)?;
-    let sources = admin
-        .share_offsets(&args.group)?
-        .map_err(|error| group_failure(&error, &args.group, "redrive"))?;
+    let sources = sources(admin, &args.group)?;
     if sources.is_empty() {
         return Err(Failure::not_found(format!(
-            "there is no share group \"{}\" that has read a topic",
+            "there is no group \"{}\" that has read a topic",
             args.group
         )));
     }
@@ -338,7 +347,6 @@ pub(super) fn run(admin: &Admin, connection: &Connection, args: &Args, format: F
         .create_with_context(Deliveries::default())
         .map_err(|error| Failure::usage(setup_error(&error)))?;
     tunnel::attach(producer.client());
-    let sources = sources.into_iter().map(|one| one.start.at).collect();
     let mut redrive = Redrive {
         args,
         sources,

@@ -31,7 +31,7 @@ macro_rules! rows {
 
 rows! {
     DELIVERY_LIMIT: "delivery.count.limit", "5", "2", "10",
-        "How often a share group delivers a record before it gives the record up.";
+        "How often a share group delivers a record before it gives the record up. In a consumer group with a dead-letter topic, the fewest failures before a letter.";
     HEARTBEAT: "heartbeat.interval.ms", "5000", "5000", "15000",
         "How often the members of a share group send a heartbeat, in milliseconds.";
     LOCKS: "partition.max.record.locks", "2000", "100", "4000",
@@ -98,8 +98,8 @@ pub(super) const LETTER_TOPIC: ConfigKey = ConfigKey::new(
     String,
     Some(""),
     Check::Any,
-    "The topic that gets a dead letter for each record that a share group rejects or delivers too often. If it is empty, \
-     such records are passed over.",
+    "The topic that gets a dead letter for each record that a share group rejects or delivers too often, or at which the \
+     members of a consumer group keep failing. If it is empty, a share group passes such records over, and a consumer group gets them again.",
 );
 pub(super) const LETTER_COPY: ConfigKey = ConfigKey::new(
     "errors.deadletterqueue.copy.record.enable",
@@ -113,7 +113,7 @@ pub(super) const LETTER_TARGET: ConfigKey = ConfigKey::new(
     Boolean,
     Some("false"),
     Check::Any,
-    "Whether share groups may write dead letters to this topic.",
+    "Whether groups may write dead letters to this topic.",
 );
 pub(super) const LETTER_PREFIX: ConfigKey = ConfigKey::new(
     "errors.deadletterqueue.topic.name.prefix",

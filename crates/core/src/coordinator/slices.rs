@@ -35,6 +35,7 @@ impl Coordinator {
     pub fn connection_closed(&mut self, connection: Connection) {
         let (model, elastic) = self.inner.parts_mut();
         elastic.clients.connection_closed(connection);
+        elastic.dead_letters.connection_closed(connection);
         elastic.steering.connection_closed(model, connection);
     }
 

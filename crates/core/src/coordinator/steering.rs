@@ -77,14 +77,7 @@ impl Coordinator {
                 }),
             }
         }
-        let facts = ClientFacts {
-            software: caller.software.clone(),
-            ..ClientFacts::default()
-        };
-        let shows_end = recognise(&facts, &caller.client_id, Some(&[]))
-            .habits()
-            .needs_end_when_empty;
-        (Screening::Withhold { shows_end }, step.effects)
+        (withhold(caller), step.effects)
     }
 
     /// Returns the most records for a response after [`Screening::Serve`], while another member could take work.
@@ -154,4 +147,16 @@ impl Coordinator {
             .steering
             .time_found(caller.connection, key, offset);
     }
+}
+
+/// Returns the screening of a Fetch that gets no records for now.
+pub(super) fn withhold(caller: &Caller) -> Screening {
+    let facts = ClientFacts {
+        software: caller.software.clone(),
+        ..ClientFacts::default()
+    };
+    let shows_end = recognise(&facts, &caller.client_id, Some(&[]))
+        .habits()
+        .needs_end_when_empty;
+    Screening::Withhold { shows_end }
 }

@@ -24,6 +24,7 @@ impl Hooks for Elastic {
     }
 
     fn on_event(&mut self, group: &mut GroupEdit<'_, '_>, event: Event<'_>) {
+        self.watch_failures(group, event);
         match event {
             Event::Joined { caller, member_id } => {
                 self.clients.member_joined(group.view(), caller, member_id);
@@ -190,6 +191,7 @@ impl Hooks for Elastic {
         let at = SliceOffset::from_wire(commit.offset);
         match at.map(|at| (at.slice(), at.offset())) {
             Some((Some(slice), offset)) if is_member => {
+                let before = self.watched_in_slice(group.view(), tp, committer.member_id);
                 self.delivery.commit_slice(
                     group,
                     &mut self.ownership,
@@ -198,10 +200,14 @@ impl Hooks for Elastic {
                     (slice, offset),
                     commit,
                 );
+                if self.watched_in_slice(group.view(), tp, committer.member_id) < before {
+                    self.note_progress(group, tp, committer.member_id);
+                }
             }
             Some((Some(_), _)) => return Some(ErrorCode::InvalidRequest),
             Some((None, _)) | None if is_split => self.ownership.reset_offset(group, tp, commit.clone()),
             Some((None, _)) | None => {
+                self.watch_commit(group, tp, committer.member_id, commit.offset);
                 let lulls = &self.control.siblings.lulls;
                 if !lulls.is_first_commit(group.id, tp, commit.offset) {
                     self.delivery

@@ -10,6 +10,7 @@
 //! | `delivery` | flow control, slow records | how much a Fetch may return |
 //! | `steering` | what connections fetch and members commit | what a seek, a pause or a commit that goes back means for the group |
 //! | `control` | the planning schedule and cooldowns | when to plan, what the planner sees, admin requests |
+//! | `dead_letters` | failures of members, in groups with a dead-letter topic | which record is given up |
 //!
 //! `inference` has all guesses about what an application needs. The parts ask it, except for a declared group.
 //!
@@ -24,6 +25,7 @@
 mod caveats;
 pub(crate) mod clients;
 pub(crate) mod control;
+pub(crate) mod dead_letters;
 pub(crate) mod delivery;
 mod gain;
 mod hooks;
@@ -56,6 +58,7 @@ pub(crate) struct Elastic {
     pub(crate) delivery: Delivery,
     pub(crate) steering: Steering,
     pub(crate) control: Control,
+    pub(crate) dead_letters: dead_letters::DeadLetters,
 }
 
 impl Elastic {

@@ -40,6 +40,23 @@ impl Elastic {
         offset: Offset,
         inherited: Option<Plain>,
     ) -> Result<Rebalance, NotSkipped> {
+        let rebalance = self.skip_unannounced(group, tp, offset, inherited)?;
+        let topic = group.topics().by_id(tp.0).map_or("", |topic| topic.name);
+        group.notice(format!(
+            "an operator skipped the record at offset {offset} of {topic}-{}",
+            tp.1
+        ));
+        Ok(rebalance)
+    }
+
+    /// Skips a record without a line in the broker's log.
+    pub(super) fn skip_unannounced(
+        &mut self,
+        group: &mut GroupEdit<'_, '_>,
+        tp: TopicPartition,
+        offset: Offset,
+        inherited: Option<Plain>,
+    ) -> Result<Rebalance, NotSkipped> {
         let (view, topics) = (group.view(), group.topics());
         let has_members = !view.state.ok_or(NotSkipped::Unknown)?.is_empty();
         let log = topics.log_start(tp.0, tp.1)..topics.high_watermark(tp.0, tp.1);
@@ -84,11 +101,6 @@ impl Elastic {
             Some(committed) => group.store_past_skipped(tp, committed),
             None => self.free_slot_set_aside(group, tp, offset),
         }
-        let topic = topics.by_id(tp.0).map_or("", |topic| topic.name);
-        group.notice(format!(
-            "an operator skipped the record at offset {offset} of {topic}-{}",
-            tp.1
-        ));
         self.control.plan_soon(group);
         Ok(self.ownership.apply_skip(group, tp, offset))
     }

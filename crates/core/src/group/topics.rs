@@ -40,6 +40,10 @@ pub trait Topics {
     fn is_share_group(&self, _group: &str) -> bool {
         false
     }
+    /// Returns `share.delivery.count.limit` of a group, or `None` if it has no dead-letter topic.
+    fn dead_letter_limit(&self, _group: &str) -> Option<i16> {
+        None
+    }
     /// Returns the leader epoch that the latest restore began; 0 if there was none.
     fn leader_epoch(&self) -> i32 {
         0

@@ -70,6 +70,19 @@ impl Topics for Partitions<'_> {
         authorizer.settings().is_none() || self.state.topic_by_id(topic).is_some_and(allows)
     }
 
+    fn dead_letter_limit(&self, group: &str) -> Option<i16> {
+        let own = self
+            .state
+            .group_configs(group)
+            .filter(|own| super::shares::has_dead_letter_topic(own))?;
+        let reader = Reader {
+            scope: Scope::Group,
+            own: Some((own, Source::Group)),
+            layers: self.layers,
+        };
+        Some(i16::try_from(reader.count("share.delivery.count.limit")).unwrap_or(i16::MAX))
+    }
+
     fn is_share_group(&self, group: &str) -> bool {
         self.shares.groups().contains_key(group)
     }

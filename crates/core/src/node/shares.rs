@@ -7,13 +7,20 @@ use anabranch_wire::ErrorCode;
 use super::{Node, check_name, layers};
 use crate::Refused;
 use crate::config::{Reader, Scope, Values};
+use crate::group::elastic::FailingRecord;
 use crate::ids::Now;
 use crate::meta::{Command, Resource};
 use crate::share::settings::DEAD_LETTER_TOPIC;
-use crate::share::{Context, Order, ShareGroups, ShareSettings, Shares};
+use crate::share::{Context, Letter, Letters, Order, ShareGroups, ShareSettings, Shares};
 
 fn needs_share_group(setting: &str) -> bool {
-    setting == DEAD_LETTER_TOPIC || setting.starts_with("elastic.share.")
+    setting.starts_with("elastic.share.")
+}
+
+pub(super) fn has_dead_letter_topic(configs: &Values) -> bool {
+    configs
+        .get(DEAD_LETTER_TOPIC)
+        .is_some_and(|name| !name.trim().is_empty())
 }
 
 impl Node {
@@ -38,10 +45,25 @@ impl Node {
         ShareSettings::new(self.state.group_configs(group), self.layers())
     }
 
-    /// Returns the names of the topics that a share group subscribes to or has a position in.
+    /// Returns the names of the topics that a group of either kind subscribes to or has a position in.
     pub fn share_topics(&self, id: &str) -> BTreeSet<&str> {
         let Ok(group) = self.shares.find(id) else {
-            return BTreeSet::new();
+            let group = self.groups.model().view(id);
+            let committed = group.state.into_iter().flat_map(|state| state.cursors.keys());
+            let owned = group
+                .consumer()
+                .into_iter()
+                .flat_map(|consumer| consumer.owners.keys());
+            let read = committed.chain(owned).map(|key| key.0);
+            let subscribed = group
+                .members()
+                .flat_map(|state| &state.member.topics)
+                .filter_map(|name| self.topic_by_name(name));
+            return read
+                .filter_map(|topic| self.topic_by_id(topic))
+                .chain(subscribed)
+                .map(|topic| topic.name.as_str())
+                .collect();
         };
         let read = group
             .positions()
@@ -49,6 +71,24 @@ impl Node {
         read.chain(group.members().values().flat_map(|member| &member.topics))
             .map(String::as_str)
             .collect()
+    }
+
+    /// Returns the letter for a record that a consumer group has given up; `None` if its topic or the setting is gone.
+    pub fn letter_of(&self, record: &FailingRecord) -> Option<Letters> {
+        let topic = self.topic_by_id(record.key.0)?;
+        let letter = Letter {
+            offset: record.offset,
+            deliveries: record.failures,
+            cause: "Consumers left the group without committing the offset.",
+        };
+        let log = self.log(topic.log(record.key.1)?)?;
+        Letters::single(
+            &record.group,
+            self.share_settings(&record.group),
+            &topic.name,
+            log,
+            letter,
+        )
     }
 
     /// Returns the partition of a dead-letter topic for the letters of a source partition, or what an operator must do.
@@ -88,6 +128,14 @@ impl Node {
 
     /// Applies a command to the share groups, before the rest of the state.
     pub(super) fn apply_to_shares(&mut self, command: &Command) {
+        if let Command::SetConfigs {
+            resource: Resource::Group(id),
+            configs,
+        } = command
+            && !has_dead_letter_topic(configs)
+        {
+            self.groups.end_searches(id);
+        }
         match command {
             Command::Share(change) => self.shares.apply(change),
             Command::DeleteTopic { id, .. } => self.shares.topic_deleted(*id),

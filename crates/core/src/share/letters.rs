@@ -2,8 +2,9 @@
 
 use super::partition::HeadState;
 use super::progress::Cause;
-use super::{LogView, PartitionKey, ShareFault, Shares};
+use super::{LogView, PartitionKey, ShareFault, ShareSettings, Shares};
 use crate::ids::Offset;
+use crate::log::Log;
 
 /// Letters of one partition that are written together.
 const LETTERS_MAX: usize = 256;
@@ -39,6 +40,26 @@ pub struct Letters {
     pub copies_records: bool,
     /// The records, ascending.
     pub records: Vec<Letter>,
+}
+
+impl Letters {
+    /// Addresses one letter; `None` if the group has no dead-letter topic.
+    pub(crate) fn single(
+        group: &str,
+        settings: ShareSettings,
+        source: &str,
+        log: &Log,
+        letter: Letter,
+    ) -> Option<Self> {
+        Some(Self {
+            group: group.to_owned(),
+            source: source.to_owned(),
+            view: LogView::new(log, &settings),
+            copies_records: settings.copies_records,
+            target: settings.dead_letter_topic?,
+            records: vec![letter],
+        })
+    }
 }
 
 impl Shares<'_> {

@@ -143,7 +143,9 @@ impl Progress {
     ) -> (Step, Option<Outcome>) {
         let (now_ms, group_now) = (at.now.mono_ms, at.group_clock.now(at.now));
         let wake_ms = match std::mem::take(&mut self.state) {
-            State::Reserving(reads, verdict) => return self.reserve(engine, group_now, reads, verdict),
+            State::Reserving(reads, verdict) => {
+                return self.reserve(engine, group_now, at.caller, reads, verdict);
+            }
             State::Rechecking(wake_ms) => wake_ms,
             State::Looking => now_ms,
         };
@@ -233,6 +235,7 @@ impl Progress {
         &mut self,
         engine: &mut Engine<J>,
         now: Now,
+        caller: &Caller,
         reads: Reads,
         verdict: Verdict,
     ) -> (Step, Option<Outcome>) {
@@ -244,7 +247,10 @@ impl Progress {
             return (Step::Advance, None);
         }
         match engine.reserve(now, &self.look, &reads) {
-            Some(outcome) => (self.respond(reads, verdict, outcome.after), Some(outcome)),
+            Some(outcome) => {
+                engine.note_portions(caller, &self.look, &reads);
+                (self.respond(reads, verdict, outcome.after), Some(outcome))
+            }
             None if self.fault == Some(Fault::ReadUnchecked) => (Step::Respond(reads, Lsn(0)), None),
             None => (Step::Advance, None),
         }

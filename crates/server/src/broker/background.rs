@@ -5,7 +5,7 @@
 //! | deadlines | at the coordinator's next deadline | expels silent members, ends join phases |
 //! | planning | once what was handed out before is known again; then when something happened to an elastic group, and every `elastic.interval.ms` | counts records, asks the planner |
 //! | queues | when members of a group come or go, when the state changes, when a delay is over, every second | changes the queue counts of topics in queue mode |
-//! | dead letters | when a share group gives a record up | writes its letter |
+//! | dead letters | when a group gives a record up | writes its letter |
 //! | offsets | every `offsets.retention.check.interval.ms` | forgets old cursors and groups |
 //!
 //! All of them end when the server drains. What may wait for the disk runs on threads that may wait.
@@ -34,11 +34,12 @@ const PLAN_PAUSE: Duration = Duration::from_millis(50);
 const QUEUES_PAUSE: Duration = Duration::from_millis(10);
 
 /// Starts the tasks of groups, which run on either back end.
-pub(crate) fn spawn_for_groups(broker: &Arc<Broker>) -> [JoinHandle<()>; 5] {
+pub(crate) fn spawn_for_groups(broker: &Arc<Broker>) -> [JoinHandle<()>; 6] {
     [
         until_drained(broker, deadlines(Arc::clone(broker))),
         until_drained(broker, planning(Arc::clone(broker))),
         until_drained(broker, expire_offsets(Arc::clone(broker))),
+        until_drained(broker, super::failing_records::run(Arc::clone(broker))),
         until_drained(broker, super::shares::dead_letters(Arc::clone(broker))),
         until_drained(broker, super::shares::misplaced_settings(Arc::clone(broker))),
     ]

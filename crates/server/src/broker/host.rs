@@ -54,6 +54,8 @@ pub(crate) struct EngineHost {
     pub(crate) queues_wanted: Notify,
     /// A record of a share group waits for its dead letter.
     pub(super) letters_wanted: Notify,
+    /// A consumer group has given a record up.
+    pub(super) parking_wanted: Notify,
     /// Something was decided or refused.
     pub(crate) decided: Notify,
     pub(super) counting: Mutex<Counting>,
@@ -101,6 +103,7 @@ impl EngineHost {
             plan_wanted: Notify::new(),
             queues_wanted: Notify::new(),
             letters_wanted: Notify::new(),
+            parking_wanted: Notify::new(),
             decided: Notify::new(),
             counting: Mutex::default(),
             fatal: watch::Sender::new(None),
@@ -227,6 +230,9 @@ impl EngineHost {
         if plan_soon {
             self.plan_wanted.notify_one();
             self.queues_wanted.notify_one();
+        }
+        if core.node().groups().has_new_given_up() {
+            self.parking_wanted.notify_one();
         }
         if core.node().shares().may_have_letters() {
             self.letters_wanted.notify_one();

@@ -3,6 +3,7 @@
 pub(crate) mod backend;
 pub(crate) mod background;
 pub(crate) mod cluster;
+mod failing_records;
 pub(crate) mod fetch_wait;
 pub(crate) mod group_replies;
 mod host;

@@ -131,7 +131,7 @@ pub(super) async fn dead_letters(broker: Arc<Broker>) {
 }
 
 /// Makes the first letters durable, and returns their count. A record that is too large for the topic is not copied.
-async fn write(broker: &Arc<Broker>, mut letters: Letters) -> Result<usize, String> {
+pub(super) async fn write(broker: &Arc<Broker>, mut letters: Letters) -> Result<usize, String> {
     loop {
         let (reader, due) = (Arc::clone(broker), letters.clone());
         let built = on_thread(move || {

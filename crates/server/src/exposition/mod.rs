@@ -21,6 +21,7 @@
 
 mod clients;
 mod compaction;
+mod dead_letters;
 mod elastic;
 mod groups;
 mod insight;
@@ -59,7 +60,7 @@ use text::Format;
 use trend::Outlook;
 
 /// All rows, in the order in which they are shown.
-const ROWS: [&[Row]; 12] = [
+const ROWS: [&[Row]; 13] = [
     process::ROWS,
     lock::ROWS,
     clients::ROWS,
@@ -70,6 +71,7 @@ const ROWS: [&[Row]; 12] = [
     groups::ROWS,
     elastic::ROWS,
     share_groups::ROWS,
+    dead_letters::ROWS,
     transactions::ROWS,
     shard::ROWS,
 ];
@@ -154,6 +156,7 @@ fn families(broker: &Arc<Broker>, scrape: &Scrape, outlook: &Outlook, is_serving
     families.extend(groups::families(scrape, outlook));
     families.extend(elastic::families(scrape));
     families.extend(share_groups::families(broker));
+    families.extend(dead_letters::families(broker));
     families.extend_from_slice(&scrape.transactions);
     families
 }

@@ -26,6 +26,7 @@ const HEADINGS: [&str; ROWS.len()] = [
     "Groups",
     "Elastic groups",
     "Share groups",
+    "Dead letters of consumer groups",
     "Transactions",
     "Upstream mode",
 ];

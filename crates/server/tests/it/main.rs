@@ -13,6 +13,7 @@ mod api;
 mod compaction;
 mod compression;
 mod connections;
+mod dead_letters;
 mod deploy;
 mod divided;
 mod doors;

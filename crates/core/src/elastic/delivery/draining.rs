@@ -15,9 +15,6 @@ use crate::group::model::{GroupView, Model, TopicPartition};
 use crate::group::state::Sharing;
 use crate::limits::{COMMIT_INTERVAL_ASSUMED_MS, HANDED_OUT_AHEAD_MS, LOOKALIKE_WAIT_MS_MAX};
 
-/// The wait when a group is given back to Kafka. Its partitions are unsplit, so a member may have fetched far ahead.
-const RETURN_WAIT_MS: u64 = 30_000;
-
 /// The members that are waited for, by group and member id.
 #[derive(Debug, Default)]
 pub(crate) struct Draining {
@@ -69,7 +66,8 @@ impl Draining {
                 since_ms: now_ms,
                 // The work of a full flow control window, and one more commit.
                 until_ms: now_ms.saturating_add(if group.is_returning() {
-                    RETURN_WAIT_MS
+                    // Its partitions are unsplit, so the member may have fetched far ahead.
+                    2 * LOOKALIKE_WAIT_MS_MAX
                 } else {
                     interval_ms * 5 / 2 + HANDED_OUT_AHEAD_MS
                 }),

@@ -3,6 +3,7 @@
 //! Hidden topics are left out before anything is summed or worded.
 
 mod diagnosis;
+mod failing_records;
 mod hot_keys;
 mod share_groups;
 
@@ -116,7 +117,7 @@ pub(super) async fn take(
             std::cmp::Reverse(view.map(PartitionView::remaining))
         });
         fullest.truncate(HOT_PARTITIONS_MAX);
-        let found = read_off_worker(broker, move |broker| {
+        let found = read_off_worker(Arc::clone(&broker), move |broker| {
             let find = |one: &groups::Banded| {
                 admin
                     .key_samples()
@@ -134,7 +135,9 @@ pub(super) async fn take(
     for hot in &mut facts.hot_keys {
         hot.key.take_if(|_| !may_read(&hot.topic));
     }
-    Ok(facts.into_health())
+    let mut health = facts.into_health();
+    broker.with(|core| failing_records::describe(&mut health, core.node(), &visible));
+    Ok(health)
 }
 
 /// Starts the facts of a group with its members; `None` if there is no such group.

@@ -353,7 +353,7 @@ async fn a_consumer_group_gets_no_dead_letter_topic() {
     let mut admin = prepare(server.address(), "a", &[]).await;
     admin.call(8, &request::commit("g", 0, 1)).await;
     assert_eq!(
-        configure(&mut admin, "errors.deadletterqueue.topic.name", "dlq.t").await,
+        configure(&mut admin, ORDERED.0, ORDERED.1).await,
         InvalidConfig.code()
     );
 }

@@ -1,0 +1,69 @@
+"""Dead letters of a consumer group whose process ends at one record, and is started again."""
+
+import json
+import subprocess
+from pathlib import Path
+
+from .. import batch, messages
+from ..context import Context
+from ..guide import ROOT
+from . import console
+from .registry import check, scenario
+
+WHO = ("librdkafka",)
+BEYOND_KAFKA = "its consumer groups have no dead letters"
+PARTITIONS, RECORDS, POISON = 2, 900, 400
+FAILURES_MAX = 10
+
+
+def _consume(context: Context, arguments: list[str], values: set[str]) -> int:
+    """Keeps a member running until it has seen all values. Returns how often it has failed."""
+    python, path = context.environment.path("python", "bin", "python"), Path(context.file("seen"))
+    command = [python, "-B", f"{ROOT}/compat/clients/python/fragile.py", context.broker.bootstrap, *arguments]
+    with path.open("wb") as seen, Path(context.file("member.log")).open("wb") as log:
+        members = [subprocess.Popen(command, stdout=seen, stderr=log)]
+
+        def has_seen_all() -> bool:
+            if members[-1].poll() is not None:
+                check(len(members) <= FAILURES_MAX, f"{len(members)} members have failed")
+                members.append(subprocess.Popen(command, stdout=seen, stderr=log))
+            return set(path.read_text().split()) == values
+
+        try:
+            context.until(600, "all other records are processed", has_seen_all)
+        finally:
+            members[-1].kill()
+            members[-1].wait()
+    return len(members) - 1
+
+
+def _park(context: Context, ending: str) -> None:
+    topic, group, wire = context.topic(partitions=PARTITIONS), context.name("group"), context.wire()
+    letters = f"dlq.{context.name('letters')}"
+    messages.create_topic(wire, letters, configs={"errors.deadletterqueue.group.enable": "true"})
+    console.run(context, "group", "config", group, f"errors.deadletterqueue.topic.name={letters}")
+    values = [[f"{partition}-{n}" for n in range(RECORDS)] for partition in range(PARTITIONS)]
+    values[0][POISON] = "poison"
+    for partition, own in enumerate(values):
+        context.raw_write(topic, batch.build([(one.encode(), one.encode()) for one in own]), partition)
+    failures = _consume(context, [group, topic, ending], {one for own in values for one in own})
+    context.log(f"parked after {failures} failures")
+    count = messages.list_offset(wire, letters, 0, -1)[-1]
+    check(count == 1, f"{count} letters after {failures} failures")
+    for options, end in (([], RECORDS), (["--execute"], RECORDS + 1), (["--execute"], RECORDS + 1)):
+        console.run(context, "group", "redrive", group, *options)
+        check(messages.list_offset(wire, topic, 0, -1)[-1] == end, f"the log does not end at {end}")
+    last = console.run(context, "consume", topic, "-p0", "--from", str(RECORDS), "-n1", "--output", "json")
+    check(json.loads(last)["value"] == "poison", f"the letter is for {last}")
+
+
+@scenario("dead-letter-close", who=WHO, beyond_kafka=BEYOND_KAFKA)
+def close(context: Context) -> None:
+    """A record at which members close is parked within 10 failures, alone, and can be sent back."""
+    _park(context, "close")
+
+
+@scenario("dead-letter-crash", who=WHO, short=False, beyond_kafka=BEYOND_KAFKA)
+def crash(context: Context) -> None:
+    """The same for members that commit by the library's timer, and crash."""
+    _park(context, "crash")

@@ -1,0 +1,118 @@
+//! Dead letters of consumer groups.
+//!
+//! For each of [`Coordinator::given_up_records`] the caller makes the letter durable, reports that with
+//! [`Coordinator::letter_written`], and calls [`Coordinator::park`].
+
+use super::Coordinator;
+use crate::cursor::{Plain, Record, SliceOffset};
+use crate::group::elastic::{FailingRecord, Screening, SearchLimit};
+use crate::group::hooks::Rebalance;
+use crate::group::model::TopicPartition;
+use crate::group::step::Step;
+use crate::group::{Caller, Effects, PartitionRequest, Topics};
+use crate::ids::Now;
+
+impl Coordinator {
+    /// Returns the limit that a search for a failing record puts on a Fetch. Call it with each result of
+    /// [`Self::screen_fetch`], which it changes if the Fetch gets nothing.
+    pub fn search_limit(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        caller: &Caller,
+        request: PartitionRequest,
+        screening: &mut Screening,
+    ) -> SearchLimit {
+        let at = match *screening {
+            Screening::Serve | Screening::FirstRecord => SliceOffset::from_wire(request.offset),
+            Screening::Redirect(at) => Some(at),
+            _ => None,
+        };
+        let Some(at) = at else { return SearchLimit::All };
+        let (model, elastic) = self.inner.parts_mut();
+        let limit = elastic.search_limit((model, topics), caller, request, at, now.mono_ms);
+        if limit == SearchLimit::Nothing {
+            *screening = super::steering::withhold(caller);
+            match at.slice() {
+                Some(slice) => self.slice_fetched(caller.connection, request.key, slice, request.until_ms),
+                None => elastic.steering.held_back(caller.connection, request.key),
+            }
+        }
+        limit
+    }
+
+    /// Notes the records that were read at `at` under a [`SearchLimit::Records`], before the response leaves.
+    pub fn search_delivered(
+        &mut self,
+        topics: &dyn Topics,
+        caller: &Caller,
+        key: TopicPartition,
+        at: SliceOffset,
+        records: &[Record],
+    ) {
+        let (model, elastic) = self.inner.parts_mut();
+        elastic.search_delivered((model, topics), caller, key, at, records);
+    }
+
+    /// Returns the records at which the members of a group with a dead-letter topic fail.
+    pub fn failing_records(&self, group: &str) -> Vec<FailingRecord> {
+        self.elastic().dead_letters.failing(group)
+    }
+
+    /// Iterates over the records of all groups that wait for their letter or their skip.
+    pub fn given_up_records(&self) -> impl Iterator<Item = FailingRecord> {
+        self.elastic().dead_letters.given_up()
+    }
+
+    /// Returns whether a record is given up whose letter has not been tried yet.
+    pub fn has_new_given_up(&self) -> bool {
+        self.elastic().dead_letters.has_untried()
+    }
+
+    /// Iterates over the consumer groups with a dead-letter topic, each with its letters since the process started.
+    pub fn letter_totals(&self) -> impl Iterator<Item = (&str, u64)> {
+        self.elastic().dead_letters.totals()
+    }
+
+    /// Notes that the letter of a record is durable.
+    pub fn letter_written(&mut self, record: &FailingRecord) {
+        self.inner.parts_mut().1.dead_letters.letter_written(record);
+    }
+
+    /// Notes why a record that is given up goes on waiting.
+    pub fn parking_failed(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        record: &FailingRecord,
+        why: &str,
+    ) -> Effects {
+        self.edit(now, topics, &record.group, |elastic, group| {
+            elastic.dead_letters.parking_failed(group, record, why);
+        })
+        .1
+    }
+
+    /// Skips a record if its letter is durable. If the group has no cursor, its committed offset is `inherited`.
+    pub fn park(
+        &mut self,
+        now: Now,
+        topics: &dyn Topics,
+        record: &FailingRecord,
+        inherited: Option<Plain>,
+    ) -> Effects {
+        let mut step = Step::new(now, topics);
+        self.change(&mut step, &record.group, |elastic, group| {
+            elastic.park(group, record, inherited).unwrap_or_else(|why| {
+                elastic.dead_letters.parking_failed(group, record, &why);
+                Rebalance::NotNeeded
+            })
+        });
+        step.effects
+    }
+
+    /// Ends the searches of a group that has no dead-letter topic any more.
+    pub(crate) fn end_searches(&mut self, group: &str) {
+        self.inner.parts_mut().1.dead_letters.forget_group(group);
+    }
+}
