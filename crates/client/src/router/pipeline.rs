@@ -12,6 +12,7 @@ use tokio::io::{
 };
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout};
 
 use super::{FailedCall, Limit, Router, TIMEOUT, Target, unsent};
@@ -44,7 +45,7 @@ struct Sent {
 
 /// A connection for Produce requests. It never connects again, so no request overtakes one that has failed with it.
 /// When it is dropped, the requests that it has accepted are still sent.
-pub struct Pipeline(UnboundedSender<(Produce, Respond)>);
+pub struct Pipeline(UnboundedSender<(Produce, Respond)>, AbortHandle);
 
 impl Pipeline {
     /// Queues a request. The receiver gets no value if the connection had ended, and the request was then not sent.
@@ -52,6 +53,11 @@ impl Pipeline {
         let (respond, response) = oneshot::channel();
         let _ = self.0.send((produce, respond));
         response
+    }
+
+    /// Closes the connection at once. The receivers of its open requests get no value, whether those were sent or not.
+    pub fn close(&self) {
+        self.1.abort();
     }
 
     /// Returns whether the connection has ended.
@@ -64,7 +70,7 @@ impl Router {
     /// Starts a connection to a broker, outside the pool. It uses the newest of `versions` that the broker has.
     pub fn pipeline(&self, broker: i32, versions: RangeInclusive<i16>) -> Pipeline {
         let (router, (sender, mut queue)) = (self.named(&self.config.client_id), unbounded_channel());
-        tokio::spawn(async move {
+        let task = tokio::spawn(async move {
             if let Err(error) = router.carry(broker, &versions, &mut queue).await {
                 queue.close();
                 while let Some((_, respond)) = queue.recv().await {
@@ -72,7 +78,7 @@ impl Router {
                 }
             }
         });
-        Pipeline(sender)
+        Pipeline(sender, task.abort_handle())
     }
 
     async fn carry(

@@ -5,6 +5,7 @@ use std::time::Duration;
 use anabranch_server::Advertised;
 use anabranch_wire::ErrorCode;
 use anabranch_wire::api::ApiKey;
+use anabranch_wire::batch::BatchBuilder;
 use anabranch_wire::frame::{Incoming, encode_request, encode_response};
 use anabranch_wire::msg::*;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -194,7 +195,23 @@ async fn a_silent_broker_does_not_hold_up_another_and_no_later_write_overtakes_i
     let through = &mut client(&two.node).await;
     retry(through, "first").await;
     two.set(Second::Silent);
-    let (stuck, healthy) = (send(through, 1, "stuck").await, send(through, 0, "other").await);
+    let mut numbered = BatchBuilder::new();
+    numbered.producer(
+        two.kafka
+            .client()
+            .await
+            .call(4, &request::producer_id())
+            .await
+            .producer_id,
+        0,
+        0,
+    );
+    numbered.append(0, None, Some(b"stuck"), &[]);
+    let request = ProduceRequest {
+        timeout_ms: 120_000,
+        ..produce("t", 1, -1, numbered.finish().unwrap())
+    };
+    let (stuck, healthy) = (through.send(9, &request).await, send(through, 0, "other").await);
     assert_eq!(outcome(through, stuck).await, ErrorCode::RequestTimedOut);
     assert_eq!(outcome(through, healthy).await, ErrorCode::None);
     let unsent = send(through, 1, "unsent").await;
@@ -202,6 +219,35 @@ async fn a_silent_broker_does_not_hold_up_another_and_no_later_write_overtakes_i
     two.set(Second::Healthy);
     retry(through, "last").await;
     assert_eq!(two.stored().await, ["first", "stuck", "last"]);
+}
+
+#[tokio::test]
+async fn batches_without_a_sequence_wait_for_a_silent_broker_until_it_is_back_replaced_or_overdue() {
+    let two = TwoBrokers::start().await;
+    let (through, hasty) = (&mut client(&two.node).await, &mut client(&two.node).await);
+    retry(through, "first").await;
+    two.set(Second::Silent);
+    let mut ids = vec![send(through, 1, "a").await, send(through, 0, "other").await];
+    let request = ProduceRequest {
+        timeout_ms: 100,
+        ..produce("t", 1, -1, batch(&["overdue"]))
+    };
+    let (overdue, _) = (hasty.send(9, &request).await, send(hasty, 0, "other").await);
+    assert_ne!(outcome(hasty, overdue).await, ErrorCode::None);
+    ids.push(send(through, 1, "b").await);
+    two.until_arrived(3).await;
+    two.set(Second::Healthy);
+    for id in ids {
+        assert_eq!(outcome(through, id).await, ErrorCode::None);
+    }
+    retry(through, "c").await;
+    assert_eq!(two.stored().await, ["first", "a", "b", "c"]);
+
+    two.set(Second::Silent);
+    let moved = send(through, 1, "d").await;
+    two.until_arrived(5).await;
+    two.state.send_modify(|state| state.has_moved = true);
+    assert_eq!(outcome(through, moved).await, ErrorCode::RequestTimedOut);
 }
 
 #[tokio::test]

@@ -7,6 +7,7 @@
 //! - After such a failure the partition is paused briefly, for the batches that left the client before it heard of it.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -16,13 +17,14 @@ use anabranch_upstream::cluster::{Cluster, Target};
 use anabranch_upstream::topics::Partition;
 use anabranch_upstream::{Failure, error_code};
 use anabranch_wire::ErrorCode;
+use anabranch_wire::batch::BatchHeader;
 use anabranch_wire::msg::produce::{
     PartitionProduceData, PartitionProduceResponse, TopicProduceData, TopicProduceResponse,
 };
 use anabranch_wire::msg::{ProduceRequest, ProduceResponse};
 use anabranch_wire::prim::Records;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::identity::account;
 use super::records::{ByTopic, code_of};
@@ -47,6 +49,8 @@ const NOT_SENT: Failure = Failure::Rejected(ErrorCode::NotLeaderOrFollower);
 struct Link {
     leader: i32,
     pipeline: Pipeline,
+    /// The node has closed it with batches in flight.
+    is_abandoned: AtomicBool,
 }
 
 /// The connections to Kafka of one client connection.
@@ -85,7 +89,14 @@ impl Links {
         }
         let (current, used_at) = self.by_leader.entry(leader).or_insert_with(|| {
             let pipeline = connect();
-            (Arc::new(Link { leader, pipeline }), now)
+            (
+                Arc::new(Link {
+                    leader,
+                    pipeline,
+                    is_abandoned: AtomicBool::new(false),
+                }),
+                now,
+            )
         });
         *used_at = now;
         let (link, count) = self
@@ -118,6 +129,15 @@ fn is_misrouted(code: i16) -> bool {
     )
 }
 
+/// Returns whether Kafka stores a batch twice if its producer retries it.
+fn lacks_sequence(batch: &PartitionProduceData) -> bool {
+    let bytes = batch
+        .records
+        .as_ref()
+        .and_then(|records| records.slices().first());
+    !bytes.is_some_and(|bytes| BatchHeader::peek(bytes).is_ok_and(|header| header.has_producer_id()))
+}
+
 fn failed(index: i32, error: ErrorCode, error_message: Option<String>) -> PartitionProduceResponse {
     PartitionProduceResponse {
         index,
@@ -143,6 +163,8 @@ struct Forwarded {
     cluster: Arc<Cluster>,
     links: Arc<Mutex<Links>>,
     wants_response: bool,
+    /// How long a silent leader is waited for, if a retry could store a batch twice.
+    silence_max: Option<Duration>,
     results: ByTopic<PartitionProduceResponse>,
 }
 
@@ -153,6 +175,10 @@ pub(super) fn forward(shard: Arc<Shard>, call: Call<'_>, request: ProduceRequest
         .forwarding
         .get_or_insert_with(|| Arc::<Mutex<Links>>::default());
     let links = Arc::clone(links).downcast().map_err(|_| Close::Unanswerable)?;
+    let mut batches = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
+    let may_repeat = request.acks != 0 && batches.any(lacks_sequence);
+    // A client whose own timeout ends first also retries what other leaders have stored meanwhile.
+    let silence_max = may_repeat.then(|| Duration::from_millis(request.timeout_ms.max(0) as u64) * 9 / 10);
     call.prepare(|call| async move {
         let mut forwarded = Forwarded {
             cluster: account(&shard, &call)?,
@@ -160,6 +186,7 @@ pub(super) fn forward(shard: Arc<Shard>, call: Call<'_>, request: ProduceRequest
             call,
             links,
             wants_response: request.acks != 0,
+            silence_max,
             results: ByTopic::new(),
         };
         let parts = forwarded.send(request).await;
@@ -191,7 +218,12 @@ impl Forwarded {
         {
             for (batch, leader) in partition_data.into_iter().zip(&mut leaders) {
                 let link = leader.and_then(|leader| {
-                    if self.shard.node.liveness.is_silent(leader) {
+                    // The client would hear of a rejection only after the awaited batches, when later ones have overtaken this.
+                    let is_awaited = || {
+                        self.silence_max.is_some()
+                            && links.in_flight.values().any(|(link, _)| link.leader == leader)
+                    };
+                    if self.shard.node.liveness.is_silent(leader) && !is_awaited() {
                         // Kafka may have elected another leader.
                         if links.lookup_due.is_none_or(|due| due <= now) {
                             links.lookup_due = Some(now + SUSPECT_AFTER);
@@ -261,10 +293,35 @@ impl Forwarded {
         parts
     }
 
+    /// Waits until a direct client would retry its batches for a silent leader too: Kafka has elected others, or the
+    /// request's time is over. That client then closes its connection, so that the broker drops the requests that it has not read.
+    async fn outwait(&self, link: &Link, partitions: &[Partition], deadline: Instant) {
+        let names = Vec::from_iter(partitions.iter().map(|(topic, index)| (topic.as_str(), *index)));
+        let replaced = async {
+            while !self
+                .cluster
+                .leaders(&names)
+                .await
+                .iter()
+                .all(|found| found.as_ref().is_ok_and(|id| *id != link.leader))
+            {
+                sleep(SUSPECT_AFTER).await;
+                self.cluster.forget(Target::Broker(link.leader));
+            }
+        };
+        let has_timed_out = timeout_at(deadline, replaced).await.is_err();
+        // A broker that is back responds by itself.
+        self.shard.node.liveness.silent(link.leader).await;
+        if has_timed_out {
+            link.is_abandoned.store(true, Ordering::SeqCst);
+            link.pipeline.close();
+        }
+    }
+
     /// Waits for a leader's response, and returns the error for all its partitions if there is none.
     ///
-    /// Responses to a client cannot overtake each other, so one that also writes to other leaders does not wait for
-    /// a silent one. The link stays open, so that a retry cannot overtake the batch that it repeats.
+    /// Responses to a client cannot overtake each other, so an idempotent one that also writes to other leaders does not
+    /// wait for a silent one. The link stays open, so that a retry cannot overtake the batch that it repeats.
     async fn receive(&self, part: &mut Part) -> Result<ProduceResponse, (ErrorCode, Option<String>)> {
         let (leader, liveness) = (part.link.leader, &self.shard.node.liveness);
         let silent = async {
@@ -275,11 +332,16 @@ impl Forwarded {
                 sleep(SUSPECT_AFTER / 4).await;
             }
             liveness.silent(leader).await;
+            if let Some(time) = self.silence_max {
+                self.outwait(&part.link, &part.partitions, part.sent_at + time)
+                    .await;
+            }
         };
         tokio::select! {
             biased;
             response = &mut part.response => match response {
                 Ok(response) => response.map_err(Failure::from).map_err(|why| (code_of(&why), Some(why.to_string()))),
+                Err(_) if part.link.is_abandoned.load(Ordering::SeqCst) => Err((ErrorCode::RequestTimedOut, None)),
                 Err(_) => Err((code_of(&NOT_SENT), None)),
             },
             () = silent => Err((ErrorCode::RequestTimedOut, Some(format!("Kafka's broker {leader} is silent")))),
