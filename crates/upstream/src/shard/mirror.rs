@@ -11,6 +11,7 @@
 //! Only durable offsets are mirrored, and only an owner with a lease joins, so a former owner cannot undo its successor.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anabranch_core::Refused;
@@ -390,7 +391,9 @@ impl<H: Host> Mirror<H> {
     /// Gives the group back, unless a member has come meanwhile.
     async fn give_back(&mut self) -> Result<State, Failure> {
         let mut is_held = Arc::clone(&self.lock.is_held).write_owned().await;
+        let mut rejoining = 0;
         if self.is_vacated() {
+            rejoining = self.classic_members();
             self.shard.host.with(|core| {
                 core.group(|groups, topics, now| groups.remove_members(now, topics, &self.group))
             });
@@ -405,6 +408,20 @@ impl<H: Host> Mirror<H> {
             self.report_unmirrored(&failure.to_string());
         }
         self.shard.lease.covers(self.drop_unsplit_cursors()).await?;
+        if rejoining > 0 {
+            self.lock.awaits_members.store(true, Ordering::Relaxed);
+            self.free(&mut is_held);
+            drop(is_held);
+            self.await_members(rejoining).await;
+            self.leave().await;
+            self.lock.awaits_members.store(false, Ordering::Relaxed);
+            return Ok(State::Free);
+        }
+        self.leave().await;
+        Ok(self.free(&mut is_held))
+    }
+
+    async fn leave(&mut self) {
         for attempts_left in (0..3).rev() {
             match self.placeholder.leave().await {
                 Err(failure) if attempts_left == 0 => {
@@ -419,7 +436,6 @@ impl<H: Host> Mirror<H> {
             }
         }
         tracing::info!(group = self.group, "gave the group back to Kafka");
-        Ok(self.free(&mut is_held))
     }
 
     /// A split cursor stays: if the members come back before anybody commits in Kafka, nothing is repeated.

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use anabranch_client::{Address, Config};
 use anabranch_core::cursor::Cursor;
@@ -22,6 +23,9 @@ use crate::{lock, placeholder};
 
 /// Why a group with members of the consumer protocol stays held in front of an older Kafka.
 pub const NO_CONSUMER_PROTOCOL: &str = "its members use the consumer protocol (KIP-848), which Kafka lacks";
+
+/// How long the placeholder waits for released members. They hear of their removal within a heartbeat interval, 3 s by default.
+const REJOIN_TIME: Duration = Duration::from_millis(3_500);
 
 /// Has the members of a held group revoke if it is released and has merged, and otherwise not. Returns which.
 pub(super) fn update_returning(shard: &Shard<impl Host>, group: &str, entry: &Lock) -> bool {
@@ -65,6 +69,33 @@ impl<H: Host> Mirror<H> {
     pub(super) fn set_released(&self, is_released: bool) -> bool {
         self.lock.is_released.store(is_released, Ordering::Relaxed);
         update_returning(&self.shard, &self.group, &self.lock)
+    }
+
+    /// Counts the members of the group if all are classic ones; otherwise returns 0.
+    pub(super) fn classic_members(&self) -> usize {
+        self.shard.read(|node| {
+            let consumer = node
+                .groups()
+                .groups()
+                .get(&self.group)
+                .and_then(|group| group.consumer());
+            let classic = consumer.filter(|one| one.members.values().all(|state| state.member.is_classic()));
+            classic.map_or(0, |one| one.members.len())
+        })
+    }
+
+    /// Waits until so many members have joined beside the placeholder. Their rebalance completes when it leaves, whereas
+    /// that of an empty group takes twice Kafka's `group.initial.rebalance.delay.ms`.
+    pub(super) async fn await_members(&self, count: usize) {
+        let joined = async {
+            while Description::of(&self.shard.locks.cluster, &self.group)
+                .await
+                .is_ok_and(|found| found.members.len() <= count)
+            {
+                self.shard.runtime.wait(REJOIN_TIME / 32).await;
+            }
+        };
+        self.shard.runtime.within(REJOIN_TIME, joined).await;
     }
 
     /// Returns whether the group is returning, and its members have revoked all partitions.
@@ -122,6 +153,7 @@ pub fn status(shard: &Shard<impl Host>, group: &str) -> Status {
         let is_opaque = groups.has_members(group) && found.is_some_and(|state| state.consumer().is_none());
         let stays = pinned.or(is_opaque.then_some("only its clients know its assignor"));
         let (state, obstacle) = match is_held {
+            Some(false) if entry.awaits_members.load(Ordering::Relaxed) => ("returning", None),
             Some(false) if passage.is_open && !passage.is_draining => ("passed", groups.obstacle(group)),
             _ if passage.is_open => ("taking", None),
             Some(false) => ("free", None),

@@ -164,7 +164,7 @@ async fn a_released_group_is_given_back_with_the_commit_of_its_revocation() {
     assert_eq!(committed(&link.kafka).await.0, 70);
     assert_eq!(heartbeat(&mut member).await, ErrorCode::UnknownMemberId);
     Member::enter(&node, LIBRDKAFKA).await;
-    assert_eq!(custody(&node).await.state, "passed");
+    until(async || custody(&node).await.state == "passed").await;
 }
 
 /// A member of the consumer protocol that sends only what has changed.
