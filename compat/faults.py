@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Does faults to two nodes and three Kafka brokers during splits, and checks every record."""
+"""Does faults to three nodes and three Kafka brokers during splits and moves, and checks every record."""
 
 import argparse
 import contextlib
@@ -17,12 +17,14 @@ from runner import clients, setup
 from runner.context import Context, Pool
 from runner.errors import Failure, is_late
 from runner.outages import KAFKA_FAULTS, NODE_FAULTS, Site
-from runner.rounds import Pauses, Round
+from runner.rounds import PHASES, Pauses, Round
 
 ROOT = Path(__file__).resolve().parent.parent
 FAULTS = (*NODE_FAULTS, *KAFKA_FAULTS)
 # The drivers of these take a list of bootstrap addresses.
 CLIENTS = ("librdkafka", "java-4.3")
+# The part of the set-up that has each release of Kafka.
+KAFKAS = {"4.3": "tools", "3.9": "kafka-3.9"}
 PROTOCOLS = {
     "eager": {"assignor": "range"},
     "cooperative": {"assignor": "cooperative-sticky"},
@@ -35,6 +37,9 @@ def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="cargo xtask faults", description=__doc__)
     parser.add_argument("--rounds", type=int, default=12, metavar="N", help="default 12")
     parser.add_argument("--fault", action="append", choices=FAULTS, help="only this one (repeatable)")
+    parser.add_argument("--phase", action="append", choices=PHASES, help="only this one (repeatable)")
+    parser.add_argument("--kafka", choices=KAFKAS, default="4.3", help="the brokers' release (default 4.3)")
+    parser.add_argument("--tls", action="store_true", help="between the nodes and Kafka")
     parser.add_argument("--client", action="append", choices=CLIENTS, help="only this one (repeatable)")
     parser.add_argument(
         "--outage",
@@ -59,22 +64,26 @@ def arguments() -> argparse.Namespace:
 def rounds(options: argparse.Namespace, environment: setup.Environment) -> Iterator[tuple[str, Pauses]]:
     """Runs the rounds, the faults in turn. The first failure ends them, and is explained."""
     faults, pool = options.fault or FAULTS, Pool(environment, environment.logs)
+    phases = options.phase or PHASES
+    protocols = [name for name in PROTOCOLS if name != "kip848" or options.kafka != "3.9"]
     with contextlib.ExitStack() as stack:
-        site = Site(environment, environment.logs, 3, stack)
+        site = Site(environment, environment.logs, 3, stack, 3, KAFKAS[options.kafka], options.tls)
         stack.callback(pool.close)
         for number in range(options.rounds):
             fault, chance = faults[number % len(faults)], random.Random(f"{options.seed} {number}")
-            client, protocol = chance.choice(options.client or CLIENTS), chance.choice(list(PROTOCOLS))
+            client, protocol = chance.choice(options.client or CLIENTS), chance.choice(protocols)
+            # Each fault meets each phase in turn.
+            phase = phases[sum(divmod(number, len(faults))) % len(phases)]
             site.cluster.await_health()
             context = Context(clients.named(client), site.owner(), True, pool, environment.logs, environment)
             print(
-                f"{number + 1:4} {time.strftime('%T')} {fault:<11} {client:<11} {protocol:<12}",
+                f"{number + 1:4} {time.strftime('%T')} {fault:<11} {phase:<8}{client:<11} {protocol:<12}",
                 end="",
                 flush=True,
             )
             try:
                 one = Round(context, site, chance, **PROTOCOLS[protocol])
-                pauses = one.run(fault, options.outage)
+                pauses = one.run(fault, options.outage, phase)
             except Failure:
                 print("FAILED", *context.notes, sep="\n    ")
                 raise
@@ -117,9 +126,8 @@ def main() -> int:
     problem = ""
     print(f"seed {options.seed}; logs in {environment.logs}", flush=True)
     try:
-        setup.ensure(
-            environment, {"tools", *(clients.named(name).part for name in options.client or CLIENTS)}
-        )
+        parts = {clients.named(name).part for name in options.client or CLIENTS}
+        setup.ensure(environment, {KAFKAS[options.kafka], *parts})
         for fault, pauses in rounds(options, environment):
             results.setdefault(fault, []).append(pauses)
     except (Failure, setup.SetupError) as error:

@@ -1,4 +1,4 @@
-"""Two nodes in front of a Kafka, and the faults that can be done to them."""
+"""Nodes in front of a Kafka, and the faults that can be done to them."""
 
 import contextlib
 import os
@@ -6,6 +6,7 @@ import time
 from collections.abc import Callable
 from typing import NamedTuple
 
+from .certificates import Certificates
 from .cluster import Cluster, Listener
 from .errors import Late
 from .link import Link
@@ -27,27 +28,47 @@ class Outage(NamedTuple):
     end: Callable[[], object]
 
 
+def _tls_settings(directory: str) -> tuple[dict[str, str], dict[str, str]]:
+    """Creates certificates. Returns the settings of the brokers and those of the nodes."""
+    certificates, account = Certificates(directory), os.path.join(directory, "service.properties")
+    with open(os.open(account, os.O_WRONLY | os.O_CREAT, 0o600), "w", encoding="utf-8") as out:
+        out.write(f"security.protocol=SSL\nssl.ca.location={certificates.path('ca.crt')}\n")
+    keystore = {"ssl.keystore.type": "PEM", "ssl.keystore.location": certificates.path("broker.pem")}
+    return keystore, {"upstream.config": account}
+
+
 class Site:
-    """A cluster and two nodes. Each node reaches it through a link, and a listener, of its own."""
+    """A cluster and its nodes. Each node reaches it through a link, and a listener, of its own."""
 
     def __init__(
-        self, environment: Environment, directory: str, brokers: int, stack: contextlib.ExitStack
+        self,
+        environment: Environment,
+        directory: str,
+        brokers: int,
+        stack: contextlib.ExitStack,
+        nodes: int = 2,
+        kafka: str = "tools",
+        has_tls: bool = False,
     ) -> None:
-        """Starts them. `stack` ends them."""
+        """Starts them. `stack` ends them. `kafka` is the part of the set-up that has the brokers' jars."""
 
         def ports() -> list[int]:
             return [PORTS.take() for _ in range(brokers)]
 
-        listeners = [Listener(name, "PLAINTEXT", ports(), ports()) for name in ("FIRST", "SECOND")]
+        protocol = "SSL" if has_tls else "PLAINTEXT"
+        of_kafka, of_nodes = _tls_settings(directory) if has_tls else ({}, {})
+        listeners = [Listener(f"NODE{number}", protocol, ports(), ports()) for number in range(nodes)]
         self._links = [Link(listener.advertised, listener.ports) for listener in listeners]
         for link in self._links:
             stack.callback(link.close)
-        self.cluster = Cluster(directory, environment.path("tools", "jars"), ports(), listeners)
+        self.cluster = Cluster(directory, environment.path(kafka, "jars"), ports(), listeners, of_kafka)
         stack.callback(self.cluster.close)
         self.cluster.start()
         home, through = os.path.join(directory, "node"), listeners[0].bootstrap
-        first = Node(home, PORTS.take(), environment.binary, SETTINGS, self.cluster, through)
-        self.nodes = [first, first.peer(PORTS.take(), listeners[1].bootstrap)]
+        first = Node(home, PORTS.take(), environment.binary, SETTINGS | of_nodes, self.cluster, through)
+        self.nodes = [first]
+        for listener in listeners[1:]:
+            self.nodes.append(self.nodes[-1].peer(PORTS.take(), listener.bootstrap))
         self.bootstrap = ",".join(node.bootstrap for node in self.nodes)
         stack.callback(self._end_nodes)
         for node in self.nodes:
@@ -68,9 +89,9 @@ class Site:
             time.sleep(0.1)
         return owners[0]
 
-    def other(self, node: Node) -> Node:
-        """Returns the other node."""
-        return self.nodes[1 - self.nodes.index(node)]
+    def has_successor(self, former: Node) -> bool:
+        """Returns whether another node owns the shard."""
+        return any(node.is_owner() for node in self.nodes if node is not former)
 
     def of_node(self, fault: str, node: Node) -> Outage:
         """Returns one of `NODE_FAULTS`."""

@@ -1,4 +1,4 @@
-"""One round of a fault run: a split, a fault in the middle of it, and the check of every record."""
+"""One round of a fault run: a split or a move, a fault in the middle of it, and the check of every record."""
 
 import contextlib
 import random
@@ -11,6 +11,7 @@ from . import direct
 from .context import Context
 from .errors import Failure, Late
 from .outages import NODE_FAULTS, Outage, Site
+from .scenarios import console
 from .workers import BATCH, FENCED_SECONDS, Workers, now_us
 from .worklog import Judge, WorkLog
 
@@ -20,6 +21,8 @@ RECORDS_PER_SECOND = 200
 # The default of the libraries.
 SESSION_MS = 45_000
 RECOVERY_SECONDS = 180
+# What a fault meets: a handover of slots, the group's move from Kafka to the node, or its move back.
+PHASES = ("split", "take", "release")
 
 
 class Pauses(NamedTuple):
@@ -54,7 +57,7 @@ class Round:
         self._tail_group = context.name("tail")
         self.victim = "the owner"
 
-    def run(self, fault: str, outage_seconds: float) -> Pauses:
+    def run(self, fault: str, outage_seconds: float, phase: str = "split") -> Pauses:
         """Does the fault, which ends when reading has gone on or after `outage_seconds`. Checks all."""
         crew = self.crew
         crew.write(BACKLOG)
@@ -62,19 +65,50 @@ class Round:
         with crew.writing(RECORDS_PER_SECOND):
             crew.join("first")
             crew.until_committed("first", FENCED_SECONDS)
-            crew.join("second")
-            crew.spread(2)
+            if phase != "take":
+                crew.join("second")
+                crew.spread(2)
             crew.until(FENCED_SECONDS, "the tail is read", lambda: self._tail_is_past(BACKLOG))
             outage = self._choose(fault)
-            # The fault meets some phase of the handover to the third member.
-            crew.join("third")
-            time.sleep(self._chance.uniform(0, 2))
+            if phase == "release":
+                self._begin_release()
+            else:
+                crew.join("third")
+                time.sleep(self._chance.uniform(0, 2))
             pauses = self._suffer(outage, fault in NODE_FAULTS, outage_seconds)
+            if phase == "release":
+                self._move_back()
+            elif phase == "take":
+                self._await_custody("held")
         crew.drain(RECOVERY_SECONDS)
         self._check()
         for name in list(crew.members):
             crew.leave(name)
         return pauses
+
+    def _await_custody(self, *states: str) -> None:
+        def is_so() -> bool:
+            self._context.broker = self._site.owner()
+            with contextlib.suppress(OSError):
+                return self.crew.get(f"groups/{self.crew.group}/custody")["state"] in states
+            return False
+
+        self._context.until(RECOVERY_SECONDS, f"the group is {' or '.join(states)}", is_so)
+
+    def _begin_release(self) -> None:
+        """Returns while the slices merge, or around the moment at which the group goes back to Kafka."""
+        console.run(self._context, "group", "config", self.crew.group, "elastic.mode=off")
+        if self._chance.random() < 2 / 3:
+            self._await_custody("returning", "free", "passed")
+        time.sleep(self._chance.uniform(0, 1))
+
+    def _move_back(self) -> None:
+        """Replaces the members by one that connects to Kafka, once the release is complete."""
+        self._await_custody("passed")
+        self.crew.join("direct", bootstrap=self._site.cluster.bootstrap)
+        self.crew.leave("second")
+        self.crew.leave("first")
+        self.crew.until_committed("direct", RECOVERY_SECONDS)
 
     def _start_tail(self) -> None:
         context, topic = self._context, self.crew.topic
@@ -120,7 +154,7 @@ class Round:
         try:
             with contextlib.suppress(Late):
                 if moves_shard:
-                    context.until(seconds, "the standby owns the shard", site.other(context.broker).is_owner)
+                    context.until(seconds, "a standby takes over", lambda: site.has_successor(context.broker))
                 else:
                     # What the broker had answered before is used up by then.
                     time.sleep(1)

@@ -166,6 +166,10 @@ def _tools(environment, part):
     _maven(environment, part, "tools-pom.xml", environment.path(part, "jars"), KAFKA_VERSION)
 
 
+def _old_kafka(environment, part):
+    _maven(environment, part, "tools-pom.xml", environment.path(part, "jars"), "3.9.1")
+
+
 def _java(environment, part, versions=JAVA_CLIENT_VERSIONS):
     _need("javac", "a Java development kit is needed for the Java driver")
     for version in versions:
@@ -282,6 +286,7 @@ PARTS = {
     "java-oldest": (_java_oldest, lambda: [*_sources("java", ".java", "driver-pom.xml"), oldest.__file__]),
     "java": (_java, lambda: _sources("java", ".java", "driver-pom.xml")),
     "java-old": (_java_old, lambda: [*_sources("java-old", ".java"), *_sources("java", "driver-pom.xml")]),
+    "kafka-3.9": (_old_kafka, lambda: _sources("java", "tools-pom.xml")),
     "tools": (_tools, lambda: _sources("java", "tools-pom.xml")),
     "kcat": (_kcat, _nothing),
     "guide-java": _guide("java"),

@@ -209,7 +209,8 @@ pub(super) const STEPS: &[Step] = &[
     .needs(&["build"])
     .after(&["sim"]),
     step("faults", Timed, |depth| {
-        tasks::run_faults(depth.build(), &["--rounds", "12"])
+        tasks::run_faults(depth.build(), &["--rounds", "18"])?;
+        tasks::run_faults(depth.build(), &["--rounds", "6", "--kafka", "3.9", "--tls"])
     })
     .needs(&["build", "clients"])
     .after(&["upstream"])
