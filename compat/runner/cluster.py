@@ -200,7 +200,8 @@ class Cluster:
         """Returns a group's committed offset of partition 0, or -1."""
 
         def question(wire: Wire) -> int | None:
-            offset, _, error = messages.offset_fetch(wire, group, topic, [0])[0]
+            # A broker of Kafka 3.9 that is not the coordinator lists no partition.
+            offset, _, error = messages.offset_fetch(wire, group, topic, [0]).get(0, (-1, "", True))
             return None if error else offset
 
         return self._ask(f"the offset of {group}", question)
