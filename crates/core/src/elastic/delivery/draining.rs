@@ -2,7 +2,8 @@
 //!
 //! Java's cooperative consumer commits when it rejoins, goes on polling, and then revokes without another commit. What it
 //! has polled in between would be delivered again. So such a member gets no more records of a partition that it has to
-//! yield, and is told to rejoin when it has committed those that it has, or after a bounded time.
+//! yield, and is told to rejoin when it has committed those that it has, or after a bounded time. That time is
+//! not waited out for a member that has fetched far more of an unsplit partition than it gets through.
 
 use std::collections::BTreeMap;
 
@@ -28,6 +29,26 @@ struct Wait {
     epoch: i32,
     since_ms: u64,
     until_ms: u64,
+    /// [`committed_sum`] at the start.
+    committed: u64,
+}
+
+impl Wait {
+    /// Returns whether `left` more offsets take half as long again as the wait has left, at the pace up to a commit.
+    fn is_futile(&self, (commit_ms, committed): (u64, u64), left: u64) -> bool {
+        let spent_ms = commit_ms.saturating_sub(self.since_ms);
+        let needed_ms = left
+            .saturating_mul(spent_ms)
+            .checked_div(committed.saturating_sub(self.committed));
+        needed_ms > Some(self.until_ms.saturating_sub(commit_ms) * 3 / 2)
+    }
+}
+
+/// Adds up the committed offsets of the unsplit partitions that a member has to yield.
+fn committed_sum(group: GroupView<'_>, member_id: &str) -> u64 {
+    let own = yields(group).filter(|(tp, id)| *id == member_id && !group.is_split(*tp));
+    own.filter_map(|(tp, _)| u64::try_from(group.cursor(tp)?.outside_view(None).offset).ok())
+        .fold(0, u64::saturating_add)
 }
 
 /// Iterates over the partitions that their owners have to yield, each with that member's id.
@@ -61,7 +82,8 @@ impl Draining {
                 .and_then(|activity| activity.commits.interval_ms);
             let interval_ms = measured_ms.unwrap_or(u64::MAX).min(COMMIT_INTERVAL_ASSUMED_MS);
             let running = before.get(&member.member_id).filter(|wait| wait.epoch == epoch);
-            let wait = running.copied().unwrap_or(Wait {
+            let wait = running.copied().unwrap_or_else(|| Wait {
+                committed: committed_sum(group, &member.member_id),
                 epoch,
                 since_ms: now_ms,
                 // The work of a full flow control window, and one more commit.
@@ -130,13 +152,16 @@ impl Elastic {
         let wait = waits
             .and_then(|waits| waits.get(member_id))
             .filter(|wait| now_ms < wait.until_ms);
-        let Some(state) = wait
-            .and(group.member(member_id))
-            .filter(|state| state.current.revoking.is_empty())
+        let Some((wait, state)) = wait
+            .zip(group.member(member_id))
+            .filter(|(_, state)| state.current.revoking.is_empty())
         else {
             return false;
         };
         let positions = self.ownership.positions(group);
+        let activity = self.delivery.activities.get(group.id, member_id);
+        let commit_ms = activity.and_then(|activity| activity.commits.last_ms);
+        let commit = (commit_ms.unwrap_or(0), committed_sum(group, member_id));
         let mut own = yields(group).filter(|(_, id)| *id == member_id);
         own.any(|(tp, _)| {
             if group.is_split(tp) {
@@ -148,7 +173,13 @@ impl Elastic {
             let signs = self
                 .steering
                 .signs(group, &self.ownership, &state.member, tp, now_ms);
-            signs.waits_at.is_none() || positions.lowest(tp) < signs.waits_at
+            positions
+                .lowest(tp)
+                .zip(signs.waits_at)
+                .is_none_or(|(lowest, fetched)| {
+                    lowest < fetched
+                        && (group.is_returning() || !wait.is_futile(commit, fetched.abs_diff(lowest)))
+                })
         })
     }
 }

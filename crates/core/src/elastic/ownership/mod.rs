@@ -229,6 +229,8 @@ impl Ownership {
             let view = group.view();
             if let (Some(cursor), Some(split)) = (view.split_cursor(tp), self.splits.get_mut(view.id, tp)) {
                 split.floors.observe(view, cursor);
+                // A small id may name a new chain later.
+                split.recovered.retain(|name| cursor.chain(*name).is_some());
                 self.small_ids.observe(view, tp, cursor);
             }
             self.settle_handovers(group);

@@ -122,7 +122,7 @@ impl Ownership {
         }
     }
 
-    /// Grants pending slots that are free to members that hold a chain, if the handover is seamless. Others get
+    /// Grants pending slots that are free to members that keep a chain, if the handover is seamless. Others get
     /// theirs with the partition.
     pub(in crate::elastic) fn grant_pending(&mut self, group: &mut GroupEdit<'_, '_>, tp: TopicPartition) {
         if self.handover(group, tp) == Handover::Revoke && !self.is_planted(Fault::GrantWithoutCallback) {
@@ -135,7 +135,12 @@ impl Ownership {
                 continue;
             };
             let slots = self.grantable(group.view(), tp, &member_id);
-            if slots.is_empty() {
+            // At its revocation a member that yields would free them again, and then for any member.
+            let sharing = group
+                .view()
+                .sharers(tp)
+                .and_then(|sharers| sharers.get(&member_id));
+            if slots.is_empty() || sharing == Some(&Sharing::Yields) {
                 continue;
             }
             if let Some(Ok(_)) = self.edit_cursor(group, tp, |edit| edit.jump_grant(chain, &slots)) {

@@ -269,11 +269,11 @@ impl Steering {
             && furthest_read(ownership, group, tp) > Some(offset)
     }
 
-    /// Returns whether a client like a member was last told that a partition ends at this offset.
+    /// Returns whether a client like a member was lately told that a partition ends at this offset.
     fn is_listed_end(&self, member: &Member, tp: TopicPartition, offset: Offset) -> bool {
         self.readers
             .like(member, tp)
-            .any(|(_, watched)| watched.last_end == Some(offset))
+            .any(|(_, watched)| watched.last_end == Some(offset) || watched.is_end(offset))
     }
 
     /// Returns whether a member has gone to the same log offset, beyond its slice's position, on two assignments.

@@ -101,3 +101,14 @@ fn a_member_whose_fetch_is_out_of_range_is_not_waited_for() {
     }
     assert_eq!(is_awaited, [true, false]);
 }
+
+#[test]
+fn a_member_that_is_too_slow_to_catch_up_in_time_is_told_at_once() {
+    for (committed, expected) in [(110, true), (150, false)] {
+        let (mut room, a) = about_to_split("cooperative-sticky");
+        room.bench.now.mono_ms += 3_000;
+        fetch_at(&mut room.bench, "a", (room.t, 0), 300);
+        commit(&mut room, &a, committed);
+        assert_eq!(is_told(&mut room, &a), expected, "{committed}");
+    }
+}

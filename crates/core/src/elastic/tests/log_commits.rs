@@ -112,3 +112,32 @@ fn the_same_offset_on_two_assignments_is_a_stored_one_unless_the_end_was_looked_
         assert_eq!(world.is_marked(), !looks_up);
     }
 }
+
+#[test]
+fn the_first_of_two_end_offsets_is_no_seek_to_a_time_after_a_restart() {
+    let mut world = read_by("a");
+    world.restart();
+    for end in [120, 130] {
+        world.look_up("b", OffsetLookup::End(end));
+    }
+    world.commit("b", log_offset(120));
+    world.calm();
+    assert!(!world.slots("a").is_empty() && !world.slots("b").is_empty());
+}
+
+#[test]
+fn a_member_that_is_to_get_all_slots_keeps_that_grant_until_it_has_revoked() {
+    let mut world = World::new(&["a", "b"]);
+    world.split("a", "b");
+    world.step(|coordinator, step, key| {
+        let (model, elastic) = coordinator.inner_mut().parts_mut();
+        let _ = elastic
+            .ownership
+            .assign_again(&mut model.edit(step, "g"), key, None);
+    });
+    world.leave("b");
+    let grants = world.bench.coordinator.elastic().ownership.grants();
+    let pending = grants.of_partition("g", world.key());
+    let pending: Vec<_> = pending.map(|(id, slots)| (id.as_str(), slots.is_all())).collect();
+    assert_eq!(pending, [("a", true)]);
+}
