@@ -22,6 +22,7 @@ pub const KEYS: &[ConfigKey] = &[
     elastic::MODE.group,
     elastic::ORDER.group,
     share::ORDER,
+    share::OUTAGE_LETTERS,
     share::BACKOFF,
     elastic::SLICES_MAX.group,
     elastic::SPLIT_COOLDOWN.group,

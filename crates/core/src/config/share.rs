@@ -71,6 +71,14 @@ pub(super) const BACKOFF: ConfigKey = ConfigKey::new(
     "How long a share group waits before the second delivery of a record, in milliseconds. The wait doubles with each \
      further delivery, up to 15 minutes.",
 );
+pub(super) const OUTAGE_LETTERS: ConfigKey = ConfigKey::new(
+    "elastic.share.outage.letters.max",
+    Int,
+    Some("3"),
+    Check::AtLeast(0),
+    "The most records of a partition that become dead letters at the delivery limit while a share group accepts none. \
+     Further records repeat their last delivery until a member accepts one.",
+);
 pub(super) const OFFSET_RESET: ConfigKey = ConfigKey::new(
     "share.auto.offset.reset",
     String,

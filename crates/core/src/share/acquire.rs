@@ -166,6 +166,10 @@ impl Portion {
         for record in &records {
             edit.lock(record.offset, holder);
         }
+        let bundle = edit.lock_bundle(holder, end, (locks - records.len()).min(self.limit - self.taken));
+        self.taken += bundle.len();
+        records.extend(bundle.iter().map(|&offset| Delivery { offset, count: 1 }));
+        records.sort_unstable_by_key(|record| record.offset);
         records
     }
 }
@@ -229,7 +233,7 @@ impl Shares<'_> {
             // A full response does not wait for the scans of partitions that have records ready.
             let records = records.unwrap_or_default();
             let is_due =
-                |partition: &&Partition| has_room && (!records.is_empty() || partition.index.free.is_empty());
+                |partition: &&Partition| has_room && (!records.is_empty() || partition.available(1) == 0);
             plan.scans.extend(
                 self.partition(id, key)
                     .filter(is_due)
@@ -251,16 +255,16 @@ impl Shares<'_> {
 
     fn next_scan(&self, partition: &Partition, settings: &ShareSettings, view: &LogView) -> Option<ScanTask> {
         let (own, free, from) = (
-            partition.ahead.usage(),
-            partition.index.free.len(),
+            partition.usage(),
+            partition.available(UNORDERED_AHEAD),
             partition.ahead.scanned,
         );
+        // The slots that have a record, as far as `free` has counted.
+        let taken = own.slots + partition.fresh.locked() + free - partition.index.free.len();
         let wanted = match settings.order {
             _ if self.has_fault(ShareFault::ScanWaitsForQueue) && own.records > 0 => 0,
-            Order::Key if own.records < KEY_ORDER_AHEAD || (free == 0 && own.slots < SLOTS) => {
-                KEY_ORDER_AHEAD
-            }
-            Order::None if free < UNORDERED_AHEAD && own.slots < SLOTS => UNORDERED_AHEAD,
+            Order::Key if own.records < KEY_ORDER_AHEAD || (free == 0 && taken < SLOTS) => KEY_ORDER_AHEAD,
+            Order::None if free < UNORDERED_AHEAD && taken < SLOTS => UNORDERED_AHEAD,
             _ => 0,
         };
         let records_max = wanted.min(self.all.scan_room(partition));
@@ -311,6 +315,10 @@ impl Shares<'_> {
     ) -> Vec<Delivery> {
         let (is_open, mut sent) = (self.all.sessions.get_mut(session).is_some(), Vec::new());
         self.edit(&session.group, task.view.key, settings, |edit| {
+            if is_open && found.len() == task.records.len() && edit.send_bundle(&session.holder, found) {
+                return sent.clone_from(&task.records);
+            }
+            edit.unbundle(|bundle| bundle.holder == session.holder && bundle.sent_at.is_none());
             for &record in &task.records {
                 let head = edit.partition.heads.get(&record.offset);
                 if !head.is_some_and(|head| {
@@ -321,7 +329,7 @@ impl Shares<'_> {
                 if record.offset >= upto || !is_open {
                     edit.unlock(record.offset);
                 } else if found.binary_search(&record.offset).is_ok() {
-                    edit.renew(record.offset, &session.holder);
+                    edit.send(record.offset);
                     sent.push(record);
                 } else {
                     edit.complete(record.offset);
@@ -336,7 +344,7 @@ impl super::ShareGroups {
     /// Returns how many more records a partition may queue.
     pub(super) fn scan_room(&self, partition: &Partition) -> usize {
         let (own, all) = (
-            partition.ahead.usage().records,
+            partition.usage().records,
             self.usage.records + SLOT_WEIGHT * self.usage.slots,
         );
         let shared = SHARE_LOOK_AHEAD_TOTAL_MAX

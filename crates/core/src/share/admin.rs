@@ -27,6 +27,8 @@ pub struct PartitionView {
     pub locked: usize,
     /// The records that wait for their next delivery.
     pub retrying: usize,
+    /// The records at the delivery limit that get no dead letter, since no record is accepted.
+    pub spared: usize,
     /// The records that wait for their dead letter.
     pub parking: usize,
     /// The records that were rejected or reached the delivery limit since the broker started.
@@ -85,6 +87,23 @@ impl ShareGroup {
     /// Returns the position in a partition.
     pub fn position(&self, key: PartitionKey) -> Option<&Progress> {
         Some(&self.partitions.get(&key)?.progress)
+    }
+
+    /// Counts the records of a partition that each member holds, by member id.
+    pub fn holders(&self, key: PartitionKey) -> BTreeMap<&str, usize> {
+        let mut counts = BTreeMap::new();
+        if let Some(Partition { heads, fresh, .. }) = self.partitions.get(&key) {
+            let single = heads.values().filter_map(|head| Some((head.state.holder()?, 1)));
+            for (holder, count) in single.chain(
+                fresh
+                    .bundles()
+                    .iter()
+                    .map(|bundle| (&bundle.holder, bundle.offsets.len())),
+            ) {
+                *counts.entry(&*holder.member).or_default() += count;
+            }
+        }
+        counts
     }
 
     /// Returns the record of a partition for which most others wait; `None` if none waits.
@@ -149,18 +168,23 @@ impl ShareGroups {
         let scanned = ahead.scanned.max(start);
         let finished = progress
             .resume
-            .values()
-            .filter(|resume| **resume > scanned)
+            .iter()
+            .map(|(_, resume)| resume)
+            .filter(|resume| *resume > scanned)
             .map(|resume| match settings.order {
                 Order::None => resume.abs_diff(scanned).div_ceil(SLOTS as u64),
                 Order::Key => 1,
             });
-        let queued = (ahead.usage().records - heads.range(scanned..).count()) as u64;
+        let queued = (partition.usage().records - heads.range(scanned..).count()) as u64;
         Some(PartitionView {
             start,
             lag: (queued + records_from(scanned).saturating_sub(finished.sum())).min(records_from(start)),
             locked: index.locks,
-            retrying: heads.len() - index.locks - index.free.len() - index.parking.len(),
+            retrying: heads.len() + partition.fresh.locked()
+                - index.locks
+                - index.free.len()
+                - index.parking.len(),
+            spared: partition.outage.spared(),
             parking: index.parking.len(),
             given_up: partition.given_up,
             is_look_ahead_full: scanned < view.end && self.scan_room(partition) == 0,

@@ -159,7 +159,7 @@ impl ShareGroups {
             }
             Kind::Position(key, progress) => {
                 if let Some(replaced) = group.partitions.insert(*key, Partition::new(progress.clone())) {
-                    self.usage -= replaced.ahead.usage();
+                    self.usage -= replaced.usage();
                     self.generation += 1;
                 }
             }
@@ -183,7 +183,7 @@ impl ShareGroups {
         };
         group.partitions.retain(|key, partition| {
             if concerns(key.0) {
-                self.usage -= partition.ahead.usage();
+                self.usage -= partition.usage();
                 self.generation += 1;
             }
             !concerns(key.0)
@@ -206,7 +206,7 @@ impl ShareGroups {
             .into_iter()
             .flat_map(|group| group.partitions.values_mut())
         {
-            self.usage -= partition.ahead.usage();
+            self.usage -= partition.usage();
             *partition = Partition {
                 leader_epoch: partition.leader_epoch,
                 ..Partition::new(Progress::at(partition.progress.start))

@@ -20,6 +20,12 @@ pub enum ShareFault {
     ScanWaitsForQueue,
     /// A released record is free at once.
     BackoffIgnored,
+    /// Every record at the delivery limit becomes a dead letter.
+    OutageIgnored,
+    /// In upstream mode, Kafka gets the offset after the last delivered record.
+    ReachedMirrored,
+    /// In upstream mode, the placeholder leaves Kafka's group after it has joined.
+    PlaceholderLeaves,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -50,5 +56,12 @@ impl super::Shares<'_> {
     /// Returns whether a fault is planted; always `false` in a shipped program.
     pub fn has_fault(&self, fault: ShareFault) -> bool {
         self.all.planted.is(fault)
+    }
+}
+
+impl super::ShareGroups {
+    /// Returns whether a fault is planted; always `false` in a shipped program.
+    pub fn has_fault(&self, fault: ShareFault) -> bool {
+        self.planted.is(fault)
     }
 }

@@ -73,6 +73,11 @@ impl LookAhead {
         self.slots.get(&slot).map_or(0, |queue| queue.steps.len() + 1)
     }
 
+    /// Returns the last queued record of a slot.
+    pub(super) fn last(&self, slot: u16) -> Option<Offset> {
+        Some(self.slots.get(&slot)?.last)
+    }
+
     pub(super) fn push(&mut self, offset: Offset, slot: u16) -> Pushed {
         let queue = match self.slots.entry(slot) {
             Entry::Occupied(entry) => entry.into_mut(),

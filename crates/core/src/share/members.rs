@@ -196,7 +196,16 @@ impl Shares<'_> {
     }
 
     /// Creates a group unless it exists.
-    pub(super) fn ensure_group(&mut self, id: &str) -> Result<(), Refused> {
+    pub fn ensure_group(&mut self, id: &str) -> Result<(), Refused> {
+        self.check_available(id)?;
+        if !self.all.groups.contains_key(id) {
+            self.change(id, Kind::Exists(0));
+        }
+        Ok(())
+    }
+
+    /// Checks that a group exists or can be created.
+    pub fn check_available(&self, id: &str) -> Result<(), Refused> {
         if self.all.groups.contains_key(id) {
             return Ok(());
         }
@@ -214,7 +223,6 @@ impl Shares<'_> {
                 "the broker has its maximum of groups; delete some",
             ));
         }
-        self.change(id, Kind::Exists(0));
         Ok(())
     }
 
@@ -243,7 +251,7 @@ impl Shares<'_> {
         if self.all.groups[id].members.is_empty() {
             self.edit_all(
                 id,
-                |partition| partition.ahead.usage().records > IDLE_RECORDS_MAX,
+                |partition| partition.usage().records > IDLE_RECORDS_MAX,
                 |edit| edit.drop_look_ahead(),
             );
         }

@@ -5,11 +5,13 @@
 //!
 //! | file | what it owns |
 //! |---|---|
-//! | `progress`, `change` | the durable state, its changes and their bytes |
+//! | `progress`, `slot_offsets`, `change` | the durable state, its changes and their bytes |
 //! | `look_ahead` | the unfinished offsets of each slot, as far as the log is scanned |
-//! | `partition` | the first record of each slot: locks, retries, the delivery limit |
+//! | `head`, `partition` | the first record of each slot: locks, retries, the delivery limit |
+//! | `fresh` | without key order: the records that are locked and accepted a response at a time |
 //! | `members`, `sessions` | heartbeats; share sessions and acknowledgements |
 //! | `acquire` | which records a fetch gets, and what is read for it |
+//! | `outage` | which records are spared a dead letter because all others fail too |
 //! | `letters` | records that wait for their dead letter |
 //! | `truncation` | positions in a log of another cluster that loses records |
 //! | `admin` | views, resets and deletions |
@@ -20,13 +22,17 @@ mod acquire;
 mod admin;
 mod change;
 mod fault;
+mod fresh;
+mod head;
 mod letters;
 mod look_ahead;
 mod members;
+mod outage;
 mod partition;
 mod progress;
 mod sessions;
 pub(crate) mod settings;
+mod slot_offsets;
 #[cfg(test)]
 mod tests;
 mod truncation;
@@ -239,7 +245,7 @@ impl<'a> Shares<'a> {
     ) -> Option<T> {
         let (log, group) = (self.context.log(key)?, self.all.groups.get_mut(id)?);
         let partition = group.partitions.get_mut(&key)?;
-        self.all.usage -= partition.ahead.usage();
+        self.all.usage -= partition.usage();
         let mut edit = Edit::new(
             partition,
             settings,
@@ -249,7 +255,7 @@ impl<'a> Shares<'a> {
         );
         let result = work(&mut edit);
         let (delta, has_freed) = edit.finish();
-        self.all.usage += partition.ahead.usage();
+        self.all.usage += partition.usage();
         self.all.may_have_letters |= !partition.index.parking.is_empty();
         group.deadline.lower(partition.deadline.0);
         self.all.deadline.lower(partition.deadline.0);

@@ -1,20 +1,16 @@
-//! The first unfinished record of each slot, its *head*. Only a head has a state.
-//!
-//! ```text
-//!            lock              accept
-//!   Free ----------> Locked ------------------------------------> finished: the slot's next record is Free
-//!    ^                |   | reject, or a failure at the limit        ^
-//!    '--- Waiting <---'   '-------------------------------> Parking -'
-//!     release, expiry                               (with a dead-letter topic)
-//! ```
+//! One group's records in one partition, and the changes of their [heads](super::head).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anabranch_wire::slot::Slot;
 
 use super::fault::{Planted, ShareFault};
-use super::look_ahead::{LookAhead, Pushed};
+use super::fresh::Fresh;
+use super::head::{Head, Index};
+pub(super) use super::head::{HeadState, Holder};
+use super::look_ahead::{LookAhead, Pushed, Usage};
+use super::outage::{Moment, Outage};
 use super::progress::{Attempt, Cause, Progress, Stage};
 use super::{Deadline, LeaderEpoch, Order, ShareSettings};
 use crate::ids::Offset;
@@ -30,89 +26,30 @@ pub(super) struct Partition {
     pub(super) ahead: LookAhead,
     pub(super) heads: BTreeMap<Offset, Head>,
     pub(super) index: Index,
+    pub(super) fresh: Fresh,
     pub(super) deadline: Deadline,
+    pub(super) outage: Outage,
     /// Records that were rejected or reached the delivery limit since the broker started.
     pub(super) given_up: u64,
     /// Why the last dead letters could not be written, and when to try again.
     pub(super) letter_failure: Option<(String, u64)>,
 }
 
-#[derive(Debug)]
-pub(super) struct Head {
-    pub(super) slot: u16,
-    pub(super) deliveries: i16,
-    pub(super) state: HeadState,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum HeadState {
-    Free,
-    Locked { holder: Holder, until_ms: u64 },
-    Waiting { until_ms: u64 },
-    Parking(Cause),
-}
-
-impl HeadState {
-    pub(super) fn until_ms(&self) -> Option<u64> {
-        match self {
-            Self::Locked { until_ms, .. } | Self::Waiting { until_ms } => Some(*until_ms),
-            Self::Free | Self::Parking(_) => None,
-        }
-    }
-
-    pub(super) fn holder(&self) -> Option<&Holder> {
-        match self {
-            Self::Locked { holder, .. } => Some(holder),
-            _ => None,
-        }
-    }
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Holder {
-    pub(super) member: Arc<str>,
-    pub(super) session: u64,
-}
-
-/// The heads by state.
-#[derive(Debug, Default)]
-pub(super) struct Index {
-    pub(super) free: BTreeSet<Offset>,
-    pub(super) parking: BTreeSet<Offset>,
-    pub(super) locks: usize,
-    pub(super) locks_by_session: BTreeMap<u64, usize>,
-}
-
-impl Index {
-    fn add(&mut self, offset: Offset, state: &HeadState) {
-        match state {
-            HeadState::Free => _ = self.free.insert(offset),
-            HeadState::Parking(_) => _ = self.parking.insert(offset),
-            HeadState::Locked { holder, .. } => {
-                self.locks += 1;
-                *self.locks_by_session.entry(holder.session).or_default() += 1;
-            }
-            HeadState::Waiting { .. } => {}
-        }
-    }
-
-    fn remove(&mut self, offset: Offset, state: &HeadState) {
-        match state {
-            HeadState::Free => _ = self.free.remove(&offset),
-            HeadState::Parking(_) => _ = self.parking.remove(&offset),
-            HeadState::Locked { holder, .. } => {
-                self.locks -= 1;
-                match self.locks_by_session.get_mut(&holder.session) {
-                    Some(count @ 2..) => *count -= 1,
-                    _ => _ = self.locks_by_session.remove(&holder.session),
-                }
-            }
-            HeadState::Waiting { .. } => {}
-        }
-    }
-}
-
 impl Partition {
+    /// Returns the size of its look-ahead.
+    pub(super) fn usage(&self) -> Usage {
+        let queued = self.ahead.usage();
+        Usage {
+            records: queued.records + self.fresh.records(),
+            ..queued
+        }
+    }
+
+    /// Counts the records that could be locked now; beyond `most` the count may stop.
+    pub(super) fn available(&self, most: usize) -> usize {
+        self.index.free.len() + self.fresh.available(&self.ahead, most)
+    }
+
     /// Creates a partition without heads. If `progress` has attempts, [`Edit::recover`] must follow.
     pub(super) fn new(progress: Progress) -> Self {
         Self {
@@ -121,7 +58,9 @@ impl Partition {
             leader_epoch: LeaderEpoch::UNKNOWN,
             heads: BTreeMap::new(),
             index: Index::default(),
+            fresh: Fresh::default(),
             deadline: Deadline::default(),
+            outage: Outage::default(),
             given_up: 0,
             letter_failure: None,
         }
@@ -133,11 +72,11 @@ pub(super) struct Edit<'a> {
     pub(super) partition: &'a mut Partition,
     pub(super) settings: &'a ShareSettings,
     pub(super) planted: Planted,
-    now_ms: u64,
+    pub(super) now_ms: u64,
     log_start: Offset,
-    delta: Progress,
+    pub(super) delta: Progress,
     /// Whether a lock or a retry delay has ended.
-    has_freed: bool,
+    pub(super) has_freed: bool,
 }
 
 impl<'a> Edit<'a> {
@@ -164,12 +103,11 @@ impl<'a> Edit<'a> {
         let Self {
             partition, mut delta, ..
         } = self;
-        let scanned = partition.ahead.scanned;
-        let start = partition
-            .heads
-            .keys()
-            .next()
-            .map_or(scanned, |first| scanned.min(*first));
+        let lowest = [partition.heads.keys().next().copied(), partition.fresh.lowest()];
+        let start = lowest
+            .into_iter()
+            .flatten()
+            .fold(partition.ahead.scanned, Offset::min);
         debug_assert!(start >= partition.progress.start, "the start offset only rises");
         debug_assert_eq!(
             partition.heads.len(),
@@ -177,9 +115,13 @@ impl<'a> Edit<'a> {
             "a slot has one head"
         );
         delta.start = start;
-        delta.resume.retain(|_, resume| *resume > start);
+        delta.resume.keep_above(start);
         if self.planted.is(ShareFault::ResumeDropped) && start > partition.progress.start {
-            partition.progress.resume.clear();
+            partition
+                .progress
+                .resume
+                .iter()
+                .for_each(|(slot, _)| delta.resume.set(slot, start..start + 1));
         }
         let is_change = delta != Progress::at(partition.progress.start);
         partition.progress.apply(&delta);
@@ -216,6 +158,7 @@ impl<'a> Edit<'a> {
                     slot,
                     deliveries,
                     state,
+                    sent_at: Some(Moment::default()),
                 },
             );
         }
@@ -223,6 +166,8 @@ impl<'a> Edit<'a> {
 
     /// Frees the memory of the records that were never delivered.
     pub(super) fn drop_look_ahead(&mut self) {
+        self.unbundle(|_| true);
+        self.partition.fresh = Fresh::default();
         let Partition {
             progress,
             ahead,
@@ -230,7 +175,7 @@ impl<'a> Edit<'a> {
             index,
             ..
         } = &mut *self.partition;
-        heads.retain(|_, head| head.deliveries > 0);
+        heads.retain(|_, head| head.sent_at.is_some() || head.deliveries > 0);
         index.free.retain(|offset| heads.contains_key(offset));
         *ahead = LookAhead::new(progress.start);
         for (offset, head) in heads {
@@ -241,8 +186,12 @@ impl<'a> Edit<'a> {
     /// Queues the unfinished ones among all records from the scan's position up to `upto`.
     pub(super) fn extend(&mut self, records: &[(Offset, Slot)], mut upto: Offset) {
         let scanned = self.partition.ahead.scanned;
-        for &(offset, of_key) in records.iter().filter(|(offset, _)| *offset >= scanned) {
-            let slot = self.settings.order.slot(offset, of_key);
+        let unseen = records[records.partition_point(|(offset, _)| *offset < scanned)..].iter();
+        if self.settings.order == Order::None {
+            self.partition.ahead.scanned = scanned.max(upto);
+            return self.add_fresh(unseen.map(|(offset, _)| *offset));
+        }
+        for (offset, slot) in unseen.map(|(offset, slot)| (*offset, slot.get())) {
             if offset < self.partition.progress.resume(slot) {
                 continue;
             }
@@ -261,6 +210,7 @@ impl<'a> Edit<'a> {
     /// Finishes the records below the log start. A locked one stays, since its holder may still work on its key.
     pub(super) fn pass_deleted(&mut self) {
         self.partition.ahead.scanned = self.partition.ahead.scanned.max(self.log_start);
+        self.partition.fresh.drop_below(self.log_start);
         let deleted = self.partition.heads.range(..self.log_start);
         let idle =
             deleted.filter(|(_, head)| matches!(head.state, HeadState::Free | HeadState::Waiting { .. }));
@@ -286,6 +236,22 @@ impl<'a> Edit<'a> {
         }
     }
 
+    /// Starts the lock of a record that a response now has.
+    pub(super) fn send(&mut self, offset: Offset) {
+        if let Some(Head {
+            state: HeadState::Locked { until_ms, .. },
+            sent_at,
+            ..
+        }) = self.partition.heads.get_mut(&offset)
+        {
+            (*until_ms, *sent_at) = (
+                self.now_ms + self.settings.lock_ms,
+                Some(self.partition.outage.now()),
+            );
+            self.partition.deadline.lower(Some(*until_ms));
+        }
+    }
+
     /// Starts the duration of a lock again.
     pub(super) fn renew(&mut self, offset: Offset, holder: &Holder) {
         self.set_state(offset, self.lock_state(holder.clone()), 0);
@@ -296,19 +262,56 @@ impl<'a> Edit<'a> {
         let Some(head) = self.partition.heads.get(&offset) else {
             return;
         };
-        if head.deliveries >= self.settings.delivery_limit {
+        // A slow read or a cancelled fetch is no failure of the record.
+        if head.sent_at.is_none() {
+            return self.unlock(offset);
+        }
+        let deliveries = head.deliveries;
+        self.partition.outage.note_failure(offset);
+        if deliveries < self.settings.delivery_limit {
+            self.set_state(offset, self.retry_state(deliveries), 0);
+        } else if let Some(until_ms) = self.spare(offset, deliveries) {
+            self.set_state(offset, HeadState::Waiting { until_ms }, -1);
+        } else {
             return self.give_up(offset, Cause::DeliveryLimit);
         }
-        self.set_state(offset, self.retry_state(head.deliveries), 0);
         self.journal(offset, Stage::Released);
         self.has_freed = true;
     }
 
-    /// Releases all records of a member.
-    pub(super) fn release_member(&mut self, member: &str) {
+    /// Returns when a record at the delivery limit repeats its last delivery; `None` if it is given up.
+    fn spare(&mut self, offset: Offset, deliveries: i16) -> Option<u64> {
+        if self.settings.dead_letter_topic.is_none() || self.planted.is(ShareFault::OutageIgnored) {
+            return None;
+        }
+        let backoff_ms = self.settings.backoff_after(deliveries - 1);
+        self.partition
+            .outage
+            .spare(offset, self.settings.outage_letters_max, self.now_ms, backoff_ms)
+    }
+
+    /// Notes that a member has accepted a record, which leaves spared records only their retry delay.
+    pub(super) fn end_outage(&mut self, sent_at: Moment) {
+        for (offset, until_ms) in self.partition.outage.note_success(sent_at) {
+            if self
+                .partition
+                .heads
+                .get(&offset)
+                .is_some_and(|head| matches!(head.state, HeadState::Waiting { .. }))
+            {
+                self.set_state(offset, HeadState::Waiting { until_ms }, 0);
+            }
+        }
+    }
+
+    /// Releases all records of a member, or only those that no response has had.
+    pub(super) fn release_member(&mut self, member: &str, keeps_sent: bool) {
+        self.unbundle(|bundle| *bundle.holder.member == *member);
         for offset in self.heads_where(|state| state.holder().is_some_and(|holder| *holder.member == *member))
         {
-            self.release(offset);
+            if !keeps_sent || self.partition.heads[&offset].sent_at.is_none() {
+                self.release(offset);
+            }
         }
     }
 
@@ -328,8 +331,9 @@ impl<'a> Edit<'a> {
             return;
         };
         self.partition.index.remove(offset, &state);
+        self.partition.outage.forget(offset);
         self.delta.attempts.remove(&slot);
-        self.delta.resume.insert(slot, offset + 1);
+        self.delta.resume.set(slot, offset + 1..offset + 2);
         self.has_freed = true;
         if let Some(next) = self.partition.ahead.pop(slot, self.log_start) {
             self.add_free(next, slot);
@@ -338,6 +342,8 @@ impl<'a> Edit<'a> {
 
     /// Ends the locks and retry delays that are over.
     pub(super) fn expire(&mut self) {
+        let now_ms = self.now_ms;
+        self.unbundle(|bundle| bundle.until_ms <= now_ms);
         for offset in
             self.heads_where(|state| state.until_ms().is_some_and(|until_ms| until_ms <= self.now_ms))
         {
@@ -353,6 +359,13 @@ impl<'a> Edit<'a> {
                 .heads
                 .values()
                 .filter_map(|head| head.state.until_ms())
+                .chain(
+                    self.partition
+                        .fresh
+                        .bundles()
+                        .iter()
+                        .map(|bundle| bundle.until_ms),
+                )
                 .min(),
         );
     }
@@ -386,18 +399,19 @@ impl<'a> Edit<'a> {
         }
     }
 
-    fn add_free(&mut self, offset: Offset, slot: u16) {
+    pub(super) fn add_free(&mut self, offset: Offset, slot: u16) {
         self.add_head(
             offset,
             Head {
                 slot,
                 deliveries: 0,
                 state: HeadState::Free,
+                sent_at: None,
             },
         );
     }
 
-    fn add_head(&mut self, offset: Offset, head: Head) {
+    pub(super) fn add_head(&mut self, offset: Offset, head: Head) {
         self.partition.index.add(offset, &head.state);
         self.partition.deadline.lower(head.state.until_ms());
         self.partition.heads.insert(offset, head);
@@ -411,6 +425,7 @@ impl<'a> Edit<'a> {
         self.partition.index.add(offset, &state);
         self.partition.deadline.lower(state.until_ms());
         head.state = state;
+        head.sent_at.take_if(|_| more_deliveries > 0);
         head.deliveries = head.deliveries.saturating_add(more_deliveries);
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use anabranch_wire::slot::SLOTS;
 
+use super::slot_offsets::SlotOffsets;
 use crate::codec::{CodecError, Decoder, Encoder};
 use crate::ids::Offset;
 
@@ -14,7 +15,7 @@ pub struct Progress {
     /// All records below it are finished.
     pub(super) start: Offset,
     /// The records of a slot are finished below its entry. Entries are above `start`.
-    pub(super) resume: BTreeMap<u16, Offset>,
+    pub(super) resume: SlotOffsets,
     /// The first unfinished record of a slot, if it has been delivered.
     pub(super) attempts: BTreeMap<u16, Attempt>,
 }
@@ -59,7 +60,7 @@ impl Progress {
 
     /// Returns the offset below which the records of a slot are finished.
     pub fn resume(&self, slot: u16) -> Offset {
-        self.resume.get(&slot).copied().unwrap_or(self.start)
+        self.resume.get(slot).unwrap_or(self.start)
     }
 
     /// Returns the offset after the last record that is finished or delivered.
@@ -69,19 +70,21 @@ impl Progress {
             .values()
             .map(|attempt| attempt.offset.saturating_add(1));
         delivered
-            .chain(self.resume.values().copied())
+            .chain(self.resume.highest())
             .fold(self.start, Offset::max)
     }
 
     pub(super) fn apply(&mut self, delta: &Self) {
         if delta.start > self.start {
             self.start = delta.start;
-            self.resume.retain(|_, resume| *resume > delta.start);
+            self.resume.keep_above(delta.start);
             self.attempts.retain(|_, attempt| attempt.offset >= delta.start);
         }
-        for (slot, resume) in &delta.resume {
-            self.resume.insert(*slot, *resume);
-            self.attempts.remove(slot);
+        for (slots, offsets) in delta.resume.runs() {
+            self.resume.set(slots.start, offsets);
+            while let Some((&slot, _)) = self.attempts.range(slots.clone()).next() {
+                self.attempts.remove(&slot);
+            }
         }
         for (slot, attempt) in &delta.attempts {
             if attempt.deliveries == 0 {
@@ -96,23 +99,22 @@ impl Progress {
     pub(super) fn truncated(&self, end: Offset) -> Self {
         let mut kept = self.clone();
         kept.start = self.start.min(end);
-        kept.resume
-            .values_mut()
-            .for_each(|resume| *resume = end.min(*resume));
-        kept.resume.retain(|_, resume| *resume > kept.start);
+        kept.resume = self
+            .resume
+            .iter()
+            .map(|(slot, resume)| (slot, end.min(resume)))
+            .collect();
+        kept.resume.keep_above(kept.start);
         kept.attempts.retain(|_, attempt| attempt.offset < end);
         kept
     }
 
     pub(super) fn put(&self, e: &mut Encoder) {
         e.ivar(self.start);
-        // Without key order, neighbouring slots have neighbouring offsets.
-        let resume = Vec::from_iter(&self.resume);
-        let runs = resume.chunk_by(|a, b| *b.0 - *a.0 == 1 && b.1.abs_diff(*a.1) == 1 && b.1 > a.1);
-        e.list(Vec::from_iter(runs), |e, run| {
-            e.uvar(u64::from(*run[0].0));
-            e.uvar(run[0].1.abs_diff(self.start));
-            e.len(run.len());
+        e.list(self.resume.runs(), |e, (slots, offsets)| {
+            e.uvar(u64::from(slots.start));
+            e.uvar(offsets.start.abs_diff(self.start));
+            e.len(slots.len());
         });
         let mut previous = None;
         e.list(&self.attempts, |e, (slot, attempt)| {
@@ -136,7 +138,9 @@ impl Progress {
     pub(super) fn get(d: &mut Decoder<'_>) -> Result<Self, CodecError> {
         let start = d.ivar()?;
         let place = |d: &Decoder<'_>, slot: u64, above: u64| {
-            let offset = start.checked_add_unsigned(above).filter(|_| slot < SLOTS as u64);
+            let offset = start
+                .checked_add_unsigned(above)
+                .filter(|offset| slot < SLOTS as u64 && *offset < Offset::MAX - 1);
             offset
                 .map(|offset| (slot as u16, offset))
                 .ok_or_else(|| d.invalid("a slot or offset of a share group is too large"))
@@ -144,9 +148,10 @@ impl Progress {
         let mut progress = Self::at(start);
         d.list(|d| {
             let (slot, above) = (d.uvar()?, d.uvar()?);
-            for index in 0..d.uvar()? {
-                let (slot, resume) = place(d, slot.saturating_add(index), above.saturating_add(index))?;
-                progress.resume.insert(slot, resume);
+            if let Some(further) = d.uvar()?.checked_sub(1) {
+                let (_, last) = place(d, slot.saturating_add(further), above.saturating_add(further))?;
+                let (slot, first) = place(d, slot, above)?;
+                progress.resume.set(slot, first..last + 1);
             }
             Ok::<_, CodecError>(())
         })?;

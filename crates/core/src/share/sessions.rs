@@ -18,6 +18,7 @@ const OPEN: i32 = 0;
 const CLOSE: i32 = -1;
 
 const GAP: i8 = 0;
+const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
 const REJECT: i8 = 3;
 const RENEW: i8 = 4;
@@ -209,7 +210,7 @@ impl Shares<'_> {
     pub fn close_session(&mut self, session: &SessionRef) {
         let key = (Arc::clone(&session.group), Arc::clone(&session.holder.member));
         self.all.sessions.remove(&key);
-        self.release_member(&key);
+        self.release_member(&key, false);
     }
 
     /// Ends the sessions of a connection. In key order their locks stay, since the members may still be working.
@@ -225,17 +226,17 @@ impl Shares<'_> {
             let unlocks =
                 self.settings(&key.0).order == Order::None || self.has_fault(ShareFault::DisconnectUnlocks);
             // A shutdown of the broker is no failed delivery.
-            if unlocks && !self.all.is_stopping {
-                self.release_member(&key);
+            if !self.all.is_stopping {
+                self.release_member(&key, !unlocks);
             }
         }
     }
 
-    fn release_member(&mut self, (group, member): &SessionKey) {
+    fn release_member(&mut self, (group, member): &SessionKey, keeps_sent: bool) {
         self.edit_all(
             group,
             |partition| partition.index.locks > 0,
-            |edit| edit.release_member(member),
+            |edit| edit.release_member(member, keeps_sent),
         );
     }
 
@@ -312,20 +313,39 @@ fn acknowledge(edit: &mut Edit<'_>, holder: &Holder, ranges: &[Acknowledgement])
         };
         (range.first.max(lowest)..=range.last).map(move |offset| (offset, kind(offset)))
     });
+    if edit.accept_bundle(|bundle| {
+        bundle.holder.member == holder.member
+            && each
+                .clone()
+                .eq(bundle.offsets.iter().map(|offset| (*offset, ACCEPT)))
+    }) {
+        return Ok(());
+    }
+    edit.unbundle(|bundle| bundle.holder.member == holder.member);
+    let (mut last_accepted, mut worked_at) = (None, None);
     // However long a range is, this ends at the first offset that is not a head.
-    for (offset, _) in each.clone() {
-        let found = edit
+    for (offset, kind) in each.clone() {
+        let is_own =
+            |found: &Holder| found.member == holder.member || edit.planted.is(ShareFault::HolderUnchecked);
+        let head = edit
             .partition
             .heads
             .get(&offset)
-            .and_then(|head| head.state.holder());
-        if !found.is_some_and(|found| {
-            found.member == holder.member || edit.planted.is(ShareFault::HolderUnchecked)
-        }) {
-            return Err(not_held(offset));
+            .filter(|head| head.state.holder().is_some_and(is_own));
+        let sent_at = head
+            .and_then(|head| head.sent_at)
+            .ok_or_else(|| not_held(offset))?;
+        if kind == ACCEPT {
+            (last_accepted, worked_at) = (Some(offset), worked_at.max(Some(sent_at)));
         }
     }
+    if let Some(sent_at) = worked_at {
+        edit.end_outage(sent_at);
+    }
     for (offset, kind) in each {
+        if kind == RELEASE && Some(offset) < last_accepted {
+            edit.partition.outage.note_lone_failure(offset);
+        }
         match kind {
             RELEASE => edit.release(offset),
             REJECT => edit.give_up(offset, Cause::Rejected),

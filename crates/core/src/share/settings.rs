@@ -1,10 +1,7 @@
 //! The settings of a share group as typed values.
 
-use anabranch_wire::slot::{SLOTS, Slot};
-
 use super::Context;
 use crate::config::{Layers, Reader, Scope, Source, Values};
-use crate::ids::Offset;
 use crate::limits::SHARE_BACKOFF_MS_MAX;
 
 pub(crate) const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
@@ -24,13 +21,6 @@ impl Order {
         match configs.and_then(|configs| configs.get("elastic.share.order")) {
             Some(value) if value.trim() == "key" => Self::Key,
             _ => Self::None,
-        }
-    }
-
-    pub(super) fn slot(self, offset: Offset, of_key: Slot) -> u16 {
-        match self {
-            Self::None => offset.rem_euclid(SLOTS as i64) as u16,
-            Self::Key => of_key.get(),
         }
     }
 }
@@ -100,6 +90,7 @@ pub struct ShareSettings {
     pub(super) may_renew: bool,
     pub(super) session_timeout_ms: u64,
     pub(super) heartbeat_interval_ms: u64,
+    pub(super) outage_letters_max: u64,
     backoff_ms: u64,
 }
 
@@ -124,6 +115,7 @@ impl ShareSettings {
             may_renew: read.flag("share.renew.acknowledge.enable"),
             session_timeout_ms: read.count("share.session.timeout.ms"),
             heartbeat_interval_ms: read.count("share.heartbeat.interval.ms"),
+            outage_letters_max: read.count("elastic.share.outage.letters.max"),
             backoff_ms: read.count("elastic.share.retry.backoff.ms"),
         }
     }

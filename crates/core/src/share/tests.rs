@@ -13,6 +13,7 @@ use crate::node::{Node, Options};
 
 const KEY: PartitionKey = (TopicId([1; 16]), 0);
 const ORDERED: (&str, &str) = ("elastic.share.order", "key");
+const LETTERS: (&str, &str) = ("errors.deadletterqueue.topic.name", "dlq.t");
 
 /// Group `g` with the members 0 and 1, on a log whose records have these slots.
 struct World {
@@ -80,17 +81,48 @@ impl World {
 
     /// Returns the offset and delivery count of each record.
     fn fetch(&mut self, member: usize) -> Vec<(Offset, i16)> {
+        let Some(read) = self.lock(member) else {
+            return Vec::new();
+        };
+        let (mut shares, found) = (
+            self.node.shares_mut(self.now),
+            Vec::from_iter(read.records.iter().map(|one| one.offset)),
+        );
+        let sent = shares.confirm(
+            &self.sessions[member],
+            &shares.settings("g"),
+            &read,
+            &found,
+            Offset::MAX,
+        );
+        sent.iter().map(|one| (one.offset, one.count)).collect()
+    }
+
+    /// Has member 0 acknowledge all that it can get now. Returns the number of deliveries.
+    fn work(&mut self, kind: impl Fn(Offset) -> i8) -> usize {
+        let mut deliveries = 0;
+        while let records @ [_, ..] = &self.fetch(0)[..] {
+            assert!(records.iter().all(|(_, count)| *count <= 5));
+            deliveries += records.len();
+            self.acknowledge_all(0, records.iter().map(|(offset, _)| (*offset, kind(*offset))))
+                .unwrap();
+        }
+        deliveries
+    }
+
+    fn letters_and_spared(&self) -> (usize, usize) {
+        let partition = &self.node.shares().groups["g"].partitions[&KEY];
+        (partition.index.parking.len(), partition.outage.spared())
+    }
+
+    /// Runs a fetch up to its read.
+    fn lock(&mut self, member: usize) -> Option<ReadTask> {
         let (mut shares, session) = (self.node.shares_mut(self.now), &self.sessions[member]);
         let settings = shares.settings("g");
         loop {
             let plan = shares.acquire(session, &settings, &[KEY], 500);
             let (None, Some(task)) = (plan.reads.first(), plan.scans.first()) else {
-                return plan
-                    .reads
-                    .iter()
-                    .flat_map(|read| &read.records)
-                    .map(|one| (one.offset, one.count))
-                    .collect();
+                return plan.reads.first().cloned();
             };
             let upto = task.view.end.min(task.from + task.records_max as i64);
             let records = (task.from..upto)
@@ -101,15 +133,20 @@ impl World {
     }
 
     fn acknowledge(&mut self, member: usize, offset: Offset, kind: i8) -> Result<(), ErrorCode> {
-        let partitions = [(
-            KEY,
-            vec![Acknowledgement {
-                first: offset,
-                last: offset,
-                types: vec![kind],
-            }],
-        )]
-        .into();
+        self.acknowledge_all(member, [(offset, kind)].into_iter())
+    }
+
+    fn acknowledge_all(
+        &mut self,
+        member: usize,
+        each: impl Iterator<Item = (Offset, i8)>,
+    ) -> Result<(), ErrorCode> {
+        let ranges = each.map(|(offset, kind)| Acknowledgement {
+            first: offset,
+            last: offset,
+            types: vec![kind],
+        });
+        let partitions = [(KEY, ranges.collect())].into();
         let request = SessionRequest {
             partitions,
             is_renewal: true,
@@ -199,6 +236,76 @@ fn a_hot_key_travels_alone_and_hides_no_other() {
 }
 
 #[test]
+fn an_outage_costs_three_letters_and_ends_with_the_first_accepted_record() {
+    for configs in [&[LETTERS][..], &[LETTERS, ORDERED]] {
+        let mut world = World::new(configs, 0..110);
+        world.work(|offset| if offset < 10 { 1 } else { 2 });
+        for _ in 0..10 {
+            world.wait(1_000);
+            assert_eq!((world.work(|_| 2), world.letters_and_spared()), (1, (3, 97)));
+        }
+        for wait_ms in [1_000, 0] {
+            world.wait(wait_ms);
+            world.work(|offset| if offset < 100 { 1 } else { 2 });
+        }
+        assert_eq!(
+            (world.letters_and_spared(), world.start_and_lag().1),
+            ((13, 0), 13)
+        );
+    }
+}
+
+#[test]
+fn lone_failures_rejections_and_groups_without_letters_spare_nothing() {
+    let after = |configs: &[(&str, &str)], kind: fn(Offset) -> i8| {
+        let mut world = World::new(configs, 0..20);
+        world.work(kind);
+        world.letters_and_spared()
+    };
+    assert_eq!(
+        after(&[LETTERS], |offset| if offset < 19 { 2 } else { 1 }),
+        (19, 0)
+    );
+    assert_eq!(after(&[LETTERS], |_| 3), (20, 0));
+    assert_eq!(after(&[], |_| 2), (0, 0));
+    assert_eq!(
+        after(&[LETTERS, ("elastic.share.outage.letters.max", "15")], |_| 2),
+        (15, 5)
+    );
+}
+
+#[test]
+fn a_record_that_no_response_had_is_not_counted_as_delivered() {
+    for configs in [&[][..], &[ORDERED]] {
+        let mut world = World::new(configs, [7]);
+        world.lock(0).unwrap();
+        world.wait(30_000);
+        world.lock(0).unwrap();
+        world.node.shares_mut(world.now).connection_closed(Connection(0));
+        assert_eq!(world.fetch(1), [(0, 1)]);
+    }
+}
+
+#[test]
+fn without_order_accepted_responses_need_no_heads_and_a_held_one_stops_only_its_slots() {
+    for rounds in [3, 35] {
+        let mut world = World::new(&[], std::iter::repeat_n(0, rounds * 4_096));
+        let held = world.fetch(1);
+        assert_eq!(world.work(|_| 1), rounds * (4_096 - 500));
+        assert_eq!(world.start_and_lag(), (0, rounds as u64 * 500));
+        assert_eq!(world.node.shares().usage.slots, if rounds == 3 { 0 } else { 500 });
+        world
+            .acknowledge_all(1, held.iter().map(|(offset, _)| (*offset, 1)))
+            .unwrap();
+        assert_eq!(world.fetch(1)[0], (4_096, 1));
+        world.restart();
+        assert_eq!(world.work(|_| 1), (rounds - 1) * 500);
+        assert_eq!(world.start_and_lag(), (rounds as i64 * 4_096, 0));
+        assert_eq!(world.node.shares().usage, Usage::default());
+    }
+}
+
+#[test]
 fn the_third_delivery_comes_alone() {
     let mut world = World::new(&[], [0; 2]);
     for count in 1..=2 {
@@ -234,7 +341,7 @@ fn a_change_has_the_bytes_of_the_format_page() {
     };
     let delta = Progress {
         start: 10,
-        resume: [(3, 13), (4, 14)].into(),
+        resume: [(3, 13), (4, 14)].into_iter().collect(),
         attempts: [(7, locked(10)), (9, locked(11))].into(),
     };
     let command = Command::Share(ShareChange {

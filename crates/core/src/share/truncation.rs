@@ -1,7 +1,7 @@
 //! Positions in logs that another cluster stores, and whose last records it can lose.
 
 use super::change::Kind;
-use super::{PartitionKey, ShareGroup, Shares};
+use super::{PartitionKey, Progress, ShareGroup, Shares};
 use crate::ids::Offset;
 
 /// The leader epoch of the log in which a group has reached its position.
@@ -29,6 +29,18 @@ impl ShareGroup {
 }
 
 impl Shares<'_> {
+    /// Makes a group continue at an offset that the other cluster has stored with this leader epoch, unless it starts there.
+    pub fn import(&mut self, id: &str, key: PartitionKey, start: Offset, epoch: i32) {
+        if self.context.log(key).is_some()
+            && self
+                .partition(id, key)
+                .is_none_or(|partition| partition.progress.start != start)
+        {
+            self.change(id, Kind::Position(key, Progress::at(start)));
+            self.change(id, Kind::LeaderEpoch(key, epoch));
+        }
+    }
+
     /// Moves all groups back after a log has lost its records from `end` on.
     pub fn truncate(&mut self, key: PartitionKey, end: Offset) {
         for id in Vec::from_iter(self.all.groups.keys().cloned()) {

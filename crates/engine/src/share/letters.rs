@@ -1,5 +1,7 @@
 //! Builds dead letters with Kafka's headers. It reads the log, and so runs outside the owner's lock.
 
+use std::fmt::Display;
+
 use anabranch_core::ids::Offset;
 use anabranch_core::limits::DECOMPRESSED_BATCH_BYTES_MAX;
 use anabranch_core::share::{Letter, Letters, LogView};
@@ -47,10 +49,20 @@ pub fn letter_batch(
     );
     for letter in &letters.records {
         if letters.copies_records {
+            let unreadable =
+                |why: &dyn Display| format!("the record at offset {} cannot be read: {why}", letter.offset);
+            if !reader
+                .reaches(letter.offset)
+                .map_err(|error| unreadable(&error))?
+            {
+                return Err(unreadable(
+                    &"its partition has no leader, or its transaction is open",
+                ));
+            }
             with_record(&reader, letter.offset, |record| {
                 append(&mut batch, letters, letter, record, wall_ms);
             })
-            .map_err(|error| format!("the record at offset {} cannot be read: {error}", letter.offset))?;
+            .map_err(|error| unreadable(&error))?;
         } else {
             append(&mut batch, letters, letter, None, wall_ms);
         }

@@ -75,6 +75,15 @@ impl<'a> ShareReader<'a> {
         Ok(if halt == Halt::End { way.end } else { reached })
     }
 
+    /// Returns whether a record that is not found at this offset is gone. Until a new shard owner knows a log's end, its view
+    /// ends after offset 0, which may be within a batch.
+    pub(crate) fn reaches(&self, offset: Offset) -> Result<bool, SourceError> {
+        if (offset, self.view.start, self.view.end) == (0, 0, 1) {
+            return Ok(!self.source.read(self.view.log, 0, 1, 1)?.is_empty());
+        }
+        Ok(offset < self.view.end)
+    }
+
     pub(crate) fn scan(&self, task: &ScanTask) -> Result<Scanned, SourceError> {
         let mut records = Vec::new();
         let reached = self.visit(task.from..self.view.end, |batch| {
@@ -115,6 +124,8 @@ impl<'a> ShareReader<'a> {
             self.visit(next..done, |batch| {
                 done = batch.header.next_offset();
                 let here = &rest[..rest.partition_point(|offset| *offset < done)];
+                let span = next..next + here.len() as Offset;
+                let is_dense = here.last() == Some(&(span.end - 1));
                 let room = Room {
                     bytes_max: bytes_max.saturating_sub(bytes),
                     at_least_one: at_least_one && taken.is_empty(),
@@ -125,7 +136,13 @@ impl<'a> ShareReader<'a> {
                         let selection = index.select_by(
                             RULE,
                             &room,
-                            |_, offset| here.binary_search(&offset).is_ok(),
+                            |_, offset| {
+                                if is_dense {
+                                    span.contains(&offset)
+                                } else {
+                                    here.binary_search(&offset).is_ok()
+                                }
+                            },
                             &mut taken,
                         );
                         index.write(&selection, 0, &mut out);
