@@ -9,7 +9,7 @@
 //! | [`offsets`], `split_mark` | whether a group's offsets are the shard's or Kafka's |
 //! | [`topics`], `topic_usage` | Kafka's topics in the state; which of them are watched and kept |
 //! | [`bounds`], `truncation` | the bounds that a Fetch needs; where groups resume after Kafka has lost records |
-//! | [`shares`] | what share groups need from Kafka |
+//! | [`shares`], `share_locks`, `share_mirror` | what share groups need from Kafka; which have their id locked; the task of one |
 
 pub mod bounds;
 pub mod group_lock;
@@ -20,6 +20,8 @@ pub mod offsets;
 pub mod passage;
 pub mod release;
 mod role;
+mod share_locks;
+mod share_mirror;
 pub mod shares;
 mod split_mark;
 mod topic_usage;
@@ -144,6 +146,7 @@ pub struct ShardState {
     pub lease: Lease,
     runtime: Runtime,
     mark: split_mark::SplitMark,
+    share_locks: share_locks::ShareLocks,
     topics: topics::Directory,
     earlier_losses: Mutex<truncation::EarlierLosses>,
     /// Until when an unknown slice id may be from a journal that was lost.
@@ -164,6 +167,7 @@ impl ShardState {
             runtime,
             mark: split_mark::SplitMark::new(&settings.deployment, settings.index),
             settings: settings.clone(),
+            share_locks: share_locks::ShareLocks::default(),
             topics: topics::Directory::default(),
             earlier_losses: Mutex::default(),
             distrusts_slices_until: None,

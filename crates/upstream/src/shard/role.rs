@@ -20,7 +20,10 @@ use anabranch_wire::ErrorCode;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
-use super::{FIRST_WRITE, Host, Settings, Shard, ShardState, group_lock, lease, offsets, topics, truncation};
+use super::{
+    FIRST_WRITE, Host, Settings, Shard, ShardState, group_lock, lease, offsets, share_locks, topics,
+    truncation,
+};
 use crate::Failure;
 use crate::journal::{Contents, Error, Follower, StateTopic, Writer};
 use crate::kafka::{Mutant, Runtime, unless};
@@ -269,6 +272,7 @@ impl<D: Driver> Supervisor<D> {
             self.lose();
             return Err(Error::Deposed);
         }
+        share_locks::resume(&shard);
         shard.spawn(topics::watch_bounds(shard.clone()));
         shard.spawn(topics::watch_topics(shard.clone()));
         shard.spawn(offsets::watch_given_back(shard.clone()));
@@ -295,6 +299,9 @@ impl<D: Driver> Supervisor<D> {
     async fn hand_over(&mut self, mut owner: Ownership<D::Host>) -> Role<D::Host> {
         self.runtime.within(DRAIN_TIME, self.driver.drain()).await;
         self.runtime.within(DRAIN_TIME, owner.shard.locks.flush()).await;
+        self.runtime
+            .within(DRAIN_TIME, owner.shard.share_locks.flush())
+            .await;
         owner.shard.host.close();
         owner.shard.lease.end();
         self.runtime.within(3 * DRAIN_TIME, &mut owner.writer).await;

@@ -4,6 +4,7 @@
 //! new owner finds records that Kafka has lost while no owner watched.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use anabranch_core::Refused;
 use anabranch_core::ids::{LogId, Offset};
@@ -15,18 +16,31 @@ use anabranch_engine::fetch::{Fetch, Place, Want, WantTopic};
 use anabranch_engine::journal::Appender;
 use anabranch_engine::share::ShareFetch;
 use anabranch_wire::ErrorCode;
+use anabranch_wire::msg::ProduceRequest;
 use anabranch_wire::msg::produce::{PartitionProduceData, TopicProduceData};
-use anabranch_wire::msg::{ListGroupsRequest, ProduceRequest};
 use bytes::Bytes;
 
-use super::{Host, Locked, RESERVED_PREFIX, Shard, bounds, topics};
+use super::{Host, Locked, RESERVED_PREFIX, Shard, bounds, share_locks, share_mirror, topics};
 use crate::Failure;
 use crate::cluster::{TIMEOUT, Target};
 
+/// How long a fetch waits for its group's lock in Kafka.
+const LOCK_WAIT: Duration = Duration::from_secs(1);
+
+/// Makes every client refresh its metadata and ask again.
+const ASK_AGAIN: ErrorCode = ErrorCode::NotLeaderOrFollower;
+
 impl<J: Appender> Locked<'_, J> {
-    fn share(&mut self, work: impl FnOnce(&mut Shares<'_>)) {
-        self.outcomes
-            .push(self.engine.share(self.group_clock.now(self.now), work).1);
+    fn share<T>(&mut self, work: impl FnOnce(&mut Shares<'_>) -> T) -> T {
+        let (result, outcome) = self.engine.share(self.group_clock.now(self.now), work);
+        self.outcomes.push(outcome);
+        result
+    }
+}
+
+impl<H: Host> Shard<H> {
+    pub(super) fn share<T>(&self, work: impl FnOnce(&mut Shares<'_>) -> T) -> T {
+        self.host.with(|core| core.share(work))
     }
 }
 
@@ -34,44 +48,23 @@ fn log_of(node: &Node, key: PartitionKey) -> Option<&Log> {
     node.log(node.topic_by_id(key.0)?.log(key.1)?)
 }
 
-/// Adopts the topics of a join or a reset. A new group must not have the id of a group in Kafka, whose positions it would ignore.
+/// Adopts the topics of a join or a reset, locks the group's id in Kafka, and creates the group unless it exists.
 pub async fn admit(shard: &Shard<impl Host>, group: &str, names: &[String]) -> Result<(), Refused> {
     if group.is_empty() || group.starts_with(RESERVED_PREFIX) {
         let text = format!("a group id must not be empty or begin with {RESERVED_PREFIX}");
         return Err(Refused::new(ErrorCode::InvalidGroupId, text));
     }
-    let failed = |failure: Failure| {
-        let retry = ErrorCode::CoordinatorLoadInProgress;
-        Refused::new(
-            if failure.is_transient() {
-                retry
-            } else {
-                failure.code_or(retry)
-            },
-            format!("the node cannot ask Kafka about the group and its topics: {failure}"),
-        )
-    };
+    shard.share(|shares| shares.check_available(group))?;
     topics::adopt(shard, &topics::unwatched(shard, names))
         .await
-        .map_err(failed)?;
-    if shard.read(|node| node.shares().find(group).is_ok()) {
-        return Ok(());
-    }
-    // No other request shows a group of every type on every release of Kafka.
-    let (cluster, target) = (&shard.settings.cluster, Target::Group(group));
-    cluster.forget(target);
-    let listed = cluster
-        .call(target, 0..=4, &ListGroupsRequest::default(), TIMEOUT)
-        .await
-        .map_err(failed)?;
-    cluster.check(target, listed.error_code).map_err(failed)?;
-    if listed.groups.iter().any(|one| one.group_id == group) {
-        let text = format!(
-            "Kafka has a group {group:?}, which a share group at a node cannot continue; delete it there, or use another group id"
-        );
-        return Err(Refused::new(ErrorCode::GroupIdNotFound, text));
-    }
-    Ok(())
+        .map_err(|failure| share_mirror::refusal(&failure))?;
+    share_locks::take(shard, group).await
+}
+
+/// Deletes an empty group durably, with its offsets and its lock in Kafka.
+pub async fn delete(shard: &Shard<impl Host>, group: &str) -> Result<(), Refused> {
+    shard.share(|shares| shares.check_empty(group))?;
+    share_locks::delete(shard, group).await
 }
 
 /// Has the leaders confirm the logs of a request's session. Returns the group and topics that its client must be allowed to read.
@@ -88,8 +81,13 @@ pub async fn prepare(shard: &Shard<impl Host>, fetch: &mut ShareFetch) -> BTreeS
         for (position, error) in denied.iter().flat_map(anabranch_engine::rights::Denied::errors) {
             fetch.withhold(*listed[*position], *error);
         }
+        if !share_locks::holds(shard, &group, LOCK_WAIT).await {
+            keys.iter().for_each(|key| fetch.withhold(*key, ASK_AGAIN));
+        }
     }
-    follow_leader_epochs(shard, &group, &keys).await;
+    for key in follow_leader_epochs(shard, &group, &keys).await {
+        fetch.withhold(key, ASK_AGAIN);
+    }
     shard.read(|node| {
         let topics = keys.iter().filter_map(|key| node.topic_by_id(key.0));
         topics
@@ -125,8 +123,13 @@ fn as_fetch(node: &Node, group: &str, keys: &[PartitionKey]) -> Fetch {
     }
 }
 
-/// Stores the leader epoch of each log before a request can finish records of that epoch.
-async fn follow_leader_epochs(shard: &Shard<impl Host>, group: &str, keys: &BTreeSet<PartitionKey>) {
+/// Stores the leader epoch of each log before a request can finish records of that epoch. Returns the partitions
+/// whose leader has not said whether records were lost.
+async fn follow_leader_epochs(
+    shard: &Shard<impl Host>,
+    group: &str,
+    keys: &BTreeSet<PartitionKey>,
+) -> Vec<PartitionKey> {
     let (mut due, mut unchecked) = (Vec::new(), BTreeMap::new());
     shard.read(|node| {
         let Ok(found) = node.shares().find(group) else {
@@ -149,18 +152,20 @@ async fn follow_leader_epochs(shard: &Shard<impl Host>, group: &str, keys: &BTre
         }
     });
     if due.is_empty() {
-        return;
+        return Vec::new();
     }
-    let ends = shard.logs.epoch_ends(&unchecked).await;
-    shard.host.with(|core| {
-        core.share(|shares| {
-            for (key, log, current) in due {
-                if let Some(end) = shares.set_leader_epoch(group, key, current, ends.get(&log).copied()) {
-                    tracing::warn!(group, %log, "the share group goes back, since Kafka has lost its records from offset {end} on");
-                }
+    let (ends, mut unknown) = (shard.logs.epoch_ends(&unchecked).await, Vec::new());
+    shard.share(|shares| {
+        for (key, log, current) in due {
+            let former_end = ends.get(&log).copied();
+            if former_end.is_none() && unchecked.get(&log).is_some_and(|stored| (0..current).contains(stored)) {
+                unknown.push(key);
+            } else if let Some(end) = shares.set_leader_epoch(group, key, current, former_end) {
+                tracing::warn!(group, %log, "the share group goes back, since Kafka has lost its records from offset {end} on");
             }
-        });
+        }
     });
+    unknown
 }
 
 /// Moves share groups back, since Kafka has lost the records of a log from `offset` on.

@@ -40,7 +40,12 @@ fn elsewhere(shard: &Shard, call: &Call<'_>, ids: &[String]) -> Result<BTreeSet<
         call.broker.group_read(|groups, _| groups.has_members(id)).0
             && shard.locks.try_enter(id).as_ref().is_none_or(Entered::is_held)
     };
-    Ok(ids.iter().filter(|id| !is_served(id)).cloned().collect())
+    let is_share_group = |id: &str| call.broker.lock().node().shares().groups().contains_key(id);
+    Ok(ids
+        .iter()
+        .filter(|id| !is_served(id) && !is_share_group(id))
+        .cloned()
+        .collect())
 }
 
 /// Returns Kafka's view of a group without the placeholder that is just leaving it.

@@ -239,7 +239,7 @@ pub(super) fn delete_groups(shard: Arc<Shard>, call: Call<'_>, request: DeleteGr
         let (broker, cluster) = (Arc::clone(&call.broker), sender(&shard, &call)?);
         let (mut response, mut after) = (DeleteGroupsResponse::default(), Lsn(0));
         for id in api::each_once(request.groups_names) {
-            if let Some((error_code, lsn)) = super::share::delete_group(&call, &id).await? {
+            if let Some((error_code, lsn)) = super::share::delete_group(&shard, &call, &id).await? {
                 after = after.max(lsn);
                 response.results.push(delete_groups::DeletableGroupResult {
                     group_id: id,

@@ -1,4 +1,4 @@
-//! Share groups. The shard keeps them; Kafka is only asked about topics, permissions and whether a group id is free.
+//! Share groups. The shard keeps them; Kafka has their topics, the clients' permissions, and a placeholder under each id.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -39,7 +39,7 @@ fn resources<'a>(id: &str, topics: impl Iterator<Item = &'a String>) -> Vec<Reso
     topics.map(|name| topic(name)).chain([group(id)]).collect()
 }
 
-/// Returns whether a consumer joins or commits under the id of a share group. Kafka does not know the id, and would accept that.
+/// Returns whether a consumer joins or commits under the id of a share group. Kafka knows only its placeholder.
 pub(super) fn is_misdirected(Routed(_, call, incoming): &Routed<'_, '_>) -> Result<bool, Close> {
     let has_any = || !call.broker.lock().node().shares().groups().is_empty();
     let id = match call.header.api_key {
@@ -170,7 +170,7 @@ fn heartbeat(shard: Arc<Shard>, call: Call<'_>, request: ShareGroupHeartbeatRequ
     let Some(names) = request
         .subscribed_topic_names
         .clone()
-        .filter(|_| request.member_epoch >= 0)
+        .filter(|names| request.member_epoch >= 0 && !request.member_id.is_empty() && !names.is_empty())
     else {
         return members::heartbeat(call, request);
     };
@@ -210,6 +210,7 @@ fn alter_offsets(shard: Arc<Shard>, call: Call<'_>, request: AlterShareGroupOffs
 
 /// Deletes a share group, and returns the result with its journal entry; `None` if there is no such group.
 pub(super) async fn delete_group(
+    shard: &Shard,
     call: &OwnedCall,
     id: &str,
 ) -> Result<Option<(i16, anabranch_core::ids::Lsn)>, Close> {
@@ -217,7 +218,7 @@ pub(super) async fn delete_group(
     if broker.with(|core| core.node().shares().find(id).is_err()) {
         return Ok(None);
     }
-    // Kafka, which authorizes the deletion of other groups, does not see this one.
+    // Kafka, which authorizes the deletion of other groups, sees only the node's account here.
     learn(call, [group(id)].into()).await?;
     let access = broker
         .rights
@@ -228,7 +229,8 @@ pub(super) async fn delete_group(
             Default::default(),
         )));
     }
-    let (deleted, after) = broker.share(|shares| shares.delete_group(id));
+    let deleted = shares::delete(shard, id).await;
+    let after = broker.with(|core| core.node().state_lsn());
     Ok(Some((error_of(broker, deleted.err()).0, after)))
 }
 
