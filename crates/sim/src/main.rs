@@ -42,7 +42,7 @@ struct Args {
     #[arg(long)]
     upstream: bool,
     /// Runs a share group instead of consumer groups; with --mutants, breaks its rules.
-    #[arg(long, conflicts_with_all = ["upstream", "focus", "declared", "trace", "mutant", "twice", "jobs"])]
+    #[arg(long, conflicts_with_all = ["focus", "declared", "trace", "mutant", "twice", "jobs"])]
     share: bool,
     /// Runs a consumer group with a dead-letter topic, whose members fail at some records.
     #[arg(long, conflicts_with_all = ["share", "upstream", "focus", "declared", "mutants", "mutant", "twice", "jobs"])]
@@ -134,9 +134,9 @@ fn main() -> anyhow::Result<ExitCode> {
     if args.share {
         let seeds = args.first..args.first.saturating_add(args.seeds());
         let is_good = if args.mutants {
-            anabranch_sim::share::mutants(&mut out, &seeds)
+            anabranch_sim::share::mutants(&mut out, args.backend(), &seeds)
         } else {
-            anabranch_sim::share::run(&mut out, seeds)
+            anabranch_sim::share::run(&mut out, args.backend(), seeds)
         };
         return Ok(if is_good? {
             ExitCode::SUCCESS

@@ -204,6 +204,10 @@ pub(super) const STEPS: &[Step] = &[
         run(
             &depth.build().path("anabranch-sim"),
             &["--upstream", "--seeds", depth.pick("500", "1000")],
+        )?;
+        run(
+            &depth.build().path("anabranch-sim"),
+            &["--share", "--upstream", "--seeds", depth.pick("60", "2000")],
         )
     })
     .needs(&["build"])
@@ -221,6 +225,7 @@ pub(super) const STEPS: &[Step] = &[
         .full_only(),
     step("mutants", Background, |_| {
         tasks::sim(&["--share".into(), "--mutants".into()])?;
+        tasks::sim(&["--share".into(), "--upstream".into(), "--mutants".into()])?;
         tasks::sim(&["--mutants".into()]).map(drop)
     })
     .after(&["build"])

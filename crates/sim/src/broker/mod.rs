@@ -29,6 +29,7 @@ use std::sync::{Arc, Mutex};
 
 pub use intruder::Intrusion;
 pub use life::node_options;
+pub(crate) use upstream::ShareNodes;
 pub use upstream::{Cluster, Happening, Mutant, Trouble, Upstream};
 
 use fetch::Fetching;

@@ -16,9 +16,9 @@ pub struct Ctx<'a> {
     pub net: &'a mut Net,
     /// Oracles.
     pub oracle: &'a mut Oracles,
-    pub(super) sights: &'a mut Sights,
+    pub(crate) sights: &'a mut Sights,
     /// Connections that were broken: the broker hears of it after the event.
-    pub(super) cut: &'a mut Vec<Lane>,
+    pub(crate) cut: &'a mut Vec<Lane>,
 }
 
 impl Ctx<'_> {

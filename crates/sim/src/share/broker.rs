@@ -1,144 +1,113 @@
-//! The engine and the store on a simulated disk, with a topic, a dead-letter topic and the settings of one share group.
+//! The embedded back end: the engine and the store on a simulated disk.
 
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
-use anabranch_core::ids::{LogId, Lsn, Now, TopicId};
+use anabranch_core::group::Caller;
+use anabranch_core::ids::{LogId, Lsn, Now, Offset, TopicId};
 use anabranch_core::log::Log;
-use anabranch_core::meta::Resource;
-use anabranch_core::node::{CreateTopic, Options};
+use anabranch_core::node::{Node, Options};
 use anabranch_core::share::Shares;
-use anabranch_engine::slices::ScanCache;
-use anabranch_engine::{Engine, Recovery, tell_store};
+use anabranch_engine::share::{Done, ShareFetch, Step};
+use anabranch_engine::slices::{FromDisk, InMemory, ScanCache, Source};
+use anabranch_engine::{Engine, GroupClock, Recovery, tell_store};
+use anabranch_store::Store;
 use anabranch_store::sim_disk::SimDisk;
-use anabranch_store::{Step, Store};
 use anabranch_wire::batch::BatchHeader;
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use bytes::Bytes;
 
 use super::Plan;
-
-pub(super) const GROUP: &str = "g";
-pub(super) const TOPIC: TopicId = TopicId([1; 16]);
-pub(super) const LETTERS: TopicId = TopicId([2; 16]);
+use super::backend::{Backend, LETTERS, Later, Life, Status, TOPIC, at_once, conditions, set_up};
+use crate::rng::Rng;
 
 pub(super) struct Broker {
-    pub(super) engine: Engine<Arc<Store>>,
-    pub(super) disk: Arc<SimDisk>,
-    pub(super) cache: ScanCache,
-    pub(super) now: Now,
-    /// Logs whose parked fetches are to look again.
-    pub(super) woken: Vec<LogId>,
+    engine: Engine<Arc<Store>>,
+    disk: Arc<SimDisk>,
+    cache: ScanCache,
+    cache_bytes: usize,
+    now: Now,
+    life: Life,
+    woken: Vec<LogId>,
 }
 
 impl Broker {
-    pub(super) fn open(disk: SimDisk, now: Now, plan: &Plan) -> Result<Self> {
-        let configs = [
-            ("record.lock.duration.ms", plan.lock_ms),
-            ("delivery.count.limit", plan.delivery_limit),
-            ("partition.max.record.locks", plan.locks),
-            ("session.timeout.ms", 600),
-        ];
-        let configs = configs
-            .map(|(name, value)| (format!("group.share.{name}"), value.to_string()))
-            .into();
+    fn open(disk: SimDisk, now: Now, cache_bytes: usize, life: Life) -> Result<Self> {
         let mut recovery = Recovery::new(Options {
             started: now,
-            configs,
             ..Options::default()
         })?;
-        let (disk, options) = (
-            Arc::new(disk),
-            anabranch_store::Options {
-                segment_bytes: 1 << 20,
-                ..Default::default()
-            },
-        );
+        let disk = Arc::new(disk);
+        let options = anabranch_store::Options {
+            segment_bytes: 1 << 20,
+            ..Default::default()
+        };
         let store = Store::open_manual(
             Path::new("/data"),
             Arc::clone(&disk) as Arc<_>,
             options,
             &mut recovery,
         )?;
-        let mut broker = Self {
+        Ok(Self {
             engine: recovery.finish(now, Arc::new(store)),
             disk,
-            cache: ScanCache::new(plan.cache_bytes),
+            cache: ScanCache::new(cache_bytes),
+            cache_bytes,
             now,
+            life,
             woken: Vec::new(),
-        };
-        #[cfg(feature = "planted-faults")]
-        if let Some(fault) = plan.fault {
-            broker.share(|shares| shares.plant(fault));
-        }
-        if broker.engine.node().topics().len() == 0 {
-            broker.set_up(plan)?;
-        }
-        Ok(broker)
+        })
     }
 
-    fn set_up(&mut self, plan: &Plan) -> Result<()> {
-        let backoff = plan.backoff_ms.to_string();
-        let configs = [
-            ("share.auto.offset.reset", "earliest"),
-            (
-                "elastic.share.order",
-                if plan.is_ordered { "key" } else { "none" },
-            ),
-            ("elastic.share.retry.backoff.ms", &backoff),
-            (
-                "errors.deadletterqueue.topic.name",
-                if plan.has_letters { "dlq.t" } else { "" },
-            ),
-            ("errors.deadletterqueue.copy.record.enable", "true"),
-        ];
-        let configs = configs.map(|(name, value)| (name.to_owned(), Some(value.to_owned())));
-        let (result, _) = self.engine.update(self.now, |update| {
-            for (name, id) in [("t", TOPIC), ("dlq.t", LETTERS)] {
-                let topic = CreateTopic {
-                    name: name.to_owned(),
-                    partitions: plan.partitions,
-                    replication_factor: 1,
-                    assignments: Vec::new(),
-                    configs: Vec::new(),
-                };
-                update.run(update.node().create_topic(update.now, &topic, id.0)?);
-            }
-            update.run(
-                update
-                    .node()
-                    .alter_configs(&Resource::Group(GROUP.to_owned()), &configs)?,
-            );
-            Ok(())
-        });
-        self.commit();
-        result
-    }
-
-    pub(super) fn share<T>(&mut self, work: impl FnOnce(&mut Shares<'_>) -> T) -> T {
-        let (result, outcome) = self.engine.share(self.now, work);
-        self.woken.extend(outcome.look_again);
-        result
-    }
-
-    pub(super) fn log(&self, topic: TopicId, index: i32) -> &Log {
+    fn log(&self, topic: TopicId, index: i32) -> &Log {
         let node = self.engine.node();
         node.topic_by_id(topic)
             .and_then(|topic| node.log(topic.log(index)?))
             .expect("the topics are durable before a run begins")
     }
 
-    pub(super) fn append(&mut self, topic: TopicId, index: i32, batch: Bytes) -> Result<Lsn> {
+    fn append(&mut self, topic: TopicId, index: i32, batch: Bytes) -> Result<Lsn> {
         let log = self.log(topic, index).id();
         Ok(self
             .engine
             .append(self.now, log, &BatchHeader::parse(&batch)?, batch)?
             .after)
     }
+}
 
-    /// Makes all queued entries durable.
-    pub(super) fn commit(&mut self) {
-        while self.engine.store().commit_once() == Step::Committed {}
+impl Backend for Broker {
+    const FLAGS: &str = "--share";
+
+    fn start(seed: u64, plan: &Plan) -> Result<Self> {
+        let now = Now {
+            mono_ms: 0,
+            wall_ms: 1_700_000_000_000,
+        };
+        let mut broker = Self::open(SimDisk::new(seed), now, plan.cache_bytes, 0)?;
+        broker.engine.update(now, |update| set_up(update, plan)).0?;
+        broker.commit();
+        Ok(broker)
+    }
+
+    fn pass(&mut self, ms: u64) -> Result<(Now, Vec<LogId>)> {
+        self.now.mono_ms += ms;
+        if self
+            .engine
+            .next_deadline()
+            .is_some_and(|at_ms| at_ms <= self.now.mono_ms)
+        {
+            self.woken.extend(self.engine.on_time(self.now).look_again);
+        }
+        Ok((self.now, std::mem::take(&mut self.woken)))
+    }
+
+    fn has_news(&self) -> bool {
+        self.engine.store().committed() < self.engine.store().last()
+    }
+
+    fn commit(&mut self) {
+        while self.engine.store().commit_once() == anabranch_store::Step::Committed {}
         let grown = self
             .engine
             .node()
@@ -148,5 +117,96 @@ impl Broker {
         let effects = self.engine.committed(self.engine.store().committed(), &tails);
         tell_store(self.engine.store(), &effects);
         self.woken.extend(tails.iter().map(|(log, _)| *log));
+    }
+
+    fn durable(&self) -> &Node {
+        self.engine.node()
+    }
+
+    /// Cuts the power.
+    fn fail(&mut self, rng: &mut Rng, is_committed: bool) -> Result<()> {
+        let before = is_committed.then(|| self.engine.snapshot());
+        if let Some((lsn, snapshot)) = before.as_ref().filter(|_| rng.percent(50)) {
+            self.engine.store().write_snapshot(*lsn, snapshot)?;
+        }
+        *self = Self::open(
+            self.disk.power_cycle(rng.bits()),
+            self.now,
+            self.cache_bytes,
+            self.life + 1,
+        )?;
+        ensure!(
+            before.is_none_or(|(_, snapshot)| self.engine.node().snapshot() == snapshot),
+            "replay: the state differs after a restart"
+        );
+        Ok(())
+    }
+
+    fn owner(&self) -> Option<Life> {
+        Some(self.life)
+    }
+
+    fn status(&self, life: Life) -> Status {
+        if life == self.life {
+            Status::Running
+        } else {
+            Status::Ended
+        }
+    }
+
+    fn may_send(&self, _: Life, after: Lsn) -> bool {
+        after <= self.engine.store().committed()
+    }
+
+    fn share<T>(&mut self, _: Life, work: impl FnOnce(&mut Shares<'_>) -> T) -> T {
+        let (result, outcome) = self.engine.share(self.now, work);
+        self.woken.extend(outcome.look_again);
+        result
+    }
+
+    fn advance(&mut self, _: Life, fetch: &mut ShareFetch, done: Done) -> (Step, Lsn) {
+        let (clock, caller) = (GroupClock::starting_at(Lsn(0)), Caller::default());
+        let (step, outcome) = fetch.advance(&mut self.engine, &conditions(self.now, &clock, &caller), done);
+        self.woken.extend(outcome.look_again);
+        (step, outcome.after)
+    }
+
+    fn read<T>(&self, _: Life, may_wait: bool, work: impl FnOnce(&dyn Source, &ScanCache) -> T) -> T {
+        if may_wait {
+            work(&FromDisk(self.engine.store()), &self.cache)
+        } else {
+            work(&InMemory(self.engine.store()), &self.cache)
+        }
+    }
+
+    fn write_letters(&mut self, _: Life, index: i32, batch: Bytes) -> Later<Option<Lsn>> {
+        at_once(self.append(LETTERS, index, batch).ok())
+    }
+
+    fn offsets(&self, topic: TopicId, index: i32) -> Range<Offset> {
+        let log = self.log(topic, index);
+        log.start()..log.high_watermark()
+    }
+
+    fn next_offset(&self, index: i32) -> Offset {
+        self.log(TOPIC, index).next_offset()
+    }
+
+    fn produce(&mut self, index: i32, batch: Bytes) -> Result<()> {
+        self.append(TOPIC, index, batch).map(drop)
+    }
+
+    fn delete_below(&mut self, index: i32, offset: Offset) -> Result<bool> {
+        let (commands, _) = self
+            .engine
+            .node()
+            .delete_records(self.log(TOPIC, index).id(), offset)?;
+        let _ = self.engine.update(self.now, |update| update.run(commands));
+        Ok(true)
+    }
+
+    fn letters(&self, index: i32, from: Offset) -> Result<Vec<Bytes>> {
+        let log = self.log(LETTERS, index);
+        Ok(FromDisk(self.engine.store()).read(log.id(), from, log.high_watermark(), 1 << 20)?)
     }
 }

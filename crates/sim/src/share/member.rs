@@ -6,13 +6,10 @@ use anabranch_core::Refused;
 use anabranch_core::group::{Caller, Connection};
 use anabranch_core::ids::{LogId, Lsn};
 use anabranch_core::share::{Acknowledgement, Delivery, Heartbeat, SessionRequest};
-use anabranch_engine::GroupClock;
-use anabranch_engine::fetch::progress::Conditions;
 use anabranch_engine::share::{Done, Job, Limits, Response, ShareFetch, Step};
-use anabranch_engine::slices::{FromDisk, InMemory};
 use anyhow::Result;
 
-use super::broker::{GROUP, TOPIC};
+use super::backend::{Backend, GROUP, Later, Life, Status, TOPIC, TOPIC_NAME};
 use super::{Phase, Run};
 
 pub(super) const ACCEPT: i8 = 1;
@@ -32,6 +29,9 @@ pub(super) struct Held {
 
 #[derive(Default)]
 pub(super) struct Member {
+    /// The broker that it is connected to.
+    pub(super) life: Option<Life>,
+    admission: Option<Later<bool>>,
     member_epoch: i32,
     session_epoch: i32,
     pub(super) held: Vec<Held>,
@@ -41,7 +41,9 @@ pub(super) struct Member {
 }
 
 pub(super) struct Request {
-    fetch: ShareFetch,
+    /// `None` until it is prepared.
+    fetch: Option<ShareFetch>,
+    prepared: Later<ShareFetch>,
     sent_ms: u64,
     acknowledged: Vec<(Held, i8)>,
     job: Option<Arc<Job>>,
@@ -53,39 +55,42 @@ pub(super) struct Request {
 /// A response that waits for its journal entry.
 pub(super) struct Outgoing {
     pub(super) member: usize,
+    pub(super) life: Life,
     pub(super) after: Lsn,
     made_ms: u64,
     result: Result<Response, Refused>,
 }
 
-impl Run {
+impl<B: Backend> Run<B> {
     pub(super) fn step_member(&mut self, id: usize) {
-        let mut request = self.members[id]
+        self.members[id].life = self.members[id].life.or(self.broker.owner());
+        let Some(life) = self.members[id]
+            .life
+            .filter(|life| self.broker.status(*life) == Status::Running)
+        else {
+            return;
+        };
+        let Some(mut request) = self.members[id]
             .request
             .take()
-            .unwrap_or_else(|| self.next_request(id));
+            .or_else(|| self.is_admitted(id, life).then(|| self.next_request(id, life)))
+        else {
+            return;
+        };
+        request.fetch = request.fetch.take().or_else(|| request.prepared.try_recv().ok());
         let (broker, now) = (&mut self.broker, self.now);
         let mut due_ms = now.mono_ms + self.rng.below(10);
         if let Some(job) = request.job.take() {
-            let store = broker.engine.store();
             let fails = self.phase == Phase::Faults && self.rng.percent(2);
-            if !fails && !job.run(&InMemory(store), &broker.cache, &mut request.done) {
-                job.run(&FromDisk(store), &broker.cache, &mut request.done);
-            }
-        } else {
-            let conditions = Conditions {
-                now,
-                group_clock: &GroupClock::starting_at(Lsn(0)),
-                caller: &Caller::default(),
-                permissions: None,
-                bytes_allowed: usize::MAX,
-                is_draining: false,
+            let mut read = |may_wait| {
+                broker.read(life, may_wait, |source, cache| {
+                    job.run(source, cache, &mut request.done)
+                })
             };
-            let (step, outcome) =
-                request
-                    .fetch
-                    .advance(&mut broker.engine, &conditions, std::mem::take(&mut request.done));
-            broker.woken.extend(outcome.look_again);
+            let is_done = fails || read(false) || (self.rng.percent(40) && read(true));
+            request.job = (!is_done).then_some(job);
+        } else if let Some(fetch) = &mut request.fetch {
+            let (step, after) = broker.advance(life, fetch, std::mem::take(&mut request.done));
             request.parked_on.clear();
             match step {
                 Step::Work(job) => (request.job, request.has_read) = (Some(job), true),
@@ -93,7 +98,8 @@ impl Run {
                 Step::Respond(result) => {
                     self.outgoing.push_back(Outgoing {
                         member: id,
-                        after: outcome.after,
+                        life,
+                        after,
                         made_ms: now.mono_ms,
                         result,
                     });
@@ -104,17 +110,44 @@ impl Run {
         (self.members[id].request, self.members[id].due_ms) = (Some(request), due_ms);
     }
 
-    fn heartbeat(&mut self, id: usize, epoch: i32) {
+    /// Returns whether a member may send its next heartbeat. A join may have to wait for Kafka.
+    fn is_admitted(&mut self, id: usize, life: Life) -> bool {
+        let member = &mut self.members[id];
+        if member.member_epoch > 0 {
+            return true;
+        }
+        let result = member
+            .admission
+            .get_or_insert_with(|| self.broker.admit(life))
+            .try_recv();
+        member.admission.take_if(|_| result.is_ok());
+        result == Ok(true)
+    }
+
+    /// Counts the waiting responses that may have records.
+    pub(super) fn open_fetches(&self) -> u64 {
+        self.outgoing
+            .iter()
+            .filter(|one| {
+                self.members[one.member]
+                    .request
+                    .as_ref()
+                    .is_some_and(|request| request.has_read)
+            })
+            .count() as u64
+    }
+
+    fn heartbeat(&mut self, id: usize, life: Life, epoch: i32) {
         let heartbeat = Heartbeat {
             group: GROUP.to_owned(),
             member: id.to_string(),
             epoch,
             rack: None,
-            topics: (epoch == 0).then(|| vec!["t".to_owned()]),
+            topics: (epoch == 0).then(|| vec![TOPIC_NAME.to_owned()]),
         };
         let response = self
             .broker
-            .share(|shares| shares.heartbeat(&Caller::default(), heartbeat));
+            .share(life, |shares| shares.heartbeat(&Caller::default(), heartbeat));
         self.members[id].member_epoch = response.map_or(0, |response| response.epoch.max(0));
     }
 
@@ -128,10 +161,11 @@ impl Run {
             return Vec::from_iter(self.members[victim].held.first().map(|held| (*held, ACCEPT)));
         }
         let renews = self.phase == Phase::Stuck(Some(id)) || (has_faults && self.rng.percent(10));
-        let mut chosen = Vec::new();
+        let (mut chosen, has_faults) = (Vec::new(), has_faults && self.rng.percent(70));
         for held in std::mem::take(&mut self.members[id].held) {
             let kind = match self.rng.below(100) {
                 _ if renews => RENEW,
+                _ if self.phase == Phase::Outage => RELEASE,
                 0..15 if has_faults && held.record.count < 6 => RELEASE,
                 15..19 if has_faults => REJECT,
                 _ => ACCEPT,
@@ -143,10 +177,10 @@ impl Run {
         chosen
     }
 
-    fn next_request(&mut self, id: usize) -> Request {
+    fn next_request(&mut self, id: usize, life: Life) -> Request {
         let closes = self.phase == Phase::Faults && self.members[id].session_epoch > 0 && self.rng.percent(3);
         if id != INTRUDER {
-            self.heartbeat(id, if closes { -1 } else { self.members[id].member_epoch });
+            self.heartbeat(id, life, if closes { -1 } else { self.members[id].member_epoch });
         }
         let acknowledged = self.choose_acknowledgements(id);
         let member = &mut self.members[id];
@@ -202,7 +236,8 @@ impl Run {
             deadline_ms: self.now.mono_ms + self.rng.below(300),
         };
         Request {
-            fetch: ShareFetch::new(session, limits),
+            fetch: None,
+            prepared: self.broker.prepare(life, ShareFetch::new(session, limits)),
             sent_ms: self.now.mono_ms,
             acknowledged,
             job: None,
@@ -234,6 +269,10 @@ impl Run {
         for ((_, index), result) in response.partitions {
             self.oracle
                 .delivered(id, made_ms, index, &result.acquired, &result.batches)?;
+            if !result.acquired.is_empty() {
+                self.broker.check_delivery()?;
+                self.active_ms = self.now.mono_ms;
+            }
             if self.phase == Phase::Stuck(None) && !result.acquired.is_empty() {
                 self.phase = Phase::Stuck(Some(id));
             }
@@ -254,7 +293,15 @@ impl Run {
             self.oracle.lost_fetches += u64::from(request.has_read);
             member.due_ms = self.now.mono_ms;
         }
-        member.session_epoch = 0;
+        (member.session_epoch, member.admission) = (0, None);
+        if let Some(life) = member
+            .life
+            .take()
+            .filter(|life| self.broker.status(*life) == Status::Running)
+        {
+            self.broker
+                .share(life, |shares| shares.connection_closed(Connection(id as u64)));
+        }
         if !self.plan.is_ordered {
             self.oracle.gave_back(id);
         }

@@ -1,53 +1,47 @@
-//! `--share`: one share group on the engine and the store, with power cuts, lost connections, failed reads and retention.
+//! `--share`: one share group on either back end, with failing brokers, lost connections, failed reads and retention.
 //!
-//! A run has three phases: faults; one member that renews its records without end, while all other slots must finish; and the
-//! rest. A violation begins with the name of its oracle.
+//! A run has these phases: faults; one member that renews its records without end, while all other slots must finish; the
+//! rest; and, with dead letters, an outage in which every delivery fails. A violation begins with the name of its oracle.
 
+pub(crate) mod backend;
 mod broker;
 mod member;
 mod oracle;
+mod seeds;
 
 use std::collections::VecDeque;
-use std::io::Write;
-use std::ops::Range;
 
-use anabranch_core::group::Connection;
 use anabranch_core::ids::{Lsn, Now};
 use anabranch_core::share::{Letters, ShareFault};
 use anabranch_engine::share::letter_batch;
-use anabranch_engine::slices::FromDisk;
-use anabranch_store::sim_disk::SimDisk;
 use anabranch_wire::batch::{BatchBuilder, Compression};
 use anyhow::{Result, bail, ensure};
 
 use crate::rng::Rng;
-use broker::{Broker, GROUP, LETTERS, TOPIC};
+use backend::{Backend, GROUP, Later, Life, Status, TOPIC};
 use member::{Member, Outgoing};
 use oracle::Oracle;
-
-/// Each mutant, with the oracle that must notice it.
-const MUTANTS: [(ShareFault, &str); 8] = [
-    (ShareFault::DisconnectUnlocks, "one holder"),
-    (ShareFault::LocksNotJournaled, "one holder"),
-    (ShareFault::ResumeDropped, "progress"),
-    (ShareFault::RespondsEarly, "durability"),
-    (ShareFault::HolderUnchecked, "no loss"),
-    (ShareFault::LetterNotAwaited, "dead letter"),
-    (ShareFault::ScanWaitsForQueue, "independence"),
-    (ShareFault::BackoffIgnored, "retry"),
-];
+pub use seeds::{mutants, run};
 
 const FAULT_STEPS: usize = 1_500;
+const OUTAGE_STEPS: usize = 500;
 
-/// Steps within which the members must finish the records once the faults have ended.
-const DRAIN_STEPS: usize = 200_000;
+/// The default of `elastic.share.outage.letters.max`.
+const OUTAGE_LETTERS: u64 = 3;
+
+/// After so long without a delivery, as during a takeover, a step takes so many times longer.
+const IDLE_MS: u64 = 1_000;
+const IDLE_FACTOR: u64 = 15;
+
+/// The time within which the members must finish the records once the faults have ended.
+const DRAIN_MS: u64 = 600_000;
 
 /// The settings that a seed draws.
 #[derive(Clone, Copy, Debug)]
-struct Plan {
+pub(crate) struct Plan {
     is_ordered: bool,
     has_letters: bool,
-    partitions: i32,
+    pub(crate) partitions: i32,
     keys: u64,
     batch_max: u64,
     lock_ms: u64,
@@ -68,21 +62,28 @@ enum Phase {
     /// The first member that gets records keeps them.
     Stuck(Option<usize>),
     Drain,
+    /// Members release every record.
+    Outage,
 }
 
 /// The state of the task that writes dead letters.
 enum Writer {
     Idle,
     Due(Letters),
+    Sent(Letters, usize, Later<Option<Lsn>>),
     Appended(Letters, usize, Lsn),
 }
 
-struct Run {
+struct Run<B> {
     plan: Plan,
     rng: Rng,
     now: Now,
     phase: Phase,
-    broker: Broker,
+    broker: B,
+    /// The latest owner, which has the `writer`.
+    owner: Option<Life>,
+    /// The time of the last delivery.
+    active_ms: u64,
     members: Vec<Member>,
     outgoing: VecDeque<Outgoing>,
     writer: Writer,
@@ -90,7 +91,7 @@ struct Run {
     restarts: u64,
 }
 
-impl Run {
+impl<B: Backend> Run<B> {
     fn new(seed: u64, fault: Option<ShareFault>) -> Result<Self> {
         let mut rng = Rng::new(seed);
         // Such a run has more records than there are slots.
@@ -108,12 +109,10 @@ impl Run {
             cache_bytes: 1 << rng.between(12, 22),
             fault,
         };
-        let now = Now {
-            mono_ms: 0,
-            wall_ms: 1_700_000_000_000,
-        };
         Ok(Self {
-            broker: Broker::open(SimDisk::new(seed), now, &plan)?,
+            broker: B::start(seed, &plan)?,
+            owner: None,
+            active_ms: 0,
             members: (0..rng.between(3, 7)).map(|_| Member::default()).collect(),
             oracle: Oracle::new(plan),
             phase: Phase::Faults,
@@ -122,7 +121,7 @@ impl Run {
             restarts: 0,
             plan,
             rng,
-            now,
+            now: Now::default(),
         })
     }
 
@@ -131,6 +130,7 @@ impl Run {
             self.step()?;
             self.disturb()?;
         }
+        self.broker.heal();
         self.phase = Phase::Stuck(None);
         for _ in 0..2 {
             (0..self.plan.partitions).try_for_each(|index| self.produce(index))?;
@@ -138,12 +138,30 @@ impl Run {
         }
         self.phase = Phase::Drain;
         self.drain("completion")?;
+        if self.plan.has_letters && self.plan.delivery_limit < 10 {
+            self.outage()?;
+        }
+        self.broker.check_end()?;
         Ok(self)
     }
 
+    fn outage(&mut self) -> Result<()> {
+        let (first, restarts) = (self.broker.next_offset(0), self.restarts);
+        self.phase = Phase::Outage;
+        (0..3).try_for_each(|_| self.produce(0))?;
+        (0..OUTAGE_STEPS).try_for_each(|_| self.step())?;
+        let (letters, owners) = (self.oracle.letters_from(0, first), 1 + self.restarts - restarts);
+        ensure!(
+            letters <= OUTAGE_LETTERS * owners,
+            "outage: {letters} records become letters while none is accepted"
+        );
+        self.phase = Phase::Drain;
+        self.drain("completion")
+    }
+
     fn drain(&mut self, oracle: &str) -> Result<()> {
-        let mut unfinished = None;
-        for _ in 0..DRAIN_STEPS / 50 {
+        let (mut unfinished, until_ms) = (None, self.now.mono_ms + DRAIN_MS);
+        while self.now.mono_ms < until_ms {
             (0..50).try_for_each(|_| self.step())?;
             unfinished = self
                 .oracle
@@ -160,19 +178,14 @@ impl Run {
     }
 
     fn step(&mut self) -> Result<()> {
-        self.now.mono_ms += self.rng.between(1, 5);
-        self.broker.now = self.now;
-        if self
-            .broker
-            .engine
-            .next_deadline()
-            .is_some_and(|at_ms| at_ms <= self.now.mono_ms)
-        {
-            self.broker
-                .woken
-                .extend(self.broker.engine.on_time(self.now).look_again);
-        }
-        let woken = std::mem::take(&mut self.broker.woken);
+        let woken;
+        let factor = if self.now.mono_ms > self.active_ms + IDLE_MS {
+            IDLE_FACTOR
+        } else {
+            1
+        };
+        (self.now, woken) = self.broker.pass(factor * self.rng.between(1, 5))?;
+        self.follow_owner();
         for id in 0..self.members.len() {
             let member = &self.members[id];
             if member.due_ms <= self.now.mono_ms
@@ -185,24 +198,48 @@ impl Run {
                 self.step_member(id);
             }
         }
-        if self.rng.percent(30) {
-            self.write_letters()?;
+        if let Some(life) = self
+            .owner
+            .filter(|life| self.broker.status(*life) == Status::Running && self.rng.percent(30))
+        {
+            self.write_letters(life);
         }
-        let store = self.broker.engine.store();
-        if store.committed() < store.last() && self.rng.percent(25) {
+        if self.broker.has_news() && self.rng.percent(25) {
             self.commit()
         } else {
             self.send()
         }
     }
 
+    /// Ends the connections to brokers that have ended. Members leave a former owner that still runs only by and by.
+    fn follow_owner(&mut self) {
+        if let Some(life) = self.broker.owner().filter(|life| Some(*life) != self.owner) {
+            self.restarts += u64::from(self.owner.replace(life).is_some());
+            self.writer = Writer::Idle;
+            #[cfg(feature = "planted-faults")]
+            if let Some(fault) = self.plan.fault {
+                self.broker.share(life, |shares| shares.plant(fault));
+            }
+            // Without key order, locks are volatile.
+            (0..self.members.len())
+                .filter(|_| !self.plan.is_ordered)
+                .for_each(|id| self.oracle.gave_back(id));
+        }
+        for id in 0..self.members.len() {
+            if self.members[id].life.is_some_and(|life| {
+                self.broker.status(life) == Status::Ended || (Some(life) != self.owner && self.rng.percent(2))
+            }) {
+                self.disconnect(id);
+            }
+        }
+    }
+
     fn send(&mut self) -> Result<()> {
-        while self
-            .outgoing
-            .front()
-            .is_some_and(|response| response.after <= self.broker.engine.store().committed())
-            && let Some(response) = self.outgoing.pop_front()
+        while let Some(at) = self.outgoing.iter().position(|one| {
+            self.broker.status(one.life) == Status::Running && self.broker.may_send(one.life, one.after)
+        }) && let Some(response) = self.outgoing.remove(at)
         {
+            self.oracle.open_fetches = self.open_fetches();
             self.receive(response)?;
         }
         Ok(())
@@ -211,6 +248,11 @@ impl Run {
     fn commit(&mut self) -> Result<()> {
         self.broker.commit();
         self.send()?;
+        self.check_state()
+    }
+
+    fn check_state(&mut self) -> Result<()> {
+        self.oracle.open_fetches = self.open_fetches();
         self.oracle.check_state(&self.broker)
     }
 
@@ -221,50 +263,31 @@ impl Run {
             35..42 => {
                 let id = self.rng.index(self.members.len());
                 self.disconnect(id);
-                self.broker
-                    .share(|shares| shares.connection_closed(Connection(id as u64)));
             }
-            42..44 => self.restart()?,
-            44..46 => {
-                self.commit()?;
-                let (lsn, before) = self.broker.engine.snapshot();
-                if self.rng.percent(50) {
-                    self.broker.engine.store().write_snapshot(lsn, &before)?;
+            draw @ 42..46 => {
+                let is_committed = draw >= 44;
+                if is_committed {
+                    self.commit()?;
                 }
-                self.restart()?;
-                ensure!(
-                    self.broker.engine.node().snapshot() == before,
-                    "replay: the state differs after a restart"
-                );
+                self.broker.fail(&mut self.rng, is_committed)?;
+                self.follow_owner();
+                self.check_state()?;
             }
             46 => {
-                let log = self.broker.log(TOPIC, index);
-                let below = self.rng.between(log.start() as u64, log.high_watermark() as u64) as i64;
-                let (commands, _) = self.broker.engine.node().delete_records(log.id(), below)?;
-                let _ = self.broker.engine.update(self.now, |update| update.run(commands));
-                self.oracle.deleted(index, below);
+                let offsets = self.broker.offsets(TOPIC, index);
+                let below = self.rng.between(offsets.start as u64, offsets.end as u64) as i64;
+                if self.broker.delete_below(index, below)? {
+                    self.oracle.deleted(index, below);
+                }
             }
             _ => {}
         }
         Ok(())
     }
 
-    /// Cuts the power.
-    fn restart(&mut self) -> Result<()> {
-        (0..self.members.len()).for_each(|id| self.disconnect(id));
-        self.broker = Broker::open(
-            self.broker.disk.power_cycle(self.rng.bits()),
-            self.now,
-            &self.plan,
-        )?;
-        self.writer = Writer::Idle;
-        self.restarts += 1;
-        self.oracle.check_state(&self.broker)
-    }
-
     /// Appends a batch in which each record's value is its offset. Low keys are hot.
     fn produce(&mut self, index: i32) -> Result<()> {
-        let (mut batch, first) = (BatchBuilder::new(), self.broker.log(TOPIC, index).next_offset());
+        let (mut batch, first) = (BatchBuilder::new(), self.broker.next_offset(index));
         if self.rng.percent(20) {
             batch.compression(Compression::Snappy, None);
         }
@@ -275,14 +298,20 @@ impl Run {
             batch.append(self.now.wall_ms, key, Some(&offset.to_be_bytes()), &[]);
             self.oracle.produced(index, offset, key);
         }
-        self.broker.append(TOPIC, index, batch.finish()?).map(drop)
+        self.broker.produce(index, batch.finish()?)
     }
 
-    fn write_letters(&mut self) -> Result<()> {
+    fn write_letters(&mut self, life: Life) {
         let broker = &mut self.broker;
+        let fail = |broker: &mut B, letters: &Letters| {
+            broker.share(life, |shares| {
+                shares.letters_failed(letters, "the topic is unavailable")
+            });
+            Writer::Idle
+        };
         self.writer = match std::mem::replace(&mut self.writer, Writer::Idle) {
-            Writer::Idle if broker.engine.node().shares().may_have_letters() => {
-                let due = broker.share(|shares| {
+            Writer::Idle if self.plan.has_letters => {
+                let due = broker.share(life, |shares| {
                     shares
                         .parking()
                         .into_iter()
@@ -290,89 +319,25 @@ impl Run {
                 });
                 due.map_or(Writer::Idle, Writer::Due)
             }
-            Writer::Due(letters) => match letter_batch(
-                &FromDisk(broker.engine.store()),
-                &broker.cache,
-                &letters,
-                self.now.wall_ms,
-            ) {
+            Writer::Due(letters) => match broker.read(life, true, |source, cache| {
+                letter_batch(source, cache, &letters, self.now.wall_ms)
+            }) {
                 Ok((batch, count)) if self.rng.percent(95) => {
-                    let after = broker.append(LETTERS, letters.view.key.1, batch)?;
-                    Writer::Appended(letters, count, after)
+                    let result = broker.write_letters(life, letters.view.key.1, batch);
+                    Writer::Sent(letters, count, result)
                 }
-                _ => {
-                    broker.share(|shares| shares.letters_failed(&letters, "the topic is unavailable"));
-                    Writer::Idle
-                }
+                _ => fail(broker, &letters),
             },
-            Writer::Appended(letters, count, after) if after <= broker.engine.store().committed() => {
-                broker.share(|shares| shares.letters_written(&letters, count));
+            Writer::Sent(letters, count, mut result) => match result.try_recv() {
+                Ok(Some(after)) => Writer::Appended(letters, count, after),
+                Ok(None) => fail(broker, &letters),
+                Err(_) => Writer::Sent(letters, count, result),
+            },
+            Writer::Appended(letters, count, after) if broker.may_send(life, after) => {
+                broker.share(life, |shares| shares.letters_written(&letters, count));
                 Writer::Idle
             }
             waiting => waiting,
         };
-        Ok(())
-    }
-}
-
-/// Runs seeds, prints each violation, and returns whether there was none.
-pub fn run(out: &mut impl Write, seeds: Range<u64>) -> Result<bool> {
-    let (mut deliveries, mut restarts, mut violations) = (0, 0, 0);
-    for seed in seeds.clone() {
-        let run = Run::new(seed, None)?;
-        let plan = run.plan;
-        match run.finish() {
-            Ok(run) => (deliveries, restarts) = (deliveries + run.oracle.deliveries, restarts + run.restarts),
-            Err(violation) => {
-                violations += 1;
-                writeln!(
-                    out,
-                    "--- seed {seed}: VIOLATED: {violation}\n    {plan:?}\n    replay: cargo xtask sim --share --first {seed} --seeds 1"
-                )?;
-            }
-        }
-    }
-    let verdict = if violations == 0 { "ok" } else { "FAILED" };
-    writeln!(
-        out,
-        "{verdict}: {} seeds, {deliveries} deliveries, {restarts} power cuts, {violations} violations",
-        seeds.count()
-    )?;
-    Ok(violations == 0)
-}
-
-/// Plants each mutant, and returns whether its oracle notices it in one of these seeds.
-pub fn mutants(out: &mut impl Write, seeds: &Range<u64>) -> Result<bool> {
-    if !cfg!(feature = "planted-faults") {
-        bail!("the program was built without the feature planted-faults");
-    }
-    let mut are_caught = true;
-    for (fault, oracle) in MUTANTS {
-        let notices = |seed: &u64| {
-            Run::new(*seed, Some(fault))
-                .and_then(Run::finish)
-                .is_err_and(|violation| violation.to_string().starts_with(oracle))
-        };
-        let found = seeds.clone().find(notices);
-        are_caught &= found.is_some();
-        writeln!(
-            out,
-            "{fault:?}: {}",
-            found.map_or("MISSED".to_owned(), |seed| format!("{oracle}, seed {seed}"))
-        )?;
-    }
-    Ok(are_caught)
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn the_first_seeds_keep_all_invariants() {
-        let mut out = Vec::new();
-        assert!(
-            super::run(&mut out, 1..11).unwrap(),
-            "{}",
-            String::from_utf8_lossy(&out)
-        );
     }
 }

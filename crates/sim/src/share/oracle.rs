@@ -4,14 +4,13 @@ use std::collections::BTreeMap;
 
 use anabranch_core::ids::Offset;
 use anabranch_core::share::Delivery;
-use anabranch_engine::slices::{FromDisk, Source};
 use anabranch_wire::batch::{BatchIter, DecompressLimits, Record as Stored, records};
 use anabranch_wire::slot::{SLOTS, SlotRule};
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 
 use super::Plan;
-use super::broker::{Broker, GROUP, LETTERS, TOPIC};
+use super::backend::{Backend, GROUP, LETTERS, TOPIC};
 use super::member::{ACCEPT, Held, REJECT, RELEASE, RENEW};
 
 #[derive(Debug, Default)]
@@ -51,6 +50,8 @@ pub(super) struct Oracle {
     partitions: Vec<Partition>,
     /// Fetches that may have locked records, and whose response no member got.
     pub(super) lost_fetches: u64,
+    /// Such fetches whose response may still arrive.
+    pub(super) open_fetches: u64,
     pub(super) deliveries: u64,
 }
 
@@ -76,6 +77,7 @@ impl Oracle {
             plan,
             partitions: (0..plan.partitions).map(|_| Partition::default()).collect(),
             lost_fetches: 0,
+            open_fetches: 0,
             deliveries: 0,
         }
     }
@@ -113,8 +115,8 @@ impl Oracle {
 
     fn may_be_finished(&self, index: usize, offset: usize) -> bool {
         let (partition, record) = (&self.partitions[index], &self.partitions[index].records[offset]);
-        let may_be_at_limit =
-            record.count + self.lost_fetches - record.lost_fetches >= self.plan.delivery_limit;
+        let may_be_at_limit = record.count + self.open_fetches + self.lost_fetches - record.lost_fetches
+            >= self.plan.delivery_limit;
         record.is_accepted || record.is_rejected || may_be_at_limit || offset < partition.deleted_below
     }
 
@@ -202,6 +204,9 @@ impl Oracle {
         );
         match (kind, partition.workers.get_mut(&record.slot)) {
             (RELEASE, _) => {
+                // In an outage a record repeats its last delivery instead of becoming a letter.
+                let count =
+                    count - i16::from(self.plan.has_letters && count as u64 == self.plan.delivery_limit);
                 record.retry = record.retry.max(Some((
                     count + 1,
                     sent_ms + (self.plan.backoff_ms << (count - 1).min(4)),
@@ -220,9 +225,9 @@ impl Oracle {
         }
     }
 
-    /// Checks the broker's state at a moment when all of it is durable.
-    pub(super) fn check_state(&mut self, broker: &Broker) -> Result<()> {
-        let group = broker.engine.node().shares().groups().get(GROUP);
+    /// Checks the broker's durable state.
+    pub(super) fn check_state(&mut self, broker: &impl Backend) -> Result<()> {
+        let group = broker.durable().shares().groups().get(GROUP);
         for index in 0..self.partitions.len() {
             self.read_letters(broker, index)?;
             let none = Default::default();
@@ -235,7 +240,7 @@ impl Oracle {
                 "progress: the start of t-{index} falls from {before} to {}",
                 position.start()
             );
-            for offset in before as usize..broker.log(TOPIC, index as i32).high_watermark() as usize {
+            for offset in before as usize..broker.offsets(TOPIC, index as i32).end as usize {
                 let (partition, record) = (&self.partitions[index], &self.partitions[index].records[offset]);
                 if offset as Offset >= position.resume(record.slot) {
                     ensure!(
@@ -264,15 +269,10 @@ impl Oracle {
         Ok(())
     }
 
-    fn read_letters(&mut self, broker: &Broker, index: usize) -> Result<()> {
-        let (log, partition) = (broker.log(LETTERS, index as i32), &mut self.partitions[index]);
-        while partition.letters_read < log.high_watermark() {
-            let batches = FromDisk(broker.engine.store()).read(
-                log.id(),
-                partition.letters_read,
-                log.high_watermark(),
-                1 << 20,
-            )?;
+    fn read_letters(&mut self, broker: &impl Backend, index: usize) -> Result<()> {
+        let partition = &mut self.partitions[index];
+        while partition.letters_read < broker.offsets(LETTERS, index as i32).end {
+            let batches = broker.letters(index as i32, partition.letters_read)?;
             ensure!(
                 !batches.is_empty(),
                 "dead letter: the letters from {} on cannot be read",
@@ -300,6 +300,16 @@ impl Oracle {
             })?;
         }
         Ok(())
+    }
+
+    /// Counts the records of a partition from an offset on that have a dead letter.
+    pub(super) fn letters_from(&self, index: usize, offset: Offset) -> u64 {
+        self.partitions[index]
+            .records
+            .iter()
+            .skip(offset as usize)
+            .filter(|record| record.has_letter)
+            .count() as u64
     }
 
     /// Returns an unfinished record outside the slots of `stuck`.

@@ -16,6 +16,7 @@ mod kafka;
 mod moving;
 mod node;
 mod routing;
+mod share_nodes;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -33,6 +34,7 @@ use kafka::{Kafka, Reply, Response, Ticket};
 use moving::Moving;
 pub(super) use node::{Owner, Preparation};
 use node::{Report, Term};
+pub(crate) use share_nodes::ShareNodes;
 
 use super::life::see_restart;
 use super::{Settings, node_options};

@@ -41,7 +41,7 @@ impl Groups {
     }
 
     /// Returns whether a group has no classic member.
-    fn is_free(&self, group: &str) -> bool {
+    pub(crate) fn is_free(&self, group: &str) -> bool {
         self.all.get(group).is_none_or(|group| group.members.is_empty())
     }
 

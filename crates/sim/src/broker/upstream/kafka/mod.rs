@@ -53,7 +53,7 @@ pub(super) struct Ticket {
 }
 
 impl Ticket {
-    fn respond(self, response: &impl Message, ctx: &mut Ctx<'_>) {
+    pub(super) fn respond(self, response: &impl Message, ctx: &mut Ctx<'_>) {
         let mut writer = Writer::new();
         response
             .encode(&mut writer, self.version)

@@ -1,0 +1,106 @@
+//! Runs seeds and mutants, and prints their verdicts.
+
+use std::io::Write;
+use std::ops::Range;
+
+use anabranch_core::share::ShareFault;
+use anyhow::{Result, bail};
+
+use super::Run;
+use super::backend::Backend;
+use super::broker::Broker;
+use crate::broker::ShareNodes;
+use crate::plan::Backend as Mode;
+
+/// Each mutant, with the oracle that must notice it.
+const MUTANTS: [(ShareFault, &str); 9] = [
+    (ShareFault::DisconnectUnlocks, "one holder"),
+    (ShareFault::LocksNotJournaled, "one holder"),
+    (ShareFault::ResumeDropped, "progress"),
+    (ShareFault::RespondsEarly, "durability"),
+    (ShareFault::HolderUnchecked, "no loss"),
+    (ShareFault::LetterNotAwaited, "dead letter"),
+    (ShareFault::ScanWaitsForQueue, "independence"),
+    (ShareFault::BackoffIgnored, "retry"),
+    (ShareFault::OutageIgnored, "outage"),
+];
+
+const UPSTREAM_MUTANTS: [(ShareFault, &str); 2] = [
+    (ShareFault::ReachedMirrored, "mirror"),
+    (ShareFault::PlaceholderLeaves, "placeholder"),
+];
+
+/// Runs seeds, prints each violation, and returns whether there was none.
+pub fn run(out: &mut impl Write, mode: Mode, seeds: Range<u64>) -> Result<bool> {
+    match mode {
+        Mode::Embedded => run_on::<Broker>(out, seeds),
+        Mode::Upstream => run_on::<ShareNodes>(out, seeds),
+    }
+}
+
+fn run_on<B: Backend>(out: &mut impl Write, seeds: Range<u64>) -> Result<bool> {
+    let (mut deliveries, mut restarts, mut violations) = (0, 0, 0);
+    for seed in seeds.clone() {
+        let run = Run::<B>::new(seed, None)?;
+        let plan = run.plan;
+        match run.finish() {
+            Ok(run) => (deliveries, restarts) = (deliveries + run.oracle.deliveries, restarts + run.restarts),
+            Err(violation) => {
+                violations += 1;
+                writeln!(
+                    out,
+                    "--- seed {seed}: VIOLATED: {violation}\n    {plan:?}\n    replay: cargo xtask sim {} --first {seed} --seeds 1",
+                    B::FLAGS
+                )?;
+            }
+        }
+    }
+    let verdict = if violations == 0 { "ok" } else { "FAILED" };
+    writeln!(
+        out,
+        "{verdict}: {} seeds, {deliveries} deliveries, {restarts} restarts or takeovers, {violations} violations",
+        seeds.count()
+    )?;
+    Ok(violations == 0)
+}
+
+/// Plants each mutant, and returns whether its oracle notices it in one of these seeds.
+pub fn mutants(out: &mut impl Write, mode: Mode, seeds: &Range<u64>) -> Result<bool> {
+    if !cfg!(feature = "planted-faults") {
+        bail!("the program was built without the feature planted-faults");
+    }
+    let mut are_caught = true;
+    let own = UPSTREAM_MUTANTS.into_iter().filter(|_| mode == Mode::Upstream);
+    for (fault, oracle) in MUTANTS.into_iter().chain(own) {
+        let notices = |seed: &u64| {
+            let violation = match mode {
+                Mode::Embedded => Run::<Broker>::new(*seed, Some(fault)).and_then(Run::finish).err(),
+                Mode::Upstream => Run::<ShareNodes>::new(*seed, Some(fault))
+                    .and_then(Run::finish)
+                    .err(),
+            };
+            violation.is_some_and(|violation| violation.to_string().starts_with(oracle))
+        };
+        let found = seeds.clone().find(notices);
+        are_caught &= found.is_some();
+        writeln!(
+            out,
+            "{fault:?}: {}",
+            found.map_or("MISSED".to_owned(), |seed| format!("{oracle}, seed {seed}"))
+        )?;
+    }
+    Ok(are_caught)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_first_seeds_keep_all_invariants() {
+        let mut out = Vec::new();
+        assert!(
+            super::run(&mut out, super::Mode::Embedded, 1..11).unwrap(),
+            "{}",
+            String::from_utf8_lossy(&out)
+        );
+    }
+}
