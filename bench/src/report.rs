@@ -78,6 +78,7 @@ impl Round {
             other,
             value: match row.against {
                 Against::AtMostWithSync(..) => own / (other? + probes.sync_p50_us),
+                Against::AtLeastBeside(..) => own,
                 _ => own / other.unwrap_or(1.0),
             },
             of_disk: match row.against {
@@ -177,7 +178,8 @@ pub(crate) fn lines(rounds: &[Round]) -> Vec<Line> {
         .chain(crate::case::compaction::ROWS)
         .chain(crate::case::transactions::ROWS)
         .chain(crate::case::security::ROWS)
-        .chain(elastic::rows::ROWS);
+        .chain(elastic::rows::ROWS)
+        .chain(elastic::share_groups::ROWS);
     let line = |row: &Row| {
         let seen: Vec<Seen> = rounds.iter().filter_map(|round| round.see(row)).collect();
         let mut values = Vec::from_iter(seen.iter().filter(|one| !one.is_saturated).map(|one| one.value));

@@ -73,7 +73,13 @@ impl Results {
         );
         let (elastic, broker): (Vec<_>, Vec<_>) =
             all.iter().partition(|line| line.row.id.starts_with(['E', 'Q']));
-        for (heading, lines) in [("The broker", broker), ("Elastic groups and queue mode", elastic)] {
+        let (shares, broker): (Vec<_>, Vec<_>) =
+            broker.into_iter().partition(|line| line.row.id.starts_with('G'));
+        for (heading, lines) in [
+            ("The broker", broker),
+            ("Elastic groups and queue mode", elastic),
+            ("Share groups", shares),
+        ] {
             if !lines.is_empty() {
                 let _ = write!(text, "\n## {heading}\n\n{}", table(&lines));
             }

@@ -167,7 +167,7 @@ impl Turn<'_> {
             let stage = elastic::Stage {
                 contender: who,
                 places,
-                quick: plan.quick || (plan.is_complete() && !REPEATED.contains(&id)),
+                quick: plan.quick || (plan.is_complete() && !REPEATED.contains(&id) && id != "G4"),
                 handovers: &plan.handovers,
             };
             self.case(id, |numbers| elastic::run(stage, id, numbers));

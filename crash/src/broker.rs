@@ -25,6 +25,9 @@ impl Broker {
             .set("group.consumer.min.session.timeout.ms", "6000")
             .set("group.consumer.session.timeout.ms", "6000")
             .set("group.consumer.heartbeat.interval.ms", "500")
+            // No record of a share group is given up, however often it is released.
+            .set("group.share.max.delivery.count.limit", "1000")
+            .set("group.share.delivery.count.limit", "1000")
             .set("elastic.interval.ms", "200");
         Ok(Self {
             launcher,

@@ -5,13 +5,14 @@
 //!  consumers ──> journal of commits ───────────┼──> verify: log and committed offsets against the journal
 //!  admin     ──> journal of topics ────────────┘
 //!  sharers   ──> ledger of records done and committed, of a partition that they divide (see `shared`)
+//!  members   ──> acknowledgements of two share groups on that partition (see `share_groups`)
 //!  counter   ──> transactions with records and an offset (see `transactions`)
 //!  table     ──> history of a compacted topic, whose latest values must survive (see `table`)
 //!  killer: watches the data folder, kills at a random moment or right after a segment or snapshot appears
 //! ```
 //!
-//! The clients are librdkafka, unmodified; they live through all restarts. A kill does not test the disk (the page
-//! cache survives it): that is the business of the store's simulated disk. It tests everything above: order,
+//! The clients are librdkafka, unmodified, but for the share groups; they live through all restarts. A kill does not test
+//! the disk (the page cache survives it): that is the business of the store's simulated disk. It tests everything above: order,
 //! idempotence, acknowledgements, group offsets, topics, recovery itself.
 
 mod admin;
@@ -21,6 +22,7 @@ mod journal;
 mod killer;
 mod producer;
 mod rng;
+mod share_groups;
 mod shared;
 mod table;
 mod transactions;
@@ -90,6 +92,7 @@ fn run(args: &Args) -> Result<()> {
     let journal = Arc::new(Journal::default());
     let ledger = Arc::new(Ledger::default());
     let history = Arc::new(table::History::default());
+    let share_groups = share_groups::Groups::start(broker.address(), args.seed)?;
     let mut rng = rng::Rng::new(args.seed);
     let started = Instant::now();
     let mut restart_ms_max = 0;
@@ -110,6 +113,7 @@ fn run(args: &Args) -> Result<()> {
             journal.killed(moment);
             restart_ms_max = restart_ms_max.max(broker.start()?);
             ledger.restarted();
+            share_groups.check()?;
             shared::check_committed(broker.address(), &ledger)?;
         }
         shared::wait_until_divided(&ledger)?;
@@ -119,11 +123,13 @@ fn run(args: &Args) -> Result<()> {
         let shared = shared::verify(broker.address(), &ledger)?;
         let counter = transactions::verify(broker.address(), &journal)?;
         let table = table::verify(broker.address(), &history)?;
+        let acknowledged = share_groups.verify(ledger.end())?;
         say(&format!(
-            "cycle {done}/{}: {report}; {shared}; {counter}; {table}; slowest restart {restart_ms_max} ms",
+            "cycle {done}/{}: {report}; {shared}; {counter}; {table}; {acknowledged}; slowest restart {restart_ms_max} ms",
             args.cycles
         ));
     }
+    share_groups.stop()?;
     broker.kill()?;
     say(&format!("kills by moment: {}", journal.kills()));
     say(&format!(

@@ -17,12 +17,14 @@ pub(crate) enum Keys {
     Uniform,
     /// The key of rank r with a weight of 1 / r.
     Zipf,
+    /// So many records of key 0, and then one of each other key in turn.
+    HotFirst(u32),
 }
 
 /// Distinct keys.
 const KEYS: u32 = 10_000;
 
-/// Length of a value; a record in a batch has about 20 bytes more.
+/// The usual length of a value; a record in a batch has about 20 bytes more.
 const VALUE_BYTES: usize = 200;
 
 /// What is written.
@@ -33,6 +35,7 @@ pub(crate) struct Backlog {
     /// Partitions, by Kafka's rule for keys.
     pub(crate) partitions: u16,
     pub(crate) records_per_batch: usize,
+    pub(crate) value_bytes: usize,
 }
 
 impl Backlog {
@@ -43,6 +46,7 @@ impl Backlog {
             keys,
             partitions: 1,
             records_per_batch: 500,
+            value_bytes: VALUE_BYTES,
         }
     }
 
@@ -56,11 +60,14 @@ impl Backlog {
         let mut written = vec![0; KEYS as usize];
         let mut draw = Draw::new(self.keys);
         let mut open: Vec<Option<BatchBuilder>> = (0..self.partitions).map(|_| None).collect();
-        for _ in 0..self.records {
-            let key = draw.next();
+        let mut value = vec![b'x'; self.value_bytes];
+        for nth in 0..self.records {
+            let key = match self.keys {
+                Keys::HotFirst(hot) => (nth + 1).saturating_sub(hot) % KEYS,
+                _ => draw.next(),
+            };
             let name = key_name(key);
             let seq = &mut written[key as usize];
-            let mut value = [b'x'; VALUE_BYTES];
             value[..4].copy_from_slice(&key.to_be_bytes());
             value[4..8].copy_from_slice(&u32::to_be_bytes(*seq));
             *seq += 1;
@@ -116,7 +123,7 @@ impl Draw {
     fn new(keys: Keys) -> Self {
         let mut sum = 0.0;
         let cumulated = match keys {
-            Keys::Uniform => Vec::new(),
+            Keys::Uniform | Keys::HotFirst(_) => Vec::new(),
             Keys::Zipf => (1..=KEYS)
                 .map(|rank| {
                     sum += 1.0 / f64::from(rank);

@@ -17,6 +17,7 @@
 //! | `drift` | E13: bytes read for each byte delivered to unequal members of a large backlog |
 //! | `crowd` | E14: acknowledgements during scrapes and snapshots, with many partitions and groups |
 //! | `queues` | Q1: what queue mode costs a producer; Q2: whether one notices that the write queue count changes |
+//! | `share_groups` | G1–G5: share groups, with the members of `share_crew` |
 //!
 //! E4, E9 and the lineage of E8 are pure functions of the core, measured without a clock. All else runs against brokers:
 //! `backlog` writes, `crew` are members as users run them (librdkafka), `raw` are members without any timers, `share`
@@ -41,6 +42,8 @@ mod queues;
 mod raw;
 pub(crate) mod rows;
 mod share;
+mod share_crew;
+pub(crate) mod share_groups;
 mod split;
 mod tax;
 mod verdict;
@@ -53,8 +56,9 @@ use anyhow::Result;
 use backlog::Backlog;
 
 /// All ids, in order.
-pub(crate) const IDS: [&str; 16] = [
+pub(crate) const IDS: [&str; 21] = [
     "E1", "E2", "E3", "E4", "E5", "E6", "E7", "E8", "E9", "E10", "E11", "E12", "E13", "E14", "Q1", "Q2",
+    "G1", "G2", "G3", "G4", "G5",
 ];
 
 /// A value of `elastic.handover`.
@@ -106,7 +110,12 @@ fn measure(id: &str, stage: Stage<'_>, numbers: &mut Numbers, cpu: &mut f64) -> 
         "E2" => drain::run(stage, numbers, cpu),
         "E5" => churn::gaps(stage, numbers, cpu),
         "E12" => exactly_once::run(stage, numbers, cpu),
+        "G1" => share_groups::eight_members(stage, numbers, cpu),
+        "G2" => share_groups::many_members(stage, numbers, cpu),
+        "G4" => share_groups::unordered(stage, numbers, cpu),
         _ if kafka => Ok(()),
+        "G3" => share_groups::hot_key(stage, numbers, cpu),
+        "G5" => share_groups::bytes_read(stage, numbers, cpu),
         "E3" => split::run(stage, numbers, cpu),
         "E4" => evenness::run(numbers),
         "E6" => amplification::run(stage, numbers, cpu),

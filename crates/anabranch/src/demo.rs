@@ -1,5 +1,5 @@
-//! `anabranch demo`: a backlog in one partition, members that come and go, and a check of every record. Of queue mode there is
-//! another one, in `queues`.
+//! `anabranch demo`: a backlog in one partition, members that come and go, and a check of every record. Queue mode and share
+//! groups have their own, in `queues` and `share`.
 //!
 //! ```text
 //! place (own broker or a running one) <- backlog <- workload (keys drawn, or lines of a file)
@@ -23,6 +23,7 @@ mod play;
 mod queues;
 mod report;
 mod screen;
+mod share;
 mod timeline;
 mod view;
 mod work;
@@ -52,6 +53,7 @@ const EXAMPLES: &str = "\
 Examples:
   anabranch demo                                       a broker of its own, for under a minute
   anabranch demo --mode queues                         queues that follow their consumers
+  anabranch demo --mode share                          a share group that retries in key order
   anabranch demo --client own                          the same with another client
   anabranch demo --members 8 --zipf 1.0 --keys 10000   an uneven backlog
   anabranch demo --input access.log --key-column 1 --delimiter ' '
@@ -85,12 +87,14 @@ enum Mode {
     Slices,
     /// The number of queues follows the members.
     Queues,
+    /// A share group keeps key order through retries.
+    Share,
 }
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
-    /// What is shown: slices, a backlog that is split, or queues, whose number follows the members.
+    /// What is shown: slices, a backlog that is split; queues, whose number follows the members; or share, a share group in key order.
     #[arg(
         long,
         value_name = "MODE",
@@ -116,12 +120,13 @@ pub(crate) struct Args {
     cost_us: u64,
     #[command(flatten)]
     input: InputFile,
-    /// What the members read with: librdkafka, or own, a client of this project that shares nothing with it.
+    /// What the members read with: librdkafka, or own, a client of this project that shares nothing with it. --mode share always has own.
     #[arg(
         long,
         value_name = "CLIENT",
         value_enum,
         default_value = "librdkafka",
+        default_value_if("mode", "share", "own"),
         hide_possible_values = true
     )]
     client: Client,
@@ -138,7 +143,12 @@ pub(crate) struct Args {
     )]
     running_broker: Option<String>,
     /// Start a node in front of this Kafka cluster; the topics and groups that it makes there are deleted again.
-    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', conflicts_with_all = ["running_broker", "mode"])]
+    #[arg(
+        long,
+        value_name = "HOST:PORT",
+        value_delimiter = ',',
+        conflicts_with = "running_broker"
+    )]
     upstream: Vec<anabranch_client::Address>,
     /// The client properties with which that node connects to Kafka.
     #[arg(long, value_name = "FILE", requires = "upstream")]
@@ -225,8 +235,14 @@ fn exponent(text: &str) -> Result<f64, String> {
 }
 
 pub(crate) fn run(args: &Args, format: Format) -> Outcome {
+    if args.mode == Mode::Share {
+        return share::run(args, format);
+    }
     args.check_client()?;
     if args.mode == Mode::Queues {
+        if !args.upstream.is_empty() {
+            return Err(Failure::usage("--upstream cannot be used with --mode queues"));
+        }
         return queues::run(args, format);
     }
     let workload = workload(args, format)?;
@@ -363,9 +379,13 @@ fn workload(args: &Args, format: Format) -> Outcome<Workload> {
         .input
         .read(args.records.map_or(usize::MAX, |records| records as usize))?
     else {
-        let records = args
-            .records
-            .unwrap_or_else(|| records(args.members, Duration::from_micros(args.cost_us)));
+        let records = args.records.unwrap_or_else(|| {
+            match records(args.members, Duration::from_micros(args.cost_us)) {
+                // All members work from the start, for one phase.
+                all if args.mode == Mode::Share => all / args.members,
+                all => all,
+            }
+        });
         return Ok(Workload::drawn(records, args.keys, args.zipf));
     };
     if let Some(layout) = &contents.layout {

@@ -318,7 +318,7 @@ fn is_for_later(code: i16) -> bool {
 }
 
 /// What `each` makes of the records from `position` on, and where to read on.
-fn take<T>(
+pub(crate) fn take<T>(
     batches: &[u8],
     position: i64,
     mut each: impl FnMut(i64, &Record<'_>) -> Option<T>,

@@ -100,37 +100,12 @@ impl Report {
 
     /// The verdict for people.
     pub(crate) fn text(&self) -> String {
-        let verdict = &self.verdict;
-        let missing = match verdict.remaining {
-            0 => format!("{} lost", grouped(verdict.lost)),
-            remaining => format!("{} not yet when it was interrupted", grouped(remaining)),
-        };
-        let mut text = format!(
-            "\ndelivered   {} of {} records, {missing}, {} delivered again\n",
-            grouped(verdict.delivered),
-            grouped(verdict.written),
-            grouped(verdict.duplicated),
-        );
-        text.push_str(&format!(
-            "key order   {} keys, {} out of order, {} with two members at the same time\n",
-            grouped(verdict.keys),
-            grouped(verdict.keys_out_of_order),
-            grouped(verdict.keys_overlapping),
-        ));
+        let mut text = self.verdict.counts();
         for phase in self.phases.iter().filter(|phase| phase.measured_seconds > 0.0) {
             text.push_str(&line(phase));
         }
         text.push_str(&self.division());
-        if verdict.unknown > 0 {
-            text.push_str(&format!(
-                "{} records were delivered that were never written\n",
-                grouped(verdict.unknown)
-            ));
-        }
-        for example in verdict.missing.iter().chain(&verdict.examples) {
-            text.push_str(&format!("fault       {example}\n"));
-        }
-        text
+        text + &self.verdict.faults()
     }
 
     /// Whether the partition was divided, honestly.
@@ -148,6 +123,44 @@ impl Report {
                 "split       no split seen: one member at a time worked, the others were idle\n".to_owned()
             }
         }
+    }
+}
+
+impl Verdict {
+    /// Returns the lines about loss and order.
+    pub(super) fn counts(&self) -> String {
+        let missing = match self.remaining {
+            0 => format!("{} lost", grouped(self.lost)),
+            remaining => format!("{} not yet when it was interrupted", grouped(remaining)),
+        };
+        let mut text = format!(
+            "\ndelivered   {} of {} records, {missing}, {} delivered again\n",
+            grouped(self.delivered),
+            grouped(self.written),
+            grouped(self.duplicated),
+        );
+        text.push_str(&format!(
+            "key order   {} keys, {} out of order, {} with two members at the same time\n",
+            grouped(self.keys),
+            grouped(self.keys_out_of_order),
+            grouped(self.keys_overlapping),
+        ));
+        text
+    }
+
+    /// Returns a line for each example of a broken rule.
+    pub(super) fn faults(&self) -> String {
+        let mut text = String::new();
+        if self.unknown > 0 {
+            text.push_str(&format!(
+                "{} records were delivered that were never written\n",
+                grouped(self.unknown)
+            ));
+        }
+        for example in self.missing.iter().chain(&self.examples) {
+            text.push_str(&format!("fault       {example}\n"));
+        }
+        text
     }
 }
 

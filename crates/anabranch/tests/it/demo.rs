@@ -256,3 +256,20 @@ fn a_running_broker_is_left_as_it_was() {
     let groups = broker.run(&["group", "list"]).expect(0).text();
     assert!(!groups.contains(topic), "{groups}");
 }
+
+#[test]
+fn a_share_group_keeps_key_order_through_retries() {
+    let demo = |flags: &str| {
+        crate::support::run(&Vec::from_iter(
+            "demo --mode share".split(' ').chain(flags.split(' ')),
+        ))
+    };
+    let report = demo("--records 500 --keys 40 --cost-us 100 --format json")
+        .expect(0)
+        .json();
+    assert_eq!(
+        (&report["verdict"]["committed"], &report["released"]),
+        (&500.into(), &10.into())
+    );
+    assert!(demo("--client librdkafka").expect(2).err.contains("--mode share"));
+}
