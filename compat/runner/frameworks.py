@@ -82,6 +82,12 @@ def _watermill(name: str, module_file: str) -> Framework:
 
 FRAMEWORKS = (
     *(_java(f"spring-{major}", "Spring Kafka", version, 1) for major, version in SPRING_VERSIONS.items()),
+    _java(
+        "spring-share",
+        "Spring Kafka's share consumer",
+        _pinned("spring-share/pom.xml", "spring-kafka</artifactId><version>"),
+        1,
+    ),
     _java("streams", "Kafka Streams", _pinned("streams/pom.xml", "streams</artifactId><version>"), MEMBERS),
     _python("quix", "Quix Streams", "quixstreams"),
     _python("faststream", "FastStream on aiokafka", "faststream"),

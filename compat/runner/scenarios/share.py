@@ -1,16 +1,17 @@
 """Share groups, with the programs of docs/share-groups.md and with Kafka's tools."""
 
 import subprocess
+from collections import Counter
 from pathlib import Path
 
-from .. import batch, messages
+from .. import batch, frameworks, messages
 from ..context import Context
 from ..guide import ROOT
 from ..wire import Out
 from . import tools
 from .registry import check, scenario
 
-WHO = ("librdkafka", "java-4.3")
+WHO = ("librdkafka", "java-4.3", "franz-go", "spring-share")
 INCREMENTAL_ALTER_CONFIGS, GROUP = 44, 32
 RECORDS, KEYS, PARTITIONS, MEMBERS = 600, 20, 2, 2
 # Each has its key, its number, and what the programs do with it.
@@ -36,6 +37,10 @@ def _program(context: Context) -> list[str]:
         # With PYTHONUNBUFFERED a line would take two writes.
         python = context.environment.path("python", "bin", "python")
         return [python, "-E", f"{ROOT}/docs/guide/python/payments.py"]
+    if context.client.name == "franz-go":
+        return [context.environment.path("go", "driver"), "payments"]
+    if context.client.kind == "framework":
+        return frameworks.named(context.client.name).command(context.environment)
     jars = context.environment.path("java", "jars-4.3.1", "*")
     return [
         "java",
@@ -67,18 +72,19 @@ def _book(context: Context, settings: dict[str, str], letters: str | None = None
                 "each rejected one has a letter",
                 lambda: messages.list_offset(wire, letters, 0, -1)[-1] == rejected,
             )
+        # Read first: once a member is killed, the other gets its unacknowledged records again.
+        return path.read_text().splitlines()
     finally:
         for member in members:
             member.kill()
             member.wait()
-    return path.read_text().splitlines()
 
 
 @scenario("share-group", who=WHO, short=("librdkafka",))
 def unordered(context: Context) -> None:
     """Members of a share group accept, release and reject; each valid record is booked once."""
-    booked = _book(context, {})
-    check(sorted(booked) == sorted(VALID), f"booked {booked}")
+    booked, valid = Counter(_book(context, {})), Counter(VALID)
+    check(booked == valid, f"missing: {list(valid - booked)}; extra: {list(booked - valid)}")
 
 
 @scenario("share-key-order", who=WHO, short=("librdkafka",), beyond_kafka="its share groups keep no order")
