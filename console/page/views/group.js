@@ -17,6 +17,7 @@ import { lagPanel } from "./lag.js";
 import { memberTable } from "./members.js";
 import { offsetsPanel } from "./offsets.js";
 import { pictures } from "./partitions.js";
+import { shareGroupPanels } from "./share_group.js";
 
 /** The most partitions that have a picture. */
 const PICTURES = 16;
@@ -33,7 +34,7 @@ export function groupView(app, name) {
   const about = h("p", { class: "about quiet" });
   const buttons = actions(app, name, owners);
   const heading = h("div", { class: "heading" }, h("h1", {}, name), badges, buttons.element);
-  const [banner, lag] = [healthBanner(name), lagPanel()];
+  const [banner, lag, shared] = [healthBanner(name), lagPanel(), shareGroupPanels(name)];
   let health = null;
   const sums = tiles(["Lag", "Unread", "Drain", "Out", "Members", "Partitions", "In transit"]);
   const explanation = h("p", { class: "explanation", hidden: true }, LAG_AND_UNREAD);
@@ -67,6 +68,7 @@ export function groupView(app, name) {
     list.update(wanted);
     decided.note(text.count(wanted.length));
     banner.element.hidden = !health || isNobody();
+    shared.show(isNobody() ? undefined : health?.share_group);
     columns.hidden = summary.hidden = lag.element.hidden = !group && !(row && state.gone);
     picture.element.hidden = members.element.hidden = past.element.hidden = !group;
     explanation.hidden = !group?.partitions.some((one) => one.form === "divided");
@@ -106,9 +108,9 @@ export function groupView(app, name) {
   }
 
   function shareGroup(row) {
-    columns.hidden = lag.element.hidden = buttons.element.hidden = true;
+    columns.hidden = buttons.element.hidden = true;
     badges.replaceChildren(badge(row.state), badge("share group", "accent"));
-    put(about, "Its members lock and acknowledge single records. “anabranch group describe” lists them, with the lag of each partition.");
+    put(about, "Its members lock and acknowledge single records.");
     sums.hide(["Unread", "In transit"]);
     sums.set("Lag", text.count(row.lag), "unfinished records");
     sums.set("Drain", text.drain(row.lag, row.out_rate));
@@ -138,7 +140,7 @@ export function groupView(app, name) {
 
   return {
     title: name,
-    element: [heading, banner.element, about, summary, lag.element, columns],
+    element: [heading, banner.element, about, summary, lag.element, shared.element, columns],
     health(news) {
       banner.show((health = news));
       draw();

@@ -15,6 +15,7 @@ mod live;
 mod picture;
 mod screen;
 pub(crate) mod series;
+mod share_group;
 pub(crate) mod words;
 
 use std::io::{self, IsTerminal};

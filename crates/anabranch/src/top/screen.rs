@@ -11,6 +11,7 @@ use ratatui::text::{Line, Span};
 
 use super::band::{NAME_MAX, SLOTS, bands, letter, name_of_partition, style_of};
 use super::picture::{GroupLine, Picture};
+use super::share_group;
 use super::words::{clamp, clock, cut, drain, seconds, speed, wrap};
 use crate::decisions::sentence;
 use crate::names::{name_of, with_names};
@@ -111,7 +112,8 @@ pub(super) fn lines(picture: &Picture, view: &View, size: Size) -> Vec<Line<'sta
         let headings = usize::from(!view.is_zoomed)
             + 2 * usize::from(detail.is_some())
             + 1
-            + usize::from(detail.is_none());
+            + usize::from(detail.is_none())
+            + 2 * usize::from(share_group::of(picture).is_some());
         let free = size.height.saturating_sub(lines.len() + 1 + headings);
         let room = Room::deal(free, need(picture), view.is_zoomed);
         lines.extend(body(picture, room, view.is_zoomed, size.width));
@@ -143,9 +145,10 @@ fn need(picture: &Picture) -> Room {
     let partitions = || detail.into_iter().flat_map(|group| &group.partitions);
     Room {
         groups: picture.groups.len().max(1),
-        bands: partitions().count(),
+        bands: partitions().count() + share_group::of(picture).map_or(0, |group| group.partitions.len()),
         notes: detail.map_or(0, |group| notes(picture, group).count()),
-        members: detail.map_or(0, |group| group.members.len()),
+        members: detail.map_or(0, |group| group.members.len())
+            + share_group::of(picture).map_or(0, |group| group.members.len()),
         decisions: picture.decisions.len().max(1),
     }
 }
@@ -223,6 +226,9 @@ fn body(picture: &Picture, room: Room, is_zoomed: bool, width: usize) -> Vec<Lin
     } else if let Some(group) = &picture.shown {
         let line = picture.groups.iter().find(|line| line.group == *group);
         let why = match line.map(|line| line.members) {
+            _ if share_group::of(picture).is_some_and(|group| group.keeps_key_order) => {
+                "a share group in key order"
+            }
             _ if line.is_some_and(|line| line.is_share_group) => {
                 "a share group; its members lock single records"
             }
@@ -230,18 +236,22 @@ fn body(picture: &Picture, room: Room, is_zoomed: bool, width: usize) -> Vec<Lin
             _ => "its members assign its partitions themselves; who reads what is not known here",
         };
         lines.push(heading(&format!("{group}: {why}"), width));
+        if let Some(group) = share_group::of(picture) {
+            lines.extend(share_group::partitions(group, room.bands, width));
+            lines.extend(share_group::members(group, room.members, width));
+        }
     }
     lines.extend(decisions(picture, room.decisions, width));
     lines
 }
 
-fn heading(text: &str, width: usize) -> Line<'static> {
+pub(super) fn heading(text: &str, width: usize) -> Line<'static> {
     let style = Style::new().add_modifier(Modifier::BOLD | Modifier::UNDERLINED);
     Line::styled(cut(text, width), style)
 }
 
 /// A title that says how many lines there is no room for.
-fn titled(title: &str, left_out: usize) -> String {
+pub(super) fn titled(title: &str, left_out: usize) -> String {
     match left_out {
         0 => title.to_owned(),
         more => format!("{title} (+{more} more)"),

@@ -13,6 +13,7 @@ mod messages;
 mod offsets;
 mod overview;
 mod search;
+mod share_groups;
 mod topic;
 mod topic_changes;
 
@@ -28,6 +29,7 @@ pub use overview::{DiskSpace, GroupRow, OpenTransaction, Overview, TopicRow, Tot
 pub use search::{
     FoundRecord, NewHeader, NewRecord, ProducedRecord, SearchRange, SearchRequest, SearchResponse,
 };
+pub use share_groups::{ShareGroup, ShareGroupMember, ShareGroupPartition};
 pub use topic::{Config, Reader, Topic, TopicPartition};
 pub use topic_changes::{ChangedTopic, ConfigChanges, NewTopic, PartitionCount, TopicDeletion};
 

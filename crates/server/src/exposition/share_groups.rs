@@ -9,6 +9,7 @@ rows! {
     MEMBERS: Gauge "anabranch_share_group_members" ["consumergroup"] "Members of a share group";
     LAG: Gauge "anabranch_share_group_lag" ["consumergroup", "topic"] "Records that a share group has not finished";
     RECORDS: Gauge "anabranch_share_group_records" ["consumergroup", "topic", "state"] "Unfinished records that are `locked` by a member, `retrying` after a delay, or `parking` until their dead letter is written";
+    SPARED: Gauge "anabranch_share_group_spared_records" ["consumergroup", "topic"] "Records at the delivery limit that get no dead letter, since all records of their partition fail";
     GIVEN_UP: Counter "anabranch_share_group_given_up_total" ["consumergroup", "topic"] "Records that were rejected or reached the delivery limit";
 }
 
@@ -16,6 +17,7 @@ rows! {
 struct Sums {
     lag: u64,
     states: BTreeMap<&'static str, usize>,
+    spared: usize,
     given_up: u64,
 }
 
@@ -25,6 +27,7 @@ pub(super) fn families(broker: &Broker) -> Vec<Family> {
         for (topic, one) in group.partitions {
             let sums = topics.entry(vec![group.id.clone(), topic]).or_default();
             sums.lag += one.lag;
+            sums.spared += one.spared;
             sums.given_up += one.given_up;
             for (state, count) in [
                 ("locked", one.locked),
@@ -52,6 +55,11 @@ pub(super) fn families(broker: &Broker) -> Vec<Family> {
                 .map(|(labels, sums)| (labels.clone(), Value::Level(sums.lag as i64))),
         ),
         RECORDS.with(states),
+        SPARED.with(
+            topics
+                .iter()
+                .map(|(labels, sums)| (labels.clone(), level(sums.spared))),
+        ),
         GIVEN_UP.with(
             topics
                 .iter()

@@ -88,6 +88,7 @@ static FILES: &[File] = files! {
     "/console/views/queues.js" SCRIPT "views/queues.js";
     "/console/views/record.js" SCRIPT "views/record.js";
     "/console/views/settings.js" SCRIPT "views/settings.js";
+    "/console/views/share_group.js" SCRIPT "views/share_group.js";
     "/console/views/topic.js" SCRIPT "views/topic.js";
     "/console/views/topic_changes.js" SCRIPT "views/topic_changes.js";
 };

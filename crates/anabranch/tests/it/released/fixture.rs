@@ -87,7 +87,7 @@ impl Fixture {
         self.start("node", &["--upstream", &kafka.kafka])
     }
 
-    fn start(&self, directory: &str, flags: &[&str]) -> Server {
+    pub(super) fn start(&self, directory: &str, flags: &[&str]) -> Server {
         let (process, started) = serve(&self.path(directory), flags);
         Server {
             process,

@@ -1,22 +1,59 @@
-//! A stored directory with share groups; `tests/released/make_share_groups.py` says what is in it.
+//! A stored directory and a state topic with share groups; `tests/released/make_share_groups.py` says what is in them.
 
 use anabranch_wire::msg::share_fetch::{AcknowledgementBatch, FetchPartition, FetchTopic};
 use anabranch_wire::msg::{ShareFetchRequest, ShareGroupDescribeRequest};
 
-use super::fixture::Fixture;
+use super::fixture::{Fixture, Server};
 
-fn unpack() -> Fixture {
-    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/share-groups.tar.gz");
-    Fixture::of(&std::fs::read(archive).unwrap())
+/// The stored members and locks outlast a test.
+const LASTING: [&str; 2] = [
+    "group.share.record.lock.duration.ms=600000",
+    "group.share.session.timeout.ms=600000",
+];
+
+fn unpack(name: &str) -> Fixture {
+    Fixture::of(
+        &std::fs::read(format!(
+            "{}/tests/released/{name}.tar.gz",
+            env!("CARGO_MANIFEST_DIR")
+        ))
+        .unwrap(),
+    )
 }
 
 #[test]
 fn members_locks_retries_and_pending_letters_are_kept() {
-    let fixture = unpack();
-    let server = fixture.serve_with(&[
-        "group.share.record.lock.duration.ms=600000",
-        "group.share.session.timeout.ms=600000",
-    ]);
+    assert_groups_continue(unpack("share-groups").serve_with(&LASTING));
+}
+
+#[test]
+fn a_node_finds_them_in_its_state_topic() {
+    let fixture = unpack("share-groups-state-topic");
+    let kafka = fixture.serve_with(&["elastic.mode=off"]);
+    assert_groups_continue(fixture.start(
+        "node",
+        &[
+            "--upstream",
+            &kafka.kafka,
+            "--set",
+            LASTING[0],
+            "--set",
+            LASTING[1],
+        ],
+    ));
+}
+
+fn assert_groups_continue(server: Server) {
+    let top = server.run("top --once --group old").expect(0);
+    let words = Vec::from_iter(top.text().split_whitespace().map(str::to_owned)).join(" ");
+    assert!(
+        words.contains("GIVEN UP jobs-0 6 2 1 1 0 MEMBER LOCKED ID HOST rdkafka 2 "),
+        "{words}"
+    );
+    assert_eq!(
+        server.run("group describe old --format json").expect(0).json()[0]["type"],
+        "Share"
+    );
     server
         .run("topic create dlq.jobs -p 1 -c errors.deadletterqueue.group.enable=true")
         .expect(0);
@@ -71,7 +108,7 @@ fn members_locks_retries_and_pending_letters_are_kept() {
 
 #[test]
 fn the_commands_show_redrive_and_reset_them() {
-    let fixture = unpack();
+    let fixture = unpack("share-groups");
     let server = fixture.serve_with(&["group.share.session.timeout.ms=1"]);
     let json = |line: &str| server.run(&format!("{line} --format json")).expect(0).json();
     server

@@ -132,6 +132,7 @@ impl Facts {
             unread: self.unread,
             stalls: self.stalls,
             hot_keys: self.hot_keys,
+            share_group: None,
         }
     }
 

@@ -59,7 +59,10 @@ pub(super) async fn lag(
     Extension(visible): Extension<Visibility>,
     Path(group): Path<String>,
 ) -> Result<Json<LagHistory>, Rejection> {
-    if !broker.with(|core| core.node().groups().groups().contains_key(&group)) {
+    if !broker.with(|core| {
+        core.node().groups().groups().contains_key(&group)
+            || core.node().shares().groups().contains_key(&group)
+    }) {
         return Err(no_group(&group));
     }
     Ok(Json(LagHistory {

@@ -1,17 +1,22 @@
 //! The state of a share group in one sentence, with the keys for which other records wait.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use anabranch_core::security::host_of_origin;
 use anabranch_core::share::{Blocker, Order, PartitionView};
 use anabranch_engine::share::key_at;
 
 use super::HOT_PARTITIONS_MAX;
 use super::diagnosis::{key_words, plural};
 use crate::admin::messages::{BYTES, read_off_worker, text};
-use crate::admin::model::{Health, HotKey};
+use crate::admin::model::{Health, HotKey, ShareGroup, ShareGroupMember, ShareGroupPartition};
 use crate::admin::visibility::Visibility;
 use crate::broker::{Broker, ShareView};
+
+/// Partitions that are listed.
+const PARTITIONS_MAX: usize = 200;
 
 pub(super) async fn examine(
     broker: &Arc<Broker>,
@@ -56,12 +61,73 @@ pub(super) async fn examine(
     let (condition, predicate, action) = diagnose(&group, visible, unread, hot_keys.first());
     Health {
         summary: format!("Share group {} {predicate}.", group.id),
+        share_group: Some(describe(broker, &group)),
         group: group.id,
         condition: condition.to_owned(),
         action: action.map(str::to_owned),
         unread,
         hot_keys,
         ..Health::default()
+    }
+}
+
+/// Lists the members and the first partitions.
+fn describe(broker: &Broker, group: &ShareView) -> ShareGroup {
+    let mut members = BTreeMap::new();
+    broker.with(|core| {
+        for (id, one) in core
+            .node()
+            .shares()
+            .groups()
+            .get(&group.id)
+            .iter()
+            .flat_map(|found| found.members())
+        {
+            let host = host_of_origin(&one.host).to_owned();
+            members.insert(
+                id.clone(),
+                ShareGroupMember {
+                    member: id.clone(),
+                    client_id: one.client_id.clone(),
+                    host,
+                    locked: 0,
+                },
+            );
+        }
+    });
+    let mut listed = Vec::from_iter(group.partitions.iter().take(PARTITIONS_MAX));
+    listed.sort_by_key(|(topic, one)| (topic, one.view.key.1));
+    for (_, one) in listed.iter().filter(|(_, one)| one.locked > 0) {
+        broker.with(|core| {
+            for (id, count) in core
+                .node()
+                .shares()
+                .groups()
+                .get(&group.id)
+                .iter()
+                .flat_map(|found| found.holders(one.view.key))
+            {
+                if let Some(member) = members.get_mut(id) {
+                    member.locked += count as u64;
+                }
+            }
+        });
+    }
+    let partitions = listed.iter().map(|(topic, one)| ShareGroupPartition {
+        topic: topic.clone(),
+        partition: one.view.key.1,
+        start_offset: one.start,
+        lag: one.lag,
+        locked: one.locked as u64,
+        retrying: one.retrying as u64,
+        parking: one.parking as u64,
+        given_up: one.given_up,
+    });
+    ShareGroup {
+        keeps_key_order: group.settings.order == Order::Key,
+        members: members.into_values().collect(),
+        partitions: partitions.collect(),
+        partitions_left_out: (group.partitions.len() - listed.len()) as u64,
     }
 }
 
@@ -136,6 +202,18 @@ fn diagnose(
             "no-members",
             format!("has no members and {unfinished}"),
             (unread > 0).then_some("Start its consumers."),
+        );
+    }
+    if let spared @ 1.. = partitions().map(|one| one.spared as u64).sum() {
+        return (
+            "stalled",
+            format!(
+                "has a partition in which all records fail, and spares {} a dead letter",
+                plural(spared, "record")
+            ),
+            Some(
+                "Check what its members depend on. If the records are at fault, raise elastic.share.outage.letters.max.",
+            ),
         );
     }
     if group.partitions.is_empty() {

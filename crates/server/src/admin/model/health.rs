@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Text;
+use super::{ShareGroup, Text};
 
 /// The state of a group in the topics that the user may describe.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,6 +24,9 @@ pub struct Health {
     pub stalls: Vec<Stall>,
     /// Keys with a tenth or more of a partition's unread records, of the three partitions with the most.
     pub hot_keys: Vec<HotKey>,
+    /// The members and partitions of a share group; absent for other groups.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub share_group: Option<ShareGroup>,
 }
 
 /// The first uncommitted record of a partition or slice that does not advance.

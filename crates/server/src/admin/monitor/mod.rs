@@ -2,6 +2,7 @@
 //! the last hour (`history`), and for how long positions have not moved (`stalls`). It changes nothing in a group.
 
 mod history;
+mod share_groups;
 mod stalls;
 
 use std::cmp::Reverse;
@@ -161,7 +162,17 @@ impl Monitor {
         let split = groups.iter().take_while(|(_, group)| group.split_lag > 0);
         round.split_groups = split.map(|(id, _)| id.clone()).collect();
         *lock(&self.latest) = Arc::new(round);
-        let samples = groups.into_iter().map(|(id, group)| (id, group.sample)).collect();
+        let shares = broker.share_views().map(|group| {
+            (
+                group.id.clone(),
+                self.sample_share_group(broker, group, &mut may_read),
+            )
+        });
+        let samples = groups
+            .into_iter()
+            .map(|(id, group)| (id, group.sample))
+            .chain(shares)
+            .collect();
         lock(&self.history).add(now.wall_ms, samples);
     }
 

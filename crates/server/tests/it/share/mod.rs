@@ -1,6 +1,8 @@
 //! Share groups. Most cases run on the embedded log and through a node.
 
 pub(crate) mod consumer;
+mod in_kafka;
+mod logs;
 
 use std::net::SocketAddr;
 
@@ -442,6 +444,11 @@ async fn the_http_api_and_the_metrics_show_what_holds_a_group_up() {
             health,
             r#"key \"a\" has 2 records of t-0 after offset 0, which is at member 1 in delivery 1"#,
         ),
+        (
+            health,
+            r#""host":"/127.0.0.1","locked":1}],"partitions":[{"topic":"t","partition":0,"start_offset":0,"lag":4,"locked":1,"#,
+        ),
+        ("/api/v1/groups/g/lag", r#""samples":"#),
         ("/api/v1/overview", r#""kind":"Share""#),
         (
             "/metrics",

@@ -1,0 +1,172 @@
+//! What Kafka has of a node's share group: a placeholder, and the start offsets.
+
+use anabranch_server::upstream::{Node, UpstreamConfig};
+
+use super::*;
+
+async fn mirrored(kafka: &TestServer, expected: i64) {
+    let topics = vec![offset_fetch::OffsetFetchRequestTopic {
+        name: "t".into(),
+        partition_indexes: vec![0],
+    }];
+    let request = OffsetFetchRequest {
+        group_id: "g".into(),
+        topics: Some(topics),
+        ..Default::default()
+    };
+    until(async || {
+        kafka.client().await.call(7, &request).await.topics[0].partitions[0].committed_offset == expected
+    })
+    .await;
+}
+
+/// Starts a node whose group is empty, and has finished the offsets 0 and 2 of four.
+async fn begin(kafka: &TestServer) -> (Node, Client) {
+    let node = upstream::node(kafka).await;
+    let admin = prepare(node.endpoint(), "abcd", &[]).await;
+    let mut member = Consumer::join(node.endpoint(), "1").await;
+    member.take(3).await;
+    member.acknowledge(&[(0, 2, &[ACCEPT, RELEASE, ACCEPT])]).await;
+    member.leave().await;
+    (node, admin)
+}
+
+async fn other_deployment(kafka: &TestServer) -> Node {
+    let config = UpstreamConfig {
+        name: "other".into(),
+        ..upstream::in_front_of(kafka.address())
+    };
+    Node::start(upstream::node_config(), config).await.unwrap()
+}
+
+/// Does what the end of the placeholder's session does.
+async fn unlock(kafka: &TestServer) {
+    let mut direct = kafka.client().await;
+    let mut found = direct
+        .call(
+            5,
+            &DescribeGroupsRequest {
+                groups: vec!["g".into()],
+                ..Default::default()
+            },
+        )
+        .await;
+    let group_instance_id = found.groups[0].members.remove(0).group_instance_id;
+    let members = vec![leave_group::MemberIdentity {
+        group_instance_id,
+        ..Default::default()
+    }];
+    let left = direct
+        .call(
+            5,
+            &LeaveGroupRequest {
+                group_id: "g".into(),
+                members,
+                ..Default::default()
+            },
+        )
+        .await;
+    assert_eq!(left.members[0].error_code, 0);
+}
+
+#[tokio::test]
+async fn the_id_is_locked_and_the_start_offset_mirrored_until_the_group_is_deleted() {
+    let kafka = upstream::kafka().await;
+    let ((node, mut admin), mut direct) = (begin(&kafka).await, kafka.client().await);
+    mirrored(&kafka, 1).await;
+    assert_eq!(
+        direct.call(1, &heartbeat("2", 0)).await.error_code,
+        GroupIdNotFound.code()
+    );
+    assert_ne!(
+        direct.call(8, &request::commit("g", 0, 4)).await.topics[0].partitions[0].error_code,
+        0
+    );
+    let other = other_deployment(&kafka).await;
+    let refusal = upstream::client(&other)
+        .await
+        .call(1, &heartbeat("2", 0))
+        .await
+        .error_message
+        .unwrap();
+    assert!(refusal.contains("in use at anabranch-"), "{refusal}");
+    let topics = vec![delete_share_group_offsets::DeleteShareGroupOffsetsRequestTopic {
+        topic_name: "t".into(),
+    }];
+    admin
+        .call(
+            0,
+            &DeleteShareGroupOffsetsRequest {
+                group_id: "g".into(),
+                topics,
+            },
+        )
+        .await;
+    mirrored(&kafka, -1).await;
+    admin.call(0, &reset(3)).await;
+    mirrored(&kafka, 3).await;
+    let delete = DeleteGroupsRequest {
+        groups_names: vec!["g".into()],
+    };
+    assert_eq!(admin.call(2, &delete).await.results[0].error_code, 0);
+    assert!(
+        direct
+            .call(4, &ListGroupsRequest::default())
+            .await
+            .groups
+            .iter()
+            .all(|one| one.group_id != "g")
+    );
+    assert_eq!(Consumer::join(node.endpoint(), "1").await.take(1).await, [(0, 1)]);
+}
+
+#[tokio::test]
+async fn a_node_without_the_state_continues_at_the_mirrored_offset() {
+    let kafka = upstream::kafka().await;
+    begin(&kafka).await.0.shutdown().await;
+    unlock(&kafka).await;
+    let node = other_deployment(&kafka).await;
+    assert_eq!(
+        Consumer::join(node.endpoint(), "1").await.take(9).await,
+        [(1, 1), (2, 1), (3, 1)]
+    );
+}
+
+#[tokio::test]
+async fn after_a_lapse_of_the_lock_only_a_commit_of_others_replaces_the_position() {
+    for (commit, expected) in [(None, &[(1, 2), (3, 1)][..]), (Some(3), &[(3, 1)])] {
+        let kafka = upstream::kafka().await;
+        begin(&kafka).await.0.shutdown().await;
+        unlock(&kafka).await;
+        if let Some(offset) = commit {
+            kafka
+                .client()
+                .await
+                .call(8, &request::commit("g", 0, offset))
+                .await;
+        }
+        let node = upstream::node(&kafka).await;
+        until(async || node.owned_shards() == [0]).await;
+        let (mut member, mut taken) = (Consumer::join(node.endpoint(), "1").await, Vec::new());
+        while taken.last() != expected.last() {
+            taken.extend(member.take(9).await);
+        }
+        assert_eq!(taken, expected);
+    }
+}
+
+#[tokio::test]
+async fn a_share_group_of_kafka_is_not_continued() {
+    let kafka = upstream::kafka().await;
+    prepare(kafka.address(), "a", &[]).await;
+    Consumer::join(kafka.address(), "1").await.leave().await;
+    let node = upstream::node(&kafka).await;
+    let response = upstream::client(&node).await.call(1, &heartbeat("2", 0)).await;
+    assert_eq!(response.error_code, GroupIdNotFound.code());
+    assert!(
+        response
+            .error_message
+            .unwrap()
+            .contains("a share group of Kafka's own")
+    );
+}
