@@ -290,6 +290,7 @@ impl Admission {
     pub fn joined(&self, shard: &Shard<impl Host>, entered: &Entered, caller: &Caller) {
         let has_members = shard.read(|node| node.groups().has_members(&self.group));
         lock(&entered.lock.notes).join_expected_until = (!has_members).then(|| shard.now() + JOIN_TIME);
+        super::release::return_after_join(shard, &self.group, &entered.lock);
         // If this join completes a release, the member's SyncGroup then goes to Kafka, and it joins there at once.
         entered.lock.wake.notify_one();
         if let (true, grace_ms @ 1..) = (self.is_new_member, shard.session_grace_ms) {

@@ -36,6 +36,28 @@ pub(super) fn update_returning(shard: &Shard<impl Host>, group: &str, entry: &Lo
     })
 }
 
+/// Starts the return if a join has just ended the last split. The member is then not assigned the merged partition, which it
+/// would revoke only at its next heartbeat. One with older partitions too must first commit what it has fetched of those.
+pub(super) fn return_after_join(shard: &Shard<impl Host>, group: &str, entry: &Lock) {
+    let are_all_new = |node: &Node| {
+        let consumer = node
+            .groups()
+            .groups()
+            .get(group)
+            .and_then(|group| group.consumer());
+        consumer
+            .into_iter()
+            .flat_map(|one| one.members.values())
+            .all(|state| {
+                let mut topics = state.current.assigned.values();
+                topics.all(|held| held.values().all(|since| *since == state.current.epoch))
+            })
+    };
+    if entry.is_released.load(Ordering::Relaxed) && shard.read(are_all_new) {
+        update_returning(shard, group, entry);
+    }
+}
+
 impl<H: Host> Mirror<H> {
     /// Starts or stops a release. Returns whether the members are revoking their partitions.
     pub(super) async fn review_release(&self) -> bool {
