@@ -1,105 +1,63 @@
 //! Writes Avro as plain JSON: a union is its value, bytes are Base64, and a decimal is a string of all its digits.
 
-use std::fmt;
-use std::io::{BufRead, Write};
+mod schema;
 
+use std::cell::RefCell;
+use std::fmt;
+use std::io::Write;
+
+use apache_avro::Schema;
+use apache_avro::error::Details;
+use apache_avro::reader::datum::GenericDatumReader;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
-use serde_avro_fast::Schema;
-use serde_avro_fast::de::DeserializerState;
-use serde_avro_fast::schema::{
-    LogicalType, Name, Record, RecordField, RegularType, SchemaKey, SchemaMut, SchemaNode,
+use serde::de::{
+    Deserialize, DeserializeSeed, Deserializer, EnumAccess, Error, MapAccess, SeqAccess, Visitor,
 };
+use serde_bytes::ByteBuf;
 use serde_json::Value;
 
 use crate::Output;
-use crate::http::Sources;
-
-/// The library's decimals end at 28 digits, and databases have 38. So a decimal is read as a record whose only field
-/// has its bytes, under this name followed by the scale.
-const DECIMAL: &str = "\0decimal ";
+pub(crate) use schema::AvroSchema;
+use schema::DECIMAL;
 
 /// The largest scale of a decimal, and its most bytes.
 const DECIMAL_SIZE_MAX: usize = 128;
 
-pub(crate) fn parse(sources: &Sources) -> Result<Schema, String> {
-    let normalized = |text: &String| {
-        let mut schema = serde_json::from_str(text).map_err(|error| error.to_string())?;
-        normalize(&mut schema);
-        Ok(schema.to_string())
-    };
-    let references: Result<Vec<_>, String> = sources.references.values().map(normalized).collect();
-    let mut schema = SchemaMut::from_schemata(&normalized(&sources.main)?, references?)
-        .map_err(|error| error.to_string())?;
-    let nodes = schema.nodes_mut();
-    for at in 0..nodes.len() {
-        if let (Some(LogicalType::Decimal(decimal)), RegularType::Bytes | RegularType::Fixed(_)) =
-            (&nodes[at].logical_type, &nodes[at].type_)
-        {
-            let field = RecordField::new(
-                format!("{DECIMAL}{}", decimal.scale),
-                SchemaKey::from_idx(nodes.len()),
-            );
-            let record = Record::new(
-                Name::from_fully_qualified_name(format!("anabranch.Decimal{at}")),
-                vec![field],
-            );
-            let bytes = std::mem::replace(&mut nodes[at], SchemaNode::new(RegularType::Record(record)));
-            nodes.push(SchemaNode::new(bytes.type_));
-        }
-    }
-    schema.freeze().map_err(|error| error.to_string())
+thread_local! {
+    /// The library's reader takes a type and no seed, so this carries the output to [`Written`].
+    static OUTPUT: RefCell<Output> = RefCell::default();
 }
 
-/// Rewrites what Java's parser accepts and the library's does not.
-fn normalize(schema: &mut Value) {
-    let object = match schema {
-        Value::Array(union) => return union.iter_mut().for_each(normalize),
-        Value::Object(object) => object,
-        _ => return,
-    };
-    let is_decimal = object.get("logicalType").is_some_and(|name| name == "decimal")
-        && object.get("precision").is_some_and(Value::is_u64);
-    if is_decimal {
-        object.entry("scale").or_insert(0.into());
-    } else {
-        // Other logical types are shown as their underlying type.
-        object.retain(|name, _| !["logicalType", "precision", "scale"].contains(&name.as_str()));
-    }
-    match object.get("type").and_then(Value::as_str) {
-        Some("record" | "error") => {
-            object.insert("type".to_owned(), "record".into());
-            let fields = object
-                .get_mut("fields")
-                .and_then(Value::as_array_mut)
-                .into_iter()
-                .flatten();
-            fields
-                .filter_map(|field| field.get_mut("type"))
-                .for_each(normalize);
-        }
-        Some("array") => object.get_mut("items").into_iter().for_each(normalize),
-        Some("map") => object.get_mut("values").into_iter().for_each(normalize),
-        Some("enum" | "fixed" | "bytes") | None => {}
-        Some(name) => *schema = name.into(),
+/// A value that has been written to [`OUTPUT`].
+struct Written;
+
+impl<'de> Deserialize<'de> for Written {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        OUTPUT.with_borrow_mut(|out| Json { out, before: "" }.deserialize(deserializer))?;
+        Ok(Self)
     }
 }
 
-pub(crate) fn decode(schema: &Schema, payload: &[u8], out: &mut Output) -> Result<(), String> {
-    let json = Json { out, before: "" };
+pub(crate) fn decode(schema: &AvroSchema, mut payload: &[u8], out: &mut Output) -> Result<(), String> {
     // For this schema alone, Confluent's serializers write no length.
-    if schema.json() == "\"bytes\"" {
-        return json
-            .visit_bytes(payload)
-            .map_err(|error: serde_json::Error| error.to_string());
+    if matches!(schema.main(), Schema::Bytes) {
+        return serde_json::to_writer(out, &STANDARD.encode(payload)).map_err(|error| error.to_string());
     }
-    let mut state = DeserializerState::from_slice(payload, schema);
-    json.deserialize(state.deserializer())
-        .map_err(|error| error.to_string())?;
-    match state.into_reader().fill_buf().map_or(0, <[u8]>::len) {
-        0 => Ok(()),
-        _ => Err("bytes are left after the last field".to_owned()),
+    OUTPUT.set(std::mem::take(out));
+    let written = GenericDatumReader::builder(schema.main())
+        .writer_schemata(vec![schema.definitions()])
+        .and_then(|reader| reader.build()?.read_deser::<Written>(&mut payload));
+    *out = OUTPUT.take();
+    match written.map_err(apache_avro::Error::into_details) {
+        Ok(Written) if payload.is_empty() => Ok(()),
+        Ok(Written) => Err("bytes are left after the last field".to_owned()),
+        // The library's text for these two names its own functions.
+        Err(Details::DecodeRecursionLimit { maximum }) => {
+            Err(format!("the recursion is deeper than {maximum}"))
+        }
+        Err(Details::MemoryAllocation { .. }) => Err("a field is longer than the record".to_owned()),
+        Err(other) => Err(other.to_string()),
     }
 }
 
@@ -179,6 +137,10 @@ impl<'de> Visitor<'de> for Json<'_> {
         self.value(STANDARD.encode(value))
     }
 
+    fn visit_enum<A: EnumAccess<'de>>(mut self, symbol: A) -> Result<(), A::Error> {
+        symbol.variant_seed(self.after("")).map(drop)
+    }
+
     fn visit_seq<A: SeqAccess<'de>>(mut self, mut items: A) -> Result<(), A::Error> {
         let mut before = "[";
         while items.next_element_seed(self.after(before))?.is_some() {
@@ -189,9 +151,12 @@ impl<'de> Visitor<'de> for Json<'_> {
 
     fn visit_map<A: MapAccess<'de>>(mut self, mut fields: A) -> Result<(), A::Error> {
         let mut before = "{";
-        while let Some(name) = fields.next_key::<String>()? {
+        while let Some(Value::String(name)) = fields.next_key()? {
             if let Some(scale) = name.strip_prefix(DECIMAL).filter(|_| before == "{") {
-                let digits = decimal(fields.next_value()?, scale.parse().map_err(A::Error::custom)?);
+                let digits = decimal(
+                    &fields.next_value::<ByteBuf>()?,
+                    scale.parse().map_err(A::Error::custom)?,
+                );
                 return self.value(digits.ok_or_else(|| A::Error::custom("a decimal is too long"))?);
             }
             self.raw::<A::Error>(before)?;

@@ -1,6 +1,6 @@
 //! Reads a schema and its references from the registry.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
@@ -28,14 +28,15 @@ pub(crate) struct Sources {
     /// Its `schemaType`.
     pub(crate) kind: String,
     pub(crate) main: String,
-    /// Direct and indirect references, by name.
-    pub(crate) references: BTreeMap<String, String>,
+    /// The names and texts of direct and indirect references, each after those that it refers to.
+    pub(crate) references: Vec<(String, String)>,
 }
 
 impl Sources {
     pub(crate) fn bytes(&self) -> usize {
         self.references
-            .values()
+            .iter()
+            .map(|(_, text)| text)
             .chain([&self.main])
             .map(String::len)
             .sum()
@@ -55,6 +56,12 @@ struct Reference {
     name: String,
     subject: String,
     version: i32,
+}
+
+/// A step of the depth-first walk over references.
+enum Step {
+    Request(Reference),
+    Add { name: String, text: String },
 }
 
 pub(crate) struct Server {
@@ -88,31 +95,39 @@ impl Api {
         let main = self.get(&format!("schemas/{kind}/{id}"), "this schema")?;
         let kind = main.schema_type.unwrap_or_else(|| "AVRO".to_owned());
         // JSON is read without its schema.
-        let mut wanted = VecDeque::from(main.references.filter(|_| kind != "JSON").unwrap_or_default());
-        let (began, mut sources) = (
-            Instant::now(),
-            Sources {
-                kind,
-                main: main.schema,
-                references: BTreeMap::new(),
-            },
-        );
-        while let Some(Reference {
-            name,
-            subject,
-            version,
-        }) = wanted.pop_front()
-        {
-            if sources.references.contains_key(&name) {
-                continue;
-            }
+        let direct = main.references.filter(|_| kind != "JSON");
+        let mut steps = Vec::from_iter(direct.into_iter().flatten().rev().map(Step::Request));
+        let (mut requested, mut references) = (BTreeSet::new(), Vec::new());
+        let (began, mut bytes) = (Instant::now(), main.schema.len());
+        while let Some(step) = steps.pop() {
+            let Reference {
+                name,
+                subject,
+                version,
+            } = match step {
+                Step::Request(reference) if requested.insert(reference.name.clone()) => reference,
+                Step::Request(_) => continue,
+                Step::Add { name, text } => {
+                    references.push((name, text));
+                    continue;
+                }
+            };
             // Old records may need a version that is soft-deleted.
             let path = format!("subjects/{}/versions/{version}?deleted=true", escape(&subject));
             let found = self.get(&path, &format!("its reference {subject:?}, version {version}"))?;
-            wanted.extend(found.references.into_iter().flatten().take(REFERENCES_MAX));
-            sources.references.insert(name, found.schema);
-            if sources.references.len() > REFERENCES_MAX
-                || sources.bytes() > SOURCE_BYTES_MAX
+            bytes += found.schema.len();
+            steps.push(Step::Add {
+                name,
+                text: found.schema,
+            });
+            let indirect = found
+                .references
+                .unwrap_or_default()
+                .into_iter()
+                .take(REFERENCES_MAX);
+            steps.extend(indirect.rev().map(Step::Request));
+            if requested.len() > REFERENCES_MAX
+                || bytes > SOURCE_BYTES_MAX
                 || began.elapsed() > SCHEMA_TIME_MAX
             {
                 return Err(Failure::OfSchema(format!(
@@ -120,7 +135,11 @@ impl Api {
                 )));
             }
         }
-        Ok(sources)
+        Ok(Sources {
+            kind,
+            main: main.schema,
+            references,
+        })
     }
 
     /// Asks the servers in turn. `what` names the document in an error.

@@ -106,7 +106,7 @@ impl Registry {
 }
 
 enum Schema {
-    Avro(serde_avro_fast::Schema),
+    Avro(avro::AvroSchema),
     Protobuf(prost_reflect::FileDescriptor),
     Json,
 }
@@ -114,7 +114,7 @@ enum Schema {
 impl Schema {
     fn parse(sources: &Sources) -> Result<Self, String> {
         match sources.kind.as_str() {
-            "AVRO" => avro::parse(sources).map(Self::Avro),
+            "AVRO" => avro::AvroSchema::parse(sources).map(Self::Avro),
             "PROTOBUF" => protobuf::parse(sources).map(Self::Protobuf),
             "JSON" => Ok(Self::Json),
             other => Err(format!("its type is {other:?}, not AVRO, PROTOBUF or JSON")),
@@ -155,6 +155,7 @@ impl Schema {
 }
 
 /// JSON of a bounded size.
+#[derive(Default)]
 struct Output {
     json: Vec<u8>,
     bytes_max: usize,

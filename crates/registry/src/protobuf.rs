@@ -82,7 +82,10 @@ fn load(sources: &Sources, name: &str) -> Result<FileDescriptorProto, String> {
     let text = if name == MAIN_FILE {
         Some(&sources.main)
     } else {
-        sources.references.get(name)
+        sources
+            .references
+            .iter()
+            .find_map(|(known, text)| (known == name).then_some(text))
     };
     let parse = |text: &str| protox_parse::parse(name, text).map_err(|error| error.to_string());
     let mut file = if let Some(known) = DescriptorPool::global().get_file_by_name(name) {

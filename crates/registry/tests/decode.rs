@@ -156,3 +156,25 @@ fn a_schema_as_kafka_connect_writes_it_needs_no_references() {
         r#"{"price":{"value":"","precision":0,"scale":2},"tags":{"k":""}}"#
     );
 }
+
+#[test]
+fn avro_references_may_share_a_type_and_have_what_only_java_accepts() {
+    let document = |schema: Value, names: &[&str]| {
+        let references = names
+            .iter()
+            .map(|name| json!({"name": name, "subject": name, "version": 1}));
+        json!({"schema": schema.to_string(), "references": Vec::from_iter(references)})
+    };
+    let sum = json!({"type": "fixed", "name": "Sum", "namespace": "my-db", "size": 1,
+        "logicalType": "decimal", "precision": 2, "scale": 1});
+    let line = json!({"type": "record", "name": "my-db.Line",
+        "fields": [{"name": "größe", "type": "Sum", "default": null}]});
+    let url = serve(json!({
+        "/schemas/ids/1": document(json!(["my-db.Line", "my-db.Sum"]), &["line", "sum"]),
+        "/subjects/line/versions/1?deleted=true": document(line, &["sum"]),
+        "/subjects/sum/versions/1?deleted=true": document(sum, &[]),
+    }));
+    let registry = open(&url, LOGIN);
+    assert_eq!(decode(&registry, &[0, 15]).unwrap(), r#"{"größe":"1.5"}"#);
+    assert_eq!(decode(&registry, &[2, 0xff]).unwrap(), r#""-0.1""#);
+}
