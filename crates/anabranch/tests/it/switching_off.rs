@@ -199,7 +199,7 @@ fn the_gain_is_shown_while_the_mode_is_off_and_the_first_split_warns() {
     for part in [
         "1 idle member beside 1",
         " instead of ",
-        "group config billing elastic.mode=slices",
+        "`anabranch group enable billing`",
     ] {
         assert!(text.contains(part), "{part}: {text}");
     }
