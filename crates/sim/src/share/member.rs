@@ -57,7 +57,8 @@ pub(super) struct Outgoing {
     pub(super) member: usize,
     pub(super) life: Life,
     pub(super) after: Lsn,
-    made_ms: u64,
+    /// When it was made, and how many fetches were lost by then.
+    made: (u64, u64),
     result: Result<Response, Refused>,
 }
 
@@ -100,7 +101,7 @@ impl<B: Backend> Run<B> {
                         member: id,
                         life,
                         after,
-                        made_ms: now.mono_ms,
+                        made: (now.mono_ms, self.oracle.lost_fetches),
                         result,
                     });
                     due_ms = u64::MAX;
@@ -251,7 +252,7 @@ impl<B: Backend> Run<B> {
         &mut self,
         Outgoing {
             member: id,
-            made_ms,
+            made,
             result,
             ..
         }: Outgoing,
@@ -268,7 +269,7 @@ impl<B: Backend> Run<B> {
         }
         for ((_, index), result) in response.partitions {
             self.oracle
-                .delivered(id, made_ms, index, &result.acquired, &result.batches)?;
+                .delivered(id, made, index, &result.acquired, &result.batches)?;
             if !result.acquired.is_empty() {
                 self.broker.check_delivery()?;
                 self.active_ms = self.now.mono_ms;

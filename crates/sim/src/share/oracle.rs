@@ -20,7 +20,7 @@ struct Record {
     previous: Option<usize>,
     /// The highest delivery count that a member has seen.
     count: u64,
-    /// [`Oracle::lost_fetches`] at its last delivery. Each later one may have been a delivery that no member saw.
+    /// [`Oracle::lost_fetches`] when its last delivery was made. Each later one may have been a delivery that no member saw.
     lost_fetches: u64,
     /// Whether a member that had received it has sent that.
     is_accepted: bool,
@@ -120,11 +120,11 @@ impl Oracle {
         record.is_accepted || record.is_rejected || may_be_at_limit || offset < partition.deleted_below
     }
 
-    /// Checks the records of one partition in a response that the broker made at `at_ms`.
+    /// Checks the records of one partition in a response that the broker made at `at_ms`, after so many lost fetches.
     pub(super) fn delivered(
         &mut self,
         member: usize,
-        at_ms: u64,
+        (at_ms, lost_fetches): (u64, u64),
         index: i32,
         acquired: &[Delivery],
         batches: &[Bytes],
@@ -168,12 +168,14 @@ impl Oracle {
             );
             let partition = &mut self.partitions[index];
             let record = &mut partition.records[offset as usize];
-            (record.count, record.lost_fetches) = (record.count.max(count as u64), self.lost_fetches);
+            // Without key order, the slot's worker has another record. As on Kafka, it may renew one that is finished.
+            let is_unrelated = !self.plan.is_ordered && record.count == 0;
+            (record.count, record.lost_fetches) = (record.count.max(count as u64), lost_fetches);
             let before = partition
                 .workers
                 .insert(record.slot, (member, at_ms + self.plan.lock_ms));
             ensure!(
-                before.is_none_or(|(_, until_ms)| at_ms >= until_ms),
+                is_unrelated || before.is_none_or(|(_, until_ms)| at_ms >= until_ms),
                 "one holder: t-{index} delivers {offset} at {at_ms}, while {before:?} has its slot"
             );
             self.deliveries += 1;
