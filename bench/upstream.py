@@ -15,6 +15,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import NamedTuple
 
@@ -297,7 +298,7 @@ def fail_over(bench: Bench) -> Iterator[Figure]:
         for fault, name, target in (("owner-kill", "kill -9", 10), ("owner-term", "an orderly hand-over", 2)):
             pauses = []
             for seed in range(max(int(5 * bench.scale), 1)):
-                context = Context(CLIENT, site.owner(), False, bench.pool, environment.logs, environment)
+                context = Context(CLIENT, site.nodes[0], False, bench.pool, environment.logs, environment)
                 with contextlib.closing(context):
                     pause = Round(context, site, random.Random(seed), protocol="consumer").run(fault, 60)
                 pauses.append(max(pause.split, pause.tail))
@@ -435,6 +436,8 @@ def frozen_owner(bench: Bench) -> Iterator[Figure]:
         stack.callback(standby.stop)
         standby.start()
         crew = _split_crew(context, bootstrap=f"{owner.bootstrap},{standby.bootstrap}")
+        if owner.coordinator_port(crew.group) == standby.port:
+            owner, standby = standby, owner
         owner.pause()
         stack.callback(owner.resume)
         context.broker, begun = standby, now_us()
@@ -447,6 +450,58 @@ def frozen_owner(bench: Bench) -> Iterator[Figure]:
         seconds = (now_us() - begun) / 1e6
     name = "seconds beyond the client's timeout until a commit after a frozen owner"
     yield Figure(name, f"{seconds:.1f} against {client_seconds} s", seconds - client_seconds, "at most", 5)
+
+
+def _add_nodes(nodes: list[Node], count: int, upstream: str, stack: contextlib.ExitStack) -> None:
+    """Starts further nodes until there are `count`."""
+    while len(nodes) < count:
+        nodes.append(nodes[-1].peer(PORTS.take(), upstream))
+        stack.callback(nodes[-1].remove)
+        stack.callback(nodes[-1].stop)
+        nodes[-1].start()
+
+
+def spread(bench: Bench) -> Iterator[Figure]:
+    """24 groups follow 24 equal topics through one node. Then two more nodes start."""
+    data = batch.build([(b"%d" % key, b"x" * 1000) for key in range(10)])
+    settling, measured = 40, max(int(60 * bench.scale), 10)
+    with bench.node() as context, ThreadPoolExecutor(1) as thread, contextlib.ExitStack() as stack:
+        kafka, nodes = direct.directly(context), [context.broker]
+        topics, wire = [kafka.topic(f"equal{number}") for number in range(24)], kafka.wire()
+        count = 10 * (2 * settling + measured)
+        reading = thread.submit(bench.run, "follow", nodes[0].bootstrap, ",".join(topics), count)
+
+        def write(rounds: int) -> list[float]:
+            for _ in range(rounds):
+                time.sleep(0.5)
+                check(not any(messages.produce(wire, one, 0, data)[0] for one in topics), "a write failed")
+            return [traffic(node)[1] for node in nodes]
+
+        write(settling)
+        _add_nodes(nodes, 3, "", stack)
+        parts = [after - before for before, after in zip(write(settling), write(measured), strict=True)]
+        check(reading.result() == count * len(topics), "the groups lack records")
+    for topic in topics:
+        bench.cluster.delete_topic(topic)
+    name = "3 nodes, 24 equal topics: the busiest node's part of the bytes"
+    sizes = ", ".join(f"{part / MB:.1f}" for part in parts)
+    yield Figure(name, f"{sizes} MB", max(parts) / sum(parts), "at most", 0.45)
+
+
+def connections(bench: Bench) -> Iterator[Figure]:
+    """The connections to Kafka of a deployment without clients, with 2 nodes and with 6."""
+    with bench.node(bench.far) as context, contextlib.ExitStack() as stack:
+        nodes = [context.broker]
+
+        def count_with(count: int) -> int:
+            _add_nodes(nodes, count, bench.far, stack)
+            context.until(60, "every node has a shard", lambda: all(node.is_owner() for node in nodes))
+            time.sleep(10)
+            return len(bench.link.connections)
+
+        few, many = count_with(2), count_with(6)
+    name = "connections to Kafka per node, 6 nodes against 2"
+    yield Figure(name, f"{many} against {few} in all", many / 6 / (few / 2), "at most", 1.2)
 
 
 CASES = {
@@ -464,6 +519,8 @@ CASES = {
         idle,
         group_pauses,
         frozen_owner,
+        spread,
+        connections,
     )
 }
 

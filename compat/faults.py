@@ -10,6 +10,7 @@ import signal
 import statistics
 import sys
 import time
+import traceback
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -36,6 +37,7 @@ def arguments() -> argparse.Namespace:
     """Reads the command line."""
     parser = argparse.ArgumentParser(prog="cargo xtask faults", description=__doc__)
     parser.add_argument("--rounds", type=int, default=12, metavar="N", help="default 12")
+    parser.add_argument("--first", type=int, default=1, metavar="N", help="the first round's number")
     parser.add_argument("--fault", action="append", choices=FAULTS, help="only this one (repeatable)")
     parser.add_argument("--phase", action="append", choices=PHASES, help="only this one (repeatable)")
     parser.add_argument("--kafka", choices=KAFKAS, default="4.3", help="the brokers' release (default 4.3)")
@@ -54,51 +56,68 @@ def arguments() -> argparse.Namespace:
         "--cache", default=str(ROOT / ".cache" / "compat"), help="where clients are installed"
     )
     options = parser.parse_args()
-    if options.rounds < 1 or options.outage <= 0:
-        parser.error("--rounds and --outage must be above 0")
+    if min(options.rounds, options.first) < 1 or options.outage <= 0:
+        parser.error("--rounds, --first and --outage must be above 0")
     if not os.access(options.binary, os.X_OK):
         parser.error(f"{options.binary} is no program: build it, or name one with --binary")
     return options
 
 
-def rounds(options: argparse.Namespace, environment: setup.Environment) -> Iterator[tuple[str, Pauses]]:
-    """Runs the rounds, the faults in turn. The first failure ends them, and is explained."""
-    faults, pool = options.fault or FAULTS, Pool(environment, environment.logs)
-    phases = options.phase or PHASES
+def run_round(
+    options: argparse.Namespace, environment: setup.Environment, site: Site, pool: Pool, number: int
+) -> tuple[str, Pauses]:
+    """Runs and prints the round of this index. Returns its fault and its pauses."""
+    faults, phases = options.fault or FAULTS, options.phase or PHASES
     protocols = [name for name in PROTOCOLS if name != "kip848" or options.kafka != "3.9"]
-    with contextlib.ExitStack() as stack:
-        site = Site(environment, environment.logs, 3, stack, 3, KAFKAS[options.kafka], options.tls)
-        stack.callback(pool.close)
-        for number in range(options.rounds):
-            fault, chance = faults[number % len(faults)], random.Random(f"{options.seed} {number}")
-            client, protocol = chance.choice(options.client or CLIENTS), chance.choice(protocols)
-            # Each fault meets each phase in turn.
-            phase = phases[sum(divmod(number, len(faults))) % len(phases)]
-            site.cluster.await_health()
-            context = Context(clients.named(client), site.owner(), True, pool, environment.logs, environment)
-            print(
-                f"{number + 1:4} {time.strftime('%T')} {fault:<11} {phase:<8}{client:<11} {protocol:<12}",
-                end="",
-                flush=True,
-            )
-            try:
-                one = Round(context, site, chance, **PROTOCOLS[protocol])
-                pauses = one.run(fault, options.outage, phase)
-            except Failure:
-                print("FAILED", *context.notes, sep="\n    ")
-                raise
-            finally:
-                context.close()
-            records, repeats = len(one.crew.written), one.crew.judge().repeats()
-            print(
-                f"{records} records, {repeats:4} again, pause {pauses.split:4.1f} s, "
-                f"at the tail {pauses.tail:4.1f} s ({one.victim})",
-                flush=True,
-            )
-            site.cluster.delete_topic(one.crew.topic)
-            for path in Path(environment.logs).glob(f"{context.run_id}-*"):
-                path.unlink()
-            yield fault, pauses
+    fault, chance = faults[number % len(faults)], random.Random(f"{options.seed} {number}")
+    client, protocol = chance.choice(options.client or CLIENTS), chance.choice(protocols)
+    # Each fault meets each phase in turn.
+    phase = phases[sum(divmod(number, len(faults))) % len(phases)]
+    print(
+        f"{number + 1:4} {time.strftime('%T')} {fault:<11} {phase:<8}{client:<11} {protocol:<12}",
+        end="",
+        flush=True,
+    )
+    site.cluster.await_health()
+    context = Context(clients.named(client), site.nodes[0], True, pool, site.directory, environment)
+    try:
+        one = Round(context, site, chance, **PROTOCOLS[protocol])
+        pauses = one.run(fault, options.outage, phase)
+    finally:
+        Path(context.file("notes.txt")).write_text("\n".join(context.notes), encoding="utf-8")
+        context.close()
+    print(
+        f"{len(one.crew.written)} records, {one.repeats:4} again, pause {pauses.split:4.1f} s, "
+        f"at the tail {pauses.tail:4.1f} s ({one.victim})",
+        flush=True,
+    )
+    for topic in one.topics:
+        site.cluster.delete_topic(topic)
+    for path in Path(site.directory).glob(f"{context.run_id}-*"):
+        path.unlink()
+    return fault, pauses
+
+
+def rounds(
+    options: argparse.Namespace, environment: setup.Environment, problems: list[str]
+) -> Iterator[tuple[str, Pauses]]:
+    """Runs the rounds. One that fails is added to `problems` and keeps its logs; the next gets a new site."""
+    numbers = list(range(options.first - 1, options.first - 1 + options.rounds))
+    while numbers:
+        directory = os.path.join(environment.logs, f"from-round-{numbers[0] + 1}")
+        os.makedirs(directory)
+        with contextlib.ExitStack() as stack:
+            site = Site(environment, directory, 3, stack, 3, KAFKAS[options.kafka], options.tls)
+            pool = stack.enter_context(contextlib.closing(Pool(environment, directory)))
+            while numbers:
+                number = numbers.pop(0)
+                try:
+                    yield run_round(options, environment, site, pool, number)
+                except Exception as error:
+                    problems.append(f"round {number + 1} {'was too late' if is_late(error) else 'FAILED'}")
+                    print(f"{problems[-1]}: {error!r}; logs in {directory}", flush=True)
+                    Path(directory, "failure.txt").write_text(traceback.format_exc(), encoding="utf-8")
+                    break
 
 
 def summarise(results: dict[str, list[Pauses]]) -> None:
@@ -123,19 +142,19 @@ def main() -> int:
     shutil.rmtree(os.path.join(options.cache, "faults"), ignore_errors=True)
     environment = setup.Environment(options.cache, os.path.abspath(options.binary), "faults")
     results: dict[str, list[Pauses]] = {}
-    problem = ""
+    problems: list[str] = []
     print(f"seed {options.seed}; logs in {environment.logs}", flush=True)
     try:
         parts = {clients.named(name).part for name in options.client or CLIENTS}
         setup.ensure(environment, {KAFKAS[options.kafka], *parts})
-        for fault, pauses in rounds(options, environment):
+        for fault, pauses in rounds(options, environment, problems):
             results.setdefault(fault, []).append(pauses)
     except (Failure, setup.SetupError) as error:
-        problem = f"{'too late' if is_late(error) else 'FAILED'}: {error}"
+        problems.append(f"{'too late' if is_late(error) else 'FAILED'}: {error}")
     except KeyboardInterrupt:
-        problem = "interrupted"
+        problems.append("interrupted")
     summarise(results)
-    passed = sum(map(len, results.values()))
+    passed, problem = sum(map(len, results.values())), "; ".join(problems)
     print(f"{passed} of {options.rounds} rounds passed; {problem or 'no record lost, no key out of order'}")
     return 1 if problem else 0
 

@@ -165,12 +165,12 @@ class Cluster:
             time.sleep(0.2)
         raise Late(f"not within {seconds} s in Kafka: {what}")
 
-    def leader(self, topic: str) -> Kafka:
-        """Returns the broker that leads partition 0, once it knows that itself."""
+    def leader(self, topic: str, partition: int = 0) -> Kafka:
+        """Returns the broker that leads a partition, once it knows that itself."""
 
         def question(wire: Wire) -> Kafka | None:
-            leader = dict(messages.metadata(wire, [topic], 4, False)["topics"][topic][1]).get(0, -1)
-            if leader < 0 or messages.list_offset(wire, topic, 0, -1)[0]:
+            leader = dict(messages.metadata(wire, [topic], 4, False)["topics"][topic][1]).get(partition, -1)
+            if leader < 0 or messages.list_offset(wire, topic, partition, -1)[0]:
                 return None
             return self.servers[leader - 1]
 

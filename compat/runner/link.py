@@ -18,6 +18,7 @@ class Link:
     """
 
     def __init__(self, ports: Sequence[int], targets: Sequence[int]) -> None:
+        self.connections: set[socket.socket] = set()
         self._is_open = threading.Event()
         self._is_open.set()
         self._listeners = [socket.create_server((HOST, port)) for port in ports]
@@ -50,7 +51,9 @@ class Link:
         with contextlib.suppress(OSError), near, socket.create_connection((HOST, target)) as far:
             back = threading.Thread(target=self._copy, args=(far, near), daemon=True)
             back.start()
+            self.connections.add(near)
             self._copy(near, far)
+            self.connections.discard(near)
             back.join()
 
     def _copy(self, source: socket.socket, sink: socket.socket) -> None:

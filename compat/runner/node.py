@@ -1,13 +1,16 @@
 """A node: `anabranch serve --upstream` in front of a real Kafka."""
 
+import contextlib
 import os
 import urllib.request
 from collections.abc import Mapping
 from typing import Any
 
+from . import messages
 from .cluster import Cluster
 from .secured import Secured
 from .target import COMMON, Anabranch, Ports
+from .wire import Closed, Wire
 
 READY = b"is ready"
 # Apart from those of the other targets, which may run at the same time.
@@ -37,6 +40,7 @@ class Node(Anabranch):
         self.cluster, self._upstream, self.replicas = cluster, upstream or cluster.bootstrap, cluster.replicas
         self.name, self._settings = settings["upstream.name"], settings
         self.state_topic, self.nodes_group = f"_anabranch.{self.name}.state", f"_anabranch.{self.name}.nodes"
+        self.shards_topic = f"_anabranch.{self.name}.shards"
         # Whether `start` waits until it owns the shard.
         self.is_alone = True
         self._log_start = 0
@@ -62,11 +66,18 @@ class Node(Anabranch):
         return sum(values)
 
     def is_owner(self) -> bool:
-        """Returns whether it answers, and says that it owns the shard."""
+        """Returns whether it answers, and says that it owns a shard."""
         try:
             return self.metric("anabranch_upstream_owner", seconds=2) > 0
         except (OSError, KeyError):
             return False
+
+    def coordinator_port(self, group: str) -> int | None:
+        """Returns the port of the node that it names as a group's coordinator, if it does."""
+        with contextlib.suppress(OSError, Closed), Wire(self.host, self.port, seconds=2) as wire:
+            error, _, _, port = messages.find_coordinator(wire, group)
+            return None if error else int(port)
+        return None
 
     def _command(self) -> list[str]:
         return [*super()._command(), "--upstream", self._upstream]

@@ -55,6 +55,7 @@ class Site:
         def ports() -> list[int]:
             return [PORTS.take() for _ in range(brokers)]
 
+        self.directory = directory
         protocol = "SSL" if has_tls else "PLAINTEXT"
         of_kafka, of_nodes = _tls_settings(directory) if has_tls else ({}, {})
         listeners = [Listener(f"NODE{number}", protocol, ports(), ports()) for number in range(nodes)]
@@ -80,18 +81,20 @@ class Site:
                 node.kill()
             node.remove()
 
-    def owner(self) -> Node:
-        """Waits until exactly one node says that it owns the shard, and returns it."""
+    def owner(self, group: str) -> Node:
+        """Waits until all nodes serve and name one of them as a group's coordinator, and returns that."""
         deadline = time.monotonic() + SETTLE_SECONDS
-        while len(owners := [node for node in self.nodes if node.is_owner()]) != 1:
+        while True:
+            ports = {node.coordinator_port(group) for node in self.nodes}
+            if owner := next((node for node in self.nodes if ports == {node.port}), None):
+                return owner
             if time.monotonic() > deadline:
-                raise Late(f"for {SETTLE_SECONDS} s, {len(owners)} nodes have owned the shard")
+                raise Late(f"after {SETTLE_SECONDS} s the nodes name the ports {ports} for group {group}")
             time.sleep(0.1)
-        return owners[0]
 
-    def has_successor(self, former: Node) -> bool:
-        """Returns whether another node owns the shard."""
-        return any(node.is_owner() for node in self.nodes if node is not former)
+    def has_successor(self, group: str, former: Node) -> bool:
+        """Returns whether another node coordinates a group."""
+        return any(node.coordinator_port(group) == node.port for node in self.nodes if node is not former)
 
     def of_node(self, fault: str, node: Node) -> Outage:
         """Returns one of `NODE_FAULTS`."""

@@ -7,9 +7,10 @@ from collections.abc import Iterable
 from itertools import pairwise
 from typing import Any, NamedTuple
 
-from . import direct
+from . import direct, messages
 from .context import Context
 from .errors import Failure, Late
+from .node import Node
 from .outages import NODE_FAULTS, Outage, Site
 from .scenarios import console
 from .workers import BATCH, FENCED_SECONDS, Workers, now_us
@@ -21,8 +22,10 @@ RECORDS_PER_SECOND = 200
 # The default of the libraries.
 SESSION_MS = 45_000
 RECOVERY_SECONDS = 180
-# What a fault meets: a handover of slots, the group's move from Kafka to the node, or its move back.
-PHASES = ("split", "take", "release")
+# What a fault meets: a handover of slots, the group's move from Kafka to a node, back, or between nodes.
+PHASES = ("split", "take", "release", "move")
+# The partition of the shards topic that has the journal of shard 0.
+FIRST_JOURNAL = 2
 
 
 class Pauses(NamedTuple):
@@ -56,6 +59,7 @@ class Round:
         self._tail = WorkLog("tail", context.file("work-tail.log"))
         self._tail_group = context.name("tail")
         self.victim = "the owner"
+        self.topics, self.repeats = [self.crew.topic], 0
 
     def run(self, fault: str, outage_seconds: float, phase: str = "split") -> Pauses:
         """Does the fault, which ends when reading has gone on or after `outage_seconds`. Checks all."""
@@ -65,14 +69,19 @@ class Round:
         with crew.writing(RECORDS_PER_SECOND):
             crew.join("first")
             crew.until_committed("first", FENCED_SECONDS)
+            self._context.broker = self._site.owner(crew.group)
             if phase != "take":
                 crew.join("second")
                 crew.spread(2)
             crew.until(FENCED_SECONDS, "the tail is read", lambda: self._tail_is_past(BACKLOG))
-            outage = self._choose(fault)
-            if phase == "release":
+            self._context.broker = self._site.owner(crew.group)
+            if phase == "move":
+                outage = self._begin_move(fault)
+            elif phase == "release":
+                outage = self._choose(fault)
                 self._begin_release()
             else:
+                outage = self._choose(fault)
                 crew.join("third")
                 time.sleep(self._chance.uniform(0, 2))
             pauses = self._suffer(outage, fault in NODE_FAULTS, outage_seconds)
@@ -88,7 +97,6 @@ class Round:
 
     def _await_custody(self, *states: str) -> None:
         def is_so() -> bool:
-            self._context.broker = self._site.owner()
             with contextlib.suppress(OSError):
                 return self.crew.get(f"groups/{self.crew.group}/custody")["state"] in states
             return False
@@ -101,6 +109,46 @@ class Round:
         if self._chance.random() < 2 / 3:
             self._await_custody("returning", "free", "passed")
         time.sleep(self._chance.uniform(0, 1))
+
+    def _topics_elsewhere(self) -> tuple[Node, list[str]]:
+        """Creates topics until a node other than the owner leads two. Returns that node and its topics."""
+        context, wire = self._context, self._context.wire()
+        others: dict[Node, list[str]] = {node: [] for node in self._site.nodes if node is not context.broker}
+        for number in range(40):
+            topic = direct.directly(context).topic(f"anchor{number}")
+            self.topics.append(topic)
+            described = messages.metadata(wire, [topic], 4, False)
+            ports = {broker: port for broker, _, port in described["brokers"]}
+            for node, topics in others.items():
+                topics += [
+                    topic for _, leader in described["topics"][topic][1] if ports.get(leader) == node.port
+                ]
+                if len(topics) == 2:
+                    return node, topics
+        raise Failure("no other node has got two of 40 new topics")
+
+    def _begin_move(self, fault: str) -> Outage:
+        """Draws the topic to another node, by a join that also names two of that node's topics.
+
+        Returns a fault of the sender as the split leaves it, or of the receiver as the split arrives.
+        """
+        context, (receiver, anchors) = self._context, self._topics_elsewhere()
+        wire, hits_receiver = context.wire(), self._chance.random() < 0.5
+        if hits_receiver:
+            context.broker, self.victim = receiver, "the receiver"
+        outage = self._choose(fault)
+        messages.send_join(wire, context.name("drawing"), "", [self.crew.topic, *anchors], version=4)
+        if not hits_receiver:
+            time.sleep(self._chance.uniform(0, 0.06))
+            return outage
+        # An arrival is over before a slower look. The nodes may have moved the two topics meanwhile.
+        deadline = time.monotonic() + 5
+        while receiver.coordinator_port(self.crew.group) != receiver.port:
+            if time.monotonic() > deadline:
+                self.victim += "; it got nothing"
+                break
+            time.sleep(0.003)
+        return outage
 
     def _move_back(self) -> None:
         """Replaces the members by one that connects to Kafka, once the release is complete."""
@@ -127,9 +175,11 @@ class Round:
         cluster, owner = self._site.cluster, self._context.broker
         if fault in NODE_FAULTS:
             return self._site.of_node(fault, owner)
+        journal = FIRST_JOURNAL + self.crew.get("cluster")["shard"]
         brokers = {
             "the records' leader": cluster.leader(self.crew.topic),
-            "the state's leader": cluster.leader(owner.state_topic),
+            "the journal's leader": cluster.leader(owner.shards_topic, journal),
+            "the directory's leader": cluster.leader(owner.shards_topic),
             "the nodes' coordinator": cluster.coordinator(owner.nodes_group),
             "the group's coordinator": cluster.coordinator(self.crew.group),
         }
@@ -154,7 +204,11 @@ class Round:
         try:
             with contextlib.suppress(Late):
                 if moves_shard:
-                    context.until(seconds, "a standby takes over", lambda: site.has_successor(context.broker))
+                    context.until(
+                        seconds,
+                        "a standby takes over",
+                        lambda: site.has_successor(self.crew.group, context.broker),
+                    )
                 else:
                     # What the broker had answered before is used up by then.
                     time.sleep(1)
@@ -162,7 +216,7 @@ class Round:
                 is_bridged = True
         finally:
             outage.end()
-        context.broker = site.owner()
+        context.broker = site.owner(self.crew.group)
         self.crew.forget_committed()
         self._await_reading(RECOVERY_SECONDS)
         split, tail = (longest_pause(_commits(logs), since) for logs in (self.crew.logs, [self._tail]))
@@ -170,7 +224,7 @@ class Round:
 
     def _check(self) -> None:
         crew, cluster, end = self.crew, self._site.cluster, len(self.crew.written)
-        crew.check()
+        self.repeats = crew.check().repeats()
         for group in (crew.group, self._tail_group):
             crew.until(
                 RECOVERY_SECONDS,

@@ -100,6 +100,15 @@ test("a standby links to the same page of the owner, and follows a takeover both
   await close();
 });
 
+test("with automatic placement a shard has a standby, topics and groups", async () => {
+  const shards = [{ ...SHARDS[0], standby: 8, topics: 12, groups: 5 }];
+  const { page, faults, close } = await openNode({ cluster: { ...OWNER, shards } }, "#/nodes");
+  await page.getByRole("row", { name: "0 7 (this node) 8 12 5" }).waitFor();
+  await absent(page, /ports/);
+  assert.deepEqual(faults, []);
+  await close();
+});
+
 test("a broker on its own log has no page of nodes", async () => {
   const { page, faults, close } = await open(browser, `${broker.url}/#/nodes`);
   await page.getByRole("link", { name: "billing" }).waitFor();

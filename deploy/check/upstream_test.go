@@ -93,7 +93,8 @@ func TestUpstreamMistakesAreRejected(t *testing.T) {
 		{inFront, "kafka: {advertise: 'a:1'}", "each pod advertises its own"},
 		{inFront, "external: {enabled: true, advertise: 'a:1'}", "each pod advertises its own"},
 		{inFront, "persistence: {existingClaim: old}", "existingClaim has no use"},
-		{inFront, "replicas: 2, http: {ingress: {enabled: true, host: a.example}}", "owner and its standbys"},
+		{inFront + ", shards: 1", "replicas: 2, http: {ingress: {enabled: true, host: a.example}}", "owner and its standbys"},
+		{inFront + ", auth: service", "replicas: 2, security: {enabled: true}, http: {ingress: {enabled: true, host: a.example, tlsSecret: a}}", "holds at one pod"},
 		{inFront, "settings: {node.id: 7}", "the chart sets it"},
 		{"", "settings: {upstream: 'kafka:9092'}", "the chart sets it"},
 		{inFront, "keda: {consumers: [{deployment: a, group: a, min: 0, max: 2}]}", "min of at least 1"},
@@ -108,6 +109,7 @@ func TestUpstreamMistakesAreRejected(t *testing.T) {
 			t.Errorf("%s: %v", text, err)
 		}
 	}
+	mustRender(t, "{upstream: {"+inFront+"}, replicas: 2, http: {ingress: {enabled: true, host: a.example}}}")
 	mustRender(t, "{upstream: {"+inFront+", shards: 7}}")
 	mustRender(t, "{upstream: {"+inFront+", shards: 256}, http: {port: 65280}}")
 }
@@ -196,12 +198,21 @@ func TestTheCacheIsAddedToTheResources(t *testing.T) {
 }
 
 func TestOwnerAndStandbyPassTheirProbes(t *testing.T) {
+	checkTwoPods(t, "shards: 1", "anabranch_upstream_owner 0")
+}
+
+func TestPodsShareTheWorkByDefault(t *testing.T) {
+	checkTwoPods(t, "", "anabranch_upstream_owner 1")
+}
+
+func checkTwoPods(t *testing.T, upstream, roleOfSecond string) {
+	t.Helper()
 	kafka := started(t, mustRender(t, "{}"), "--advertise", "none")
-	release := mustRender(t, inFrontOf(kafka, "", "replicas: 2"))
+	release := mustRender(t, inFrontOf(kafka, upstream, "replicas: 2"))
 	first := started(t, release)
 	second := started(t, release, "--advertise", strings.Replace(firstPod, "-0.", "-1.", 1)+":9092")
 	one := parse[workload](release.only(t, "StatefulSet")).Spec.Template.Spec.Containers[0]
-	for node, role := range map[running]string{first: "anabranch_upstream_owner 1", second: "anabranch_upstream_owner 0"} {
+	for node, role := range map[running]string{first: "anabranch_upstream_owner 1", second: roleOfSecond} {
 		for _, probe := range []*probe{one.StartupProbe, one.ReadinessProbe, one.LivenessProbe} {
 			if status, body := fetch(t, node, "10.42.0.7:9099", probe.HTTPGet.Path); status != 200 {
 				t.Errorf("%s: %s: %d %s", role, probe.HTTPGet.Path, status, body)

@@ -257,6 +257,35 @@ tests:
               description: "Its consumers wait. The nodes' logs say why none takes over, and `anabranch doctor` with a node's settings checks Kafka."
               runbook_url: docs/operations.md#alerts
 
+  - name: one of two nodes that share the work does not serve its shard
+    interval: 1m
+    input_series:
+      - series: 'anabranch_upstream_info{job="anabranch",instance="a:9099",name="one",shard="0"}'
+        values: "1x3"
+      - series: 'anabranch_upstream_owner{job="anabranch",instance="a:9099"}'
+        values: "1x3"
+      - series: 'anabranch_upstream_own_shard{job="anabranch",instance="a:9099"}'
+        values: "0x3"
+      - series: 'anabranch_upstream_info{job="anabranch",instance="b:9099",name="one",shard="0"}'
+        values: "1x3"
+      - series: 'anabranch_upstream_owner{job="anabranch",instance="b:9099"}'
+        values: "0x3"
+      - series: 'anabranch_upstream_own_shard{job="anabranch",instance="b:9099"}'
+        values: "2x3"
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: AnabranchShardWithoutOwner
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: anabranch
+              name: one
+              shard: "2"
+            exp_annotations:
+              summary: "Shard 2 of the deployment one has no owner"
+              description: "Its consumers wait. The nodes' logs say why none takes over, and `anabranch doctor` with a node's settings checks Kafka."
+              runbook_url: docs/operations.md#alerts
+
   - name: a group that waits during a rolling deployment, and one that keeps waiting
     interval: 1m
     input_series:

@@ -196,7 +196,7 @@ groups:
   - name: anabranch-upstream
     rules:
       - alert: AnabranchShardWithoutOwner
-        expr: max by (job, name, shard) (anabranch_upstream_info * on (job, instance) group_left () anabranch_upstream_owner) == 0
+        expr: max by (job, name, shard) (anabranch_upstream_info * on (job, instance) group_left () anabranch_upstream_owner) == 0 or count_values by (job, name) ("shard", anabranch_upstream_info * on (job, instance) group_left () (anabranch_upstream_own_shard and on (job, instance) anabranch_upstream_owner == 0))
         for: 1m
         labels:
           severity: critical

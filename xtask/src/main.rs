@@ -36,7 +36,7 @@ usage: cargo xtask COMMAND [ARGS]
   crash    kill -9 under load, then verify                 (--cycles N, default 100; --seed S)
   faults   the same for upstream mode: nodes, Kafka, network (--rounds N, default 12; try --help)
   kafka    a real Kafka on loopback, until Ctrl-C           (--brokers N, default 1; --port P, default 19092)
-  sim      brokers, clients and faults from seeds           (--seeds N, --first S; --upstream; --share; --letters; --mutants; --tuned for long runs)
+  sim      brokers, clients and faults from seeds           (--seeds N, --first S; --upstream; --share; --letters; --placement; --mutants; --tuned for long runs)
   console  the console in a browser                        (--shots FOLDER: pictures of it)
   explore  every order of events of the divided cursor      (--only NAME, --bound STATES, --walks N)
   bench    side by side with Apache Kafka                   (--quick; --only ID,...)

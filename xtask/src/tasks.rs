@@ -58,7 +58,7 @@ pub(crate) fn run_crash<S: AsRef<OsStr>>(build: Build, args: &[S]) -> Result<()>
     )
 }
 
-/// Faults of two nodes, three Kafka brokers and the network between them, during splits.
+/// Faults of three nodes, three Kafka brokers and the network between them, during splits.
 pub(crate) fn faults(args: &[String]) -> Result<String> {
     programs::build(Build::Fast)?;
     run_faults(Build::Fast, args)?;
@@ -151,7 +151,9 @@ pub(crate) fn sim(args: &[String]) -> Result<String> {
     command.push("--".to_owned());
     command.extend_from_slice(args);
     run("cargo", &command)?;
-    if args.iter().any(|arg| arg == "--mutants") && !args.iter().any(|arg| arg == "--share") {
+    if args.iter().any(|arg| arg == "--mutants")
+        && !args.iter().any(|arg| arg == "--share" || arg == "--placement")
+    {
         explore(&["--only".into(), "planted faults".into()])?;
     }
     Ok(match is_mutants {

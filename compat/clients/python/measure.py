@@ -96,6 +96,22 @@ def visit(bootstrap: str, topic: str, count: int) -> float:
     return received
 
 
+def follow(bootstrap: str, topics: str, count: int) -> float:
+    """Has a group for each of these topics read so many records. Returns the records of all."""
+
+    def work(topic: str) -> int:
+        options = {"group.id": topic, "auto.offset.reset": "earliest", "log_level": "3"}
+        member = Consumer({"bootstrap.servers": bootstrap, **options})
+        member.subscribe([topic])
+        received = sum(not one.error() for one in member.consume(count, SECONDS_MAX))
+        member.close()
+        return received
+
+    names = topics.split(",")
+    with ThreadPoolExecutor(len(names)) as threads:
+        return sum(threads.map(work, names))
+
+
 if __name__ == "__main__":
-    LOADS = {load.__name__: load for load in (acknowledge, produce, read, commit, visit)}
+    LOADS = {load.__name__: load for load in (acknowledge, produce, read, commit, visit, follow)}
     print(LOADS[sys.argv[1]](sys.argv[2], sys.argv[3], int(sys.argv[4])))

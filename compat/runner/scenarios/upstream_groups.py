@@ -1,5 +1,7 @@
 """Groups at a node: the way in from Kafka and back, fail-over, and what is refused."""
 
+import contextlib
+import copy
 import subprocess
 from typing import Any
 
@@ -183,9 +185,10 @@ def _fail_over(context: Context, **options: Any) -> None:
         PORTS.give_back(second.port)
 
 
+LONG_SESSIONS = {"group.consumer.session.timeout.ms": "45000"}
 FAIL_OVER: dict[str, Any] = {
     "who": ("librdkafka", "java-4.3"),
-    "settings": {"group.consumer.session.timeout.ms": "45000"},
+    "settings": {**LONG_SESSIONS, "upstream.shards": "1"},
 }
 
 
@@ -199,6 +202,56 @@ def fail_over(context: Context) -> None:
 def fail_over_kip848(context: Context) -> None:
     """The same by KIP-848."""
     _fail_over(context, protocol="consumer")
+
+
+def _spread(context: Context, **options: Any) -> None:
+    first, twin = context.broker, copy.copy(context)
+    twin.run_id = -context.run_id
+    second = first.peer(PORTS.take())
+    crews = [direct.workers(one, **options) for one in (context, twin)]
+    for number, crew in enumerate(crews):
+        crew.write(RECORDS)
+        crew.gather(f"first{number}", f"second{number}")
+    for crew in crews:
+        crew.spread(2)
+
+    def work_at(*ports: int) -> None:
+        def is_placed() -> bool:
+            return {first.coordinator_port(crew.group) for crew in crews} == set(ports)
+
+        context.until(60, f"the groups are at the ports {ports}", is_placed)
+        for crew in crews:
+            crew.forget_committed()
+            _await_commits(crew, *crew.members)
+
+    with contextlib.ExitStack() as stack:
+        stack.callback(PORTS.give_back, second.port)
+        stack.callback(second.remove)
+        stack.callback(second.stop)
+        context.log(f"the second node's log: {second.log_path}")
+        for end in (second.kill, second.stop):
+            second.start()
+            work_at(first.port, second.port)
+            end()
+            work_at(first.port)
+    for crew in crews:
+        crew.hurry()
+    for crew in crews:
+        crew.drain()
+        crew.check()
+        crew.until(FENCED_SECONDS, "Kafka has the last offset", lambda crew=crew: _mirrored(crew) == RECORDS)
+
+
+@scenario("upstream-spread", who=FAIL_OVER["who"], settings=LONG_SESSIONS)
+def spread(context: Context) -> None:
+    """One of two splits moves to an added node, and back when that is killed or stopped."""
+    _spread(context, session_ms=45_000)
+
+
+@scenario("upstream-spread-kip848", who=FAIL_OVER["who"], settings=LONG_SESSIONS)
+def spread_kip848(context: Context) -> None:
+    """The same by KIP-848."""
+    _spread(context, protocol="consumer")
 
 
 @scenario("upstream-refusals", who=("raw",))

@@ -2,7 +2,8 @@
 
 /**
  * @typedef {{ id: number, kafka: string, http: string | null, shards: number[] }} Node
- * @typedef {{ shard: number, owner: number | null, kafka: string | null, http: string | null }} Shard
+ * @typedef {{ shard: number, owner: number | null, kafka: string | null, http: string | null, standby?: number, topics?: number,
+ *   groups?: number }} Shard The last three come with automatic placement.
  * @typedef {{ upstream: string[], name: string, node_id: number, shard: number, role: "owner" | "standby", nodes: Node[],
  *   shards: Shard[] }} Cluster The response of `GET /api/v1/cluster`.
  */

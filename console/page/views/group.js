@@ -121,7 +121,7 @@ export function groupView(app, name) {
 
   /** A group that the broker does not assign: what is known of it all the same. */
   function rowOnly(row) {
-    if (isNobody()) put(about, upstream.role ? `The group "${name}" has not used this shard. For a group on Kafka, “anabranch advise” estimates what splitting would gain.` : `There is no group "${name}": it has no members and no committed offsets.`);
+    if (isNobody()) put(about, upstream.role ? `The group "${name}" has not used this address. For a group on Kafka, “anabranch advise” estimates what splitting would gain.` : `There is no group "${name}": it has no members and no committed offsets.`);
     if (!row || !state.gone) return;
     badges.dataset.words = row.state;
     if (row.kind === "Share") return shareGroup(row);

@@ -1,6 +1,6 @@
 // The nodes and shards of a deployment in upstream mode. It is a standby's only page.
 
-import { h, text as put } from "../lib/dom.js";
+import { children, h, text as put } from "../lib/dom.js";
 import * as text from "../lib/format.js";
 import { badge, panel, tiles } from "../lib/parts.js";
 import { table } from "../lib/table.js";
@@ -22,10 +22,16 @@ export function nodesView() {
     { title: "Kafka address", show: (row) => row.kafka ?? "–", className: "mono wrap" },
     { title: "Console", draw: (cell, row) => drawLink(cell, row.http, ""), className: "mono wrap" },
   ];
+  /** @type {typeof shardColumns} */
+  const placedColumns = [
+    ...shardColumns.slice(0, 2),
+    { title: "Standby", value: (row) => row.standby ?? null, show: (row) => (row.standby == null ? "none" : nodeName(row.standby)) },
+    { title: "Topics", value: (row) => row.topics ?? 0, show: (row) => text.count(row.topics ?? 0) },
+    { title: "Groups", value: (row) => row.groups ?? 0, show: (row) => text.count(row.groups ?? 0) },
+  ];
+  const placedRows = table({ caption: "Shards and what is placed in them", key: (row) => row.shard, sort: [0, 1], columns: placedColumns });
   const shardRows = table({ caption: "Shards and their owners", key: (row) => row.shard, sort: [0, 1], columns: shardColumns });
   const shards = panel("Shards", { scroll: true, tall: true });
-  shards.body.append(shardRows.element);
-  shards.note("each has its own ports, groups and console");
 
   /** @type {import("../lib/table.js").Column<import("../lib/upstream.js").Node>[]} */
   const nodeColumns = [
@@ -38,7 +44,6 @@ export function nodesView() {
   const nodeRows = table({ caption: "Live nodes", key: (row) => row.id, sort: [2, 1], columns: nodeColumns, empty });
   const nodes = panel("Nodes", { scroll: true, tall: true });
   nodes.body.append(nodeRows.element);
-  nodes.note("with their ports for shard 0");
 
   const role = isStandby ? badge("standby", "warn") : badge("owner", "good");
   return {
@@ -57,7 +62,13 @@ export function nodesView() {
       sums.set("This shard", cluster.shard);
       sums.set("Nodes", text.count(cluster.nodes.length));
       sums.set("Shards", text.count(cluster.shards.length), unowned > 0 ? `${text.count(unowned)} without an owner` : "");
-      shardRows.update(cluster.shards);
+      const isPlaced = cluster.shards.some((one) => one.topics != null);
+      const hasPorts = !isPlaced && cluster.shards.length > 1;
+      const rows = isPlaced ? placedRows : shardRows;
+      children(shards.body, [rows.element]);
+      shards.note(hasPorts ? "each has its own ports, groups and console" : "");
+      nodes.note(hasPorts ? "with their ports for shard 0" : "");
+      rows.update(cluster.shards);
       nodeRows.update(cluster.nodes);
     },
   };

@@ -1,7 +1,7 @@
 // Everything at one look: what comes in, what is done, what waits; groups and topics.
 
 import { cli } from "../lib/cli.js";
-import { children, h } from "../lib/dom.js";
+import { children, h, text as put } from "../lib/dom.js";
 import * as text from "../lib/format.js";
 import { badge, button, link, panel, spark, tiles } from "../lib/parts.js";
 import { sorted, table } from "../lib/table.js";
@@ -33,7 +33,8 @@ export function overview(app) {
   latest.body.append(list.element);
 
   const columns = h("div", { class: "columns" }, h("div", { class: "stack" }, groups.element), h("div", { class: "stack" }, topics.element));
-  const element = [h("h1", { class: "hidden-label" }, "Overview"), sums.element, columns, latest.element];
+  const missing = h("p", { class: "notice", role: "status", hidden: true });
+  const element = [h("h1", { class: "hidden-label" }, "Overview"), missing, sums.element, columns, latest.element];
 
   return {
     title: "Overview",
@@ -41,7 +42,9 @@ export function overview(app) {
     update(state) {
       const all = state.overview;
       if (!all) return;
-      const { totals } = all;
+      const { totals, missing_nodes: silent = [] } = all;
+      missing.hidden = silent.length === 0;
+      put(missing, missing.hidden ? "" : `Groups and topics are missing here: no response from node ${silent.join(", ")}.`);
       sums.set("In", text.rate(totals.in_rate));
       sums.set("Out", text.rate(totals.out_rate));
       cameIn.show(state.rates.map((one) => one.in));
@@ -85,7 +88,7 @@ function groupsTable() {
     caption: "Groups with their lag",
     key: (row) => row.group,
     sort: [3, -1],
-    empty: upstream.role ? "No group has used this shard yet." : "No groups yet.",
+    empty: upstream.role ? "No group has used this address yet." : "No groups yet.",
     columns: [
       { title: "Group", value: (row) => row.group, show: (row) => row.group, href: (row) => link.group(row.group), hover: (row) => row.group, className: "name" },
       { title: "State", value: (row) => row.state, show: (row) => `${row.stalled_ms ? `Stalled ${text.duration(row.stalled_ms)}` : row.state}${row.paused ? ", planner paused" : ""}`, className: "quiet" },
@@ -124,7 +127,7 @@ function topicsTable() {
     caption: "Topics with their size",
     key: (row) => row.topic,
     sort: [0, 1],
-    empty: upstream.role ? "Kafka's topics appear here once a client of this shard uses them." : "No topics yet.",
+    empty: upstream.role ? "Kafka's topics appear here once a client of this address uses them." : "No topics yet.",
     columns: [
       { title: "Topic", value: (row) => row.topic, show: (row) => row.topic, href: (row) => link.topic(row.topic), hover: (row) => row.topic, className: "name" },
       { title: "Mode", value: (row) => row.mode, show: (row) => row.mode, className: "quiet" },

@@ -367,6 +367,9 @@ impl Started {
         let servers: Vec<String> = upstream.bootstrap.iter().map(ToString::to_string).collect();
         let role = match (upstream.shards, owned.len()) {
             (1, 0) => "standby".to_owned(),
+            (1, _) if settings.node.spreads => {
+                "owner; the nodes of a deployment share its topics and groups".to_owned()
+            }
             (1, _) => "owner".to_owned(),
             (shards, count) => {
                 format!("owner of {count} of {shards} shards; shard N is each port above plus N")

@@ -11,12 +11,13 @@
 //! - `admin_offsets`: offsets that operators name, to skip a record, reset a group or delete records.
 //! - `dead_letters`: records at which the members of a consumer group fail.
 //! - `planning`: planning rounds, the decision log, and admin requests.
-//! - `upstream`, `custody`: what only a node in front of Kafka needs.
+//! - `upstream`, `custody`, `moves`: what only a node in front of Kafka needs.
 
 mod admin_offsets;
 mod custody;
 mod dead_letters;
 mod deleted_records;
+mod moves;
 mod planning;
 mod requests;
 mod restore;
@@ -132,15 +133,19 @@ impl Coordinator {
         elastic.ownership.recover(model, &mut step);
         let groups: Vec<String> = model.groups().keys().cloned().collect();
         for group in &groups {
-            self.inner.refresh_mirror(&mut step, group);
-            let subscriptions = self.inner.subscriptions(topics, group).unwrap_or_default();
-            let (model, elastic) = self.inner.parts_mut();
-            elastic
-                .ownership
-                .siblings_mut()
-                .recover(model.view(group), topics, &subscriptions);
+            self.recover_subscriptions(&mut step, group);
         }
         step.effects
+    }
+
+    fn recover_subscriptions(&mut self, step: &mut Step<'_>, group: &str) {
+        self.inner.refresh_mirror(step, group);
+        let subscriptions = self.inner.subscriptions(step.topics, group).unwrap_or_default();
+        let (model, elastic) = self.inner.parts_mut();
+        elastic
+            .ownership
+            .siblings_mut()
+            .recover(model.view(group), step.topics, &subscriptions);
     }
 
     pub(crate) fn model(&self) -> &Model {

@@ -36,6 +36,7 @@ pub mod message;
 pub mod mutants;
 pub mod net;
 pub mod oracle;
+pub mod placement;
 pub mod plan;
 pub mod record;
 pub mod rng;

@@ -47,6 +47,9 @@ struct Args {
     /// Runs a consumer group with a dead-letter topic, whose members fail at some records.
     #[arg(long, conflicts_with_all = ["share", "upstream", "focus", "declared", "mutants", "mutant", "twice", "jobs"])]
     letters: bool,
+    /// Runs nodes that share topics and groups by a directory; with --mutants, breaks the rules of a move.
+    #[arg(long, conflicts_with_all = ["share", "letters", "upstream", "focus", "declared", "trace", "mutant", "twice", "jobs"])]
+    placement: bool,
     /// Prints the whole trace of each run.
     #[arg(long)]
     trace: bool,
@@ -131,6 +134,11 @@ fn main() -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::from(u8::from(!is_good)));
     }
     let started = Instant::now();
+    if args.placement {
+        let seeds = args.first..args.first.saturating_add(args.seeds());
+        let is_good = anabranch_sim::placement::run(&mut out, seeds, args.mutants)?;
+        return Ok(ExitCode::from(u8::from(!is_good)));
+    }
     if args.share {
         let seeds = args.first..args.first.saturating_add(args.seeds());
         let is_good = if args.mutants {

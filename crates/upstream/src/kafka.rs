@@ -59,6 +59,10 @@ pub enum Mutant {
     TakenUnrevoked,
     /// A group is given back before its members have revoked their partitions.
     ReleasedUnrevoked,
+    /// A shard serves a group until the directory shows that it has left.
+    ServedWhileLeaving,
+    /// A shard reports an arrival before its journal has it.
+    ArrivalNotDurable,
 }
 
 /// Time and tasks. The default is tokio's.

@@ -7,12 +7,14 @@
 //! | [`journal`] | a shard's state in one Kafka partition, with the fence against a former owner |
 //! | [`placeholder`] | the member that locks a group in Kafka and commits its offsets there |
 //! | [`nodes`] | the group of nodes, and which node owns which shard |
+//! | [`directory`] | where topics and groups are placed, and the settings that all nodes share |
 //! | [`topics`] | the descriptions and offsets of topics |
 //! | [`shard`] | the rules that join these parts to an engine: roles, the lease, group locks, bounds |
 //! | [`kafka`] | time and tasks, and the model that the simulator puts behind a cluster |
 
 pub mod cluster;
 mod description;
+pub mod directory;
 mod failure;
 pub mod journal;
 pub mod kafka;

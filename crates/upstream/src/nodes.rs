@@ -2,7 +2,7 @@
 //!
 //! It only says who *should* claim a shard. Safety rests on the journal's claims, not on this.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -61,6 +61,19 @@ struct Announcement {
     /// The shards that it was given last, and in which generation.
     owned: Vec<u16>,
     generation: i32,
+    /// Whether it can work with a [directory](crate::directory).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    spreads: bool,
+}
+
+/// The assignment of every member.
+#[derive(Default, Serialize, Deserialize)]
+struct Assignment {
+    #[serde(flatten)]
+    placement: Placement,
+    /// The nodes that can work with a directory. A leader that cannot lists none.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    spreading: BTreeSet<i32>,
 }
 
 /// Returns the node that a member's metadata announces.
@@ -128,6 +141,8 @@ pub struct Membership {
     member: Member,
     node: Node,
     view: watch::Sender<View>,
+    /// `None` unless this node can work with a directory.
+    spreading: Option<watch::Sender<BTreeSet<i32>>>,
 }
 
 impl Membership {
@@ -147,6 +162,7 @@ impl Membership {
             member,
             node,
             view: watch::Sender::default(),
+            spreading: None,
         }
     }
 
@@ -155,10 +171,16 @@ impl Membership {
         self.view.subscribe()
     }
 
+    /// Announces that this node can work with a directory. Returns the nodes that can, which change before the view does.
+    pub fn offer_spreading(&mut self) -> watch::Receiver<BTreeSet<i32>> {
+        self.spreading.get_or_insert_default().subscribe()
+    }
+
     /// Stays in the group. Returns the reason if only an operator can get it back in.
     pub async fn run(&mut self) -> String {
         let (mut is_assigned, mut generation, mut failing_since) = (false, -1, None::<Instant>);
         let runtime = self.member.cluster.runtime.clone();
+        let mut may_be_former = true;
         loop {
             let sent_at = runtime.now();
             let result = match is_assigned {
@@ -166,11 +188,21 @@ impl Membership {
                 false => self.join(generation).await.map(Some),
             };
             match result {
-                // Kafka gives a restarted node its former assignment, which may have its former addresses.
-                Ok(Some(placement)) if !placement.nodes.contains(&self.node) => {
-                    generation = generation.saturating_sub(1);
+                // Kafka gives a restarted node its former assignment, which may have its former addresses and abilities.
+                Ok(Some(Assignment { placement, spreading }))
+                    if !placement.nodes.contains(&self.node)
+                        || (may_be_former
+                            && spreading.contains(&self.node.id) != self.spreading.is_some()) =>
+                {
+                    (generation, may_be_former) = (generation.saturating_sub(1), false);
                 }
-                Ok(placement) => {
+                Ok(assignment) => {
+                    let placement = assignment.map(|Assignment { placement, spreading }| {
+                        if let Some(sender) = &self.spreading {
+                            sender.send_replace(spreading);
+                        }
+                        placement
+                    });
                     (is_assigned, generation, failing_since) = (true, self.member.generation, None);
                     self.view.send_modify(|view| {
                         view.placement = placement.unwrap_or_else(|| std::mem::take(&mut view.placement));
@@ -218,7 +250,7 @@ impl Membership {
         }
     }
 
-    async fn join(&mut self, generation: i32) -> Result<Placement, Failure> {
+    async fn join(&mut self, generation: i32) -> Result<Assignment, Failure> {
         let owned = {
             let view = self.view.borrow();
             let is_own = |shard: &u16| {
@@ -232,6 +264,7 @@ impl Membership {
             node: self.node.clone(),
             owned,
             generation,
+            spreads: self.spreading.is_some(),
         };
         let joined = self.member.join(json(&announcement)).await?;
         let mut assignments = Vec::new();
@@ -240,7 +273,16 @@ impl Membership {
                 .members
                 .iter()
                 .filter_map(|member| serde_json::from_slice(&member.metadata).ok());
-            let placement = json(&place(members.collect()));
+            let members: Vec<Announcement> = members.collect();
+            let spreading = members
+                .iter()
+                .filter(|one| one.spreads)
+                .map(|one| one.node.id)
+                .collect();
+            let placement = json(&Assignment {
+                placement: place(members),
+                spreading,
+            });
             assignments.extend(
                 joined
                     .members
@@ -282,6 +324,7 @@ mod tests {
             node,
             owned: owned.to_vec(),
             generation,
+            spreads: false,
         }
     }
 

@@ -23,10 +23,11 @@ replicas: 1
 upstream:
   # HOST:PORT of Kafka's brokers. Empty: one broker on its own log.
   bootstrap: []
-  # Names the state topic and the nodes' group in Kafka. Empty: NAMESPACE-RELEASE.
+  # Names the topics of the state and the nodes' group in Kafka. Empty: NAMESPACE-RELEASE.
   name: ""
-  # Shard N is kafka.port and http.port plus N. For more than 7, move these two further apart.
-  shards: 1
+  # 0: the pods share topics and groups at one address.
+  # Else a fixed number: shard N is kafka.port and http.port plus N. For more than 7, move these two further apart.
+  shards: 0
   # Of each pod, in Mi or Gi. The memory is added to that of `resources`, and the disk is requested as ephemeral storage.
   cache: {memory: 1Gi, disk: 8Gi}
   # Secret with the client properties of the service account. They may name its other keys as files: ssl.ca.location=ca.crt

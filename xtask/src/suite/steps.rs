@@ -208,12 +208,16 @@ pub(super) const STEPS: &[Step] = &[
         run(
             &depth.build().path("anabranch-sim"),
             &["--share", "--upstream", "--seeds", depth.pick("60", "2000")],
+        )?;
+        run(
+            &depth.build().path("anabranch-sim"),
+            &["--placement", "--seeds", depth.pick("50", "1000")],
         )
     })
     .needs(&["build"])
     .after(&["sim"]),
     step("faults", Timed, |depth| {
-        tasks::run_faults(depth.build(), &["--rounds", "18"])?;
+        tasks::run_faults(depth.build(), &["--rounds", "24"])?;
         tasks::run_faults(depth.build(), &["--rounds", "6", "--kafka", "3.9", "--tls"])
     })
     .needs(&["build", "clients"])
@@ -226,6 +230,7 @@ pub(super) const STEPS: &[Step] = &[
     step("mutants", Background, |_| {
         tasks::sim(&["--share".into(), "--mutants".into()])?;
         tasks::sim(&["--share".into(), "--upstream".into(), "--mutants".into()])?;
+        tasks::sim(&["--placement".into(), "--mutants".into()])?;
         tasks::sim(&["--mutants".into()]).map(drop)
     })
     .after(&["build"])

@@ -14,7 +14,7 @@ use crate::ids::{Now, Offset, TopicId};
 const TRANSACTIONAL: &str = "it commits offsets in transactions, so Kafka coordinates it";
 
 /// With these counts the planner only names the partitions that it would split.
-struct Uncounted;
+pub(super) struct Uncounted;
 
 impl Counts for Uncounted {
     fn records_from(&self, _: TopicId, _: i32, _: Offset) -> Option<SlotCounts> {

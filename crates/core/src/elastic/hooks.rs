@@ -280,7 +280,8 @@ impl Hooks for Elastic {
             let Some(topic) = find(group.topics(), topic) else {
                 continue;
             };
-            if let Some(member_id) = likely {
+            // Whether the member starts where it is told shows only at the node that serves its fetches.
+            if let Some(member_id) = likely.filter(|_| view.model.reach.leads(topic.name)) {
                 for fetched in partitions.iter() {
                     let tp = (topic.id, fetched.partition);
                     if !view.is_split(tp) && self.clients.has_not_asked(view.id, member_id, tp) {

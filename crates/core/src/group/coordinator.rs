@@ -143,8 +143,23 @@ impl<H: Hooks> GroupCoordinator<H> {
         self.timers = Timers::default();
         self.barriers.clear();
         self.parked = Parked::default();
+        self.start_sessions(now, &|_| true);
+    }
+
+    /// Drops the deadlines and waiting requests of a group that another shard coordinates from now on.
+    pub(crate) fn abandon(&mut self, group: &str) {
+        self.timers.cancel_group(group);
+        self.barriers.remove(group);
+        self.parked.forget_group(group);
+        for state in self.model.view(group).members() {
+            self.holds.forget(group, &state.member.member_id);
+        }
+    }
+
+    /// Starts the deadlines of the recovered groups that `concerns` selects.
+    pub(crate) fn start_sessions(&mut self, now: Now, concerns: &dyn Fn(&str) -> bool) {
         let mut members = Vec::new();
-        for (id, group) in self.model.groups() {
+        for (id, group) in self.model.groups().iter().filter(|(id, _)| concerns(id)) {
             let Some(barrier) = Barrier::of(&group.kind) else {
                 let ids = group
                     .consumer()
@@ -173,7 +188,7 @@ impl<H: Hooks> GroupCoordinator<H> {
             self.restart_session(now.mono_ms, &group, &member);
             self.watch_release(now.mono_ms, &group, &member);
         }
-        self.timers.note_recovered();
+        self.timers.note_recovered(concerns);
     }
 
     /// Shortens the sessions of the members like `caller` that have been silent since the recovery.

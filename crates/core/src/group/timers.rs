@@ -74,9 +74,10 @@ impl Timers {
         }
     }
 
-    /// Notes that all present deadlines were set by a recovery.
-    pub(crate) fn note_recovered(&mut self) {
-        self.recovered = self.at.keys().cloned().collect();
+    /// Notes that all present deadlines of some groups were set by a recovery.
+    pub(crate) fn note_recovered(&mut self, concerns: &dyn Fn(&str) -> bool) {
+        self.recovered
+            .extend(self.at.keys().filter(|key| concerns(&key.group)).cloned());
     }
 
     /// Brings a deadline forward, if it has not moved since the recovery.

@@ -5,6 +5,7 @@ use crate::compaction;
 use crate::config::{Scope, Values};
 use crate::group::GroupChange;
 use crate::ids::{LogId, Offset, TopicId};
+use crate::node::Parcel;
 use crate::queues::{Decision, Queues};
 use crate::security::{self, SecurityChange};
 use crate::share::ShareChange;
@@ -124,6 +125,8 @@ pub enum Command {
     },
     /// A change of a share group.
     Share(ShareChange),
+    /// Groups and slice ids have come from another shard, or have gone to one.
+    Replace(Box<Parcel>),
 }
 
 impl Command {
@@ -198,6 +201,10 @@ impl Command {
                 e.u8(12);
                 change.put(&mut e);
             }
+            Self::Replace(parcel) => {
+                e.u8(20);
+                parcel.put(&mut e);
+            }
             Self::Txn(change) => change.put(&mut e),
             Self::Compaction(change) => change.put(&mut e),
         }
@@ -264,6 +271,7 @@ impl Command {
                 leader_epoch: d.ivar32()?,
             },
             12 => Self::Share(ShareChange::get(d)?),
+            20 => Self::Replace(Box::new(Parcel::get(d)?)),
             tag if txn::TAGS.contains(&tag) => Self::Txn(TxnChange::get(tag, d)?),
             tag if compaction::Change::has_tag(tag) => Self::Compaction(compaction::Change::get(tag, d)?),
             tag => {

@@ -220,7 +220,7 @@ impl State {
             Command::SetQueues { id, queues, .. } => self.set_queues(*id, queues.as_ref()),
             // The start of a log is kept by the log, groups by their coordinator; what is said of a batch counts for that.
             Command::AdvanceLogStart { .. } | Command::Group(_) | Command::Addressed { .. } => {}
-            Command::Txn(_) | Command::Share(_) => {}
+            Command::Txn(_) | Command::Share(_) | Command::Replace(_) => {}
         }
     }
 

@@ -220,7 +220,7 @@ impl Node {
     }
 
     /// What is set on a resource; `None` if nothing is.
-    fn overrides(&self, resource: &Resource) -> Result<Option<&Values>, Refused> {
+    pub(super) fn overrides(&self, resource: &Resource) -> Result<Option<&Values>, Refused> {
         Ok(match resource {
             Resource::Topic(name) => Some(&self.existing(name)?.configs),
             Resource::ClusterDefault => Some(self.state.cluster_configs()),

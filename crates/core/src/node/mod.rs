@@ -35,12 +35,14 @@ mod configs;
 mod logs;
 mod observed;
 mod offsets_topic;
+mod parcel;
 mod partitions;
 mod queues;
 mod records;
 mod recovery;
 mod restore;
 mod retention_clock;
+mod shared_settings;
 mod shares;
 mod snapshot;
 mod topics;
@@ -48,11 +50,13 @@ mod transactions;
 
 pub use configs::{AlterConfig, AlterOp, ConfigEntry};
 pub use offsets_topic::{OFFSETS_TOPIC, is_internal};
+pub use parcel::{Parcel, ParcelTopic};
 pub use partitions::Partitions;
 pub use queues::{QueueGroup, QueueOrder, QueuesView};
 pub use records::ProducerId;
 pub use recovery::RestoreError;
 pub(crate) use restore::restored_at_ms;
+pub use shared_settings::SharedSettings;
 pub use snapshot::SnapshotDraft;
 pub use topics::{CreateTopic, TopicRef, check_name, duplicates};
 
@@ -328,6 +332,7 @@ impl Node {
             }
             Command::Restored { leader_epoch } => self.apply_restored(*leader_epoch),
             Command::Group(change) => self.groups.apply(change),
+            Command::Replace(parcel) => self.apply_parcel(parcel),
             Command::Txn(change) => self.apply_transaction(change),
             Command::Compaction(Change::Cleaned(cleaned)) => self.apply_cleaned(cleaned),
             _ => {}

@@ -182,7 +182,7 @@ impl SecurityState {
     }
 
     /// Returns the changes that build this state from nothing.
-    fn changes(&self) -> Vec<SecurityChange> {
+    pub(crate) fn changes(&self) -> Vec<SecurityChange> {
         let mut changes: Vec<_> = self.users.changes().collect();
         changes.extend(self.decoy_key.clone().map(SecurityChange::SetDecoyKey));
         changes.extend(self.authorizer.acls().cloned().map(SecurityChange::AddAcl));

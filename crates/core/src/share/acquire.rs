@@ -195,7 +195,7 @@ impl Shares<'_> {
             .all
             .sessions
             .get_mut(session)
-            .filter(|_| !is_busy && !self.all.is_stopping)
+            .filter(|_| !is_busy && !self.all.is_stopping && !group.is_leaving)
         else {
             plan.is_held_back = true;
             return plan;

@@ -216,7 +216,12 @@ impl ShareGroups {
 
     /// Writes each group as the changes that create it.
     pub(crate) fn put(&self, e: &mut Encoder) {
-        e.list(&self.groups, |e, (id, group)| {
+        self.put_some(e, |_| true);
+    }
+
+    pub(super) fn put_some(&self, e: &mut Encoder, concerns: impl Fn(&str) -> bool) {
+        let groups = Vec::from_iter(self.groups.iter().filter(|(id, _)| concerns(id)));
+        e.list(groups, |e, (id, group)| {
             e.str(id);
             e.len(1 + group.members.len() + 2 * group.partitions.len());
             Kind::Exists(group.epoch).put(e);

@@ -27,6 +27,7 @@ mod head;
 mod letters;
 mod look_ahead;
 mod members;
+mod moves;
 mod outage;
 mod partition;
 mod progress;
@@ -86,6 +87,8 @@ pub struct ShareGroup {
     /// When the session timeout of each member ends; volatile.
     expiries: BTreeMap<String, u64>,
     partitions: BTreeMap<PartitionKey, Partition>,
+    /// It is about to move to another shard; volatile.
+    is_leaving: bool,
     deadline: Deadline,
 }
 
@@ -181,7 +184,11 @@ impl<'a> Shares<'a> {
 
     /// Starts session timeouts, locks and retry delays at their full length, after a replay.
     pub(crate) fn recover(&mut self) {
-        for id in Vec::from_iter(self.all.groups.keys().cloned()) {
+        self.recover_some(|_| true);
+    }
+
+    fn recover_some(&mut self, concerns: impl Fn(&str) -> bool) {
+        for id in Vec::from_iter(self.all.groups.keys().filter(|id| concerns(id)).cloned()) {
             let settings = self.settings(&id);
             for member in Vec::from_iter(self.all.groups[&id].members.keys().cloned()) {
                 self.keep_alive(&id, &member, &settings);

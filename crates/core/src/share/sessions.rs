@@ -98,6 +98,12 @@ impl Sessions {
             .filter(|found| found.id == session.holder.session)
     }
 
+    pub(super) fn remove_group(&mut self, group: &str) {
+        for key in Vec::from_iter(self.open.keys().filter(|key| *key.0 == *group).cloned()) {
+            self.remove(&key);
+        }
+    }
+
     fn remove(&mut self, key: &SessionKey) {
         self.partitions -= self
             .open

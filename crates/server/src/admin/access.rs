@@ -72,7 +72,17 @@ impl Identity {
         Ok(access.map_or(Visibility::All, Visibility::Restricted))
     }
 
-    fn is_valid(&self) -> bool {
+    /// Returns a user that another node has authenticated.
+    pub(super) fn vouched_for(user: &str, peer: SocketAddr) -> Self {
+        Self {
+            principal: Principal::user(user),
+            peer,
+            login: None,
+            session: None,
+        }
+    }
+
+    pub(super) fn is_valid(&self) -> bool {
         let is_live =
             |(admin, secret): &(Admin, String)| admin.sessions().find(secret, Instant::now()).is_some();
         !self.login.as_ref().is_some_and(Login::is_revoked) && self.session.as_ref().is_none_or(is_live)

@@ -32,6 +32,7 @@ use tokio::time::Instant;
 use super::access::Identity;
 use super::durably::seen_is_durable;
 use super::model::{Decisions, LagHistory, Verdict};
+use super::nodes::Origin;
 use super::records::SeesRecords;
 use super::routes::{Live, refused};
 use super::state::{Admin, Wish};
@@ -71,6 +72,7 @@ pub(super) async fn events(
     State(admin): State<Admin>,
     Live(broker): Live,
     identity: Option<Extension<Identity>>,
+    origin: Origin,
     sees_records: SeesRecords,
     Query(watch): Query<Watch>,
 ) -> Response {
@@ -89,6 +91,11 @@ pub(super) async fn events(
         admin,
         identity: identity.map(|identity| identity.0),
         group,
+        // A stream that another node passes on has the overview of all nodes too.
+        origin: Origin {
+            is_relayed: false,
+            ..origin
+        },
         sees_records,
         next_health: Instant::now(),
         lag_round: None,
@@ -130,6 +137,7 @@ struct Feed {
     admin: Admin,
     identity: Option<Identity>,
     group: Option<Wish>,
+    origin: Origin,
     sees_records: SeesRecords,
     next_health: Instant,
     /// The round of the monitor whose lag was sent last.
@@ -179,6 +187,7 @@ impl Feed {
             *next_overview = began + EVERY;
             unread::refresh(&self.admin, broker).await;
             let overview = self.admin.overview(broker, &self.visibility(broker)?);
+            let overview = self.origin.overview(broker, overview, "", None).await;
             self.tell("overview", &*overview).await?;
         }
         self.tell_group(broker).await?;
@@ -271,7 +280,18 @@ impl Feed {
         let after = self
             .decided
             .map(|decided| from_open.unwrap_or(decided).min(decided));
-        let mut news = self.decisions(broker, after, limit)?;
+        let (visible, group) = (
+            self.visibility(broker)?,
+            self.group.as_ref().map(|wish| wish.group.as_str()),
+        );
+        let Some((mut news, _)) = self
+            .origin
+            .decisions(broker, &visible, group, after, limit)
+            .await
+            .ok()
+        else {
+            return Ok(());
+        };
         if seen_is_durable(broker).await.is_err() {
             return Ok(());
         }

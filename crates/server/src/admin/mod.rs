@@ -12,6 +12,7 @@
 //! | `routes` | which path is answered by whom; orders to the planner |
 //! | `guard` | who may ask and order |
 //! | `access`, `visibility` | with ACLs: the permissions that a route needs; the resources that its response may show |
+//! | `nodes` | requests that another node serves, and lists of all nodes |
 //! | `durably` | when an answer may leave |
 //! | `overview`, `rates`, `unread` | everything in a few numbers, and how fast they grow |
 //! | `groups`, `view`, `bands` | one group: who holds which slots, what is left where |
@@ -46,6 +47,7 @@ mod health;
 mod messages;
 pub mod model;
 pub(crate) mod monitor;
+pub(crate) mod nodes;
 mod offsets;
 #[cfg(test)]
 mod openapi;

@@ -64,7 +64,9 @@ pub(super) fn take(admin: &Admin, broker: &Arc<Broker>, rates: &mut Rates, filte
     let visible = filter.visible;
     let mut seen = Seen::default();
     broker.each_topic(|core, one| {
-        topic(core, one, &mut seen, filter);
+        if !broker.backend.is_elsewhere(&one.name) {
+            topic(core, one, &mut seen, filter);
+        }
         one.logs.len()
     });
     let mut after = None;
@@ -136,6 +138,7 @@ pub(super) fn take(admin: &Admin, broker: &Arc<Broker>, rates: &mut Rates, filte
         disk,
         open_transactions: seen.open_transactions,
         oldest_transaction: seen.oldest_transaction,
+        missing_nodes: Vec::new(),
     }
 }
 

@@ -36,6 +36,9 @@ impl FromRequestParts<Admin> for SeesRecords {
     type Rejection = Rejection;
 
     async fn from_request_parts(parts: &mut Parts, admin: &Admin) -> Result<Self, Rejection> {
+        if let Some(relayed) = parts.extensions.get::<crate::broker::cluster::Requester>() {
+            return Ok(Self(relayed.sees_records));
+        }
         let peer = parts.extensions.get::<ConnectInfo<SocketAddr>>();
         let could_fetch =
             !admin.guard().needs_login && peer.is_some_and(|peer| is_local(peer.ip(), &parts.headers));

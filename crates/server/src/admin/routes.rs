@@ -13,7 +13,7 @@ use anabranch_core::security::{Operation, ResourceType};
 use anabranch_engine::counting::Thought;
 use anabranch_wire::ErrorCode;
 use axum::body::to_bytes;
-use axum::extract::{DefaultBodyLimit, FromRequestParts, Path, Query, State};
+use axum::extract::{DefaultBodyLimit, FromRequestParts, Path, Query, RawQuery, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode};
@@ -27,6 +27,7 @@ use super::access::Identity;
 use super::durably::{durable, unavailable, when_durable};
 use super::groups::{count, no_group};
 use super::model::{Counters, Decisions, Order as OrderBody, Refusal, RefusalDetail};
+use super::nodes::Origin;
 use super::queues::{force_queues, queues, wish_queues};
 use super::state::Admin;
 use super::visibility::Visibility;
@@ -116,7 +117,11 @@ pub(super) fn topic_orders() -> Vec<Route> {
 
 /// The routes, to be nested under nothing.
 pub(crate) fn routes(admin: Admin) -> Router {
-    let add = |router: Router<Admin>, (path, handler): Route| router.route(path, handler);
+    // The innermost layer, so that a request has passed every guard when it goes to another node.
+    let to_node = middleware::from_fn_with_state(admin.clone(), super::nodes::route);
+    let add = |router: Router<Admin>, (path, handler): Route| {
+        router.route(path, handler.route_layer(to_node.clone()))
+    };
     let changes = topic_orders().into_iter().fold(Router::new(), add);
     let changes = changes.route_layer(middleware::from_fn_with_state(
         admin.guard(),
@@ -135,6 +140,16 @@ pub(crate) fn routes(admin: Admin) -> Router {
         .merge(orders);
     all.layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
         .layer(middleware::map_response(in_our_words))
+        .with_state(admin)
+}
+
+/// Returns the routes for requests that have passed the guards of another node.
+pub(super) fn unguarded(admin: Admin) -> Router {
+    let add = |router: Router<Admin>, (path, handler): Route| router.route(path, handler);
+    let reads = reads().into_iter().fold(Router::new(), add);
+    let reads = reads.route_layer(middleware::map_response_with_state(admin.clone(), when_durable));
+    let all = gauges().into_iter().chain(orders()).fold(reads, add);
+    all.layer(middleware::map_response(in_our_words))
         .with_state(admin)
 }
 
@@ -242,20 +257,23 @@ async fn overview(
     State(admin): State<Admin>,
     Live(broker): Live,
     Extension(visible): Extension<Visibility>,
-    Query(rows): Query<Rows>,
+    origin: Origin,
+    RawQuery(query): RawQuery,
+    Query(Rows { contains, limit }): Query<Rows>,
 ) -> Response {
     unread::refresh(&admin, &broker).await;
-    match rows {
-        Rows {
-            contains: None,
-            limit: None,
-        } => Json(&*admin.overview(&broker, &visible)).into_response(),
-        Rows { contains, limit } => {
-            let rows_max = limit.unwrap_or(ADMIN_ROWS_MAX).min(ADMIN_ROWS_MAX);
-            Json(admin.overview_of(&broker, &visible, &contains.unwrap_or_default(), rows_max))
-                .into_response()
-        }
-    }
+    let own = if contains.is_none() && limit.is_none() {
+        admin.overview(&broker, &visible)
+    } else {
+        let rows_max = limit.unwrap_or(ADMIN_ROWS_MAX).min(ADMIN_ROWS_MAX);
+        Arc::new(admin.overview_of(&broker, &visible, &contains.unwrap_or_default(), rows_max))
+    };
+    Json(
+        &*origin
+            .overview(&broker, own, &query.unwrap_or_default(), limit)
+            .await,
+    )
+    .into_response()
 }
 
 async fn counters(Live(broker): Live) -> Response {
@@ -419,6 +437,7 @@ pub(super) struct Wanted {
 async fn decided(
     Live(broker): Live,
     identity: Option<Extension<Identity>>,
+    origin: Origin,
     Query(wanted): Query<Wanted>,
 ) -> Response {
     let wait = Duration::from_millis(wanted.wait_ms.unwrap_or(0)).min(WAIT_MAX);
@@ -433,12 +452,17 @@ async fn decided(
             Ok(visible) => visible,
             Err(response) => return *response,
         };
-        let found = decisions::list(&broker, &visible, wanted.group.as_deref(), wanted.after, limit);
+        let listed = origin.decisions(&broker, &visible, wanted.group.as_deref(), wanted.after, limit);
+        let (found, has_others) = match listed.await {
+            Ok(listed) => listed,
+            Err(response) => return *response,
+        };
         if !found.decisions.is_empty() || tokio::time::Instant::now() >= deadline {
             return Json(found).into_response();
         }
         tokio::select! {
             () = news => {}
+            () = tokio::time::sleep(Duration::from_secs(1)), if has_others => {}
             () = tokio::time::sleep_until(deadline) => {}
         }
     }

@@ -34,7 +34,12 @@ pub(crate) fn respond(call: &Call<'_>, incoming: &Incoming) -> Option<Result<Pen
     });
     let standby = call.broker.backend.cluster().filter(|one| one.role == "standby");
     let owner = standby.and_then(|cluster| {
-        let address = cluster.shards.get(usize::from(cluster.shard))?.http.as_ref()?;
+        let address = cluster
+            .shards
+            .iter()
+            .find(|one| one.shard == cluster.shard)?
+            .http
+            .as_ref()?;
         Some(format!(
             "{}://{address}",
             http.map_or("http", |(scheme, _)| scheme)

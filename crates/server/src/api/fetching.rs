@@ -90,10 +90,14 @@ pub(crate) async fn run(
         }
         if let Step::Respond(reads, after) = step {
             let delay = charge(broker, &client, progress.look(), &reads);
+            let mut look = std::borrow::Cow::Borrowed(progress.look());
+            if let Some(moved) = backend.fetched(&fetch, &reads) {
+                moved.mark(look.to_mut());
+            }
             return Ok(finish(
                 broker,
                 &fetch,
-                progress.look(),
+                &look,
                 reads,
                 (after.max(backend.fetch_waits_for(&fetch)), permit, delay),
             ));

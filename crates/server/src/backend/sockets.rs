@@ -13,6 +13,7 @@ use crate::admin::model::BrokerInfo;
 use crate::admin::monitor;
 use crate::admin::state::Admin;
 use crate::api::dispatch::Dispatch;
+use crate::broker::Broker;
 use crate::broker::background::until_drained;
 use crate::metrics::Metrics;
 use crate::net::connection::Shared;
@@ -80,13 +81,19 @@ impl Sockets {
         }
     }
 
+    /// Returns the state of a broker's HTTP API.
+    pub(super) fn admin(&self, broker: &Arc<Broker>, info: BrokerInfo) -> Admin {
+        let guard = self.http.as_ref().map(|(_, guard, _)| guard.clone());
+        Admin::new(
+            Arc::downgrade(broker),
+            guard.unwrap_or_default(),
+            info,
+            self.registry.clone(),
+        )
+    }
+
     /// Starts the tasks that accept connections and reload certificates.
-    pub(super) fn serve(
-        &self,
-        dispatch: Dispatch,
-        door: &Arc<Door>,
-        info: BrokerInfo,
-    ) -> Vec<JoinHandle<()>> {
+    pub(super) fn serve(&self, dispatch: Dispatch, door: &Arc<Door>, admin: Admin) -> Vec<JoinHandle<()>> {
         let dispatch = Arc::new(dispatch);
         let broker = &dispatch.broker;
         broker.discovery.set_http(&self.config, self.http_address());
@@ -94,8 +101,7 @@ impl Sockets {
         let mut tasks = vec![until_drained(broker, reloads)];
         let accept = |bound| listener::spawn(Arc::clone(bound), Arc::clone(&dispatch), Arc::clone(door));
         tasks.extend(self.kafka.iter().map(|(bound, _)| accept(bound)));
-        if let Some((socket, guard, tls)) = &self.http {
-            let admin = Admin::new(Arc::downgrade(broker), guard.clone(), info, self.registry.clone());
+        if let Some((socket, _, tls)) = &self.http {
             tasks.push(until_drained(
                 broker,
                 monitor::run(admin.clone(), Arc::clone(broker)),

@@ -19,11 +19,12 @@ use anabranch_engine::slices;
 use anabranch_store::{CleanUsage, Space, Usage};
 use anabranch_wire::msg::ApiVersionsResponse;
 use axum::extract::Request;
+use axum::middleware::Next;
 use axum::response::Response;
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::cluster::{Cluster, Custody};
+use super::cluster::{Addressed, Cluster, Custody, Requester};
 use crate::net::connection::Close;
 use crate::net::session::RelayStep;
 use crate::security::RelayedClient;
@@ -119,6 +120,38 @@ pub(crate) trait Backend: Send + Sync + 'static {
         None
     }
 
+    /// Serves an HTTP request about one topic or group: by `next`, or at the node that has it.
+    fn route_http(
+        self: Arc<Self>,
+        _addressed: Addressed,
+        request: Request,
+        next: Next,
+    ) -> BoxFuture<'static, Response> {
+        Box::pin(next.run(request))
+    }
+
+    /// Sends a GET to every other node that has topics and groups. Returns each node's document, if it has sent one.
+    fn ask_nodes(
+        self: Arc<Self>,
+        _requester: Requester,
+        _uri: String,
+    ) -> BoxFuture<'static, Vec<(i32, Option<Bytes>)>> {
+        Box::pin(async { Vec::new() })
+    }
+
+    /// Returns whether another node serves a topic, and shows it in the overview and the metrics.
+    fn is_elsewhere(&self, _topic: &str) -> bool {
+        false
+    }
+
+    /// Takes the result of a Fetch. Returns the partitions that have gone to another node meanwhile, and get an error.
+    fn fetched(&self, _fetch: &Fetch, _reads: &Reads) -> Option<Denied> {
+        None
+    }
+
+    /// Takes the result of a ShareFetch.
+    fn share_fetched(&self, _response: &anabranch_engine::share::Response) {}
+
     /// Returns whether a group may have members at another coordinator, which this broker does not see.
     fn has_other_coordinators(&self) -> bool {
         false
@@ -142,6 +175,11 @@ pub(crate) trait Backend: Send + Sync + 'static {
     /// Returns the committed offsets of a group that the engine does not have.
     fn stored_offsets<'a>(&'a self, _group: &'a str) -> Later<'a, KafkaOffsets> {
         Box::pin(async { Ok(KafkaOffsets::new()) })
+    }
+
+    /// Runs background work on a group, unless or until the group leaves for another node.
+    fn while_group_stays<'a>(&self, _group: &str, work: BoxFuture<'a, ()>) -> BoxFuture<'a, ()> {
+        work
     }
 
     /// Keeps other coordinators off a group while an operator changes its position in a partition.

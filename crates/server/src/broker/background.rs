@@ -95,11 +95,15 @@ async fn planning(broker: Arc<Broker>) {
     recall(&broker).await;
     // In upstream mode a read fails if Kafka is away, or has just deleted the first records of a range.
     let retries = async {
-        let mut pause = Duration::from_secs(1);
-        while broker.with(|core| !core.engine.recalls().is_empty()) {
-            tokio::time::sleep(pause).await;
+        loop {
+            let mut pause = Duration::from_secs(1);
+            while broker.with(|core| !core.engine.recalls().is_empty()) {
+                let _ = tokio::time::timeout(pause, broker.recalls_wanted.notified()).await;
+                recall(&broker).await;
+                pause = LONG.min(2 * pause);
+            }
+            broker.recalls_wanted.notified().await;
             recall(&broker).await;
-            pause = LONG.min(2 * pause);
         }
     };
     tokio::join!(retries, plan_in_rounds(Arc::clone(&broker)));

@@ -48,6 +48,39 @@ pub struct ClusterShard {
     pub kafka: Option<String>,
     /// The HTTP address.
     pub http: Option<String>,
+    /// The id of the node that follows its state; absent if there is none, or if all nodes do.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub standby: Option<i32>,
+    /// The number of topics that are placed in it; absent without automatic placement.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub topics: Option<usize>,
+    /// The number of groups that are placed in it; absent without automatic placement.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub groups: Option<usize>,
+}
+
+/// The sender of an HTTP request, as the node that has authenticated it describes it to another.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Requester {
+    /// `None` if ACLs are off.
+    pub(crate) user: Option<String>,
+    pub(crate) peer: std::net::SocketAddr,
+    pub(crate) sees_records: bool,
+}
+
+/// What an HTTP request is about.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Subject {
+    Topic(String),
+    Group(String),
+}
+
+/// An authorized HTTP request that may be another node's to serve.
+pub(crate) struct Addressed {
+    pub(crate) subject: Subject,
+    pub(crate) requester: Requester,
+    /// Returns whether the requester's login still holds.
+    pub(crate) is_valid: Box<dyn Fn() -> bool + Send + Sync>,
 }
 
 /// Whether Kafka or the node coordinates a group.

@@ -36,11 +36,14 @@ fn given_up(broker: &Broker) -> Vec<FailingRecord> {
 }
 
 async fn attempt(broker: Arc<Broker>, group: String) {
-    for record in given_up(&broker).iter().filter(|record| record.group == group) {
-        if let Err(why) = park(&broker, record).await {
-            broker.group(|groups, topics, now| ((), groups.parking_failed(now, topics, record, &why)));
+    let work = async {
+        for record in given_up(&broker).iter().filter(|record| record.group == group) {
+            if let Err(why) = park(&broker, record).await {
+                broker.group(|groups, topics, now| ((), groups.parking_failed(now, topics, record, &why)));
+            }
         }
-    }
+    };
+    broker.backend.while_group_stays(&group, Box::pin(work)).await;
     sleep(RETRY_PAUSE).await;
 }
 

@@ -56,6 +56,8 @@ pub(crate) struct EngineHost {
     pub(super) letters_wanted: Notify,
     /// A consumer group has given a record up.
     pub(super) parking_wanted: Notify,
+    /// Groups have come from another node, with slices whose delivered records are not known.
+    pub(crate) recalls_wanted: Notify,
     /// Something was decided or refused.
     pub(crate) decided: Notify,
     pub(super) counting: Mutex<Counting>,
@@ -104,6 +106,7 @@ impl EngineHost {
             queues_wanted: Notify::new(),
             letters_wanted: Notify::new(),
             parking_wanted: Notify::new(),
+            recalls_wanted: Notify::new(),
             decided: Notify::new(),
             counting: Mutex::default(),
             fatal: watch::Sender::new(None),

@@ -46,6 +46,10 @@ pub struct NodeOptions {
     pub writes_for_scram: bool,
     /// Whether the operator has set the node id. Otherwise the default id stands for one that the node derives.
     pub has_node_id: bool,
+    /// Whether the nodes share the work at one address. It has no effect with several [`UpstreamConfig::shards`].
+    pub spreads: bool,
+    /// How long a node that cannot share the work may be away before the others begin without it.
+    pub spread_delay: std::time::Duration,
 }
 
 impl Default for UpstreamConfig {

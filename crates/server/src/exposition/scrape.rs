@@ -117,7 +117,9 @@ impl Scrape {
             }
             ControlFlow::Continue(())
         });
-        scrape.topics.retain(|topic| !is_internal(&topic.name));
+        scrape
+            .topics
+            .retain(|topic| !is_internal(&topic.name) && !broker.backend.is_elsewhere(&topic.name));
         scrape
     }
 

@@ -6,7 +6,8 @@ use crate::broker::backend::{Backend, Statistics};
 use crate::broker::cluster::{Cluster, Custody};
 
 rows! {
-    INFO: Gauge "anabranch_upstream_info" ["name", "shard"] "Always 1. The labels are the setting `upstream.name`, and the shard whose port this is";
+    INFO: Gauge "anabranch_upstream_info" ["name", "shard"] "Always 1. The labels are the setting `upstream.name`, and the shard whose port this is: 0 without `upstream.shards`";
+    OWN_SHARD: Gauge "anabranch_upstream_own_shard" [] "The number of this node's shard; absent unless the nodes share the work";
     NODES: Gauge "anabranch_upstream_nodes" [] "Live nodes of the deployment, as this node last heard from Kafka";
     OWNER: Gauge "anabranch_upstream_owner" [] "1 if this node serves the shard. 0 if it is a standby, or an owner whose writes Kafka does not confirm; then it shows no topics and groups";
     READ: Counter "anabranch_upstream_read_bytes_total" [] "Bytes of records read from Kafka since this node became the owner. Their rate over that of `anabranch_fetched_bytes_total` is the read amplification";
@@ -20,8 +21,19 @@ rows! {
 pub(super) fn families(cluster: Cluster, usage: &Statistics, is_serving: bool) -> Vec<Family> {
     let (held, waiting) = (usage.held_groups, usage.waiting_groups);
     let labelled = |label: &str, value: Value| (vec![label.to_owned()], value);
+    // Alerts and dashboards take the metrics of a process from the port of shard 0.
+    let is_spread = cluster.shards.iter().any(|one| one.topics.is_some());
+    let of_port = if is_spread { 0 } else { cluster.shard };
+    let own = cluster
+        .nodes
+        .iter()
+        .filter(|one| is_spread && one.id == cluster.node_id);
     vec![
-        INFO.with([(vec![cluster.name, cluster.shard.to_string()], level(1))]),
+        INFO.with([(vec![cluster.name, of_port.to_string()], level(1))]),
+        OWN_SHARD.with(
+            own.flat_map(|one| &one.shards)
+                .map(|shard| (Vec::new(), level((*shard).into()))),
+        ),
         NODES.alone(level(cluster.nodes.len())),
         OWNER.alone(level(is_serving.into())),
         READ.alone(usage.read_bytes),

@@ -91,6 +91,16 @@ impl Logins {
         self.used.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Ends the logins whose credential no longer `exists`. Call it under the broker's lock.
+    pub(crate) fn revoke_all_but(&self, exists: impl Fn(&str, ScramMechanism) -> bool) {
+        for (_, used) in self
+            .used()
+            .extract_if(|(user, mechanism), _| !exists(user, *mechanism))
+        {
+            used.revoked.store(true, Ordering::Relaxed);
+        }
+    }
+
     /// Ends the logins that rest on a credential. Call it under the lock that deletes the credential.
     pub(crate) fn revoke(&self, user: &str, mechanism: ScramMechanism) {
         if let Some(used) = self.used().remove(&(user.to_owned(), mechanism)) {

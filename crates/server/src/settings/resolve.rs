@@ -107,6 +107,7 @@ impl<'a> Building<'a> {
         }
         // A default is not the operator's choice.
         building.settings.node.has_node_id = false;
+        building.settings.node.spreads = true;
         if let Some(volume) = variable(environment::IMAGE_VOLUME) {
             let origin = Origin::Env(environment::IMAGE_VOLUME.to_owned());
             building

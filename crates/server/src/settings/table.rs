@@ -489,6 +489,7 @@ pub static ITEMS: &[Item] = &[
     upstream::AUTH,
     upstream::SCRAM_WRITES,
     upstream::SHARDS,
+    upstream::SPREAD_DELAY,
     upstream::CACHE,
     upstream::DISK,
     upstream::RATE,

@@ -2,7 +2,7 @@
 
 use super::item::{Flag, Item, Kind};
 use super::security_items::{path, path_text, words};
-use super::value::format_size_bytes;
+use super::value::{format_duration_ms, format_size_bytes};
 use crate::config::deployment::Auth;
 
 pub(super) const BOOTSTRAP: Item = Item {
@@ -39,8 +39,8 @@ pub(super) const NAME: Item = Item {
     flag: None,
     default: "default",
     summary: "name of the deployment; nodes with one name share their shards",
-    details: "Up to 64 letters, digits, `-` and `_`. The topic _anabranch.NAME.state and the group _anabranch.NAME.nodes \
-              in Kafka belong to it.",
+    details: "Up to 64 letters, digits, `-` and `_`. The topics _anabranch.NAME.state and _anabranch.NAME.shards and the \
+              group _anabranch.NAME.nodes in Kafka belong to it.",
     set: |settings, item, texts| {
         let name = item.one(texts)?;
         if name.len() > 64
@@ -113,14 +113,27 @@ pub(super) const SHARDS: Item = Item {
     name: "upstream.shards",
     kind: Kind::Count(1, 256),
     default: "1",
-    summary: "how many shards are spread over the nodes",
-    details: "Shard N is every Kafka and HTTP port plus N, on every node. A group uses the shard of its bootstrap port. The \
-              state topic needs a partition for each.",
+    summary: "a fixed number of shards with ports of their own, instead of automatic placement",
+    details: "Leave it unset: the nodes then share topics and groups at one address. If it is set, even to 1, shard N is every \
+              Kafka and HTTP port plus N, and a group uses the shard of its bootstrap port. The state topic needs a partition for each.",
     set: |settings, item, texts| {
+        settings.node.spreads = false;
         item.count(texts)
             .map(|count| settings.upstream.shards = count as u16)
     },
     get: |settings| settings.upstream.shards.to_string(),
+    ..NAME
+};
+
+pub(super) const SPREAD_DELAY: Item = Item {
+    name: "upstream.spread.delay.ms",
+    kind: Kind::DurationMs(0, 2_592_000_000),
+    default: "10min",
+    summary: "how long after an upgrade the nodes wait before they share the work",
+    details: "Until then one node serves everything, and a node of 0.2.0 or with upstream.shards can still return. The time counts \
+              from when the owner last saw such a node, or else from its start. A new deployment does not wait.",
+    set: |settings, item, texts| item.duration(texts).map(|time| settings.node.spread_delay = time),
+    get: |settings| format_duration_ms(settings.node.spread_delay.as_millis() as u64),
     ..NAME
 };
 
@@ -129,7 +142,7 @@ pub(super) const CACHE: Item = Item {
     kind: Kind::SizeBytes(16 << 20, 1 << 40),
     default: "1GiB",
     summary: "memory for batches that were read from Kafka",
-    details: "It is divided evenly among the shards, and used only as records are read.",
+    details: "It is used only as records are read. With upstream.shards it is divided evenly among the shards.",
     set: |settings, item, texts| {
         item.memory(texts)
             .map(|bytes| settings.upstream.cache_bytes = bytes)

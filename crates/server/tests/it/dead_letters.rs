@@ -106,6 +106,30 @@ async fn a_node_does_that_for_a_group_that_kafka_coordinates() {
 }
 
 #[tokio::test]
+async fn a_node_forgets_the_failing_record_of_a_group_that_leaves() {
+    use upstream::spread::{draw_away, spreading};
+    let kafka = upstream::kafka().await;
+    let (first, second) = (spreading(&kafka).await, spreading(&kafka).await);
+    prepare(first.endpoint(), "dlq.t").await;
+    Box::pin(fail_five_times(&first, POISON)).await;
+    let page = async || http_get(first.http_address().unwrap(), "/metrics").await;
+    until(async || {
+        page()
+            .await
+            .contains(r#"dead_letters_blocked{consumergroup="g"} 1"#)
+    })
+    .await;
+    let _member = Member::enter(&first, LIBRDKAFKA).await;
+    Box::pin(draw_away(&kafka, [&first, &second])).await;
+    until(async || {
+        !page()
+            .await
+            .contains(r#"dead_letters_blocked{consumergroup="g"}"#)
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_group_without_a_dead_letter_topic_gets_all_records_again() {
     let server = TestServer::start().await;
     prepare(server.address(), "").await;

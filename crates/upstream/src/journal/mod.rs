@@ -43,7 +43,7 @@ const RELEASE_WAIT: Duration = Duration::from_secs(3);
 pub const RECORD_OVERHEAD_BYTES: usize = 100;
 
 /// Bytes of payload in one record.
-const PART_BYTES_MAX: usize = 512 << 10;
+pub(crate) const PART_BYTES_MAX: usize = 512 << 10;
 
 /// The pause before a failed request is repeated.
 const RETRY: Duration = Duration::from_millis(100);
@@ -154,6 +154,24 @@ impl<M: Medium> Follower<M> {
         Ok(())
     }
 
+    async fn await_lease(&self) {
+        if self.contents.is_leased && !self.partition.breaks(Mutant::LeaseNotAwaited) {
+            self.partition.sleep_until(self.seen_at + LEASE_WAIT).await;
+        }
+    }
+
+    /// Ends the journal for good unless it has ended, and waits until no owner has a lease.
+    pub(crate) async fn retire(&mut self) -> Result<(), Error> {
+        if !self.contents.is_retired {
+            self.partition.append(&Record::Retired.encode()).await?;
+        }
+        while !self.contents.is_retired {
+            self.read(100).await?;
+        }
+        self.await_lease().await;
+        Ok(())
+    }
+
     /// Fences the former owner, reads all that it has written, and waits until its lease is over.
     ///
     /// # Errors
@@ -166,9 +184,7 @@ impl<M: Medium> Follower<M> {
         if self.sequence.term != Some(term) {
             return Err(Error::Deposed);
         }
-        if self.contents.is_leased && !self.partition.breaks(Mutant::LeaseNotAwaited) {
-            self.partition.sleep_until(self.seen_at + LEASE_WAIT).await;
-        }
+        self.await_lease().await;
         Ok(Writer {
             partition: self.partition.clone(),
             sequence: self.sequence.clone(),
@@ -263,7 +279,7 @@ impl<M: Medium> Writer<M> {
             .take(offset, record)
             .map_err(|why| self.partition.corrupt(&why))?
         {
-            Some(Record::Claim(_)) => Err(Error::Deposed),
+            Some(Record::Claim(_) | Record::Retired) => Err(Error::Deposed),
             counted => Ok(counted.map(|_| offset)),
         }
     }

@@ -5,6 +5,9 @@ use bytes::{Buf, BufMut, Bytes};
 const MAGIC: &[u8; 4] = b"anbr";
 const VERSION: u8 = 1;
 
+/// The only record of format 2. A node that reads only format 1 stops at it.
+const RETIRED: &[u8] = b"anbr\x02\x04";
+
 const CLAIM: u8 = 0;
 const FIRST: u8 = 1;
 const LAST: u8 = 2;
@@ -38,12 +41,15 @@ pub(super) enum Record {
     /// Starts a term. Has the id of the node.
     Claim(i32),
     Part(Part),
+    /// The state has moved to the shards of a directory. No later record counts.
+    Retired,
 }
 
 impl Record {
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut bytes = [&MAGIC[..], &[VERSION]].concat();
         match self {
+            Self::Retired => return RETIRED.to_vec(),
             Self::Claim(node) => {
                 bytes.put_u8(CLAIM);
                 bytes.put_i32(*node);
@@ -64,6 +70,9 @@ impl Record {
     /// # Errors
     /// The record is a node's, and this version cannot read it.
     pub(super) fn decode(value: &[u8]) -> Result<Option<Self>, String> {
+        if value == RETIRED {
+            return Ok(Some(Self::Retired));
+        }
         let Some(mut rest) = value.strip_prefix(MAGIC) else {
             return Ok(None);
         };

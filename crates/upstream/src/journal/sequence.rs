@@ -16,6 +16,7 @@ pub(super) struct Sequence {
     pub(super) next_sequence: u64,
     /// The partition was trimmed, and its first record is not read yet.
     needs_snapshot: bool,
+    is_retired: bool,
 }
 
 impl Sequence {
@@ -25,6 +26,7 @@ impl Sequence {
             term: None,
             next_sequence: 0,
             needs_snapshot: offset > 0,
+            is_retired: false,
         }
     }
 
@@ -53,6 +55,8 @@ impl Sequence {
             }
         }
         match &record {
+            _ if self.is_retired => return Ok(None),
+            Some(Record::Retired) => (self.term, self.is_retired) = (None, true),
             Some(Record::Claim(_)) => (self.term, self.next_sequence) = (Some(offset), 0),
             Some(Record::Part(part))
                 if self.term == Some(part.term) && self.next_sequence == part.sequence =>
@@ -78,6 +82,8 @@ pub struct Contents {
     pub claimant: Option<i32>,
     /// Whether the node that wrote last may still respond to clients.
     pub is_leased: bool,
+    /// Whether the state has moved to the shards of a directory.
+    pub(crate) is_retired: bool,
     /// The offset at which the latest snapshot begins.
     pub(super) snapshot_offset: Option<i64>,
     /// The first offset and the payload of a write whose last part has not come.
@@ -96,6 +102,10 @@ impl Contents {
         } = match record {
             Record::Claim(node) => {
                 (self.claimant, self.open) = (Some(node), None);
+                return Ok(());
+            }
+            Record::Retired => {
+                self.is_retired = true;
                 return Ok(());
             }
             Record::Part(part) => part,
@@ -191,6 +201,21 @@ mod tests {
         assert!(replay(0, &values).unwrap().is_leased);
         values.insert(2, part(Kind::Release, (0, 1), (true, true), b""));
         assert!(!replay(0, &values).unwrap().is_leased);
+    }
+
+    #[test]
+    fn nothing_counts_after_a_journal_is_retired() {
+        let claim = Record::Claim(1).encode();
+        let values = [
+            claim.clone(),
+            write((0, 0), "a"),
+            b"anbr\x02\x04".to_vec(),
+            write((0, 1), "b"),
+            claim,
+            write((4, 0), "c"),
+        ];
+        let contents = replay(0, &values).unwrap();
+        assert_eq!((contents.is_retired, contents.entries), (true, vec!["a".into()]));
     }
 
     #[test]

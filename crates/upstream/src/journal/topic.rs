@@ -57,7 +57,7 @@ impl StateTopic {
         Failure::check(found.error_code)?;
         if found.partitions.len() < usize::from(shards) {
             return Err(Error::Unusable(format!(
-                "upstream.shards is {shards}, and the topic {name} has {} partitions; add partitions to it",
+                "the topic {name} has {} partitions, and the shards (see upstream.shards) need {shards}; add partitions to it",
                 found.partitions.len()
             )));
         }
@@ -167,9 +167,9 @@ impl StateTopic {
 /// The partition of one shard.
 #[derive(Clone)]
 pub struct Partition {
-    pub(super) cluster: Arc<Cluster>,
-    pub(super) topic: StateTopic,
-    pub(super) index: i32,
+    pub(crate) cluster: Arc<Cluster>,
+    pub(crate) topic: StateTopic,
+    pub(crate) index: i32,
 }
 
 impl Partition {

@@ -12,8 +12,10 @@ use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::metadata::MetadataRequestTopic;
 use tokio::time::Instant;
 
+use super::spread::Location;
 use super::{Host, Shard, topics};
 use crate::cluster::metadata_request;
+use crate::directory::Item;
 
 /// Partitions of one Fetch that are probed. The client asks again for the others.
 const PROBES_MAX: usize = 8;
@@ -43,6 +45,8 @@ struct Obstacles {
     /// The latest time since which a leader owes a confirmation, of a slice too.
     owed_since: Option<Instant>,
     resources: BTreeSet<(ResourceType, String)>,
+    /// The partitions that are leaving the shard, or arriving.
+    moving: usize,
 }
 
 impl Obstacles {
@@ -94,6 +98,7 @@ fn find_obstacles(
                 name.filter(|_| lists_resources)
                     .map(|name| (ResourceType::Topic, name.clone())),
             );
+            let location = topic.map_or(Location::Unplaced, |topic| shard.locate(Item::Topic(&topic.name)));
             for want in &wanted.partitions {
                 position += 1;
                 let Some(log) = topic.and_then(|topic| node.log(topic.log(want.partition)?)) else {
@@ -107,6 +112,11 @@ fn find_obstacles(
                         .filter(|_| lists_resources)
                         .map(|group| (ResourceType::Group, group.to_owned())),
                 );
+                if !location.serves_offset(want.offset) {
+                    found.moving += usize::from(location == Location::Moving);
+                    found.errors.push((position - 1, ASK_AGAIN));
+                    continue;
+                }
                 let owed_since =
                     shard
                         .logs
@@ -166,6 +176,19 @@ pub async fn prepare(
         request.topics = Some(unknown);
         // The topic stays unknown otherwise, and the client asks again.
         let _ = topics::adopt_requested(shard, &request).await;
+        found = find();
+    }
+    if let Some(tenure) = shard.tenure().filter(|_| found.moving > 0) {
+        // An error would make the client back off for longer than a move takes.
+        let time = if found.moving < fetch.wants().count() {
+            5 * ERROR_PAUSE
+        } else {
+            CONFIRM_WAIT
+        };
+        shard
+            .runtime
+            .within(time, tenure.wait_until(|| find().moving == 0))
+            .await;
         found = find();
     }
     while let Some(deadline) = found.confirm_deadline(arrived, fetch.wants().count())

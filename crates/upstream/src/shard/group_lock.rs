@@ -5,7 +5,7 @@
 //! the write lock.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -47,6 +47,8 @@ struct Notes {
     logged_at: Option<Instant>,
     /// Why Kafka could not coordinate the members of the held group.
     pinned: Option<&'static str>,
+    /// What a takeover or a move has added to the first sessions of the members.
+    session_grace_ms: u64,
 }
 
 /// One group.
@@ -191,6 +193,26 @@ impl Locks {
         )
     }
 
+    /// Forgets a group that has left the shard, and whose tasks have ended.
+    pub(super) fn forget(&self, group: &str) {
+        lock(&self.groups).remove(group);
+    }
+
+    pub(super) fn is_held(&self, group: &str) -> bool {
+        lock(&self.groups)
+            .get(group)
+            .is_some_and(|one| one.is_held.try_read().is_ok_and(|is_held| *is_held))
+    }
+
+    /// Returns whether a group is neither joining in Kafka, nor being taken or given back.
+    pub(super) fn is_calm(&self, group: &str) -> bool {
+        let entry = self.of(group);
+        let passage = lock(&entry.passage);
+        let is_released =
+            entry.is_released.load(Ordering::Relaxed) || entry.awaits_members.load(Ordering::Relaxed);
+        entry.is_held.try_read().is_ok() && !is_released && !passage.is_draining && !passage.is_joining()
+    }
+
     /// Counts the groups that are passed through.
     pub fn passed_count(&self) -> usize {
         let groups = Vec::from_iter(lock(&self.groups).values().cloned());
@@ -283,7 +305,8 @@ impl Admission {
         let unwatched = topics::unwatched(shard, &self.topics);
         topics::adopt(shard, &unwatched).await.map_err(failed)?;
         let matched = topics::adopt_matching(shard, self.pattern.as_slice()).await;
-        matched.map_err(failed)
+        matched.map_err(failed)?;
+        super::spread::admit(shard, &self.group, &self.topics, false).await
     }
 
     /// Notes that the coordinator has handled the join.
@@ -293,7 +316,8 @@ impl Admission {
         super::release::return_after_join(shard, &self.group, &entered.lock);
         // If this join completes a release, the member's SyncGroup then goes to Kafka, and it joins there at once.
         entered.lock.wake.notify_one();
-        if let (true, grace_ms @ 1..) = (self.is_new_member, shard.session_grace_ms) {
+        let grace_ms = lock(&entered.lock.notes).session_grace_ms;
+        if self.is_new_member && grace_ms > 0 {
             shard.host.with(|core| {
                 core.group(|groups, _, now| {
                     groups.end_session_grace(now, &self.group, caller, grace_ms);
@@ -326,10 +350,10 @@ pub async fn take_over(shard: &Shard<impl Host>, group: &str) -> Result<Entered,
 
 /// Locks the groups again that the former owner held. It is unknown how long those locks still last, so this waits
 /// until each is confirmed, its members are removed, or it turns out to be passed through.
-pub(super) async fn resume(shard: &Shard<impl Host>) {
+pub(super) async fn resume(shard: &Shard<impl Host>, concerns: impl Fn(&str) -> bool, grace_ms: u64) {
     let held = shard.read(|node| {
         let is_unsplit = |cursor| matches!(cursor, &Cursor::Plain(_));
-        let all = node.groups().groups().iter();
+        let all = node.groups().groups().iter().filter(|(id, _)| concerns(id));
         let held =
             all.filter(|(id, group)| node.groups().has_members(id) || group.cursors.values().any(is_unsplit));
         Vec::from_iter(held.map(|(id, _)| id.clone()))
@@ -338,7 +362,11 @@ pub(super) async fn resume(shard: &Shard<impl Host>) {
     for group in held {
         let lock = shard.locks.of(&group);
         *lock.is_held.write().await = true;
-        shard.spawn(Mirror::new(shard, &group, &lock).run(State::Unconfirmed(Some(checking.clone()))));
+        crate::lock(&lock.notes).session_grace_ms = grace_ms;
+        shard.spawn_for(
+            &group,
+            Mirror::new(shard, &group, &lock).run(State::Unconfirmed(Some(checking.clone()))),
+        );
     }
     drop(checking);
     checked.recv().await;

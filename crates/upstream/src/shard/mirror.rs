@@ -122,7 +122,7 @@ impl<H: Host> Mirror<H> {
     pub(super) fn spawn_taking(&self, reply: Reply) {
         let task: Task<()> =
             Box::pin(Self::new(&self.shard, &self.group, &self.lock).run(State::Taking(reply)));
-        self.shard.spawn(task);
+        self.shard.spawn_for(&self.group, task);
     }
 
     /// Runs until the group is given back or lost.

@@ -3,6 +3,7 @@
 //! | file | what it owns |
 //! |---|---|
 //! | `role` | the way from standby to owner and back |
+//! | [`spread`] | a shard on every node, between which topics and groups move |
 //! | `lease` | the journal's writes, snapshots, and the lease that they renew |
 //! | [`group_lock`], `mirror`, `mirrored_offsets` | which groups are held; the states of one group's lock; its offsets in Kafka |
 //! | [`passage`], [`release`] | groups that Kafka coordinates, and taking them; giving them back |
@@ -24,6 +25,7 @@ mod share_locks;
 mod share_mirror;
 pub mod shares;
 mod split_mark;
+pub mod spread;
 mod topic_usage;
 pub mod topics;
 mod truncation;
@@ -42,6 +44,7 @@ pub use role::{Driver, replay, run};
 
 use crate::cluster::Cluster;
 use crate::description::PLACEHOLDER_PREFIX;
+use crate::directory::Item;
 use crate::kafka::{Runtime, unless};
 use crate::logs::{Logs, Sizes};
 
@@ -68,6 +71,8 @@ pub trait Host: Clone + Send + Sync + 'static {
     }
     /// Reports that the entries up to this one are durable, and that the lease is renewed.
     fn committed(&self, upto: Lsn);
+    /// Reports that groups have come from another shard. What their members were delivered must be read again.
+    fn groups_arrived(&self) {}
     /// Drops the scanned batches of a log. It may be called under the lock.
     fn forget_scans(&self, log: LogId);
     /// Drops the planner's counts of a log.
@@ -153,6 +158,7 @@ pub struct ShardState {
     distrusts_slices_until: Option<Instant>,
     /// What the takeover has added to the first sessions of the members.
     pub session_grace_ms: u64,
+    tenure: Option<Arc<spread::Tenure>>,
 }
 
 impl ShardState {
@@ -172,7 +178,19 @@ impl ShardState {
             earlier_losses: Mutex::default(),
             distrusts_slices_until: None,
             session_grace_ms: 0,
+            tenure: None,
         }
+    }
+
+    /// Returns `None` unless this is the owner of a shard in a directory.
+    pub fn tenure(&self) -> Option<&Arc<spread::Tenure>> {
+        self.tenure.as_ref()
+    }
+
+    /// Returns where a topic or a group is. Without a directory, all are here.
+    pub fn locate(&self, item: Item<'_>) -> spread::Location {
+        self.tenure()
+            .map_or(spread::Location::Here, |tenure| tenure.locate(item))
     }
 
     /// Joins the state to its broker, which may own it.
@@ -210,6 +228,17 @@ impl<H: Host> Shard<H> {
     fn update(&self, work: impl FnOnce(&mut Update<'_, H::Journal>)) {
         self.host
             .with(|core| core.outcomes.push(core.engine.update(core.now, work).1));
+    }
+
+    /// Starts a task that ends with the lease, or when its group leaves the shard.
+    fn spawn_for(&self, group: &str, task: impl Future<Output = ()> + Send + 'static) {
+        let (stay, task) = (
+            self.tenure()
+                .map(|tenure| tenure.stay([group]))
+                .unwrap_or_default(),
+            Box::pin(task),
+        );
+        self.spawn(async move { stay.run(task).await.unwrap_or(()) });
     }
 
     /// Starts a task that ends with the lease.

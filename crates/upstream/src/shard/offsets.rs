@@ -110,7 +110,8 @@ pub(super) async fn watch_given_back(shard: Shard<impl Host>) {
             Vec::from_iter(idle.map(|(id, _)| id.clone()))
         });
         for group in groups {
-            if let Some(_entered) = shard.locks.try_enter(&group).filter(|entered| !entered.is_held())
+            if shard.locate(crate::directory::Item::Group(&group)).is_served()
+                && let Some(_entered) = shard.locks.try_enter(&group).filter(|entered| !entered.is_held())
                 && let Ok(upstream) = placeholder::committed(&shard.locks.cluster, &group, None, false).await
             {
                 drop_outdated(&shard, &group, &upstream);

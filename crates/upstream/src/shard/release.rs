@@ -294,7 +294,18 @@ pub async fn unlock_group(bootstrap: &[Address], config: Config, group: &str) ->
         let journal = Follower::open(Arc::clone(cluster), topic, index)
             .await
             .map_err(unreadable)?;
-        let state = replay(&settings, Options::default(), journal.contents())?;
+        let mut journal = journal.contents().clone();
+        if journal.is_retired {
+            journal = super::spread::journal_of(&settings, group)
+                .await
+                .map_err(|error| {
+                    format!(
+                        "cannot read the topic {}: {error}",
+                        crate::directory::topic_name(deployment)
+                    )
+                })?;
+        }
+        let state = replay(&settings, Options::default(), &journal)?;
         let (node, groups) = (state.node(), state.node().groups());
         let keys = groups
             .groups()

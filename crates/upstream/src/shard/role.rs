@@ -20,6 +20,7 @@ use anabranch_wire::ErrorCode;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
+use super::spread::{self, Seat};
 use super::{
     FIRST_WRITE, Host, Settings, Shard, ShardState, group_lock, lease, offsets, share_locks, topics,
     truncation,
@@ -31,7 +32,7 @@ use crate::logs::{Logs, Sizes};
 use crate::nodes::View;
 
 /// The pause after a failed attempt to take over.
-const RETRY: Duration = Duration::from_millis(250);
+pub(super) const RETRY: Duration = Duration::from_millis(250);
 
 /// How long a takeover waits for Kafka at one step before it starts again.
 pub(super) const PATIENCE: Duration = Duration::from_secs(15);
@@ -41,7 +42,7 @@ const DRAIN_TIME: Duration = Duration::from_secs(1);
 
 /// Added to the members' first sessions if the former owner may be frozen. Clients need up to 70 s to leave it.
 /// It ends early for a member whose client joins again as a new member.
-const FROZEN_OWNER_GRACE_MS: u64 = 45_000;
+pub(super) const FROZEN_OWNER_GRACE_MS: u64 = 45_000;
 
 /// After a start without state, members of a lost journal may fetch slices for so long.
 const LOST_JOURNAL_TIME: Duration = Duration::from_secs(300);
@@ -91,8 +92,10 @@ impl<H: Host> Drop for Ownership<H> {
     }
 }
 
-struct Supervisor<D> {
-    driver: D,
+struct Supervisor<'a, D> {
+    driver: &'a mut D,
+    /// With it the directory has given this node the shard, and the nodes' group has no say.
+    seat: Option<Seat>,
     settings: Settings,
     runtime: Runtime,
     view: watch::Receiver<View>,
@@ -107,8 +110,26 @@ struct Supervisor<D> {
 /// # Errors
 /// Why the node cannot continue without an operator.
 pub async fn run(
-    driver: impl Driver,
+    mut driver: impl Driver,
     settings: Settings,
+    view: watch::Receiver<View>,
+    stop: watch::Receiver<bool>,
+) -> Result<(), String> {
+    let topic = crate::directory::topic_name(&settings.deployment);
+    supervise(&mut driver, settings, None, view, stop.clone()).await?;
+    if *stop.borrow() || stop.has_changed().is_err() {
+        return Ok(());
+    }
+    Err(format!(
+        "the nodes of this deployment share the work, and its state is in the topic {topic}; remove the setting upstream.shards"
+    ))
+}
+
+/// Runs a shard until `stop` is true, or its journal is retired.
+pub(super) async fn supervise(
+    driver: &mut impl Driver,
+    settings: Settings,
+    seat: Option<Seat>,
     view: watch::Receiver<View>,
     mut stop: watch::Receiver<bool>,
 ) -> Result<(), String> {
@@ -116,6 +137,7 @@ pub async fn run(
     let (mut role, mut warned_at) = (Role::Opening, runtime.now());
     let mut node = Supervisor {
         driver,
+        seat,
         settings,
         runtime: runtime.clone(),
         view,
@@ -130,6 +152,7 @@ pub async fn run(
                 node.driver.stand_by(None)?;
                 unless(stopped, node.open()).await
             }
+            Role::Standby(follower) if follower.contents().is_retired && node.seat.is_none() => None,
             Role::Standby(follower) => unless(stopped, node.follow(follower)).await,
             Role::Claiming(follower) => unless(stopped, node.claim(follower)).await,
             Role::Recovering(state, writer, grace_ms) => {
@@ -162,8 +185,17 @@ pub async fn run(
 
 type Next<D> = Result<Role<<D as Driver>::Host>, Error>;
 
-impl<D: Driver> Supervisor<D> {
+impl<D: Driver> Supervisor<'_, D> {
+    fn index(&self) -> u16 {
+        self.seat.as_ref().map_or(self.settings.index, |seat| seat.shard)
+    }
+
     async fn open(&mut self) -> Next<D> {
+        if let Some(seat) = &self.seat {
+            let follower = seat.directory.journal(seat.shard).await?;
+            self.read_at = self.runtime.now();
+            return Ok(Role::Standby(follower));
+        }
         let (settings, cluster) = (&self.settings, self.settings.cluster.separate(4));
         let topic = StateTopic::find_or_create(&cluster, &settings.state_topic, settings.shards).await?;
         let follower = Follower::open(cluster, topic, settings.index).await?;
@@ -172,13 +204,16 @@ impl<D: Driver> Supervisor<D> {
     }
 
     async fn follow(&mut self, mut follower: Follower) -> Next<D> {
-        self.driver
-            .stand_by(Some(follower.contents()))
-            .map_err(Error::Unusable)?;
+        let is_seated = self.seat.is_some();
+        if !is_seated {
+            self.driver
+                .stand_by(Some(follower.contents()))
+                .map_err(Error::Unusable)?;
+        }
         let Settings { index, node_id, .. } = self.settings;
         let assigned = self.view.wait_for(|view| {
             view.confirmed_at > self.lost_at
-                && view.placement.owner(index).is_some_and(|one| one.id == node_id)
+                && (is_seated || view.placement.owner(index).is_some_and(|one| one.id == node_id))
         });
         let read = tokio::select! {
             biased;
@@ -217,12 +252,17 @@ impl<D: Driver> Supervisor<D> {
         Ok(Role::Standby(follower))
     }
 
-    async fn recover(&mut self, journal: Contents, writer: Writer, grace_ms: u64) -> Next<D> {
+    async fn recover(&mut self, journal: Contents, mut writer: Writer, grace_ms: u64) -> Next<D> {
         let ((options, sizes), runtime) = (self.driver.claimed(writer.term), &self.runtime);
-        let replayed = replay(&self.settings, options, &journal).map_err(Error::Unusable)?;
+        let mut replayed = replay(&self.settings, options, &journal).map_err(Error::Unusable)?;
+        let tenure = match &self.seat {
+            Some(seat) => Some(seat.begin(&mut writer, &mut replayed).await?),
+            None => None,
+        };
         let is_new = journal.snapshot.is_none() && journal.entries.is_empty();
         let state = Arc::new(ShardState {
             session_grace_ms: grace_ms,
+            tenure,
             distrusts_slices_until: is_new.then(|| runtime.now() + LOST_JOURNAL_TIME),
             ..ShardState::new(&self.settings, &sizes)
         });
@@ -265,14 +305,14 @@ impl<D: Driver> Supervisor<D> {
         };
         let resumed = async {
             shard.lease.covers(FIRST_WRITE).await.ok()?;
-            group_lock::resume(&shard).await;
+            group_lock::resume(&shard, |_| true, grace_ms).await;
             Some(())
         };
         if unless(&mut owner.writer, resumed).await.flatten().is_none() {
             self.lose();
             return Err(Error::Deposed);
         }
-        share_locks::resume(&shard);
+        share_locks::resume(&shard, |_| true);
         shard.spawn(topics::watch_bounds(shard.clone()));
         shard.spawn(topics::watch_topics(shard.clone()));
         shard.spawn(offsets::watch_given_back(shard.clone()));
@@ -280,10 +320,12 @@ impl<D: Driver> Supervisor<D> {
     }
 
     async fn own(&mut self, mut owner: Ownership<D::Host>, stopped: impl Future) -> Role<D::Host> {
-        let Settings { index, node_id, .. } = self.settings;
+        let (index, node_id, is_seated) = (self.index(), self.settings.node_id, self.seat.is_some());
+        spread::start(&owner.shard);
         self.driver.serve();
         tracing::info!(shard = index, "this node is the owner");
-        let is_moved = |view: &View| view.placement.owner(index).is_some_and(|one| one.id != node_id);
+        let is_moved =
+            |view: &View| !is_seated && view.placement.owner(index).is_some_and(|one| one.id != node_id);
         let why = tokio::select! {
             biased;
             ended = &mut owner.writer => ended.ok().and_then(Result::err).unwrap_or("its writer has failed".into()),
@@ -305,7 +347,7 @@ impl<D: Driver> Supervisor<D> {
         owner.shard.host.close();
         owner.shard.lease.end();
         self.runtime.within(3 * DRAIN_TIME, &mut owner.writer).await;
-        tracing::info!(shard = self.settings.index, "this node has handed the shard over");
+        tracing::info!(shard = self.index(), "this node has handed the shard over");
         self.lose()
     }
 

@@ -68,15 +68,17 @@ fn start(shard: &Shard<impl Host>, group: &str) -> Handle {
     let mut all = lock(&shard.share_locks.0);
     let handle = all.entry(group.to_owned()).or_insert_with(|| {
         let ((reports, status), (errands, inbox)) = (watch::channel(Status::default()), mpsc::channel(1));
-        shard.spawn(ShareMirror::new(shard, group, reports).run(inbox));
+        shard.spawn_for(group, ShareMirror::new(shard, group, reports).run(inbox));
         Handle { status, errands }
     });
     handle.clone()
 }
 
 /// Starts to lock the groups of the former owner again.
-pub(super) fn resume(shard: &Shard<impl Host>) {
-    for group in shard.read(|node| Vec::from_iter(node.shares().groups().keys().cloned())) {
+pub(super) fn resume(shard: &Shard<impl Host>, concerns: impl Fn(&str) -> bool) {
+    for group in
+        shard.read(|node| Vec::from_iter(node.shares().groups().keys().filter(|id| concerns(id)).cloned()))
+    {
         start(shard, &group);
     }
 }

@@ -31,7 +31,7 @@ const LOCK_WAIT: Duration = Duration::from_secs(1);
 const ASK_AGAIN: ErrorCode = ErrorCode::NotLeaderOrFollower;
 
 impl<J: Appender> Locked<'_, J> {
-    fn share<T>(&mut self, work: impl FnOnce(&mut Shares<'_>) -> T) -> T {
+    pub(super) fn share<T>(&mut self, work: impl FnOnce(&mut Shares<'_>) -> T) -> T {
         let (result, outcome) = self.engine.share(self.group_clock.now(self.now), work);
         self.outcomes.push(outcome);
         result
@@ -58,6 +58,7 @@ pub async fn admit(shard: &Shard<impl Host>, group: &str, names: &[String]) -> R
     topics::adopt(shard, &topics::unwatched(shard, names))
         .await
         .map_err(|failure| share_mirror::refusal(&failure))?;
+    super::spread::admit(shard, group, names, true).await?;
     share_locks::take(shard, group).await
 }
 

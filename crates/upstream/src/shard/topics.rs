@@ -29,7 +29,7 @@ use crate::logs::{self, Logs};
 use crate::topics::LeaderReport;
 use crate::{Failure, lock, topics};
 
-const POLICY: &str = "cleanup.policy";
+pub(super) const POLICY: &str = "cleanup.policy";
 
 /// For so long a topic must be unknown to count as deleted, and the id of a deleted one is not adopted again.
 const DELETED_AFTER: Duration = Duration::from_secs(60);
@@ -239,12 +239,13 @@ async fn update_from(shard: &Shard<impl Host>, described: &[MetadataResponseTopi
                 update.node_mut().observe(*log, known(index).map_or(UNKNOWN_BOUNDS, |report| report.bounds));
             }
         }
+        shard.tenure().into_iter().for_each(|tenure| tenure.merge_settings(update));
     });
     Ok(())
 }
 
 /// Creates or grows a topic. Returns the index of its first new partition.
-fn add(
+pub(super) fn add(
     shard: &Shard<impl Host>,
     update: &mut Update<'_, impl Appender>,
     (name, id, count): (&str, TopicId, usize),

@@ -52,7 +52,7 @@
 {{/* Fails on values that cannot work together. */}}
 {{- define "anabranch.upstream.check" -}}
 {{- $upstream := .Values.upstream -}}
-{{- $shards := int $upstream.shards -}}
+{{- $shards := int (default 1 $upstream.shards) -}}
 {{- if not $upstream.bootstrap -}}
   {{- if gt (int .Values.replicas) 1 -}}
     {{- fail "replicas above 1 needs upstream.bootstrap: on its own log, Anabranch is one broker" -}}
@@ -70,8 +70,10 @@
     {{- fail "kafka.advertise and external are one address, and in upstream mode each pod advertises its own: the chart serves only clients that can reach the pods" -}}
   {{- else if .Values.persistence.existingClaim -}}
     {{- fail "persistence.existingClaim has no use in upstream mode: records and state are in Kafka" -}}
-  {{- else if and .Values.http.ingress.enabled (gt (int .Values.replicas) 1) -}}
-    {{- fail "http.ingress would spread a console's requests over the owner and its standbys: with several replicas, use kubectl port-forward" -}}
+  {{- else if and .Values.http.ingress.enabled (gt (int .Values.replicas) 1) $upstream.shards -}}
+    {{- fail "http.ingress would spread a console's requests over the owner and its standbys: set upstream.shards to 0, or use kubectl port-forward" -}}
+  {{- else if and .Values.http.ingress.enabled (gt (int .Values.replicas) 1) (include "anabranch.hasUsers" .) -}}
+    {{- fail "http.ingress would spread a console's requests over the pods, and a login holds at one pod: use kubectl port-forward" -}}
   {{- else if and $upstream.configSecret.name (not $upstream.auth) -}}
     {{- fail "upstream.configSecret needs upstream.auth: relay or service, so that clients do not get the service account's rights; none if the Secret has no login and no client certificate" -}}
   {{- else if and .Values.security.enabled (not (has $upstream.auth (list "relay" "service"))) -}}
@@ -96,7 +98,9 @@
 {{- $upstream := .Values.upstream -}}
 upstream = {{ join "," $upstream.bootstrap | toJson }}
 "upstream.name" = {{ include "anabranch.upstream.name" . | toJson }}
+{{- if $upstream.shards }}
 "upstream.shards" = {{ int $upstream.shards }}
+{{- end }}
 "upstream.cache.bytes" = "{{ include "anabranch.mebibytes" $upstream.cache.memory }}MiB"
 "upstream.cache.disk.bytes" = "{{ include "anabranch.mebibytes" $upstream.cache.disk }}MiB"
 {{- if $upstream.configSecret.name }}

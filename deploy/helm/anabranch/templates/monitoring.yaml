@@ -17,7 +17,7 @@ spec:
       app.kubernetes.io/component: http
   endpoints:
     {{- $interval := .interval }}
-    {{- range until (int $.Values.upstream.shards) }}
+    {{- range until (int (default 1 $.Values.upstream.shards)) }}
     - port: http{{ include "anabranch.shardSuffix" . }}
       path: /metrics
       interval: {{ $interval }}

@@ -15,12 +15,12 @@ spec:
     # `helm test` comes as a client, whoever else may.
     - from: {{- toYaml (concat $tester (.Values.networkPolicy.kafkaFrom | default $namespace)) | nindent 8 }}
       ports:
-        {{- range until (int .Values.upstream.shards) }}
+        {{- range until (int (default 1 .Values.upstream.shards)) }}
         - {port: kafka{{ include "anabranch.shardSuffix" . }}, protocol: TCP}
         {{- end }}
     - from: {{- toYaml (.Values.networkPolicy.httpFrom | default $namespace) | nindent 8 }}
       ports:
-        {{- range until (int .Values.upstream.shards) }}
+        {{- range until (int (default 1 .Values.upstream.shards)) }}
         - {port: http{{ include "anabranch.shardSuffix" . }}, protocol: TCP}
         {{- end }}
     {{- if .Values.external.enabled }}

@@ -10,7 +10,7 @@ metadata:
 spec:
   selector: {{- include "anabranch.selector" . | nindent 4 }}
   ports:
-    {{- range until (int .Values.upstream.shards) }}
+    {{- range until (int (default 1 .Values.upstream.shards)) }}
     - name: tcp-kafka{{ include "anabranch.shardSuffix" . }}
       port: {{ add $.Values.kafka.port . }}
       targetPort: kafka{{ include "anabranch.shardSuffix" . }}
@@ -27,7 +27,7 @@ spec:
   publishNotReadyAddresses: true
   selector: {{- include "anabranch.selector" . | nindent 4 }}
   ports:
-    {{- range until (int .Values.upstream.shards) }}
+    {{- range until (int (default 1 .Values.upstream.shards)) }}
     - name: tcp-kafka{{ include "anabranch.shardSuffix" . }}
       port: {{ add $.Values.kafka.port . }}
       targetPort: kafka{{ include "anabranch.shardSuffix" . }}
@@ -47,7 +47,7 @@ metadata:
 spec:
   selector: {{- include "anabranch.selector" . | nindent 4 }}
   ports:
-    {{- range until (int .Values.upstream.shards) }}
+    {{- range until (int (default 1 .Values.upstream.shards)) }}
     - name: http{{ include "anabranch.shardSuffix" . }}
       port: {{ add $.Values.http.port . }}
       targetPort: http{{ include "anabranch.shardSuffix" . }}

@@ -1,5 +1,5 @@
 {{- $hasClaim := and .Values.persistence.enabled (not .Values.persistence.existingClaim) (not .Values.upstream.bootstrap) -}}
-{{- $shards := until (int .Values.upstream.shards) -}}
+{{- $shards := until (int (default 1 .Values.upstream.shards)) -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

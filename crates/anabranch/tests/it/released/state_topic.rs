@@ -1,7 +1,9 @@
-//! The state topic of upstream mode as release 0.2.0 wrote it; `tests/released/make_state_topic.py` says what is in it.
+//! The stored state of upstream mode; `make_state_topic.py` and `make_shards_topic.py` in `tests/released` say what is in it.
+
+use std::time::{Duration, Instant};
 
 use super::fixture::Fixture;
-use super::stored_data::assert_splits_go_on_at;
+use super::stored_data::{PATIENCE, assert_splits_go_on_at};
 
 #[test]
 fn a_node_resumes_the_splits_marks_and_settings_of_the_release() {
@@ -19,5 +21,31 @@ fn a_node_resumes_the_splits_marks_and_settings_of_the_release() {
         start_node,
         &fixture,
         [("analytics", "clicks"), ("reports", "clicks")],
+    );
+}
+
+#[test]
+fn a_node_resumes_the_splits_of_two_nodes_that_shared_the_work() {
+    let fixture = Fixture::of(include_bytes!("../../released/shards-topic-1.tar.gz"));
+    let kafka = fixture.serve_with(&["elastic.mode=off"]);
+    let start_node = || {
+        let (node, deadline) = (fixture.serve_in_front_of(&kafka), Instant::now() + PATIENCE);
+        while node.api("cluster")["shards"].as_array().unwrap().len() > 1
+            || node
+                .get("/api/v1/groups/analytics")
+                .and(node.get("/api/v1/groups/reports"))
+                .is_none()
+        {
+            assert!(Instant::now() < deadline, "{}", node.api("cluster"));
+            std::thread::sleep(Duration::from_millis(50));
+        }
+        let setting = ("elastic.split.min.remaining".to_owned(), Some("100".to_owned()));
+        assert!(node.settings(32, "reports").contains(&setting));
+        node
+    };
+    assert_splits_go_on_at(
+        start_node,
+        &fixture,
+        [("analytics", "clicks"), ("reports", "refunds")],
     );
 }

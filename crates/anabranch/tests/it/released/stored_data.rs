@@ -17,7 +17,7 @@ use super::fixture::{Fixture, Server, elements, text};
 const SPLIT_GROUPS: [(&str, &str); 2] = [("billing", "orders"), ("analytics", "clicks")];
 
 /// How long to wait for something that takes a moment, before failing.
-const PATIENCE: Duration = Duration::from_secs(120);
+pub(super) const PATIENCE: Duration = Duration::from_secs(120);
 
 /// The byte of a segment header that is 1 if the segment is packed (`docs/format/segment.md`).
 const SEGMENT_KIND: usize = 80;

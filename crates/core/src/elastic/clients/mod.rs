@@ -107,6 +107,25 @@ impl Clients {
         }
     }
 
+    /// Takes the members of a group from another shard as those after a restart.
+    pub(crate) fn group_arrived(&mut self, group: GroupView<'_>) {
+        self.pending_fetches.recover(group);
+    }
+
+    /// Forgets the members of a group that goes to another shard. Their connections may stay open.
+    pub(crate) fn group_leaves(&mut self, view: GroupView<'_>) {
+        for state in view.members() {
+            let (group, member_id) = (view.id.to_owned(), state.member.member_id.clone());
+            self.observe(view.model, &GroupChange::MemberGone { group, member_id });
+        }
+        let mut unbound = Vec::new();
+        for state in self.connections.values_mut() {
+            unbound.extend(state.bound.extract_if(.., |(group, _)| group == view.id));
+            state.slice_holders.retain(|holder| holder.group() != view.id);
+        }
+        unbound.into_iter().for_each(|member| self.unbind(member));
+    }
+
     /// Notes the software that a client reported in ApiVersions.
     pub(crate) fn introduced(&mut self, caller: &Caller) {
         let noted = self.introductions.note(caller);

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::MemberKey;
 use crate::group::GroupChange;
-use crate::group::model::{Model, TopicPartition};
+use crate::group::model::{GroupView, Model, TopicPartition};
 use crate::group::state::{Held, partitions_of};
 
 /// The OffsetFetch requests that the broker still expects.
@@ -32,19 +32,21 @@ impl PendingOffsetFetches {
     /// Returns the state after a restart: any member may still have to fetch its position in a split partition.
     pub(super) fn after_restart(model: &Model) -> Self {
         let mut pending = Self::default();
-        for group in model.views() {
-            for (member_id, state) in group
-                .consumer()
-                .into_iter()
-                .flat_map(|consumer| &consumer.members)
-            {
-                let member = (group.id.to_owned(), member_id.clone());
-                pending.unseen.insert(member.clone());
-                let split = partitions_of(&state.current.assigned).filter(|tp| group.is_split(*tp));
-                pending.set(member, split.collect());
-            }
-        }
+        model.views().for_each(|group| pending.recover(group));
         pending
+    }
+
+    pub(super) fn recover(&mut self, group: GroupView<'_>) {
+        for (member_id, state) in group
+            .consumer()
+            .into_iter()
+            .flat_map(|consumer| &consumer.members)
+        {
+            let member = (group.id.to_owned(), member_id.clone());
+            self.unseen.insert(member.clone());
+            let split = partitions_of(&state.current.assigned).filter(|tp| group.is_split(*tp));
+            self.set(member, split.collect());
+        }
     }
 
     /// Notes a change that is about to be made to the model.

@@ -291,7 +291,7 @@ impl Control {
 
 /// Returns whether the planner watches a group: a broker-assigned one with several members or a split.
 pub(crate) fn is_watched(group: GroupView<'_>, ownership: &Ownership) -> bool {
-    let consumer = group.consumer();
+    let consumer = group.consumer().filter(|_| !group.is_suspended());
     consumer.is_some_and(|consumer| consumer.members.len() > 1 || has_splits(group, ownership))
 }
 

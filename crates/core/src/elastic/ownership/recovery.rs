@@ -17,8 +17,18 @@ impl Ownership {
             planted: self.planted,
             ..Self::default()
         };
+        self.recover_some(model, step, &|_| true);
+    }
+
+    /// Recovers the groups that `concerns` selects. They must have no volatile state.
+    pub(crate) fn recover_some(
+        &mut self,
+        model: &mut Model,
+        step: &mut Step<'_>,
+        concerns: &dyn Fn(&str) -> bool,
+    ) {
         let mut splits = Vec::new();
-        for group in model.views() {
+        for group in model.views().filter(|group| concerns(group.id)) {
             for (tp, split) in group.split_cursors() {
                 let state = self.split_mut(group.id, tp);
                 state.floors = IdFloors::after_restart(group, tp);
@@ -36,10 +46,9 @@ impl Ownership {
                 edit.settle_recovered();
             });
         }
-        for change in retire_unused_ids(model, step.now.wall_ms) {
-            model.record(step, change);
-        }
-        for change in end_open_handovers(model, step.now.wall_ms) {
+        let mut changes = retire_unused_ids(model, step.now.wall_ms);
+        changes.extend(end_open_handovers(model, step.now.wall_ms));
+        for change in changes.into_iter().filter(|change| concerns(change.group())) {
             model.record(step, change);
         }
     }

@@ -280,6 +280,9 @@ impl<H: Hooks> GroupCoordinator<H> {
 
     /// Plans anew if what the group can be given is not what its plan was made from.
     pub(in crate::group) fn replan_if_topics_differ(&mut self, step: &mut Step<'_>, group: &str) {
+        if self.model.view(group).is_suspended() {
+            return;
+        }
         if self.is_mirrored(group) {
             return self.refresh_mirror(step, group);
         }

@@ -36,7 +36,7 @@ impl Holds {
     }
 
     /// Ends the hold of a member that is gone.
-    pub(super) fn forget(&mut self, group: &str, member_id: &str) {
+    pub(in crate::group) fn forget(&mut self, group: &str, member_id: &str) {
         self.until_ms.remove(&(group.to_owned(), member_id.to_owned()));
     }
 

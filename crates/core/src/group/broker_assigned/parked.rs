@@ -46,6 +46,11 @@ impl Parked {
         self.held.contains_key(group) || self.adopted.contains_key(group)
     }
 
+    pub(in crate::group) fn forget_group(&mut self, group: &str) {
+        self.held.remove(group);
+        self.adopted.remove(group);
+    }
+
     /// Drops a request whose connection is gone.
     pub(in crate::group) fn forget(&mut self, token: Token) {
         self.held.retain(|_, joins| {

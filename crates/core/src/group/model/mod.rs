@@ -14,6 +14,7 @@ pub(crate) mod decisions;
 mod draft;
 mod generation_codec;
 mod indexes;
+mod parts;
 pub mod state;
 
 pub(crate) use access::{GroupEdit, GroupView};
@@ -44,6 +45,7 @@ pub(crate) struct Model {
     drafting: Option<GroupsDraft>,
     /// Not durable.
     custody: std::collections::BTreeMap<String, custody::Custody>,
+    pub(crate) reach: parts::Reach,
 }
 
 impl Model {

@@ -33,6 +33,9 @@ pub struct Overview {
     /// The one that has been open longest.
     #[serde(default)]
     pub oldest_transaction: Option<OpenTransaction>,
+    /// The nodes in upstream mode that have not responded, so that their topics and groups are missing.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing_nodes: Vec<i32>,
 }
 
 /// An open transaction.

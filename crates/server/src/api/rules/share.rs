@@ -181,6 +181,16 @@ impl Rule for DeleteShareGroupOffsetsRequest {
 /// Checks a change of a group's dead-letter settings. The broker writes the letters for the client that makes it, so that client
 /// needs Write on the dead-letter topic and, for copies, Read on the topics that the group has by now.
 pub(crate) fn check_dead_letters(access: &Access, node: &Node, command: &Command) -> Result<(), Refused> {
+    check_dead_letters_of(access, node, command, &Default::default())
+}
+
+/// Checks as [`check_dead_letters`] does, for a group that reads `more` topics than this node knows of.
+pub(crate) fn check_dead_letters_of(
+    access: &Access,
+    node: &Node,
+    command: &Command,
+    more: &std::collections::BTreeSet<String>,
+) -> Result<(), Refused> {
     let Command::SetConfigs {
         resource: Resource::Group(id),
         configs,
@@ -207,7 +217,11 @@ pub(crate) fn check_dead_letters(access: &Access, node: &Node, command: &Command
             "setting the dead-letter topic needs Write on topic {target}"
         ));
     }
-    if copies && !node.share_topics(id).iter().all(|name| access.topic(Read, name)) {
+    let mut read = node
+        .share_topics(id)
+        .into_iter()
+        .chain(more.iter().map(String::as_str));
+    if copies && !read.all(|name| access.topic(Read, name)) {
         return deny(format!(
             "copying records into dead letters needs Read on every topic of group {id:?}"
         ));

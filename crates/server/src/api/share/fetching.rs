@@ -60,6 +60,9 @@ pub(super) async fn run(
                 }
             }
             Step::Respond(result) => {
+                result
+                    .iter()
+                    .for_each(|response| broker.backend.share_fetched(response));
                 let partitions = result.iter().flat_map(|response| response.partitions.values());
                 let bytes: usize = partitions.flat_map(|one| &one.batches).map(Bytes::len).sum();
                 broker.shared.metrics.fetched_bytes.add(bytes as u64);

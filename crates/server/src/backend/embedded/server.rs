@@ -125,7 +125,7 @@ impl Server {
         let routed = Arc::clone(&embedded);
         let route: Route = Box::new(move |call, incoming| routes::route(&routed, call, incoming));
         let info = broker_info::at_start(&config, sockets.addresses());
-        tasks.extend(sockets.serve(Dispatch::new(&broker, route), &door, info));
+        tasks.extend(sockets.serve(Dispatch::new(&broker, route), &door, sockets.admin(&broker, info)));
         Ok(Running {
             broker,
             embedded,

@@ -13,12 +13,14 @@ use anabranch_engine::rights::Denied;
 use anabranch_engine::share::ShareFetch;
 use anabranch_engine::slices;
 use anabranch_store::{ReadError, Space};
+use anabranch_upstream::directory::Item;
 use anabranch_upstream::logs::unmark;
-use anabranch_upstream::shard::{bounds, release, shares};
+use anabranch_upstream::shard::{bounds, release, shares, spread};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::api::ApiKey;
 use anabranch_wire::msg::ApiVersionsResponse;
 use axum::extract::Request;
+use axum::middleware::Next;
 use axum::response::Response;
 use bytes::Bytes;
 use tokio::time::{Instant, timeout};
@@ -26,10 +28,11 @@ use tokio::time::{Instant, timeout};
 use super::skip::HeldGroup;
 use super::{Auth, RESERVED_PREFIX, Relay, Shard, api, http, relay, shown};
 use crate::broker::backend::{Backend, Hold, Identity, KafkaOffsets, Later, Statistics, TimeLookup};
-use crate::broker::cluster::{Cluster, Custody};
+use crate::broker::cluster::{Addressed, Cluster, Custody, Requester};
 use crate::net::connection::Close;
 use crate::net::session::RelayStep;
 use crate::security::RelayedClient;
+use crate::support::BoxFuture;
 use crate::support::durable::Failed;
 
 /// How long a scrape in upstream mode waits until what it saw is stored in Kafka.
@@ -129,9 +132,9 @@ impl Backend for Shard {
         client: Option<&'a Arc<dyn RelayedClient>>,
         prepared_at: &mut Option<u64>,
     ) -> Option<Later<'a, Option<Denied>, Close>> {
-        // At first, and again after Kafka has lost records.
-        let truncations = self.logs.truncations();
-        let is_due = prepared_at.replace(truncations) != Some(truncations);
+        // At first, and again after Kafka has lost records or topics have left.
+        let events = self.logs.truncations() + self.tenure().map_or(0, |tenure| tenure.departures());
+        let is_due = prepared_at.replace(events) != Some(events);
         let prepared = async move {
             let (withheld, resources) = bounds::prepare(self, fetch, client.is_some()).await;
             if let Some(client) = client {
@@ -177,6 +180,47 @@ impl Backend for Shard {
         http::reject(self, request)
     }
 
+    fn route_http(
+        self: Arc<Self>,
+        addressed: Addressed,
+        request: Request,
+        next: Next,
+    ) -> BoxFuture<'static, Response> {
+        match self.peers.clone() {
+            Some(peers) => Box::pin(peers.route(self, addressed, request, next)),
+            None => Box::pin(next.run(request)),
+        }
+    }
+
+    fn ask_nodes(
+        self: Arc<Self>,
+        requester: Requester,
+        uri: String,
+    ) -> BoxFuture<'static, Vec<(i32, Option<Bytes>)>> {
+        match self.peers.clone() {
+            Some(peers) => Box::pin(peers.ask_all(requester, uri)),
+            None => Box::pin(async { Vec::new() }),
+        }
+    }
+
+    fn is_elsewhere(&self, topic: &str) -> bool {
+        self.locate(Item::Topic(topic)) == spread::Location::Elsewhere
+    }
+
+    fn fetched(&self, fetch: &Fetch, reads: &Reads) -> Option<Denied> {
+        spread::moved_during(self, fetch, reads)
+    }
+
+    fn share_fetched(&self, response: &anabranch_engine::share::Response) {
+        let Some(tenure) = self.tenure() else { return };
+        let core = self.host.0.lock();
+        for (key, result) in &response.partitions {
+            if let Some(topic) = core.node().topic_by_id(key.0) {
+                tenure.note_traffic(&topic.name, result.batches.iter().map(Bytes::len).sum());
+            }
+        }
+    }
+
     fn has_other_coordinators(&self) -> bool {
         true
     }
@@ -202,6 +246,16 @@ impl Backend for Shard {
 
     fn stored_offsets<'a>(&'a self, group: &'a str) -> Later<'a, KafkaOffsets> {
         Box::pin(shown::kafka_offsets(self, group))
+    }
+
+    fn while_group_stays<'a>(&self, group: &str, work: BoxFuture<'a, ()>) -> BoxFuture<'a, ()> {
+        let Some(tenure) = self.tenure() else { return work };
+        let entered = tenure.try_enter(&[group.to_owned()]);
+        Box::pin(async move {
+            if let Ok(stay) = entered {
+                stay.run(work).await;
+            }
+        })
     }
 
     fn hold_group<'a>(

@@ -3,7 +3,7 @@
 use anabranch_core::security::Operation;
 use anabranch_upstream::cluster::{Cluster, TIMEOUT, Target, metadata_request};
 use anabranch_upstream::journal::StateTopic;
-use anabranch_upstream::{Failure, error_code};
+use anabranch_upstream::{Failure, directory, error_code};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::{FetchRequest, HeartbeatRequest, MetadataRequest, MetadataResponse};
 
@@ -62,6 +62,9 @@ pub async fn check_with(server: &Config, upstream: &UpstreamConfig, options: &No
     }
     found.push(topics(&described));
     found.push(state_topic(&cluster, upstream, &described).await);
+    if options.spreads && upstream.shards == 1 {
+        found.push(shards_topic(&cluster, upstream, &described).await);
+    }
     found.push(nodes_group(&cluster, &upstream.nodes_group()).await);
     let listeners = server.security.listeners.values();
     let mut mechanisms = listeners
@@ -155,6 +158,41 @@ async fn state_topic(cluster: &Cluster, upstream: &UpstreamConfig, described: &M
         Err(anabranch_upstream::journal::Error::Unusable(why)) => Checked::Error(why, "see docs/upstream.md"),
         Err(error) => Checked::Error(format!("the state topic {name} cannot be used: {error}"), RIGHTS),
     }
+}
+
+async fn shards_topic(cluster: &Cluster, upstream: &UpstreamConfig, described: &MetadataResponse) -> Checked {
+    use Operation::{Delete, DescribeConfigs, Read, Write};
+    let name = directory::topic_name(&upstream.name);
+    let mut listed = described
+        .topics
+        .iter()
+        .filter(|topic| topic.name.as_ref() == Some(&name));
+    let why = match StateTopic::find(cluster, &name, directory::PARTITIONS).await {
+        Ok(None) => {
+            return Checked::Good(format!(
+                "the topic {name} does not exist yet; the second node creates it"
+            ));
+        }
+        Ok(Some(topic))
+            if listed.all(|one| {
+                allows(
+                    one.topic_authorized_operations,
+                    &[Read, Write, Delete, DescribeConfigs],
+                )
+            }) =>
+        {
+            return Checked::Good(format!(
+                "the topic {name} has replication factor {}",
+                topic.replicas
+            ));
+        }
+        Ok(Some(_)) => "rights on it are missing".to_owned(),
+        Err(error) => error.to_string(),
+    };
+    Checked::Warning(
+        format!("several nodes cannot share the work without the topic {name}: {why}"),
+        "give the service account the same rights on it as on the state topic",
+    )
 }
 
 async fn nodes_group(cluster: &Cluster, group: &str) -> Checked {

@@ -23,6 +23,9 @@ fn is_served(method: &Method, route: &str) -> bool {
 }
 
 fn owner_of(shard: &Shard) -> String {
+    if shard.node.directory().is_some() {
+        return "it has no shard at the moment, so ask another node".to_owned();
+    }
     let shown = super::shown::shard_of(&shard.node.view.borrow().placement, shard.settings.index);
     match (shown.owner.filter(|id| *id != shard.node.id), shown.http) {
         (Some(_), Some(address)) => format!("the owner's HTTP port is {address}"),

@@ -8,13 +8,15 @@ use anabranch_core::node::Options;
 use anabranch_engine::Recovery;
 use anabranch_upstream::journal::Contents;
 use anabranch_upstream::logs::Sizes;
-use anabranch_upstream::shard::{self, Driver, Host, Locked, Settings, ShardState};
+use anabranch_upstream::shard::{self, Driver, Host, Locked, Settings, ShardState, spread};
 use bytes::Bytes;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+use super::peers::Peers;
 use super::{Auth, Context, Shard, api};
-use crate::admin::broker_info;
+use crate::admin::nodes::Relayed;
+use crate::admin::{broker_info, monitor};
 use crate::api::dispatch::{Dispatch, Route};
 use crate::backend::sockets::Sockets;
 use crate::broker::{Broker, BrokerJournal, EngineHost, background};
@@ -44,7 +46,25 @@ pub(super) async fn run(node: Arc<Context>, index: u16, sockets: Sockets, owns: 
         owner: None,
         seen: (None, 0),
     };
-    if let Err(why) = shard::run(brokers, settings, node.view.clone(), node.stop.subscribe()).await {
+    let (view, stop) = (node.view.clone(), node.stop.subscribe());
+    let ended = match node.spreading.clone() {
+        Some(spreading) => {
+            spread::run(
+                brokers,
+                settings,
+                spread::Peers {
+                    view,
+                    spreading,
+                    return_time: node.options.spread_delay,
+                },
+                stop,
+                node.layout.clone(),
+            )
+            .await
+        }
+        None => shard::run(brokers, settings, view, stop).await,
+    };
+    if let Err(why) = ended {
         node.fatal.send_replace(Some(why));
     }
 }
@@ -105,6 +125,7 @@ impl Brokers<'_> {
             rules: state.on(ShardHost(Arc::clone(&host))),
             node: Arc::clone(self.node),
             is_owner,
+            peers: state.tenure().map(|tenure| Peers::new(tenure, self.node.id)),
         });
         Ok(Instance {
             broker: Broker::new(&host, Arc::clone(&shard), &self.sockets.certificates),
@@ -202,7 +223,38 @@ impl Instance {
         "upstream".clone_into(&mut info.durability);
         let route: Route = Box::new(move |call, incoming| api::route(&shard, call, incoming));
         let dispatch = Dispatch::new(&self.broker, route);
-        self.tasks.extend(sockets.serve(dispatch, &self.door, info));
+        let (broker, admin) = (&self.broker, sockets.admin(&self.broker, info));
+        if let Some((peers, tenure)) = self.shard.peers.clone().zip(self.shard.tenure()) {
+            self.tasks.push(tokio::spawn(
+                peers.run(Arc::clone(broker), Relayed::new(admin.clone())),
+            ));
+            self.tasks.push(tokio::spawn(follow_security(
+                Arc::clone(broker),
+                tenure.security_changes(),
+            )));
+            if sockets.http_address().is_none() {
+                self.tasks
+                    .push(tokio::spawn(monitor::run(admin.clone(), Arc::clone(broker))));
+            }
+        }
+        self.tasks.extend(sockets.serve(dispatch, &self.door, admin));
+    }
+}
+
+/// Enforces the users, ACLs and quotas that were changed at other nodes.
+async fn follow_security(broker: Arc<Broker>, mut changes: watch::Receiver<()>) {
+    loop {
+        broker.with(|core| {
+            let security = core.node().state().security();
+            broker.rights.publish(security.authorizer());
+            broker.throttle.publish(security.quotas());
+            broker
+                .logins
+                .revoke_all_but(|user, mechanism| security.users().credential(user, mechanism).is_some());
+        });
+        if changes.changed().await.is_err() {
+            return;
+        }
     }
 }
 
@@ -241,6 +293,10 @@ impl Host for ShardHost {
 
     fn committed(&self, upto: Lsn) {
         self.0.committed(upto, &[]);
+    }
+
+    fn groups_arrived(&self) {
+        self.0.recalls_wanted.notify_one();
     }
 
     fn forget_scans(&self, log: LogId) {

@@ -1,6 +1,7 @@
 //! Upstream mode: the broker in front of a Kafka cluster, which keeps the records and the broker's state.
 //!
-//! A *shard* is one broker with ports of its own. Every node runs each shard, as its owner or as a standby.
+//! A *shard* is one broker with its own journal. Each node owns one, and topics and groups move between them. With
+//! `upstream.shards` each has ports of its own instead, and every node runs each, as its owner or as a standby.
 //!
 //! | file | what it owns |
 //! |---|---|
@@ -8,6 +9,7 @@
 //! | `node` | the process: its sockets, and its place in the nodes' group |
 //! | `instance` | the broker of each role, for the rules in [`anabranch_upstream::shard`] |
 //! | `relay` | a client's login and rights, as Kafka judges them |
+//! | `peers` | requests to the other nodes |
 //! | `liveness` | which of Kafka's brokers are silent |
 //! | `shown` | the nodes, and Kafka's offsets, for the HTTP API |
 //! | `skip` | holding a group while an operator skips a record |
@@ -22,6 +24,7 @@ mod http;
 mod instance;
 mod liveness;
 mod node;
+mod peers;
 mod relay;
 mod shown;
 mod skip;
@@ -29,7 +32,9 @@ mod skip;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use anabranch_upstream::cluster::Cluster;
+use anabranch_upstream::directory::{Directory, Item};
 use anabranch_upstream::nodes::View;
+use anabranch_upstream::shard::spread::{Layout, Location};
 use tokio::sync::{Semaphore, watch};
 
 pub use check::{Checked, check, check_with};
@@ -53,10 +58,22 @@ pub(crate) struct Context {
     /// The service account, for what clients ask.
     cluster: Arc<Cluster>,
     view: watch::Receiver<View>,
+    /// The nodes that can share the work; `None` if this one cannot.
+    spreading: Option<watch::Receiver<std::collections::BTreeSet<i32>>>,
+    layout: watch::Sender<Layout>,
     /// Whether the node is to stop.
     stop: watch::Sender<bool>,
     /// Why the node cannot go on.
     fatal: watch::Sender<Option<String>>,
+}
+
+impl Context {
+    fn directory(&self) -> Option<Arc<Directory>> {
+        match &*self.layout.borrow() {
+            Layout::Spread(directory) => Some(Arc::clone(directory)),
+            _ => None,
+        }
+    }
 }
 
 /// What a broker has in upstream mode.
@@ -64,6 +81,18 @@ pub(crate) struct Shard {
     rules: anabranch_upstream::shard::Shard<instance::ShardHost>,
     node: Arc<Context>,
     is_owner: bool,
+    /// `None` unless it owns a shard of a directory.
+    peers: Option<peers::Peers>,
+}
+
+impl Shard {
+    /// Returns whether a topic is placed on another node, and that node is alive.
+    fn has_other_leader(&self, topic: &str) -> bool {
+        let item = Item::Topic(topic);
+        self.tenure().is_some_and(|tenure| {
+            tenure.locate(item) == Location::Elsewhere && tenure.directory().routes().node(item).is_some()
+        })
+    }
 }
 
 impl std::ops::Deref for Shard {

@@ -10,7 +10,10 @@ use anabranch_core::limits::{
 };
 use anabranch_upstream::Failure;
 use anabranch_upstream::cluster::{Cluster, TIMEOUT, Target};
+use anabranch_upstream::directory;
 use anabranch_upstream::nodes::{self, Membership};
+use anabranch_upstream::shard::spread::Layout;
+use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::{DeleteGroupsRequest, DeleteTopicsRequest, DescribeGroupsRequest};
 use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::task::JoinHandle;
@@ -116,7 +119,10 @@ impl Node {
             &instance,
             node.clone(),
         );
+        let spreads = options.spreads && upstream.shards == 1;
         let context = Arc::new(Context {
+            spreading: spreads.then(|| membership.offer_spreading()),
+            layout: watch::Sender::new(if spreads { Layout::Undecided } else { Layout::Fixed }),
             config: upstream,
             options,
             has_identity,
@@ -174,7 +180,20 @@ impl Node {
                     .owner(index)
                     .is_some_and(|owner| owner.id != self.context.id)
         };
-        while !(0..).zip(&self.owned).all(is_settled) {
+        let is_ready = || {
+            let layout = self.context.layout.borrow().clone();
+            match layout {
+                Layout::Fixed => (0..).zip(&self.owned).all(is_settled),
+                Layout::Spread(directory) => {
+                    let routes = directory.routes();
+                    *self.owned[0].borrow()
+                        && routes.nodes().any(|node| node == self.context.id)
+                        && routes.is_settled()
+                }
+                _ => false,
+            }
+        };
+        while !is_ready() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }
@@ -191,6 +210,14 @@ impl Node {
 
     /// Returns the shards that this node serves as their owner now.
     pub fn owned_shards(&self) -> Vec<u16> {
+        if let Some(directory) = self.context.directory() {
+            return Vec::from_iter(
+                directory
+                    .routes()
+                    .shard_at(self.context.id)
+                    .filter(|_| *self.owned[0].borrow()),
+            );
+        }
         let all = (0..).zip(&self.owned);
         all.filter(|(_, owned)| *owned.borrow())
             .map(|(index, _)| index)
@@ -228,7 +255,7 @@ impl Node {
     }
 }
 
-/// Deletes the state topic and the nodes' group of a deployment whose nodes have all stopped.
+/// Deletes the topics and the nodes' group of a deployment whose nodes have all stopped.
 ///
 /// # Errors
 /// [`NodeError`] if either may still exist.
@@ -242,12 +269,20 @@ pub async fn remove_deployment(upstream: &UpstreamConfig) -> Result<(), NodeErro
         upstream.nodes_group(),
     );
     let removed = async {
+        let shards = directory::topic_name(&upstream.name);
+        let described = cluster.describe(std::slice::from_ref(&shards)).await?.topics;
+        let has_shards = described
+            .iter()
+            .any(|topic| topic.error_code == ErrorCode::None.code());
         let request = DeleteTopicsRequest {
-            topic_names: vec![name.clone()],
+            topic_names: has_shards
+                .then_some(shards)
+                .into_iter()
+                .chain([name.clone()])
+                .collect(),
             timeout_ms: 4_000,
             ..Default::default()
         };
-        cluster.describe(&[]).await?;
         let deleted = cluster.call(Target::Controller, 1..=5, &request, TIMEOUT).await?;
         deleted
             .responses

@@ -28,6 +28,7 @@ pub(super) fn shard_of(placement: &Placement, shard: u16) -> ClusterShard {
         owner: owner.map(|owner| owner.id),
         kafka: owner.and_then(|owner| Some(address(owner.listeners.first()?, shard))),
         http: owner.and_then(|owner| Some(address(owner.http.as_ref()?, shard))),
+        ..ClusterShard::default()
     }
 }
 
@@ -43,9 +44,8 @@ fn node_of(placement: &Placement, node: &Node) -> ClusterNode {
 
 /// Describes the deployment by the last assignment that this node has received.
 pub(crate) fn cluster(shard: &Shard) -> Cluster {
-    let (config, view) = (&shard.node.config, shard.node.view.borrow());
-    let placement = &view.placement;
-    Cluster {
+    let (config, placement) = (&shard.node.config, &shard.node.view.borrow().placement.clone());
+    let mut shown = Cluster {
         upstream: config.bootstrap.iter().map(Address::to_string).collect(),
         name: config.name.clone(),
         node_id: shard.node.id,
@@ -53,7 +53,26 @@ pub(crate) fn cluster(shard: &Shard) -> Cluster {
         role: if shard.is_owner { "owner" } else { "standby" }.to_owned(),
         nodes: Vec::from_iter(placement.nodes.iter().map(|node| node_of(placement, node))),
         shards: Vec::from_iter((0..config.shards).map(|index| shard_of(placement, index))),
+    };
+    if let Some(routes) = shard.node.directory().map(|directory| directory.routes()) {
+        shown.shard = routes.shard_at(shard.node.id).unwrap_or(0);
+        for node in &mut shown.nodes {
+            node.shards = Vec::from_iter(routes.shard_at(node.id));
+        }
+        shown.shards = Vec::from_iter(routes.shards().into_iter().map(|one| {
+            let owner = shown.nodes.iter().find(|node| Some(node.id) == one.owner);
+            ClusterShard {
+                shard: one.shard,
+                owner: one.owner,
+                kafka: owner.map(|node| node.kafka.clone()),
+                http: owner.and_then(|node| node.http.clone()),
+                standby: one.standby,
+                topics: Some(one.topics),
+                groups: Some(one.groups),
+            }
+        }));
     }
+    shown
 }
 
 /// Returns the offsets that a group has in Kafka and not here, and updates the bounds of their logs. They are empty

@@ -41,6 +41,11 @@ impl<'a> HeldGroup<'a> {
         let Some(log) = broker.with(|core| core.node().topic_by_name(topic)?.log(partition)) else {
             return Ok(None);
         };
+        if !anabranch_upstream::shard::spread::gather(shard, group, Some(topic)).await {
+            return Err(format!(
+                "topic {topic:?} is on its way to the node of group {group:?}; retry"
+            ));
+        }
         shard.logs.refresh(&[log]).await;
         let wanted = Partitions::from([(topic.to_owned(), [partition].into())]);
         let offsets = placeholder::committed(&shard.node.cluster, group, Some(&wanted), false).await;

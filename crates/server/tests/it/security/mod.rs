@@ -12,5 +12,6 @@ mod relayed;
 mod sasl;
 mod secured;
 mod slices;
+mod spread;
 mod tls;
 mod visibility;

@@ -17,13 +17,13 @@ use crate::upstream::{in_front_of, kafka, node_config};
 
 const SCRAM: SaslMechanism = SaslMechanism::Scram(ScramMechanism::Sha256);
 
-fn file(text: &str) -> tempfile::NamedTempFile {
+pub(super) fn file(text: &str) -> tempfile::NamedTempFile {
     let mut file = tempfile::NamedTempFile::new().unwrap();
     writeln!(file, "{text}").unwrap();
     file
 }
 
-fn with_sasl() -> ListenerSecurity {
+pub(super) fn with_sasl() -> ListenerSecurity {
     let sasl = SaslConfig {
         mechanisms: vec![SaslMechanism::Plain, SCRAM],
         ..SaslConfig::default()

@@ -9,6 +9,7 @@ mod owners;
 mod passage;
 mod records;
 mod requests;
+pub(crate) mod spread;
 mod truncation;
 mod writes;
 

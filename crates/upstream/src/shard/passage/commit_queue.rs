@@ -92,6 +92,7 @@ impl<H: Host> Forwarder<H> {
     /// Queues a member's OffsetCommit. The receiver gets no value if the node loses the shard.
     pub fn commit(self, request: OffsetCommitRequest) -> oneshot::Receiver<OffsetCommitResponse> {
         let ((reply, response), mut passage) = (oneshot::channel(), self.passage());
+        let group = request.group_id.clone();
         let is_running = passage.commits.contains_key(&self.caller.connection);
         passage
             .commits
@@ -101,7 +102,7 @@ impl<H: Host> Forwarder<H> {
             .push_back((request, reply));
         drop(passage);
         if !is_running {
-            self.shard.clone().spawn(async move {
+            self.shard.clone().spawn_for(&group, async move {
                 while let Some(batch) = self.next_batch() {
                     let result = self.send_commit(&mut merge(&batch)).await;
                     respond(batch, &result);

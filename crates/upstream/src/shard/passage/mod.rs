@@ -77,7 +77,7 @@ pub(super) struct Passage {
 }
 
 impl Passage {
-    fn is_joining(&self) -> bool {
+    pub(super) fn is_joining(&self) -> bool {
         Arc::strong_count(&self.joins) > 1
     }
 
@@ -163,7 +163,7 @@ pub(super) async fn open(shard: &Shard<impl Host>, group: &str, entry: &Arc<Lock
             direct_members = direct,
             "the group is passed through to Kafka"
         );
-        shard.spawn(Mirror::new(shard, group, entry).run(State::Passing));
+        shard.spawn_for(group, Mirror::new(shard, group, entry).run(State::Passing));
     }
     Ok(true)
 }

@@ -53,6 +53,9 @@ impl<H: Host> Mirror<H> {
             if !self.review(failed.as_ref().map(|(why, _)| why)) && !is_requested {
                 continue;
             }
+            if !crate::shard::spread::gather(&self.shard, &self.group, None).await {
+                continue;
+            }
             match self.take_members(patience).await {
                 Ok(next) => return next,
                 Err(NotTaken::Rebalancing) => {}

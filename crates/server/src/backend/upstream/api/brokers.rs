@@ -1,7 +1,7 @@
 //! Admin requests that a client sends to a leader, a coordinator or every broker.
 //!
-//! The shard's owner is all of these for the client, so it asks Kafka's brokers and joins their responses. A standby
-//! leads and coordinates nothing.
+//! A node is all of these for the client, so it asks Kafka's brokers and joins their responses. Each shows the replicas of
+//! the topics that it leads, and the controller all transactions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,6 +15,7 @@ use anabranch_wire::prim::Request;
 use tokio::task::JoinSet;
 
 use super::admin::{TIMEOUT_MS, fitting, respond};
+use super::cluster::Leaders;
 use super::records::{ByTopic, by_leader};
 use super::{Handled, Shard, add, lost, patience, sender};
 use crate::api::dispatch::{Call, OwnedCall};
@@ -106,6 +107,8 @@ pub(super) fn describe_log_dirs(
                 }
             }
         }
+        let nodes = Leaders::now(&shard, &call.peer)?;
+        replicas.retain(|(topic, _), _| nodes.of_topic(topic) == Some(shard.node.id));
         let names = Vec::from_iter(replicas.keys().map(|(topic, index)| (topic.as_str(), *index)));
         let leaders = cluster.leaders(&names).await;
         let shown = replicas.into_iter().zip(leaders).map(|((at, brokers), leader)| {
@@ -253,7 +256,7 @@ pub(super) fn list_transactions(
     call: Call<'_>,
     request: ListTransactionsRequest,
 ) -> Handled {
-    if !shard.is_owner {
+    if Leaders::now(&shard, call.peer)?.controller() != shard.node.id {
         return call.now(&ListTransactionsResponse::default());
     }
     call.prepare(|call| async move {

@@ -1,4 +1,4 @@
-//! The cluster that clients see: Kafka's topics, our nodes as its brokers, and the shard's owner as every leader.
+//! The cluster that clients see: Kafka's topics, our nodes as its brokers, and the owner of a topic's shard as its leader.
 //!
 //! Each response is built anew, so that no field of Kafka's can lead a client past the node.
 
@@ -8,7 +8,8 @@ use anabranch_core::limits::METADATA_TOPICS_MAX;
 use anabranch_core::security::Operation::{Create, Describe};
 use anabranch_core::security::ResourceType::{Group, Topic, TransactionalId};
 use anabranch_upstream::cluster::metadata_request;
-use anabranch_upstream::shard::topics;
+use anabranch_upstream::directory::{Item, Routes};
+use anabranch_upstream::shard::{spread, topics};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::describe_cluster::DescribeClusterBroker;
 use anabranch_wire::msg::find_coordinator::Coordinator;
@@ -23,8 +24,10 @@ use crate::api::partitions::PARTITIONS_MAX;
 use crate::api::{CLUSTER_OPERATIONS, check_partitions, operations};
 use crate::net::connection::{Close, Peer};
 
-/// Returns the nodes that run the shard, at the listener that the client has used. The owner is the first.
+/// Returns the nodes that run the shard, or any shard of its directory, at the listener that the client has used.
+/// The first is the controller.
 pub(super) fn brokers(shard: &Shard, peer: &Peer) -> Result<Vec<MetadataResponseBroker>, Close> {
+    let serving = routes(shard).map(|routes| Vec::from_iter(routes.nodes()));
     let view = shard.node.view.borrow();
     let at = |node_id, host: &str, port: u16| MetadataResponseBroker {
         node_id,
@@ -44,6 +47,11 @@ pub(super) fn brokers(shard: &Shard, peer: &Peer) -> Result<Vec<MetadataResponse
     let mut all: Vec<_> = others
         .chain([at(shard.node.id, &peer.advertised.host, peer.advertised.port)])
         .collect();
+    if let Some(serving) = serving {
+        all.retain(|node| node.node_id == shard.node.id || serving.contains(&node.node_id));
+        all.sort_by_key(|node| serving.first() != Some(&node.node_id));
+        return Ok(all);
+    }
     let owner = match shard.is_owner {
         true => Some(shard.node.id),
         false => view.placement.owner(shard.settings.index).map(|owner| owner.id),
@@ -54,6 +62,61 @@ pub(super) fn brokers(shard: &Shard, peer: &Peer) -> Result<Vec<MetadataResponse
         .ok_or(Close::Standby)?;
     all.swap(0, position);
     Ok(all)
+}
+
+fn routes(shard: &Shard) -> Option<Routes> {
+    Some(shard.tenure()?.directory().routes())
+}
+
+/// The brokers of one response, and what each leads or coordinates.
+pub(super) struct Leaders {
+    brokers: Vec<MetadataResponseBroker>,
+    routes: Option<Routes>,
+}
+
+impl Leaders {
+    pub(super) fn now(shard: &Shard, peer: &Peer) -> Result<Self, Close> {
+        Ok(Self {
+            routes: routes(shard),
+            brokers: brokers(shard, peer)?,
+        })
+    }
+
+    /// Waits briefly while none of these items has a node: a client that is told so backs off for longer than a handover takes.
+    async fn wait_for(shard: &Shard, items: &[Item<'_>]) {
+        if let Some(tenure) = shard.tenure().filter(|_| !items.is_empty()) {
+            let has_any = || {
+                let routes = tenure.directory().routes();
+                items.iter().any(|item| routes.node(*item).is_some())
+            };
+            tenure.wait_until(has_any).await;
+        }
+    }
+
+    fn pick(&self, choose: impl FnOnce(&Routes) -> Option<i32>) -> Option<&MetadataResponseBroker> {
+        let id = self.routes.as_ref().map_or(Some(self.controller()), choose)?;
+        self.brokers.iter().find(|node| node.node_id == id)
+    }
+
+    pub(super) fn controller(&self) -> i32 {
+        self.brokers[0].node_id
+    }
+
+    pub(super) fn of_topic(&self, name: &str) -> Option<i32> {
+        Some(self.pick(|routes| routes.node(Item::Topic(name)))?.node_id)
+    }
+
+    /// Returns what all partitions of a topic have in common.
+    fn partition(&self, topic: &MetadataResponseTopic) -> MetadataResponsePartition {
+        let leader = self.of_topic(topic.name.as_deref().unwrap_or_default());
+        MetadataResponsePartition {
+            error_code: leader.map_or(ErrorCode::LeaderNotAvailable.code(), |_| 0),
+            leader_id: leader.unwrap_or(-1),
+            replica_nodes: vec![leader.unwrap_or(self.controller())],
+            isr_nodes: Vec::from_iter(leader),
+            ..Default::default()
+        }
+    }
 }
 
 pub(super) fn metadata(shard: Arc<Shard>, call: Call<'_>, mut request: MetadataRequest) -> Handled {
@@ -71,17 +134,18 @@ pub(super) fn metadata(shard: Arc<Shard>, call: Call<'_>, mut request: MetadataR
     }
     call.prepare(|mut call| async move {
         let described = describe_topics(&shard, &call, &request).await?;
-        let brokers = brokers(&shard, &call.peer)?;
-        let owner = brokers[0].node_id;
-        let partition = |partition_index| MetadataResponsePartition {
-            partition_index,
-            leader_id: owner,
-            replica_nodes: vec![owner],
-            isr_nodes: vec![owner],
-            ..Default::default()
+        let leaders = Leaders::now(&shard, &call.peer)?;
+        let partitions = |topic: &MetadataResponseTopic| {
+            let common = leaders.partition(topic);
+            Vec::from_iter((0..topic.partitions.len() as i32).map(|partition_index| {
+                MetadataResponsePartition {
+                    partition_index,
+                    ..common.clone()
+                }
+            }))
         };
         let topic = |topic: MetadataResponseTopic| MetadataResponseTopic {
-            partitions: (0..topic.partitions.len() as i32).map(partition).collect(),
+            partitions: partitions(&topic),
             name: topic
                 .name
                 .or_else(|| (call.header.api_version < 12).then(String::new)),
@@ -89,9 +153,9 @@ pub(super) fn metadata(shard: Arc<Shard>, call: Call<'_>, mut request: MetadataR
         };
         let response = MetadataResponse {
             topics: described.into_iter().map(topic).collect(),
-            brokers,
+            controller_id: leaders.controller(),
+            brokers: leaders.brokers,
             cluster_id: Some(call.broker.cluster_id.clone()),
-            controller_id: owner,
             cluster_authorized_operations: operations(request.include_cluster_authorized_operations, 0),
             ..Default::default()
         };
@@ -128,8 +192,9 @@ pub(super) fn describe_partitions(
         let mut described = describe_topics(&shard, &call, &asked).await?;
         described.retain(|topic| topic.name.as_ref() >= Some(&cursor.topic_name));
         described.sort_unstable_by(|a, b| a.name.cmp(&b.name));
-        let owner = brokers(&shard, &call.peer)?[0].node_id;
+        let leaders = Leaders::now(&shard, &call.peer)?;
         for topic in described {
+            let common = leaders.partition(&topic);
             let (topic_name, count) = (
                 topic.name.clone().unwrap_or_default(),
                 topic.partitions.len() as i32,
@@ -145,8 +210,10 @@ pub(super) fn describe_partitions(
                 to.is_internal = topic.is_internal;
                 to.topic_authorized_operations = topic.topic_authorized_operations;
                 add(&mut to.partitions, first..end, |index, to| {
-                    (to.partition_index, to.leader_id) = (index, owner);
-                    (to.replica_nodes, to.isr_nodes) = (vec![owner], vec![owner]);
+                    (to.partition_index, to.leader_id, to.error_code) =
+                        (index, common.leader_id, common.error_code);
+                    (to.replica_nodes, to.isr_nodes) =
+                        (common.replica_nodes.clone(), common.isr_nodes.clone());
                     (to.eligible_leader_replicas, to.last_known_elr) = (Some(Vec::new()), Some(Vec::new()));
                 });
             });
@@ -225,6 +292,15 @@ async fn describe_topics(
     if shard.is_owner && asked.topics.is_some() {
         // Otherwise the request that needs the topic tries again.
         let _ = topics::take(shard, &described).await;
+        let names = Vec::from_iter(
+            described
+                .iter()
+                .filter(|topic| topic.error_code == 0)
+                .filter_map(|topic| topic.name.clone()),
+        );
+        spread::place_topics(shard, &names).await;
+        let items = Vec::from_iter(names.iter().map(String::as_str).map(Item::Topic));
+        Leaders::wait_for(shard, &items).await;
     }
     Ok(described)
 }
@@ -242,25 +318,55 @@ pub(super) fn coordinator_resources(request: &FindCoordinatorRequest) -> Vec<Res
     keys.map(|key| (resource_type, key.clone())).collect()
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "all handlers have one signature")]
-pub(super) fn find_coordinator(shard: &Shard, call: Call<'_>, request: FindCoordinatorRequest) -> Handled {
-    let owner = brokers(shard, call.peer)?.swap_remove(0);
-    let find = |key| match request.key_type {
-        0 | 1 => Coordinator {
-            key,
-            node_id: owner.node_id,
-            host: owner.host.clone(),
-            port: owner.port,
-            ..Default::default()
-        },
-        _ => Coordinator {
-            key,
-            node_id: -1,
-            port: -1,
-            error_code: call.code(ErrorCode::InvalidRequest),
-            error_message: Some("a node coordinates only groups and transactions".to_owned()),
-            ..Default::default()
-        },
+pub(super) fn find_coordinator(
+    shard: Arc<Shard>,
+    call: Call<'_>,
+    request: FindCoordinatorRequest,
+) -> Handled {
+    call.prepare(|mut call| async move {
+        if request.key_type == 0 {
+            let first = request.coordinator_keys.first().unwrap_or(&request.key);
+            Leaders::wait_for(&shard, &[Item::Group(first)]).await;
+        }
+        name_coordinators(&Leaders::now(&shard, &call.peer)?, &call.call(), request)
+    })
+}
+
+fn name_coordinators(leaders: &Leaders, call: &Call<'_>, request: FindCoordinatorRequest) -> Handled {
+    let failed = |key, error, text: &str| Coordinator {
+        key,
+        node_id: -1,
+        port: -1,
+        error_code: call.code(error),
+        error_message: Some(text.to_owned()),
+        ..Default::default()
+    };
+    let find = |key: String| {
+        let found = match request.key_type {
+            0 => leaders.pick(|routes| routes.node(Item::Group(&key))),
+            1 => leaders.pick(|routes| routes.any_node(&key)),
+            _ => {
+                return failed(
+                    key,
+                    ErrorCode::InvalidRequest,
+                    "a node coordinates only groups and transactions",
+                );
+            }
+        };
+        match found {
+            Some(node) => Coordinator {
+                key,
+                node_id: node.node_id,
+                host: node.host.clone(),
+                port: node.port,
+                ..Default::default()
+            },
+            None => failed(
+                key,
+                ErrorCode::CoordinatorNotAvailable,
+                "its node is being replaced",
+            ),
+        }
     };
     if call.version() >= 4 {
         let coordinators = request.coordinator_keys.into_iter().map(find).collect();

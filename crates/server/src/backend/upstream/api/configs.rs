@@ -166,6 +166,16 @@ pub(super) fn change(
     changed.map(|()| after)
 }
 
+/// Checks a change of a group's settings against the group.
+pub(crate) fn check_group_configs(
+    broker: &Broker,
+    id: &str,
+    changes: &[AlterConfig],
+    replaces: bool,
+) -> Result<(), Refused> {
+    change(broker, (GROUP, id), changes, replaces, true).map(drop)
+}
+
 /// Sends Kafka's part of a change of a topic.
 async fn forward(
     shard: &Shard,
@@ -266,7 +276,10 @@ async fn alter_one(
 ) -> Result<Lsn, Refused> {
     let broker = &call.broker;
     if resource.0 == GROUP {
-        super::share::check_configs(call, resource.1, &changes).await?;
+        super::share::check_configs(shard, call, resource.1, &changes).await?;
+        if let Some(peers) = &shard.peers {
+            peers.check_configs(resource.1, &changes, replaces).await?;
+        }
     }
     if resource.0 == TOPIC {
         topics::adopt(shard, &topics::missing(shard, [resource.1]))

@@ -11,6 +11,7 @@ mod groups;
 mod identity;
 mod members;
 mod offsets;
+mod placed;
 mod produce;
 mod records;
 mod share;
@@ -31,6 +32,7 @@ use anabranch_wire::frame::Incoming;
 use anabranch_wire::msg::*;
 use anabranch_wire::prim::Message;
 
+pub(super) use self::configs::check_group_configs;
 use self::identity::{to_any, written};
 use super::relay::{Relay, Resource};
 use super::{Auth, Shard};
@@ -143,12 +145,20 @@ pub(super) fn route(shard: &Arc<Shard>, mut call: Call<'_>, incoming: &Incoming)
         call.access = None;
     }
     let routed = Routed(Arc::clone(shard), call, incoming);
+    match shard.tenure() {
+        Some(tenure) => placed::route(Arc::clone(tenure), routed),
+        None => handle(routed),
+    }
+}
+
+/// Handles a request that this shard serves.
+fn handle(routed: Routed<'_, '_>) -> Handled {
+    use ApiKey as Key;
+    let key = routed.1.header.api_key;
     match key {
         Key::Metadata => served(routed, |_| Vec::new(), cluster::metadata),
         Key::DescribeTopicPartitions => served(routed, |_| Vec::new(), cluster::describe_partitions),
-        Key::FindCoordinator => served(routed, cluster::coordinator_resources, |shard, call, r| {
-            cluster::find_coordinator(&shard, call, r)
-        }),
+        Key::FindCoordinator => served(routed, cluster::coordinator_resources, cluster::find_coordinator),
         _ if share::serves(key) || share::is_misdirected(&routed)? => share::route(routed),
         Key::DescribeCluster => served(
             routed,
@@ -217,9 +227,9 @@ pub(super) fn route(shard: &Arc<Shard>, mut call: Call<'_>, incoming: &Incoming)
         Key::CreatePartitions => to_any(routed, topics::create_partitions),
         Key::DeleteGroups => forwarded(routed, offsets::delete_groups),
         Key::OffsetDelete => forwarded(routed, offsets::delete),
-        _ => match admin::find(shard, key) {
+        _ => match admin::find(&routed.0, key) {
             Some(route) => admin::forward(routed, route),
-            None => route_common(routed.1, incoming),
+            None => route_common(routed.1, routed.2),
         },
     }
 }
@@ -236,7 +246,7 @@ fn turn_away(shard: &Shard, call: &Call<'_>, key: ApiKey) -> Option<Handled> {
             is_current,
             view.placement
                 .owner(shard.settings.index)
-                .is_some_and(|owner| owner.id != shard.node.id),
+                .is_some_and(|owner| owner.id != shard.node.id && shard.node.directory().is_none()),
         )
     };
     if is_current

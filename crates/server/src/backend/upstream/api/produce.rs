@@ -216,8 +216,19 @@ impl Forwarded {
             name, partition_data, ..
         } in topics
         {
+            // Any node could forward it. The error makes the producer follow its topic, and without a response it would not.
+            let has_moved = self.wants_response && self.shard.has_other_leader(&name);
             for (batch, leader) in partition_data.into_iter().zip(&mut leaders) {
                 let link = leader.and_then(|leader| {
+                    if has_moved {
+                        links
+                            .paused_until
+                            .insert((name.clone(), batch.index), now + PAUSE);
+                        return Err(NOT_SENT);
+                    }
+                    if let Some(tenure) = self.shard.tenure() {
+                        tenure.note_traffic(&name, batch.records.as_ref().map_or(0, Records::len));
+                    }
                     // The client would hear of a rejection only after the awaited batches, when later ones have overtaken this.
                     let is_awaited = || {
                         self.silence_max.is_some()

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use anabranch_upstream::Failure;
 use anabranch_upstream::cluster::{Cluster, Target};
+use anabranch_upstream::directory::Item;
 use anabranch_upstream::shard::Host;
 use anabranch_upstream::shard::topics;
 use anabranch_upstream::topics::{self as upstream_topics, Listed};
@@ -60,6 +61,9 @@ pub(super) fn list_offsets(shard: Arc<Shard>, call: Call<'_>, request: ListOffse
         shard.host.with(|core| topics::publish(&shard, core, &known));
         for (at, log) in logs {
             let failure = match log {
+                _ if !shard.locate(Item::Topic(&at.0)).is_served() => {
+                    Some(Failure::Rejected(ErrorCode::NotLeaderOrFollower))
+                }
                 Some(log) => refreshed.remove(&log).and_then(Result::err),
                 None => adopted.clone().err(),
             };

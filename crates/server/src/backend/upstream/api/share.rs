@@ -17,7 +17,7 @@ use super::{Handled, Resource, Routed, Shard, group, learn, served, topic};
 use crate::api::check_names;
 use crate::api::dispatch::{Call, OwnedCall, decode, route_common};
 use crate::api::groups::refused_join;
-use crate::api::rules::share::check_dead_letters;
+use crate::api::rules::share::check_dead_letters_of;
 use crate::api::share::{error_of, members, offsets};
 use crate::net::connection::Close;
 
@@ -236,6 +236,7 @@ pub(super) async fn delete_group(
 
 /// Checks that a client may make these changes to a group's dead-letter settings.
 pub(super) async fn check_configs(
+    shard: &Shard,
     call: &OwnedCall,
     id: &str,
     changes: &[AlterConfig],
@@ -245,6 +246,12 @@ pub(super) async fn check_configs(
         return Ok(());
     };
     let mut topics = topics_of(call, &[id.to_owned()]);
+    // Another node may have the group.
+    let placed = shard
+        .tenure()
+        .map(|tenure| tenure.directory().routes().topics_of(id))
+        .unwrap_or_default();
+    topics.extend(placed.iter().map(|name| topic(name)));
     let before = call
         .broker
         .with(|core| core.node().share_settings(id).dead_letter_topic);
@@ -265,5 +272,5 @@ pub(super) async fn check_configs(
         .incremental_alter_configs(&Configured::Group(id.to_owned()), changes)?;
     commands
         .iter()
-        .try_for_each(|command| check_dead_letters(access, core.node(), command))
+        .try_for_each(|command| check_dead_letters_of(access, core.node(), command, &placed))
 }

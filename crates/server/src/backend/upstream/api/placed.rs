@@ -1,0 +1,290 @@
+//! What comes before and after a request's handler if the nodes share the work.
+//!
+//! A request about a group runs within the group's [`Stay`], and otherwise gets NOT_COORDINATOR. One that may change
+//! settings responds once the directory has them.
+
+use std::sync::Arc;
+
+use anabranch_core::ids::Lsn;
+use anabranch_upstream::directory::Item;
+use anabranch_upstream::shard::spread::{self, Location, Stay, Tenure};
+use anabranch_wire::ErrorCode;
+use anabranch_wire::api::ApiKey;
+use anabranch_wire::frame::{Incoming, PREFIX_LEN, encode_request};
+use anabranch_wire::msg::share_fetch::LeaderIdAndEpoch;
+use anabranch_wire::msg::*;
+use bytes::Buf;
+
+use super::{Handled, Routed, add, handle, offsets, transactions};
+use crate::api::check_names;
+use crate::api::dispatch::{Call, decode};
+use crate::api::groups::refused_join;
+use crate::api::rules::Rule;
+use crate::net::connection::{Close, Pending, Reply};
+use crate::net::throttle::Response;
+
+/// A client that gets an error with it asks for metadata.
+const NO_LEADER: LeaderIdAndEpoch = LeaderIdAndEpoch {
+    leader_id: -1,
+    leader_epoch: -1,
+};
+
+type Rejection = Box<dyn FnOnce() -> Result<Reply, Close> + Send>;
+
+/// Makes the rest of a request end with a stay.
+fn within(stay: Stay, pending: Option<Handled>, reject: Rejection) -> Handled {
+    Ok(match pending.transpose()? {
+        None => Pending::Ready(reject()?),
+        Some(ready @ Pending::Ready(_)) => ready,
+        Some(Pending::Later(rest)) => {
+            Pending::Later(Box::pin(
+                async move { stay.run(rest).await.unwrap_or_else(reject) },
+            ))
+        }
+        Some(Pending::Undecided(rest)) => {
+            Pending::Undecided(Box::pin(
+                async move { stay.run(rest).await.unwrap_or_else(reject) },
+            ))
+        }
+        Some(Pending::Preparing(rest)) => Pending::Preparing(Box::pin(async move {
+            let next = stay.run(rest).await;
+            within(stay, next, reject)
+        })),
+    })
+}
+
+struct Gate<'a, 'b>(Arc<Tenure>, Routed<'a, 'b>);
+
+impl Gate<'_, '_> {
+    /// Serves a request if all its groups are here. `fill` makes the response for an error code.
+    fn of<R: Rule<Response: Response> + Send + 'static>(
+        self,
+        groups: impl FnOnce(&R) -> Vec<String>,
+        fill: impl FnOnce(R, i16, &mut R::Response) + Send + 'static,
+    ) -> Handled {
+        let Routed(_, call, incoming) = &self.1;
+        let (request, to, broker) = (
+            decode::<R>(call, incoming)?,
+            call.reply_to(),
+            Arc::clone(call.broker),
+        );
+        let groups = groups(&request);
+        let is_for_leader = matches!(R::KEY, ApiKey::ShareFetch | ApiKey::ShareAcknowledge);
+        let error = if is_for_leader {
+            ErrorCode::NotLeaderOrFollower
+        } else {
+            ErrorCode::NotCoordinator
+        };
+        let reject = move || {
+            let mut response = R::Response::default();
+            fill(request, broker.code(error), &mut response);
+            to.encode(&response, Lsn(0))
+        };
+        self.enter(groups, Box::new(reject))
+    }
+
+    /// Serves those groups of a batch that are here. `fill` adds the results of the others.
+    fn of_each<R: Rule<Response: Response> + Clone + Send + Sync + 'static, I>(
+        self,
+        list: fn(&mut R) -> &mut Vec<I>,
+        id: fn(&I) -> &String,
+        fill: fn(R, i16, &mut R::Response),
+    ) -> Handled {
+        let Self(tenure, Routed(shard, mut call, incoming)) = self;
+        let mut request = decode::<R>(&call, incoming)?;
+        check_names(list(&mut request).len())?;
+        let (foreign, own): (Vec<I>, Vec<I>) = std::mem::take(list(&mut request))
+            .into_iter()
+            .partition(|one| tenure.locate(Item::Group(id(one))) == Location::Elsewhere);
+        let (groups, mut incoming) = (Vec::from_iter(own.iter().map(id).cloned()), incoming.clone());
+        if !foreign.is_empty() {
+            let (mut rejected, code) = (request.clone(), call.code(ErrorCode::NotCoordinator));
+            *list(&mut rejected) = foreign;
+            call.amend(move |response: &mut R::Response| fill(rejected.clone(), code, response));
+            if own.is_empty() {
+                return call.now(&R::Response::default());
+            }
+            *list(&mut request) = own;
+            incoming = with_body(&incoming, &request).ok_or(Close::Unanswerable)?;
+        }
+        Gate(tenure, Routed(shard, call, &incoming)).of(|_: &R| groups, fill)
+    }
+
+    fn enter(self, groups: Vec<String>, reject: Rejection) -> Handled {
+        check_names(groups.len())?;
+        let Self(tenure, Routed(shard, call, incoming)) = self;
+        let incoming = incoming.clone();
+        let serve = move |call: Call<'_>, entered: Result<Stay, Location>| {
+            let pending = entered
+                .as_ref()
+                .ok()
+                .and_then(|stay| stay.step(|| handle(Routed(shard, call, &incoming))));
+            within(entered.unwrap_or_default(), pending, reject)
+        };
+        match tenure.try_enter(&groups) {
+            Err(Location::Moving) => call.prepare(|mut call| async move {
+                let entered = tenure.enter(&groups).await;
+                serve(call.call(), entered)
+            }),
+            entered => serve(call, entered),
+        }
+    }
+}
+
+fn with_body(Incoming { header, .. }: &Incoming, body: &impl Rule) -> Option<Incoming> {
+    let mut frame = encode_request(
+        header.correlation_id,
+        header.client_id.as_deref(),
+        body,
+        header.api_version,
+    )
+    .ok()?;
+    frame.advance(PREFIX_LEN);
+    Incoming::parse(frame.copy_to_bytes(frame.remaining())).ok()
+}
+
+fn publishing(routed: Routed<'_, '_>) -> Handled {
+    let (shard, mut pending) = (Arc::clone(&routed.0), handle(routed)?);
+    Ok(Pending::Undecided(Box::pin(async move {
+        let reply = loop {
+            match pending {
+                Pending::Ready(reply) => break reply,
+                Pending::Later(rest) | Pending::Undecided(rest) => break rest.await?,
+                Pending::Preparing(rest) => pending = rest.await?,
+            }
+        };
+        spread::publish_settings(&shard)
+            .await
+            .then_some(reply)
+            .ok_or(Close::Standby)
+    })))
+}
+
+pub(super) fn route(tenure: Arc<Tenure>, routed: Routed<'_, '_>) -> Handled {
+    use ApiKey::*;
+    let (key, version, gate) = (routed.1.header.api_key, routed.1.version(), Gate(tenure, routed));
+    macro_rules! with_one_error {
+        ($request:ty) => {
+            gate.of(
+                |r: &$request| vec![r.group_id.clone()],
+                |_, code, to| to.error_code = code,
+            )
+        };
+    }
+    macro_rules! with_an_error_each {
+        ($request:ty, $ids:ident, $results:ident) => {
+            gate.of_each(
+                |r: &mut $request| &mut r.$ids,
+                |id| id,
+                |r, code, to| {
+                    add(&mut to.$results, r.$ids, |id, to| {
+                        (to.group_id, to.error_code) = (id, code);
+                    })
+                },
+            )
+        };
+    }
+    match key {
+        SyncGroup => with_one_error!(SyncGroupRequest),
+        Heartbeat => with_one_error!(HeartbeatRequest),
+        LeaveGroup => with_one_error!(LeaveGroupRequest),
+        ConsumerGroupHeartbeat => with_one_error!(ConsumerGroupHeartbeatRequest),
+        OffsetDelete => with_one_error!(OffsetDeleteRequest),
+        ShareGroupHeartbeat => with_one_error!(ShareGroupHeartbeatRequest),
+        AlterShareGroupOffsets => with_one_error!(AlterShareGroupOffsetsRequest),
+        DeleteShareGroupOffsets => with_one_error!(DeleteShareGroupOffsetsRequest),
+        DescribeGroups => with_an_error_each!(DescribeGroupsRequest, groups, groups),
+        ConsumerGroupDescribe => with_an_error_each!(ConsumerGroupDescribeRequest, group_ids, groups),
+        ShareGroupDescribe => with_an_error_each!(ShareGroupDescribeRequest, group_ids, groups),
+        DeleteGroups => with_an_error_each!(DeleteGroupsRequest, groups_names, results),
+        JoinGroup => gate.of(
+            |r: &JoinGroupRequest| vec![r.group_id.clone()],
+            |r, code, to| *to = refused_join(code, r.member_id),
+        ),
+        OffsetCommit => gate.of(
+            |r: &OffsetCommitRequest| vec![r.group_id.clone()],
+            |r, code, to| *to = offsets::rejected_commit(r, || code),
+        ),
+        TxnOffsetCommit => gate.of(
+            |r: &TxnOffsetCommitRequest| vec![r.group_id.clone()],
+            |r, code, to| *to = transactions::rejected_offsets(r, code),
+        ),
+        OffsetFetch if version >= 8 => gate.of_each(
+            |r: &mut OffsetFetchRequest| &mut r.groups,
+            |one| &one.group_id,
+            |r, code, to| {
+                add(&mut to.groups, r.groups, |one, to| {
+                    (to.group_id, to.error_code) = (one.group_id, code);
+                });
+            },
+        ),
+        OffsetFetch => gate.of(
+            |r: &OffsetFetchRequest| vec![r.group_id.clone()],
+            reject_offset_fetch,
+        ),
+        DescribeShareGroupOffsets => gate.of_each(
+            |r: &mut DescribeShareGroupOffsetsRequest| &mut r.groups,
+            |one| &one.group_id,
+            |r, code, to| {
+                add(&mut to.groups, r.groups, |one, to| {
+                    (to.group_id, to.error_code) = (one.group_id, code);
+                });
+            },
+        ),
+        ShareFetch => gate.of(
+            |r: &ShareFetchRequest| Vec::from_iter(r.group_id.clone()),
+            reject_share_fetch,
+        ),
+        ShareAcknowledge => gate.of(
+            |r: &ShareAcknowledgeRequest| Vec::from_iter(r.group_id.clone()),
+            reject_acknowledge,
+        ),
+        AlterConfigs
+        | IncrementalAlterConfigs
+        | CreateTopics
+        | DeleteTopics
+        | CreateAcls
+        | DeleteAcls
+        | AlterClientQuotas
+        | AlterUserScramCredentials => publishing(gate.1),
+        _ => handle(gate.1),
+    }
+}
+
+/// Version 1 has an error only for each partition.
+fn reject_offset_fetch(request: OffsetFetchRequest, code: i16, response: &mut OffsetFetchResponse) {
+    response.error_code = code;
+    add(
+        &mut response.topics,
+        request.topics.unwrap_or_default(),
+        |topic, to| {
+            to.name = topic.name;
+            add(&mut to.partitions, topic.partition_indexes, |index, to| {
+                (to.partition_index, to.committed_offset, to.error_code) = (index, -1, code);
+            });
+        },
+    );
+}
+
+/// Only the first request of a session names all its partitions, so a later one makes the client open another.
+fn reject_share_fetch(request: ShareFetchRequest, code: i16, response: &mut ShareFetchResponse) {
+    if request.share_session_epoch != 0 {
+        response.error_code = ErrorCode::ShareSessionNotFound.code();
+        return;
+    }
+    add(&mut response.responses, request.topics, |topic, to| {
+        to.topic_id = topic.topic_id;
+        add(&mut to.partitions, topic.partitions, |one, to| {
+            (to.partition_index, to.error_code, to.current_leader) = (one.partition_index, code, NO_LEADER);
+        });
+    });
+}
+
+fn reject_acknowledge(request: ShareAcknowledgeRequest, code: i16, response: &mut ShareAcknowledgeResponse) {
+    add(&mut response.responses, request.topics, |topic, to| {
+        to.topic_id = topic.topic_id;
+        add(&mut to.partitions, topic.partitions, |one, to| {
+            (to.partition_index, to.error_code, to.current_leader) = (one.partition_index, code, NO_LEADER);
+        });
+    });
+}

@@ -1,0 +1,138 @@
+//! The records of the directory's partition. Any node writes; a write counts if it names the table's present version.
+
+use std::collections::BTreeMap;
+
+use anabranch_core::codec::{CodecError, Decoder, Encoder};
+use bytes::{Buf, BufMut};
+
+use super::table::{Change, Table};
+use crate::journal::{PART_BYTES_MAX, RECORD_OVERHEAD_BYTES};
+
+const MAGIC: &[u8; 4] = b"anbd";
+const FORMAT: u8 = 1;
+
+const SNAPSHOT: u8 = 1;
+const LAST: u8 = 2;
+
+/// Returns the records of one write by `node`, on the table of version `base`.
+pub(super) fn encode(node: i32, base: u64, is_snapshot: bool, changes: &[Change]) -> Vec<Vec<u8>> {
+    let mut e = Encoder::new();
+    e.list(changes, |e, change| change.put(e));
+    let payload = e.into_bytes();
+    let checksum = crc32c::crc32c(&payload);
+    Vec::from_iter(
+        (0..)
+            .step_by(PART_BYTES_MAX)
+            .zip(payload.chunks(PART_BYTES_MAX))
+            .map(|(at, part): (usize, _)| {
+                let flags =
+                    (u8::from(is_snapshot) * SNAPSHOT) | (u8::from(at + part.len() == payload.len()) * LAST);
+                let mut record = [&MAGIC[..], &[FORMAT, flags]].concat();
+                record.put_u64(base);
+                record.put_i32(node);
+                record.put_u32(checksum);
+                record.put_u64(at as u64);
+                record.put_slice(part);
+                record
+            }),
+    )
+}
+
+/// Folds records into the table.
+#[derive(Default)]
+pub(super) struct Reader {
+    pub(super) table: Table,
+    pub(super) next_offset: i64,
+    /// The partition was trimmed, and its first record is not read yet.
+    needs_snapshot: bool,
+    /// The version before the snapshot with which a trimmed partition begins, until that snapshot is complete.
+    awaited_base: Option<u64>,
+    /// The first offset and the payload so far of each write on the present version, by node and checksum.
+    open: BTreeMap<u64, (i64, Vec<u8>)>,
+    /// The first offset and the size of the latest snapshot.
+    snapshot: Option<(i64, usize)>,
+    bytes_since_snapshot: usize,
+    /// The records below this offset are no longer needed, even by a reader that lags.
+    pub(super) trim_to: Option<i64>,
+}
+
+impl Reader {
+    pub(super) fn starting_at(next_offset: i64) -> Self {
+        Self {
+            next_offset,
+            needs_snapshot: next_offset > 0,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn is_snapshot_due(&self, after_bytes: usize) -> bool {
+        self.bytes_since_snapshot >= after_bytes.max(4 * self.snapshot.map_or(0, |(_, bytes)| bytes))
+    }
+
+    /// Takes the next record. The error says why the partition cannot be used.
+    pub(super) fn take(&mut self, offset: i64, value: &[u8]) -> Result<(), String> {
+        if offset != self.next_offset {
+            return Err(format!(
+                "offset {offset} follows where {} was due",
+                self.next_offset
+            ));
+        }
+        self.next_offset += 1;
+        self.bytes_since_snapshot += value.len() + RECORD_OVERHEAD_BYTES;
+        let Some(mut rest) = value.strip_prefix(MAGIC) else {
+            return Ok(());
+        };
+        let short = |_| "a record is cut short".to_owned();
+        let format = rest.try_get_u8().map_err(short)?;
+        if format != FORMAT {
+            return Err(format!(
+                "a record has format {format}, and this version reads {FORMAT}: upgrade this node"
+            ));
+        }
+        let flags = rest.try_get_u8().map_err(short)?;
+        let mut number = || rest.try_get_u64().map_err(short);
+        let (base, write, at) = (number()?, number()?, number()?);
+        if std::mem::take(&mut self.needs_snapshot) {
+            if flags & SNAPSHOT == 0 || at > 0 {
+                return Err(format!(
+                    "it begins at offset {offset} without a snapshot, so records were deleted"
+                ));
+            }
+            self.awaited_base = Some(base);
+        }
+        if base != self.awaited_base.unwrap_or(self.table.version) {
+            return Ok(());
+        }
+        if at == 0 {
+            self.open.entry(write).or_insert((offset, Vec::new()));
+        }
+        let Some((first, payload)) = self
+            .open
+            .get_mut(&write)
+            .filter(|(_, payload)| payload.len() as u64 == at)
+        else {
+            return Ok(());
+        };
+        payload.extend_from_slice(rest);
+        if flags & LAST == 0 {
+            return Ok(());
+        }
+        let mut d = Decoder::new(payload);
+        let changes = d
+            .list(Change::get)
+            .and_then(|changes| d.finish().map(|()| changes));
+        let changes = changes
+            .map_err(|error: CodecError| format!("the write at offset {first} cannot be read: {error}"))?;
+        if flags & SNAPSHOT != 0 {
+            self.trim_to = self
+                .snapshot
+                .replace((*first, payload.len()))
+                .map(|(before, _)| before);
+            (self.table, self.bytes_since_snapshot) = (Table::default(), 0);
+        }
+        changes.into_iter().for_each(|change| self.table.apply(change));
+        (self.table.version, self.awaited_base) = (base.saturating_add(1), None);
+        self.open.clear();
+        Ok(())
+    }
+}

@@ -1,0 +1,387 @@
+//! The directory of a deployment whose nodes share the work: one table, which every node follows and may change.
+//!
+//! | file | what it owns |
+//! |---|---|
+//! | `table` | shards, topics, groups, state in transit, and settings |
+//! | `rules` | where topics and groups belong; pure |
+//! | `log` | which writes count; pure |
+//! | `mailbox` | requests between nodes, which never connect to each other |
+//!
+//! [`crate::shard::spread`] makes a node act on it.
+
+mod log;
+mod mailbox;
+pub(crate) mod rules;
+pub(crate) mod table;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use anabranch_wire::ErrorCode;
+use tokio::sync::{Mutex, watch};
+
+pub use mailbox::{Mailbox, Question, Responses};
+pub use table::Item;
+
+use self::log::Reader;
+use self::rules::Live;
+use self::table::{Change, Phase, Table};
+use crate::Failure;
+use crate::journal::{Error, Follower, Medium, Partition, StateTopic};
+use crate::kafka::{Runtime, unless};
+use crate::nodes::View;
+use crate::shard::{RESERVED_PREFIX, Settings};
+
+/// The most nodes that serve at a time. Further ones wait for a shard.
+pub(crate) const SHARDS_MAX: u16 = 32;
+
+const TABLE_PARTITION: u16 = 0;
+const MAILBOX_PARTITION: u16 = 1;
+const FIRST_JOURNAL: u16 = 2;
+
+/// The number of partitions of the [topic](topic_name).
+pub const PARTITIONS: u16 = FIRST_JOURNAL + SHARDS_MAX;
+
+/// How long a read waits in Kafka for a record.
+pub(crate) const POLL_MS: i32 = 2_000;
+
+/// The pause after a failed request.
+const RETRY: Duration = Duration::from_millis(100);
+
+/// A failure is logged after it has lasted so long. A topic that stays unknown for so long counts as deleted.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// Returns the name of the topic that has a deployment's directory and the journals of its shards.
+pub fn topic_name(deployment: &str) -> String {
+    format!("{RESERVED_PREFIX}{deployment}.shards")
+}
+
+/// One node's access to the directory.
+pub struct Directory {
+    partition: Partition,
+    pub(crate) settings: Settings,
+    pub(crate) runtime: Runtime,
+    pub(crate) view: watch::Receiver<View>,
+    table: watch::Sender<Arc<Table>>,
+    reader: Mutex<Reader>,
+    is_snapshot_due: AtomicBool,
+    /// Two writes of one node would only make each other void.
+    turn: Mutex<()>,
+}
+
+impl Directory {
+    /// Creates the topic unless it exists, and checks that this node may write and read it.
+    pub(crate) async fn prepare(settings: &Settings) -> Result<(), Error> {
+        let cluster = Arc::clone(&settings.cluster);
+        let topic =
+            StateTopic::find_or_create(&cluster, &topic_name(&settings.deployment), PARTITIONS).await?;
+        let partition = Partition {
+            cluster,
+            topic,
+            index: TABLE_PARTITION.into(),
+        };
+        let void = partition.append(&[]).await?;
+        partition.read(void, 0).await.map(drop)
+    }
+
+    /// Reads the table up to its end. Returns `None` if the topic does not exist.
+    pub(crate) async fn open(
+        settings: &Settings,
+        view: watch::Receiver<View>,
+    ) -> Result<Option<Arc<Self>>, Error> {
+        let found =
+            StateTopic::find(&settings.cluster, &topic_name(&settings.deployment), PARTITIONS).await?;
+        let Some(topic) = found else { return Ok(None) };
+        let partition = Partition {
+            cluster: settings.cluster.separate(128),
+            topic,
+            index: TABLE_PARTITION.into(),
+        };
+        let directory = Arc::new(Self {
+            partition,
+            settings: settings.clone(),
+            runtime: settings.cluster.runtime.clone(),
+            view,
+            table: watch::Sender::default(),
+            reader: Mutex::default(),
+            is_snapshot_due: AtomicBool::new(false),
+            turn: Mutex::default(),
+        });
+        directory.read_all().await?;
+        Ok(Some(directory))
+    }
+
+    async fn read_all(&self) -> Result<(), Error> {
+        let (start, end) = self.partition.bounds().await?;
+        if start > 0 && start == end {
+            return Err(self.partition.corrupt("all its records were deleted"));
+        }
+        *self.reader.lock().await = Reader::starting_at(start);
+        while self.reader.lock().await.next_offset < end {
+            self.read().await?;
+        }
+        Ok(())
+    }
+
+    async fn read(&self) -> Result<(), Error> {
+        let mut reader = self.reader.lock().await;
+        for (offset, value) in self.partition.read(reader.next_offset, POLL_MS).await? {
+            reader
+                .take(offset, &value)
+                .map_err(|why| self.partition.corrupt(&why))?;
+        }
+        let is_due = reader.is_snapshot_due(self.settings.snapshot_after_bytes);
+        self.is_snapshot_due.store(is_due, Ordering::Relaxed);
+        if reader.table.version > self.table().version {
+            self.table.send_replace(Arc::new(reader.table.clone()));
+        }
+        Ok(())
+    }
+
+    /// Follows the table. Returns why the node cannot continue without an operator.
+    pub(crate) async fn follow(&self) -> String {
+        let (name, mut read_at) = (&self.partition.topic.name, self.runtime.now());
+        loop {
+            let mut read = self.read().await;
+            if read == Err(Failure::Rejected(ErrorCode::OffsetOutOfRange).into()) {
+                read = self.read_all().await;
+            }
+            if let Some(offset) = self.reader.lock().await.trim_to.take() {
+                self.partition.trim(offset);
+            }
+            match read {
+                Ok(()) => read_at = self.runtime.now(),
+                Err(Error::Unusable(why)) => return why,
+                Err(_) if self.runtime.now() < read_at + PATIENCE => self.runtime.wait(RETRY).await,
+                Err(error) => {
+                    let found = StateTopic::find(&self.settings.cluster, name, PARTITIONS).await;
+                    if found.is_ok_and(|found| found.is_none_or(|found| found.id != self.partition.topic.id))
+                    {
+                        return deleted(&self.settings);
+                    }
+                    tracing::warn!("cannot read {name}; new groups and changes of settings wait: {error}");
+                    read_at = self.runtime.now();
+                }
+            }
+        }
+    }
+
+    pub(crate) fn table(&self) -> Arc<Table> {
+        Arc::clone(&self.table.borrow())
+    }
+
+    /// Waits until the table meets a condition, which must take no lock.
+    pub(crate) async fn wait_for(&self, is_met: impl Fn(&Table) -> bool) {
+        let _ = self
+            .table
+            .subscribe()
+            .wait_for(|table| is_met(table))
+            .await
+            .map(drop);
+    }
+
+    /// Writes the changes that `decide` finds necessary, until it finds none. If it is cancelled, the last may still count.
+    pub(crate) async fn update(&self, mut decide: impl FnMut(&Table) -> Vec<Change>) {
+        if decide(&self.table()).is_empty() {
+            return;
+        }
+        let _turn = self.turn.lock().await;
+        loop {
+            let table = self.table();
+            let mut changes = decide(&table);
+            if changes.is_empty() {
+                return;
+            }
+            let is_snapshot = self.is_snapshot_due.load(Ordering::Relaxed);
+            if is_snapshot {
+                changes.splice(..0, Table::clone(&table).into_changes());
+            }
+            for record in log::encode(self.settings.node_id, table.version, is_snapshot, &changes) {
+                self.append(table.version, &record).await;
+            }
+            self.wait_for(|next| next.version > table.version).await;
+        }
+    }
+
+    /// Repeats a record until Kafka has it, or its version is outdated.
+    async fn append(&self, version: u64, record: &[u8]) {
+        let mut warned_at = self.runtime.now();
+        while self.table().version == version
+            && let Err(failure) = self.partition.append(record).await
+        {
+            if self.runtime.now() >= warned_at + PATIENCE {
+                tracing::warn!(
+                    "cannot write to {}, trying again: {failure}",
+                    self.partition.topic.name
+                );
+                warned_at = self.runtime.now();
+            }
+            unless(
+                self.wait_for(|next| next.version > version),
+                self.runtime.wait(RETRY),
+            )
+            .await;
+        }
+    }
+
+    /// Reads a shard's journal up to its end.
+    pub(crate) async fn journal(&self, shard: u16) -> Result<Follower, Error> {
+        Follower::open_on(Partition {
+            index: (FIRST_JOURNAL + shard).into(),
+            ..self.partition.clone()
+        })
+        .await
+    }
+
+    /// Returns the ids of the nodes in the nodes' group.
+    pub(crate) fn nodes(&self) -> BTreeSet<i32> {
+        self.view
+            .borrow()
+            .placement
+            .nodes
+            .iter()
+            .map(|node| node.id)
+            .collect()
+    }
+
+    pub(crate) fn live(&self, table: &Table) -> Live {
+        let nodes = self.nodes();
+        let live = table
+            .shards
+            .iter()
+            .filter(|(_, one)| one.phase == Phase::Serving && nodes.contains(&one.node));
+        live.map(|(shard, _)| *shard).collect()
+    }
+
+    /// Returns where clients are sent now.
+    pub fn routes(&self) -> Routes {
+        let table = self.table();
+        Routes {
+            live: self.live(&table),
+            table,
+        }
+    }
+
+    /// Creates this node's mailbox.
+    pub fn mailbox(&self) -> Arc<Mailbox> {
+        Mailbox::new(
+            Partition {
+                index: MAILBOX_PARTITION.into(),
+                ..self.partition.clone()
+            },
+            self.settings.node_id,
+        )
+    }
+}
+
+/// Returns what an operator must do about a deployment that has lost its directory.
+pub(crate) fn deleted(settings: &Settings) -> String {
+    format!(
+        "the state of this deployment was in the topic {}, which is gone. Stop all nodes and delete {} too; groups then continue from their offsets in Kafka",
+        topic_name(&settings.deployment),
+        settings.state_topic
+    )
+}
+
+/// The table at one moment, as clients and operators see it. All ids are those of nodes.
+pub struct Routes {
+    table: Arc<Table>,
+    live: Live,
+}
+
+/// One shard.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ShardSummary {
+    /// Its number.
+    pub shard: u16,
+    /// The node that serves it.
+    pub owner: Option<i32>,
+    /// The node that follows its journal.
+    pub standby: Option<i32>,
+    /// The number of its topics.
+    pub topics: usize,
+    /// The number of its groups.
+    pub groups: usize,
+}
+
+impl Routes {
+    fn node_of(&self, shard: u16) -> Option<i32> {
+        Some(self.table.shards.get(self.live.get(&shard)?)?.node)
+    }
+
+    /// Iterates over the nodes that serve a shard. The first is shown as the controller.
+    pub fn nodes(&self) -> impl Iterator<Item = i32> {
+        self.live.iter().filter_map(|shard| self.node_of(*shard))
+    }
+
+    /// Iterates over the nodes that are gone, and whose topics and groups have not moved yet.
+    pub fn lost_nodes(&self) -> impl Iterator<Item = i32> {
+        let lost = self
+            .table
+            .shards
+            .iter()
+            .filter(|(shard, one)| one.phase != Phase::Starting && !self.live.contains(shard));
+        lost.map(|(_, one)| one.node)
+    }
+
+    /// Returns the leader of a topic or the coordinator of a group; `None` while its node is being replaced.
+    pub fn node(&self, item: Item<'_>) -> Option<i32> {
+        match (self.table.shard_of(item), item) {
+            (Some(shard), _) => self.node_of(shard),
+            (None, Item::Topic(name)) => self.any_node(name),
+            (None, Item::Group(_)) => self.nodes().next(),
+        }
+    }
+
+    /// Returns a node for a name that any node could serve.
+    pub fn any_node(&self, name: &str) -> Option<i32> {
+        self.node_of(rules::by_hash(&self.live, name)?)
+    }
+
+    /// Returns the shard of a node, which may not serve it yet.
+    pub fn shard_at(&self, node: i32) -> Option<u16> {
+        self.table.shard_at(node)
+    }
+
+    /// Returns whether no state is between two shards, and every shard has its owner.
+    pub fn is_settled(&self) -> bool {
+        self.table.transfers.is_empty() && self.live.len() == self.table.shards.len()
+    }
+
+    /// Returns the topics that a group has read lately.
+    pub fn topics_of(&self, group: &str) -> BTreeSet<String> {
+        self.table
+            .groups
+            .get(group)
+            .map(|entry| entry.topics.clone())
+            .unwrap_or_default()
+    }
+
+    /// Describes the shards that are in use.
+    pub fn shards(&self) -> Vec<ShardSummary> {
+        Vec::from_iter(self.table.shards.keys().map(|&shard| {
+            ShardSummary {
+                shard,
+                owner: self.node_of(shard),
+                standby: rules::standby(&self.live, shard).and_then(|next| self.node_of(next)),
+                topics: self
+                    .table
+                    .topics
+                    .values()
+                    .filter(|one| one.shard == shard)
+                    .count(),
+                groups: self
+                    .table
+                    .groups
+                    .values()
+                    .filter(|one| one.shard == shard)
+                    .count(),
+            }
+        }))
+    }
+}

@@ -1,0 +1,247 @@
+//! Moves topics and groups out of a running shard, and into one. For them that is a takeover; the others notice nothing.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use anabranch_core::group::Effects;
+use anabranch_core::ids::{LogId, Lsn};
+use anabranch_core::meta::Command;
+use anabranch_core::node::{Node, Parcel};
+use anabranch_engine::journal::Appender;
+use anabranch_wire::ErrorCode;
+
+use super::Tenure;
+use crate::directory::Item;
+use crate::directory::table::{Bundle, Change, Table, Transfer, TransferId};
+use crate::kafka::Mutant;
+use crate::shard::role::{PATIENCE, RETRY};
+use crate::shard::{Host, Locked, Shard, group_lock, share_locks, topics, truncation};
+use crate::{Failure, lock};
+
+/// How long the members of a share group have to acknowledge their records before it leaves.
+const ACKNOWLEDGE_TIME: Duration = Duration::from_millis(500);
+
+/// Tells the planner which topics it may split.
+pub(super) fn set_led_topics(tenure: &Tenure, core: &mut Locked<'_, impl Appender>) {
+    let table = tenure.directory.table();
+    let own = table
+        .topics
+        .iter()
+        .filter(|(name, entry)| entry.shard == tenure.shard && tenure.has(Item::Topic(name)));
+    let led = own.map(|(name, _)| name.clone()).collect();
+    core.group(|groups, _, _| {
+        groups.set_led_topics(led);
+        Effects::default()
+    });
+}
+
+/// Returns what a split joins to a bundle and the bundle lacks. The table may not show the latest splits.
+fn split_off(node: &Node, bundle: &Bundle) -> Bundle {
+    let mut missing = Bundle::default();
+    for id in node.groups().groups().keys() {
+        let topics = node.topics_split_by(id);
+        if bundle.groups.contains(id) || !topics.is_disjoint(&bundle.topics) {
+            missing.add(&Bundle {
+                topics,
+                groups: [id.clone()].into(),
+            });
+        }
+    }
+    missing.retain(|item| !bundle.contains(item));
+    missing
+}
+
+fn logs_of(node: &Node, names: impl IntoIterator<Item: AsRef<str>>) -> Vec<LogId> {
+    let topics = names
+        .into_iter()
+        .filter_map(|name| node.topic_by_name(name.as_ref()));
+    topics.flat_map(|topic| topic.logs.iter().copied()).collect()
+}
+
+/// Stops serving a bundle, and copies its state. Returns the bundle with all that must go with it.
+fn detach(shard: &Shard<impl Host>, tenure: &Tenure, mut more: Bundle) -> (Bundle, Parcel) {
+    let mut bundle = Bundle::default();
+    loop {
+        bundle.add(&more);
+        lock(&tenure.local).leaving.add(&more);
+        tenure.departures.fetch_add(1, Ordering::AcqRel);
+        tenure.stay(more.groups.iter().map(String::as_str)).end();
+        for id in &more.groups {
+            lock(&tenure.local).stays.remove(id);
+            shard.locks.forget(id);
+            shard.share_locks.remove(id);
+        }
+        let parcel = shard.host.with(|core| {
+            more = split_off(core.node(), &bundle);
+            more.retain(|item| tenure.has(item));
+            set_led_topics(tenure, core);
+            core.group(|groups, _, _| {
+                groups.suspend(&bundle.groups);
+                Effects::default()
+            });
+            more.is_empty()
+                .then(|| core.node().parcel(&bundle.topics, &bundle.groups))
+        });
+        if let Some(parcel) = parcel {
+            return (bundle, parcel);
+        }
+    }
+}
+
+/// Sends a bundle to another shard, or back to this one if the other is gone by then.
+pub(super) async fn depart(shard: &Shard<impl Host>, tenure: &Tenure, to: u16, bundle: Bundle) {
+    let deadline = shard.now() + ACKNOWLEDGE_TIME;
+    while shard.share(|shares| shares.prepare_departure(&bundle.groups)) && shard.now() < deadline {
+        shard.runtime.wait(ACKNOWLEDGE_TIME / 50).await;
+    }
+    let (bundle, parcel) = detach(shard, tenure, bundle);
+    let parcel = Arc::new(parcel);
+    let send = |table: &Table| {
+        if !bundle.items().any(|item| table.resides(item, tenure.shard)) {
+            return Vec::new();
+        }
+        let to = if tenure.directory.live(table).contains(&to) {
+            to
+        } else {
+            tenure.shard
+        };
+        table.send(
+            (table.version, to),
+            Transfer {
+                to,
+                bundle: bundle.clone(),
+                grace_ms: 0,
+                parcel: Arc::clone(&parcel),
+            },
+        )
+    };
+    if !tenure.update(send).await {
+        // The journal may still be the place of this state.
+        return std::future::pending().await;
+    }
+    tracing::info!(topics = ?bundle.topics, groups = ?bundle.groups, "moved to shard {to}");
+    shard.update(|update| {
+        let removal = update.node().empty_parcel(&bundle.topics, &bundle.groups);
+        update.run(vec![Command::Replace(Box::new(removal))]);
+    });
+    lock(&tenure.local).leaving = Bundle::default();
+    let logs = shard.read(|node| logs_of(node, &bundle.topics));
+    // That wakes their fetches.
+    shard.host.with(|core| topics::publish(shard, core, &logs));
+    for log in logs {
+        shard.logs.forget_batches(log);
+        shard.host.forget_scans(log);
+        shard.host.forget_counts(log);
+    }
+}
+
+/// Asks for the ends of a parcel's logs, since its members may have got any record below them. Returns the split logs
+/// whose leader does not report.
+async fn learn_bounds(shard: &Shard<impl Host>, parcel: &Parcel, logs: &[LogId]) -> BTreeSet<LogId> {
+    let split = parcel.split_partitions();
+    let mut unknown = shard.read(|node| {
+        BTreeSet::from_iter(
+            split
+                .iter()
+                .filter_map(|(id, index)| node.topic_by_id(*id)?.log(*index)),
+        )
+    });
+    let (deadline, mut results) = (shard.now() + PATIENCE, shard.logs.refresh(logs).await);
+    let deleted = Err(Failure::Rejected(ErrorCode::UnknownTopicOrPartition));
+    loop {
+        unknown.retain(|log| !results.get(log).is_some_and(Result::is_ok));
+        if unknown.iter().all(|log| results.get(log) == Some(&deleted)) || shard.now() > deadline {
+            return unknown;
+        }
+        shard.runtime.wait(RETRY).await;
+        results = shard.logs.refresh(&Vec::from_iter(unknown.clone())).await;
+    }
+}
+
+/// Takes the state of a transfer in, and serves it. The caller has listed it as arriving.
+pub(super) async fn arrive(shard: Shard<impl Host>, tenure: Arc<Tenure>, id: TransferId, transfer: Transfer) {
+    let Transfer {
+        bundle,
+        parcel,
+        grace_ms,
+        ..
+    } = transfer;
+    while adopt_topics(&shard, &parcel).await.is_err() {
+        shard.runtime.wait(RETRY).await;
+    }
+    let logs = shard.read(|node| logs_of(node, parcel.topics().iter().map(|topic| &topic.name)));
+    let unknown = learn_bounds(&shard, &parcel, &logs).await;
+    let after = shard.host.with(|core| {
+        topics::publish(&shard, core, &logs);
+        let ((), applied) = core.engine.update(core.now, |update| {
+            tenure.merge_settings(update);
+            update.run(vec![Command::Replace(Box::new(Parcel::clone(&parcel)))]);
+        });
+        core.outcomes.push(applied);
+        core.group(|groups, topics, now| groups.recover_arrived(now, topics, &bundle.groups, grace_ms));
+        core.share(|shares| shares.recover_arrived(&bundle.groups, grace_ms));
+        unknown
+            .into_iter()
+            .for_each(|log| truncation::end_splits(core, log));
+        core.node().state_lsn()
+    });
+    let after = if shard.runtime.breaks(Mutant::ArrivalNotDurable) {
+        Lsn(0)
+    } else {
+        after
+    };
+    let end = |table: &Table| {
+        Vec::from_iter(
+            table
+                .transfers
+                .contains_key(&id)
+                .then_some(Change::Transfer(id, None)),
+        )
+    };
+    if shard.lease.covers(after).await.is_err() || !tenure.update(end).await {
+        return;
+    }
+    share_locks::resume(&shard, |id| bundle.groups.contains(id));
+    group_lock::resume(&shard, |id| bundle.groups.contains(id), grace_ms).await;
+    shard.host.with(|core| {
+        lock(&tenure.local).arriving.remove(&id);
+        set_led_topics(&tenure, core);
+        core.group(|groups, topics, now| groups.end_suspension(now, topics, &bundle.groups));
+    });
+    shard.host.groups_arrived();
+    tracing::info!(
+        topics = bundle.topics.len(),
+        groups = bundle.groups.len(),
+        "took over from another shard"
+    );
+}
+
+/// Adopts the topics of a parcel. One that the broker's Metadata lacks is kept until it counts as deleted.
+async fn adopt_topics(shard: &Shard<impl Host>, parcel: &Parcel) -> Result<(), Failure> {
+    topics::adopt(
+        shard,
+        &Vec::from_iter(parcel.topics().iter().map(|topic| topic.name.clone())),
+    )
+    .await?;
+    shard.update(|update| {
+        for one in parcel.topics() {
+            let mut configs = one.configs.clone();
+            configs.retain(|key, _| key == topics::POLICY);
+            if update
+                .node()
+                .topic_by_name(&one.name)
+                .is_none_or(|known| known.id == one.id)
+                && let Some(first) = topics::add(shard, update, (&one.name, one.id, one.partitions), configs)
+                && let Some(topic) = update.node().topic_by_id(one.id).cloned()
+            {
+                topics::register(&shard.logs, &topic, first, |_| None);
+                topic.logs[first..]
+                    .iter()
+                    .for_each(|log| update.node_mut().observe(*log, topics::UNKNOWN_BOUNDS));
+            }
+        }
+    });
+    Ok(())
+}

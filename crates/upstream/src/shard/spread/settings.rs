@@ -1,0 +1,94 @@
+//! Keeps the settings, users, ACLs and quotas of a shard's engine equal to the table's.
+//!
+//! A request changes the engine as on any broker. What then differs from the last merge goes into the table, entry by
+//! entry, before the response leaves. Of two changes of one entry the later one wins.
+
+use std::collections::BTreeMap;
+
+use anabranch_core::meta::Command;
+use anabranch_core::node::{Node, Options, SharedSettings};
+use anabranch_engine::Update;
+use anabranch_engine::journal::Appender;
+
+use super::Tenure;
+use crate::directory::table::{Change, Table, set};
+use crate::journal::Contents;
+use crate::lock;
+use crate::shard::{Host, Shard};
+
+/// One engine's copy.
+pub(super) struct Replica {
+    /// Its entries after the last merge.
+    merged: SharedSettings,
+    /// Its own changes that the table may lack.
+    unpublished: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+}
+
+impl Replica {
+    pub(super) fn of(node: &Node) -> Self {
+        Self {
+            merged: node.shared_settings(),
+            unpublished: BTreeMap::new(),
+        }
+    }
+}
+
+impl Tenure {
+    /// Notes the engine's own changes, and gives it those of other nodes.
+    pub(in crate::shard) fn merge_settings(&self, update: &mut Update<'_, impl Appender>) {
+        let Replica { merged, unpublished } = &mut *lock(&self.replica);
+        let own = update.node().shared_settings();
+        let changed = own
+            .keys()
+            .chain(merged.keys())
+            .filter(|key| own.get(*key) != merged.get(*key));
+        unpublished.extend(changed.map(|key| (key.clone(), own.get(key).cloned())));
+        let mut wanted = SharedSettings::clone(&self.directory.table().settings);
+        unpublished
+            .iter()
+            .for_each(|(key, value)| set(&mut wanted, key.clone(), value.clone()));
+        let commands = update.node().adopt_settings(&wanted);
+        if commands
+            .iter()
+            .any(|command| matches!(command, Command::Security(_)))
+        {
+            self.security_changed.send_replace(());
+        }
+        update.run(commands);
+        *merged = update.node().shared_settings();
+    }
+
+    pub(super) fn has_unpublished_settings(&self) -> bool {
+        !lock(&self.replica).unpublished.is_empty()
+    }
+}
+
+/// Waits until the table has this shard's changes of settings. Returns `false` if the shard is lost first.
+pub async fn publish_settings(shard: &Shard<impl Host>) -> bool {
+    let Some(tenure) = shard.tenure() else { return true };
+    shard.update(|update| tenure.merge_settings(update));
+    let missing = |table: &Table| {
+        let unpublished = &mut lock(&tenure.replica).unpublished;
+        unpublished.retain(|key, value| table.settings.get(key) != value.as_ref());
+        Vec::from_iter(
+            unpublished
+                .iter()
+                .map(|(key, value)| Change::Setting(key.clone(), value.clone())),
+        )
+    };
+    let is_owner = tenure.update(missing).await;
+    shard.update(|update| tenure.merge_settings(update));
+    is_owner
+}
+
+/// Returns a journal with nothing but the table's settings, by which a node checks logins before it has a shard.
+pub(super) fn as_journal(table: &Table) -> Contents {
+    let mut journal = Contents::default();
+    if let Ok(mut node) = Node::new(Options::default()) {
+        for command in node.adopt_settings(&table.settings) {
+            node.apply(&command);
+        }
+        journal.snapshot = Some(node.snapshot().into());
+    }
+    journal
+}
