@@ -13,8 +13,9 @@
 //! ```
 //!
 //! After a restart of the broker a member is bound by its first heartbeat. Until then, an OffsetFetch that could be
-//! its own has to be retried. A member that is presumed dead (`absence`) makes no other client retry, and
-//! neither does one that leaves its position unused for a while and still sends heartbeats on its own connection.
+//! its own has to be retried. A member that is presumed dead (`absence`) makes other clients retry only
+//! for a slice that it has yet to fetch. One that leaves its position unused for a while and still sends heartbeats on
+//! its own connection makes none retry.
 //!
 //! A member of a group that commits in transactions also asks after each abort, often on a new connection. With a log
 //! offset it would repeat committed output. So there a lookalike retries until the member has shown which connection is its own.
@@ -49,6 +50,7 @@ pub struct Lookalike<'a> {
     assigned: &'a Held,
     pending: Pending<'a>,
     is_connected: bool,
+    is_presumed_dead: bool,
     /// It may have moved to this connection, and ask where to go back to after an abort.
     may_rewind: bool,
 }
@@ -95,9 +97,15 @@ impl Clients {
                     .split_cursors()
                     .any(|(tp, _)| group.held_chain(tp, id).is_some())
         };
+        let awaits_slice = |id: &str| {
+            group
+                .split_cursors()
+                .any(|(tp, _)| group.held_chain(tp, id).is_some() && self.has_not_asked(group.id, id, tp))
+        };
+        let is_dead = |member: &Member| self.is_presumed_dead(group.id, &member.member_id);
         let lookalikes = members
             .filter(|(member, _)| is_same_client(member, caller) && !member.recognised().names_itself())
-            .filter(|(member, _)| !self.is_presumed_dead(group.id, &member.member_id))
+            .filter(|(member, _)| !is_dead(member) || awaits_slice(&member.member_id))
             .filter(|(member, _)| {
                 !(self.unstarted.is_overdue(group.id, &member.member_id)
                     && self.has_stayed(group.id, &member.member_id, caller.connection))
@@ -107,7 +115,9 @@ impl Clients {
                 assigned,
                 pending: self.pending_fetches.of_member(group.id, &member.member_id),
                 is_connected: self.is_connected(group.id, &member.member_id),
-                may_rewind: (group.has_transactional_slices() || is_reconnecting_holder(&member.member_id))
+                is_presumed_dead: is_dead(member),
+                may_rewind: !is_dead(member)
+                    && (group.has_transactional_slices() || is_reconnecting_holder(&member.member_id))
                     && !self.has_stayed(group.id, &member.member_id, caller.connection),
             });
         Asker::Unbound(lookalikes.collect())
@@ -146,7 +156,7 @@ impl<'a> Asker<'a> {
                 };
                 let mut owners = lookalikes.iter().filter(owns);
                 match (owners.next(), owners.next()) {
-                    (Some(one), None) if !one.is_connected => one.member,
+                    (Some(one), None) if !one.is_connected && !one.is_presumed_dead => one.member,
                     _ => return None,
                 }
             }

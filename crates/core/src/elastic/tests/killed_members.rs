@@ -118,6 +118,26 @@ fn the_holder_of_a_slice_is_not_told_a_log_offset_while_it_reconnects() {
 }
 
 #[test]
+fn a_member_that_was_cut_off_before_it_fetched_its_slice_is_not_told_a_log_offset() {
+    let (mut room, a) = super::draining::about_to_split("range");
+    room.enter(
+        &Bench::caller_of("a"),
+        crate::group::tests::fixture::classic(&a, "range", &["t"]),
+    );
+    let (model, elastic) = room.bench.coordinator.inner_mut().parts_mut();
+    for name in ["a", &a] {
+        elastic
+            .clients
+            .connection_closed(Bench::caller_of(name).connection);
+    }
+    for now_ms in [0, MEMBER_RECONNECT_MS] {
+        elastic.clients.note_absences(model.view("g"), now_ms);
+    }
+    assert!(elastic.clients.is_presumed_dead("g", &a));
+    assert_eq!(room.who(&lookalike(), None), "UnstableOffsetCommit");
+}
+
+#[test]
 fn a_fetch_that_waits_for_a_revocation_goes_on_waiting_when_the_member_is_cut_off() {
     let mut world = just_split();
     let key = world.key();
