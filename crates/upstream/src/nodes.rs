@@ -132,7 +132,8 @@ fn place(mut members: Vec<Announcement>) -> Placement {
 pub struct View {
     /// Empty before the first assignment.
     pub placement: Placement,
-    /// When the last request was sent whose response showed that the placement is current.
+    /// When the last request was sent whose response showed that the placement is current. After this node has missed a
+    /// placement it is `None` until the next heartbeat.
     pub confirmed_at: Option<Instant>,
 }
 
@@ -197,6 +198,9 @@ impl Membership {
                     (generation, may_be_former) = (generation.saturating_sub(1), false);
                 }
                 Ok(assignment) => {
+                    let has_missed = self.view.borrow().confirmed_at.is_some()
+                        && assignment.is_some()
+                        && !matches!(self.member.generation.checked_sub(generation), Some(0 | 1));
                     let placement = assignment.map(|Assignment { placement, spreading }| {
                         if let Some(sender) = &self.spreading {
                             sender.send_replace(spreading);
@@ -206,7 +210,7 @@ impl Membership {
                     (is_assigned, generation, failing_since) = (true, self.member.generation, None);
                     self.view.send_modify(|view| {
                         view.placement = placement.unwrap_or_else(|| std::mem::take(&mut view.placement));
-                        view.confirmed_at = Some(sent_at);
+                        view.confirmed_at = (!has_missed).then_some(sent_at);
                     });
                 }
                 Err(Failure::Rejected(

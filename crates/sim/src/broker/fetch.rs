@@ -185,6 +185,12 @@ impl Process {
                     return None;
                 }
                 Step::Respond(reads, after) => {
+                    let leased = self.owner.as_mut().map(|owner| {
+                        let entry = anabranch_upstream::shard::bounds::waits_for(&fetching.fetch);
+                        owner.has_responded |=
+                            fetching.preparation.is_too_late && entry == Lsn(0) && size(&reads) > 0;
+                        entry
+                    });
                     let found = fetching
                         .fetch
                         .topics
@@ -192,10 +198,6 @@ impl Process {
                         .zip(fetching.progress.look())
                         .zip(reads);
                     let got = found.map(|((topic, seen), read)| self.got(ctx, topic, seen, read));
-                    let leased = self
-                        .owner
-                        .as_ref()
-                        .map(|_| anabranch_upstream::shard::bounds::waits_for(&fetching.fetch));
                     return Some((got.collect(), after.max(leased.unwrap_or_default())));
                 }
             };

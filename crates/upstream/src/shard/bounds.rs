@@ -167,6 +167,14 @@ pub async fn prepare(
 ) -> (Option<Denied>, BTreeSet<(ResourceType, String)>) {
     let logs = &shard.logs;
     let (arrived, mut confirmations) = (shard.now(), logs.confirmations());
+    // A successor may have split a partition, and must see where its members fetch.
+    if !shard.lease.was_sole_owner(arrived) && waits_for(fetch) == Lsn(0) {
+        let confirmed = shard.lease.confirm_sole_owner(arrived);
+        if shard.runtime.within(CONFIRM_WAIT, confirmed).await.is_none() {
+            let errors = (0..fetch.wants().count()).map(|position| (position, ASK_AGAIN));
+            return (Denied::with_errors(fetch, errors.collect()), BTreeSet::new());
+        }
+    }
     let find = || find_obstacles(shard, fetch, arrived, lists_resources);
     let mut found = find();
     // Kafka ignores the names in a request that has ids.

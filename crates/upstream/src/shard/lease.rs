@@ -76,6 +76,8 @@ pub struct Lease {
     runtime: Runtime,
     renewal: watch::Sender<Option<Renewal>>,
     has_ended: watch::Sender<bool>,
+    /// The first and the last confirmation by the nodes' group since this node last missed a placement.
+    confirmed: watch::Sender<Option<(Instant, Instant)>>,
 }
 
 impl Lease {
@@ -84,12 +86,33 @@ impl Lease {
             runtime: runtime.clone(),
             renewal: watch::Sender::default(),
             has_ended: watch::Sender::default(),
+            confirmed: watch::Sender::default(),
         }
     }
 
     /// Returns whether a response may leave now.
     pub fn holds(&self) -> bool {
         self.renewal.borrow().is_some_and(|last| self.is_fresh(last))
+    }
+
+    /// Returns whether no other node served the shard at some time. Without a lease the nodes' group shows that, if this
+    /// node has seen every placement from its last write until then.
+    pub(super) fn was_sole_owner(&self, at: Instant) -> bool {
+        let confirmed = || self.confirmed.borrow().zip(*self.renewal.borrow());
+        self.holds() || confirmed().is_some_and(|((first, last), write)| first <= write.sent.0 && last > at)
+    }
+
+    /// Waits for [`Self::was_sole_owner`].
+    pub(super) async fn confirm_sole_owner(&self, at: Instant) {
+        let (mut renewals, mut confirmations) = (self.renewal.subscribe(), self.confirmed.subscribe());
+        while !self.was_sole_owner(at) {
+            unless(renewals.changed(), confirmations.changed()).await;
+        }
+    }
+
+    fn note_confirmation(&self, at: Option<Instant>) {
+        self.confirmed
+            .send_modify(|span| *span = at.map(|at| (span.map_or(at, |(first, _)| first), at)));
     }
 
     fn is_fresh(&self, Renewal { sent, .. }: Renewal) -> bool {
@@ -124,6 +147,13 @@ pub(super) async fn write(
     view: watch::Receiver<View>,
 ) -> Result<(), String> {
     let (host, lease, queue, runtime) = (&shard.host, &shard.lease, &shard.queue, &shard.runtime);
+    let (watcher, mut views) = (shard.clone(), view.clone());
+    views.mark_changed();
+    shard.spawn(async move {
+        while views.changed().await.is_ok() {
+            watcher.lease.note_confirmation(views.borrow().confirmed_at);
+        }
+    });
     let mut snapshot_bytes = 0;
     loop {
         let is_last = *lease.has_ended.borrow();
@@ -200,6 +230,24 @@ async fn append(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn without_a_lease_only_an_unbroken_membership_rules_a_successor_out() {
+        let lease = Lease::new(&Runtime::default());
+        let now = lease.runtime.now();
+        let sent = (now - LEASE, lease.runtime.wall());
+        lease.renewal.send_replace(Some(Renewal { upto: Lsn(1), sent }));
+        let later = Some(now + RENEWAL);
+        for (at, expected) in [
+            (Some(sent.0), false),
+            (later, true),
+            (None, false),
+            (later, false),
+        ] {
+            lease.note_confirmation(at);
+            assert_eq!(lease.was_sole_owner(now), expected);
+        }
+    }
 
     #[test]
     fn a_lease_holds_only_by_both_clocks_and_until_it_ends() {

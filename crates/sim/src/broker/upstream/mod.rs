@@ -229,10 +229,10 @@ impl Cluster {
             let mut process = lock(&instance.shard.host.process);
             process.stir_due(ctx);
             process.follow_up(ctx, life, &self.settings);
-            has_responded = process
-                .owner
-                .as_mut()
-                .is_some_and(|owner| std::mem::take(&mut owner.has_responded));
+            if let Some(owner) = &mut process.owner {
+                has_responded = std::mem::take(&mut owner.has_responded);
+                owner.is_superseded = !self.latest.contains(&term);
+            }
         } else if is_frozen {
             instance.shard.host.stir();
         }

@@ -168,6 +168,7 @@ impl Driver for Roles {
             kafka: Arc::clone(&self.kafka),
             committed: Lsn(0),
             has_responded: false,
+            is_superseded: false,
         }));
         self.link.report(Report::Opened(
             shard,
@@ -282,6 +283,8 @@ pub(in crate::broker) struct Owner {
     pub(in crate::broker) committed: Lsn,
     /// A response has left since the oracle of the lease looked.
     pub(in crate::broker) has_responded: bool,
+    /// A later owner has waited for this one's lease. Only the oracles know.
+    pub(in crate::broker) is_superseded: bool,
 }
 
 /// How far [`bounds::prepare`] is with a Fetch.
@@ -289,6 +292,8 @@ pub(in crate::broker) struct Owner {
 pub(in crate::broker) struct Preparation {
     /// The count of truncations when it began.
     began_at: Option<u64>,
+    /// It began when the owner was superseded, so the Fetch must get no records.
+    pub(in crate::broker) is_too_late: bool,
     result: Option<oneshot::Receiver<Option<Denied>>>,
 }
 
@@ -306,6 +311,7 @@ impl Owner {
             };
             progress.withhold(withheld);
         }
+        state.is_too_late |= self.is_superseded && state.began_at.is_none();
         let truncations = self.shard.logs.truncations();
         state.result = (state.began_at.replace(truncations) != Some(truncations)).then(|| {
             let (shard, fetch) = (self.shard.clone(), Arc::clone(fetch));
