@@ -1,5 +1,7 @@
 //! Several nodes: the standby, the hand-over, and shards.
 
+use anabranch_wire::ErrorCode::{NotCoordinator, NotLeaderOrFollower};
+
 use super::groups::committed;
 use super::*;
 use crate::common::group::*;
@@ -24,8 +26,22 @@ async fn the_standby_names_the_owner_and_goes_on_with_its_split() {
         (vec![], ports.to_vec())
     );
     let mut misled = client(&second).await;
-    misled.send(12, &fetch("t", 0, 0, 0)).await;
-    misled.expect_end().await;
+    let errors = [
+        misled.fetch("t", 0, 0, 0).await.error_code,
+        misled.call(5, &request::list_offsets("t", -1)).await.topics[0].partitions[0].error_code,
+        misled
+            .call(3, &request::heartbeat(&members[0].0.joined))
+            .await
+            .error_code,
+    ];
+    assert_eq!(
+        errors,
+        [
+            NotLeaderOrFollower.code(),
+            NotLeaderOrFollower.code(),
+            NotCoordinator.code()
+        ]
+    );
     assert_eq!(
         parts(&http_get(second.http_address().unwrap(), "/api/v1/overview").await).0,
         503

@@ -131,10 +131,14 @@ pub(super) fn route(shard: &Arc<Shard>, mut call: Call<'_>, incoming: &Incoming)
     if matches!(key, Key::ApiVersions | Key::SaslHandshake | Key::SaslAuthenticate) {
         return route_common(call, incoming);
     }
-    if !shard.is_owner
-        && let Some(waiting) = turn_away(shard, &call, key)
-    {
-        return waiting;
+    if !shard.is_owner {
+        match Standby::of(shard) {
+            Standby::KnowsOwner if needs_no_state(shard, key) => {}
+            Standby::KnowsOwner | Standby::CutOff => {
+                return placed::route(None, Routed(Arc::clone(shard), call, incoming));
+            }
+            Standby::TakingOver => return Ok(hold_back(&call)),
+        }
     }
     if call.relay.is_some()
         && matches!(
@@ -146,7 +150,7 @@ pub(super) fn route(shard: &Arc<Shard>, mut call: Call<'_>, incoming: &Incoming)
     }
     let routed = Routed(Arc::clone(shard), call, incoming);
     match shard.tenure() {
-        Some(tenure) => placed::route(Arc::clone(tenure), routed),
+        Some(tenure) => placed::route(Some(Arc::clone(tenure)), routed),
         None => handle(routed),
     }
 }
@@ -234,38 +238,51 @@ fn handle(routed: Routed<'_, '_>) -> Handled {
     }
 }
 
-/// Returns what becomes of a request at a standby; `None` if the standby serves it.
-fn turn_away(shard: &Shard, call: &Call<'_>, key: ApiKey) -> Option<Handled> {
-    use ApiKey::{DescribeCluster, FindCoordinator, InitProducerId, ListGroups, Metadata};
-    let (is_current, is_elsewhere) = {
+/// The situation of a node that does not own its shard.
+enum Standby {
+    KnowsOwner,
+    TakingOver,
+    CutOff,
+}
+
+impl Standby {
+    fn of(shard: &Shard) -> Self {
         let view = shard.node.view.borrow();
-        let is_current = view
+        let owner = view.placement.owner(shard.settings.index);
+        if view
             .confirmed_at
-            .is_none_or(|at| at.elapsed() < 2 * anabranch_upstream::nodes::SESSION);
-        (
-            is_current,
-            view.placement
-                .owner(shard.settings.index)
-                .is_some_and(|owner| owner.id != shard.node.id && shard.node.directory().is_none()),
-        )
-    };
-    if is_current
-        && is_elsewhere
-        && (matches!(
-            key,
-            Metadata | FindCoordinator | DescribeCluster | ListGroups | InitProducerId
-        ) || key == ApiKey::DescribeTopicPartitions
-            || admin::find(shard, key).is_some())
-    {
-        return None;
+            .is_some_and(|at| at.elapsed() >= 2 * anabranch_upstream::nodes::SESSION)
+        {
+            Self::CutOff
+        } else if owner.is_some_and(|owner| owner.id != shard.node.id) && shard.node.directory().is_none() {
+            Self::KnowsOwner
+        } else {
+            Self::TakingOver
+        }
     }
-    // During its own takeover the node holds the request back. A client that is turned away backs off for seconds.
-    let wait = Duration::from_secs(if is_current && !is_elsewhere { 10 } else { 0 });
+}
+
+fn needs_no_state(shard: &Shard, key: ApiKey) -> bool {
+    use ApiKey::*;
+    matches!(
+        key,
+        Metadata
+            | FindCoordinator
+            | DescribeCluster
+            | DescribeTopicPartitions
+            | ListGroups
+            | InitProducerId
+            | AddPartitionsToTxn
+    ) || admin::find(shard, key).is_some()
+}
+
+/// Closes the connection once the takeover is complete. A client that is turned away earlier backs off for seconds.
+fn hold_back(call: &Call<'_>) -> Pending {
     let shutdown = Arc::clone(&call.broker.shared.shutdown);
-    Some(Ok(Pending::Undecided(Box::pin(async move {
-        let _ = tokio::time::timeout(wait, shutdown.reached(Phase::Draining)).await;
+    Pending::Undecided(Box::pin(async move {
+        let _ = tokio::time::timeout(Duration::from_secs(10), shutdown.reached(Phase::Draining)).await;
         Err(Close::Standby)
-    }))))
+    }))
 }
 
 /// Serves a request, after Kafka has said what a relayed client may do with the resources that it names.

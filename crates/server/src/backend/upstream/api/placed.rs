@@ -1,4 +1,4 @@
-//! What comes before and after a request's handler if the nodes share the work.
+//! What comes before and after a request's handler if other nodes serve too.
 //!
 //! A request about a group runs within the group's [`Stay`], and otherwise gets NOT_COORDINATOR. One that may change
 //! settings responds once the directory has them.
@@ -53,7 +53,8 @@ fn within(stay: Stay, pending: Option<Handled>, reject: Rejection) -> Handled {
     })
 }
 
-struct Gate<'a, 'b>(Arc<Tenure>, Routed<'a, 'b>);
+/// Without a tenure the node is a standby, and has no group.
+struct Gate<'a, 'b>(Option<Arc<Tenure>>, Routed<'a, 'b>);
 
 impl Gate<'_, '_> {
     /// Serves a request if all its groups are here. `fill` makes the response for an error code.
@@ -69,7 +70,10 @@ impl Gate<'_, '_> {
             Arc::clone(call.broker),
         );
         let groups = groups(&request);
-        let is_for_leader = matches!(R::KEY, ApiKey::ShareFetch | ApiKey::ShareAcknowledge);
+        let is_for_leader = matches!(
+            R::KEY,
+            ApiKey::Fetch | ApiKey::ListOffsets | ApiKey::ShareFetch | ApiKey::ShareAcknowledge
+        );
         let error = if is_for_leader {
             ErrorCode::NotLeaderOrFollower
         } else {
@@ -93,9 +97,12 @@ impl Gate<'_, '_> {
         let Self(tenure, Routed(shard, mut call, incoming)) = self;
         let mut request = decode::<R>(&call, incoming)?;
         check_names(list(&mut request).len())?;
-        let (foreign, own): (Vec<I>, Vec<I>) = std::mem::take(list(&mut request))
-            .into_iter()
-            .partition(|one| tenure.locate(Item::Group(id(one))) == Location::Elsewhere);
+        let (foreign, own): (Vec<I>, Vec<I>) =
+            std::mem::take(list(&mut request)).into_iter().partition(|one| {
+                tenure
+                    .as_ref()
+                    .is_none_or(|tenure| tenure.locate(Item::Group(id(one))) == Location::Elsewhere)
+            });
         let (groups, mut incoming) = (Vec::from_iter(own.iter().map(id).cloned()), incoming.clone());
         if !foreign.is_empty() {
             let (mut rejected, code) = (request.clone(), call.code(ErrorCode::NotCoordinator));
@@ -113,6 +120,9 @@ impl Gate<'_, '_> {
     fn enter(self, groups: Vec<String>, reject: Rejection) -> Handled {
         check_names(groups.len())?;
         let Self(tenure, Routed(shard, call, incoming)) = self;
+        let Some(tenure) = tenure else {
+            return reject().map(Pending::Ready);
+        };
         let incoming = incoming.clone();
         let serve = move |call: Call<'_>, entered: Result<Stay, Location>| {
             let pending = entered
@@ -160,7 +170,8 @@ fn publishing(routed: Routed<'_, '_>) -> Handled {
     })))
 }
 
-pub(super) fn route(tenure: Arc<Tenure>, routed: Routed<'_, '_>) -> Handled {
+/// Handles a request at the owner with this tenure, or one that a standby does not serve.
+pub(super) fn route(tenure: Option<Arc<Tenure>>, routed: Routed<'_, '_>) -> Handled {
     use ApiKey::*;
     let (key, version, gate) = (routed.1.header.api_key, routed.1.version(), Gate(tenure, routed));
     macro_rules! with_one_error {
@@ -239,6 +250,7 @@ pub(super) fn route(tenure: Arc<Tenure>, routed: Routed<'_, '_>) -> Handled {
             |r: &ShareAcknowledgeRequest| Vec::from_iter(r.group_id.clone()),
             reject_acknowledge,
         ),
+        _ if gate.0.is_none() => redirect(key, gate),
         AlterConfigs
         | IncrementalAlterConfigs
         | CreateTopics
@@ -249,6 +261,43 @@ pub(super) fn route(tenure: Arc<Tenure>, routed: Routed<'_, '_>) -> Handled {
         | AlterUserScramCredentials => publishing(gate.1),
         _ => handle(gate.1),
     }
+}
+
+/// Sends the client of a standby to the owner. After a closed connection some libraries would ask the same node for ever.
+fn redirect(key: ApiKey, gate: Gate<'_, '_>) -> Handled {
+    match key {
+        ApiKey::Fetch => gate.of(|_| Vec::new(), reject_fetch),
+        ApiKey::ListOffsets => gate.of(|_| Vec::new(), reject_list_offsets),
+        ApiKey::AddOffsetsToTxn => gate.of(
+            |_: &AddOffsetsToTxnRequest| Vec::new(),
+            |_, code, to| to.error_code = code,
+        ),
+        ApiKey::EndTxn => gate.of(|_: &EndTxnRequest| Vec::new(), |_, code, to| to.error_code = code),
+        _ => Err(Close::Standby),
+    }
+}
+
+fn reject_fetch(request: FetchRequest, code: i16, response: &mut FetchResponse) {
+    if request.session_epoch > 0 {
+        response.error_code = ErrorCode::FetchSessionIdNotFound.code();
+        return;
+    }
+    add(&mut response.responses, request.topics, |topic, to| {
+        (to.topic, to.topic_id) = (topic.topic, topic.topic_id);
+        add(&mut to.partitions, topic.partitions, |one, to| {
+            (to.partition_index, to.error_code, to.high_watermark) = (one.partition, code, -1);
+            to.records = Some(bytes::Bytes::new().into());
+        });
+    });
+}
+
+fn reject_list_offsets(request: ListOffsetsRequest, code: i16, response: &mut ListOffsetsResponse) {
+    add(&mut response.topics, request.topics, |topic, to| {
+        to.name = topic.name;
+        add(&mut to.partitions, topic.partitions, |one, to| {
+            (to.partition_index, to.error_code) = (one.partition_index, code);
+        });
+    });
 }
 
 /// Version 1 has an error only for each partition.
