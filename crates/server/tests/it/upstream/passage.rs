@@ -132,6 +132,27 @@ async fn a_passed_group_outlives_its_node_and_is_taken_by_the_next() {
 }
 
 #[tokio::test]
+async fn members_join_again_if_kafka_has_forgotten_the_placeholders_assignor() {
+    let (link, node) = start().await;
+    let mut member = Member::enter(&node, LIBRDKAFKA).await;
+    // A new coordinator knows only the chosen assignor, as after this join.
+    member.client = LIBRDKAFKA.connect(&link.kafka).await;
+    let request = join("g", &member.joined.member_id, "range", subscription("t"));
+    member.joined = member.client.call(5, &request).await;
+    member.client = LIBRDKAFKA.connect(&node).await;
+    assert_eq!(sync(&mut member.client, "g", &member.joined).await.error_code, 0);
+    let response = take(&node).await;
+    assert!(response.contains("must join again"), "{response}");
+    assert_eq!(heartbeat(&mut member).await, ErrorCode::RebalanceInProgress);
+    until(async || {
+        member.follow().await;
+        take(&node).await;
+        custody(&node).await.state == "held"
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_passed_group_continues_while_the_state_topic_rejects_writes() {
     let (link, node) = start().await;
     link.set(|faults| faults.rejects_writes = true);

@@ -109,6 +109,7 @@ impl<H: Host> Forwarder<H> {
         }
         self.change_members(group, Observed::Join(&self.caller, &join));
         self.passage().verified.insert(join.member_id.clone());
+        self.passage().rejoining.remove(&join.member_id);
         if has_assignor {
             return response;
         }
@@ -159,6 +160,9 @@ impl<H: Host> Forwarder<H> {
             ErrorCode::IllegalGeneration | ErrorCode::FencedInstanceId => {}
             // A member that was removed here must stop even if Kafka cannot be reached.
             _ if !is_member => response.error_code = ErrorCode::UnknownMemberId.code(),
+            ErrorCode::None if self.passage().rejoining.contains(member_id) => {
+                response.error_code = ErrorCode::RebalanceInProgress.code();
+            }
             ErrorCode::None => {
                 observe(&self.shard, group, Observed::Heartbeat(&self.caller, member_id));
                 let epoch = self.member(group, member_id, |state| state.current.epoch);

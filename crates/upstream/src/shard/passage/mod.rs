@@ -65,6 +65,8 @@ pub(super) struct Passage {
     direct_seen_at: Option<Instant>,
     /// The members whose copy this owner has checked against Kafka. The journal may lag behind it.
     verified: BTreeSet<String>,
+    /// The classic members that must join again, since Kafka may have forgotten that they list the placeholder's assignor.
+    rejoining: BTreeSet<String>,
     /// The members of the consumer protocol that may have been told another assignment than Kafka's.
     overridden: BTreeSet<String>,
     commits: BTreeMap<Connection, commit_queue::CommitQueue>,

@@ -176,6 +176,15 @@ impl<H: Host> Mirror<H> {
                 Ok(_) => State::Held,
                 // The placeholder was seen in the group, so the members may be out of it.
                 Err(_) if self.has_locked => State::Unconfirmed(None),
+                Err(Failure::Rejected(ErrorCode::InconsistentGroupProtocol)) => {
+                    // Unless a direct member has just come, the coordinator has changed: Kafka stores only the chosen assignor.
+                    let members = self.check_members().await?;
+                    lock(&self.lock.passage).rejoining =
+                        members.into_iter().map(|one| one.member_id).collect();
+                    return Err(NotTaken::Failed(
+                        "its coordinator has changed, so its members must join again first".to_owned(),
+                    ));
+                }
                 Err(failure) => return Err(failure.into()),
             }
         } else {
