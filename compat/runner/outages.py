@@ -19,6 +19,12 @@ KAFKA_FAULTS = ("kafka-kill", "kafka-stop")
 SETTLE_SECONDS = 120
 # The nodes' own default. A test's short session would expel members during a fail-over.
 SETTINGS = {"upstream.name": "faults", "group.consumer.session.timeout.ms": "45000"}
+# Kafka's defaults. It keeps the sessions of passed groups.
+KAFKA_SETTINGS = {
+    "group.consumer.session.timeout.ms": "45000",
+    "log.cleaner.backoff.ms": "15000",
+    "producer.id.expiration.check.interval.ms": "600000",
+}
 
 
 class Outage(NamedTuple):
@@ -62,7 +68,9 @@ class Site:
         self._links = [Link(listener.advertised, listener.ports) for listener in listeners]
         for link in self._links:
             stack.callback(link.close)
-        self.cluster = Cluster(directory, environment.path(kafka, "jars"), ports(), listeners, of_kafka)
+        self.cluster = Cluster(
+            directory, environment.path(kafka, "jars"), ports(), listeners, KAFKA_SETTINGS | of_kafka
+        )
         stack.callback(self.cluster.close)
         self.cluster.start()
         home, through = os.path.join(directory, "node"), listeners[0].bootstrap

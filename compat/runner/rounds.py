@@ -19,6 +19,8 @@ from .worklog import Judge, WorkLog
 # Three members need 20 s for these at the slow pace.
 BACKLOG = 30_000
 RECORDS_PER_SECOND = 200
+# Each batch costs the brokers a replicated write, and another for its commit at the tail.
+BATCH_SECONDS = 0.1
 # The default of the libraries.
 SESSION_MS = 45_000
 RECOVERY_SECONDS = 180
@@ -66,7 +68,7 @@ class Round:
         crew = self.crew
         crew.write(BACKLOG)
         self._start_tail()
-        with crew.writing(RECORDS_PER_SECOND):
+        with crew.writing(RECORDS_PER_SECOND, pace=BATCH_SECONDS):
             crew.join("first")
             crew.until_committed("first", FENCED_SECONDS)
             self._context.broker = self._site.owner(crew.group)
@@ -82,7 +84,8 @@ class Round:
                 self._begin_release()
             else:
                 outage = self._choose(fault)
-                crew.join("third")
+                # If a broker dies with librdkafka's first Metadata request, it joins at its next refresh.
+                crew.join("third", refresh_ms=30_000)
                 time.sleep(self._chance.uniform(0, 2))
             pauses = self._suffer(outage, fault in NODE_FAULTS, outage_seconds)
             if phase == "release":

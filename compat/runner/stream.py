@@ -19,9 +19,9 @@ class Stream(threading.Thread):
     `next_line(number)` gives each record as `anabranch produce` reads it. One producer writes them all, each once and in order.
     """
 
-    def __init__(self, context, topic, next_line, rate):
+    def __init__(self, context, topic, next_line, rate, pace=PACE_SECONDS):
         super().__init__(daemon=True)
-        self._next_line, self._rate = next_line, rate
+        self._next_line, self._rate, self._pace = next_line, rate, pace
         self._ended = threading.Event()
         command = console.command(context, "produce", topic, "--input", "json", "--partition", "0", "--idempotent")
         # It must outlast the faults of a Kafka broker.
@@ -30,7 +30,7 @@ class Stream(threading.Thread):
 
     def run(self):
         begun, count = time.monotonic(), 0
-        while not self._ended.wait(PACE_SECONDS):
+        while not self._ended.wait(self._pace):
             due = int((time.monotonic() - begun) * self._rate)
             lines = [self._next_line(number) for number in range(count, due)]
             count = due

@@ -70,9 +70,9 @@ class Workers(Shown):
             arguments += ["-X", f"batch.num.messages={batch}"]
         console.run(self.writer, "produce", self.topic, *arguments, data="".join(lines).encode())
 
-    def writing(self, rate, keys=64, size=120):
+    def writing(self, rate, keys=64, size=120, **options):
         """While this lasts, `rate` records a second are appended to partition 0, keys in turn."""
-        return Stream(self.writer, self.topic, lambda number: self._line(f"k{number % keys}", size), rate)
+        return Stream(self.writer, self.topic, lambda number: self._line(f"k{number % keys}", size), rate, **options)
 
     def _line(self, key, size):
         """The next record of partition 0, as `anabranch produce` reads it; without a value if `size` is 0."""
