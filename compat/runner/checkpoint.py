@@ -8,6 +8,9 @@ import threading
 
 from .table import FAILED, Result
 
+# Runs of one commit write these, so they are no change of it.
+PAGES = (":!*/RESULTS*.md", ":!*/results.json", ":!*/chart.svg", ":!bench/MISSED.md")
+
 
 def commit_of(root: str, binary: str | None) -> str:
     """Returns the commit under test. Exits if the checkout has changes, or the binary is of another one."""
@@ -15,7 +18,7 @@ def commit_of(root: str, binary: str | None) -> str:
     def output(*command: str) -> str:
         return subprocess.run(command, cwd=root, capture_output=True, text=True, check=True).stdout.strip()
 
-    if output("git", "status", "--porcelain", "--", ".", ":!compat/RESULTS*.md"):
+    if output("git", "status", "--porcelain", "--", ".", *PAGES):
         sys.exit("results belong to one commit, but the checkout has changes; commit or stash them")
     commit = output("git", "rev-parse", "HEAD")[:7]
     if binary and f"commit {commit}" not in output(binary, "version"):

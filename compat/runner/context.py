@@ -146,6 +146,8 @@ class Context:
         self.notes = []
         # Shown beside the result of a scenario that has passed.
         self.remark = ""
+        # Records that members have worked on more than once; see repeats.py.
+        self.repeats = 0
         self._topics = 0
         self.run_id = next(_NUMBERS)
 

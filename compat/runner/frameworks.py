@@ -41,6 +41,8 @@ class Row:
     reason: str = ""
     # The cell of the column "split?", after "yes" or "no".
     remark: str = ""
+    # The known cause of repeats that Kafka does not have. The row is then shown as not right.
+    repeats_because: str = ""
 
     @property
     def scenario(self) -> str:
@@ -120,7 +122,12 @@ FRAMEWORKS = (
 ROWS = (
     Row("spring-3", "listener", splits=True),
     Row(
-        "spring-3", "async-acks", splits=True, reason="gap", remark="then merged: it stalls on a slice's gaps"
+        "spring-3",
+        "async-acks",
+        splits=True,
+        reason="gap",
+        remark="then merged: it stalls on a slice's gaps",
+        repeats_because="acknowledgements after a gap are never committed",
     ),
     Row("spring-3", "transactions", splits=True, remark="exactly once"),
     Row("spring-4", "listener", splits=True),
@@ -142,7 +149,12 @@ ROWS = (
     Row("watermill", "listener", splits=False, reason="go get", remark="it takes sarama 1.47 or newer"),
     Row("watermill-new", "listener", splits=True),
     Row("confluent-go", "listener", splits=True),
-    Row("parallel-consumer", "listener", splits=True),
+    Row(
+        "parallel-consumer",
+        "listener",
+        splits=True,
+        repeats_because="a split drops the map of finished records in its commit metadata",
+    ),
 )
 
 
@@ -151,22 +163,22 @@ def named(name: str) -> Framework:
     return next(framework for framework in FRAMEWORKS if framework.name == name)
 
 
-def page(passed: Mapping[tuple[str, str], bool], can_split: bool) -> list[str]:
-    """Returns the section of a page of results. `passed` has the rows that ran, by client and scenario."""
+def page(verdicts: Mapping[tuple[str, str], str], can_split: bool) -> list[str]:
+    """Returns the section of a page of results. `verdicts` has the cell "right?", by client and scenario."""
     lines = []
     for row in ROWS:
-        outcome = passed.get((row.framework, row.scenario))
+        outcome = verdicts.get((row.framework, row.scenario))
         if outcome is None:
             continue
         split = ", ".join(filter(None, ["yes" if row.splits else "no", row.remark])) if can_split else "no"
-        cells = ["yes", split] if outcome else ["FAILED", ""]
+        cells = [outcome, "" if outcome == "FAILED" else split]
         framework = named(row.framework)
         lines.append(f"| {' | '.join([framework.title, framework.version, row.application, *cells])} |")
     head = [
         "",
         "## Frameworks",
         "",
-        "| framework | version | application | right, with up to 5 % repeated? | split? |",
+        "| framework | version | application | right? | split? |",
         "|---" * 5 + "|",
     ]
     return [*head, *lines] if lines else []

@@ -11,12 +11,12 @@ import threading
 import time
 import traceback
 
-from . import scenarios, target
+from . import repeats, scenarios, target
 from .context import Context, Pool
 from .errors import Failure, NotApplicable, is_late
 from .secured import Secured
 from .stalls import Stalls
-from .table import FAILED, NOT_APPLICABLE, PASSED, Result
+from .table import FAILED, NOT_APPLICABLE, PASSED, REPEATS, Result
 
 
 class Brokers:
@@ -151,7 +151,9 @@ class Run:
             context = Context(client, broker, self._short, pool, self._environment.logs, self._environment)
             version = scenarios.version_of(context)
             scenario.run(context)
-            detail = context.remark
+            detail = context.remark or (f"{context.repeats} records repeated" if context.repeats else "")
+            if repeats.are_wrong(scenario.name, context.repeats):
+                outcome = REPEATS
             if not broker.alive():
                 raise Failure("the broker is gone")
         except NotApplicable as reason:

@@ -9,6 +9,8 @@ import time
 from . import frameworks
 
 PASSED, FAILED, NOT_APPLICABLE = "passed", "FAILED", "n/a"
+# Nothing was lost or out of order, but records were repeated without a fault.
+REPEATS = "REPEATS"
 _SECOND_TRY = " at the second try; the first: "
 
 
@@ -25,7 +27,7 @@ class Result:
 
     def sign(self):
         """The cell of the matrix."""
-        sign = {PASSED: "ok", FAILED: "FAILED", NOT_APPLICABLE: "n/a"}[self.outcome]
+        sign = {PASSED: "ok", REPEATS: "REPEATS", FAILED: "FAILED", NOT_APPLICABLE: "n/a"}[self.outcome]
         return f"{sign} (2nd try)" if self.first_try else sign
 
 
@@ -73,7 +75,7 @@ class Table:
         """The matrix as lines: a column for each client, a row for each scenario."""
         clients = [name for name in self._clients if any(r.client == name for r in self.results)]
         # Of what was repeated, a failure is what shows.
-        cells = {(r.scenario, r.client): r for r in sorted(self.results, key=lambda r: r.outcome == FAILED)}
+        cells = {(r.scenario, r.client): r for r in sorted(self.results, key=lambda r: (r.outcome == FAILED, r.outcome == REPEATS))}
         head = ["scenario", *clients]
         rows = []
         for scenario in self._scenarios:
@@ -94,7 +96,7 @@ class Table:
         versions = {r.client: r.version for r in self.results if r.version}
         passed, failed, none = (self.count(outcome) for outcome in (PASSED, FAILED, NOT_APPLICABLE))
         twice = len(self.tried_twice())
-        counts = f"{passed} passed{f' ({twice} of them at the second try)' if twice else ''}, {failed} failed"
+        counts = f"{passed} passed{f' ({twice} of them at the second try)' if twice else ''}, {failed} failed, {self.count(REPEATS)} not right"
         lines = [
             "# Compatibility results",
             "",
@@ -104,17 +106,20 @@ class Table:
             f"Commit: `{commit}`. Broker: {target}. Depth: {depth}. {counts}, {none} not applicable, {not_run} not run.",
             f"Machine: {os.cpu_count()} cores, {platform.system()} {platform.machine()}, Python {platform.python_version()}.",
             "",
-            "| client | version | passed | failed | n/a | seconds |",
-            "|---|---|---|---|---|---|",
+            "| client | version | passed | repeats | failed | n/a | seconds |",
+            "|---|---|---|---|---|---|---|",
         ]
         for client in clients:
             rows = [r for r in self.results if r.client == client]
-            counts = [sum(1 for r in rows if r.outcome == o) for o in (PASSED, FAILED, NOT_APPLICABLE)]
+            counts = [sum(1 for r in rows if r.outcome == o) for o in (PASSED, REPEATS, FAILED, NOT_APPLICABLE)]
             seconds = sum(r.seconds for r in rows)
             numbers = " | ".join(str(count) for count in counts)
             lines.append(f"| {client} | {versions.get(client, '')} | {numbers} | {seconds:.0f} |")
-        passed_rows = {(r.client, r.scenario): r.outcome == PASSED for r in self.results}
-        sections = [*frameworks.page(passed_rows, can_split=target.startswith("anabranch")), *self._divided(clients)]
+        if repeating := [f"- {r.client}, {r.scenario}: {r.detail}" for r in self.results if r.outcome == REPEATS]:
+            lines += ["", "## Not right", "", "These repeated records without a fault. None lost a record or broke key order.", "", *sorted(repeating)]
+        ran = [r for r in self.results if r.outcome != NOT_APPLICABLE]
+        verdicts = {(r.client, r.scenario): {PASSED: "yes", REPEATS: f"**no**: {r.detail}", FAILED: FAILED}[r.outcome] for r in ran}
+        sections = [*frameworks.page(verdicts, can_split=target.startswith("anabranch")), *self._divided(clients)]
         lines += [*sections, "", "## All results"] if sections else []
         lines += ["", "| client | version | scenario | result | seconds |", "|---|---|---|---|---|"]
         order = {name: number for number, name in enumerate(self._scenarios)}
@@ -151,11 +156,14 @@ def verdict(table):
         print(f"FAILED {line}")
     for result in table.tried_twice():
         print(f"second try: {result.client} {result.scenario}: the first: {result.first_try}")
-    failed = table.count(FAILED)
+    for result in table.results:
+        if result.outcome == REPEATS:
+            print(f"not right: {result.client} {result.scenario}: {result.detail}")
+    failed, repeating = table.count(FAILED), table.count(REPEATS)
     skipped = table.count(NOT_APPLICABLE)
     if skipped:
         print(f"{skipped} not applicable, each with its reason above")
     twice = len(table.tried_twice())
-    print(f"{table.count(PASSED)} passed{f' ({twice} of them at the second try)' if twice else ''}, {failed} failed")
+    print(f"{table.count(PASSED)} passed{f' ({twice} of them at the second try)' if twice else ''}, {f'{repeating} not right, ' if repeating else ''}{failed} failed")
     sys.stdout.flush()
-    return 1 if failed or not table.count(PASSED) else 0
+    return 1 if failed or not table.count(PASSED) + repeating else 0

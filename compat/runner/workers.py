@@ -273,6 +273,7 @@ class Workers(Shown):
         for one in judge.deliveries:
             counts[one.member] = counts.get(one.member, 0) + 1
         self.context.log(f"delivered {counts}, of which {judge.repeats()} again")
+        self.context.repeats = max(self.context.repeats, judge.repeats())
         try:
             judge.check()
         except Failure:

@@ -16,14 +16,14 @@ def cells(passed, can_split=True):
 
 class Page(unittest.TestCase):
     def test_a_run_without_frameworks_has_no_section(self):
-        self.assertEqual(frameworks.page({("kafkajs", "elastic-split"): True}, can_split=True), [])
+        self.assertEqual(frameworks.page({("kafkajs", "elastic-split"): "yes"}, can_split=True), [])
 
     def test_a_row_that_passed_shows_what_it_checked(self):
-        passed = {("quix", "framework-listener"): True, ("quix", "framework-state"): True}
+        passed = {("quix", "framework-listener"): "yes", ("quix", "framework-state"): "yes"}
         self.assertEqual(cells(passed), [["yes", "yes"], ["yes", "no, it keeps state by partition"]])
 
     def test_a_row_that_failed_claims_nothing(self):
-        self.assertEqual(cells({("nestjs", "framework-listener"): False}), [["FAILED"]])
+        self.assertEqual(cells({("nestjs", "framework-listener"): "FAILED"}), [["FAILED"]])
 
     def test_nothing_is_split_on_kafka(self):
-        self.assertEqual(cells({("nestjs", "framework-listener"): True}, can_split=False), [["yes", "no"]])
+        self.assertEqual(cells({("nestjs", "framework-listener"): "yes"}, can_split=False), [["yes", "no"]])

@@ -3,7 +3,7 @@
 import time
 from collections.abc import Callable
 
-from .. import frameworks
+from .. import frameworks, repeats
 from ..application import Application
 from ..context import Context
 from ..errors import Failure
@@ -14,8 +14,6 @@ from .registry import check, scenario
 # At the slow pace this backlog takes one member 80 s, which outlasts the commits and heartbeats of a split.
 RECORDS, SLOW_US = 20_000, 4_000
 START_SECONDS, OUTCOME_SECONDS, DRAIN_SECONDS, COMMIT_SECONDS = 120, 90, 180, 30
-# A revocation may repeat the records that were delivered and not committed, as on Kafka.
-REPEATS_MAX = RECORDS // 20
 # The frameworks that are quickest to install and run. `--sample` and `--short` have their listeners.
 SAMPLED = ("faststream", "nestjs")
 
@@ -50,8 +48,11 @@ def _check(context: Context, application: Application, row: Row) -> None:
     )
     judge = application.judge()
     judge.check()
-    check(judge.repeats() <= REPEATS_MAX, f"{judge.repeats()} records were delivered again")
-    context.remark = f"{judge.repeats()} of {len(application.written)} records repeated"
+    context.repeats, cause = judge.repeats(), row.repeats_because if context.ours else ""
+    repeats.check_framework(context.repeats, len(application.written), cause)
+    context.remark = f"{context.repeats} of {len(application.written)} records repeated"
+    if context.repeats:
+        context.remark += f", because {cause}"
     if row.splits is False:
         check(application.members_with_slices() == 0, "the partition was split")
 
