@@ -211,19 +211,22 @@ def catch_up(bench: Bench) -> Iterator[Figure]:
         kafka = direct.directly(context)
         topic = kafka.topic()
         end = fill(kafka, topic, 2 * GB * bench.scale)
+        os.sync()
         # Warms up Kafka.
-        read_all(kafka.wire(), topic, end)
+        direct_seconds = [read_all(kafka.wire(), topic, end)[1] for _ in range(3)]
     runs = []
     for _ in range(3):
         with bench.node() as context:
-            _, theirs = read_all(direct.directly(context).wire(), topic, end)
+            direct_seconds.append(read_all(direct.directly(context).wire(), topic, end)[1])
             before = cpu_seconds(context.broker)
-            size, ours = read_all(context.wire(), topic, end)
-            runs.append((theirs / ours, size / ours, size / theirs, cpu_seconds(context.broker) - before))
+            size, seconds = read_all(context.wire(), topic, end)
+            runs.append((size / seconds, cpu_seconds(context.broker) - before))
     bench.cluster.delete_topic(topic)
-    ratio, ours, theirs, cpu = sorted(runs)[1]
+    ours, cpu = map(statistics.median, zip(*runs, strict=True))
+    # Kafka's best read counts, so that a cold JVM or page cache does not flatter the node.
+    theirs = size / min(direct_seconds)
     measured = f"{ours / MB:.0f} against {theirs / MB:.0f} MB/s"
-    yield Figure("unsplit catch-up: rate", measured, ratio, "at least", 0.6)
+    yield Figure("unsplit catch-up: rate", measured, ours / theirs, "at least", 0.6)
     measured = f"{cpu:.2f} s for {size / GB:.2f} GB"
     yield Figure("unsplit catch-up: CPU-seconds per GB", measured, cpu / size * GB, "at most", 1)
 

@@ -3,6 +3,7 @@
 
 import argparse
 import contextlib
+import json
 import os
 import random
 import signal
@@ -26,6 +27,7 @@ from runner.scenarios.registry import check
 from runner.target import Anabranch, Broker, Kafka, Ports
 
 LIBRARIES = ("Java", "librdkafka")
+PARALLEL = "parallel"
 STREAM_SECONDS, JUDGED_SECONDS, SETTLE_SECONDS, JOIN_SECONDS, LONGEST_SECONDS = 120, 30, 10, 10, 900
 
 
@@ -41,6 +43,8 @@ class Incident(NamedTuple):
     # So many of the members start only `JOIN_SECONDS` after the backlog.
     late: int = 0
     order: str = "auto"
+    # The members start spread over so long, or else they commit and heartbeat in step with the planner.
+    start_seconds: int = 0
 
     def ideal_seconds(self) -> float:
         """Returns the time for the backlog if no member is ever idle."""
@@ -55,13 +59,28 @@ INCIDENTS = {
     "hot-partition": Incident("4 members and partitions, one has work for 2", 4, 50, stream=(40, 6, 6, 6)),
     "one-key": Incident("the backlog with one key, `order=none`", 8, 100, 3_600, keys=1, order="none"),
 }
+# The benchmark's rows I1, by their members.
+BACKLOGS = {
+    "8": Incident("4,800 records of 100 ms", 8, 100, backlog=4_800, keys=2_000, start_seconds=10),
+    "64": Incident("5,760 records of 1 s", 64, 1_000, backlog=5_760, keys=50_000, start_seconds=10),
+}
+
+
+class Outcome(NamedTuple):
+    """The time to drain a backlog, or the p99 wait of a stream."""
+
+    seconds: float
+    repeats: int
+
+    def __str__(self) -> str:
+        return f"{self.seconds:.1f} s" + (f", {self.repeats} repeats" if self.repeats else "")
 
 
 class Group:
     """The members of one library on a new topic of one broker."""
 
     def __init__(self, context: Context, name: str, library: str, stack: contextlib.ExitStack) -> None:
-        incident = self.incident = INCIDENTS[name]
+        incident = self.incident = (INCIDENTS | BACKLOGS)[name]
         self._context, self._wire, self._dice = context, context.wire(), random.Random(name)
         partitions = len(incident.stream) or 1
         settings = {"elastic_order": incident.order} if context.ours else {}
@@ -76,7 +95,7 @@ class Group:
         arguments = [context.broker.bootstrap, self._topic, str(incident.work_ms)]
         errors = stack.enter_context(Path(context.file(f"{name}-{library}.log")).open("w"))  # noqa: SIM115
         self._process = subprocess.Popen(
-            [*command(context.environment, library), *arguments],
+            [*command(context.environment, library, incident.members), *arguments],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=errors,
@@ -84,7 +103,14 @@ class Group:
         )
         stack.callback(self._process.kill)
         threading.Thread(target=self._listen, daemon=True).start()
-        self._start(incident.members - incident.late)
+        self._first_members = 1 if library == PARALLEL else incident.members - incident.late
+
+    def form(self) -> None:
+        """Starts the first members, and waits until they have joined."""
+        for _ in range(self._first_members):
+            self._start(1)
+            time.sleep(random.uniform(0, self.incident.start_seconds / self.incident.members))
+        self._context.until(120, "all members have joined", self.is_formed)
 
     def _commit(self, offsets: list[tuple[str, int, int, str]]) -> bool:
         messages.find_coordinator(self._wire, self._topic)
@@ -114,8 +140,8 @@ class Group:
         group = messages.describe_group(self._wire, self._topic)
         return bool(group["state"] == "Stable" and len(group["members"]) == self._members)
 
-    def run(self) -> str:
-        """Runs the incident until all records are done. Returns the cell of the table."""
+    def run(self) -> Outcome:
+        """Runs the incident until all records are done."""
         incident, began = self.incident, time.time()
         if incident.backlog:
             self._write(0, incident.backlog)
@@ -131,7 +157,7 @@ class Group:
             time.sleep(1)
         return self._judge(began)
 
-    def _judge(self, began: float) -> str:
+    def _judge(self, began: float) -> Outcome:
         first = {number: at for at, number in sorted(self._begun, reverse=True)}
         latest: dict[tuple[int, int], float] = {}
         waits = []
@@ -143,48 +169,71 @@ class Group:
                 waits.append(first[number] - sent)
         done = max(first.values()) + self.incident.work_ms / 1000 - began
         seconds = sorted(waits)[len(waits) * 99 // 100] if waits else done
-        repeats = len(self._begun) - len(first)
-        return f"{seconds:.1f} s" + (f", {repeats} repeats" if repeats else "")
+        return Outcome(seconds, len(self._begun) - len(first))
 
 
-def command(environment: setup.Environment, library: str) -> list[str]:
+def classpath(environment: setup.Environment, library: str) -> str:
+    """Returns the class path of the members of a Java library."""
+    part = "parallel-consumer" if library == PARALLEL else "tools"
+    return f"{environment.logs}:{environment.path(part, 'jars', '*')}"
+
+
+def command(environment: setup.Environment, library: str, members: int) -> list[str]:
     """Returns the command that runs members of a library."""
     if library == "librdkafka":
         return [environment.path("python", "bin", "python"), str(HERE / "members.py")]
-    classpath = f"{environment.logs}:{environment.path('tools', 'jars', '*')}"
-    return ["java", "-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", classpath, "Members"]
+    java = ["java", "-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
+    program = ["ParallelMember", str(members)] if library == PARALLEL else ["Members"]
+    return [*java, "-cp", classpath(environment, library), *program]
 
 
-def measure(environment: setup.Environment, names: list[str]) -> None:
-    """Starts both brokers and all groups, and then all incidents at once: the members mostly sleep."""
+def measure(environment: setup.Environment, rows: list[tuple[str, str, str]]) -> list[Outcome]:
+    """Runs each (incident, library, broker), all at once: the members mostly sleep."""
     ports, logs, jars = Ports(), environment.logs, environment.path("tools", "jars")
-    subprocess.run(["javac", "-proc:none", "-cp", f"{jars}/*", "-d", logs, HERE / "Members.java"], check=True)
-    brokers: list[Broker] = [
-        Anabranch(os.path.join(logs, "anabranch"), ports.take(), environment.binary),
-        Kafka(os.path.join(logs, "kafka"), ports.take(), jars),
-    ]
-    rows = [(name, library) for name in names for library in LIBRARIES]
-    with ThreadPoolExecutor(len(rows) * len(brokers)) as pool, contextlib.ExitStack() as stack:
-        for broker in brokers:
+    sources = {"Java": HERE / "Members.java", PARALLEL: HERE.parent / "parallel" / "ParallelMember.java"}
+    for library in sources.keys() & {library for _, library, _ in rows}:
+        javac = ["javac", "-proc:none", "-cp", classpath(environment, library), "-d", logs]
+        subprocess.run([*javac, str(sources[library])], check=True)
+    brokers: dict[str, Broker] = {
+        "anabranch": Anabranch(os.path.join(logs, "anabranch"), ports.take(), environment.binary),
+        "kafka": Kafka(os.path.join(logs, "kafka"), ports.take(), jars),
+    }
+    with ThreadPoolExecutor(len(rows)) as pool, contextlib.ExitStack() as stack:
+        for broker in brokers.values():
             stack.callback(broker.remove)
             stack.callback(broker.stop)
             broker.start()
         groups, client = [], clients.named("librdkafka")
-        for name, library in rows:
-            for broker in brokers:
-                context = Context(client, broker, False, Pool(environment, logs), logs, environment)
-                stack.callback(context.close)
-                groups.append(Group(context, name, library, stack))
-        for group in groups:
-            context.until(120, "all members have joined", group.is_formed)
+        for name, library, side in rows:
+            context = Context(client, brokers[side], False, Pool(environment, logs), logs, environment)
+            stack.callback(context.close)
+            groups.append(Group(context, name, library, stack))
+        list(pool.map(Group.form, groups))
         time.sleep(SETTLE_SECONDS)
-        cells = pool.map(Group.run, groups)
-        print("| incident | consumers | figure | Anabranch | Kafka | ideal |\n" + "|---" * 6 + "|")
-        for name, library in rows:
-            incident = INCIDENTS[name]
-            figure = "time to drain" if incident.backlog else "p99 wait"
-            ideal = f"{incident.ideal_seconds():.0f} s" if incident.backlog else "below 0.5 s"
-            print("|", " | ".join((incident.title, library, figure, next(cells), next(cells), ideal)), "|")
+        return list(pool.map(Group.run, groups))
+
+
+def print_table(environment: setup.Environment, names: list[str]) -> None:
+    """Prints the incidents with the same consumers on both brokers."""
+    rows = [(name, library) for name in names for library in LIBRARIES]
+    cells = map(str, measure(environment, [(*row, side) for row in rows for side in ("anabranch", "kafka")]))
+    print("| incident | consumers | figure | Anabranch | Kafka | ideal |\n" + "|---" * 6 + "|")
+    for name, library in rows:
+        incident = INCIDENTS[name]
+        figure = "time to drain" if incident.backlog else "p99 wait"
+        ideal = f"{incident.ideal_seconds():.0f} s" if incident.backlog else "below 0.5 s"
+        print("|", " | ".join((incident.title, library, figure, next(cells), next(cells), ideal)), "|")
+
+
+def print_efficiency(environment: setup.Environment) -> None:
+    """Prints the ideal time of each backlog over its time: split, and with Parallel Consumer on Kafka."""
+    setup.ensure(environment, {"parallel-consumer"})
+    rows = [(name, *side) for name in BACKLOGS for side in (("librdkafka", "anabranch"), (PARALLEL, "kafka"))]
+    numbers = {}
+    for (name, library, _), outcome in zip(rows, measure(environment, rows), strict=True):
+        numbers[f"{name}.{library}"] = BACKLOGS[name].ideal_seconds() / outcome.seconds
+        numbers[f"{name}.{library}_repeats"] = outcome.repeats
+    print(json.dumps(numbers))
 
 
 def main() -> int:
@@ -192,7 +241,9 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--binary", default=str(ROOT / "target" / "dist" / "anabranch"))
     parser.add_argument("--cache", default=str(ROOT / ".cache" / "compat"), help="where clients are kept")
-    parser.add_argument("--only", action="append", choices=list(INCIDENTS), help="only this one (repeatable)")
+    choice = parser.add_mutually_exclusive_group()
+    choice.add_argument("--efficiency", action="store_true", help="the benchmark's rows I1 instead, as JSON")
+    choice.add_argument("--only", action="append", choices=list(INCIDENTS), help="only this one (repeatable)")
     options = parser.parse_args()
     if not os.access(options.binary, os.X_OK):
         parser.error(f"{options.binary} is no program: run `cargo build --profile dist -p anabranch`")
@@ -200,7 +251,10 @@ def main() -> int:
     environment = setup.Environment(options.cache, os.path.abspath(options.binary), "incidents")
     setup.ensure(environment, {"tools", "python"})
     try:
-        measure(environment, options.only or list(INCIDENTS))
+        if options.efficiency:
+            print_efficiency(environment)
+        else:
+            print_table(environment, options.only or list(INCIDENTS))
     except Failure as error:
         print(f"{error}; logs in {environment.logs}", file=sys.stderr)
         return 1

@@ -8,6 +8,7 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicLong;
+import java.util.concurrent.locks.LockSupport;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.AlterConfigOp;
 import org.apache.kafka.clients.admin.ConfigEntry;
@@ -22,14 +23,17 @@ import org.apache.kafka.common.serialization.ByteArrayDeserializer;
  * Prints a line for each delivery: member, key, how many of the key came before, begin and end in microseconds.
  */
 public final class ShareMembers {
-    private static final String GROUP = "share";
     private static final int PIECE = 8;
+    /** A piece that ended late by at most this is made up for by the next, as with the librdkafka members. */
+    private static final long CATCH_UP_NS = 4_000_000;
     private static final long FORMING_NS = TimeUnit.SECONDS.toNanos(60);
 
     private record Delivery(int member, int key, int seq, long startUs, long doneUs) {}
 
     private final String address;
     private final String topic;
+    private final long workNs;
+    private final ThreadLocal<Long> dueNs = ThreadLocal.withInitial(System::nanoTime);
     private final long records;
     private final long limitNs;
     /** Until the first delivery, how long the group may take to form; from then on, how long the work may take. */
@@ -40,19 +44,23 @@ public final class ShareMembers {
     private final AtomicLong distinct = new AtomicLong();
     private volatile Throwable failure;
 
-    private ShareMembers(String[] args) {
+    private ShareMembers(String[] args, String topic, long workNs) {
         address = args[0];
-        topic = args[1];
+        this.topic = topic;
+        this.workNs = workNs;
         records = Long.parseLong(args[3]);
         limitNs = TimeUnit.MILLISECONDS.toNanos(Long.parseLong(args[4]));
         deadlineNs.set(begin + FORMING_NS);
     }
 
     public static void main(String[] args) throws Exception {
-        new ShareMembers(args).run(Integer.parseInt(args[2]));
+        int members = Integer.parseInt(args[2]);
+        new ShareMembers(args, args[5], 0).run(members);
+        System.out.print(new ShareMembers(args, args[1], 1_000_000).run(members));
+        System.out.flush();
     }
 
-    private void run(int members) throws Exception {
+    private String run(int members) throws Exception {
         readFromTheStart();
         List<List<Delivery>> all = new ArrayList<>();
         List<Thread> threads = new ArrayList<>();
@@ -83,23 +91,22 @@ public final class ShareMembers {
                     .append(one.startUs).append(' ').append(one.doneUs).append('\n');
             }
         }
-        System.out.print(text);
-        System.out.flush();
+        return text.toString();
     }
 
     private void readFromTheStart() throws Exception {
         try (Admin admin = Admin.create(Map.of("bootstrap.servers", (Object) address))) {
-            ConfigResource group = new ConfigResource(ConfigResource.Type.GROUP, GROUP);
+            ConfigResource group = new ConfigResource(ConfigResource.Type.GROUP, topic);
             AlterConfigOp set = new AlterConfigOp(
                 new ConfigEntry("share.auto.offset.reset", "earliest"), AlterConfigOp.OpType.SET);
             admin.incrementalAlterConfigs(Map.of(group, List.of(set))).all().get();
         }
     }
 
-    private void work(int member, List<Delivery> own) throws InterruptedException {
+    private void work(int member, List<Delivery> own) {
         Properties config = new Properties();
         config.put("bootstrap.servers", address);
-        config.put("group.id", GROUP);
+        config.put("group.id", topic);
         config.put("client.id", "member-" + member);
         try (var consumer = new KafkaShareConsumer<>(
                 config, new ByteArrayDeserializer(), new ByteArrayDeserializer())) {
@@ -114,13 +121,16 @@ public final class ShareMembers {
         }
     }
 
-    private void piece(int member, List<ConsumerRecord<byte[], byte[]>> came, List<Delivery> own)
-            throws InterruptedException {
+    private void piece(int member, List<ConsumerRecord<byte[], byte[]>> came, List<Delivery> own) {
         if (begun.compareAndSet(false, true)) {
             deadlineNs.set(System.nanoTime() + limitNs);
         }
         long startUs = (System.nanoTime() - begin) / 1000;
-        Thread.sleep(came.size());
+        long nowNs = System.nanoTime();
+        dueNs.set((nowNs - dueNs.get() <= CATCH_UP_NS ? dueNs.get() : nowNs) + workNs * came.size());
+        while (dueNs.get() - System.nanoTime() > 0) {
+            LockSupport.parkNanos(dueNs.get() - System.nanoTime());
+        }
         long doneUs = (System.nanoTime() - begin) / 1000;
         for (ConsumerRecord<byte[], byte[]> one : came) {
             ByteBuffer value = ByteBuffer.wrap(one.value());

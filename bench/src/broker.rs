@@ -50,6 +50,8 @@ pub(crate) struct Places {
     pub(crate) jars: PathBuf,
     /// Folder for data and logs, on the disk that is measured.
     pub(crate) work: PathBuf,
+    /// Where the Python scripts install their clients, if not in compat's default place.
+    pub(crate) cache: Option<PathBuf>,
     /// Extra Kafka properties, found by calibration.
     pub(crate) kafka_threads: Option<u32>,
     /// Kafka's heap, as `-Xmx` takes it.
@@ -59,15 +61,12 @@ pub(crate) struct Places {
 }
 
 impl Places {
-    /// Returns the Cargo profile that built Anabranch's binary, or `None` if the binary is not in Cargo's output
-    /// directory, whose name is the only record of it.
-    pub(crate) fn profile(&self) -> Option<String> {
-        let directory = self.binary.parent()?;
-        let name = match directory.file_name()?.to_str()? {
-            "debug" => "dev",
-            name => name,
-        };
-        directory.join(".cargo-lock").exists().then(|| name.to_owned())
+    pub(crate) fn remove_data(&self) -> Result<()> {
+        let data = self.data();
+        if data.exists() {
+            fs::remove_dir_all(&data).with_context(|| format!("cannot remove {}", data.display()))?;
+        }
+        Ok(())
     }
 
     pub(crate) fn data(&self) -> PathBuf {
@@ -133,6 +132,10 @@ impl Starter {
         let mut command = Command::new(&wrapper[0]);
         command.args(&wrapper[1..]).arg("java");
         command.args([&format!("-Xms{heap}"), &format!("-Xmx{heap}"), "-XX:+UseG1GC"]);
+        // As Kafka's own start script sets them.
+        command.args(["-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35"]);
+        // A compiler thread that ends would take its CPU time out of the health check.
+        command.arg("-XX:-UseDynamicNumberOfCompilerThreads");
         command.arg("-cp").arg(places.jars.join("*"));
         command.args(["-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "kafka.Kafka"]);
         command.arg(places.work.join("server.properties"));
@@ -179,11 +182,8 @@ impl Broker {
 
     /// The same, with more than its defaults.
     pub(crate) fn fresh_with(contender: Contender, places: &Places, extras: Extras<'_>) -> Result<Self> {
-        let data = places.data();
-        if data.exists() {
-            fs::remove_dir_all(&data).with_context(|| format!("cannot remove {}", data.display()))?;
-        }
-        fs::create_dir_all(&data)?;
+        places.remove_data()?;
+        fs::create_dir_all(places.data())?;
         File::create(places.log())?;
         let mut starter = Starter::new(contender, places, extras)?;
         let mut process = starter.spawn()?;
@@ -212,6 +212,24 @@ impl Broker {
         }
     }
 
+    pub(crate) fn pid(&self) -> u32 {
+        self.process.id()
+    }
+
+    /// Moves all threads of the running broker to one core.
+    pub(crate) fn pin(&self, core: u32) -> Result<()> {
+        let output = Command::new("taskset")
+            .arg("-apc")
+            .args([core, self.pid()].map(|id| id.to_string()))
+            .output()?;
+        ensure!(
+            output.status.success(),
+            "taskset: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
+        Ok(())
+    }
+
     /// CPU time used so far, in seconds.
     pub(crate) fn cpu_seconds(&self) -> f64 {
         cpu_seconds(self.process.id()).unwrap_or(f64::NAN)
@@ -219,15 +237,7 @@ impl Broker {
 
     /// Resident memory in MB.
     pub(crate) fn memory_mb(&self) -> f64 {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.process.id())).unwrap_or_default();
-        let line = status
-            .lines()
-            .find_map(|line| line.strip_prefix("VmRSS:"))
-            .unwrap_or_default();
-        line.split_whitespace()
-            .next()
-            .and_then(|kib| kib.parse::<f64>().ok())
-            .map_or(f64::NAN, |kib| kib * 1024.0 / 1e6)
+        crate::machine::proc_number(self.pid(), "status", "VmRSS").map_or(f64::NAN, |kib| kib * 1024.0 / 1e6)
     }
 
     /// Open file descriptors.
@@ -289,6 +299,7 @@ fn prepare_kafka(
     let properties = places.work.join("server.properties");
     fs::write(&properties, text)?;
     let output = Command::new("java")
+        .arg("-XX:TieredStopAtLevel=1")
         .arg("-cp")
         .arg(places.jars.join("*"))
         .args(["kafka.tools.StorageTool", "format", "-t", KAFKA_CLUSTER_ID, "-c"])
@@ -304,20 +315,35 @@ fn prepare_kafka(
 
 /// User and system time of a process, children excluded.
 pub(crate) fn cpu_seconds(pid: u32) -> Option<f64> {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    let fields: Vec<&str> = stat.rsplit(')').next()?.split_whitespace().collect();
-    let ticks = fields.get(11)?.parse::<f64>().ok()? + fields.get(12)?.parse::<f64>().ok()?;
+    stat_seconds(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?, 2)
+}
+
+/// Sums the first `times` CPU times of a `stat` file: user and system, and then those of children that have ended.
+pub(crate) fn stat_seconds(stat: &str, times: usize) -> Option<f64> {
+    let fields = stat.rsplit(')').next()?.split_whitespace().skip(11).take(times);
+    let ticks = fields
+        .map(|field| field.parse::<f64>().ok())
+        .sum::<Option<f64>>()?;
     Some(ticks / rustix::param::clock_ticks_per_second() as f64)
 }
 
-/// Fetches Kafka's jars with Maven, once.
-pub(crate) fn kafka_jars(bench: &Path) -> Result<PathBuf> {
-    let jars = bench.join(".work/kafka-jars");
+pub(crate) fn kafka_jars() -> Result<PathBuf> {
+    jars("kafka", "kafka-jars")
+}
+
+pub(crate) fn parallel_consumer_jars() -> Result<PathBuf> {
+    jars("../compat/frameworks/parallel-consumer", "parallel-consumer-jars")
+}
+
+/// Fetches the dependencies of the POM in the directory `project` with Maven, once.
+fn jars(project: &str, name: &str) -> Result<PathBuf> {
+    let bench = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let jars = bench.join(".work").join(name);
     if !jars.join(".complete").exists() {
         let status = Command::new("mvn")
             .args(["-q", "-B", "dependency:copy-dependencies"])
             .arg(format!("-DoutputDirectory={}", jars.display()))
-            .current_dir(bench.join("kafka"))
+            .current_dir(bench.join(project))
             .status()
             .context("cannot start mvn; Java and Maven are needed to run Apache Kafka")?;
         ensure!(status.success(), "mvn ended with {status}");

@@ -2,7 +2,6 @@
 
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
-use std::alloc::{Layout, alloc, dealloc};
 use std::fs::{self, OpenOptions};
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -44,6 +43,15 @@ impl Machine {
     }
 }
 
+/// Returns the cores of the machine, also to a thread that is pinned.
+fn all_cores() -> f64 {
+    let stat = fs::read_to_string("/proc/stat").unwrap_or_default();
+    stat.lines()
+        .skip(1)
+        .filter(|line| line.starts_with("cpu"))
+        .count() as f64
+}
+
 /// Busy seconds of all cores since boot.
 fn busy_seconds() -> f64 {
     let stat = fs::read_to_string("/proc/stat").unwrap_or_default();
@@ -67,7 +75,7 @@ fn busy_seconds() -> f64 {
 
 /// Waits until the machine is 95 % idle for two seconds; gives up after a minute and says how busy it was.
 pub(crate) fn wait_until_quiet() -> f64 {
-    let cores = thread::available_parallelism().map_or(1, usize::from) as f64;
+    let cores = all_cores();
     let mut share = 1.0;
     for _ in 0..30 {
         let (begin, before) = (Instant::now(), busy_seconds());
@@ -98,7 +106,7 @@ impl Foreign {
 
     /// Share of the machine that went elsewhere.
     pub(crate) fn share(&self, own_cpu_seconds: f64) -> f64 {
-        let cores = thread::available_parallelism().map_or(1, usize::from) as f64;
+        let cores = all_cores();
         let others = (busy_seconds() - self.busy) - (own_cpu_seconds - self.own);
         (others / self.begin.elapsed().as_secs_f64() / cores).max(0.0)
     }
@@ -107,8 +115,9 @@ impl Foreign {
 /// What the disk did just before a contender. Machines of one name differ tenfold in this, and so does one from hour to hour.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Probes {
-    /// Median of 100 writes of 16 KiB with fdatasync over blocks already written, microseconds.
+    /// Median of 1,000 writes of 16 KiB with fdatasync over blocks already written, microseconds.
     pub(crate) sync_p50_us: f64,
+    pub(crate) sync_p99_us: f64,
     /// One stream of large writes into a new file, each synced: about the most that anybody can acknowledge durably, MB/s.
     pub(crate) stream_mb_s: f64,
     /// One stream of large reads of that file, MB/s.
@@ -119,11 +128,12 @@ impl Probes {
     /// Tries the disk of a folder, and leaves nothing in it.
     pub(crate) fn take(folder: &Path) -> Result<Self> {
         let path = folder.join("probe");
-        let sync_p50_us = sync_probe(&path)?;
+        let (sync_p50_us, sync_p99_us) = sync_probe(&path)?;
         let (stream_mb_s, read_mb_s) = stream_probe(&path)?;
         fs::remove_file(&path)?;
         Ok(Self {
             sync_p50_us,
+            sync_p99_us,
             stream_mb_s,
             read_mb_s,
         })
@@ -164,55 +174,53 @@ fn stream_probe(path: &Path) -> Result<(f64, f64)> {
     Ok((rate(written), rate(begin.elapsed())))
 }
 
-fn sync_probe(path: &Path) -> Result<f64> {
+/// Returns the median and the p99, in microseconds.
+fn sync_probe(path: &Path) -> Result<(f64, f64)> {
     let mut file = OpenOptions::new()
         .create(true)
         .truncate(true)
         .write(true)
         .open(path)
         .context("cannot write a probe")?;
-    file.write_all(&vec![1; 100 * 16384])?;
+    file.write_all(&vec![1; 1_000 * 16384])?;
     file.sync_all()?;
     file.seek(SeekFrom::Start(0))?;
     let mut times: Vec<f64> = Vec::new();
-    for _ in 0..100 {
+    for _ in 0..1_000 {
         let begin = Instant::now();
         file.write_all(&[2; 16384])?;
         file.sync_data()?;
         times.push(begin.elapsed().as_secs_f64() * 1e6);
     }
     times.sort_by(f64::total_cmp);
-    Ok(times[50])
+    Ok((times[500], times[990]))
 }
 
-/// Drops the page cache, then touches and frees memory (at most a third of the machine's), so that every contender meets
-/// memory that the host has backed. All of it at once: a part that is freed first would only be touched again.
+/// Drops the page cache, and has the host back free memory.
 pub(crate) fn level_the_field(gigabytes: usize) {
     // Only root may drop caches; elsewhere both sides meet the same full cache.
     let _ = fs::write("/proc/sys/vm/drop_caches", "3");
-    let third = (Machine::read().memory_gb * 1e9 / 3.0) as usize;
-    touch((gigabytes << 30).min(third));
+    back_memory(gigabytes);
 }
 
-#[expect(
-    unsafe_code,
-    reason = "memory must be touched and given back to the kernel, which a Vec need not do"
-)]
-fn touch(bytes: usize) {
-    let Ok(layout) = Layout::from_size_align(bytes, 4096) else {
-        return;
-    };
-    // SAFETY: the layout has a size above 0; the pointer is checked, written only within the layout, freed once.
-    unsafe {
-        let memory = alloc(layout);
-        if memory.is_null() {
-            return;
-        }
-        for page in (0..layout.size()).step_by(4096) {
-            memory.add(page).write_volatile(1);
-        }
-        dealloc(memory, layout);
+/// Touches and frees memory, at most a third of the machine's. The host of a virtual machine takes free pages back, and a
+/// write to the page cache then costs several times as much. All at once: a part that is freed first would be touched again.
+pub(crate) fn back_memory(gigabytes: usize) {
+    let third = (Machine::read().memory_gb * 1e9 / 3.0) as usize;
+    if let Ok(mut memory) = memmap2::MmapMut::map_anon((gigabytes << 30).min(third)) {
+        let _ = memory.advise(memmap2::Advice::HugePage);
+        memory.iter_mut().step_by(4096).for_each(|byte| *byte = 1);
+        std::hint::black_box(&memory);
     }
+}
+
+/// Returns the number in the line `field: number` of a process's file in `/proc`.
+pub(crate) fn proc_number(pid: u32, file: &str, field: &str) -> Option<f64> {
+    let text = fs::read_to_string(format!("/proc/{pid}/{file}")).ok()?;
+    let rest = text
+        .lines()
+        .find_map(|line| line.strip_prefix(field)?.strip_prefix(':'))?;
+    rest.split_whitespace().next()?.parse().ok()
 }
 
 /// CPU time of this process.
@@ -225,8 +233,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn touching_memory_returns_it() {
-        touch(1 << 20);
+    fn the_machine_and_a_process_are_read_from_proc() {
+        let pid = std::process::id();
+        assert_eq!(proc_number(pid, "status", "Pid"), Some(pid.into()));
         let machine = Machine::read();
         assert!(machine.cores > 0 && machine.memory_gb > 0.0);
     }

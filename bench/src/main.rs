@@ -3,6 +3,7 @@
 //! ```text
 //! run: for each round, for each contender (forwards, then backwards):
 //!   wait for quiet -> level the field -> probe the disk -> start on empty data -> warm up -> cases -> stop
+//! health: a load is repeated until Kafka is healthy in it
 //! table: rows of (number, contender, compared with, target)   report: medians of per-round ratios
 //! results: one run, as JSON, tables and a chart
 //! ```
@@ -15,13 +16,16 @@ mod case;
 mod chart;
 mod drive;
 mod elastic;
+mod health;
 mod machine;
+mod provenance;
 mod report;
 mod results;
 mod run;
+mod soak;
 mod table;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, ensure};
 use broker::{Contender, Places};
 use case::Scale;
 use clap::{Args, Parser, Subcommand};
@@ -47,6 +51,8 @@ struct Cli {
 enum Command {
     /// Measure, print the tables, write RESULTS.md and the numbers beside it
     Run(Box<RunArgs>),
+    /// Run one broker under changing clients, and check that its memory, disk space and descriptors level off
+    Soak(soak::SoakArgs),
     /// Write RESULTS.md anew from what was measured, after the rules of the table have changed
     Table {
         /// The folder of the results, if it is not bench
@@ -62,13 +68,22 @@ struct RunArgs {
     /// Only these ids, such as P1,P5; a letter stands for those that begin with it: E for E1 to E14
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
+    /// Of the ids of --only, only the rows of the default run, with its loads
+    #[arg(long)]
+    main_rows: bool,
+    /// Keep the cases that the same command has finished on this commit
+    #[arg(long)]
+    resume: bool,
+    /// Compare with this binary of Anabranch instead of Kafka, in alternating turns
+    #[arg(long, value_name = "BINARY", conflicts_with = "who")]
+    baseline: Option<PathBuf>,
     /// Only these contenders: durable, relaxed, K0, K1
     #[arg(long, value_delimiter = ',')]
     who: Vec<String>,
     /// The handovers with which E2 is measured
     #[arg(long, value_delimiter = ',', default_value = "revoke,seamless")]
     handover: Vec<elastic::Handover>,
-    /// Rounds, instead of three; a complete run repeats only its main rows
+    /// Rounds, instead of three
     #[arg(long)]
     rounds: Option<u32>,
     /// Seconds each load counts, instead of the scale's own
@@ -101,10 +116,10 @@ struct RunArgs {
     /// A sentence about the circumstances, for the top of RESULTS.md
     #[arg(long)]
     note: Option<String>,
-    /// Write the results into this folder. Without it only a complete run writes them, into bench
+    /// Write the results into this folder. Without it only the default run writes them, into bench
     #[arg(long, value_name = "FOLDER")]
     into: Option<PathBuf>,
-    /// Where upstream.py installs its clients, if not in .cache/compat
+    /// Where I1 and N1 install their clients, if not in .cache/compat
     #[arg(long, value_name = "FOLDER")]
     cache: Option<PathBuf>,
     /// Print only; leave RESULTS.md as it is
@@ -115,6 +130,7 @@ struct RunArgs {
 fn main() -> ExitCode {
     let done = match Cli::parse().command {
         Command::Run(args) => run(&args),
+        Command::Soak(args) => soak::run(&args),
         Command::Table { folder } => table_anew(folder.as_deref()),
     };
     match done {
@@ -134,13 +150,29 @@ pub(crate) fn say(line: &str) {
 
 fn table_anew(folder: Option<&Path>) -> Result<()> {
     let folder = folder.unwrap_or(Path::new(env!("CARGO_MANIFEST_DIR")));
-    Results::read(folder)?.write(folder)
+    Results::read(&folder.join("results.json"))?.write(folder, &analyses()?)
 }
 
-fn run(args: &RunArgs) -> Result<()> {
-    let bench = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let work = bench.join(".work");
-    std::fs::create_dir_all(&work)?;
+fn analyses() -> Result<String> {
+    std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/MISSED.md"))
+        .context("cannot read bench/MISSED.md")
+}
+
+fn plan(args: &RunArgs, bench: &Path) -> Result<Plan> {
+    for name in args.only.chunks(1) {
+        ensure!(
+            table::all_rows().any(|row| table::wanted(name, row.id)),
+            "--only: no row has the id `{}`; bench/README.md lists them",
+            name[0]
+        );
+    }
+    for name in args.who.chunks(1) {
+        ensure!(
+            Contender::ALL.iter().any(|who| table::wanted(name, who.name())),
+            "--who: `{}` is none of durable, relaxed, K0 and K1",
+            name[0]
+        );
+    }
     let binary = args
         .binary
         .clone()
@@ -151,119 +183,122 @@ fn run(args: &RunArgs) -> Result<()> {
             binary.display()
         )
     })?;
-    let results = args.into.as_deref().unwrap_or(bench);
-    std::fs::create_dir_all(results).with_context(|| format!("cannot create {}", results.display()))?;
-    raise_descriptor_limit()?;
     let mut scale = if args.quick { Scale::QUICK } else { Scale::FULL };
     scale.rounds = args.rounds.unwrap_or(scale.rounds);
     scale.load_seconds = args.load_seconds.unwrap_or(scale.load_seconds);
     scale.warm_up_seconds = args.warm_up_seconds.unwrap_or(scale.warm_up_seconds);
     scale.catch_up_gb = args.catch_up_gb.or(scale.catch_up_gb);
     scale.restart_gb = args.restart_gb.unwrap_or(scale.restart_gb);
-    let runs_kafka = |one: &Contender| one.is_kafka() && table::wanted(&args.who, one.name());
-    let needs_java = Contender::ALL.iter().any(runs_kafka) || table::wanted(&args.only, "P6");
-    let places = Places {
-        binary,
-        jars: match needs_java {
-            true => broker::kafka_jars(bench)?,
-            false => PathBuf::new(),
+    scale.is_main_only = args.main_rows || (args.only.is_empty() && args.who.is_empty() && !args.quick);
+    Ok(Plan {
+        places: Places {
+            binary,
+            jars: PathBuf::new(),
+            work: bench.join(".work"),
+            cache: args.cache.as_ref().map(std::path::absolute).transpose()?,
+            kafka_threads: args.kafka_threads,
+            kafka_heap: args.kafka_heap.clone(),
+            kafka_set: args.kafka_set.clone(),
         },
-        work,
-        kafka_threads: args.kafka_threads,
-        kafka_heap: args.kafka_heap.clone(),
-        kafka_set: args.kafka_set.clone(),
-    };
-    let profile = places.profile().unwrap_or_else(|| "unknown".to_owned());
-    say(&format!(
-        "measuring {}, build profile {profile}",
-        places.binary.display()
-    ));
-    let (began, plan) = (
-        std::time::Instant::now(),
-        Plan {
-            places,
-            scale,
-            quick: args.quick,
-            hurry: args.hurry,
-            only: match args.quick && args.only.is_empty() {
-                true => QUICK.map(str::to_owned).to_vec(),
-                false => args.only.clone(),
-            },
-            who: args.who.clone(),
-            handovers: args.handover.clone(),
+        baseline: args.baseline.as_ref().map(std::path::absolute).transpose()?,
+        scale,
+        quick: args.quick,
+        hurry: args.hurry,
+        only: if args.quick && args.only.is_empty() {
+            QUICK.map(str::to_owned).to_vec()
+        } else {
+            args.only.clone()
         },
+        who: if args.baseline.is_some() {
+            vec![Contender::Durable.name().into()]
+        } else {
+            args.who.clone()
+        },
+        handovers: args.handover.clone(),
+    })
+}
+
+fn run(args: &RunArgs) -> Result<()> {
+    let bench = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let (mut plan, root) = (plan(args, bench)?, bench.join(".."));
+    let contenders = Vec::from_iter(
+        Contender::ALL
+            .into_iter()
+            .filter(|who| !plan.cases(*who).is_empty()),
     );
-    let mut measured = Results {
-        rounds: plan.run()?,
-        upstream: None,
-        command: format!(
-            "cargo xtask bench {}",
-            measured(&Vec::from_iter(std::env::args().skip(2)))
-        )
-        .trim()
-        .to_owned(),
-        profile,
+    ensure!(
+        !contenders.is_empty() && plan.scale.rounds > 0,
+        "these options leave nothing to measure"
+    );
+    let is_default = plan.only.is_empty() && plan.who.is_empty();
+    let folder = args
+        .into
+        .as_deref()
+        .or(is_default.then_some(bench))
+        .filter(|_| !args.dry);
+    let commit = provenance::clean_commit(&root);
+    let words = measured(&Vec::from_iter(std::env::args().skip(2)));
+    let mut results = Results {
+        command: format!("cargo xtask bench {words}").trim().to_owned(),
+        commit: if folder.is_some() || args.resume {
+            Some(commit?)
+        } else {
+            commit.ok()
+        },
+        binary: provenance::version(&plan.places.binary)?,
+        baseline: plan.baseline.as_deref().map(provenance::version).transpose()?,
+        is_main_only: plan.scale.is_main_only,
         minutes: 0.0,
         machine: machine::Machine::read(),
         kafka: KAFKA.to_owned(),
         note: args.note.clone(),
+        rounds: Vec::new(),
     };
-    if plan.is_complete() {
-        match upstream(bench, &plan.places.binary, args.cache.as_deref()) {
-            Ok(table) => measured.upstream = Some(table),
-            Err(error) => measured
-                .rounds
-                .iter_mut()
-                .take(1)
-                .for_each(|round| round.failures.push(format!("{error:#}"))),
-        }
+    if let Some(commit) = results.commit.as_ref().filter(|_| folder == Some(bench)) {
+        provenance::check_publishable(&results.binary, commit)?;
     }
-    measured.minutes = began.elapsed().as_secs_f64() / 60.0;
-    say(&measured.markdown());
-    if !args.dry && (plan.is_complete() || args.into.is_some()) {
-        measured.write(results)?;
+    for directory in folder.into_iter().chain([plan.places.work.as_path()]) {
+        std::fs::create_dir_all(directory)
+            .with_context(|| format!("cannot create {}", directory.display()))?;
     }
-    if measured.rounds.iter().any(|round| !round.failures.is_empty()) {
-        bail!("not everything was measured; the end of the report says why");
+    let progress = results.progress_name().map(|name| plan.places.work.join(name));
+    if let Some(path) = progress.as_ref().filter(|path| args.resume && path.exists()) {
+        let saved = Results::read(path)?;
+        results = Results {
+            note: results.note.or(saved.note),
+            ..saved
+        };
     }
-    let broken = report::broken(&report::lines(&measured.rounds));
-    if !broken.is_empty() {
-        bail!("promised and not met: {}", broken.join("; "));
+    raise_descriptor_limit()?;
+    if contenders
+        .iter()
+        .any(|who| who.is_kafka() || plan.wants(*who, "P6"))
+    {
+        plan.places.jars = broker::kafka_jars()?;
     }
+    if plan.wants(Contender::KafkaStock, "E2") {
+        broker::parallel_consumer_jars()?;
+    }
+    say(&format!(
+        "measuring {}; {:.1} minutes of this run are saved",
+        results.binary, results.minutes
+    ));
+    let is_whole = plan.run(&mut results, progress.as_deref())?;
+    say(&results.markdown(&analyses()?));
+    if let Some(folder) = folder {
+        ensure!(
+            provenance::clean_commit(&root).ok() == results.commit,
+            "the checkout has changed during the run; restore it, and write the results with --resume"
+        );
+        results.write(folder, &analyses()?)?;
+    }
+    ensure!(
+        is_whole,
+        "not everything was measured; the end of the report says why, and --resume tries those cases again"
+    );
+    let broken = report::broken(&results.lines());
+    ensure!(broken.is_empty(), "promised and not met: {}", broken.join("; "));
     Ok(())
-}
-
-/// Runs the cases of upstream mode that need one Kafka broker, and returns their table.
-fn upstream(bench: &Path, binary: &Path, cache: Option<&Path>) -> Result<String> {
-    let mut python = std::process::Command::new("python3");
-    python.arg(bench.join("upstream.py")).arg("--binary").arg(binary);
-    python.args(cache.into_iter().flat_map(|cache| [Path::new("--cache"), cache]));
-    for case in [
-        "split-rate",
-        "catch-up",
-        "latency",
-        "amplification",
-        "memory",
-        "produce",
-        "commit",
-        "wide-catch-up",
-        "idle",
-        "group-pauses",
-        "frozen-owner",
-    ] {
-        python.args(["--only", case]);
-    }
-    let output = python
-        .stderr(std::process::Stdio::inherit())
-        .output()
-        .context("cannot start python3")?;
-    let text = String::from_utf8_lossy(&output.stdout);
-    let rows: Vec<&str> = text.lines().filter(|line| line.starts_with('|')).collect();
-    // Its exit code is also not 0 if a target is missed.
-    if rows.is_empty() || rows.iter().any(|row| row.ends_with("FAILED |")) {
-        bail!("upstream.py has failed: {}", rows.join(" "));
-    }
-    Ok(rows.join("\n") + "\n")
 }
 
 /// The words of a command that say what was measured: neither the note nor a path on this machine.
@@ -271,9 +306,12 @@ fn measured(words: &[String]) -> String {
     let mut kept = Vec::new();
     let mut words = words.iter();
     while let Some(word) = words.next() {
-        if ["--note", "--binary", "--into", "--cache"].contains(&word.as_str()) {
-            words.next();
-        } else {
+        let flag = word.split('=').next().unwrap_or_default();
+        if ["--note", "--binary", "--baseline", "--into", "--cache"].contains(&flag) {
+            if flag == word {
+                words.next();
+            }
+        } else if word != "--resume" {
             kept.push(word.as_str());
         }
     }
@@ -294,24 +332,24 @@ fn raise_descriptor_limit() -> Result<()> {
     .context("cannot raise the limit of open files")
 }
 
-/// Pins this process to a core, or frees it again.
-pub(crate) fn pin(core: Option<usize>) -> Result<()> {
-    use rustix::thread::{CpuSet, sched_setaffinity};
-    let mut cores = CpuSet::new();
-    let all = std::thread::available_parallelism().map_or(1, usize::from).max(2);
-    (0..all)
-        .filter(|number| core.is_none_or(|one| one == *number))
-        .for_each(|number| cores.set(number));
-    sched_setaffinity(None, &cores).context("cannot choose the core of the driver")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn notes_and_paths_are_no_part_of_what_was_measured() {
-        let words = ["--quick", "--note", "noisy", "--binary", "/x", "--only", "E1"].map(String::from);
+        let words = [
+            "--quick",
+            "--note",
+            "noisy",
+            "--binary",
+            "/x",
+            "--into=/y",
+            "--resume",
+            "--only",
+            "E1",
+        ]
+        .map(String::from);
         assert_eq!(measured(&words), "--quick --only E1");
     }
 }

@@ -2,15 +2,17 @@
 
 use crate::broker::Contender;
 use crate::case::Numbers;
-use crate::elastic;
 use crate::machine::Probes;
-use crate::table::{Against, DISK_SHARE, ROWS, Row};
+use crate::table::{Against, DISK_SHARE, Row, Sides, all_rows};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
-/// A median this far behind the schedule means that records wait for those before them, whatever the processor shows.
-const BACKLOG_P50_US: f64 = 100_000.0;
+/// The name of the second binary in a comparison of two.
+pub(crate) const BASELINE: &str = "baseline";
+
+/// Kafka was not healthy in a round in which it did so many times worse than in its best one.
+const SLUMP: f64 = 1.5;
 
 /// The unit of a number, by the end of its name.
 const UNITS: [(&str, &str); 10] = [
@@ -35,6 +37,8 @@ pub(crate) struct Round {
     pub(crate) probes: BTreeMap<String, Probes>,
     /// What could not be measured, and why.
     pub(crate) failures: Vec<String>,
+    /// The cases that have all their numbers, each after its contender's name.
+    finished: BTreeSet<String>,
 }
 
 /// What a row says of one round.
@@ -45,48 +49,63 @@ struct Seen {
     value: f64,
     /// The share of the disk's rate, where that may meet the target instead.
     of_disk: Option<f64>,
-    is_saturated: bool,
 }
 
 impl Round {
+    /// Returns whether a case need not run again.
+    pub(crate) fn has(&self, who: &str, case: &str) -> bool {
+        self.finished.contains(&format!("{who}, {case}"))
+    }
+
+    /// Takes the numbers of a case. A failure stays listed when the case passes in a resumed run.
+    pub(crate) fn add(&mut self, who: &str, case: &str, mut numbers: Numbers, outcome: anyhow::Result<()>) {
+        numbers.retain(|_, value| value.is_finite());
+        self.numbers.entry(who.into()).or_default().extend(numbers);
+        match outcome {
+            Ok(()) => self.finished.extend([format!("{who}, {case}")]),
+            Err(error) => self.failures.push(format!("{who}, {case}: {error:#}")),
+        }
+    }
+
     fn number(&self, who: Contender, metric: &str) -> Option<f64> {
         self.numbers.get(who.name())?.get(metric).copied()
     }
 
-    /// Whether a contender could not keep the rate of an open loop: its latency is then the length of its backlog.
-    fn is_saturated(&self, who: Contender, metric: &str) -> bool {
-        let case = metric.split('.').next().unwrap_or_default();
-        let p50_us = self.number(who, &format!("{case}.p50_us"));
-        self.number(who, &format!("{case}.saturated"))
-            .is_some_and(|flag| flag > 0.0 || p50_us.is_some_and(|p50_us| p50_us > BACKLOG_P50_US))
+    /// Returns the number of a row's other side.
+    fn other(&self, row: &Row) -> Option<f64> {
+        match row.sides {
+            Sides::Contenders => self.number(row.against.other()?, row.metric),
+            Sides::Rival(_, metric) | Sides::Itself(_, metric) => self.number(row.who, metric),
+        }
     }
 
-    fn see(&self, row: &Row) -> Option<Seen> {
+    /// Returns Kafka's number for a row, unless it had a symptom or fell far short of its `best` round.
+    fn healthy_kafka(&self, row: &Row, best: f64) -> Option<f64> {
+        let mark = self.number(row.against.other()?, &format!("{}.unhealthy", row.load()));
+        self.other(row)
+            .filter(|number| mark != Some(1.0) && number.max(best) <= number.min(best) * SLUMP)
+    }
+
+    fn see(&self, row: &Row, other: Option<f64>) -> Option<Seen> {
         let (own, probes) = (
             self.number(row.who, row.metric)?,
             self.probes.get(row.who.name())?,
         );
-        let other = match row.against.other() {
-            Some(who) => Some(self.number(who, row.metric)?),
-            None => None,
-        };
-        let case = row.metric.split('.').next().unwrap_or_default();
-        let mb_s = || self.number(row.who, &format!("{case}.mb_s"));
-        let mut sides = [Some(row.who), row.against.other()].into_iter().flatten();
+        let mb_s = || self.number(row.who, &format!("{}.mb_s", row.load()));
         Some(Seen {
-            own,
+            own: self.number(row.who, row.shown_metric())?,
             other,
             value: match row.against {
                 Against::AtMostWithSync(..) => own / (other? + probes.sync_p50_us),
-                Against::AtLeastBeside(..) => own,
-                _ => own / other.unwrap_or(1.0),
+                Against::AtMostWithSlowSync(..) => own / (other? + probes.sync_p99_us),
+                Against::AtLeastBeside(..) | Against::Absolute(_) | Against::AbsoluteAtLeast(_) => own,
+                _ => own / other?,
             },
             of_disk: match row.against {
                 Against::AtLeastOrWrites(..) => Some(mb_s()? / probes.stream_mb_s),
                 Against::AtLeastOrReads(..) => Some(mb_s()? / probes.read_mb_s),
                 _ => None,
             },
-            is_saturated: sides.any(|who| self.is_saturated(who, row.metric)),
         })
     }
 }
@@ -96,38 +115,102 @@ impl Round {
 pub(crate) struct Line {
     pub(crate) row: Row,
     pub(crate) own: f64,
-    pub(crate) other: Option<f64>,
-    /// Of the rounds in which no side was saturated, ascending.
+    other: Option<f64>,
+    /// One for each round, ascending. Empty if the row is not compared.
     values: Vec<f64>,
     of_disk: Option<f64>,
+    /// The rounds in which Kafka was not healthy.
+    unhealthy: usize,
 }
 
 impl Line {
-    pub(crate) fn is_default_against_stock(&self) -> bool {
-        (self.row.who, self.row.against.other()) == (Contender::Durable, Some(Contender::KafkaStock))
+    /// Computes a row. Kafka's best round stands in for one in which it was not healthy. If it was healthy in none,
+    /// the row is compared only if Anabranch both loses and misses the target.
+    fn new(row: &Row, rounds: &[Round]) -> Option<Self> {
+        let better = if row.against.target().1 {
+            f64::max
+        } else {
+            f64::min
+        };
+        let best = row
+            .against
+            .other()
+            .and(rounds.iter().filter_map(|round| round.other(row)).reduce(better));
+        let (mut seen, mut unhealthy) = (Vec::new(), 0);
+        for round in rounds {
+            let stand_in = best.filter(|best| round.healthy_kafka(row, *best).is_none());
+            if let Some(one) = round.see(row, round.other(row).map(|number| stand_in.unwrap_or(number))) {
+                unhealthy += usize::from(stand_in.is_some());
+                seen.push(one);
+            }
+        }
+        let mut line = Self {
+            row: *row,
+            own: median(seen.iter().map(|one| one.own))?,
+            other: median(seen.iter().filter_map(|one| one.other)),
+            values: seen.iter().map(|one| one.value).collect(),
+            of_disk: median(seen.iter().filter_map(|one| one.of_disk)),
+            unhealthy,
+        };
+        line.values.sort_by(f64::total_cmp);
+        if unhealthy == seen.len() && !(line.is_loss() && line.reaches_target() == Some(false)) {
+            (line.values, line.other) = (Vec::new(), None);
+        }
+        Some(line)
     }
 
-    /// Returns whether the target is met; `None` if no round could be compared.
-    pub(crate) fn is_met(&self) -> Option<bool> {
+    /// Returns the rival's number; `None` if the row has no rival, or was not compared.
+    pub(crate) fn compared_rival(&self) -> Option<f64> {
+        self.other
+            .filter(|_| !matches!(self.row.sides, Sides::Itself(..)))
+    }
+
+    /// Returns whether the rival did better, whatever the target.
+    pub(crate) fn is_loss(&self) -> bool {
+        let is_minimum = self.row.against.target().1;
+        self.compared_rival().is_some_and(|rival| {
+            if is_minimum {
+                rival > self.own
+            } else {
+                rival < self.own
+            }
+        })
+    }
+
+    fn reaches_target(&self) -> Option<bool> {
         let (target, is_minimum) = self.row.against.target();
-        let value = match self.row.against {
-            Against::AlwaysAtMost(..) => *self.values.last()?,
-            _ => median(self.values.iter().copied())?,
+        median(self.values.iter().copied()).map(|value| {
+            if is_minimum {
+                value >= target
+            } else {
+                value <= target
+            }
+        })
+    }
+
+    /// Returns whether the target is met; `None` if that takes a comparison, and there was none.
+    pub(crate) fn is_met(&self) -> Option<bool> {
+        self.of_disk
+            .is_some_and(|share| share >= DISK_SHARE)
+            .then_some(true)
+            .or(self.reaches_target())
+    }
+
+    /// Returns the other side's name and number, or nothing.
+    pub(crate) fn other_side(&self) -> String {
+        let text = |number| {
+            format!(
+                "{}: {}",
+                self.row.rival_name(),
+                amount(number, self.row.shown_metric())
+            )
         };
-        let is_met = if is_minimum {
-            value >= target
-        } else {
-            value <= target
-        };
-        Some(is_met || self.of_disk.is_some_and(|share| share >= DISK_SHARE))
+        self.other.map_or_else(String::new, text)
     }
 
     fn cells(&self) -> [String; 9] {
         let (row, (target, is_minimum)) = (&self.row, self.row.against.target());
-        let mut value = median(self.values.iter().copied()).map_or_else(String::new, short);
-        if let [least, .., most] = self.values[..] {
-            let _ = write!(value, " ({} to {})", short(least), short(most));
-        }
+        let mut value = spread(&self.values);
         if let Some(share) = self.of_disk {
             let _ = write!(value, "; {} of the disk", short(share));
         }
@@ -136,26 +219,30 @@ impl Line {
                 format!(", or {DISK_SHARE} of the disk")
             }
             Against::AtMostWithSync(..) => " of Kafka's plus one sync".to_owned(),
-            Against::AlwaysAtMost(..) => " in every round".to_owned(),
+            Against::AtMostWithSlowSync(..) => " of Kafka's plus a sync's p99".to_owned(),
             _ => String::new(),
         };
-        let other = row.against.other().zip(self.other);
         let verdict = match self.is_met() {
             Some(true) => "yes",
             Some(false) => "**no**",
-            None => "not compared: saturated",
+            None => "not compared",
         };
         [
             row.id.to_owned(),
             row.what.to_owned(),
             row.who.name().to_owned(),
-            amount(self.own, row.metric),
-            other.map_or_else(String::new, |(who, value)| {
-                format!("{}: {}", who.name(), amount(value, row.metric))
-            }),
-            value,
+            amount(self.own, row.shown_metric()),
+            if self.is_loss() {
+                format!("**{}**", self.other_side())
+            } else {
+                self.other_side()
+            },
+            value.trim_start_matches("; ").to_owned(),
             format!("{} {target}{condition}", if is_minimum { "≥" } else { "≤" }),
-            self.values.len().to_string(),
+            match self.unhealthy {
+                0 => self.values.len().to_string(),
+                count => format!("{}; Kafka unhealthy in {count}", self.values.len()),
+            },
             verdict.to_owned(),
         ]
     }
@@ -173,32 +260,59 @@ pub(crate) fn median(values: impl Iterator<Item = f64>) -> Option<f64> {
 
 /// Computes every row that the rounds have numbers for.
 pub(crate) fn lines(rounds: &[Round]) -> Vec<Line> {
-    let rows = ROWS
-        .iter()
-        .chain(crate::case::compaction::ROWS)
-        .chain(crate::case::transactions::ROWS)
-        .chain(crate::case::security::ROWS)
-        .chain(elastic::rows::ROWS)
-        .chain(elastic::share_groups::ROWS);
-    let line = |row: &Row| {
-        let seen: Vec<Seen> = rounds.iter().filter_map(|round| round.see(row)).collect();
-        let mut values = Vec::from_iter(seen.iter().filter(|one| !one.is_saturated).map(|one| one.value));
-        values.sort_by(f64::total_cmp);
-        Some(Line {
-            row: *row,
-            own: median(seen.iter().map(|one| one.own))?,
-            other: median(seen.iter().filter_map(|one| one.other)),
-            values,
-            of_disk: median(seen.iter().filter_map(|one| one.of_disk)),
-        })
-    };
-    rows.filter_map(line).collect()
+    all_rows().filter_map(|row| Line::new(row, rounds)).collect()
+}
+
+/// Returns the median of ascending values, with their range.
+fn spread(values: &[f64]) -> String {
+    let middle = median(values.iter().copied()).map_or_else(String::new, short);
+    match values {
+        [least, .., most] => format!("{middle} ({} to {})", short(*least), short(*most)),
+        _ => middle,
+    }
+}
+
+/// Returns a table of every number that both binaries have, with the ratios of the rounds.
+pub(crate) fn comparison(rounds: &[Round]) -> String {
+    let mut pairs = BTreeMap::<&str, Vec<(f64, f64)>>::new();
+    for round in rounds {
+        for (metric, old) in round.numbers.get(BASELINE).into_iter().flatten() {
+            if let Some(new) = round
+                .number(Contender::Durable, metric)
+                .filter(|_| !metric.ends_with("foreign_share"))
+            {
+                pairs.entry(metric).or_default().push((new, *old));
+            }
+        }
+    }
+    let mut text = "| number | binary | baseline | ratio | rounds |\n|---|---|---|---|---|\n".to_owned();
+    for (metric, pairs) in pairs {
+        let mut ratios = Vec::from_iter(
+            pairs
+                .iter()
+                .map(|(new, old)| new / old)
+                .filter(|ratio| ratio.is_finite()),
+        );
+        ratios.sort_by(f64::total_cmp);
+        let sides = [
+            median(pairs.iter().map(|pair| pair.0)),
+            median(pairs.iter().map(|pair| pair.1)),
+        ];
+        let [new, old] = sides.map(|side| amount(side.unwrap_or(f64::NAN), metric));
+        let _ = writeln!(
+            text,
+            "| {metric} | {new} | {old} | {} | {} |",
+            spread(&ratios),
+            pairs.len()
+        );
+    }
+    text
 }
 
 /// Returns rows as a table in Markdown.
 pub(crate) fn table(lines: &[&Line]) -> String {
     let mut text =
-        "| id | what | who | Anabranch | Kafka | ratio or value | target | rounds | met |\n".to_owned();
+        "| id | what | who | Anabranch | against | ratio or value | target | rounds | met |\n".to_owned();
     text.push_str("|---|---|---|---|---|---|---|---|---|\n");
     for line in lines {
         let _ = writeln!(text, "| {} |", line.cells().join(" | "));
@@ -254,6 +368,7 @@ pub(crate) mod tests {
     pub(crate) fn round(metric: &str, durable: f64, kafka: f64) -> Round {
         let probes = Probes {
             sync_p50_us: 100.0,
+            sync_p99_us: 1_000.0,
             stream_mb_s: 500.0,
             read_mb_s: 1_000.0,
         };
@@ -264,7 +379,7 @@ pub(crate) mod tests {
                 ("K0".into(), numbers(kafka)),
             ]),
             probes: BTreeMap::from([("durable".into(), probes)]),
-            failures: Vec::new(),
+            ..Round::default()
         }
     }
 
@@ -274,29 +389,50 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_rate_that_one_side_could_not_keep_is_not_compared() {
-        let is_compared = |saturated: f64, p50_us: f64| {
-            let mut round = round("l1.p50_us", 250.0, p50_us);
-            round
-                .numbers
-                .get_mut("K0")
-                .unwrap()
-                .insert("l1.saturated".into(), saturated);
-            lines(&[round])[0].is_met().is_some()
+    fn an_unhealthy_kafka_never_gives_anabranch_a_lead() {
+        let line = |kafka: &[(f64, bool)]| {
+            let marked = |(mb_s, is_healthy): &(f64, bool)| {
+                let mut round = round("c2_3.mb_s", 600.0, *mb_s);
+                round.add(
+                    "K0",
+                    "C2",
+                    Numbers::from([("c2_3.unhealthy".into(), f64::from(!is_healthy))]),
+                    Ok(()),
+                );
+                round
+            };
+            lines(&Vec::from_iter(kafka.iter().map(marked))).remove(0)
         };
-        assert!(is_compared(0.0, 500.0));
-        assert!(!is_compared(1.0, 500.0), "the broker's core was full");
-        assert!(!is_compared(0.0, 15e6), "the backlog only grew");
+        assert_eq!(line(&[(300.0, true), (400.0, true)]).values, [1.5, 2.0]);
+        assert_eq!(line(&[(300.0, false), (400.0, true)]).values, [1.5, 1.5]);
+        assert_eq!(
+            line(&[(300.0, true), (1_200.0, true)]).values,
+            [0.5, 0.5],
+            "a slump without a symptom"
+        );
+        assert_eq!(line(&[(1_200.0, false)]).is_met(), Some(false), "a loss stands");
+        let never = line(&[(300.0, false), (400.0, false)]);
+        assert_eq!(never.is_met(), None);
+        assert!(!crate::chart::svg(&[never]).contains("catch-up"));
     }
 
     #[test]
-    fn the_median_decides_unless_a_row_must_hold_in_every_round() {
+    fn two_binaries_are_compared_round_by_round() {
+        let rounds = [(100.0, 200.0), (300.0, 300.0), (800.0, 400.0)].map(|(new, old)| {
+            let mut round = round("p1.mb_s", new, 1.0);
+            round.add(BASELINE, "P1", Numbers::from([("p1.mb_s".into(), old)]), Ok(()));
+            round
+        });
+        assert!(
+            comparison(&rounds).ends_with("| p1.mb_s | 300 MB/s | 300 MB/s | 1.00 (0.50 to 2.00) | 3 |\n")
+        );
+    }
+
+    #[test]
+    fn the_median_decides() {
         let (good, bad) = ((200.0, 100.0), (100.0, 100.0));
         assert_eq!(verdict("p1.mb_s", &[good, bad, good]), Some(true));
         assert_eq!(verdict("p1.mb_s", &[good, bad, bad]), Some(false));
-        let (good, bad) = ((1.0, 10.0), (5.0, 10.0));
-        assert_eq!(verdict("l1.p99_us", &[good, good, good]), Some(true));
-        assert_eq!(verdict("l1.p99_us", &[good, bad, good]), Some(false));
     }
 
     #[test]
@@ -305,8 +441,10 @@ pub(crate) mod tests {
         assert_eq!(verdict("p1.mb_s", &[(440.0, 900.0)]), Some(false));
         assert_eq!(verdict("c2_3.mb_s", &[(890.0, 900.0)]), Some(false));
         assert_eq!(verdict("c2_3.mb_s", &[(900.0, 900.0)]), Some(true));
-        assert_eq!(verdict("p5_1.ack_us", &[(215.0, 100.0)]), Some(true));
-        assert_eq!(verdict("p5_1.ack_us", &[(225.0, 100.0)]), Some(false));
+        assert_eq!(verdict("p5_1.ack_us", &[(245.0, 100.0)]), Some(true));
+        assert_eq!(verdict("p5_1.ack_us", &[(255.0, 100.0)]), Some(false));
+        assert_eq!(verdict("l1.p99_us", &[(1_490.0, 500.0)]), Some(true));
+        assert_eq!(verdict("l1.p99_us", &[(1_510.0, 500.0)]), Some(false));
     }
 
     #[test]

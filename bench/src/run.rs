@@ -1,21 +1,30 @@
 //! One run: rounds of all contenders in turn, forwards and backwards, one alive at a time.
 
 use crate::broker::{Broker, Contender, Places};
-use crate::case::{Numbers, Scale, clients, compaction, latency, life, security, throughput, transactions};
+use crate::case::{
+    Numbers, Scale, clients, compaction, latency, life, scripts, security, throughput, transactions,
+};
 use crate::elastic;
-use crate::machine::{Foreign, Probes, level_the_field, own_cpu_seconds, wait_until_quiet};
-use crate::report::Round;
+use crate::machine::{Probes, level_the_field, wait_until_quiet};
+use crate::report::{BASELINE, Round};
+use crate::results::Results;
 use crate::say;
-use crate::table::wanted;
+use crate::table::{MAIN_ROWS, wanted};
 use anyhow::{Context, Result};
+use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 /// Gigabytes touched and freed before each contender.
 const LEVEL_GB: usize = 6;
 
+/// The ids that share one broker, so that Kafka's JVM is warmed up once.
+const LOADS: &str = "P1 P2 P3 P4 P5 P6 P8 C1 C2 U1 L1 L2 L3";
+
 /// What a run measures.
 pub(crate) struct Plan {
     pub(crate) places: Places,
+    /// A second binary of Anabranch, which takes Kafka's turns.
+    pub(crate) baseline: Option<PathBuf>,
     pub(crate) scale: Scale,
     /// Smaller loads for elastic groups.
     pub(crate) quick: bool,
@@ -29,178 +38,149 @@ pub(crate) struct Plan {
     pub(crate) handovers: Vec<elastic::Handover>,
 }
 
-/// What a complete run measures in every round, of the default broker and stock Kafka. The rest it measures once.
-const REPEATED: [&str; 10] = ["P1", "P2", "P3", "P5", "C2", "L1", "U1", "E6", "E13", "E14"];
-
-/// What a complete run measures of the other contenders.
-const OF_RELAXED: [&str; 3] = ["P1", "P2", "L"];
-const OF_SYNCING_KAFKA: [&str; 3] = ["P4", "P5", "L1"];
-
 impl Plan {
-    /// Returns whether the run is the one that RESULTS.md shows.
-    pub(crate) fn is_complete(&self) -> bool {
-        self.only.is_empty() && self.who.is_empty()
+    /// Returns whether a contender is measured for an id.
+    pub(crate) fn wants(&self, who: Contender, id: &str) -> bool {
+        let mut rows = MAIN_ROWS.iter().filter(|row| row.id == id);
+        let is_main = rows.any(|row| row.who == who || row.against.other() == Some(who));
+        wanted(&self.who, who.name()) && wanted(&self.only, id) && (is_main || !self.scale.is_main_only)
     }
 
-    /// Returns the ids to measure of a contender in a round, all if empty; `None` if it sits the round out.
-    fn ids(&self, contender: Contender, round: u32) -> Option<Vec<String>> {
-        let ids: &[&str] = match (contender, round) {
-            _ if !self.is_complete() => {
-                return wanted(&self.who, contender.name()).then(|| self.only.clone());
-            }
-            (Contender::Durable | Contender::KafkaStock, 0) => &[],
-            (Contender::Durable | Contender::KafkaStock, _) => &REPEATED,
-            (Contender::Relaxed, 0) => &OF_RELAXED,
-            (Contender::KafkaSync, 0) => &OF_SYNCING_KAFKA,
-            _ => return None,
-        };
-        Some(ids.iter().map(|id| (*id).to_owned()).collect())
-    }
-
-    /// Measures all rounds. A case that fails is noted in its round, and the others go on.
-    pub(crate) fn run(&self) -> Result<Vec<Round>> {
-        let rounds = (0..self.scale.rounds).map(|number| self.round(number)).collect();
-        // Tens of gigabytes, and of no use to anybody.
-        let data = self.places.work.join("data");
-        if data.exists() {
-            std::fs::remove_dir_all(&data).with_context(|| format!("cannot remove {}", data.display()))?;
+    /// Returns the cases of a contender, each as the ids that it measures.
+    pub(crate) fn cases(&self, who: Contender) -> Vec<&'static str> {
+        let mut cases = vec![LOADS];
+        if matches!(who, Contender::Durable | Contender::KafkaStock) {
+            cases.extend(["S1 M1", "M2", "M3", "R1", "W1", "T1", "X1", "R2"]);
+            cases.extend(elastic::IDS);
         }
-        rounds
-    }
-
-    fn round(&self, number: u32) -> Result<Round> {
-        let (mut round, mut order) = (Round::default(), Contender::ALL.to_vec());
-        if number % 2 == 1 {
-            order.reverse();
-        }
-        for contender in order {
-            let Some(only) = self.ids(contender, number) else {
-                continue;
-            };
-            let busy = if self.hurry { f64::NAN } else { wait_until_quiet() };
-            if !self.hurry {
-                level_the_field(LEVEL_GB);
-            }
-            let probes = Probes::take(&self.places.work)?;
-            say(&format!(
-                "round {}/{}: {}; the disk syncs in {:.0} us and takes {:.0} MB/s, machine {:.0} % busy before",
-                number + 1,
-                self.scale.rounds,
-                contender.name(),
-                probes.sync_p50_us,
-                probes.stream_mb_s,
-                busy * 100.0
-            ));
-            let mut turn = Turn {
-                plan: self,
-                contender,
-                only,
-                numbers: Numbers::new(),
-                failures: &mut round.failures,
-            };
-            turn.measure();
-            let mut numbers = turn.numbers;
-            for (name, value) in &numbers {
-                say(&format!("  {name} = {value:.3}"));
-            }
-            numbers.retain(|_, value| value.is_finite());
-            round.numbers.insert(contender.name().into(), numbers);
-            round.probes.insert(contender.name().into(), probes);
-        }
-        Ok(round)
-    }
-}
-
-/// One contender in one round.
-struct Turn<'a> {
-    plan: &'a Plan,
-    contender: Contender,
-    only: Vec<String>,
-    numbers: Numbers,
-    failures: &'a mut Vec<String>,
-}
-
-impl Turn<'_> {
-    /// Runs a case if one of its ids is wanted.
-    fn case(&mut self, ids: &str, run: impl FnOnce(&mut Numbers) -> Result<()>) {
-        if !ids.split(' ').any(|id| wanted(&self.only, id)) {
-            return;
-        }
-        let began = Instant::now();
-        if let Err(error) = run(&mut self.numbers) {
-            let failure = format!("{}, {ids}: {error:#}", self.contender.name());
-            say(&format!("error: {failure}"));
-            self.failures.push(failure);
-        }
-        say(&format!("  {ids}: {:.0} s", began.elapsed().as_secs_f64()));
-    }
-
-    fn measure(&mut self) {
-        let (plan, who, only) = (self.plan, self.contender, self.only.clone());
-        let (places, scale) = (&plan.places, plan.scale);
-        self.case("P1 P2 P3 P4 P5 P6 P8 C1 C2 U1", |numbers| {
-            loads(plan, who, &|id| wanted(&only, id), numbers)
-        });
-        self.case("L1 L2 L3", |numbers| {
-            // The driver's half of the split layout; the broker is started on core 0.
-            crate::pin(Some(1))?;
-            let done = latency::run(who, places, scale, &|id| wanted(&only, id), numbers);
-            crate::pin(None).and(done)
-        });
-        if !matches!(who, Contender::Durable | Contender::KafkaStock) {
-            return;
-        }
-        self.case("S1 M1", |numbers| {
-            life::start_and_idle(who, places, scale, numbers)
-        });
-        self.case("M2", |numbers| life::many_partitions(who, places, numbers));
-        self.case("M3", |numbers| life::idle_connections(who, places, numbers));
-        self.case("R1", |numbers| life::restart(who, places, scale, numbers));
-        self.case("W1", |numbers| compaction::run(who, places, scale, numbers));
-        self.case("T1", |numbers| transactions::run(who, places, scale, numbers));
-        self.case("X1", |numbers| security::tls(who, places, scale, numbers));
         if who == Contender::Durable {
-            self.case("X2", |numbers| security::acls(places, scale, numbers));
+            cases.extend(["X2", "N1", "I1"]);
         }
-        self.case("R2", |numbers| life::terminate_under_load(who, places, numbers));
-        for id in elastic::IDS {
-            let stage = elastic::Stage {
-                contender: who,
-                places,
-                quick: plan.quick || (plan.is_complete() && !REPEATED.contains(&id) && id != "G4"),
-                handovers: &plan.handovers,
-            };
-            self.case(id, |numbers| elastic::run(stage, id, numbers));
-        }
+        cases.retain(|ids| ids.split(' ').any(|id| self.wants(who, id)));
+        cases
     }
-}
 
-/// The cases that share one broker.
-fn loads(
-    plan: &Plan,
-    contender: Contender,
-    wants: &dyn Fn(&str) -> bool,
-    numbers: &mut Numbers,
-) -> Result<()> {
-    let broker = Broker::fresh(contender, &plan.places, None)?;
-    throughput::warm_up(&broker, plan.scale).context("warm-up")?;
-    let foreign = Foreign::begin(broker.cpu_seconds() + own_cpu_seconds());
-    throughput::producers(&broker, plan.scale, wants, numbers)?;
-    if wants("C1") {
-        throughput::tailing(&broker, plan.scale, numbers).context("C1")?;
+    /// Measures the cases that `results` lacks, and saves it to `progress` after each. A case that fails is noted in
+    /// its round, and the others continue. Returns whether all cases have their numbers.
+    pub(crate) fn run(&self, results: &mut Results, progress: Option<&Path>) -> Result<bool> {
+        let mut turns = Vec::from(Contender::ALL.map(|who| (who.name(), who, self.places.clone())));
+        if let Some(binary) = self.baseline.clone() {
+            turns.push((
+                BASELINE,
+                Contender::Durable,
+                Places {
+                    binary,
+                    ..self.places.clone()
+                },
+            ));
+        }
+        results
+            .rounds
+            .resize_with(self.scale.rounds as usize, Round::default);
+        let (began, minutes_before, mut is_whole) = (Instant::now(), results.minutes, true);
+        for number in 0..results.rounds.len() {
+            for (name, who, places) in &turns {
+                let mut cases = self.cases(*who);
+                cases.retain(|ids| !results.rounds[number].has(name, ids));
+                if cases.is_empty() {
+                    continue;
+                }
+                say(&format!("round {}/{}: {name}", number + 1, self.scale.rounds));
+                let probes = self.prepare()?;
+                // The probes belong to the loads that are compared with the disk.
+                if cases[0] == LOADS || !results.rounds[number].probes.contains_key(*name) {
+                    results.rounds[number].probes.insert((*name).into(), probes);
+                }
+                for ids in cases {
+                    let (case_began, mut numbers) = (Instant::now(), Numbers::new());
+                    let outcome = self.case(*who, places, ids, &mut numbers);
+                    numbers
+                        .iter()
+                        .for_each(|(name, value)| say(&format!("  {name} = {value:.3}")));
+                    outcome
+                        .as_ref()
+                        .err()
+                        .inspect(|error| say(&format!("error: {error:#}")));
+                    say(&format!("  {ids}: {:.0} s", case_began.elapsed().as_secs_f64()));
+                    is_whole &= outcome.is_ok();
+                    results.rounds[number].add(name, ids, numbers, outcome);
+                    results.minutes = minutes_before + began.elapsed().as_secs_f64() / 60.0;
+                    progress.map_or(Ok(()), |path| results.save(path))?;
+                    // Otherwise the kernel writes its dirty pages back during the next case.
+                    places.remove_data()?;
+                }
+            }
+            turns.reverse();
+        }
+        Ok(is_whole)
     }
-    if wants("C2") {
-        throughput::catch_up(&broker, plan.scale, numbers).context("C2")?;
+
+    fn prepare(&self) -> Result<Probes> {
+        if !self.hurry {
+            say(&format!(
+                "  the machine is {:.0} % busy",
+                wait_until_quiet() * 100.0
+            ));
+            level_the_field(LEVEL_GB);
+        }
+        let probes = Probes::take(&self.places.work)?;
+        say(&format!(
+            "  the disk syncs in {:.0} us and takes {:.0} MB/s",
+            probes.sync_p50_us, probes.stream_mb_s
+        ));
+        Ok(probes)
     }
-    let share = foreign.share(broker.cpu_seconds() + own_cpu_seconds());
-    numbers.insert("loads.foreign_share".into(), share);
-    if wants("P6") && matches!(contender, Contender::Durable | Contender::KafkaStock) {
-        let part = if plan.scale.rounds > 1 && !plan.is_complete() {
-            1.0
-        } else {
-            0.3
-        };
-        clients::run(&broker, &plan.places, part, numbers).context("P6")?;
+
+    fn case(&self, who: Contender, places: &Places, ids: &str, numbers: &mut Numbers) -> Result<()> {
+        let scale = self.scale;
+        match ids {
+            LOADS => self.loads(who, places, numbers),
+            "S1 M1" => life::start_and_idle(who, places, scale, numbers),
+            "M2" => life::many_partitions(who, places, numbers),
+            "M3" => life::idle_connections(who, places, numbers),
+            "R1" => life::restart(who, places, scale, numbers),
+            "R2" => life::terminate_under_load(who, places, numbers),
+            "W1" => compaction::run(who, places, scale, numbers),
+            "T1" => transactions::run(who, places, scale, numbers),
+            "X1" => security::tls(who, places, scale, numbers),
+            "X2" => security::acls(places, scale, numbers),
+            "N1" => scripts::node_catch_up(places, self.quick, numbers),
+            "I1" => scripts::incidents(places, numbers),
+            id => {
+                let stage = elastic::Stage {
+                    contender: who,
+                    places,
+                    scale,
+                    quick: self.quick || (scale.is_main_only && id == "E2"),
+                    handovers: &self.handovers,
+                };
+                elastic::run(stage, id, numbers)
+            }
+        }
     }
-    Ok(())
+
+    fn loads(&self, who: Contender, places: &Places, numbers: &mut Numbers) -> Result<()> {
+        let (scale, wants) = (self.scale, &|id: &str| self.wants(who, id));
+        let mut broker = Broker::fresh(who, places, None)?;
+        throughput::warm_up(&broker, scale).context("warm-up")?;
+        throughput::producers(&broker, scale, wants, numbers)?;
+        if wants("C1") {
+            throughput::tailing(&broker, scale, numbers).context("C1")?;
+        }
+        if wants("C2") {
+            throughput::catch_up(&broker, scale, numbers).context("C2")?;
+        }
+        if wants("P6") && matches!(who, Contender::Durable | Contender::KafkaStock) {
+            clients::run(&broker, places, scale, numbers).context("P6")?;
+        }
+        if ["L1", "L2", "L3"].into_iter().any(wants) {
+            // Anabranch sizes its threads by its cores when it starts, and has no compiled code to lose.
+            if !who.is_kafka() {
+                drop(broker);
+                broker = Broker::fresh(who, places, Some(latency::BROKER_CORE))?;
+            }
+            latency::run(&broker, scale, wants, numbers).context("latency")?;
+        }
+        Ok(())
+    }
 }

@@ -1,10 +1,23 @@
 //! The table of results: which numbers are compared, and what was aimed at.
 
 mod against;
+mod main_rows;
 
 use crate::broker::Contender::{self, Durable, KafkaStock, KafkaSync, Relaxed};
 
 pub(crate) use against::{Against, DISK_SHARE};
+pub(crate) use main_rows::MAIN_ROWS;
+
+/// The two numbers that a row shows.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Sides {
+    /// The row's metric, of each contender.
+    Contenders,
+    /// The metrics of Anabranch and of a rival, which one case has measured.
+    Rival(&'static str, &'static str),
+    /// The metrics of two loads on Anabranch.
+    Itself(&'static str, &'static str),
+}
 
 /// One row.
 #[derive(Clone, Copy, Debug)]
@@ -16,6 +29,54 @@ pub(crate) struct Row {
     pub(crate) against: Against,
     /// Whether the project promises this one, or only reports it.
     pub(crate) promised: bool,
+    /// The other side, if the contender's name does not say enough.
+    rival: Option<&'static str>,
+    pub(crate) sides: Sides,
+}
+
+impl Row {
+    pub(crate) fn is_main(&self) -> bool {
+        MAIN_ROWS
+            .iter()
+            .any(|row| (row.metric, row.who, row.against) == (self.metric, self.who, self.against))
+    }
+
+    /// Returns the name of the load, with which the names of its numbers begin.
+    pub(crate) fn load(&self) -> &'static str {
+        self.metric.split('.').next().unwrap_or_default()
+    }
+
+    pub(crate) fn shown_metric(&self) -> &'static str {
+        match self.sides {
+            Sides::Contenders => self.metric,
+            Sides::Rival(own, _) | Sides::Itself(own, _) => own,
+        }
+    }
+
+    pub(crate) fn rival_name(&self) -> &'static str {
+        self.rival.unwrap_or(if self.against.other() == Some(KafkaSync) {
+            "Kafka, syncing"
+        } else {
+            "Kafka"
+        })
+    }
+}
+
+/// Returns every row, the main ones first.
+pub(crate) fn all_rows() -> impl Iterator<Item = &'static Row> {
+    use crate::case::{compaction, security, transactions};
+    use crate::elastic::{rows, share_groups};
+    [
+        MAIN_ROWS,
+        ROWS,
+        compaction::ROWS,
+        transactions::ROWS,
+        security::ROWS,
+        rows::ROWS,
+        share_groups::ROWS,
+    ]
+    .into_iter()
+    .flatten()
 }
 
 pub(crate) const fn row(
@@ -32,6 +93,8 @@ pub(crate) const fn row(
         who,
         against,
         promised: false,
+        rival: None,
+        sides: Sides::Contenders,
     }
 }
 
@@ -43,24 +106,13 @@ const fn promised(
     against: Against,
 ) -> Row {
     Row {
-        id,
-        what,
-        metric,
-        who,
-        against,
         promised: true,
+        ..row(id, what, metric, who, against)
     }
 }
 
-/// Every row, in the order of the printed table.
-pub(crate) const ROWS: &[Row] = &[
-    promised(
-        "P1",
-        "produce 1 KB, 1 partition",
-        "p1.mb_s",
-        Durable,
-        Against::AtLeastOrWrites(KafkaStock, 1.5),
-    ),
+/// The broker's rows beyond the default run.
+const ROWS: &[Row] = &[
     row(
         "P1",
         "produce 1 KB, 1 partition",
@@ -167,23 +219,9 @@ pub(crate) const ROWS: &[Row] = &[
         Against::AtLeast(KafkaSync, 5.0),
     ),
     row(
-        "P5",
-        "64 synchronous producers",
-        "p5.records_s",
-        Durable,
-        Against::AtLeast(KafkaStock, 1.0),
-    ),
-    row(
         "P6",
         "Java producer, 100 B",
         "p6_java_100.records_s",
-        Durable,
-        Against::AtLeast(KafkaStock, 1.15),
-    ),
-    row(
-        "P6",
-        "Java producer, 1 KB",
-        "p6_java_1024.records_s",
         Durable,
         Against::AtLeast(KafkaStock, 1.15),
     ),
@@ -193,20 +231,6 @@ pub(crate) const ROWS: &[Row] = &[
         "p6_librdkafka_100.records_s",
         Durable,
         Against::AtLeast(KafkaStock, 1.15),
-    ),
-    row(
-        "P6",
-        "librdkafka producer, 1 KB",
-        "p6_librdkafka_1024.records_s",
-        Durable,
-        Against::AtLeast(KafkaStock, 1.15),
-    ),
-    row(
-        "P5",
-        "a lone synchronous producer, time of an ack",
-        "p5_1.ack_us",
-        Durable,
-        Against::AtMostWithSync(KafkaStock, 1.1),
     ),
     row(
         "P5",
@@ -238,38 +262,10 @@ pub(crate) const ROWS: &[Row] = &[
     ),
     row(
         "C2",
-        "catch-up, 3 GB",
-        "c2_3.mb_s",
-        Durable,
-        Against::AtLeastOrReads(KafkaStock, 1.2),
-    ),
-    row(
-        "C2",
         "catch-up, 10 GB",
         "c2_10.mb_s",
         Durable,
         Against::AtLeastOrReads(KafkaStock, 1.2),
-    ),
-    row(
-        "C2",
-        "catch-up, CPU/GB",
-        "c2_3.cpu_s_per_gb",
-        Durable,
-        Against::AtMost(KafkaStock, 0.8),
-    ),
-    row(
-        "L1",
-        "end to end 1k/s, p50",
-        "l1.p50_us",
-        Durable,
-        Against::AtMost(KafkaStock, 1.0),
-    ),
-    row(
-        "L1",
-        "end to end 1k/s, p99",
-        "l1.p99_us",
-        Durable,
-        Against::AlwaysAtMost(KafkaStock, 0.25),
     ),
     row(
         "L1",
@@ -403,13 +399,6 @@ pub(crate) const ROWS: &[Row] = &[
         "m3.kb_per_connection",
         Durable,
         Against::AtMost(KafkaStock, 0.3),
-    ),
-    row(
-        "U1",
-        "CPU-s per GB produced",
-        "p1.cpu_s_per_gb",
-        Durable,
-        Against::AtMost(KafkaStock, 0.25),
     ),
     promised(
         "R1",

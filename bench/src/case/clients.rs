@@ -1,9 +1,10 @@
 //! P6: what a user of ordinary clients sees: Kafka's own Java tool, and librdkafka.
 
-use super::Numbers;
+use super::throughput::{prepare_page_cache, with_topic};
+use super::{Numbers, Scale};
 use crate::broker::{Broker, Places};
-use crate::drive::admin::Admin;
 use crate::drive::payload::payloads;
+use crate::health::{self, Watch};
 use anyhow::{Context, Result, ensure};
 use rdkafka::ClientConfig;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
@@ -14,15 +15,38 @@ use std::time::{Duration, Instant};
 /// Records sent by each client, per size.
 const RECORDS: [(usize, u64); 2] = [(100, 4_000_000), (1024, 800_000)];
 
-pub(crate) fn run(broker: &Broker, places: &Places, share: f64, numbers: &mut Numbers) -> Result<()> {
-    for (size, records) in RECORDS {
-        let records = (records as f64 * share) as u64;
-        let topic = format!("p6-{size}");
-        Admin::connect(&broker.address)?.create_topic(&topic, 1, &[("retention.bytes", "1073741824")])?;
-        let java = java(broker, places, &topic, size, records).context("ProducerPerformance")?;
-        numbers.insert(format!("p6_java_{size}.records_s"), java);
-        let librdkafka = librdkafka(broker, &topic, size, records).context("librdkafka")?;
-        numbers.insert(format!("p6_librdkafka_{size}.records_s"), librdkafka);
+pub(crate) fn run(broker: &Broker, places: &Places, scale: Scale, numbers: &mut Numbers) -> Result<()> {
+    let tenths = if scale.rounds > 1 && !scale.is_main_only {
+        10
+    } else {
+        3
+    };
+    for (size, records) in RECORDS.map(|(size, records)| (size, records * tenths / 10)) {
+        for client in ["java", "librdkafka"] {
+            let name = format!("p6_{client}_{size}");
+            if !scale.has(&name) {
+                continue;
+            }
+            health::measure(broker, scale, &name, numbers, |topic, numbers| {
+                with_topic(broker, topic, 1, |admin| {
+                    prepare_page_cache(broker);
+                    let watch = Watch::begin(broker);
+                    let rate = match client {
+                        "java" => java(broker, places, topic, size, records),
+                        _ => librdkafka(broker, topic, size, records),
+                    };
+                    let (vitals, rate, stored) =
+                        (watch.end(), rate.context(client)?, admin.end_offset(topic, 0)?);
+                    ensure!(
+                        stored.unsigned_abs() == records,
+                        "{client} has stored {stored} of {records} records"
+                    );
+                    numbers.insert(format!("{name}.records_s"), rate);
+                    numbers.insert(format!("{name}.mb_s"), rate * size as f64 / 1e6);
+                    Ok(vitals)
+                })
+            })?;
+        }
     }
     Ok(())
 }

@@ -15,6 +15,7 @@ use crate::broker::{Broker, Contender, Places};
 use crate::drive::admin::Admin;
 use crate::drive::bytes::{Produce, batch, batch_end, batches, fetch, fetched, keyed_batch, produced};
 use crate::drive::payload::payloads;
+use crate::health::Watch;
 use crate::table::{Against, Row, row};
 
 const TOPIC: &str = "k1";
@@ -41,13 +42,6 @@ pub(crate) const ROWS: &[Row] = &[
         "k1.extra_memory_mb",
         Durable,
         Against::Absolute(128.0),
-    ),
-    row(
-        "W1",
-        "producer's p99 during compaction to before",
-        "k1.p99_ratio",
-        Durable,
-        Against::Absolute(2.0),
     ),
 ];
 
@@ -119,7 +113,7 @@ pub(crate) fn run(contender: Contender, places: &Places, scale: Scale, numbers: 
     let quiet_until = Instant::now() + Duration::from_secs(scale.load_seconds);
     let p99_before_ms = neighbour_p99_ms(&broker.address, || Instant::now() > quiet_until)?;
 
-    let before_mb = broker.memory_mb();
+    let (before_mb, watch) = (broker.memory_mb(), Watch::begin(&broker));
     let (address, is_done) = (broker.address.as_str(), AtomicBool::new(false));
     let mut compact = || {
         let (began, end, mut peak_mb) = (Instant::now(), first_batch_end(&mut admin, obsolete)?, before_mb);
@@ -138,6 +132,10 @@ pub(crate) fn run(contender: Contender, places: &Places, scale: Scale, numbers: 
         (compacted, neighbour.join())
     });
     let ((seconds, peak_mb), p99_ms) = (compacted?, p99_ms.map_err(|_| anyhow!("the producer panicked"))??);
+    if contender.is_kafka() {
+        watch.end().note("k1", numbers);
+    }
+    numbers.insert("k1.before_p99_ms".into(), p99_before_ms);
     numbers.insert("k1.mb_s".into(), bytes as f64 / 1e6 / seconds);
     numbers.insert("k1.extra_memory_mb".into(), peak_mb - before_mb);
     numbers.insert("k1.p99_ms".into(), p99_ms);

@@ -5,6 +5,7 @@ pub(crate) mod clients;
 pub(crate) mod compaction;
 pub(crate) mod latency;
 pub(crate) mod life;
+pub(crate) mod scripts;
 pub(crate) mod security;
 pub(crate) mod throughput;
 pub(crate) mod transactions;
@@ -32,6 +33,8 @@ pub(crate) struct Scale {
     pub(crate) compacted_mb: u64,
     /// Seconds before idle memory is read.
     pub(crate) idle_seconds: u64,
+    /// Whether only the loads of the default run are measured.
+    pub(crate) is_main_only: bool,
 }
 
 impl Scale {
@@ -43,6 +46,7 @@ impl Scale {
         restart_gb: 10,
         compacted_mb: 1_000,
         idle_seconds: 15,
+        is_main_only: false,
     };
     pub(crate) const QUICK: Self = Self {
         rounds: 1,
@@ -52,7 +56,13 @@ impl Scale {
         restart_gb: 1,
         compacted_mb: 100,
         idle_seconds: 5,
+        is_main_only: false,
     };
+
+    /// Returns whether a load of a wanted id is measured.
+    pub(crate) fn has(self, load: &str) -> bool {
+        !self.is_main_only || crate::table::MAIN_ROWS.iter().any(|row| row.load() == load)
+    }
 }
 
 /// The median ratio of what is measured of one to the same of another, in pairs, each pair in the other order than the one

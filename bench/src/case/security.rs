@@ -1,12 +1,12 @@
 //! What security costs: X1 produces and consumes over TLS, X2 produces under 10,000 ACLs.
 
 use std::fs;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anabranch_testkit::Port;
 use anyhow::{Result, ensure};
 
-use super::throughput::{WARM_UP_MAX, WARM_UP_RECORDS, with_topic};
+use super::throughput::{prepare_page_cache, with_topic};
 use super::{Numbers, Scale, median_ratio};
 use crate::broker::Contender::{Durable, KafkaStock};
 use crate::broker::{Broker, Contender, Extras, Places};
@@ -14,6 +14,7 @@ use crate::drive::admin::Admin;
 use crate::drive::consume;
 use crate::drive::produce::{self, Load};
 use crate::drive::tls::Tls;
+use crate::health::{self, Watch};
 use crate::table::{Against, Row, row};
 
 const TOPIC: &str = "team-0042.orders";
@@ -77,27 +78,24 @@ pub(crate) fn tls(contender: Contender, places: &Places, scale: Scale, numbers: 
                 numbers.insert(format!("x1_{name}.mb_s"), gb * 1e3 / seconds);
                 numbers.insert(format!("x1_{name}.cpu_s_per_gb"), cpu / gb);
             };
-            let mut before = 0.0;
+            prepare_page_cache(&broker);
+            let (mut before, watch) = (0.0, Watch::begin(&broker));
             let written = produce::run(port.address(), topic, &load, || before = broker.cpu_seconds())?;
             note("produce", written.bytes, written.seconds, before);
             let (end, before) = (admin.end_offset(topic, 0)?, broker.cpu_seconds());
             let read = consume::catch_up(port.address(), Some(&tls), topic, &[end], READ_MAX)?;
             note("consume", read.bytes, read.seconds, before);
-            Ok(written.records)
+            let vitals = watch.end();
+            if contender.is_kafka() {
+                vitals.note("x1_consume", numbers);
+            }
+            Ok(vitals)
         })
     };
-    let (began, mut records) = (Instant::now(), 0);
-    for round in 0.. {
-        records += measure(
-            &format!("warm-up-{round}"),
-            scale.warm_up_seconds.max(1),
-            &mut Numbers::new(),
-        )?;
-        if !contender.is_kafka() || records >= WARM_UP_RECORDS || began.elapsed() >= WARM_UP_MAX {
-            break;
-        }
-    }
-    measure("x1", scale.load_seconds, numbers).map(drop)
+    measure("warm-up", scale.warm_up_seconds.max(1), &mut Numbers::new())?;
+    health::measure(&broker, scale, "x1_produce", numbers, |topic, numbers| {
+        measure(topic, scale.load_seconds, numbers)
+    })
 }
 
 /// Returns the four rules of a team. The driver is anonymous, and has one rule: the prefix of [`TOPIC`].

@@ -5,17 +5,17 @@ use crate::broker::{Broker, Contender};
 use crate::drive::admin::Admin;
 use crate::drive::consume;
 use crate::drive::produce::{self, Load};
+use crate::health::{self, Watch};
+use crate::machine::back_memory;
 use anyhow::{Context, Result};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// How long a broker gets to remove the files of a deleted topic.
 const DELETION: Duration = Duration::from_secs(1);
 
-/// A JVM is warm after so many records, or else after [`WARM_UP_MAX`]. Seconds alone do not tell: on a slow processor Kafka had
-/// less than half of its speed after eight.
-pub(super) const WARM_UP_RECORDS: u64 = 2_000_000;
-pub(super) const WARM_UP_MAX: Duration = Duration::from_secs(60);
+/// The page cache that Kafka fills in one load, about.
+const LOAD_GB: usize = 4;
 
 fn bulk(scale: Scale) -> Load {
     Load::bulk(Duration::from_secs(1), Duration::from_secs(scale.load_seconds))
@@ -23,20 +23,22 @@ fn bulk(scale: Scale) -> Load {
 
 /// Load before anything counts: it fills a JVM's code cache and everyone's memory.
 pub(crate) fn warm_up(broker: &Broker, scale: Scale) -> Result<()> {
-    Admin::connect(&broker.address)?.create_topic("warm-up", 4, &[])?;
     let half = Duration::from_secs(scale.warm_up_seconds) / 2;
     let load = Load {
         partitions: 4,
         ..Load::bulk(Duration::ZERO, half)
     };
-    let (begin, mut records) = (Instant::now(), 0);
-    loop {
-        for load in [&load, &load.clone().lone()] {
-            records += produce::run(&broker.address, "warm-up", load, || ())?.records;
-        }
-        if !broker.contender.is_kafka() || records >= WARM_UP_RECORDS || begin.elapsed() >= WARM_UP_MAX {
-            return Ok(());
-        }
+    with_topic(broker, "warm-up", 4, |_| {
+        [&load, &load.clone().lone()]
+            .into_iter()
+            .try_for_each(|load| produce::run(&broker.address, "warm-up", load, || ()).map(drop))
+    })
+}
+
+/// Prepares the machine for a load that fills Kafka's page cache. Anabranch writes past that cache.
+pub(super) fn prepare_page_cache(broker: &Broker) {
+    if broker.contender.is_kafka() {
+        back_memory(LOAD_GB);
     }
 }
 
@@ -123,7 +125,7 @@ pub(crate) fn producers(
     ];
     for (name, ids, load) in cases {
         if ids.split(' ').any(wanted) {
-            run(broker, name, &load, numbers).with_context(|| format!("load {name}"))?;
+            run(broker, scale, name, &load, numbers).with_context(|| format!("load {name}"))?;
         }
     }
     if broker.contender != Contender::Durable {
@@ -188,17 +190,33 @@ pub(super) fn with_topic<T>(
     Ok(done)
 }
 
-fn run(broker: &Broker, name: &str, load: &Load, numbers: &mut Numbers) -> Result<()> {
-    let mut before = 0.0;
-    let achieved = with_topic(broker, name, load.partitions, |_| {
-        let begun = || before = broker.cpu_seconds();
-        let achieved = produce::run(&broker.address, name, load, begun)?;
+fn run(broker: &Broker, scale: Scale, name: &str, load: &Load, numbers: &mut Numbers) -> Result<()> {
+    let attempt = |topic: &str, numbers: &mut Numbers| {
+        let (mut before, mut watch) = (0.0, Watch::begin(broker));
+        let begun = || (before, watch) = (broker.cpu_seconds(), Watch::begin(broker));
+        let achieved = produce::run(&broker.address, topic, load, begun)?;
         numbers.insert(
             format!("{name}.cpu_s_per_gb"),
             (broker.cpu_seconds() - before) / (achieved.bytes as f64 / 1e9),
         );
-        Ok(achieved)
-    })?;
+        note(name, load, &achieved, numbers);
+        Ok(watch.end())
+    };
+    // Single records fill no memory, so their tries can share a topic.
+    if load.records_per_batch == 1 {
+        return with_topic(broker, name, load.partitions, |_| {
+            health::measure(broker, scale, name, numbers, |_, numbers| attempt(name, numbers))
+        });
+    }
+    health::measure(broker, scale, name, numbers, |topic, numbers| {
+        with_topic(broker, topic, load.partitions, |_| {
+            prepare_page_cache(broker);
+            attempt(topic, numbers)
+        })
+    })
+}
+
+fn note(name: &str, load: &Load, achieved: &produce::Achieved, numbers: &mut Numbers) {
     numbers.insert(format!("{name}.mb_s"), achieved.megabytes_per_second());
     numbers.insert(format!("{name}.records_s"), achieved.records_per_second());
     if load.connections == 1 {
@@ -212,7 +230,6 @@ fn run(broker: &Broker, name: &str, load: &Load, numbers: &mut Numbers) -> Resul
         format!("{name}.p99_us"),
         achieved.answer_us.value_at_quantile(0.99) as f64,
     );
-    Ok(())
 }
 
 /// The rates of C1: readers, and bytes that are produced each second: a steady rate for the cost, and more than eight
@@ -229,30 +246,34 @@ pub(crate) fn tailing(broker: &Broker, scale: Scale, numbers: &mut Numbers) -> R
         return Ok(());
     }
     for (name, readers, rate) in TAILING {
-        let topic = name.to_owned();
-        let seconds = Duration::from_secs(scale.load_seconds);
-        let load = Load {
-            connections: 4,
-            bytes_per_second: Some(rate),
-            warm_up: Duration::from_millis(500),
-            measured: seconds,
-            ..bulk(scale)
-        };
-        let (address, to) = (broker.address.clone(), topic.clone());
-        let before = broker.cpu_seconds();
-        let (read, produced, cpu) = with_topic(broker, &topic, 1, |_| {
-            let producer = thread::spawn(move || produce::run(&address, &to, &load, || ()));
-            let read = consume::tail(&broker.address, &topic, readers, 0, seconds)?;
-            let cpu = broker.cpu_seconds() - before;
-            let produced = producer
-                .join()
-                .map_err(|_| anyhow::anyhow!("the producer panicked"))??;
-            Ok((read, produced, cpu))
+        health::measure(broker, scale, name, numbers, |topic, numbers| {
+            let seconds = Duration::from_secs(scale.load_seconds);
+            let load = Load {
+                connections: 4,
+                bytes_per_second: Some(rate),
+                warm_up: Duration::from_millis(500),
+                measured: seconds,
+                ..bulk(scale)
+            };
+            let (address, to) = (broker.address.clone(), topic.to_owned());
+            let before = broker.cpu_seconds();
+            let (read, produced, cpu, vitals) = with_topic(broker, topic, 1, |_| {
+                prepare_page_cache(broker);
+                let watch = Watch::begin(broker);
+                let producer = thread::spawn(move || produce::run(&address, &to, &load, || ()));
+                let read = consume::tail(&broker.address, topic, readers, 0, seconds)?;
+                let cpu = broker.cpu_seconds() - before;
+                let produced = producer
+                    .join()
+                    .map_err(|_| anyhow::anyhow!("the producer panicked"))??;
+                Ok((read, produced, cpu, watch.end()))
+            })?;
+            let moved = (read.bytes + produced.bytes) as f64 / 1e9;
+            numbers.insert(format!("{name}.read_mb_s"), read.megabytes_per_second());
+            numbers.insert(format!("{name}.produced_mb_s"), produced.megabytes_per_second());
+            numbers.insert(format!("{name}.cpu_s_per_gb"), cpu / moved);
+            Ok(vitals)
         })?;
-        let moved = (read.bytes + produced.bytes) as f64 / 1e9;
-        numbers.insert(format!("{name}.read_mb_s"), read.megabytes_per_second());
-        numbers.insert(format!("{name}.produced_mb_s"), produced.megabytes_per_second());
-        numbers.insert(format!("{name}.cpu_s_per_gb"), cpu / moved);
     }
     Ok(())
 }
@@ -262,7 +283,8 @@ pub(crate) fn catch_up(broker: &Broker, scale: Scale, numbers: &mut Numbers) -> 
     if broker.contender == Contender::KafkaSync {
         return Ok(());
     }
-    let sizes = scale.catch_up_gb.map_or(vec![3, 10], |gigabytes| vec![gigabytes]);
+    let usual = if scale.is_main_only { vec![3] } else { vec![3, 10] };
+    let sizes = scale.catch_up_gb.map_or(usual, |gigabytes| vec![gigabytes]);
     sizes
         .into_iter()
         .try_for_each(|gigabytes| catch_up_on(broker, scale, gigabytes, numbers))
@@ -279,13 +301,17 @@ fn catch_up_on(broker: &Broker, scale: Scale, gigabytes: u64, numbers: &mut Numb
     with_topic(broker, name, 1, |admin| {
         produce::run(&broker.address, name, &load, || ())?;
         let end = admin.end_offset(name, 0)?;
-        let before = broker.cpu_seconds();
-        let read = consume::catch_up(&broker.address, None, name, &[end], Duration::from_secs(600))?;
-        numbers.insert(format!("{name}.mb_s"), read.megabytes_per_second());
-        numbers.insert(
-            format!("{name}.cpu_s_per_gb"),
-            (broker.cpu_seconds() - before) / (read.bytes as f64 / 1e9),
-        );
-        Ok(())
+        // Kafka's writes are then on the disk too, and are not written back during the read.
+        rustix::fs::sync();
+        health::measure(broker, scale, name, numbers, |_, numbers| {
+            let (before, watch) = (broker.cpu_seconds(), Watch::begin(broker));
+            let read = consume::catch_up(&broker.address, None, name, &[end], Duration::from_secs(600))?;
+            numbers.insert(format!("{name}.mb_s"), read.megabytes_per_second());
+            numbers.insert(
+                format!("{name}.cpu_s_per_gb"),
+                (broker.cpu_seconds() - before) / (read.bytes as f64 / 1e9),
+            );
+            Ok(watch.end())
+        })
     })
 }

@@ -25,6 +25,7 @@ use crate::broker::{Broker, Contender, Places};
 use crate::drive::admin::Admin;
 use crate::drive::now_ms;
 use crate::drive::payload::payloads;
+use crate::health::{self, Watch};
 use crate::table::{Against, Row, row};
 
 const RECORDS: usize = 10;
@@ -287,10 +288,14 @@ pub(crate) fn run(contender: Contender, places: &Places, scale: Scale, numbers: 
     for (name, is_kip_890) in [("t1_v1", false), ("t1_v2", true)] {
         let mut producer = Producer::start(&broker.address, name, is_kip_890)?;
         producer.commits_per_second(Duration::from_secs(scale.warm_up_seconds))?;
-        let rate = producer.commits_per_second(Duration::from_secs(scale.load_seconds))?;
-        numbers.insert(format!("{name}.commits_s"), rate);
-        let visible_us = visible_p50_us(&broker.address, &format!("{name}_read"), is_kip_890)?;
-        numbers.insert(format!("{name}.visible_p50_us"), visible_us);
+        health::measure(&broker, scale, name, numbers, |topic, numbers| {
+            let watch = Watch::begin(&broker);
+            let rate = producer.commits_per_second(Duration::from_secs(scale.load_seconds))?;
+            numbers.insert(format!("{name}.commits_s"), rate);
+            let visible_us = visible_p50_us(&broker.address, topic, is_kip_890)?;
+            numbers.insert(format!("{name}.visible_p50_us"), visible_us);
+            Ok(watch.end())
+        })?;
     }
     Ok(())
 }

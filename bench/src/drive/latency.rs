@@ -5,6 +5,7 @@
 //! else what has become due goes together in the next one.
 
 use super::ANSWER_US_MAX;
+use super::admin::Admin;
 use super::bytes::{Produce, STAMPED_RECORDS_MAX, STAMPED_VALUE, batch, produced, stamps};
 use super::consume::Reader;
 use super::payload::payloads;
@@ -39,8 +40,9 @@ pub(crate) fn end_to_end(
     measured: Duration,
 ) -> Result<Times> {
     let mut poll = Poll::new()?;
+    let end = Admin::connect(address)?.end_offset(topic, 0)?;
     let mut sender = Sender::connect(address, topic, per_second, warm_up + measured)?;
-    let mut reader = Reader::connect(address, topic, 0, 0)?;
+    let mut reader = Reader::connect(address, topic, 0, end)?;
     let both = Interest::READABLE | Interest::WRITABLE;
     poll.registry()
         .register(&mut sender.socket.stream, PRODUCER, both)?;

@@ -27,7 +27,10 @@ pub(super) fn run(stage: Stage<'_>, numbers: &mut Numbers, cpu: &mut f64) -> Res
     let each = if stage.quick { 150_000 } else { 250_000 };
     let alone = drain(stage, 1, each * 2, cpu)?;
     numbers.insert("e6_1.cpu_s_per_gb".into(), alone.cpu_s_per_gb);
-    for members in [2, 4, 8] {
+    for members in [2, 4, 8]
+        .into_iter()
+        .filter(|members| stage.scale.has(&format!("e6_{members}")))
+    {
         let drained = drain(stage, members, each * u32::try_from(members)?, cpu)?;
         let name = format!("e6_{members}");
         numbers.insert(format!("{name}.read"), drained.read);

@@ -39,6 +39,7 @@ struct Group {
 
 #[derive(Deserialize)]
 struct Partition {
+    lag: Option<i64>,
     shares: Vec<Share>,
 }
 
@@ -109,6 +110,12 @@ pub(crate) fn slots_of(http: &str, group: &str, member: &str) -> Result<Vec<[u16
         .into_iter()
         .find(|share| share.member == member && share.end.is_none());
     Ok(own.map(|share| share.slot_runs).unwrap_or_default())
+}
+
+/// Returns the records that a group has yet to commit.
+pub(crate) fn lag(http: &str, group: &str) -> Result<i64> {
+    let group: Group = get(http, &format!("/api/v1/groups/{group}"))?;
+    Ok(group.partitions.iter().filter_map(|one| one.lag).sum())
 }
 
 /// The counters now.

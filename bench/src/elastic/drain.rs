@@ -1,5 +1,5 @@
 //! E2: a backlog in one partition, drained by 1, 2, 4 and 8 members, each record taking a millisecond; beside it, Kafka
-//! with the same members on 1, 8 and 64 fixed partitions, and as a share group.
+//! with the same members on 1, 8 and 64 fixed partitions, as a share group, and with Parallel Consumer.
 //!
 //! All members start at once on a group that has never read the topic, so a division has to wait for the first member's
 //! first commits. Time counts from the first record begun to the last one done.
@@ -9,7 +9,7 @@ use super::backlog::{Backlog, Keys};
 use super::crew::{Crew, Job, Protocol};
 use super::join::{COMMIT_INTERVAL, COST};
 use super::verdict::{Delivery, Verdict, check};
-use super::{Handover, Site, Stage, share};
+use super::{Handover, Site, Stage, parallel, share};
 use crate::case::Numbers;
 use crate::say;
 use anyhow::{Result, ensure};
@@ -37,25 +37,55 @@ pub(super) fn run(stage: Stage<'_>, numbers: &mut Numbers, cpu: &mut f64) -> Res
         return kafka(stage, numbers, cpu);
     }
     let one = (Keys::Uniform, Handover::Revoke);
-    let alone = drain(stage, one, 1, 1, records_a_member(stage) / 2, cpu)?.records_per_second;
+    let alone = drain(
+        &Site::start(stage, cpu)?,
+        "e2",
+        one,
+        1,
+        1,
+        records_a_member(stage) / 2,
+    )?
+    .records_per_second;
     numbers.insert("e2_1.records_s".into(), alone);
     let sizes: &[u32] = if stage.quick { &[MEMBERS] } else { &[2, 4, MEMBERS] };
     let (mut again, mut breaks) = (0, 0);
-    for &handover in stage.handovers {
+    for &handover in stage
+        .handovers
+        .iter()
+        .filter(|one| **one == Handover::Revoke || !stage.scale.is_main_only)
+    {
         for &members in sizes {
             for (keys, name) in [(Keys::Uniform, "uniform"), (Keys::Zipf, "zipf")] {
                 let name = format!("e2{}_{name}_{members}", handover.infix());
                 say(&format!("  {name}"));
                 let records = records_a_member(stage) * members;
-                let done = drain(stage, (keys, handover), 1, members, records, cpu)?;
+                let done = drain(
+                    &Site::start(stage, cpu)?,
+                    "e2",
+                    (keys, handover),
+                    1,
+                    members,
+                    records,
+                )?;
                 again += done.verdict.again;
                 breaks += done.verdict.order_breaks;
                 let speed_up = done.records_per_second / alone;
                 numbers.insert(format!("{name}.speed_up"), speed_up);
                 numbers.insert(format!("{name}.share_of_n"), speed_up / f64::from(members));
-                if (keys, members, handover) == (Keys::Zipf, MEMBERS, Handover::Revoke) {
+                numbers.insert(format!("{name}.records_s"), done.records_per_second);
+                if (members, handover) == (MEMBERS, Handover::Revoke) {
                     // The same number under the name of what it is compared with.
-                    for other in ["partitions_1", "partitions_8", "partitions_64", "share_group"] {
+                    let others: &[&str] = match keys {
+                        Keys::Zipf => &[
+                            "partitions_1",
+                            "partitions_8",
+                            "partitions_64",
+                            "share_group",
+                            "parallel_zipf",
+                        ],
+                        _ => &["parallel_1", "parallel_8"],
+                    };
+                    for other in others {
                         numbers.insert(format!("e2_{other}.records_s"), done.records_per_second);
                     }
                 }
@@ -67,65 +97,76 @@ pub(super) fn run(stage: Stage<'_>, numbers: &mut Numbers, cpu: &mut f64) -> Res
     Ok(())
 }
 
+/// Measures all rivals on one Kafka. The share group's warm-up comes first.
 fn kafka(stage: Stage<'_>, numbers: &mut Numbers, cpu: &mut f64) -> Result<()> {
-    let all = records_a_member(stage) * MEMBERS;
-    share_group(stage, all, numbers, cpu)?;
-    let mut breaks = 0;
+    let (site, all) = (Site::start(stage, cpu)?, records_a_member(stage) * MEMBERS);
+    let mut measure = |name: &str, run: &dyn Fn(&str) -> Result<Drained>| -> Result<()> {
+        if stage.scale.has(name) {
+            say(&format!("  {name}"));
+            let done = run(name)?;
+            numbers.insert(format!("{name}.records_s"), done.records_per_second);
+            numbers.insert(format!("{name}.again"), done.verdict.again as f64);
+            numbers.insert(format!("{name}.order_breaks"), done.verdict.order_breaks as f64);
+        }
+        Ok(())
+    };
+    measure("e2_share_group", &|topic| {
+        site.topic(share::WARM_UP_TOPIC, Backlog::new(all, Keys::Zipf))?;
+        let (written, limit) = (
+            site.topic(topic, Backlog::new(all, Keys::Zipf))?,
+            LIMIT + COST * all / MEMBERS,
+        );
+        judge(
+            &written,
+            share::drain(stage.places, site.address(), topic, (MEMBERS, all), limit)?,
+        )
+    })?;
     for partitions in [1, 8, 64] {
         // One partition has one reader, whose rate does not need the whole backlog to be seen.
         let records = if partitions == 1 { all / 16 } else { all };
-        let done = drain(
-            stage,
-            (Keys::Zipf, Handover::Revoke),
-            partitions,
-            MEMBERS,
-            records,
-            cpu,
-        )?;
-        breaks += done.verdict.order_breaks;
-        numbers.insert(
-            format!("e2_partitions_{partitions}.records_s"),
-            done.records_per_second,
-        );
+        measure(&format!("e2_partitions_{partitions}"), &|topic| {
+            drain(
+                &site,
+                topic,
+                (Keys::Zipf, Handover::Revoke),
+                partitions,
+                MEMBERS,
+                records,
+            )
+        })?;
     }
-    numbers.insert("e2.order_breaks".into(), breaks as f64);
+    for (name, processes, keys) in [
+        ("e2_parallel_1", 1, Keys::Uniform),
+        ("e2_parallel_8", MEMBERS, Keys::Uniform),
+        ("e2_parallel_zipf", 1, Keys::Zipf),
+    ] {
+        measure(name, &|topic| {
+            let (written, deliveries) =
+                parallel::drain(stage.places, &site, topic, processes, Backlog::new(all, keys))?;
+            judge(&written, deliveries)
+        })?;
+    }
     Ok(())
 }
 
-/// The same records by a share group.
-fn share_group(stage: Stage<'_>, all: u32, numbers: &mut Numbers, cpu: &mut f64) -> Result<()> {
-    let site = Site::start(stage, cpu)?;
-    let written = site.topic("e2", Backlog::new(all, Keys::Zipf))?;
-    let limit = LIMIT + COST * all / MEMBERS;
-    let deliveries = share::drain(stage.places, site.address(), "e2", (MEMBERS, all), limit)?;
-    let done = judge(&written, deliveries)?;
-    numbers.insert("e2_share_group.records_s".into(), done.records_per_second);
-    numbers.insert("e2_share_group.again".into(), done.verdict.again as f64);
-    numbers.insert(
-        "e2_share_group.order_breaks".into(),
-        done.verdict.order_breaks as f64,
-    );
-    Ok(())
-}
-
+/// Drains a new topic with a group of the same name.
 fn drain(
-    stage: Stage<'_>,
+    site: &Site<'_>,
+    name: &str,
     (keys, handover): (Keys, Handover),
     partitions: u16,
     members: u32,
     records: u32,
-    cpu: &mut f64,
 ) -> Result<Drained> {
-    let site = Site::start(stage, cpu)?;
     let backlog = Backlog {
         partitions,
         ..Backlog::new(records, keys)
     };
-    let written = site.topic_under(handover, "e2", backlog)?;
+    let written = site.topic_under(handover, name, backlog)?;
     let mut crew = Crew::new(Job {
         address: site.address().into(),
-        group: "e2".into(),
-        topic: "e2".into(),
+        group: name.into(),
+        topic: name.into(),
         protocol: Protocol::Consumer,
         cost: COST,
         commit_interval: Some(COMMIT_INTERVAL),
@@ -153,8 +194,8 @@ fn drain(
             "{members} members did not drain {records} records"
         );
     }
-    if !stage.contender.is_kafka() {
-        say_decisions(&site, &crew)?;
+    if !site.broker.contender.is_kafka() {
+        say_decisions(site, &crew)?;
     }
     judge(&written, crew.finish()?)
 }

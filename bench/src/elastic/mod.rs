@@ -4,7 +4,7 @@
 //! | file | ids |
 //! |---|---|
 //! | `join` | E1: from joining to the first record |
-//! | `drain` | E2: a backlog drained by 1, 2, 4, 8 members; Kafka with 1, 8, 64 partitions, and as a share group |
+//! | `drain` | E2: a backlog drained by 1, 2, 4, 8 members; Kafka with 1, 8, 64 partitions, as a share group, and with Parallel Consumer (`parallel`) |
 //! | `split` | E3: what a split costs, against the size of the backlog |
 //! | `evenness` | E4: how evenly the cut deals, over random workloads |
 //! | `churn` | E5: gaps while members come and go; E11: what is delivered again |
@@ -25,10 +25,10 @@
 //! `rows` and `report` are the table.
 
 mod amplification;
-mod api;
-mod backlog;
+pub(crate) mod api;
+pub(crate) mod backlog;
 mod churn;
-mod crew;
+pub(crate) mod crew;
 mod crowd;
 mod drain;
 mod drift;
@@ -38,6 +38,7 @@ mod flapping;
 mod join;
 mod load;
 mod merge;
+mod parallel;
 mod queues;
 mod raw;
 pub(crate) mod rows;
@@ -46,10 +47,10 @@ mod share_crew;
 pub(crate) mod share_groups;
 mod split;
 mod tax;
-mod verdict;
+pub(crate) mod verdict;
 
 use crate::broker::{Broker, Contender, Places};
-use crate::case::Numbers;
+use crate::case::{Numbers, Scale};
 use crate::drive::admin::Admin;
 use crate::machine::{Foreign, own_cpu_seconds};
 use anyhow::Result;
@@ -85,6 +86,7 @@ impl Handover {
 pub(crate) struct Stage<'a> {
     pub(crate) contender: Contender,
     pub(crate) places: &'a Places,
+    pub(crate) scale: Scale,
     pub(crate) quick: bool,
     /// The handovers with which E2 is measured.
     pub(crate) handovers: &'a [Handover],

@@ -15,7 +15,7 @@ const fn to_kafka(id: &'static str, what: &'static str, metric: &'static str, ta
     row(id, what, metric, Durable, Against::AtLeast(KafkaStock, target))
 }
 
-/// Every row, in the order of the printed table. The members' own waits in E1: a heartbeat and a commit, a second each.
+/// The rows beyond the default run, in the order of the printed table. The members' own waits in E1: a heartbeat and a commit, a second each.
 /// A row that does not say "seamless" is measured with the default handover, except for the other rows of E3.
 pub(crate) const ROWS: &[Row] = &[
     most(
@@ -54,37 +54,19 @@ pub(crate) const ROWS: &[Row] = &[
         "e2_uniform_4.share_of_n",
         0.85,
     ),
-    least(
+    to_kafka(
         "E2",
-        "8 members, uniform keys, share of 8-fold",
-        "e2_uniform_8.share_of_n",
-        0.85,
+        "8 members, Zipf 1.0, to Parallel Consumer in 1 process",
+        "e2_parallel_zipf.records_s",
+        1.0,
     ),
     least("E2", "4 members, Zipf 1.0, speed-up", "e2_zipf_4.speed_up", 3.5),
     least("E2", "8 members, Zipf 1.0, speed-up", "e2_zipf_8.speed_up", 6.3),
     to_kafka(
         "E2",
-        "8 members, Zipf 1.0, to Kafka with 1 partition",
-        "e2_partitions_1.records_s",
-        6.0,
-    ),
-    to_kafka(
-        "E2",
-        "8 members, Zipf 1.0, to Kafka with 8 partitions",
-        "e2_partitions_8.records_s",
-        1.3,
-    ),
-    to_kafka(
-        "E2",
         "8 members, Zipf 1.0, to Kafka with 64 partitions",
         "e2_partitions_64.records_s",
         1.3,
-    ),
-    to_kafka(
-        "E2",
-        "8 members, Zipf 1.0, to Kafka's share group, which has no order",
-        "e2_share_group.records_s",
-        0.9,
     ),
     least(
         "E2",
@@ -116,7 +98,6 @@ pub(crate) const ROWS: &[Row] = &[
         "e2_seamless_zipf_8.speed_up",
         6.3,
     ),
-    most("E2", "records out of order", "e2.order_breaks", 0.0),
     most(
         "E3",
         "seamless, decision to first record, p50, ms, worst backlog",
@@ -175,18 +156,11 @@ pub(crate) const ROWS: &[Row] = &[
         "e6_2.opened",
         1.3,
     ),
-    most("E6", "bytes read for each delivered, 8 members", "e6_8.read", 2.0),
     most(
         "E6",
         "bytes opened for each delivered, 8 members",
         "e6_8.opened",
         2.0,
-    ),
-    most(
-        "E6",
-        "CPU for each byte, 8 members to 1",
-        "e6_8.cpu_to_alone",
-        2.5,
     ),
     least("E7", "produce, slices to off, unsplit", "e7.produce", 0.97),
     least(
@@ -278,12 +252,6 @@ pub(crate) const ROWS: &[Row] = &[
         "bytes read for each delivered, 8 unequal members, 2 GB",
         "e13_8.read",
         2.5,
-    ),
-    most(
-        "E14",
-        "ack p99 with scrapes and a snapshot to without, 100,000 partitions, 10,000 groups",
-        "e14.to_quiet",
-        2.0,
     ),
     least(
         "Q1",

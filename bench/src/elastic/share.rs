@@ -6,6 +6,9 @@ use anyhow::{Context, Result, ensure};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+/// The topic that the same JVM drains first, without work. It must have as many records.
+pub(super) const WARM_UP_TOPIC: &str = "warm-up";
+
 /// Drains `records` records of a topic with `members` consumers, a millisecond's sleep for each record.
 pub(super) fn drain(
     places: &Places,
@@ -20,7 +23,7 @@ pub(super) fn drain(
         .arg(places.jars.join("*"))
         .args(["-Dorg.slf4j.simpleLogger.defaultLogLevel=error", source])
         .args([address, topic, &members.to_string(), &records.to_string()])
-        .arg(limit.as_millis().to_string())
+        .args([&limit.as_millis().to_string(), WARM_UP_TOPIC])
         .stderr(Stdio::inherit())
         .output()
         .context("cannot start java by setpriv (of util-linux)")?;
@@ -30,7 +33,7 @@ pub(super) fn drain(
     deliveries.context("the share group's members say something else than deliveries")
 }
 
-fn delivery(line: &str) -> Option<Delivery> {
+pub(super) fn delivery(line: &str) -> Option<Delivery> {
     let mut numbers = line.split(' ').map(|number| number.parse::<u64>().ok());
     let mut next = || numbers.next().flatten();
     Some(Delivery {

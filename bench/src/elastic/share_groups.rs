@@ -13,6 +13,7 @@ use super::verdict::{Delivery, check};
 use super::{Site, Stage};
 use crate::broker::Contender::{Durable, KafkaStock};
 use crate::case::Numbers;
+use crate::health::{self, Watch};
 use crate::table::Against::{Absolute, AbsoluteAtLeast, AtLeast, AtLeastBeside, AtMost};
 use crate::table::{Row, row};
 
@@ -23,13 +24,6 @@ pub(crate) const ROWS: &[Row] = &[
         "g1_uniform.speed_up",
         Durable,
         AtLeastBeside(KafkaStock, 7.0),
-    ),
-    row(
-        "G1",
-        "the same, Zipf 1.0",
-        "g1_zipf.speed_up",
-        Durable,
-        AtLeastBeside(KafkaStock, 6.5),
     ),
     row(
         "G1",
@@ -182,7 +176,10 @@ fn checked_rate(written: &[u32], deliveries: Vec<Delivery>, is_ordered: bool) ->
 pub(super) fn eight_members(stage: Stage<'_>, numbers: &mut Numbers, cpu: &mut f64) -> Result<()> {
     let mut measure = |setup: &Setup<'_>, loads: &[(&'static str, Keys)]| {
         let alone = setup.rate_of_one()?;
-        for (name, keys) in loads {
+        for (name, keys) in loads
+            .iter()
+            .filter(|(name, _)| stage.scale.has(&format!("g1_{name}")))
+        {
             numbers.insert(
                 format!("g1_{name}.speed_up"),
                 setup.rate(name, 8, Backlog::new(8_000, *keys))? / alone,
@@ -195,7 +192,7 @@ pub(super) fn eight_members(stage: Stage<'_>, numbers: &mut Numbers, cpu: &mut f
         &[("uniform", Keys::Uniform), ("zipf", Keys::Zipf)],
     )?;
     // A run without Kafka has no jars.
-    if stage.contender.is_kafka() || stage.places.jars.as_os_str().is_empty() {
+    if stage.contender.is_kafka() || stage.places.jars.as_os_str().is_empty() || !stage.scale.has("g1_node") {
         return Ok(());
     }
     let kafka = Site::start(
@@ -290,16 +287,20 @@ pub(super) fn unordered(stage: Stage<'_>, numbers: &mut Numbers, cpu: &mut f64) 
             poll_records: POLL_RECORDS,
             cost: Duration::ZERO,
         };
-        let (mut crew, cpu_before) = (Crew::join(job, name)?, site.broker.cpu_seconds());
-        let deliveries = crew.drain(records, 0)?;
-        numbers.insert(
-            format!("{name}.cpu_s_per_gb"),
-            (site.broker.cpu_seconds() - cpu_before) / gigabytes,
-        );
-        numbers.insert(
-            format!("{name}.records_s"),
-            checked_rate(&written, deliveries, false)?,
-        );
+        health::measure(&site.broker, stage.scale, name, numbers, |group, numbers| {
+            let (mut crew, cpu_before) = (Crew::join(job, group)?, site.broker.cpu_seconds());
+            let watch = Watch::begin(&site.broker);
+            let (deliveries, vitals) = (crew.drain(records, 0)?, watch.end());
+            numbers.insert(
+                format!("{name}.cpu_s_per_gb"),
+                (site.broker.cpu_seconds() - cpu_before) / gigabytes,
+            );
+            numbers.insert(
+                format!("{name}.records_s"),
+                checked_rate(&written, deliveries, false)?,
+            );
+            Ok(vitals)
+        })?;
     }
     Ok(())
 }

@@ -15,8 +15,8 @@ pub(crate) enum Against {
     AtLeastOrReads(Contender, f64),
     /// As [`Self::AtMost`], with one sync added to the other's microseconds.
     AtMostWithSync(Contender, f64),
-    /// As [`Self::AtMost`], in every round.
-    AlwaysAtMost(Contender, f64),
+    /// As [`Self::AtMost`], with the p99 of a sync added to the other's microseconds.
+    AtMostWithSlowSync(Contender, f64),
     /// The number itself, which should be at most the target.
     Absolute(f64),
     /// The number itself, which should be at least the target.
@@ -37,7 +37,7 @@ impl Against {
             | Self::AtLeastOrReads(other, target) => (Some(other), target, true),
             Self::AtMost(other, target)
             | Self::AtMostWithSync(other, target)
-            | Self::AlwaysAtMost(other, target) => (Some(other), target, false),
+            | Self::AtMostWithSlowSync(other, target) => (Some(other), target, false),
             Self::Absolute(target) => (None, target, false),
             Self::AbsoluteAtLeast(target) => (None, target, true),
         }
