@@ -1,4 +1,4 @@
-//! The one entry point for developers: `cargo xtask test | compat | guides | console | crash | faults | kafka | sim | explore | bench | docs`.
+//! The one entry point for developers: `cargo xtask test | compat | guides | console | crash | soak | faults | kafka | sim | explore | bench | docs`.
 //!
 //! Every command prints its verdict as the last line and exits non-zero when it fails. `test` runs all checks
 //! (docs/testing.md); the others run one part of it, usually longer.
@@ -31,15 +31,17 @@ usage: cargo xtask COMMAND [ARGS]
              --only STEP[,STEP]   just these steps          --skip STEP[,STEP]   all but these
              --list               names of the steps
              --resume             leave out what has passed on this commit in such a run
+             --keep-going         after a failure, run the steps that do not need the failed one
   compat   real clients against the real binary            (ARGS go to compat/run.py; try --help)
   guides   the programs of docs/first-split.md, done        (part of compat)
   crash    kill -9 under load, then verify                 (--cycles N, default 100; --seed S)
   faults   the same for upstream mode: nodes, Kafka, network (--rounds N, default 12; try --help)
+  soak     one broker under changing clients must level off (--minutes N, default 30)
   kafka    a real Kafka on loopback, until Ctrl-C           (--brokers N, default 1; --port P, default 19092)
   sim      brokers, clients and faults from seeds           (--seeds N, --first S; --upstream; --share; --letters; --placement; --mutants; --tuned for long runs)
   console  the console in a browser                        (--shots FOLDER: pictures of it)
   explore  every order of events of the divided cursor      (--only NAME, --bound STATES, --walks N)
-  bench    side by side with Apache Kafka                   (--quick; --only ID,...)
+  bench    side by side with Apache Kafka                   (--quick; --only ID,...; --resume; --baseline BINARY)
   docs     generated documents and links                    (--check fails instead of writing)
 ";
 
@@ -55,6 +57,7 @@ fn main() -> ExitCode {
         "compat" => tasks::compat(&rest),
         "guides" => tasks::guides(&rest),
         "crash" => tasks::crash(&rest),
+        "soak" => tasks::soak(&rest),
         "faults" => tasks::faults(&rest),
         "kafka" => tasks::kafka(&rest),
         "sim" => tasks::sim(&rest),

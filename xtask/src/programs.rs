@@ -7,7 +7,13 @@ use anyhow::{Context, Result};
 use crate::step::{cargo, target};
 
 /// Each is the binary of the package of the same name.
-const PROGRAMS: [&str; 4] = ["anabranch", "anabranch-sim", "anabranch-crash", "billing"];
+const PROGRAMS: [&str; 5] = [
+    "anabranch-bench",
+    "anabranch",
+    "anabranch-sim",
+    "anabranch-crash",
+    "billing",
+];
 
 /// A way to build the programs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -19,6 +25,18 @@ pub(crate) enum Build {
 }
 
 impl Build {
+    /// Returns its programs. Only the soak run needs the benchmark.
+    fn programs(self) -> &'static [&'static str] {
+        match self {
+            Build::Quick => &PROGRAMS[1..],
+            Build::Fast => &PROGRAMS,
+        }
+    }
+
+    fn each(self, flag: &str) -> String {
+        Vec::from_iter(self.programs().iter().map(|name| format!("{flag} {name}"))).join(" ")
+    }
+
     /// Returns the path of a program that [`build`] has built.
     pub(crate) fn path(self, program: &str) -> String {
         let directory = match self {
@@ -33,25 +51,39 @@ impl Build {
     }
 }
 
+/// Builds the simulator with the profile `fast`, and returns its path. The command names all packages of [`build`],
+/// so that it shares their dependencies.
+pub(crate) fn simulator(has_mutants: bool) -> Result<String> {
+    let features = if has_mutants {
+        " --features anabranch-sim/planted-faults"
+    } else {
+        ""
+    };
+    let packages = Build::Fast.each("--package");
+    cargo(&format!(
+        "build --locked --quiet --profile fast {packages} --bin anabranch-sim{features}"
+    ))?;
+    Ok(target().join("fast/anabranch-sim").to_string_lossy().into_owned())
+}
+
 /// Builds all programs and copies them to where no later Cargo command replaces them.
 ///
 /// Cargo chooses the features of dependencies by the packages and targets of a command, and builds a dependency again
 /// for each choice. So one command builds all programs.
 pub(crate) fn build(build: Build) -> Result<()> {
-    let each = |flag: &str| PROGRAMS.map(|name| format!("{flag} {name}")).join(" ");
     let (arguments, directory) = match build {
         // With an example among the targets, dev-dependencies count for features as they do in `cargo test --workspace`.
         Build::Quick => (
             format!(
                 "--config xtask/programs.toml --workspace --example wal_bench {}",
-                each("--bin")
+                build.each("--bin")
             ),
             "debug",
         ),
-        Build::Fast => (format!("--profile fast {}", each("--package")), "fast"),
+        Build::Fast => (format!("--profile fast {}", build.each("--package")), "fast"),
     };
     cargo(&format!("build --locked {arguments}"))?;
-    for program in PROGRAMS {
+    for program in build.programs() {
         let (built, copy) = (target().join(directory).join(program), build.path(program));
         // A program that is running cannot be overwritten, only replaced.
         let partial = target().join(format!("{program}.{}.partial", std::process::id()));

@@ -10,7 +10,7 @@ use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::Command;
 
-/// The profile of the simulator and the exploration: as fast as `dist`, without the long link.
+/// The profile of the exploration: as fast as `dist`, without the long link.
 const PROFILE: &str = "fast";
 
 /// Real clients against the real binary.
@@ -27,10 +27,16 @@ pub(crate) fn run_compat<S: AsRef<OsStr>>(build: Build, args: &[S]) -> Result<()
         "python3",
         &["-m", "unittest", "discover", "--quiet", "compat/tests"],
     )?;
+    // `--write-results` resumes too, and is for more than the sample.
+    let resume = if build == Build::Fast {
+        "--write-results"
+    } else {
+        "--resume"
+    };
     finish(
         command("python3")
             .args(["compat/run.py", "--binary", &build.path("anabranch")])
-            .args(std::env::var_os(crate::suite::RESUME_VARIABLE).map(|_| "--resume"))
+            .args(std::env::var_os(crate::suite::RESUME_VARIABLE).map(|_| resume))
             .args(args),
     )
 }
@@ -70,6 +76,22 @@ pub(crate) fn run_faults<S: AsRef<OsStr>>(build: Build, args: &[S]) -> Result<()
     finish(
         command("python3")
             .args(["compat/faults.py", "--binary", &build.path("anabranch")])
+            .args(args),
+    )
+}
+
+/// Runs one broker without a restart, while clients, groups and topics come and go.
+pub(crate) fn soak(args: &[String]) -> Result<String> {
+    programs::build(Build::Fast)?;
+    run_soak(args)?;
+    Ok("every record was delivered, and memory, disk space and descriptors have levelled off".into())
+}
+
+/// Runs the soak with programs of the profile `fast` that are already built.
+pub(crate) fn run_soak(args: &[String]) -> Result<()> {
+    finish(
+        command(Build::Fast.path("anabranch-bench"))
+            .args(["soak", "--binary", &Build::Fast.path("anabranch")])
             .args(args),
     )
 }
@@ -134,23 +156,7 @@ pub(crate) fn sim(args: &[String]) -> Result<String> {
         run(&tuned::simulator()?.to_string_lossy(), &args)?;
         return Ok(HELD.into());
     }
-    let mut command: Vec<String> = [
-        "run",
-        "--locked",
-        "--quiet",
-        "--profile",
-        PROFILE,
-        "--package",
-        "anabranch-sim",
-    ]
-    .map(String::from)
-    .to_vec();
-    if is_mutants {
-        command.extend(["--features".to_owned(), "planted-faults".to_owned()]);
-    }
-    command.push("--".to_owned());
-    command.extend_from_slice(args);
-    run("cargo", &command)?;
+    run(&programs::simulator(is_mutants)?, args)?;
     if args.iter().any(|arg| arg == "--mutants")
         && !args.iter().any(|arg| arg == "--share" || arg == "--placement")
     {
@@ -200,5 +206,5 @@ pub(crate) fn bench(args: &[String]) -> Result<String> {
             .arg("run")
             .args(args),
     )?;
-    Ok("see bench/RESULTS.md".into())
+    Ok("the tables are above".into())
 }

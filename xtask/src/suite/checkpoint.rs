@@ -19,7 +19,16 @@ pub(super) struct Checkpoint {
 impl Checkpoint {
     /// Fails if the checkout has changes, other than pages of results.
     pub(super) fn of_commit(depth: Depth) -> Result<Self> {
-        let changes = git(&["status", "--porcelain", "--", ".", ":!compat/RESULTS*.md"])?;
+        let changes = git(&[
+            "status",
+            "--porcelain",
+            "--",
+            ".",
+            ":!*/RESULTS*.md",
+            ":!*/results.json",
+            ":!*/chart.svg",
+            ":!bench/MISSED.md",
+        ])?;
         ensure!(
             changes.is_empty(),
             "--resume is for one commit, but the checkout has changes; commit or stash them"

@@ -1,7 +1,7 @@
 //! `cargo xtask test`: installs what is missing, then runs the steps side by side.
 //!
 //! Each step is a child process (`xtask step NAME`), so that it has a priority and a log of its own. Its output is
-//! printed whole when it ends. The first failure stops all other steps.
+//! printed whole when it ends. The first failure stops all other steps, except with `--keep-going`.
 
 mod checkpoint;
 mod process;
@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 
 use crate::setup::{self, Host};
@@ -73,6 +73,8 @@ pub(crate) fn test(args: &[String]) -> Result<String> {
         started,
         depth: choice.depth,
         checkpoint,
+        keeps_going: choice.keeps_going,
+        failures: Vec::new(),
         chosen: choice.steps.clone(),
         waiting: choice.steps,
         running: Vec::new(),
@@ -103,6 +105,8 @@ struct Run {
     started: Instant,
     depth: Depth,
     checkpoint: Option<Checkpoint>,
+    keeps_going: bool,
+    failures: Vec<String>,
     chosen: Vec<&'static Step>,
     waiting: Vec<&'static Step>,
     running: Vec<(&'static Step, Process)>,
@@ -137,6 +141,7 @@ impl Run {
             }
             self.collect()?;
         }
+        ensure!(self.failures.is_empty(), "{}", self.failures.join("; "));
         Ok(())
     }
 
@@ -188,11 +193,17 @@ impl Run {
             ));
             self.row(step.name, result, process.started, Some(cpu_seconds));
             if !status.success() {
-                bail!(
+                let failure = format!(
                     "step `{}`; its output is above and in {}",
                     step.name,
                     process.log.display()
                 );
+                ensure!(self.keeps_going, failure);
+                self.failures.push(failure);
+                for dropped in schedule::drop_dependants(STEPS, &mut self.waiting, step.name) {
+                    self.table.push(format!("{:<16}not run", dropped.name));
+                }
+                continue;
             }
             if let Some(checkpoint) = &self.checkpoint {
                 checkpoint.add(step, self.depth)?;

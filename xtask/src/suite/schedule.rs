@@ -14,12 +14,13 @@ pub(super) struct Choice<'a> {
     pub(super) depth: Depth,
     pub(super) is_listing: bool,
     pub(super) resumes: bool,
+    pub(super) keeps_going: bool,
     /// The chosen steps and those that they need, in the table's order.
     pub(super) steps: Vec<&'a Step>,
 }
 
 pub(super) fn choose<'a>(table: &'a [Step], args: &[String]) -> Result<Choice<'a>> {
-    let (mut depth, mut is_listing, mut resumes) = (Depth::Default, false, false);
+    let (mut depth, mut is_listing, mut resumes, mut keeps_going) = (Depth::Default, false, false, false);
     let (mut chosen, mut named): (Vec<&Step>, _) = (table.iter().collect(), Vec::new());
     let mut args = args.iter();
     while let Some(arg) = args.next() {
@@ -27,6 +28,7 @@ pub(super) fn choose<'a>(table: &'a [Step], args: &[String]) -> Result<Choice<'a
             "--full" => depth = Depth::Full,
             "--list" => is_listing = true,
             "--resume" => resumes = true,
+            "--keep-going" => keeps_going = true,
             "--only" => {
                 named = names(table, args.next())?;
                 chosen.retain(|step| named.contains(&step.name));
@@ -46,6 +48,7 @@ pub(super) fn choose<'a>(table: &'a [Step], args: &[String]) -> Result<Choice<'a
         depth,
         is_listing,
         resumes,
+        keeps_going,
         steps: with_needs(table, &chosen),
     })
 }
@@ -60,6 +63,19 @@ pub(super) fn with_needs<'a>(table: &'a [Step], chosen: &[&Step]) -> Vec<&'a Ste
         }
     }
     table.iter().filter(|step| wanted.contains(&step.name)).collect()
+}
+
+/// Removes and returns the waiting steps that cannot run because a step has failed.
+pub(super) fn drop_dependants<'a>(
+    table: &[Step],
+    waiting: &mut Vec<&'a Step>,
+    failed: &str,
+) -> Vec<&'a Step> {
+    waiting
+        .extract_if(.., |step| {
+            with_needs(table, &[step]).iter().any(|need| need.name == failed)
+        })
+        .collect()
 }
 
 fn names<'a>(table: &[Step], list: Option<&'a String>) -> Result<Vec<&'a str>> {
@@ -144,6 +160,17 @@ mod tests {
         assert_eq!(of_first("clippy"), 0);
         assert_eq!(of_first("unit"), 0);
         assert!(of_first("unit,crash") > 0);
+    }
+
+    #[test]
+    fn a_failure_drops_the_steps_that_need_it_but_not_those_that_only_come_after_it() {
+        let mut waiting = Vec::from_iter(STEPS.iter().filter(|step| step.name != "unit-build"));
+        let dropped = drop_dependants(STEPS, &mut waiting, "unit-build");
+        assert_eq!(
+            Vec::from_iter(dropped.iter().map(|step| step.name)),
+            ["unit", "full-disk"]
+        );
+        assert!(waiting.iter().any(|step| step.name == "clippy"));
     }
 
     #[test]

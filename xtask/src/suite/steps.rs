@@ -35,6 +35,8 @@ impl Depth {
 pub(super) enum Load {
     /// Has deadlines or runs for a fixed time, so it gets the CPU whenever it asks.
     Timed,
+    /// As `Timed`, but it mostly waits, so it runs beside any number of those.
+    Light,
     /// Only computes, and later steps or the developer wait for it.
     Compute,
     /// Only computes, and takes the CPU time that the others leave.
@@ -44,7 +46,7 @@ pub(super) enum Load {
 impl Load {
     pub(super) fn niceness(self) -> i32 {
         match self {
-            Load::Timed => 0,
+            Load::Timed | Load::Light => 0,
             Load::Compute => 12,
             Load::Background => 19,
         }
@@ -97,11 +99,12 @@ impl Step {
     }
 }
 
-use Load::{Background, Compute, Timed};
+use Load::{Background, Compute, Light, Timed};
 
 const LINTERS: &[Tool] = &[GIT, PYTHON, NODE, GO, JDK, MAVEN, SHELLCHECK];
 
-/// Every step comes after those that it waits for. Of the timed steps that are ready, the first ones start.
+/// Every step comes after those that it waits for. Of the timed steps that are ready, the first ones start, so the
+/// long ones come first.
 pub(super) const STEPS: &[Step] = &[
     step("fmt", Compute, |_| cargo("fmt --all --check")),
     step("tidy", Compute, |_| tidy::run()).tools(&[GIT]),
@@ -117,7 +120,7 @@ pub(super) const STEPS: &[Step] = &[
         .after(&["clients"])
         .tools(LINTERS),
     step("deploy-build", Background, |_| deploy::compile())
-        .after(&["clients"])
+        .after(&["build", "clients"])
         .tools(&[GO])
         .full_only(),
     step("fuzz-build", Background, |_| fuzz::build())
@@ -141,7 +144,7 @@ pub(super) const STEPS: &[Step] = &[
         .full_only(),
     step("alerts", Compute, |_| deploy::alerts()).tools(&[PROMETHEUS]),
     step("compat", Timed, |depth| {
-        tasks::run_compat(depth.build(), depth.pick(&["--sample"], &[]))
+        tasks::run_compat(depth.build(), depth.pick(&["--sample"][..], &["--lanes", "4"]))
     })
     .needs(&["build", "clients"]),
     step("upstream", Timed, |depth| {
@@ -152,6 +155,23 @@ pub(super) const STEPS: &[Step] = &[
         tasks::run_compat(depth.build(), &Vec::from_iter(args.split(' ')))
     })
     .needs(&["build", "clients"]),
+    step("faults", Timed, |depth| {
+        tasks::run_faults(depth.build(), &["--rounds", "24"])?;
+        tasks::run_faults(depth.build(), &["--rounds", "6", "--kafka", "3.9", "--tls"])
+    })
+    .needs(&["build", "clients"])
+    .after(&["upstream"])
+    .full_only(),
+    step("crash", Timed, |depth| {
+        tasks::run_crash(depth.build(), &["--cycles", depth.pick("30", "1000")])
+    })
+    .needs(&["build"]),
+    step("soak", Light, |depth| match depth {
+        Depth::Full => tasks::run_soak(&[]),
+        Depth::Default => tasks::soak(&[]).map(drop),
+    })
+    .needs(&["build"])
+    .full_only(),
     step("readme", Timed, |depth| {
         readme::run(&depth.build().path("anabranch"))
     })
@@ -160,10 +180,6 @@ pub(super) const STEPS: &[Step] = &[
     step("console", Timed, |depth| tasks::run_console(depth.build(), None))
         .needs(&["build"])
         .tools(&[NODE, CHROMIUM]),
-    step("crash", Timed, |depth| {
-        tasks::run_crash(depth.build(), &["--cycles", depth.pick("30", "1000")])
-    })
-    .needs(&["build"]),
     step("systemd", Compute, |depth| {
         deploy::unit(&depth.build().path("anabranch"))
     })
@@ -216,13 +232,6 @@ pub(super) const STEPS: &[Step] = &[
     })
     .needs(&["build"])
     .after(&["sim"]),
-    step("faults", Timed, |depth| {
-        tasks::run_faults(depth.build(), &["--rounds", "24"])?;
-        tasks::run_faults(depth.build(), &["--rounds", "6", "--kafka", "3.9", "--tls"])
-    })
-    .needs(&["build", "clients"])
-    .after(&["upstream"])
-    .full_only(),
     step("lint-self-test", Compute, |_| lint::self_test())
         .after(&["clients", "lint"])
         .tools(LINTERS)
@@ -231,12 +240,13 @@ pub(super) const STEPS: &[Step] = &[
         tasks::sim(&["--share".into(), "--mutants".into()])?;
         tasks::sim(&["--share".into(), "--upstream".into(), "--mutants".into()])?;
         tasks::sim(&["--placement".into(), "--mutants".into()])?;
-        tasks::sim(&["--mutants".into()]).map(drop)
+        // The planted faults of the exploration are left to `explore`.
+        run(&programs::simulator(true)?, &["--mutants"])
     })
     .after(&["build"])
     .full_only(),
     step("explore", Background, |_| tasks::explore(&[]).map(drop))
-        .after(&["build", "mutants"])
+        .after(&["build"])
         .full_only(),
     step("full-disk", Background, |_| {
         // With `--workspace`, as in `unit`, so that nothing is built again.
