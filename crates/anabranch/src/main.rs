@@ -19,6 +19,7 @@
 
 mod acl;
 mod advise;
+mod allocator;
 mod bundle;
 mod cli;
 mod client;

@@ -64,7 +64,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
     for open in resolved.settings.exposures() {
         tracing::warn!("{}; {}", open.problem, open.remedy);
     }
-    keep_freed_memory();
+    crate::allocator::keep_freed_memory();
     let cores = std::thread::available_parallelism().map_or(WORKERS.0, usize::from);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(cores.clamp(WORKERS.0, WORKERS.1))
@@ -78,12 +78,6 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
     outcome
 }
 
-/// Lets glibc keep a few megabytes of freed memory. Otherwise it returns the buffer of each request to the kernel, which
-/// clears the pages again for the next. Freeing a mapped block raises both of its thresholds; see mallopt(3).
-fn keep_freed_memory() {
-    drop(std::hint::black_box(Vec::<u8>::with_capacity(4 << 20)));
-}
-
 async fn serve(resolved: &Resolved, format: Format) -> Outcome {
     let settings = &resolved.settings;
     let mut config = Config {
@@ -91,6 +85,7 @@ async fn serve(resolved: &Resolved, format: Format) -> Outcome {
         ..settings.config()
     };
     keep_descriptors(&mut config)?;
+    tokio::spawn(crate::allocator::trim_regularly());
     // Before the server starts, so that no moment is left in which a signal would end the process unclean.
     let mut signals =
         Signals::new().map_err(|error| Failure::failed(format!("cannot handle signals: {error}")))?;

@@ -149,6 +149,11 @@ impl Counting {
         self.tallies.retain(|(counted, _), _| *counted != log);
     }
 
+    /// Forgets what was counted of deleted logs, which would otherwise push the tallies of older logs out.
+    pub fn retain_logs(&mut self, exists: impl Fn(LogId) -> bool) {
+        self.tallies.retain(|(log, _), _| exists(*log));
+    }
+
     /// Counts as [`Self::count`] does, from a source that may wait.
     ///
     /// # Errors
@@ -374,6 +379,16 @@ mod tests {
             counts: BTreeMap::from([(((TopicId::default(), 0), SlotRule::CURRENT), by_offset.collect())]),
             ..Counted::default()
         }
+    }
+
+    #[test]
+    fn deleted_logs_leave_no_tallies_and_push_none_out() {
+        let (mut counting, lasting) = (Counting::default(), (LogId(0), SlotRule::CURRENT));
+        for log in (0..).take(2 * TALLIES_MAX) {
+            counting.tally((LogId(log), SlotRule::CURRENT), 0);
+            counting.retain_logs(|log| log == lasting.0);
+        }
+        assert_eq!(Vec::from_iter(counting.tallies.into_keys()), [lasting]);
     }
 
     #[test]

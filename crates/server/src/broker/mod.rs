@@ -105,9 +105,12 @@ impl Broker {
 
     /// Counts records for the planner; reads from the disk.
     pub(crate) fn count(&self, tasks: &[CountTask]) -> Result<Counted, (LogId, SourceError)> {
-        let aborted = self.lock().engine.aborted_of(tasks);
         let mut counting = self.counting.lock().unwrap_or_else(PoisonError::into_inner);
-        counting.leave_out(aborted);
+        {
+            let core = self.lock();
+            counting.retain_logs(|log| core.node().log(log).is_some());
+            counting.leave_out(core.engine.aborted_of(tasks));
+        }
         counting.count_from(&*self.backend.records(), &self.scans, tasks)
     }
 }
