@@ -8,6 +8,7 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
 
 use super::row::{Family, Kind, Series, Value};
+use crate::support::pace::paced;
 
 /// A text format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,19 +39,23 @@ impl Format {
 }
 
 /// Writes the families.
-pub(super) fn render(families: Vec<Family>, format: Format) -> Result<String, fmt::Error> {
+pub(super) fn render(families: Vec<Family>, format: Format, out: &mut impl fmt::Write) -> fmt::Result {
     let mut registry = Registry::default();
     registry.register_collector(Box::new(Families(families)));
-    let mut out = String::new();
     match format {
-        Format::OpenMetrics => text::encode(&mut out, &registry)?,
-        Format::Prometheus => prometheus_text::encode(&mut out, &registry)?,
+        Format::OpenMetrics => text::encode(out, &registry),
+        Format::Prometheus => prometheus_text::encode(out, &registry),
     }
-    Ok(out)
 }
 
 #[derive(Debug)]
 struct Families(Vec<Family>);
+
+impl Drop for Families {
+    fn drop(&mut self) {
+        paced(self.0.drain(..).flat_map(|family| family.series)).for_each(drop);
+    }
+}
 
 impl Collector for Families {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
@@ -132,7 +137,8 @@ mod tests {
 
     #[test]
     fn both_formats_have_the_same_series() {
-        let old = render(some(), Format::Prometheus).unwrap();
+        let (mut old, mut new) = (String::new(), String::new());
+        render(some(), Format::Prometheus, &mut old).unwrap();
         assert!(old.starts_with("# HELP things_total Things seen."), "{old}");
         for line in [
             "# TYPE things_total counter",
@@ -147,7 +153,7 @@ mod tests {
         ] {
             assert!(old.lines().any(|found| found == line), "{line} is not in\n{old}");
         }
-        let new = render(some(), Format::OpenMetrics).unwrap();
+        render(some(), Format::OpenMetrics, &mut new).unwrap();
         assert!(new.contains("# TYPE things counter\n"), "{new}");
         assert!(new.ends_with("# EOF\n"), "{new}");
         assert!(new.contains("took_seconds_bucket{le=\"+Inf\"} 2\n"), "{new}");

@@ -4,6 +4,7 @@ pub(crate) mod budget;
 pub(crate) mod clock;
 pub(crate) mod durable;
 pub(crate) mod log_limit;
+pub(crate) mod pace;
 pub(crate) mod shutdown;
 
 /// A future that a trait object returns.
