@@ -10,16 +10,25 @@ from ..guide import ROOT
 from . import console
 from .registry import check, scenario
 
-WHO = ("librdkafka",)
+WHO = ("librdkafka", "java-4.3")
 BEYOND_KAFKA = "its consumer groups have no dead letters"
 PARTITIONS, RECORDS, POISON = 2, 900, 400
 FAILURES_MAX = 10
 
 
+def _program(context: Context) -> list[str]:
+    if context.client.name == "librdkafka":
+        python = context.environment.path("python", "bin", "python")
+        return [python, "-B", f"{ROOT}/compat/clients/python/fragile.py"]
+    jars, classes = context.environment.path("java", "jars-4.3.1", "*"), context.file("classes")
+    source, quick = f"{ROOT}/compat/clients/java/Fragile.java", "-XX:TieredStopAtLevel=1"
+    subprocess.run(["javac", f"-J{quick}", "-cp", jars, "-d", classes, source], check=True, timeout=120)
+    return ["java", "-Xmx128m", quick, "-cp", f"{jars}:{classes}", "Fragile"]
+
+
 def _consume(context: Context, arguments: list[str], values: set[str]) -> int:
     """Keeps a member running until it has seen all values. Returns how often it has failed."""
-    python, path = context.environment.path("python", "bin", "python"), Path(context.file("seen"))
-    command = [python, "-B", f"{ROOT}/compat/clients/python/fragile.py", context.broker.bootstrap, *arguments]
+    path, command = Path(context.file("seen")), [*_program(context), context.broker.bootstrap, *arguments]
     with path.open("wb") as seen, Path(context.file("member.log")).open("wb") as log:
         members = [subprocess.Popen(command, stdout=seen, stderr=log)]
 
@@ -38,8 +47,8 @@ def _consume(context: Context, arguments: list[str], values: set[str]) -> int:
 
 
 def _park(context: Context, ending: str) -> None:
-    topic, group, wire = context.topic(partitions=PARTITIONS), context.name("group"), context.wire()
-    letters = f"dlq.{context.name('letters')}"
+    topic, group, wire = context.topic(ending, PARTITIONS), context.name(ending), context.wire()
+    letters = f"dlq.{context.name(ending)}"
     messages.create_topic(wire, letters, configs={"errors.deadletterqueue.group.enable": "true"})
     console.run(context, "group", "config", group, f"errors.deadletterqueue.topic.name={letters}")
     values = [[f"{partition}-{n}" for n in range(RECORDS)] for partition in range(PARTITIONS)]
@@ -47,7 +56,7 @@ def _park(context: Context, ending: str) -> None:
     for partition, own in enumerate(values):
         context.raw_write(topic, batch.build([(one.encode(), one.encode()) for one in own]), partition)
     failures = _consume(context, [group, topic, ending], {one for own in values for one in own})
-    context.log(f"parked after {failures} failures")
+    context.remark = f"{context.remark} {ending}: {failures} failures".strip()
     count = messages.list_offset(wire, letters, 0, -1)[-1]
     check(count == 1, f"{count} letters after {failures} failures")
     for options, end in (([], RECORDS), (["--execute"], RECORDS + 1), (["--execute"], RECORDS + 1)):
@@ -57,10 +66,13 @@ def _park(context: Context, ending: str) -> None:
     check(json.loads(last)["value"] == "poison", f"the letter is for {last}")
 
 
-@scenario("dead-letter-close", who=WHO, beyond_kafka=BEYOND_KAFKA)
+@scenario("dead-letter-close", who=WHO, short=("librdkafka",), beyond_kafka=BEYOND_KAFKA)
 def close(context: Context) -> None:
     """A record at which members close is parked within 10 failures, alone, and can be sent back."""
     _park(context, "close")
+    if context.client.name == "java-4.3":
+        # An exception ends the process without closing the consumer.
+        _park(context, "throw")
 
 
 @scenario("dead-letter-crash", who=WHO, short=False, beyond_kafka=BEYOND_KAFKA)

@@ -41,15 +41,12 @@ def _program(context: Context) -> list[str]:
         return [context.environment.path("go", "driver"), "payments"]
     if context.client.kind == "framework":
         return frameworks.named(context.client.name).command(context.environment)
+    return _java(context, "docs/guide/java/Payments.java")
+
+
+def _java(context: Context, source: str) -> list[str]:
     jars = context.environment.path("java", "jars-4.3.1", "*")
-    return [
-        "java",
-        "-Xmx128m",
-        "-XX:TieredStopAtLevel=1",
-        "-cp",
-        jars,
-        f"{ROOT}/docs/guide/java/Payments.java",
-    ]
+    return ["java", "-Xmx128m", "-XX:TieredStopAtLevel=1", "-cp", jars, f"{ROOT}/{source}"]
 
 
 def _book(context: Context, settings: dict[str, str], letters: str | None = None) -> list[str]:
@@ -85,6 +82,20 @@ def unordered(context: Context) -> None:
     """Members of a share group accept, release and reject; each valid record is booked once."""
     booked, valid = Counter(_book(context, {})), Counter(VALID)
     check(booked == valid, f"missing: {list(valid - booked)}; extra: {list(booked - valid)}")
+
+
+@scenario("share-rules", who=("java-4.3",), short=False)
+def rules(context: Context) -> None:
+    """Delivery limit, isolation, record limit, renewal, close, an expired lock and fetch.min.bytes."""
+    settings = {"share.isolation.level": "read_committed", "share.record.lock.duration.ms": "15000"}
+    program = _java(context, "compat/clients/java-share/ShareRules.java")
+    command = [*program, context.broker.bootstrap, _group(context, settings), context.topic()]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=240, check=False)
+    context.log(done.stderr[-2000:])
+    expected = [f"released:{count}" for count in range(1, 6)]
+    expected += ["rejected:1", "accepted:1", *["renewed:1"] * 4, "closed:1", "closed:2", "closed:3"]
+    expected += ["InvalidRecordStateException", "small:1", "waits"]
+    check(done.stdout.split() == expected, f"the members got {done.stdout.split()}")
 
 
 @scenario("share-key-order", who=WHO, short=("librdkafka",), beyond_kafka="its share groups keep no order")
