@@ -397,3 +397,34 @@ tests:
       - eval_time: 70m
         alertname: AnabranchDiskFillsUp
         exp_alerts: []
+
+  - interval: 1m
+    input_series:
+      - series: 'anabranch_group_dead_letters_blocked{job="anabranch",instance="a:9099",consumergroup="billing"}'
+        values: "1x10"
+      - series: 'anabranch_group_dead_letters_blocked{job="anabranch",instance="a:9099",consumergroup="brief"}'
+        values: "0x7 1x2"
+      - series: 'anabranch_share_group_blocked_partitions{job="anabranch",instance="a:9099",consumergroup="payments",topic="t"}'
+        values: "2x10"
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: AnabranchDeadLettersBlocked
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: anabranch
+              instance: a:9099
+              consumergroup: billing
+            exp_annotations:
+              summary: "Failing records of group billing are not moved to its dead-letter topic"
+              description: "The topic cannot be written, or every record fails. `anabranch group explain` says which."
+              runbook_url: docs/operations.md#alerts
+          - exp_labels:
+              severity: warning
+              job: anabranch
+              instance: a:9099
+              consumergroup: payments
+            exp_annotations:
+              summary: "Failing records of group payments are not moved to its dead-letter topic"
+              description: "The topic cannot be written, or every record fails. `anabranch group explain` says which."
+              runbook_url: docs/operations.md#alerts

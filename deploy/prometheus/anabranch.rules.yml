@@ -193,6 +193,18 @@ groups:
           description: "A partition has been due all that time, and grows meanwhile."
           runbook_url: docs/operations.md#alerts
 
+  - name: anabranch-dead-letters
+    rules:
+      - alert: AnabranchDeadLettersBlocked
+        expr: sum by (job, instance, consumergroup) (anabranch_group_dead_letters_blocked) > 0 or sum by (job, instance, consumergroup) (anabranch_share_group_blocked_partitions) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Failing records of group {{ $labels.consumergroup }} are not moved to its dead-letter topic"
+          description: "The topic cannot be written, or every record fails. `anabranch group explain` says which."
+          runbook_url: docs/operations.md#alerts
+
   - name: anabranch-upstream
     rules:
       - alert: AnabranchShardWithoutOwner

@@ -1,11 +1,12 @@
-//! Responses that the search for a failing record limits.
+//! Responses that the search for a failing record limits, or must know of.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use anabranch_core::cursor::SliceOffset;
-use anabranch_core::group::Caller;
-use anabranch_core::group::elastic::SearchLimit;
-use anabranch_core::ids::TopicId;
+use anabranch_core::group::elastic::{Screening, SearchLimit, Sent};
+use anabranch_core::group::{Caller, PartitionRequest};
+use anabranch_core::ids::{Now, Offset, TopicId};
 
 use crate::Engine;
 use crate::fetch::{Look, Reads, Seen};
@@ -30,7 +31,81 @@ pub(crate) fn limit(seen: &mut Seen, key: (TopicId, i32), limit: SearchLimit) {
     }
 }
 
+/// The coordinator's verdicts on one partition of a Fetch.
+pub(crate) struct Screened {
+    /// Its index in the look.
+    pub(crate) at: usize,
+    pub(crate) request: PartitionRequest,
+    pub(crate) screening: Screening,
+    /// The limit of a slow start.
+    pub(crate) records_max: Option<usize>,
+    pub(crate) portion: SearchLimit,
+}
+
+/// An unsplit partition that is read without a limit, perhaps for a group with a dead-letter topic.
+#[derive(Debug)]
+pub(crate) struct Watched {
+    at: usize,
+    key: (TopicId, i32),
+    offsets: Option<Range<Offset>>,
+}
+
+impl Watched {
+    /// Finds the records of the response, and returns whether it has any. Call it without the lock.
+    pub(crate) fn inspect(&mut self, look: &Look, reads: &Reads) -> bool {
+        if let (Some(Ok(seen)), Some(Ok(read))) = (look.get(self.at), reads.get(self.at)) {
+            self.offsets = seen.stability.visible_offsets(&read.batches);
+        }
+        self.offsets.is_some()
+    }
+}
+
 impl<J: Appender> Engine<J> {
+    /// Limits the partitions that a Fetch names before one with suspects, which were screened without knowing of those.
+    pub(crate) fn isolate_portion(&mut self, now: Now, caller: &Caller, screened: &mut [Screened]) {
+        let last = screened
+            .iter()
+            .rposition(|one| matches!(one.portion, SearchLimit::Records(_)));
+        for one in &mut screened[..last.unwrap_or(0)] {
+            let now = self.node.dated(now);
+            let (groups, topics) = self.node.groups_mut();
+            let again = groups.search_limit(now, &topics, caller, one.request, &mut one.screening);
+            one.portion = one.portion.min(again);
+        }
+    }
+
+    /// Returns the partitions of a look that [`Self::note_watched`] needs.
+    pub(crate) fn watched(&self, look: &Look) -> Vec<Watched> {
+        let groups = self.node.groups();
+        if !groups.watches_any_deliveries() {
+            return Vec::new();
+        }
+        let each = look.iter().enumerate().filter_map(|(at, seen)| {
+            let log = self
+                .node
+                .log(seen.as_ref().ok().filter(|seen| seen.part == Part::Whole)?.log)?;
+            let key = (log.topic(), log.partition());
+            groups.watches_deliveries(key.0).then_some(Watched {
+                at,
+                key,
+                offsets: None,
+            })
+        });
+        each.collect()
+    }
+
+    /// Reports the records of an unlimited response that is about to leave.
+    pub(crate) fn note_watched(&mut self, caller: &Caller, watched: &[Watched]) {
+        for one in watched {
+            if let Some(offsets) = one.offsets.clone()
+                && let Some(at) = SliceOffset::new(None, offsets.start)
+            {
+                let (groups, topics) = self.node.groups_mut();
+                groups.search_delivered(&topics, caller, one.key, at, &Sent::Offsets(offsets));
+            }
+        }
+    }
+
     /// Reports the records of a limited response that is about to leave.
     pub(crate) fn note_portions(&mut self, caller: &Caller, look: &Look, reads: &Reads) {
         for pair in look.iter().zip(reads) {
@@ -47,7 +122,7 @@ impl<J: Appender> Engine<J> {
                     .and_then(|first| SliceOffset::new(slice, first.offset))
             {
                 let (groups, topics) = self.node.groups_mut();
-                groups.search_delivered(&topics, caller, key, at, &read.records);
+                groups.search_delivered(&topics, caller, key, at, &Sent::Records(&read.records));
             }
         }
     }

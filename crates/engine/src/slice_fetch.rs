@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use anabranch_core::cursor::{ReadPlan, Record, SliceOffset};
-use anabranch_core::group::elastic::{DeletedRecords, GapLimit, Screening, SearchLimit};
+use anabranch_core::group::elastic::{DeletedRecords, GapLimit, Screening};
 use anabranch_core::group::{
     Caller, Connection, Effects, OffsetLookup, PartitionRequest, SliceFetch, SliceRead,
 };
@@ -22,6 +22,7 @@ use crate::isolation::Stability;
 use crate::journal::Appender;
 pub use crate::outside_reader::renumbered;
 use crate::outside_reader::see_log_from;
+use crate::portions::Screened;
 use crate::slices::{
     CommittedOnly, FromDisk, InMemory, ReadLimits, ScanCache, SliceQuery, SourceError, Stop, read_slice,
 };
@@ -313,11 +314,17 @@ impl<J: Appender> Engine<J> {
                 let portion = groups.search_limit(now, &topics, caller, request, &mut screening);
                 // A client that sets `fetch.min.bytes` has asked for large responses.
                 let may_limit = screening == Screening::Serve && fetch.bytes_min <= 1;
-                let limit = may_limit
+                let records_max = may_limit
                     .then(|| groups.response_limit(now, &topics, caller, request))
                     .flatten();
-                if screening != Screening::Serve || limit.is_some() || portion != SearchLimit::All {
-                    screened.push((at - 1, request.key, screening, limit, portion));
+                if screening != Screening::Serve || records_max.is_some() || groups.watches_deliveries(id) {
+                    screened.push(Screened {
+                        at: at - 1,
+                        request,
+                        screening,
+                        records_max,
+                        portion,
+                    });
                 }
                 if effects != Effects::default() {
                     let settled = self.settle(effects);
@@ -327,9 +334,11 @@ impl<J: Appender> Engine<J> {
                 }
             }
         }
+        self.isolate_portion(now, caller, &mut screened);
         let mut look = fetch.look(&self.node);
-        for (at, key, screening, limit, portion) in screened {
-            match (screening, &mut look[at]) {
+        for one in screened {
+            let (at, key) = (one.at, one.request.key);
+            match (one.screening, &mut look[at]) {
                 (Screening::Withhold { shows_end }, Ok(seen)) => {
                     (seen.part, seen.shows_end) = (Part::Nothing, shows_end);
                 }
@@ -341,11 +350,11 @@ impl<J: Appender> Engine<J> {
                 }
                 (Screening::WholeLog(from), seen) => *seen = see_log_from(&self.node, key, from),
                 (Screening::Reject, seen) => *seen = Err(ErrorCode::InvalidRequest),
-                (Screening::Serve, Ok(seen)) => seen.records_max = limit,
+                (Screening::Serve, Ok(seen)) => seen.records_max = one.records_max,
                 (_, Err(_)) => {}
             }
             if let Ok(seen) = &mut look[at] {
-                crate::portions::limit(seen, key, portion);
+                crate::portions::limit(seen, key, one.portion);
             }
         }
         (look, outcome)
@@ -463,19 +472,6 @@ impl<J: Appender> Engine<J> {
         self.note_first_records(look, reads);
         all.after = all.after.max(self.node.state_lsn());
         Some(all)
-    }
-
-    /// Reports the records that were read for [`Part::First`].
-    fn note_first_records(&mut self, look: &Look, reads: &Reads) {
-        for pair in look.iter().zip(reads) {
-            if let (Ok(seen), Ok(read)) = pair
-                && let Part::First(key) = seen.part
-                && seen.records_max.is_none()
-                && let Some(record) = read.of_slice.as_ref().and_then(|read| read.records.first())
-            {
-                self.node.groups_mut().0.first_record_read(key, *record);
-            }
-        }
     }
 }
 

@@ -23,6 +23,7 @@ pub const KEYS: &[ConfigKey] = &[
     elastic::ORDER.group,
     share::ORDER,
     share::OUTAGE_LETTERS,
+    share::OUTAGE_REJECTIONS,
     share::BACKOFF,
     elastic::SLICES_MAX.group,
     elastic::SPLIT_COOLDOWN.group,

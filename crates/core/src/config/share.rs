@@ -79,6 +79,12 @@ pub(super) const OUTAGE_LETTERS: ConfigKey = ConfigKey::new(
     "The most records of a partition that become dead letters at the delivery limit while a share group accepts none. \
      Further records repeat their last delivery until a member accepts one.",
 );
+pub(super) const OUTAGE_REJECTIONS: ConfigKey = number(
+    "elastic.share.outage.rejections.max",
+    "100",
+    "When a share group with a dead-letter topic has rejected so many records of a partition and accepted none, the \
+     partition delivers single records, with pauses of up to a minute, until a member accepts one.",
+);
 pub(super) const OFFSET_RESET: ConfigKey = ConfigKey::new(
     "share.auto.offset.reset",
     String,

@@ -4,13 +4,13 @@
 //! [`Coordinator::letter_written`], and calls [`Coordinator::park`].
 
 use super::Coordinator;
-use crate::cursor::{Plain, Record, SliceOffset};
-use crate::group::elastic::{FailingRecord, Screening, SearchLimit};
+use crate::cursor::{Plain, SliceOffset};
+use crate::group::elastic::{FailingRecord, Screening, SearchLimit, Sent};
 use crate::group::hooks::Rebalance;
 use crate::group::model::TopicPartition;
 use crate::group::step::Step;
 use crate::group::{Caller, Effects, PartitionRequest, Topics};
-use crate::ids::Now;
+use crate::ids::{Now, TopicId};
 
 impl Coordinator {
     /// Returns the limit that a search for a failing record puts on a Fetch. Call it with each result of
@@ -41,17 +41,27 @@ impl Coordinator {
         limit
     }
 
-    /// Notes the records that were read at `at` under a [`SearchLimit::Records`], before the response leaves.
+    /// Returns whether a group with a dead-letter topic reads this topic, and so needs [`Self::search_delivered`].
+    pub fn watches_deliveries(&self, topic: TopicId) -> bool {
+        self.elastic().dead_letters.watches(topic)
+    }
+
+    /// Returns whether any consumer group has a dead-letter topic.
+    pub fn watches_any_deliveries(&self) -> bool {
+        self.elastic().dead_letters.totals().next().is_some()
+    }
+
+    /// Notes the records that were read at `at`, of an unsplit partition or under a [`SearchLimit::Records`], before the response leaves.
     pub fn search_delivered(
         &mut self,
         topics: &dyn Topics,
         caller: &Caller,
         key: TopicPartition,
         at: SliceOffset,
-        records: &[Record],
+        sent: &Sent<'_>,
     ) {
         let (model, elastic) = self.inner.parts_mut();
-        elastic.search_delivered((model, topics), caller, key, at, records);
+        elastic.search_delivered((model, topics), caller, key, at, sent);
     }
 
     /// Returns the records at which the members of a group with a dead-letter topic fail.

@@ -87,7 +87,7 @@ pub mod elastic {
         Asker, Family, Habits, Identity, Ineligible, Numbering, Reason, Recognised, Rejoin, Since, recognise,
     };
     pub use crate::elastic::control::{CountWanted, Counts, Order, Ordered};
-    pub use crate::elastic::dead_letters::{FailingRecord, FailingState, SearchLimit};
+    pub use crate::elastic::dead_letters::{FailingRecord, FailingState, SearchLimit, Sent};
     pub use crate::elastic::delivery::{DeletedRecords, SliceFetch, SliceRead, SliceRecall};
     pub use crate::elastic::inference::GapLimit;
     pub use crate::elastic::skip::NotSkipped;

@@ -3,6 +3,8 @@
 //! Records are locked before they are read, so that their journal entry shares a write with the request's acknowledgements.
 //! [`Shares::confirm`] takes back the locks of those that are not sent.
 
+use std::ops::Range;
+
 use anabranch_wire::slot::{SLOTS, Slot};
 
 use super::change::Kind;
@@ -142,6 +144,7 @@ impl Portion {
         let locks = settings
             .locks_max
             .saturating_sub(partition.index.locks)
+            .min(partition.outage.locks_max(settings))
             .min((settings.locks_max / self.members).max(1));
         let mut records = Vec::new();
         for &offset in partition.index.free.range(..end).take(locks) {
@@ -170,6 +173,9 @@ impl Portion {
         self.taken += bundle.len();
         records.extend(bundle.iter().map(|&offset| Delivery { offset, count: 1 }));
         records.sort_unstable_by_key(|record| record.offset);
+        if !records.is_empty() {
+            edit.pause_if_slowed();
+        }
         records
     }
 }
@@ -247,6 +253,29 @@ impl Shares<'_> {
             found.served_first = Some(read.view.key);
         }
         plan
+    }
+
+    /// Returns the offsets from the first free record to the end of each of these partitions, unless there are none.
+    pub fn backlog(
+        &self,
+        session: &SessionRef,
+        settings: &ShareSettings,
+        keys: &[PartitionKey],
+    ) -> Vec<(LogId, Range<Offset>)> {
+        let each = keys.iter().filter_map(|&key| {
+            let partition = self.partition(&session.group, key)?;
+            let view = LogView::new(self.context.log(key)?, settings);
+            let free = [
+                partition.index.free.first().copied(),
+                partition.fresh.first_waiting(),
+            ];
+            let from = free
+                .into_iter()
+                .flatten()
+                .fold(partition.ahead.scanned, Offset::min);
+            (from < view.end).then_some((view.log, from..view.end))
+        });
+        each.collect()
     }
 
     pub(super) fn partition(&self, id: &str, key: PartitionKey) -> Option<&Partition> {

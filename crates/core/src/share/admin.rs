@@ -29,6 +29,8 @@ pub struct PartitionView {
     pub retrying: usize,
     /// The records at the delivery limit that get no dead letter, since no record is accepted.
     pub spared: usize,
+    /// Whether it delivers single records, since its members reject all.
+    pub is_slowed: bool,
     /// The records that wait for their dead letter.
     pub parking: usize,
     /// The records that were rejected or reached the delivery limit since the broker started.
@@ -185,6 +187,7 @@ impl ShareGroups {
                 - index.free.len()
                 - index.parking.len(),
             spared: partition.outage.spared(),
+            is_slowed: partition.outage.is_slowed(settings),
             parking: index.parking.len(),
             given_up: partition.given_up,
             is_look_ahead_full: scanned < view.end && self.scan_room(partition) == 0,

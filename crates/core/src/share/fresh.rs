@@ -78,11 +78,15 @@ impl Fresh {
         self.waiting.len() + self.locked
     }
 
+    pub(super) fn first_waiting(&self) -> Option<Offset> {
+        self.waiting.first().copied()
+    }
+
     pub(super) fn lowest(&self) -> Option<Offset> {
         self.bundles
             .iter()
             .map(|bundle| bundle.offsets[0])
-            .chain(self.waiting.first().copied())
+            .chain(self.first_waiting())
             .min()
     }
 

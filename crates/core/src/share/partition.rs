@@ -77,6 +77,7 @@ pub(super) struct Edit<'a> {
     pub(super) delta: Progress,
     /// Whether a lock or a retry delay has ended.
     pub(super) has_freed: bool,
+    has_accepted: bool,
 }
 
 impl<'a> Edit<'a> {
@@ -95,6 +96,7 @@ impl<'a> Edit<'a> {
             log_start,
             delta: Progress::default(),
             has_freed: false,
+            has_accepted: false,
         }
     }
 
@@ -292,6 +294,7 @@ impl<'a> Edit<'a> {
 
     /// Notes that a member has accepted a record, which leaves spared records only their retry delay.
     pub(super) fn end_outage(&mut self, sent_at: Moment) {
+        self.has_accepted = true;
         for (offset, until_ms) in self.partition.outage.note_success(sent_at) {
             if self
                 .partition
@@ -301,6 +304,15 @@ impl<'a> Edit<'a> {
             {
                 self.set_state(offset, HeadState::Waiting { until_ms }, 0);
             }
+        }
+    }
+
+    /// Begins the pause that follows each delivery of a slowed partition.
+    pub(super) fn pause_if_slowed(&mut self) {
+        let Partition { outage, deadline, .. } = &mut *self.partition;
+        if outage.is_slowed(self.settings) {
+            outage.begin_pause(self.now_ms);
+            deadline.lower(outage.paused_until_ms());
         }
     }
 
@@ -319,6 +331,9 @@ impl<'a> Edit<'a> {
         self.partition.given_up += 1;
         if self.settings.dead_letter_topic.is_none() {
             return self.complete(offset);
+        }
+        if cause == Cause::Rejected && !self.has_accepted {
+            self.partition.outage.note_rejection();
         }
         self.set_state(offset, HeadState::Parking(cause), 0);
         self.journal(offset, Stage::Parking(cause));
@@ -343,6 +358,7 @@ impl<'a> Edit<'a> {
     /// Ends the locks and retry delays that are over.
     pub(super) fn expire(&mut self) {
         let now_ms = self.now_ms;
+        self.has_freed |= self.partition.outage.end_pause(now_ms);
         self.unbundle(|bundle| bundle.until_ms <= now_ms);
         for offset in
             self.heads_where(|state| state.until_ms().is_some_and(|until_ms| until_ms <= self.now_ms))
@@ -366,6 +382,7 @@ impl<'a> Edit<'a> {
                         .iter()
                         .map(|bundle| bundle.until_ms),
                 )
+                .chain(self.partition.outage.paused_until_ms())
                 .min(),
         );
     }

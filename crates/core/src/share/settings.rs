@@ -91,6 +91,7 @@ pub struct ShareSettings {
     pub(super) session_timeout_ms: u64,
     pub(super) heartbeat_interval_ms: u64,
     pub(super) outage_letters_max: u64,
+    pub(super) outage_rejections_max: u64,
     backoff_ms: u64,
 }
 
@@ -116,6 +117,7 @@ impl ShareSettings {
             session_timeout_ms: read.count("share.session.timeout.ms"),
             heartbeat_interval_ms: read.count("share.heartbeat.interval.ms"),
             outage_letters_max: read.count("elastic.share.outage.letters.max"),
+            outage_rejections_max: read.count("elastic.share.outage.rejections.max"),
             backoff_ms: read.count("elastic.share.retry.backoff.ms"),
         }
     }

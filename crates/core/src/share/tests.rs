@@ -256,6 +256,29 @@ fn an_outage_costs_three_letters_and_ends_with_the_first_accepted_record() {
 }
 
 #[test]
+fn a_partition_whose_records_are_all_rejected_is_slowed_until_one_is_accepted() {
+    for configs in [&[LETTERS][..], &[LETTERS, ORDERED]] {
+        let mut world = World::new(
+            &[configs, &[("share.session.timeout.ms", "9000000")]].concat(),
+            0..2_000,
+        );
+        let first = world.work(|_| 3);
+        assert!((100..=501).contains(&first), "{first}");
+        for pause_ms in (1..70).map(|count| 60_000.min(count * 1_000)) {
+            world.wait(pause_ms - 1);
+            assert_eq!(world.work(|_| 3), 0);
+            world.wait(1);
+            assert_eq!(world.work(|_| 3), 1);
+        }
+        world.wait(60_000);
+        assert_eq!(world.work(|_| 1), 2_000 - first - 69);
+    }
+    assert_eq!(World::new(&[], 0..2_000).work(|_| 3), 2_000);
+    let accepts_few = |offset| if offset % 200 == 0 { 1 } else { 3 };
+    assert_eq!(World::new(&[LETTERS], 0..1_000).work(accepts_few), 1_000);
+}
+
+#[test]
 fn lone_failures_rejections_and_groups_without_letters_spare_nothing() {
     let after = |configs: &[(&str, &str)], kind: fn(Offset) -> i8| {
         let mut world = World::new(configs, 0..20);

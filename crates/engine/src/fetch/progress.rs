@@ -22,6 +22,7 @@ use anabranch_wire::ErrorCode;
 
 use super::{Fetch, Look, Reads, size};
 use crate::journal::Appender;
+use crate::portions::Watched;
 use crate::rights::{Denied, Permissions};
 use crate::slice_fetch::Part;
 use crate::{Engine, GroupClock, Outcome};
@@ -67,6 +68,7 @@ enum State {
     #[default]
     Looking,
     Reserving(Reads, Verdict),
+    Reporting(Reads),
     Rechecking(u64),
 }
 
@@ -92,6 +94,7 @@ pub struct Progress {
     waits: Option<(u64, u64)>,
     withheld: Option<Denied>,
     look: Look,
+    watched: Vec<Watched>,
     looked_ms: u64,
     fault: Option<Fault>,
 }
@@ -109,6 +112,7 @@ impl Progress {
             waits: None,
             withheld: None,
             look: Look::new(),
+            watched: Vec::new(),
             looked_ms: now_ms,
             fault: None,
         }
@@ -146,6 +150,10 @@ impl Progress {
             State::Reserving(reads, verdict) => {
                 return self.reserve(engine, group_now, at.caller, reads, verdict);
             }
+            State::Reporting(reads) => {
+                engine.note_watched(at.caller, &self.watched);
+                return (Step::Respond(reads, Lsn(0)), None);
+            }
             State::Rechecking(wake_ms) => wake_ms,
             State::Looking => now_ms,
         };
@@ -156,6 +164,7 @@ impl Progress {
             return (Step::Park(wake_ms), outcome);
         }
         (self.look, self.looked_ms) = (look, now_ms);
+        self.watched = engine.watched(&self.look);
         let wait_ms = self.deadline_ms.saturating_sub(now_ms);
         engine.slices_fetched(group_now, at.caller.connection, &self.look, wait_ms);
         let step = if wait_ms > 0 && self.fetch.bytes_min > 0 && self.fetch.finds_nothing(&self.look) {
@@ -222,9 +231,11 @@ impl Progress {
     }
 
     fn conclude(&mut self, reads: Reads, verdict: Verdict) -> Step {
+        self.watched.retain_mut(|one| one.inspect(&self.look, &reads));
         self.state = match verdict {
             _ if Fetch::has_slices(&self.look) => State::Reserving(reads, verdict),
             Verdict::WaitUntil(wake_ms) => State::Rechecking(wake_ms),
+            Verdict::Respond if !self.watched.is_empty() => State::Reporting(reads),
             Verdict::Respond | Verdict::Unloaded => return self.respond(reads, verdict, Lsn(0)),
         };
         Step::Advance
@@ -248,6 +259,7 @@ impl Progress {
         }
         match engine.reserve(now, &self.look, &reads) {
             Some(outcome) => {
+                engine.note_watched(caller, &self.watched);
                 engine.note_portions(caller, &self.look, &reads);
                 (self.respond(reads, verdict, outcome.after), Some(outcome))
             }

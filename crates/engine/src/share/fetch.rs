@@ -20,6 +20,7 @@ use anabranch_core::share::{
 use anabranch_wire::ErrorCode;
 use bytes::Bytes;
 
+use super::job::Backlog;
 use super::{Done, Job};
 use crate::fetch::progress::Conditions;
 use crate::journal::Appender;
@@ -36,6 +37,8 @@ const JOBS_MIN: usize = 3;
 pub struct Limits {
     /// The most records; with 0 the request does not wait.
     pub records_max: usize,
+    /// Until its deadline, the request locks no record unless its partitions have so many bytes from their first free one on.
+    pub bytes_min: usize,
     /// The most bytes, unless the first record is larger.
     pub bytes_max: usize,
     /// When it is sent at the latest, in monotonic milliseconds.
@@ -87,6 +90,10 @@ pub struct ShareFetch {
     keys: Vec<PartitionKey>,
     job: Option<Arc<Job>>,
     jobs: usize,
+    /// The backlog that was last measured.
+    measured: Option<Backlog>,
+    /// Whether that has reached [`Limits::bytes_min`] since the request last parked.
+    has_enough: bool,
     response: Response,
 }
 
@@ -100,6 +107,8 @@ impl ShareFetch {
             keys: Vec::new(),
             job: None,
             jobs: 0,
+            measured: None,
+            has_enough: false,
             response: Response::default(),
         }
     }
@@ -171,17 +180,31 @@ impl ShareFetch {
             return Ok(self.respond());
         }
         let logs = self.readable_logs(shares, conditions);
-        let plan = shares.acquire(&session, &settings, &self.keys, self.limits.records_max);
-        if !(plan.reads.is_empty() && plan.scans.is_empty() && plan.lookups.is_empty()) {
-            let bytes_max = self
-                .limits
-                .bytes_max
-                .min(conditions.bytes_allowed)
-                .min(SHARE_RESPONSE_BYTES_MAX);
-            self.jobs += 1;
-            return Ok(Step::Work(Arc::clone(
-                self.job.insert(Arc::new(Job { plan, bytes_max })),
-            )));
+        let bytes_max = self
+            .limits
+            .bytes_max
+            .min(conditions.bytes_allowed)
+            .min(SHARE_RESPONSE_BYTES_MAX);
+        let bytes_min = self.limits.bytes_min.min(bytes_max);
+        let gathers = bytes_min > 1 && !self.has_enough && now_ms < self.limits.deadline_ms;
+        let records_max = if gathers { 0 } else { self.limits.records_max };
+        let plan = shares.acquire(&session, &settings, &self.keys, records_max);
+        let backlog = (gathers && !plan.is_held_back)
+            .then(|| Backlog {
+                parts: shares.backlog(&session, &settings, &self.keys),
+                bytes_min,
+            })
+            .filter(|backlog| self.measured.as_ref() != Some(backlog));
+        if !(plan.reads.is_empty() && plan.scans.is_empty() && plan.lookups.is_empty() && backlog.is_none()) {
+            self.jobs += usize::from(!gathers);
+            return Ok(Step::Work(Arc::clone(self.job.insert(Arc::new(Job {
+                plan,
+                bytes_max,
+                backlog,
+            })))));
+        }
+        if std::mem::take(&mut self.has_enough) {
+            self.measured = None;
         }
         let is_brief = plan.is_held_back || logs.is_empty();
         if is_brief {
@@ -254,6 +277,9 @@ impl ShareFetch {
         job: &Job,
         done: Done,
     ) -> bool {
+        if job.backlog.is_some() {
+            (self.measured, self.has_enough) = (job.backlog.clone(), !done.is_backlog_short);
+        }
         for (index, task) in job.plan.lookups.iter().enumerate() {
             match done.starts.get(index) {
                 Some(Some(start)) => shares.start_at(session, task.view.key, *start),

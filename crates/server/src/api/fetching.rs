@@ -13,6 +13,7 @@ use anabranch_core::ids::{Lsn, Offset};
 use anabranch_core::limits::reached;
 use anabranch_core::log::FetchBounds;
 use anabranch_core::security::QuotaKind;
+use anabranch_engine::GroupClock;
 use anabranch_engine::fetch::progress::{Conditions, Progress, Step};
 use anabranch_engine::fetch::{Fetch, FetchError, Look, Read, Reads, Source, size};
 use anabranch_engine::slice_fetch::{Part, bounds_seen, renumbered};
@@ -35,6 +36,34 @@ pub(crate) struct Client {
     pub(crate) address: SocketAddr,
     pub(crate) meter: Option<Arc<Meter>>,
     pub(crate) relay: Option<Arc<dyn RelayedClient>>,
+}
+
+impl Client {
+    /// Returns the bytes that its quota allows.
+    pub(crate) fn bytes_allowed(&self) -> usize {
+        self.meter.as_deref().map_or(usize::MAX, Meter::fetch_bytes_max)
+    }
+
+    /// Runs one step of a Fetch or a ShareFetch. Call it under the lock.
+    pub(crate) fn with_conditions<T>(
+        &self,
+        broker: &Broker,
+        group_clock: &GroupClock,
+        bytes_allowed: usize,
+        step: impl FnOnce(&Conditions<'_>) -> T,
+    ) -> T {
+        let access = broker
+            .rights
+            .of_client(&self.principal, self.address, self.relay.as_ref());
+        step(&Conditions {
+            now: broker.clock.now(),
+            group_clock,
+            caller: &self.caller,
+            permissions: access.as_ref().map(|access| access as _),
+            bytes_allowed,
+            is_draining: broker.shared.shutdown.phase() >= Phase::Draining,
+        })
+    }
 }
 
 /// What became of it.
@@ -127,19 +156,11 @@ fn charge(broker: &Broker, client: &Client, look: &Look, reads: &Reads) -> Durat
 
 /// Takes one step under the lock. A fetch that parks is registered under the same lock.
 fn advance<'a>(broker: &'a Broker, client: &Client, progress: &mut Progress) -> (Step, Option<Ticket<'a>>) {
-    let bytes_allowed = client.meter.as_deref().map_or(usize::MAX, Meter::fetch_bytes_max);
+    let bytes_allowed = client.bytes_allowed();
     broker.with(|core| {
-        let relay = client.relay.as_ref();
-        let access = broker.rights.of_client(&client.principal, client.address, relay);
-        let conditions = Conditions {
-            now: broker.clock.now(),
-            group_clock: &core.group_clock,
-            caller: &client.caller,
-            permissions: access.as_ref().map(|access| access as _),
-            bytes_allowed,
-            is_draining: broker.shared.shutdown.phase() >= Phase::Draining,
-        };
-        let (step, outcome) = progress.advance(&mut core.engine, &conditions);
+        let (step, outcome) = client.with_conditions(broker, &core.group_clock, bytes_allowed, |at| {
+            progress.advance(&mut core.engine, at)
+        });
         if let Some(outcome) = outcome {
             broker.pass_on(core, outcome);
         }

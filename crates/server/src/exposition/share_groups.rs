@@ -10,6 +10,7 @@ rows! {
     LAG: Gauge "anabranch_share_group_lag" ["consumergroup", "topic"] "Records that a share group has not finished";
     RECORDS: Gauge "anabranch_share_group_records" ["consumergroup", "topic", "state"] "Unfinished records that are `locked` by a member, `retrying` after a delay, or `parking` until their dead letter is written";
     SPARED: Gauge "anabranch_share_group_spared_records" ["consumergroup", "topic"] "Records at the delivery limit that get no dead letter, since all records of their partition fail";
+    BLOCKED: Gauge "anabranch_share_group_blocked_partitions" ["consumergroup", "topic"] "Partitions whose records wait because dead letters cannot be written, or because all records fail or are rejected";
     GIVEN_UP: Counter "anabranch_share_group_given_up_total" ["consumergroup", "topic"] "Records that were rejected or reached the delivery limit";
 }
 
@@ -18,6 +19,7 @@ struct Sums {
     lag: u64,
     states: BTreeMap<&'static str, usize>,
     spared: usize,
+    blocked: usize,
     given_up: u64,
 }
 
@@ -28,6 +30,8 @@ pub(super) fn families(broker: &Broker) -> Vec<Family> {
             let sums = topics.entry(vec![group.id.clone(), topic]).or_default();
             sums.lag += one.lag;
             sums.spared += one.spared;
+            sums.blocked +=
+                usize::from(one.letter_failure.is_some() || one.spared > 0 || (one.is_slowed && one.lag > 0));
             sums.given_up += one.given_up;
             for (state, count) in [
                 ("locked", one.locked),
@@ -59,6 +63,11 @@ pub(super) fn families(broker: &Broker) -> Vec<Family> {
             topics
                 .iter()
                 .map(|(labels, sums)| (labels.clone(), level(sums.spared))),
+        ),
+        BLOCKED.with(
+            topics
+                .iter()
+                .map(|(labels, sums)| (labels.clone(), level(sums.blocked))),
         ),
         GIVEN_UP.with(
             topics

@@ -6,7 +6,7 @@ use anabranch_wire::batch::{DecompressLimits, records};
 
 use crate::common::group::{LIBRDKAFKA, Member, numbered};
 use crate::common::*;
-use crate::share::consumer::configure;
+use crate::share::consumer::{configure, transact};
 use crate::upstream;
 
 const TOPIC_SETTING: &str = "errors.deadletterqueue.topic.name";
@@ -22,10 +22,13 @@ async fn prepare(address: SocketAddr, letters: &str) -> Client {
     admin
 }
 
+/// Returns the offsets of a `read_uncommitted` response. Like a client, it passes a marker.
 async fn fetched(client: &mut Client, from: i64) -> Vec<i64> {
-    let all = values(&client.fetch("t", 0, from, 20).await)
-        .into_iter()
-        .map(|value| value.parse().unwrap());
+    let mut texts = values(&client.fetch("t", 0, from, 20).await);
+    if matches!(&texts[..], [marker] if marker.starts_with('\0')) {
+        texts = values(&client.fetch("t", 0, from + 1, 20).await);
+    }
+    let all = texts.into_iter().filter_map(|value| value.parse().ok());
     all.filter(|offset| *offset >= from).collect()
 }
 
@@ -55,7 +58,7 @@ async fn fail_once(server: &impl Endpoint, fails: impl Fn(i64) -> bool) -> Vec<i
 }
 
 /// Lets five members fail at one record, and returns how many records each had.
-async fn fail_five_times(server: &impl Endpoint, poison: i64) -> Vec<usize> {
+pub(crate) async fn fail_five_times(server: &impl Endpoint, poison: i64) -> Vec<usize> {
     let mut counts = Vec::new();
     for _ in 0..5 {
         counts.push(fail_once(server, |offset| offset == poison).await.len());
@@ -63,7 +66,7 @@ async fn fail_five_times(server: &impl Endpoint, poison: i64) -> Vec<usize> {
     counts
 }
 
-async fn committed(admin: &mut Client) -> i64 {
+pub(crate) async fn committed(admin: &mut Client) -> i64 {
     admin.call(5, &request::offset()).await.topics[0].partitions[0].committed_offset
 }
 
@@ -181,4 +184,99 @@ async fn an_outage_causes_three_letters() {
     until_shown(&server, "/metrics", r#"dead_letters_total{consumergroup="g"} 3"#).await;
     fail_five_times(&server, POISON).await;
     until(async || committed(&mut admin).await == POISON + 1).await;
+}
+
+async fn park_uncommitted(server: &impl Endpoint) {
+    let mut admin = prepare(server.endpoint(), "dlq.t").await;
+    admin.create_topic("dlq.t", 1, &ENABLED).await;
+    let abort = transact(&mut admin, 40..60).await;
+    admin.call(3, &abort).await;
+    transact(&mut admin, 61..80).await;
+    for poison in [50, 70] {
+        assert_eq!(fail_five_times(server, poison).await[3..], [1, 1]);
+        until(async || committed(&mut admin).await == poison + 1).await;
+    }
+}
+
+#[tokio::test]
+async fn a_reader_of_aborted_and_open_transactions_gets_their_records_in_portions_too() {
+    park_uncommitted(&TestServer::start().await).await;
+    let kafka = upstream::kafka().await;
+    park_uncommitted(&upstream::node(&kafka).await).await;
+}
+
+#[tokio::test]
+async fn the_commit_of_a_marker_does_not_end_an_outage_at_a_node() {
+    let kafka = upstream::kafka().await;
+    let node = upstream::node(&kafka).await;
+    let mut admin = prepare(node.endpoint(), "dlq.t").await;
+    admin.create_topic("dlq.t", 1, &ENABLED).await;
+    let mut end = transact(&mut admin, 40..43).await;
+    end.committed = true;
+    admin.call(3, &end).await;
+    for offset in 40..43 {
+        fail_five_times(&node, offset).await;
+        until(async || committed(&mut admin).await == offset + 1).await;
+    }
+    let mut member = Member::enter(&node, LIBRDKAFKA).await;
+    member.follow().await;
+    assert!(fetched(&mut member.client, 43).await.is_empty());
+    member.commit(43).await;
+    member.commit(44).await;
+    member.client.call(1, &request::leave(&member.joined)).await;
+    admin.produce("t", 0, numbered(44..45)).await;
+    for _ in 0..2 {
+        assert_eq!(fail_five_times(&node, 44).await, [1; 5]);
+    }
+}
+
+#[tokio::test]
+async fn a_record_between_the_gaps_of_a_compacted_log_is_found() {
+    let server = TestServer::with(|config| {
+        config
+            .broker
+            .extend([("log.cleaner.backoff.ms".to_owned(), "10".to_owned())]);
+    })
+    .await;
+    let mut admin = prepare(server.address(), "dlq.t").await;
+    admin.create_topic("dlq.t", 1, &ENABLED).await;
+    let mut newer = anabranch_wire::batch::BatchBuilder::new();
+    for (key, offset) in (5..POISON).chain(POISON + 1..RECORDS).zip(RECORDS..) {
+        newer.append(
+            0,
+            Some(key.to_string().as_bytes()),
+            Some(offset.to_string().as_bytes()),
+            &[],
+        );
+    }
+    admin.produce("t", 0, newer.finish().unwrap()).await;
+    for (name, value) in [
+        ("cleanup.policy", "compact"),
+        ("max.compaction.lag.ms", "1"),
+        ("segment.ms", "1"),
+    ] {
+        admin.call(1, &request::set_config(2, "t", name, value)).await;
+    }
+    until(async || fetched(&mut admin, 5).await.starts_with(&[POISON, RECORDS])).await;
+    assert_eq!(fail_five_times(&server, POISON).await[3..], [1, 1]);
+    until(async || committed(&mut admin).await == POISON + 1).await;
+    assert_eq!(admin.fetch("dlq.t", 0, 0, 0).await.high_watermark, 1);
+}
+
+#[tokio::test]
+async fn one_commit_between_two_departures_begins_a_search_and_two_do_not() {
+    for (commits, delivered) in [(1, 3), (2, 36)] {
+        let server = TestServer::start().await;
+        prepare(server.address(), "dlq.t").await;
+        for start in [0, commits] {
+            let mut member = Member::enter(&server, LIBRDKAFKA).await;
+            member.follow().await;
+            fetched(&mut member.client, start).await;
+            for offset in start..start + commits {
+                member.commit(offset + 1).await;
+            }
+            member.client.call(1, &request::leave(&member.joined)).await;
+        }
+        assert_eq!(fail_once(&server, |_| true).await.len(), delivered);
+    }
 }

@@ -425,6 +425,11 @@ pub fn run(out: &mut impl Write, seeds: Range<u64>, prints_trace: bool) -> Resul
 #[cfg(test)]
 mod tests {
     #[test]
+    fn a_suspect_comes_without_the_records_of_a_slice_that_its_fetch_names_first() {
+        super::Run::new(7_800_012).unwrap().finish().unwrap();
+    }
+
+    #[test]
     fn the_first_seeds_keep_all_invariants() {
         let mut out = Vec::new();
         assert!(

@@ -229,6 +229,7 @@ impl<B: Backend> Run<B> {
             } else {
                 0
             },
+            bytes_min: 0,
             bytes_max: if self.rng.percent(15) {
                 self.rng.between(1, 300) as usize
             } else {
@@ -264,7 +265,7 @@ impl<B: Backend> Run<B> {
                 .acknowledge_error
                 .is_none()
             {
-                self.oracle.confirmed(id, request.sent_ms, held, kind);
+                self.oracle.confirmed(id, request.sent_ms..made.0, held, kind);
             }
         }
         for ((_, index), result) in response.partitions {

@@ -1,6 +1,7 @@
 //! The invariants of share groups, checked against what the members sent and received.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use anabranch_core::ids::Offset;
 use anabranch_core::share::Delivery;
@@ -34,11 +35,22 @@ struct Record {
     is_finished: bool,
 }
 
+/// The member that works on a slot.
+#[derive(Debug)]
+struct Worker {
+    member: usize,
+    offset: Offset,
+    /// Its lock certainly lasts until then.
+    until_ms: u64,
+    /// A renewal was confirmed after the lock could have ended, in a group without key order. Like Kafka, the broker confirms
+    /// it even if the record is finished by then.
+    has_renewed_late: bool,
+}
+
 #[derive(Debug, Default)]
 struct Partition {
     records: Vec<Record>,
-    /// The member that works on each slot, and until when its lock certainly lasts.
-    workers: BTreeMap<u16, (usize, u64)>,
+    workers: BTreeMap<u16, Worker>,
     last_of_slot: BTreeMap<u16, usize>,
     deleted_below: usize,
     start: Offset,
@@ -53,6 +65,8 @@ pub(super) struct Oracle {
     /// Such fetches whose response may still arrive.
     pub(super) open_fetches: u64,
     pub(super) deliveries: u64,
+    /// Deliveries that only [`Worker::has_renewed_late`] allows.
+    pub(super) exemptions: u64,
 }
 
 fn each_record(batches: &[Bytes], mut visit: impl FnMut(Offset, Stored<'_>) -> Result<()>) -> Result<()> {
@@ -79,6 +93,7 @@ impl Oracle {
             lost_fetches: 0,
             open_fetches: 0,
             deliveries: 0,
+            exemptions: 0,
         }
     }
 
@@ -168,16 +183,22 @@ impl Oracle {
             );
             let partition = &mut self.partitions[index];
             let record = &mut partition.records[offset as usize];
-            // Without key order, the slot's worker has another record. As on Kafka, it may renew one that is finished.
-            let is_unrelated = !self.plan.is_ordered && record.count == 0;
             (record.count, record.lost_fetches) = (record.count.max(count as u64), lost_fetches);
-            let before = partition
-                .workers
-                .insert(record.slot, (member, at_ms + self.plan.lock_ms));
-            ensure!(
-                is_unrelated || before.is_none_or(|(_, until_ms)| at_ms >= until_ms),
-                "one holder: t-{index} delivers {offset} at {at_ms}, while {before:?} has its slot"
-            );
+            let worker = Worker {
+                member,
+                offset,
+                until_ms: at_ms + self.plan.lock_ms,
+                has_renewed_late: false,
+            };
+            if let Some(before) = partition.workers.insert(record.slot, worker)
+                && at_ms < before.until_ms
+            {
+                ensure!(
+                    before.has_renewed_late && before.offset < offset,
+                    "one holder: t-{index} delivers {offset} at {at_ms}, while {before:?} has its slot"
+                );
+                self.exemptions += 1;
+            }
             self.deliveries += 1;
         }
         Ok(())
@@ -192,13 +213,13 @@ impl Oracle {
             && partition
                 .workers
                 .get(&record.slot)
-                .is_some_and(|(worker, _)| *worker == member)
+                .is_some_and(|worker| worker.member == member)
         {
             partition.workers.remove(&record.slot);
         }
     }
 
-    pub(super) fn confirmed(&mut self, member: usize, sent_ms: u64, held: Held, kind: i8) {
+    pub(super) fn confirmed(&mut self, member: usize, in_flight_ms: Range<u64>, held: Held, kind: i8) {
         let partition = &mut self.partitions[held.index as usize];
         let (record, count) = (
             &mut partition.records[held.record.offset as usize],
@@ -211,10 +232,13 @@ impl Oracle {
                     count - i16::from(self.plan.has_letters && count as u64 == self.plan.delivery_limit);
                 record.retry = record.retry.max(Some((
                     count + 1,
-                    sent_ms + (self.plan.backoff_ms << (count - 1).min(4)),
+                    in_flight_ms.start + (self.plan.backoff_ms << (count - 1).min(4)),
                 )));
             }
-            (RENEW, Some((worker, until_ms))) if *worker == member => *until_ms = sent_ms + self.plan.lock_ms,
+            (RENEW, Some(worker)) if worker.member == member => {
+                worker.has_renewed_late |= !self.plan.is_ordered && in_flight_ms.end >= worker.until_ms;
+                worker.until_ms = in_flight_ms.start + self.plan.lock_ms;
+            }
             (RENEW, _) => {}
             _ => record.is_confirmed = true,
         }
@@ -223,7 +247,7 @@ impl Oracle {
     /// Notes that a member's records may go to others at once.
     pub(super) fn gave_back(&mut self, member: usize) {
         for partition in &mut self.partitions {
-            partition.workers.retain(|_, (worker, _)| *worker != member);
+            partition.workers.retain(|_, worker| worker.member != member);
         }
     }
 

@@ -39,12 +39,16 @@ pub fn run(out: &mut impl Write, mode: Mode, seeds: Range<u64>) -> Result<bool> 
 }
 
 fn run_on<B: Backend>(out: &mut impl Write, seeds: Range<u64>) -> Result<bool> {
-    let (mut deliveries, mut restarts, mut violations) = (0, 0, 0);
+    let (mut deliveries, mut restarts, mut exemptions, mut violations) = (0, 0, 0, 0);
     for seed in seeds.clone() {
         let run = Run::<B>::new(seed, None)?;
         let plan = run.plan;
         match run.finish() {
-            Ok(run) => (deliveries, restarts) = (deliveries + run.oracle.deliveries, restarts + run.restarts),
+            Ok(run) => {
+                deliveries += run.oracle.deliveries;
+                restarts += run.restarts;
+                exemptions += run.oracle.exemptions;
+            }
             Err(violation) => {
                 violations += 1;
                 writeln!(
@@ -58,7 +62,7 @@ fn run_on<B: Backend>(out: &mut impl Write, seeds: Range<u64>) -> Result<bool> {
     let verdict = if violations == 0 { "ok" } else { "FAILED" };
     writeln!(
         out,
-        "{verdict}: {} seeds, {deliveries} deliveries, {restarts} restarts or takeovers, {violations} violations",
+        "{verdict}: {} seeds, {deliveries} deliveries, {restarts} restarts or takeovers, {exemptions} exemptions, {violations} violations",
         seeds.count()
     )?;
     Ok(violations == 0)

@@ -12,7 +12,7 @@ use anabranch_wire::batch::{BatchError, BatchHeader, BatchIter, patch};
 use bytes::Bytes;
 
 const NO_EPOCH: i32 = -1;
-const ABORTED: i32 = -2;
+const ABORTED: i32 = anabranch_engine::isolation::ABORTED_EPOCH;
 
 /// Where the bytes begin that a batch's checksum covers.
 const CHECKED_FROM: usize = 21;

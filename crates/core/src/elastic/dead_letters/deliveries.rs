@@ -4,6 +4,7 @@
 //! counts that has the member's client id, host and library. That errs towards too many records, which delays a letter.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use super::search::{Span, Spans};
 use crate::cursor::{Cursor, Record};
@@ -56,7 +57,9 @@ impl Cursors<'_> {
 pub(super) struct Reader {
     /// The lowest offset that it has fetched.
     start: Offset,
-    /// It may have any record below this offset.
+    /// It has got no record below this offset; `None` before its first.
+    first: Option<Offset>,
+    /// It may have any record from `start` to below this offset.
     unlisted_end: Offset,
     /// The later records that it has, ascending.
     records: Vec<Record>,
@@ -68,10 +71,15 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    /// Notes that the response may have any record below `end`.
-    pub(super) fn served_up_to(&mut self, end: Offset) {
-        self.unlisted_end = self.unlisted_end.max(end);
+    /// Notes that it may have any record at these offsets.
+    pub(super) fn served(&mut self, offsets: Range<Offset>) {
+        self.note_first(offsets.start);
+        self.unlisted_end = self.unlisted_end.max(offsets.end);
         self.records.clear();
+    }
+
+    fn note_first(&mut self, offset: Offset) {
+        self.first = Some(offset.min(self.first.unwrap_or(offset)));
     }
 
     fn end(&self) -> Offset {
@@ -83,9 +91,10 @@ impl Reader {
     fn uncommitted(&self, cursors: Cursors<'_>, tp: TopicPartition, listed_max: usize) -> Option<Span> {
         let from = cursors.committed(tp).unwrap_or(self.start);
         let listed = &self.records[self.records.partition_point(|one| one.offset < from)..];
-        let unlisted = cursors
-            .topics
-            .records_between(tp.0, tp.1, from, self.unlisted_end.max(from));
+        // An earlier connection has fetched what lies below `start`. The log's count leaves out aborted records.
+        let own_from = self.start.max(from);
+        let unlisted = cursors.topics.records_between(tp.0, tp.1, from, own_from)
+            + self.unlisted_end.max(own_from).abs_diff(own_from);
         let count = Some(unlisted + listed.len() as u64).filter(|count| *count > 0)?;
         let records = if unlisted == 0 && listed.len() <= listed_max {
             listed.to_vec()
@@ -169,6 +178,14 @@ impl Deliveries {
         all.filter(|id| self.connections.contains(id)).eq([&connection])
     }
 
+    /// Returns whether the member has fetched from the start of these offsets on, and got no record among them. A node
+    /// cannot tell markers from records in any other way.
+    pub(super) fn had_no_record(&self, tp: TopicPartition, offsets: Range<Offset>) -> bool {
+        let all = self.readers.get(&tp).into_iter().flat_map(BTreeMap::values);
+        let mut readers = all.filter(|one| one.start <= offsets.start).peekable();
+        readers.peek().is_some() && readers.all(|one| one.first.is_none_or(|first| first >= offsets.end))
+    }
+
     /// Notes the records of a limited response. `committed` is `None` for a slice.
     pub(super) fn delivered(
         &mut self,
@@ -182,6 +199,9 @@ impl Deliveries {
         }
         if let Some(reader) = self.reader(tp, connection) {
             let end = reader.end();
+            if let Some(first) = records.first() {
+                reader.note_first(first.offset);
+            }
             reader.records.retain(|one| Some(one.offset) >= committed);
             reader
                 .records
@@ -202,7 +222,7 @@ impl Deliveries {
             };
             for former in readers.values().filter(|one| one.is_closed) {
                 reader.start = reader.start.min(former.start);
-                reader.served_up_to(reader.end().max(former.end()));
+                reader.served(reader.start..reader.end().max(former.end()));
             }
             readers.retain(|_, one| !one.is_closed);
             (reader.is_closed, reader.is_outsider) = (true, false);

@@ -1,5 +1,7 @@
 //! How much a Fetch gets during a search.
 
+use std::ops::Range;
+
 use super::Watch;
 use super::deliveries::{Cursors, Turn};
 use super::search::Search;
@@ -22,6 +24,15 @@ pub enum SearchLimit {
     Below(Offset),
     /// No limit.
     All,
+}
+
+/// The records that an application gets from one partition of a response.
+#[derive(Clone, Debug)]
+pub enum Sent<'a> {
+    /// Exactly these, ascending.
+    Records(&'a [Record]),
+    /// Any at these log offsets, and certainly the last.
+    Offsets(Range<Offset>),
 }
 
 /// One partition of a Fetch that may be a member's.
@@ -117,14 +128,14 @@ impl Elastic {
         limit
     }
 
-    /// Notes the records of a response that a search may have limited.
+    /// Notes the records of a response.
     pub(crate) fn search_delivered(
         &mut self,
         (model, topics): (&Model, &dyn Topics),
         caller: &Caller,
         tp: TopicPartition,
         at: SliceOffset,
-        records: &[Record],
+        sent: &Sent<'_>,
     ) {
         for id in self.dead_letters.by_topic.get(&tp.0).into_iter().flatten() {
             let cursors = Cursors {
@@ -136,7 +147,16 @@ impl Elastic {
                 && let Some(watch) = self.dead_letters.groups.get_mut(id)
                 && let Some(deliveries) = watch.members.get_mut(member_id)
             {
-                deliveries.delivered(tp, caller.connection, records, cursors.committed(tp));
+                match sent {
+                    Sent::Records(records) => {
+                        deliveries.delivered(tp, caller.connection, records, cursors.committed(tp));
+                    }
+                    Sent::Offsets(offsets) => {
+                        if let Some(reader) = deliveries.reader(tp, caller.connection) {
+                            reader.served(offsets.clone());
+                        }
+                    }
+                }
             }
         }
     }
@@ -146,7 +166,7 @@ impl Watch {
     /// Limits a Fetch of a log offset. One that may be another client's is held back only for a bounded time.
     fn limit_unsplit(&mut self, read: &Read<'_>) -> SearchLimit {
         let (tp, connection) = (read.tp, read.connection);
-        let is_stale = |(offsets, until_ms): &(std::ops::Range<Offset>, u64)| {
+        let is_stale = |(offsets, until_ms): &(Range<Offset>, u64)| {
             offsets.contains(&read.from) && read.now_ms < *until_ms
         };
         if self.passed.get(&tp).is_some_and(is_stale) {
@@ -176,9 +196,6 @@ impl Watch {
                 >= *reader.withheld_since_ms.get_or_insert(read.now_ms) + LOOKALIKE_WAIT_MS_MAX
             {
                 limit = SearchLimit::All;
-            }
-            if limit == SearchLimit::All {
-                reader.served_up_to(read.cursors.topics.high_watermark(tp.0, tp.1));
             }
         }
         limit

@@ -17,7 +17,7 @@ mod search;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-pub use fetches::SearchLimit;
+pub use fetches::{SearchLimit, Sent};
 pub use parking::{FailingRecord, FailingState};
 
 use super::Elastic;
@@ -64,6 +64,10 @@ impl DeadLetters {
         }
     }
 
+    pub(crate) fn watches(&self, topic: TopicId) -> bool {
+        self.by_topic.contains_key(&topic)
+    }
+
     pub(crate) fn connection_closed(&mut self, connection: Connection) {
         for deliveries in self
             .groups
@@ -101,7 +105,9 @@ impl Watch {
                 let lowest = ownership.positions(group).lowest(*tp).unwrap_or(0);
                 let from = lowest.max(topics.log_start(tp.0, tp.1)).max(span.offsets.start);
                 let from = group.first_unskipped(*tp, from);
-                from < span.offsets.end && topics.records_between(tp.0, tp.1, from, span.offsets.end) > 0
+                let ends_with_record = !span.is_of_slice || !span.records.is_empty();
+                from < span.offsets.end
+                    && (ends_with_record || topics.records_between(tp.0, tp.1, from, span.offsets.end) > 0)
             })
         });
     }
@@ -224,7 +230,20 @@ impl Elastic {
             .lowest(tp)
             .unwrap_or(offset)
             .max(0);
-        if from < offset && group.topics().records_between(tp.0, tp.1, from, offset) > 0 {
+        if from < offset {
+            watch
+                .searches
+                .iter_mut()
+                .for_each(|search| search.note_commit(tp));
+        }
+        let passes_only_markers = watch
+            .members
+            .get(member_id)
+            .is_some_and(|one| one.had_no_record(tp, from..offset));
+        if from < offset
+            && !passes_only_markers
+            && group.topics().records_between(tp.0, tp.1, from, offset) > 0
+        {
             self.note_progress(group, tp, member_id);
         }
     }

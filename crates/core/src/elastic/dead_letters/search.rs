@@ -79,6 +79,8 @@ pub(super) struct Search {
     pub(super) failures: i16,
     /// In so many of the latest failures the member had only one record.
     pub(super) failures_alone: i16,
+    /// The commits that have moved the group in each unsplit partition of the suspects since the latest failure.
+    commits: BTreeMap<TopicPartition, u64>,
     /// `Some` once that record is given up.
     pub(super) letter: Option<PendingLetter>,
 }
@@ -115,13 +117,20 @@ impl Search {
         each.collect()
     }
 
+    pub(super) fn note_commit(&mut self, tp: TopicPartition) {
+        if self.suspects.contains_key(&tp) {
+            *self.commits.entry(tp).or_default() += 1;
+        }
+    }
+
     /// Returns whether a failure with some of the suspects continues the series. Clients fetch far ahead in an unsplit
-    /// partition, so there the second failure must be at the position of the first.
+    /// partition, so there the second failure must be near the position of the first: a timer or a rebalance can cause one
+    /// commit on the way to the same record.
     fn is_continued_by(&self, held: &Spans) -> bool {
         self.has_begun()
             || held.iter().any(|(tp, span)| {
-                let former = self.suspects.get(tp);
-                former.is_some_and(|former| span.is_of_slice || former.offsets.start == span.offsets.start)
+                self.suspects.contains_key(tp)
+                    && (span.is_of_slice || self.commits.get(tp).is_none_or(|count| *count <= 1))
             })
     }
 }
@@ -154,6 +163,7 @@ pub(super) fn note_failure(searches: &mut Vec<Search>, held: Spans) -> Option<&m
         suspects,
         failures: failures.saturating_add(1),
         failures_alone: if is_alone { alone.saturating_add(1) } else { 0 },
+        commits: BTreeMap::new(),
         letter: None,
     });
     searches.last_mut()

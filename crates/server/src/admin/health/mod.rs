@@ -146,7 +146,10 @@ pub(super) async fn take(
 /// Starts the facts of a group with its members; `None` if there is no such group.
 fn members(broker: &Broker, core: &Core, group: &str) -> Option<Facts> {
     let groups = core.node().groups();
-    groups.groups().get(group)?;
+    // A node forgets a passed group when its last member has failed.
+    if !groups.groups().contains_key(group) && groups.failing_records(group).is_empty() {
+        return None;
+    }
     let members = groups.members(core.group_clock.now(broker.clock.now()), group);
     Some(Facts {
         group: group.to_owned(),

@@ -216,6 +216,16 @@ fn diagnose(
             ),
         );
     }
+    if partitions().any(|one| one.is_slowed && one.lag > 0) {
+        return (
+            "stalled",
+            "rejects every record of a partition, which is slowed to save them from the dead-letter topic"
+                .to_owned(),
+            Some(
+                "Check what its members depend on. If the records are at fault, raise elastic.share.outage.rejections.max.",
+            ),
+        );
+    }
     if group.partitions.is_empty() {
         return ("no-offsets", "has not fetched yet".to_owned(), None);
     }

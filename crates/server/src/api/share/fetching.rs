@@ -7,7 +7,6 @@ use anabranch_core::Refused;
 use anabranch_core::ids::Lsn;
 use anabranch_core::limits::reached;
 use anabranch_core::security::QuotaKind;
-use anabranch_engine::fetch::progress::Conditions;
 use anabranch_engine::share::{Done, Job, Response, ShareFetch, Step};
 use bytes::Bytes;
 use tokio::time::timeout_at;
@@ -15,10 +14,8 @@ use tokio::time::timeout_at;
 use crate::api::fetching::{Client, Ticket};
 use crate::broker::Broker;
 use crate::net::connection::Close;
-use crate::net::throttle::Meter;
 use crate::support::budget::Permit;
 use crate::support::on_thread;
-use crate::support::shutdown::Phase;
 
 /// A response, and what its sending needs.
 pub(super) struct Served {
@@ -88,20 +85,11 @@ fn advance<'a>(
     fetch: &mut ShareFetch,
     done: Done,
 ) -> (Step, Lsn, Option<Ticket<'a>>) {
-    let bytes_allowed = client.meter.as_deref().map_or(usize::MAX, Meter::fetch_bytes_max);
+    let bytes_allowed = client.bytes_allowed();
     broker.with(|core| {
-        let access = broker
-            .rights
-            .of_client(&client.principal, client.address, client.relay.as_ref());
-        let conditions = Conditions {
-            now: broker.clock.now(),
-            group_clock: &core.group_clock,
-            caller: &client.caller,
-            permissions: access.as_ref().map(|access| access as _),
-            bytes_allowed,
-            is_draining: broker.shared.shutdown.phase() >= Phase::Draining,
-        };
-        let (mut step, outcome) = fetch.advance(&mut core.engine, &conditions, done);
+        let (mut step, outcome) = client.with_conditions(broker, &core.group_clock, bytes_allowed, |at| {
+            fetch.advance(&mut core.engine, at, done)
+        });
         let after = broker.pass_on(core, outcome);
         let ticket = match &mut step {
             Step::Park(logs, _) => Some(Ticket {

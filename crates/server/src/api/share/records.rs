@@ -80,6 +80,7 @@ pub(crate) fn fetch(call: Call<'_>, request: ShareFetchRequest) -> Result<Pendin
     reached::FETCH_WAIT_MS_MAX.when(wait > wait_max);
     let limits = Limits {
         records_max: usize::try_from(request.max_records).unwrap_or(0),
+        bytes_min: usize::try_from(request.min_bytes).unwrap_or(0),
         bytes_max: usize::try_from(request.max_bytes)
             .unwrap_or(0)
             .min(call.broker.at_start.fetch_bytes_max),

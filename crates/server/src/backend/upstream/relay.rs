@@ -179,6 +179,35 @@ impl Relay {
         Ok(())
     }
 
+    /// Adds Delete to what [`Self::learn`] has found of a group, by deleting none of its offsets. Kafka logs each denial, so
+    /// only a client that deletes is checked.
+    pub(super) async fn learn_deletion(&self, group: &str) -> Result<(), Close> {
+        use ErrorCode::{
+            CoordinatorLoadInProgress, CoordinatorNotAvailable, GroupIdNotFound, NonEmptyGroup,
+            NotCoordinator,
+        };
+        let request = anabranch_wire::msg::OffsetDeleteRequest {
+            group_id: group.to_owned(),
+            topics: Vec::new(),
+        };
+        let may_delete = matches!(
+            error_code(self.call(0..=0, &request).await?.error_code),
+            ErrorCode::None
+                | NotCoordinator
+                | GroupIdNotFound
+                | NonEmptyGroup
+                | CoordinatorLoadInProgress
+                | CoordinatorNotAvailable
+        );
+        if may_delete
+            && let Some((operations, _)) =
+                lock(&self.rights).get_mut(&(ResourceType::Group, group.to_owned()))
+        {
+            *operations |= bit(Operation::Delete);
+        }
+        Ok(())
+    }
+
     /// Returns whether the client may look up the coordinator of a group (0) or a transactional id (1).
     async fn describes(&self, key_type: i8, key: String) -> Result<bool, Close> {
         use ErrorCode::{CoordinatorLoadInProgress, CoordinatorNotAvailable};

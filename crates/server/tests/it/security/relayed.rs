@@ -1,5 +1,7 @@
 //! Upstream mode in front of a secured cluster: a client can do no more through the node than it could directly.
 
+mod share;
+
 use std::io::Write;
 
 use anabranch_core::security::Operation::{self, Describe, Read};

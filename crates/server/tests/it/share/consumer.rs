@@ -53,6 +53,49 @@ pub(crate) fn keyed(keys: &str) -> Bytes {
     builder.finish().unwrap()
 }
 
+/// Writes numbered records to `t-0` in a new transaction, and returns the request that aborts it.
+pub(crate) async fn transact(client: &mut Client, numbers: std::ops::Range<i64>) -> EndTxnRequest {
+    let init = InitProducerIdRequest {
+        transactional_id: Some("x".into()),
+        transaction_timeout_ms: 600_000,
+        ..Default::default()
+    };
+    let InitProducerIdResponse {
+        producer_id,
+        producer_epoch,
+        ..
+    } = client.call(4, &init).await;
+    let add = AddPartitionsToTxnRequest {
+        v3_and_below_transactional_id: "x".into(),
+        v3_and_below_producer_id: producer_id,
+        v3_and_below_producer_epoch: producer_epoch,
+        v3_and_below_topics: vec![add_partitions_to_txn::AddPartitionsToTxnTopic {
+            name: "t".into(),
+            partitions: vec![0],
+        }],
+        ..Default::default()
+    };
+    client.call(3, &add).await;
+    let mut builder = BatchBuilder::new();
+    builder
+        .producer(producer_id, producer_epoch, 0)
+        .transactional(true);
+    for number in numbers {
+        builder.append(-1, None, Some(number.to_string().as_bytes()), &[]);
+    }
+    let request = ProduceRequest {
+        transactional_id: Some("x".into()),
+        ..produce("t", 0, -1, builder.finish().unwrap())
+    };
+    client.call(9, &request).await;
+    EndTxnRequest {
+        transactional_id: "x".into(),
+        producer_id,
+        producer_epoch,
+        committed: false,
+    }
+}
+
 /// Returns the start offset and the lag.
 pub(crate) async fn position(client: &mut Client) -> Option<(i64, i64)> {
     let groups = vec![
@@ -68,7 +111,10 @@ pub(crate) async fn position(client: &mut Client) -> Option<(i64, i64)> {
 
 impl Consumer {
     pub(crate) async fn join(address: SocketAddr, id: &str) -> Self {
-        let mut client = Client::connect(address).await;
+        Self::join_on(Client::connect(address).await, id).await
+    }
+
+    pub(crate) async fn join_on(mut client: Client, id: &str) -> Self {
         let joined = client.call(1, &heartbeat(id, 0)).await;
         assert_eq!(joined.error_message, None);
         Self {

@@ -1,4 +1,4 @@
-//! Share groups whose reads are limited by a quota, or whose log is compacted.
+//! Share groups whose reads are limited by a quota or `fetch.min.bytes`, or whose log is compacted.
 
 use super::*;
 
@@ -77,4 +77,33 @@ async fn records_that_compaction_removes_are_finished() {
         }
         assert_eq!(taken, [3, 4], "{order}");
     }
+}
+
+#[tokio::test]
+async fn a_fetch_waits_for_its_minimum_size_until_its_deadline() {
+    on_both(async |address| {
+        let mut admin = prepare(address, "a", &[]).await;
+        let mut member = Consumer::join(address, "1").await;
+        let mut fetch = async |wait_ms| {
+            let change = |request: &mut ShareFetchRequest| {
+                (request.max_records, request.min_bytes, request.max_wait_ms) = (9, 1_000, wait_ms);
+            };
+            let response = member.call(&[], change).await;
+            Some(
+                response.responses[0].partitions[0]
+                    .acquired_records
+                    .first()?
+                    .first_offset,
+            )
+        };
+        let (begun, wait) = (std::time::Instant::now(), std::time::Duration::from_millis(300));
+        until(async || fetch(310).await == Some(0)).await;
+        assert!(begun.elapsed() >= wait);
+        admin.produce("t", 0, keyed("b")).await;
+        let mut waiting = std::pin::pin!(fetch(600_000));
+        assert!(tokio::time::timeout(wait, &mut waiting).await.is_err());
+        admin.produce("t", 0, batch(&[&"x".repeat(1_000)])).await;
+        assert_eq!(soon(waiting).await, Some(1));
+    })
+    .await;
 }

@@ -10,7 +10,7 @@ use anabranch_wire::ErrorCode::{
     self, FencedMemberEpoch, GroupIdNotFound, InvalidConfig, InvalidRecordState, InvalidRequest,
     NonEmptyGroup,
 };
-use anabranch_wire::batch::{BatchBuilder, DecompressLimits, records};
+use anabranch_wire::batch::{DecompressLimits, records};
 use anabranch_wire::msg::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
@@ -41,7 +41,7 @@ async fn prepare(address: SocketAddr, keys: &str, configs: &[(&str, &str)]) -> C
     admin
 }
 
-fn reset(start_offset: i64) -> AlterShareGroupOffsetsRequest {
+pub(crate) fn reset(start_offset: i64) -> AlterShareGroupOffsetsRequest {
     let partitions = vec![AlterShareGroupOffsetsRequestPartition {
         partition_index: 0,
         start_offset,
@@ -145,57 +145,13 @@ async fn key_is_still_held(address: SocketAddr) {
 async fn only_read_committed_leaves_out_open_and_aborted_transactions() {
     on_both(async |address| {
         let mut admin = prepare(address, "a", &[]).await;
-        let init = InitProducerIdRequest {
-            transactional_id: Some("x".into()),
-            transaction_timeout_ms: 60_000,
-            ..Default::default()
-        };
-        let InitProducerIdResponse {
-            producer_id,
-            producer_epoch,
-            ..
-        } = admin.call(4, &init).await;
-        let add = AddPartitionsToTxnRequest {
-            v3_and_below_transactional_id: "x".into(),
-            v3_and_below_producer_id: producer_id,
-            v3_and_below_producer_epoch: producer_epoch,
-            v3_and_below_topics: vec![add_partitions_to_txn::AddPartitionsToTxnTopic {
-                name: "t".into(),
-                partitions: vec![0],
-            }],
-            ..Default::default()
-        };
-        admin.call(3, &add).await;
-        let mut builder = BatchBuilder::new();
-        builder
-            .producer(producer_id, producer_epoch, 0)
-            .transactional(true)
-            .append(-1, None, None, &[]);
-        admin
-            .call(
-                9,
-                &ProduceRequest {
-                    transactional_id: Some("x".into()),
-                    ..produce("t", 0, -1, builder.finish().unwrap())
-                },
-            )
-            .await;
+        let abort = transact(&mut admin, 1..2).await;
         let mut member = Consumer::join(address, "1").await;
         assert_eq!([member.take(1).await, member.take(1).await], [[(0, 1)], [(1, 1)]]);
         configure(&mut admin, "share.isolation.level", "read_committed").await;
         member.acknowledge(&[(0, 1, &[ACCEPT, RELEASE])]).await;
         assert_eq!(member.poll(9, 0).await, []);
-        admin
-            .call(
-                3,
-                &EndTxnRequest {
-                    transactional_id: "x".into(),
-                    producer_id,
-                    producer_epoch,
-                    committed: false,
-                },
-            )
-            .await;
+        admin.call(3, &abort).await;
         admin.produce("t", 0, keyed("b")).await;
         assert_eq!(member.take(9).await, [(3, 1)]);
     })

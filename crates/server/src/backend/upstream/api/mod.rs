@@ -229,6 +229,7 @@ fn handle(routed: Routed<'_, '_>) -> Handled {
         Key::CreateTopics => to_any(routed, topics::create),
         Key::DeleteTopics => to_any(routed, topics::delete),
         Key::CreatePartitions => to_any(routed, topics::create_partitions),
+        Key::DeleteGroups if share::deletes_only_share_groups(&routed)? => share::route(routed),
         Key::DeleteGroups => forwarded(routed, offsets::delete_groups),
         Key::OffsetDelete => forwarded(routed, offsets::delete),
         _ => match admin::find(&routed.0, key) {

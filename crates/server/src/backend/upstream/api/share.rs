@@ -53,6 +53,16 @@ pub(super) fn is_misdirected(Routed(_, call, incoming): &Routed<'_, '_>) -> Resu
     Ok(call.broker.lock().node().shares().groups().contains_key(&id))
 }
 
+/// Returns whether a DeleteGroups needs no request to Kafka as its client, which a SCRAM login could not send.
+pub(super) fn deletes_only_share_groups(Routed(_, call, incoming): &Routed<'_, '_>) -> Result<bool, Close> {
+    let ids = decode::<DeleteGroupsRequest>(call, incoming)?.groups_names;
+    check_names(ids.len())?;
+    Ok(call.broker.with(|core| {
+        ids.iter()
+            .all(|id| core.node().shares().groups().contains_key(id))
+    }))
+}
+
 pub(super) fn route(routed: Routed<'_, '_>) -> Handled {
     match routed.1.header.api_key {
         ApiKey::ShareGroupHeartbeat => served(
@@ -89,13 +99,7 @@ pub(super) fn route(routed: Routed<'_, '_>) -> Handled {
             },
             alter_offsets,
         ),
-        ApiKey::DeleteShareGroupOffsets => served(
-            routed,
-            |r: &DeleteShareGroupOffsetsRequest| {
-                resources(&r.group_id, r.topics.iter().map(|one| &one.topic_name))
-            },
-            |_, call, r| offsets::delete(call, r),
-        ),
+        ApiKey::DeleteShareGroupOffsets => delete_offsets(routed),
         ApiKey::JoinGroup => served(
             routed,
             |r: &JoinGroupRequest| vec![group(&r.group_id)],
@@ -123,6 +127,7 @@ pub(super) fn route(routed: Routed<'_, '_>) -> Handled {
         ApiKey::OffsetCommit => served(routed, commit_resources, |_, call, r| {
             call.now(&rejected_commit(r, || call.code(ErrorCode::GroupIdNotFound)))
         }),
+        ApiKey::DeleteGroups => delete_groups(routed),
         _ => route_common(routed.1, routed.2),
     }
 }
@@ -208,6 +213,43 @@ fn alter_offsets(shard: Arc<Shard>, call: Call<'_>, request: AlterShareGroupOffs
     })
 }
 
+async fn learn_deletion(call: &OwnedCall, id: &str) -> Result<(), Close> {
+    learn(call, [group(id)].into()).await?;
+    match &call.relay {
+        Some(relay) => super::Relay::of(relay).learn_deletion(id).await,
+        None => Ok(()),
+    }
+}
+
+fn delete_offsets(Routed(_, call, incoming): Routed<'_, '_>) -> Handled {
+    let request: DeleteShareGroupOffsetsRequest = decode(&call, incoming)?;
+    check_names(request.topics.len())?;
+    call.prepare(|mut call| async move {
+        let topics = BTreeSet::from_iter(request.topics.iter().map(|one| topic(&one.topic_name)));
+        learn(&call, topics).await?;
+        learn_deletion(&call, &request.group_id).await?;
+        super::authorized(call.call(), request, offsets::delete)
+    })
+}
+
+/// Deletes share groups. [`delete_group`] authorizes each.
+fn delete_groups(Routed(shard, call, incoming): Routed<'_, '_>) -> Handled {
+    let request: DeleteGroupsRequest = decode(&call, incoming)?;
+    call.prepare(|mut call| async move {
+        let (mut response, mut after) = (DeleteGroupsResponse::default(), anabranch_core::ids::Lsn(0));
+        for group_id in crate::api::each_once(request.groups_names) {
+            let deleted = delete_group(&shard, &call, &group_id).await?;
+            let (error_code, lsn) =
+                deleted.unwrap_or_else(|| (call.broker.code(ErrorCode::GroupIdNotFound), after));
+            after = after.max(lsn);
+            response
+                .results
+                .push(delete_groups::DeletableGroupResult { group_id, error_code });
+        }
+        call.call().after(&response, after)
+    })
+}
+
 /// Deletes a share group, and returns the result with its journal entry; `None` if there is no such group.
 pub(super) async fn delete_group(
     shard: &Shard,
@@ -219,7 +261,7 @@ pub(super) async fn delete_group(
         return Ok(None);
     }
     // Kafka, which authorizes the deletion of other groups, sees only the node's account here.
-    learn(call, [group(id)].into()).await?;
+    learn_deletion(call, id).await?;
     let access = broker
         .rights
         .of_client(&call.peer.principal, call.peer.addr, call.relay.as_ref());
