@@ -19,11 +19,6 @@ use crate::space::budget::Purpose;
 /// How many snapshots are kept.
 const KEPT: usize = 2;
 
-/// A large file is synced in steps, since a sync of the log waits for all that the disk was given before it. A step has
-/// at least so many bytes, and there are at most so many steps.
-const STEP_BYTES_MIN: usize = 512 << 10;
-const STEPS_MAX: usize = 32;
-
 /// What a start finds.
 #[derive(Debug, Default)]
 pub(crate) struct Loaded {
@@ -50,16 +45,8 @@ pub(crate) fn write_file(disk: &dyn Disk, path: &std::path::Path, parts: &[&[u8]
         let file = disk.create(&unfinished, Access::Write)?;
         let mut position = 0;
         for part in parts {
-            for (count, step) in part
-                .chunks(STEP_BYTES_MIN.max(part.len().div_ceil(STEPS_MAX)))
-                .enumerate()
-            {
-                if count > 0 {
-                    file.sync_data()?;
-                }
-                file.write_at(step, position)?;
-                position += step.len() as u64;
-            }
+            file.write_at(part, position)?;
+            position += part.len() as u64;
         }
         file.sync_data()?;
         disk.rename(&unfinished, path)?;

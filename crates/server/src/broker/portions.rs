@@ -12,7 +12,6 @@ use anabranch_core::node::SnapshotDraft;
 
 use super::{Core, EngineHost};
 use crate::broker::timed_lock::Times;
-use crate::support::pace::make_way;
 
 /// Units of work in a portion. A unit is about a look at one partition or one committed offset.
 pub(crate) const PORTION: usize = 1_024;
@@ -45,7 +44,7 @@ impl EngineHost {
             match self.with(|core| (portion(core), self.core.is_wanted())) {
                 (ControlFlow::Break(result), _) => return result,
                 (_, true) => std::thread::sleep(PAUSE),
-                (_, false) => make_way(),
+                (_, false) => {}
             }
         }
     }
@@ -103,9 +102,9 @@ impl EngineHost {
     /// One task alone may call this.
     pub(crate) fn snapshot(&self, is_pair: bool) -> (Lsn, SnapshotDraft) {
         let lsn = self.with(|core| core.engine.begin_snapshot(is_pair));
-        let portion = |core: &mut Core| core.engine.continue_snapshot(SHORT_PORTION);
-        let draft = self
-            .in_paced_portions(|core| portion(core).map_or(ControlFlow::Continue(()), ControlFlow::Break));
+        let portion = |core: &mut Core| core.engine.continue_snapshot(PORTION);
+        let draft =
+            self.in_portions(|core| portion(core).map_or(ControlFlow::Continue(()), ControlFlow::Break));
         (lsn, draft)
     }
 }

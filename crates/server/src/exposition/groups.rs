@@ -7,7 +7,6 @@ use anabranch_core::limits::{METRIC_SERIES_MAX, reached};
 use super::row::{Family, Row, Value, level, rows};
 use super::scrape::{Group, Place, Scrape};
 use super::trend::{OfTopic, Outlook};
-use crate::support::pace::paced;
 
 rows! {
     MEMBERS: Gauge "kafka_consumergroup_members" ["consumergroup"] "Members of the group";
@@ -39,14 +38,27 @@ pub(super) fn families(scrape: &Scrape, outlook: &Outlook) -> Vec<Family> {
     let of_group = |group: &Group| vec![group.id.clone()];
     let gains = || scrape.gains.iter();
     vec![
-        MEMBERS.with(paced(&scrape.groups).map(|group| (of_group(group), level(group.members)))),
+        MEMBERS.with(
+            scrape
+                .groups
+                .iter()
+                .map(|group| (of_group(group), level(group.members))),
+        ),
         places(&OFFSET, scrape, |place| Some(place.committed.into())),
         sums(&OFFSET_SUM, scrape, |place| place.committed),
         places(&LAG, scrape, |place| Some(place.lag.into())),
         sums(&LAG_SUM, scrape, |place| place.lag),
-        IDLE.with(paced(&scrape.groups).filter_map(|group| Some((of_group(group), level(group.idle?))))),
+        IDLE.with(
+            scrape
+                .groups
+                .iter()
+                .filter_map(|group| Some((of_group(group), level(group.idle?)))),
+        ),
         DESIRED.with(
-            paced(&outlook.desired).map(|(group, desired)| (vec![group.clone()], Value::Count(*desired))),
+            outlook
+                .desired
+                .iter()
+                .map(|(group, desired)| (vec![group.clone()], Value::Count(*desired))),
         ),
         GAIN_RECORDS.with(gains().map(|(group, gain)| (vec![group.clone()], Value::Count(gain.records)))),
         GAIN_SECONDS.with(gains().filter_map(|(group, gain)| {
@@ -73,33 +85,32 @@ fn places(row: &'static Row, scrape: &Scrape, value: impl Fn(&Place) -> Option<V
         .groups
         .iter()
         .flat_map(|group| group.places.iter().map(move |place| (group, place)));
-    row.with(paced(all).take(METRIC_SERIES_MAX).filter_map(|(group, place)| {
-        let value = value(place)?;
+    row.with(all.take(METRIC_SERIES_MAX).filter_map(|(group, place)| {
         let labels = vec![group.id.clone(), place.topic.clone(), place.partition.to_string()];
-        Some((labels, value))
+        Some((labels, value(place)?))
     }))
 }
 
 /// A value for each topic of each group, as far as they are shown.
 fn of_topics(row: &'static Row, outlook: &Outlook, value: impl Fn(&OfTopic) -> Option<f64>) -> Family {
-    let shown = paced(&outlook.topics).take(METRIC_SERIES_MAX);
+    let shown = outlook.topics.iter().take(METRIC_SERIES_MAX);
     row.with(shown.filter_map(|((group, topic), found)| {
-        let value = Value::Real(value(found)?);
-        Some((vec![group.clone(), topic.clone()], value))
+        let labels = vec![group.clone(), topic.clone()];
+        Some((labels, Value::Real(value(found)?)))
     }))
 }
 
 /// The sum over the partitions of each topic of each group.
 fn sums(row: &'static Row, scrape: &Scrape, value: impl Fn(&Place) -> i64) -> Family {
-    row.with(paced(&scrape.groups).flat_map(|group| {
-        let mut sums = BTreeMap::<&str, i64>::new();
+    let mut sums = BTreeMap::<(&str, &str), i64>::new();
+    for group in &scrape.groups {
         for place in &group.places {
-            let sum = sums.entry(&place.topic).or_default();
+            let sum = sums.entry((&group.id, &place.topic)).or_default();
             *sum = sum.saturating_add(value(place));
         }
-        sums.into_iter()
-            .map(|(topic, sum)| (vec![group.id.clone(), topic.to_owned()], Value::Level(sum)))
-    }))
+    }
+    let label = |(group, topic): (&str, &str)| vec![group.to_owned(), topic.to_owned()];
+    row.with(sums.into_iter().map(|(key, sum)| (label(key), Value::Level(sum))))
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@
 //!              families()         process, clients, storage, topics, groups, elastic: one file each, made of table rows
 //!                  |
 //!                  v
-//!              text::render       the format that the scraper asked for; `body` sends it meanwhile
+//!              text::render       the format that the scraper asked for
 //! ```
 //!
 //! A lag comes from the same moment as its committed offset, so it is never negative. Names of
@@ -19,7 +19,6 @@
 //!
 //! [`metrics_page`] is the reference in `docs/metrics.md`, from the same rows ([`Row`]).
 
-mod body;
 mod clients;
 mod compaction;
 mod dead_letters;
@@ -55,7 +54,6 @@ use crate::admin::routes::{Door, broker};
 use crate::admin::visibility::Visibility;
 use crate::broker::Broker;
 use crate::support::on_thread;
-use crate::support::pace::paced;
 use row::{Family, Row};
 use scrape::Scrape;
 use text::Format;
@@ -101,7 +99,7 @@ pub(crate) async fn handle(
         Ok(is_serving) => is_serving,
         Err(failed) => return (StatusCode::SERVICE_UNAVAILABLE, format!("{failed}\n")).into_response(),
     };
-    let collect = move || {
+    let render = move || {
         let outlook = if is_serving {
             insight.look(&broker, &scrape)
         } else {
@@ -109,19 +107,13 @@ pub(crate) async fn handle(
         };
         let mut families = families(&broker, &scrape, &outlook, is_serving);
         remove_denied(&mut families, &visible);
-        paced(scrape.groups).for_each(drop);
-        paced(outlook.topics).for_each(drop);
-        families
+        let text = text::render(families, format);
+        text.inspect_err(|error| tracing::error!(%error, "the metrics cannot be written"))
+            .ok()
     };
-    let Some(families) = on_thread(collect).await else {
-        return StatusCode::INTERNAL_SERVER_ERROR.into_response();
-    };
-    match body::written_by(move |out| text::render(families, format, out)).await {
-        Ok(body) => ([(header::CONTENT_TYPE, format.content_type())], body).into_response(),
-        Err(error) => {
-            tracing::error!(%error, "the metrics cannot be written");
-            StatusCode::INTERNAL_SERVER_ERROR.into_response()
-        }
+    match on_thread(render).await.flatten() {
+        Some(text) => ([(header::CONTENT_TYPE, format.content_type())], text).into_response(),
+        None => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
     }
 }
 

@@ -8,7 +8,6 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
 
 use super::row::{Family, Kind, Series, Value};
-use crate::support::pace::paced;
 
 /// A text format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,23 +38,19 @@ impl Format {
 }
 
 /// Writes the families.
-pub(super) fn render(families: Vec<Family>, format: Format, out: &mut impl fmt::Write) -> fmt::Result {
+pub(super) fn render(families: Vec<Family>, format: Format) -> Result<String, fmt::Error> {
     let mut registry = Registry::default();
     registry.register_collector(Box::new(Families(families)));
+    let mut out = String::new();
     match format {
-        Format::OpenMetrics => text::encode(out, &registry),
-        Format::Prometheus => prometheus_text::encode(out, &registry),
+        Format::OpenMetrics => text::encode(&mut out, &registry)?,
+        Format::Prometheus => prometheus_text::encode(&mut out, &registry)?,
     }
+    Ok(out)
 }
 
 #[derive(Debug)]
 struct Families(Vec<Family>);
-
-impl Drop for Families {
-    fn drop(&mut self) {
-        paced(self.0.drain(..).flat_map(|family| family.series)).for_each(drop);
-    }
-}
 
 impl Collector for Families {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
@@ -137,8 +132,7 @@ mod tests {
 
     #[test]
     fn both_formats_have_the_same_series() {
-        let (mut old, mut new) = (String::new(), String::new());
-        render(some(), Format::Prometheus, &mut old).unwrap();
+        let old = render(some(), Format::Prometheus).unwrap();
         assert!(old.starts_with("# HELP things_total Things seen."), "{old}");
         for line in [
             "# TYPE things_total counter",
@@ -153,7 +147,7 @@ mod tests {
         ] {
             assert!(old.lines().any(|found| found == line), "{line} is not in\n{old}");
         }
-        render(some(), Format::OpenMetrics, &mut new).unwrap();
+        let new = render(some(), Format::OpenMetrics).unwrap();
         assert!(new.contains("# TYPE things counter\n"), "{new}");
         assert!(new.ends_with("# EOF\n"), "{new}");
         assert!(new.contains("took_seconds_bucket{le=\"+Inf\"} 2\n"), "{new}");

@@ -2,7 +2,6 @@
 
 use super::row::{Family, Row, Value, level, rows};
 use super::scrape::Scrape;
-use crate::support::pace::paced;
 
 rows! {
     BROKERS: Gauge "kafka_brokers" [] "Brokers of the cluster";
@@ -47,7 +46,7 @@ fn queues(row: &'static Row, scrape: &Scrape, value: impl Fn((u32, u32)) -> u32)
 
 /// A value for each partition, from the bounds of its log.
 fn each(row: &'static Row, scrape: &Scrape, value: impl Fn((i64, i64)) -> i64) -> Family {
-    row.with(paced(&scrape.topics).map(|topic| {
+    row.with(scrape.topics.iter().map(|topic| {
         let levels = topic.logs.iter().map(|bounds| value(*bounds));
         (vec![topic.name.clone()], Value::ByPartition(levels.collect()))
     }))

@@ -2,7 +2,7 @@
 //!
 //! [`Trends`] compares a scrape with those before it. It reads no clock and no disk: the moment comes with the scrape, and
 //! what must be read from the disk comes in later ([`Trends::learn`]), for the next scrape. It remembers one entry for each
-//! committed offset with unread records, and nothing of what is gone.
+//! committed offset that there is, and nothing of what is gone.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,6 @@ use anabranch_core::elastic::Workload;
 use anabranch_core::ids::{LogId, Now, Offset};
 
 use super::scrape::{Group, Place, Scrape};
-use crate::support::pace::paced;
 
 /// The speed of a group is taken over at least so long: members commit every five seconds by default.
 const WINDOW_MS: u64 = 15_000;
@@ -112,7 +111,7 @@ impl Trends {
     ) -> Outlook {
         let mut former = std::mem::take(&mut self.groups);
         let mut outlook = Outlook::default();
-        for group in paced(&scrape.groups) {
+        for group in &scrape.groups {
             let before = former.remove(&group.id).unwrap_or_default();
             let mut trend = OfGroup {
                 places: BTreeMap::new(),
@@ -120,23 +119,23 @@ impl Trends {
                 room: before.room.after(now.mono_ms, group.room),
                 hottest: before.hottest,
             };
-            for places in group.places.chunk_by(|one, next| one.topic == next.topic) {
-                let name = &places[0].topic;
-                let topic = outlook
-                    .topics
-                    .entry((group.id.clone(), name.clone()))
-                    .or_default();
-                topic.hottest = trend.hottest.get(name).copied();
-                for place in places.iter().filter(|place| place.lag > 0) {
-                    let key = (name.clone(), place.partition);
-                    let before = before.places.get(&key).copied();
-                    let one = OfPlace::after(before, now.mono_ms, group, place, &timestamp);
+            for place in &group.places {
+                let key = (place.topic.clone(), place.partition);
+                let before = before.places.get(&key).copied();
+                let one = OfPlace::after(before, now.mono_ms, group, place, &timestamp);
+                let seen = outlook.topics.entry((group.id.clone(), key.0.clone()));
+                let hottest = trend.hottest.get(&key.0).copied();
+                let topic = seen.or_insert_with(|| OfTopic {
+                    hottest,
+                    ..OfTopic::default()
+                });
+                if place.lag > 0 {
                     topic.add(&one, now);
                     if one.known.is_none_or(|(offset, _)| offset < place.from()) {
                         outlook.wanted.extend(Wanted::of(group, place));
                     }
-                    trend.places.insert(key, one);
                 }
+                trend.places.insert(key, one);
             }
             let desired = trend.speed.desired(group, trend.room.members);
             outlook
@@ -171,13 +170,14 @@ impl OfPlace {
         place: &Place,
         timestamp: impl Fn(&Place) -> Option<i64>,
     ) -> Self {
-        let is_waiting = group.members > 0;
+        let is_waiting = place.lag > 0 && group.members > 0;
         let stood = before.filter(|before| is_waiting && before.committed == place.committed);
         let older = before.and_then(|before| before.known);
         // An offset that went back has older records before it.
         let older = older.filter(|(offset, _)| *offset <= place.from());
         let known = match older {
             Some((offset, _)) if offset == place.from() => older,
+            _ if place.lag == 0 => None,
             _ => timestamp(place).map(|at| (place.from(), at)).or(older),
         };
         Self {

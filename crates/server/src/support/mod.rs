@@ -4,7 +4,6 @@ pub(crate) mod budget;
 pub(crate) mod clock;
 pub(crate) mod durable;
 pub(crate) mod log_limit;
-pub(crate) mod pace;
 pub(crate) mod shutdown;
 
 /// A future that a trait object returns.
