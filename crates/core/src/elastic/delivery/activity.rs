@@ -66,8 +66,6 @@ pub(in crate::elastic) struct Activity {
     done: u64,
     /// `done` and the time when its rate was last measured.
     measured: Option<(u64, u64)>,
-    /// How many milliseconds it worked before its first commit.
-    first_interval_ms: u64,
 }
 
 impl Activity {
@@ -81,7 +79,6 @@ impl Activity {
             backlog: BacklogPace::default(),
             done: 0,
             measured: None,
-            first_interval_ms: 0,
         }
     }
 
@@ -125,18 +122,8 @@ impl Activity {
         self.uncommitted_ms = Some(now_ms);
     }
 
-    /// Notes that the last commit may have come early, for a revocation. Alone it shows no interval.
-    pub(super) fn committed_to_revoke(&mut self) {
-        if self.commits.seen == 1 {
-            self.commits.interval_ms = self.commits.interval_ms.map(|ms| ms.max(self.first_interval_ms));
-        }
-    }
-
     /// Notes the first commit in a partition. The member's start is not known, so measuring starts only now.
     pub(super) fn began(&mut self, now_ms: u64) {
-        if self.commits.last_ms.is_none() && self.state == MemberState::Busy {
-            self.first_interval_ms = now_ms.saturating_sub(self.since_ms);
-        }
         self.commits.last_ms = Some(now_ms);
         self.measured = Some((self.done, now_ms));
     }

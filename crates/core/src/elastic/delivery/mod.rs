@@ -151,9 +151,6 @@ impl Delivery {
                 let records = between(before.offset, offset);
                 activity.committed(now_ms, records);
                 activity.backlog.committed(now_ms, records, left);
-                if view.sharers(tp).is_some() {
-                    activity.committed_to_revoke();
-                }
             }
             Some(_) => {}
         }
