@@ -151,7 +151,7 @@ impl Plan {
                     contender: who,
                     places,
                     scale,
-                    quick: self.quick || (scale.is_main_only && id == "E2"),
+                    quick: self.quick,
                     handovers: &self.handovers,
                 };
                 elastic::run(stage, id, numbers)

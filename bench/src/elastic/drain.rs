@@ -47,7 +47,11 @@ pub(super) fn run(stage: Stage<'_>, numbers: &mut Numbers, cpu: &mut f64) -> Res
     )?
     .records_per_second;
     numbers.insert("e2_1.records_s".into(), alone);
-    let sizes: &[u32] = if stage.quick { &[MEMBERS] } else { &[2, 4, MEMBERS] };
+    let sizes: &[u32] = if stage.quick || stage.scale.is_main_only {
+        &[MEMBERS]
+    } else {
+        &[2, 4, MEMBERS]
+    };
     let (mut again, mut breaks) = (0, 0);
     for &handover in stage
         .handovers
