@@ -293,7 +293,7 @@ impl Shared {
         let Some((last, others)) = job.segments.split_last() else {
             return Ok(());
         };
-        self.forget_segment(last.epoch);
+        self.files.forget(last.epoch);
         self.give_away(others).map_err(Stop::Io)
     }
 }
