@@ -16,11 +16,7 @@ use std::time::{Duration, Instant};
 const RECORDS: [(usize, u64); 2] = [(100, 4_000_000), (1024, 800_000)];
 
 pub(crate) fn run(broker: &Broker, places: &Places, scale: Scale, numbers: &mut Numbers) -> Result<()> {
-    let tenths = if scale.rounds > 1 && !scale.is_main_only {
-        10
-    } else {
-        3
-    };
+    let tenths = if scale.rounds > 1 { 10 } else { 3 };
     for (size, records) in RECORDS.map(|(size, records)| (size, records * tenths / 10)) {
         for client in ["java", "librdkafka"] {
             let name = format!("p6_{client}_{size}");
