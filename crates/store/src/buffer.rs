@@ -14,6 +14,8 @@ use crate::format::BLOCK_BYTES;
 
 /// Bytes of unused buffers that a pool keeps.
 const POOL_BYTES_MAX: usize = 32 << 20;
+/// A buffer that is unused for so many ticks is freed.
+const IDLE_TICKS: usize = 60;
 /// Length of a huge page on most machines with one kind of them; where they have another length, this still aligns.
 pub(crate) const HUGE_PAGE_BYTES: usize = 2 << 20;
 /// The end of a buffer gets a huge page of its own only if it uses that much of it.
@@ -31,6 +33,8 @@ struct Free {
     /// Each with the number of its return, oldest first.
     by_capacity: BTreeMap<usize, VecDeque<(u64, Memory)>>,
     returns: u64,
+    /// `returns` at the last ticks, oldest first.
+    ticks: VecDeque<u64>,
     bytes: usize,
 }
 
@@ -185,6 +189,21 @@ impl Pool {
         }
     }
 
+    /// Frees idle buffers. Otherwise each size class would keep the most that it has ever needed.
+    pub(crate) fn tick(&self) {
+        let mut guard = self.lock();
+        let free = &mut *guard;
+        free.ticks.push_back(free.returns);
+        let is_due = free.ticks.len() > IDLE_TICKS;
+        let upto = free.ticks.pop_front_if(|_| is_due).unwrap_or(0);
+        let mut idle = Vec::new();
+        for class in free.by_capacity.values_mut() {
+            idle.extend(class.drain(..class.partition_point(|(number, _)| *number <= upto)));
+        }
+        free.bytes -= idle.iter().map(|(_, memory)| memory.capacity).sum::<usize>();
+        drop(guard);
+    }
+
     fn give(&self, memory: Memory) {
         if memory.capacity > POOL_BYTES_MAX {
             return;
@@ -272,6 +291,18 @@ mod tests {
             address,
             "far too large is not"
         );
+    }
+
+    #[test]
+    fn idle_buffers_are_freed_and_those_in_demand_stay() {
+        let pool = Arc::new(Pool::default());
+        drop([BLOCK_BYTES, BLOCK_BYTES, 1 << 20].map(|len| pool.take(len)));
+        for _ in 0..=IDLE_TICKS {
+            assert!(pool.lock().bytes > 1 << 20);
+            drop(pool.take(BLOCK_BYTES));
+            pool.tick();
+        }
+        assert_eq!(pool.lock().bytes, BLOCK_BYTES);
     }
 
     #[test]

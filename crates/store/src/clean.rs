@@ -354,7 +354,7 @@ impl Shared {
             }
             // Once the name is gone no reader can open the file again, and an open file keeps its space.
             if let Some(name) = path.file_name().and_then(|name| CleanName::parse(name.to_str()?)) {
-                self.files.forget(name.epoch);
+                self.forget_segment(name.epoch);
             }
         }
         let directory = &self.layout.clean;

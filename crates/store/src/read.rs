@@ -126,6 +126,12 @@ impl Reading {
 }
 
 impl Shared {
+    /// Drops all that is cached of a deleted segment or clean file.
+    pub(crate) fn forget_segment(&self, epoch: u64) {
+        self.files.forget(epoch);
+        self.read_cache.forget(epoch);
+    }
+
     /// What memory holds of a range, at least its first batch; `None` if that takes the disk.
     pub(crate) fn try_read(&self, log: LogId, range: Range) -> Option<Vec<Bytes>> {
         let planned = self.read_state().plan(&self.files, &Loaded::new(), log, range);
@@ -306,7 +312,7 @@ impl Shared {
             match attempt() {
                 Ok(value) => return Ok(value),
                 Err((_, Some(segment))) if segment.is_retired() && tries < RETRIES_MAX => {
-                    self.files.forget(segment.epoch);
+                    self.forget_segment(segment.epoch);
                     tries += 1;
                 }
                 Err((error, _)) => return Err(error),

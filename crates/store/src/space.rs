@@ -239,7 +239,7 @@ impl Shared {
                 self.disk.remove(&path).map_err(failed(path, "remove"))
             };
             // Once the name is gone no reader can open the file again, and an open file keeps its space.
-            self.files.forget(segment.epoch);
+            self.forget_segment(segment.epoch);
             gone?;
         }
         if !segments.is_empty() {

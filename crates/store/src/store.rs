@@ -428,6 +428,7 @@ impl Store {
     /// Measures the free space, and lets a second pass for the load that segments are sized by. Call it once a second.
     pub fn tick(&self) {
         self.shared.preparer.tick();
+        self.shared.pool.tick();
         self.shared.budget.measure();
     }
 

@@ -209,6 +209,31 @@ impl ScanCache {
         self.totals.add(cost);
     }
 
+    /// Returns the logs of which it holds batches.
+    pub fn logs(&self) -> Vec<LogId> {
+        let inner = self.lock();
+        let next = |key: &&Key| {
+            inner
+                .stretches
+                .range((key.0, Offset::MAX)..)
+                .map(|(key, _)| key)
+                .find(|next| next.0 > key.0)
+        };
+        std::iter::successors(inner.stretches.keys().next(), next)
+            .map(|key| key.0)
+            .collect()
+    }
+
+    /// Drops the stretches of a log that have only records below `start`.
+    pub fn forget_below(&self, log: LogId, start: Offset) {
+        let mut inner = self.lock();
+        while let Some((&key, held)) = inner.stretches.range((log, Offset::MIN)..(log, start)).next()
+            && held.stretch.next_offset() <= start
+        {
+            inner.remove(key);
+        }
+    }
+
     /// Forgets a log that is deleted, or was compacted or truncated.
     pub fn forget(&self, log: LogId) {
         let mut inner = self.lock();

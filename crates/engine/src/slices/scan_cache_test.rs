@@ -204,3 +204,16 @@ fn a_load_from_before_a_truncation_is_not_kept() {
     pass(&cache, &source.0);
     assert!(cache.bytes() > 0);
 }
+
+#[test]
+fn deleted_records_leave_the_cache_and_the_others_stay() {
+    let (fake, cache) = (small_batches(2_000), ScanCache::new(64 << 20));
+    pass(&cache, &fake);
+    let (before, last) = (cache.bytes(), fake.end() - 1);
+    cache.forget_below(LOG, last);
+    assert!(cache.bytes() < before);
+    assert!(cache.lock().find(LOG, last).is_some());
+    assert_eq!(cache.logs(), [LOG]);
+    cache.forget_below(LOG, fake.end());
+    assert_eq!((cache.bytes(), cache.logs()), (0, Vec::new()));
+}

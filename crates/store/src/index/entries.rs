@@ -1,6 +1,6 @@
 //! Run entries of sealed segments that were read from disk, least recently used out first.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anabranch_core::ids::LogId;
@@ -15,7 +15,7 @@ type Key = (u64, LogId);
 /// A bounded cache from (segment epoch, log) to that log's runs in that segment.
 #[derive(Debug)]
 pub(crate) struct EntryCache {
-    lists: HashMap<Key, (Arc<[Run]>, u64)>,
+    lists: BTreeMap<Key, (Arc<[Run]>, u64)>,
     by_age: BTreeMap<u64, Key>,
     tick: u64,
     bytes: usize,
@@ -29,7 +29,7 @@ fn cost(runs: &[Run]) -> usize {
 impl EntryCache {
     pub(crate) fn new(bytes_max: usize) -> Self {
         EntryCache {
-            lists: HashMap::new(),
+            lists: BTreeMap::new(),
             by_age: BTreeMap::new(),
             tick: 0,
             bytes: 0,
@@ -44,6 +44,15 @@ impl EntryCache {
         *age = self.tick;
         self.by_age.insert(self.tick, (epoch, log));
         Some(Arc::clone(runs))
+    }
+
+    /// Drops the lists of a deleted segment.
+    pub(crate) fn forget(&mut self, epoch: u64) {
+        let of_segment = (epoch, LogId(0))..=(epoch, LogId(u32::MAX));
+        for (_, (runs, age)) in self.lists.extract_if(of_segment, |_, _| true) {
+            self.bytes -= cost(&runs);
+            self.by_age.remove(&age);
+        }
     }
 
     pub(crate) fn insert(&mut self, epoch: u64, log: LogId, runs: Arc<[Run]>) {
@@ -103,5 +112,19 @@ mod tests {
         }
         assert_eq!(cache.bytes, cost(&runs(10)));
         assert_eq!(cache.by_age.len(), 1);
+    }
+
+    #[test]
+    fn a_deleted_segment_leaves_nothing() {
+        let mut cache = EntryCache::new(1 << 20);
+        for (epoch, log) in [(1, 7), (2, 0), (2, 7), (3, 0)] {
+            cache.insert(epoch, LogId(log), runs(10));
+        }
+        cache.forget(2);
+        assert_eq!(cache.bytes, 2 * cost(&runs(10)));
+        assert_eq!(
+            Vec::from_iter(cache.by_age.into_values()),
+            [(1, LogId(7)), (3, LogId(0))]
+        );
     }
 }

@@ -170,6 +170,15 @@ impl ReadCache {
         })
     }
 
+    /// Drops the stretches of a deleted segment.
+    pub(crate) fn forget(&self, epoch: u64) {
+        let inner = &mut *self.lock();
+        let of_segment = (epoch, LogId(0), 0)..=(epoch, LogId(u32::MAX), u32::MAX);
+        for (_, stretch) in inner.stretches.extract_if(of_segment, |_, _| true) {
+            inner.by_age.remove(&stretch.age);
+        }
+    }
+
     /// Keeps a stretch whose memory has its room.
     pub(crate) fn insert(&self, epoch: u64, log: LogId, runs: Vec<(u32, Bytes)>) {
         let Some((first, _)) = runs.first() else { return };
@@ -271,5 +280,19 @@ mod tests {
         });
         assert_eq!(done.load(Ordering::SeqCst), 1);
         assert!(cache.lock().reading.is_empty());
+    }
+
+    #[test]
+    fn a_deleted_segment_leaves_nothing() {
+        let cache = ReadCache::new(100);
+        for epoch in 1..=3 {
+            cache.insert(epoch, LogId(7), vec![(5, Bytes::new())]);
+        }
+        cache.forget(2);
+        assert_eq!(
+            [1, 2, 3].map(|epoch| cache.get(epoch, LogId(7), 5).is_some()),
+            [true, false, true]
+        );
+        assert_eq!(cache.lock().by_age.len(), 2);
     }
 }

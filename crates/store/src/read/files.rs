@@ -101,9 +101,10 @@ impl Files {
         Ok(file)
     }
 
-    /// Closes the file of a segment that is no more.
+    /// Closes the file of a segment that is no more, and drops its cached entries.
     pub(crate) fn forget(&self, epoch: u64) {
         lock(&self.handles).open.remove(&epoch);
+        lock(&self.entries).forget(epoch);
     }
 
     /// Reads the blocks that hold these bytes of a segment.

@@ -293,7 +293,7 @@ impl Shared {
         let Some((last, others)) = job.segments.split_last() else {
             return Ok(());
         };
-        self.files.forget(last.epoch);
+        self.forget_segment(last.epoch);
         self.give_away(others).map_err(Stop::Io)
     }
 }

@@ -72,6 +72,7 @@ impl Introductions {
             said.last = said.open.swap_remove(at).0;
         }
         if said.open.is_empty() {
+            said.open.shrink_to_fit();
             self.clock += 1;
             said.parted_at = Some(self.clock);
             self.parted.insert(self.clock, key);

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use anabranch_core::ids::Lsn;
 use anabranch_core::limits::{DISK_FULL_WAIT_MS_MAX, reached};
+use anabranch_core::log::Log;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -59,6 +60,12 @@ fn tick(broker: &Embedded) {
     broker.store.tick();
     let spill_bytes_max = broker.with(|core| core.node().settings().spill_bytes_max);
     broker.scans.tick(spill_bytes_max, broker.store.spare_bytes());
+    for log in broker.scans.logs() {
+        match broker.with(|core| core.node().log(log).map(Log::start)) {
+            Some(start) => broker.scans.forget_below(log, start),
+            None => broker.scans.forget(log),
+        }
+    }
 }
 
 pub(crate) async fn keep_up(broker: Arc<Embedded>, upkeep: Arc<Notify>) {
