@@ -131,9 +131,7 @@ impl Hooks for Elastic {
         let Some(consumer) = group.consumer() else {
             return configured_ms;
         };
-        let has_idle_member =
-            consumer.members.len() > 1 && group.members().any(|state| state.target.is_empty());
-        if has_idle_member && super::control::concerns_planner(group, &self.ownership, topics) {
+        if has_idle_member(group) && super::control::concerns_planner(group, &self.ownership, topics) {
             configured_ms.min(HEARTBEAT_WHILE_IDLE_MS)
         } else if consumer.shared.is_empty() {
             configured_ms
@@ -208,6 +206,10 @@ impl Hooks for Elastic {
             Some((None, _)) | None if is_split => self.ownership.reset_offset(group, tp, commit.clone()),
             Some((None, _)) | None => {
                 self.watch_commit(group, tp, committer.member_id, commit.offset);
+                // Idle members have waited for a position to split at.
+                if group.view().cursor(tp).is_none() && has_idle_member(group.view()) {
+                    self.control.plan_soon(group);
+                }
                 let lulls = &self.control.siblings.lulls;
                 if !lulls.is_first_commit(group.id, tp, commit.offset) {
                     self.delivery
@@ -320,6 +322,10 @@ impl Hooks for Elastic {
             self.clients.offsets_fetched(group, &member_id, request);
         }
     }
+}
+
+fn has_idle_member(group: GroupView<'_>) -> bool {
+    group.members().nth(1).is_some() && group.members().any(|state| state.target.is_empty())
 }
 
 /// Returns the error that makes a member's client repeat its OffsetFetch.

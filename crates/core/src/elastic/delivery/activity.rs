@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 use super::average::mixed;
 use super::backlog_pace::BacklogPace;
 use crate::elastic::{Commits, MemberState, Progress};
-use crate::limits::{COMMIT_INTERVAL_ASSUMED_MS, MEASURED_OVER_MS_MIN, SLOW_STILL_MS_MIN};
+use crate::limits::{
+    COMMIT_INTERVAL_ASSUMED_MS, HANDED_OUT_RECORDS_MIN, MEASURED_OVER_MS_MIN, SLOW_STILL_MS_MIN,
+};
 
 /// The activity of members, by group and member id.
 #[derive(Debug, Default)]
@@ -66,6 +68,10 @@ pub(in crate::elastic) struct Activity {
     done: u64,
     /// `done` and the time when its rate was last measured.
     measured: Option<(u64, u64)>,
+    /// How many milliseconds it worked before its first commit.
+    first_interval_ms: u64,
+    /// Records a second in that time, if it began at the start of the log.
+    first_rate: Option<u64>,
 }
 
 impl Activity {
@@ -79,6 +85,8 @@ impl Activity {
             backlog: BacklogPace::default(),
             done: 0,
             measured: None,
+            first_interval_ms: 0,
+            first_rate: None,
         }
     }
 
@@ -122,8 +130,29 @@ impl Activity {
         self.uncommitted_ms = Some(now_ms);
     }
 
-    /// Notes the first commit in a partition. The member's start is not known, so measuring starts only now.
-    pub(super) fn began(&mut self, now_ms: u64) {
+    /// Notes that the last commit may have come early, for a revocation. Alone it shows no interval.
+    pub(super) fn committed_to_revoke(&mut self) {
+        if self.commits.seen == 1 {
+            self.commits.interval_ms = self.commits.interval_ms.map(|ms| ms.max(self.first_interval_ms));
+        }
+    }
+
+    /// Returns the records a second by which its first flow control window is sized.
+    pub(super) fn expected_rate(&self) -> Option<u64> {
+        self.rate.max(self.first_rate.filter(|_| self.commits.seen <= 1))
+    }
+
+    /// Notes the first commit in a partition, which covers at most `records` records and leaves `left`. The member's
+    /// start is not known, so measuring starts only now.
+    pub(super) fn began(&mut self, now_ms: u64, records: u64, left: u64) {
+        self.backlog.began(now_ms, records, left);
+        if self.commits.last_ms.is_none() && self.state == MemberState::Busy {
+            self.first_interval_ms = now_ms.saturating_sub(self.since_ms);
+            // Fewer records may show only how long its start took.
+            self.first_rate = (HANDED_OUT_RECORDS_MIN..left)
+                .contains(&records)
+                .then(|| records.saturating_mul(1_000) / self.first_interval_ms.max(MEASURED_OVER_MS_MIN));
+        }
         self.commits.last_ms = Some(now_ms);
         self.measured = Some((self.done, now_ms));
     }

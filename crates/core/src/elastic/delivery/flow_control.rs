@@ -97,10 +97,13 @@ impl FlowControl {
         activities: &Activities,
     ) -> Pace {
         let measured = |activity: &Activity| Pace {
-            rate: activity.rate.map(|rate| rate.saturating_mul(1_000)).or_else(|| {
-                // Known one commit earlier than the rate.
-                1_000_000_000_u64.checked_div(activity.backlog.record_us?)
-            }),
+            rate: activity
+                .expected_rate()
+                .map(|rate| rate.saturating_mul(1_000))
+                .or_else(|| {
+                    // Known one commit earlier than the rate.
+                    1_000_000_000_u64.checked_div(activity.backlog.record_us?)
+                }),
             interval_ms: activity.commits.interval_ms,
         };
         let own = activities.get(group, member_id).map(measured).unwrap_or_default();

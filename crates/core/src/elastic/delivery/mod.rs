@@ -142,15 +142,14 @@ impl Delivery {
         let between = |from: Offset, to: Offset| topics.records_between(tp.0, tp.1, from, to);
         let left = between(offset.max(0), topics.log_end(tp.0, tp.1));
         match view.cursor(tp) {
-            None => {
-                activity.began(now_ms);
-                let records = between(topics.log_start(tp.0, tp.1), offset);
-                activity.backlog.began(now_ms, records, left);
-            }
+            None => activity.began(now_ms, between(topics.log_start(tp.0, tp.1), offset), left),
             Some(Cursor::Plain(before)) if offset > before.offset => {
                 let records = between(before.offset, offset);
                 activity.committed(now_ms, records);
                 activity.backlog.committed(now_ms, records, left);
+                if view.sharers(tp).is_some() {
+                    activity.committed_to_revoke();
+                }
             }
             Some(_) => {}
         }

@@ -129,6 +129,26 @@ fn the_pace_of_a_new_group_is_measured_from_its_first_commit_on() {
 }
 
 #[test]
+fn the_first_commit_brings_the_split_at_once_and_the_revocations_commit_is_no_interval() {
+    let mut world = World::uncommitted(&["a", "b"]);
+    let key = world.key();
+    world.bench.topics.ends.insert(key, 100_000);
+    world.live(6);
+    for done in [5_000, 5_030] {
+        world.bench.pass(30);
+        world.commit("a", SliceOffset::new(None, done).unwrap());
+        world.plan();
+        assert!(world.bench.coordinator.model().view("g").sharers(key).is_some());
+    }
+    assert!(world.activity("a").commits.interval_ms >= Some(5_000));
+    world.live(2);
+    assert!(
+        world.room("b") >= 4_000,
+        "the revocation's 30 records are no rate"
+    );
+}
+
+#[test]
 fn a_fast_member_that_is_split_at_its_first_timed_commit_starts_at_its_own_speed() {
     let mut world = World::uncommitted(&["a", "b"]);
     let key = world.key();
