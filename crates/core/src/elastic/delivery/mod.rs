@@ -44,7 +44,7 @@ pub(super) use slow_start::Ramp;
 use super::inference::{GapLimit, GapStalls};
 use super::ownership::Ownership;
 use super::{MemberState, Snapshot};
-use crate::cursor::{Committed, Cursor, Note, Plain, Position, SliceId};
+use crate::cursor::{Committed, Cursor, Note, Plain, Position, SliceId, Why};
 use crate::group::hooks::{Committer, Rebalance};
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::group::state::Current;
@@ -104,6 +104,9 @@ impl Delivery {
             true => edit.commit_transaction(member_id, epoch, slice, offset, note),
             false => edit.commit(member_id, epoch, slice, offset, note),
         });
+        if let (Some(Committed::Nothing(Why::NotForward)), Some((name, _))) = (result, reached) {
+            self.gaps.followed(group.now().mono_ms, group.id, (tp, name), to);
+        }
         if result != Some(Committed::Moved) {
             return;
         }

@@ -83,6 +83,8 @@ struct GroupGaps {
 struct ChainGaps {
     /// The latest commit with progress.
     committed: Option<Position>,
+    /// The highest commit that did not move the position.
+    followed: Option<Position>,
     /// The last record that commits have reached, and the gaps up to it.
     reached: Run,
     /// Where the member last went on after a seek forward.
@@ -321,6 +323,24 @@ impl GapStalls {
         (state.waiting_since_ms, state.got_extra) = (now_ms, false);
         let most = group.members.entry(member_id.to_owned()).or_default();
         *most = reached.gaps.max(*most);
+    }
+
+    /// Notes a commit at or below the position. It may be progress all the same: the broker moves a position by itself,
+    /// over deleted records and those of other slices.
+    pub(in crate::elastic) fn followed(
+        &mut self,
+        now_ms: u64,
+        group: &str,
+        chain: (TopicPartition, SliceId),
+        to: Position,
+    ) {
+        let group = self.groups.get_mut(group);
+        if let Some(state) = group.and_then(|group| group.chains.get_mut(&chain))
+            && Some(to) > state.committed.max(state.followed)
+        {
+            (state.followed, state.waiting_since_ms) = (Some(to), now_ms);
+            state.committed = state.committed.and(Some(to));
+        }
     }
 
     pub(in crate::elastic) fn forget_split(&mut self, group: &str, tp: TopicPartition) {

@@ -278,6 +278,22 @@ fn an_offset_reset_crosses_no_gaps() {
 }
 
 #[test]
+fn a_commit_that_follows_the_broker_over_deleted_records_is_progress_once() {
+    // At 250 it has a record, so there it is slow and not at a gap.
+    for (start, is_gap) in [(249, true), (250, false)] {
+        let (mut world, reader) = at_first_gap();
+        world.delete_below(start);
+        world.live(8);
+        for round in 0..4 {
+            world.commit("a", moved(reader.next, start));
+            world.live(9);
+            assert!(round > 0 || mark(&world).is_none(), "{:?}", mark(&world));
+        }
+        assert_eq!(mark(&world).is_some(), is_gap, "log start {start}");
+    }
+}
+
+#[test]
 fn a_seek_forward_crosses_no_gaps() {
     let (mut world, reader) = at_first_gap();
     assert_stall_is_noticed(&mut world, reader);
