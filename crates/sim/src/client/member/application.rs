@@ -215,6 +215,10 @@ impl Member {
             && slice_of(work.offset).is_none()
             && ctx
                 .oracle
+                .replay
+                .is_member(&self.habits.group, self.worker().member)
+            && ctx
+                .oracle
                 .delivery
                 .has(&(self.habits.group.clone(), work.tp), work.offset)
         {
