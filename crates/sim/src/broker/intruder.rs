@@ -357,7 +357,12 @@ mod tests {
             percent,
             unguarded,
         };
-        Run::arranged(seed, Keep::Nothing, |broker| broker.intrusion = Some(intrusion)).finish()
+        let run = Run::arranged(seed, Keep::Nothing, |broker| {
+            broker.intrusion = Some(intrusion);
+            // Any reader changes what a full cache evicts, and so where the responses of others end.
+            broker.cache_bytes = 64 << 20;
+        });
+        run.finish()
     }
 
     #[test]
