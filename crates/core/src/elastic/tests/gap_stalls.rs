@@ -281,9 +281,15 @@ fn an_offset_reset_crosses_no_gaps() {
 fn a_commit_that_follows_the_broker_over_deleted_records_is_progress_once() {
     // At 250 it has a record, so there it is slow and not at a gap.
     for (start, is_gap) in [(249, true), (250, false)] {
-        let (mut world, reader) = at_first_gap();
+        let (mut world, [mut reader, _]) = split(2_000);
+        reader.fetch(&mut world, 1);
+        reader.commit(&mut world, 1, 2_000);
         world.delete_below(start);
+        reader.next = moved(reader.next, start);
+        world.deleted(reader.next);
+        assert!(reader.fetch(&mut world, 2) > 0);
         world.live(8);
+        assert_eq!(world.position("a").offset(), 250);
         for round in 0..4 {
             world.commit("a", moved(reader.next, start));
             world.live(9);
