@@ -66,8 +66,10 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
     }
     crate::allocator::keep_freed_memory();
     let cores = std::thread::available_parallelism().map_or(WORKERS.0, usize::from);
+    let workers = cores.clamp(WORKERS.0, WORKERS.1);
+    crate::allocator::share_arenas(workers);
     let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(cores.clamp(WORKERS.0, WORKERS.1))
+        .worker_threads(workers)
         .thread_name("anabranch")
         .enable_all()
         .build()
