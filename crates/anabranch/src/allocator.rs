@@ -10,12 +10,12 @@ pub(crate) fn keep_freed_memory() {
     drop(std::hint::black_box(Vec::<u8>::with_capacity(16 << 20)));
 }
 
-/// Allows an arena for every two workers instead of eight for each core, unless the operator has set a limit. Tasks move
+/// Allows an arena for each worker instead of eight for each core, unless the operator has set a limit. Tasks move
 /// between threads, and what is free in one arena cannot be used in another. Call it before threads start.
 pub(crate) fn share_arenas(workers: usize) {
     let is_tuned = std::env::var("GLIBC_TUNABLES").is_ok_and(|all| all.contains("malloc.arena_max"));
     if !is_tuned && std::env::var_os("MALLOC_ARENA_MAX").is_none() {
-        limit_arenas(workers.div_ceil(2));
+        limit_arenas(workers);
     }
 }
 
