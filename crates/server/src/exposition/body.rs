@@ -20,7 +20,7 @@ const CHUNK_BYTES: usize = 128 << 10;
 /// Returns a response with the text as a plain body of known length.
 pub(super) fn response(content_type: &'static str, text: String) -> Response {
     let headers = [(header::CONTENT_TYPE, content_type)];
-    if text.len() <= CHUNK_BYTES || std::env::var_os("X_WHOLE").is_some() {
+    if text.len() <= CHUNK_BYTES {
         return (headers, text).into_response();
     }
     let length = [(header::CONTENT_LENGTH, text.len())];
