@@ -370,7 +370,7 @@ limits! {
         SIBLING_SETTLE_MS: u64 = 300, "sibling.settle.ms", "milliseconds",
             "A backlog after a lull is held back for so long before it is split, so that the planner sees all partitions of a burst.";
         SIBLING_HOLD_MS_MAX: u64 = 30_000, "sibling.hold.ms.max", "milliseconds",
-            "Longest time that such a backlog waits for further members of a starting group, and again for its owner to revoke. Co-partitioned partitions count as caught up after this time with fewer than `elastic.split.min.remaining` records.";
+            "Longest time that such a backlog waits for further members of a starting group, again for a node to take the group from Kafka, and again for its owner to revoke. Co-partitioned partitions count as caught up after this time with fewer than `elastic.split.min.remaining` records.";
         GAP_MARK_MS: u64 = 600_000, "gap.mark.ms", "milliseconds",
             "How long a group is not split after a stall at a gap. Each further mark lasts eight times as long.";
         MEASURED_OVER_MS_MIN: u64 = 500, "measured.over.ms.min", "milliseconds",

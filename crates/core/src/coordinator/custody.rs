@@ -214,11 +214,11 @@ impl Coordinator {
         }
     }
 
-    /// Takes the decisions out of the plan of a group that is passed through. Returns whether they are a reason to take
-    /// the group.
+    /// Takes the decisions out of the plan of a group that is passed through. Returns whether the round ends here:
+    /// the group is to be taken first, or cannot be judged yet. Records that are held back then stay so.
     pub(super) fn defer_plan(
         &mut self,
-        topics: &dyn Topics,
+        step: &Step<'_>,
         group: &str,
         snapshot: &Snapshot,
         plan: &mut Plan,
@@ -227,14 +227,15 @@ impl Coordinator {
         let Some(passed) = view.passed() else {
             return false;
         };
-        if !passed.has_committed || !self.is_settled(group) {
+        let is_early = !passed.has_committed || !self.is_settled(group);
+        if is_early {
             *plan = Plan::default();
         }
         let decisions = std::mem::take(&mut plan.decisions);
         // A partition without an owner here is a direct member's, or on its way to a member.
         let mut moves = decisions.iter().flat_map(|decision| &decision.change.moves);
         let pays =
-            moves.any(|one| one.from.is_some() && self.eligibility(topics, group, one.of.topic).is_ok());
+            moves.any(|one| one.from.is_some() && self.eligibility(step.topics, group, one.of.topic).is_ok());
         // Members of the consumer protocol revoke everything when they are taken.
         let may_revoke =
             snapshot.unrevocable.is_empty() || view.members().all(|state| state.member.is_classic());
@@ -245,6 +246,10 @@ impl Coordinator {
         {
             passed.is_wanted = pays && may_revoke;
         }
-        pays && may_revoke
+        if pays && may_revoke {
+            let lulls = &mut self.inner.parts_mut().1.control.siblings.lulls;
+            lulls.await_takeover(group, step.now.mono_ms);
+        }
+        is_early || (pays && may_revoke)
     }
 }

@@ -299,7 +299,7 @@ impl Coordinator {
                 .for_round(group, &elastic.ownership, snapshot)
         });
         let mut plan = elastic::plan(&snapshot);
-        if self.defer_plan(step.topics, group, &snapshot, &mut plan) {
+        if self.defer_plan(step, group, &snapshot, &mut plan) {
             return BTreeSet::new();
         }
         for decision in plan.decisions {

@@ -5,6 +5,7 @@
 //! | fewer than `elastic.split.min.remaining` | has no partition | while they grow fast enough to become as many |
 //! | as many or more | lacks this partition | until the planner has decided, and the owner has revoked |
 //! | as many or more, in several topics | may still join the starting group | until the members are gathered |
+//! | as many or more | would get a slice, but Kafka coordinates the group | until the node has taken it, and then as above |
 //!
 //! The first record of each unsplit sibling is delivered all the same, and its slot stays with the owner. So the
 //! application shows before the split what it always does: whether it commits, and whether it stores an offset that it
@@ -38,6 +39,8 @@ pub(super) struct Lull {
     /// It is the start of the group.
     is_start: bool,
     phase: Phase,
+    /// Since when a node has wanted to take the group from Kafka for these records, in monotonic milliseconds.
+    wanted_since_ms: Option<u64>,
 }
 
 #[derive(Debug, Default)]
@@ -45,8 +48,8 @@ struct Sibling {
     /// The group has no use for the records before this offset. `None` until the owner of a partition without a
     /// committed offset has shown where it starts.
     from: Option<Offset>,
-    /// The group had no committed offset when the records were first asked for.
-    lacked_offset: bool,
+    /// The group had yet to [show that it commits](has_committed) when the records were first asked for.
+    lacked_commit: bool,
     /// The member that has asked for the records after the lull.
     reader: Option<String>,
     /// Whether a Fetch was allowed the record at `from`, and that record's slot once it has been read.
@@ -110,7 +113,7 @@ impl Lull {
                 } else {
                     Some(topics.log_end(tp.0, tp.1))
                 },
-                lacked_offset: committed.is_none(),
+                lacked_commit: !has_committed(group, ownership, tp),
                 ..Sibling::default()
             }
         };
@@ -119,6 +122,7 @@ impl Lull {
             first: siblings.first().map(|tp| tp.0).unwrap_or_default(),
             is_start,
             phase: Phase::Quiet,
+            wanted_since_ms: None,
         }
     }
 
@@ -178,7 +182,7 @@ impl Lull {
             return Some(Ration::All);
         }
         if sibling.reader.replace(member_id.to_owned()).is_none() {
-            sibling.lacked_offset = !has_offset;
+            sibling.lacked_commit = !has_committed(group, around.ownership, tp);
         }
         let was_quiet = self.is_quiet();
         if was_quiet {
@@ -246,6 +250,22 @@ impl Lull {
     pub(super) fn split(&mut self, now_ms: u64) {
         if !self.is_used() {
             self.phase = Phase::Moving { since_ms: now_ms };
+        }
+    }
+
+    /// Notes that the planner would split the records, once the group is taken from Kafka.
+    pub(super) fn await_takeover(&mut self, now_ms: u64) {
+        if self.stage() == Some(Stage::Ready) {
+            self.wanted_since_ms.get_or_insert(now_ms);
+        }
+    }
+
+    /// Notes a new target assignment. A member that has revoked for the takeover must ask for the records again.
+    pub(super) fn assigned(&mut self, group: GroupView<'_>) {
+        if self.wanted_since_ms.is_some() && self.stage().is_some() {
+            for (tp, one) in &mut self.siblings {
+                one.reader.take_if(|id| !group.is_owner(*tp, id));
+            }
         }
     }
 
@@ -325,7 +345,7 @@ impl Lull {
         let is_awaited = |(tp, one): (TopicPartition, &Sibling)| {
             one.reader.as_ref().is_some_and(|id| group.is_owner(tp, id))
                 && (one.first_slot.is_some() || !is_unsplit)
-                && around.ownership.positions(group).committed(tp).is_some()
+                && has_committed(group, around.ownership, tp)
         };
         around.now_ms >= self.settled_ms(group, around, since_ms)
             && self.records(around.topics) >= around.topics.elastic(group.id, self.first).split_min_remaining
@@ -335,6 +355,9 @@ impl Lull {
 
     /// Returns until when the records are held back without a decision, if no more come and no member joins.
     fn held_until_ms(&self, group: GroupView<'_>, around: Surroundings<'_>, since_ms: u64) -> u64 {
+        if let Some(wanted_ms) = self.wanted_since_ms {
+            return wanted_ms.saturating_add(SIBLING_HOLD_MS_MAX);
+        }
         let threshold = around.topics.elastic(group.id, self.first).split_min_remaining;
         let records = self.records(around.topics);
         let has_idle_member = group.members().any(|state| state.target.is_empty());
@@ -349,7 +372,7 @@ impl Lull {
             let mut targets = group.members().map(|state| state.target.get(&topic));
             targets.all(|target| target.is_some_and(|target| target.contains(&partition)))
         });
-        let needs_commit = self.with_records(around.topics).any(|(_, one)| one.lacked_offset);
+        let needs_commit = self.with_records(around.topics).any(|(_, one)| one.lacked_commit);
         // Only a member without any partition is worth the wait for a commit by a timer.
         if is_with_all || (needs_commit && !has_idle_member) {
             return self.gathered_ms(group, around, since_ms);
@@ -378,6 +401,12 @@ impl Lull {
         let until_ms = around.ownership.siblings().starting_until_ms(group.id);
         until_ms.min(since_ms.saturating_add(SIBLING_HOLD_MS_MAX))
     }
+}
+
+/// Returns whether a group has committed in a partition. While Kafka coordinates it, that must have been through the node.
+fn has_committed(group: GroupView<'_>, ownership: &Ownership, tp: TopicPartition) -> bool {
+    ownership.positions(group).committed(tp).is_some()
+        && group.passed().is_none_or(|passed| passed.has_committed)
 }
 
 impl Sibling {

@@ -51,6 +51,10 @@ impl Lulls {
             let siblings: BTreeSet<_> = sets.of(view.id, first).into_iter().collect();
             is_start || !lull.partitions().eq(siblings)
         });
+        self.lulls.retain(view.id, |_, lull| {
+            lull.assigned(view);
+            true
+        });
         let all = sets.sets(view.id).iter().filter(|_| is_start);
         for first in all.filter_map(|set| group.topics().by_id(*set.first()?)) {
             for partition in 0..first.partitions {
@@ -167,6 +171,14 @@ impl Lulls {
         if let Some(lull) = self.lulls.get_mut(group, first) {
             lull.split(now_ms);
         }
+    }
+
+    /// Keeps the records that the planner could split held back while their group is taken from Kafka.
+    pub(crate) fn await_takeover(&mut self, group: &str, now_ms: u64) {
+        self.lulls.retain(group, |_, lull| {
+            lull.await_takeover(now_ms);
+            true
+        });
     }
 
     /// Lets the records go that the planner could have split, and did not.

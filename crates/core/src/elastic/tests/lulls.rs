@@ -13,15 +13,15 @@ use crate::limits::{
     SIBLING_LULL_MS, SIBLING_SETTLE_MS, SIBLING_START_MS,
 };
 
-const ALL: [Screening; 2] = [Screening::Serve; 2];
-const FIRST: [Screening; 2] = [Screening::FirstRecord; 2];
-const NOTHING: [Screening; 2] = [Screening::Withhold { shows_end: false }; 2];
+pub(super) const ALL: [Screening; 2] = [Screening::Serve; 2];
+pub(super) const FIRST: [Screening; 2] = [Screening::FirstRecord; 2];
+pub(super) const NOTHING: [Screening; 2] = [Screening::Withhold { shows_end: false }; 2];
 
 /// The slots of the first records of "t" and "u" after a lull. An even split would deal them to different members.
 const FIRST_SLOTS: [u16; 2] = [70, 130];
 
 /// These members wait on empty topics, and "a" has both. The group has committed nothing.
-fn waiting(names: &[&'static str]) -> Join {
+pub(super) fn waiting(names: &[&'static str]) -> Join {
     let mut join = Join::empty();
     join.bench.topics.elastic.split_min_remaining = 1_000;
     join.bench.topics.elastic.adaptive.split_records = true;
@@ -33,7 +33,7 @@ fn waiting(names: &[&'static str]) -> Join {
 }
 
 /// Members "a" and "b" have committed the ten records of each topic, so many seconds ago.
-fn caught_up(seconds: u64) -> Join {
+pub(super) fn caught_up(seconds: u64) -> Join {
     let mut join = waiting(&["a", "b"]);
     join.write_both(10);
     join.bench.pass(SIBLING_START_MS);
@@ -44,7 +44,7 @@ fn caught_up(seconds: u64) -> Join {
 }
 
 impl Join {
-    fn write_both(&mut self, records: Offset) {
+    pub(super) fn write_both(&mut self, records: Offset) {
         for topic in BOTH {
             self.write(topic, records);
         }
@@ -72,12 +72,12 @@ impl Join {
     }
 
     /// The planner runs after so many milliseconds. No member heartbeats.
-    fn plan_after(&mut self, ms: u64) {
+    pub(super) fn plan_after(&mut self, ms: u64) {
         self.bench.pass(ms);
         self.plan();
     }
 
-    fn is_decided(&self) -> bool {
+    pub(super) fn is_decided(&self) -> bool {
         self.view().sharers(self.tp("t")).is_some()
     }
 

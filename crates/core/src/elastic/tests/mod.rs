@@ -27,6 +27,7 @@ mod load;
 mod log_commits;
 mod lookups;
 mod lulls;
+mod lulls_at_a_node;
 mod moves;
 mod no_order;
 mod number_space;
