@@ -4,6 +4,7 @@ import itertools
 import threading
 from typing import Any
 
+from . import scenarios
 from .cluster import Cluster
 from .node import PORTS, Node, SecuredNode
 from .scenarios.registry import Scenario
@@ -39,6 +40,13 @@ NOT_APPLICABLE = {
     "ui-": "it needs a topic in queue mode, which a node refuses",
     "idempotent-idle": "producer ids expire by a setting of the shared Kafka",
 }
+
+
+def shared_settings() -> dict[str, str]:
+    """Returns the settings of the shared Kafka. Members join there first, so it allows every scenario's sessions."""
+    key = "group.min.session.timeout.ms"
+    wanted = [one.settings[key] for one in scenarios.ALL if key in (one.settings or {})]
+    return {key: min(wanted, key=int)}
 
 
 class Nodes:
@@ -79,7 +87,8 @@ class Nodes:
         with self._lock:
             if self._plain is None:
                 ports = [PORTS.take() for _ in range(self._brokers)]
-                cluster = Cluster(self._environment.path("brokers", "upstream"), self._jars, ports)
+                directory = self._environment.path("brokers", "upstream")
+                cluster = Cluster(directory, self._jars, ports, settings=shared_settings())
                 cluster.start()
                 self._plain = cluster
             return self._plain

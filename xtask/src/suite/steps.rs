@@ -154,7 +154,9 @@ pub(super) const STEPS: &[Step] = &[
         );
         tasks::run_compat(depth.build(), &Vec::from_iter(args.split(' ')))
     })
-    .needs(&["build", "clients"]),
+    .needs(&["build", "clients"])
+    // Both matrices at once make clients miss their deadlines on two cores.
+    .after(&["compat"]),
     step("faults", Timed, |depth| {
         tasks::run_faults(depth.build(), &["--rounds", "24"])?;
         tasks::run_faults(depth.build(), &["--rounds", "6", "--kafka", "3.9", "--tls"])
