@@ -43,6 +43,8 @@ class Row:
     remark: str = ""
     # The known cause of repeats that Kafka does not have. The row is then shown as not right.
     repeats_because: str = ""
+    # Whether that cause accounts for only one record at each revocation.
+    repeats_once: bool = False
 
     @property
     def scenario(self) -> str:
@@ -147,7 +149,13 @@ ROWS = (
     Row("faust", "listener", splits=False, reason="Faust", remark="it commits by consecutive offsets"),
     Row("nestjs", "listener", splits=True),
     Row("watermill", "listener", splits=False, reason="go get", remark="it takes sarama 1.47 or newer"),
-    Row("watermill-new", "listener", splits=True),
+    Row(
+        "watermill-new",
+        "listener",
+        splits=True,
+        repeats_because="it does not commit the record that it is working on at a revocation",
+        repeats_once=True,
+    ),
     Row("confluent-go", "listener", splits=True),
     Row(
         "parallel-consumer",

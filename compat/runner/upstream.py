@@ -43,7 +43,7 @@ NOT_APPLICABLE = {
 
 
 def shared_settings() -> dict[str, str]:
-    """Returns the settings of the shared Kafka. Members join there first, so it allows every scenario's sessions."""
+    """Returns the shared Kafka's settings. Members join there first, so it allows every session timeout."""
     key = "group.min.session.timeout.ms"
     wanted = [one.settings[key] for one in scenarios.ALL if key in (one.settings or {})]
     return {key: min(wanted, key=int)}

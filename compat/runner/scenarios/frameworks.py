@@ -35,7 +35,7 @@ def _await_outcome(context: Context, application: Application, shown: Shown, row
         context.until(OUTCOME_SECONDS, f"a refusal with {row.reason!r}", lambda: _reason(shown, row))
 
 
-def _check(context: Context, application: Application, row: Row) -> None:
+def _check(context: Context, application: Application, shown: Shown, row: Row) -> None:
     """Lets the members finish the backlog, and checks each record and the group's final offset."""
     application.set_pace(0)
     context.until(
@@ -50,6 +50,10 @@ def _check(context: Context, application: Application, row: Row) -> None:
     judge.check()
     context.repeats, cause = judge.repeats(), row.repeats_because if context.ours else ""
     repeats.check_framework(context.repeats, len(application.written), cause)
+    if cause and row.repeats_once:
+        # For one decision each member revokes at most once.
+        most = MEMBERS * len(shown.decisions(done=True))
+        check(context.repeats <= most, f"{context.repeats} repeats in at most {most} revocations")
     context.remark = f"{context.repeats} of {len(application.written)} records repeated"
     if context.repeats:
         context.remark += f", because {cause}"
@@ -73,7 +77,7 @@ def _run(context: Context, name: str, prepare: Callable[[Application], None] | N
         application.write(RECORDS)
         if context.ours:
             _await_outcome(context, application, shown, row)
-        _check(context, application, row)
+        _check(context, application, shown, row)
         has_passed = True
     except Failure:
         if context.ours and context.broker.alive():
