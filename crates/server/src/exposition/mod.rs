@@ -19,7 +19,6 @@
 //!
 //! [`metrics_page`] is the reference in `docs/metrics.md`, from the same rows ([`Row`]).
 
-mod body;
 mod clients;
 mod compaction;
 mod dead_letters;
@@ -113,7 +112,7 @@ pub(crate) async fn handle(
             .ok()
     };
     match on_thread(render).await.flatten() {
-        Some(text) => body::response(format.content_type(), text),
+        Some(text) => ([(header::CONTENT_TYPE, format.content_type())], text).into_response(),
         None => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
     }
 }
