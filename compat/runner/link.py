@@ -1,8 +1,9 @@
-"""A network between one node and Kafka that can be cut: TCP forwarders on loopback."""
+"""Networks that can be cut or are slow: TCP forwarders on loopback."""
 
 import contextlib
 import queue
 import socket
+import struct
 import threading
 import time
 from collections.abc import Sequence
@@ -65,6 +66,42 @@ class Link:
         self._is_open.wait()
         with contextlib.suppress(OSError):
             sink.shutdown(socket.SHUT_WR)
+
+
+class DroppingLink(Link):
+    """Forwards a free port to a broker. It resets the connections that bring the next requests of one API."""
+
+    def __init__(self, target: int) -> None:
+        self.dropped, self._api_key, self._dropped_max, self._lock = 0, -1, 0, threading.Lock()
+        super().__init__([0], [target])
+        self.address = f"{HOST}:{self._listeners[0].getsockname()[1]}"
+
+    def drop(self, api_key: int, count: int) -> None:
+        """Lets the next `count` requests of an API get lost, each with its connection."""
+        with self._lock:
+            self._api_key, self._dropped_max = api_key, self.dropped + count
+
+    def _is_dropped(self, request: bytes) -> bool:
+        with self._lock:
+            is_dropped = int.from_bytes(request[:2]) == self._api_key and self.dropped < self._dropped_max
+            self.dropped += is_dropped
+            return is_dropped
+
+    def _copy(self, source: socket.socket, sink: socket.socket) -> None:
+        if source not in self.connections:
+            super()._copy(source, sink)
+            return
+        with contextlib.suppress(OSError), source.makefile("rb") as requests:
+            sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            while length := requests.read(4):
+                request = requests.read(int.from_bytes(length))
+                if self._is_dropped(request):
+                    source.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+                    break
+                sink.sendall(length + request)
+        source.close()
+        with contextlib.suppress(OSError):
+            sink.shutdown(socket.SHUT_RDWR)
 
 
 class DelayingLink(Link):

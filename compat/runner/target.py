@@ -177,6 +177,13 @@ class Anabranch(Broker):
             for key, value in {**self.common, **settings}.items():
                 out.write(f"{json.dumps(key)} = {json.dumps(value)}\n")
 
+    def advertise(self, address):
+        """Restarts the broker, which then tells clients this address."""
+        self.stop()
+        with open(self._config, "a", encoding="utf-8") as out:
+            out.write(f"advertise = {json.dumps(address)}\n")
+        self.start()
+
     def _command(self):
         return [
             self._binary,

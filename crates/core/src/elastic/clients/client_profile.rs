@@ -202,11 +202,13 @@ const KAFKA_GO: Habits = Habits {
     ..PLAIN
 };
 
-/// Does not introduce itself; known by the name of its assignor, which no other library has.
+/// Does not introduce itself; known by the name of its assignor, which no other library has. It sends no heartbeat while
+/// it repeats an OffsetFetch, so its session would expire. NOT_COORDINATOR makes it rejoin first.
 const KAFKA_JS: Habits = Habits {
     family: Family::KafkaJs,
     title: "kafkajs",
     classic: Since::Always,
+    not_yet: ErrorCode::NotCoordinator,
     needs_small_ids: true,
     shares_offsets: true,
     ..PLAIN

@@ -236,6 +236,8 @@ fn the_error_that_makes_a_client_ask_again_is_its_own() {
     for family in Family::ALL {
         let expected = if patient.contains(&family) {
             ErrorCode::CoordinatorLoadInProgress
+        } else if family == Family::KafkaJs {
+            ErrorCode::NotCoordinator
         } else {
             ErrorCode::UnstableOffsetCommit
         };
