@@ -167,15 +167,16 @@ const operations = {
       partitionsConsumedConcurrently: 4,
       eachBatch: async ({ batch, resolveOffset, heartbeat, isRunning, isStale }) => {
         for (let at = 0; work && at < batch.messages.length; at += work.batch) {
-          if (!isRunning() || isStale()) return
+          if (!isRunning() || isStale() || member.closed) return
           const part = batch.messages.slice(at, at + work.batch)
           const rows = part.map(({ offset, value }) => ({ partition: batch.partition, offset, value }))
           const { topic, partition } = batch
-          const done = await work.on(rows, async next => {
+          member.batch = work.on(rows, async next => {
             await library.commitOffsets([{ topic, partition, offset: String(next) }])
             // It says nothing about a commit that it left out.
             if (!isRunning()) throw new OperationError('STOPPING', null, 'the consumer is being closed')
           })
+          const done = await member.batch
           if (done > 0) resolveOffset(part[done - 1].offset)
           if (done < part.length) throw new Error('the application cannot work on a record')
           await heartbeat()
@@ -222,6 +223,8 @@ const operations = {
     const member = members.get(name)
     members.delete(name)
     member.closed = true
+    // Once it is disconnecting, it leaves commits out.
+    await member.batch
     await member.library.disconnect()
     member.work?.note('E')
   },
