@@ -311,8 +311,9 @@ def rolling(context, **options):
 @scenario("elastic-rolling-static", needs=("shares", "static"), beyond_kafka=PLAIN, short=False)
 def rolling_static(context):
     """Static members are restarted one after the other: each finds its share again, and nothing is divided anew."""
-    crew = Workers(context, record_us=3000, session_ms=30_000, **_family(context, ""))
-    crew.write(RECORDS)
+    crew = Workers(context, session_ms=30_000, **_family(context, ""))
+    # A member that has caught up would take keys from the others, so the backlog must outlast six starts of a process.
+    crew.write(5 * RECORDS)
     drivers = {}
     for number in (1, 2, 3):
         drivers[number] = context.spawn()
