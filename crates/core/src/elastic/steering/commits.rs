@@ -20,7 +20,7 @@ use super::seeks::{skips, undo_skip};
 use super::{Steering, name_of};
 use crate::cursor::{ChainState, Note, Plain, Position, SliceId, SliceOffset};
 use crate::elastic::Mode;
-use crate::elastic::clients::Certain;
+use crate::elastic::clients::{Certain, Family};
 use crate::elastic::ownership::Ownership;
 use crate::group::hooks::{Committer, Rebalance};
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
@@ -67,6 +67,9 @@ impl Steering {
         let (member_id, at) = (committer.member_id, SliceOffset::from_wire(commit.offset));
         if group.view().member(member_id).is_none() {
             return Verdict::Ordinary;
+        }
+        if self.goes_on_in_buffer(group.view(), member_id, tp, commit.offset) {
+            self.progress.used_start(group.id, tp, member_id);
         }
         let progress = self.progress.get_or_default(group.id, tp, member_id);
         let before = progress.committed.replace(commit.offset);
@@ -120,6 +123,31 @@ impl Steering {
                 )
             }
         }
+    }
+
+    /// Returns whether a member has worked its way to `offset` from its own commit before a rebalance, without a Fetch.
+    /// kafka-python 2 keeps the records that it has fetched if it is told to start where it stands.
+    fn goes_on_in_buffer(
+        &self,
+        group: GroupView<'_>,
+        member_id: &str,
+        tp: TopicPartition,
+        offset: Offset,
+    ) -> bool {
+        let progress = self.progress.get(group.id, tp, member_id);
+        progress
+            .zip(group.member(member_id))
+            .is_some_and(|(progress, state)| {
+                let is_own_start = |start| progress.committed == Some(start) && start < offset;
+                let has_fetched_since = || {
+                    let readers = self.readers.like(&state.member, tp);
+                    let mut fetches = readers.filter_map(|(_, watched)| watched.fetch);
+                    fetches.any(|(request, _)| Some(request.arrived_ms) >= progress.advanced_ms)
+                };
+                progress.unused_start.is_some_and(is_own_start)
+                    && state.member.habits().family == Family::KafkaPython2
+                    && !has_fetched_since()
+            })
     }
 
     /// Decides what a member's commit of a log offset does. `before` is its previous commit.

@@ -122,6 +122,13 @@ impl Progresses {
         }
     }
 
+    /// Notes that a member has started where it was told to, with records that it had fetched before.
+    pub(super) fn used_start(&mut self, group: &str, tp: TopicPartition, member_id: &str) {
+        if let Some(at) = self.get_or_default(group, tp, member_id).unused_start.take() {
+            self.unexpect(group, tp, member_id, at);
+        }
+    }
+
     /// Notes a Fetch of a log offset by any client.
     pub(super) fn fetched_at(&mut self, tp: TopicPartition, offset: Offset) {
         for (group, member_id) in self.expected.remove(&(tp, offset)).into_iter().flatten() {

@@ -19,6 +19,7 @@ mod gap_stalls;
 mod handovers;
 mod id_exhaustion;
 mod identity;
+mod kept_records;
 mod killed_members;
 mod last_offset_commits;
 mod led_groups;

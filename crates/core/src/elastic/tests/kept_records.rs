@@ -1,0 +1,59 @@
+//! Clients that keep their fetched records over a rebalance.
+
+use super::client_fixture::{Client, Room, range};
+use crate::group::{JoinGroup, PartitionRequest};
+
+#[test]
+fn kafka_python_2_starts_at_its_committed_offset_with_the_records_that_it_has() {
+    for (software, client_id, seeks, is_elsewhere) in [
+        ("", "kafka-python-2.0.2", false, false),
+        ("", "kafka-python-2.0.2", true, true),
+        // It drops its records, so it has committed where it sought.
+        ("apache-kafka-java 3.9.1", "app", false, true),
+    ] {
+        let (mut room, client) = (Room::new(), Client::new(software, client_id, 10));
+        let key = (room.t, 0);
+        room.bench.topics.ends.insert(key, 20_000);
+        let id = room.enter(&client.on(0), range());
+        let fetch = |room: &mut Room, offset| {
+            let bench = &mut room.bench;
+            let request = PartitionRequest {
+                key,
+                offset,
+                arrived_ms: bench.now.mono_ms,
+                until_ms: bench.now.mono_ms + 500,
+            };
+            let (_, effects) =
+                bench
+                    .coordinator
+                    .screen_fetch(bench.now, &bench.topics, &client.on(1), request);
+            bench.take(effects);
+        };
+        let commit = |room: &mut Room, offset| {
+            room.bench.now.mono_ms += 200;
+            let epoch = room.state(&id).current.epoch;
+            assert!(room.bench.commit(&id, epoch, "t", 0, offset).is_ok());
+        };
+        room.fetch(&client.on(0), None, &[0, 1]);
+        fetch(&mut room, 0);
+        commit(&mut room, 100);
+
+        let member_id = id.clone();
+        room.enter(&client.on(0), JoinGroup { member_id, ..range() });
+        room.fetch(&client.on(0), None, &[0, 1]);
+        if seeks {
+            fetch(&mut room, 150);
+        }
+        commit(&mut room, 200);
+
+        let (elastic, model) = (room.bench.coordinator.elastic(), room.bench.coordinator.model());
+        let (member, now_ms) = (room.member(&id), room.bench.now.mono_ms);
+        let signs = elastic
+            .steering
+            .signs(model.view("g"), &elastic.ownership, member, key, now_ms);
+        assert_eq!(
+            signs.has_unused_start, is_elsewhere,
+            "{client_id}, seeks: {seeks}"
+        );
+    }
+}
