@@ -44,7 +44,7 @@ class Server(Kafka):
 
 
 class OptimisedServer(Kafka):
-    """A broker for measurements, with Java's optimising compiler."""
+    """A broker for measurements and long runs, with Java's optimising compiler."""
 
     ready_seconds = START_SECONDS
 
@@ -211,6 +211,13 @@ class Cluster:
         self._ask(
             f"a commit of {group}",
             lambda wire: messages.offset_commit(wire, group, [(topic, 0, offset, "")]) == [(0, 0)] or None,
+        )
+
+    def configure_group(self, group: str, settings: Mapping[str, str]) -> None:
+        """Gives a group settings of its own."""
+        self._ask(
+            f"the settings of {group}",
+            lambda wire: messages.set_group_configs(wire, group, settings)[0] == 0 or None,
         )
 
     def delete_topic(self, topic: str) -> None:

@@ -7,6 +7,7 @@ OFFSET_COMMIT, OFFSET_FETCH, FIND_COORDINATOR, JOIN_GROUP = 8, 9, 10, 11
 HEARTBEAT, LEAVE_GROUP, SYNC_GROUP, DESCRIBE_GROUPS, LIST_GROUPS = 12, 13, 14, 15, 16
 API_VERSIONS, CREATE_TOPICS, DELETE_TOPICS, DELETE_RECORDS = 18, 19, 20, 21
 DESCRIBE_LOG_DIRS, DELETE_GROUPS, OFFSET_DELETE = 35, 42, 47
+INCREMENTAL_ALTER_CONFIGS, GROUP_RESOURCE = 44, 32
 
 
 def _api_range(answer):
@@ -273,6 +274,15 @@ def offset_delete(wire, group, topic, partition):
     error, _ = answer.unpack("hi")
     rows = answer.array(lambda item: (item.text(), item.array(lambda part: part.unpack("ih"))))
     return error, rows[0][1][0][1] if rows else None
+
+
+def set_group_configs(wire, group, settings):
+    """IncrementalAlterConfigs v0 for a group; the error and its message."""
+    body = Out().pack("ib", 1, GROUP_RESOURCE).text(group).pack("i", len(settings))
+    for name, value in settings.items():
+        body.text(name).pack("b", 0).text(value)
+    answer = wire.call(INCREMENTAL_ALTER_CONFIGS, 0, body.pack("?", False).data())
+    return answer.unpack("iih")[2], answer.text()
 
 
 def log_dirs(wire):

@@ -5,7 +5,7 @@ import threading
 from typing import Any
 
 from . import scenarios
-from .cluster import Cluster
+from .cluster import Cluster, OptimisedServer, Server
 from .node import PORTS, Node, SecuredNode
 from .scenarios.registry import Scenario
 from .secured_cluster import RelayNode, SecuredCluster
@@ -88,7 +88,9 @@ class Nodes:
             if self._plain is None:
                 ports = [PORTS.take() for _ in range(self._brokers)]
                 directory = self._environment.path("brokers", "upstream")
-                cluster = Cluster(directory, self._jars, ports, settings=shared_settings())
+                # Several brokers are for long runs, in which Java's optimising compiler pays back.
+                server = OptimisedServer if self._brokers > 1 else Server
+                cluster = Cluster(directory, self._jars, ports, settings=shared_settings(), server=server)
                 cluster.start()
                 self._plain = cluster
             return self._plain

@@ -231,7 +231,10 @@ def pause(context, **options):
 @elastic("broker-kill", short=("", "-kip848"), own_broker=True)
 def broker_kill(context, **options):
     """The broker is killed in the phases of a division, and comes back: what was committed stays so, each key in order."""
-    crew = Workers(context, session_ms=10_000, **options)
+    # Kafka's coordinator goes on while a node is down, and the next one takes 6 s to own the shard: sessions must outlast that.
+    crew = Workers(context, session_ms=10_000 if context.broker.has_log else 20_000, **options)
+    if not context.broker.has_log:
+        context.broker.cluster.configure_group(crew.group, {"consumer.session.timeout.ms": "20000"})
     crew.write(30_000)
     owners = context.spawn()
     crew.join("first", driver=owners)

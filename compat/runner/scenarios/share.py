@@ -7,12 +7,10 @@ from pathlib import Path
 from .. import batch, frameworks, messages
 from ..context import Context
 from ..guide import ROOT
-from ..wire import Out
 from . import tools
 from .registry import check, scenario
 
 WHO = ("librdkafka", "java-4.3", "franz-go", "spring-share")
-INCREMENTAL_ALTER_CONFIGS, GROUP = 44, 32
 RECORDS, KEYS, PARTITIONS, MEMBERS = 600, 20, 2, 2
 # Each has its key, its number, and what the programs do with it.
 PAYMENTS = [
@@ -24,11 +22,9 @@ VALID = [payment for payment in PAYMENTS if not payment.endswith("invalid")]
 
 def _group(context: Context, settings: dict[str, str]) -> str:
     group: str = context.name("share")
-    body = Out().pack("ib", 1, GROUP).text(group).pack("i", len(settings) + 1)
-    for name, value in {"share.auto.offset.reset": "earliest", **settings}.items():
-        body.text(name).pack("b", 0).text(value)
-    response = context.wire().call(INCREMENTAL_ALTER_CONFIGS, 0, body.pack("?", False).data())
-    check(response.unpack("iih")[2] == 0, lambda: f"the settings are rejected: {response.text()}")
+    settings = {"share.auto.offset.reset": "earliest", **settings}
+    error, message = messages.set_group_configs(context.wire(), group, settings)
+    check(error == 0, f"the settings are rejected: {message}")
     return group
 
 

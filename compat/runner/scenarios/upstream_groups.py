@@ -7,6 +7,7 @@ from typing import Any
 
 from .. import direct, messages
 from ..context import Context
+from ..errors import ClientError
 from ..node import PORTS
 from ..workers import FENCED_SECONDS, Workers, now_us
 from ..worklog import Judge
@@ -17,6 +18,7 @@ from .registry import check, scenario
 RECORDS = 60_000
 # How long a member that must be kept out is watched.
 KEPT_OUT_SECONDS = 3
+INCONSISTENT_GROUP_PROTOCOL = 23
 
 
 def _family(context: Context) -> dict[str, Any]:
@@ -70,11 +72,14 @@ def _split(crew: Workers, in_kafka: str, begun_at: int) -> None:
     before = max(_mirrored(crew), begun_at)
     # Some libraries give up when they are refused, so this one has a process of its own.
     outsider = crew.context.spawn()
-    crew.join("early", driver=outsider, bootstrap=in_kafka)
+    try:
+        crew.join("early", driver=outsider, bootstrap=in_kafka)
+        crew.lose("early")
+    except ClientError as error:
+        check(error.is_kafka(INCONSISTENT_GROUP_PROTOCOL), f"a member in Kafka has failed with {error}")
     crew.context.stays(KEPT_OUT_SECONDS, "no work in Kafka", lambda: crew.done_by("early") == 0)
     crew.until(FENCED_SECONDS, "the offset in Kafka advances", lambda: _mirrored(crew) > before)
     outsider.kill()
-    crew.lose("early")
     check(crew.done_by("early") == 0, "a member in Kafka has worked beside those at the node")
 
 
