@@ -13,6 +13,7 @@ use crate::error::ReadError;
 use crate::index::{Run, Span};
 use crate::segment::Segment;
 use crate::shared::Shared;
+use crate::wal::pace::Pace;
 
 /// The live part of a span.
 pub(crate) struct Gathered {
@@ -45,11 +46,11 @@ struct Wanted {
 }
 
 /// Returns how many frames from the front are read at once; at least one.
-fn extent(frames: &[Wanted]) -> usize {
+fn extent(frames: &[Wanted], bytes_max: usize) -> usize {
     let is_near = |pair: &&[Wanted]| {
         pair[1].seq == pair[0].seq
             && pair[1].start <= pair[0].end + GAP_BYTES_MAX
-            && pair[1].end - frames[0].start <= READ_BYTES_MAX
+            && pair[1].end - frames[0].start <= bytes_max
     };
     1 + frames.windows(2).take_while(is_near).count()
 }
@@ -70,6 +71,7 @@ impl Shared {
     pub(crate) fn gather(
         &self,
         spans: &[(Span, Offset)],
+        pace: &mut Pace,
     ) -> Result<Vec<Gathered>, (Arc<Segment>, ReadError)> {
         let mut all = Vec::with_capacity(spans.len());
         let mut frames = Vec::new();
@@ -98,11 +100,14 @@ impl Shared {
         frames.sort_unstable();
         let mut left = frames.as_slice();
         while let Some(first) = left.first() {
-            let (near, rest) = left.split_at(extent(left));
             let segment = &spans[first.span].0.segment;
             let failed = |error| (Arc::clone(segment), error);
-            let range = first.start..near.last().map_or(first.end, |last| last.end);
-            let bytes = self.files.unverified(segment, &range, None).map_err(failed)?;
+            let read = |bytes_max| {
+                let (near, rest) = left.split_at(extent(left, bytes_max));
+                let range = first.start..near.last().map_or(first.end, |last| last.end);
+                Ok((near, rest, self.files.unverified(segment, &range, None)?))
+            };
+            let (near, rest, bytes) = pace.request(READ_BYTES_MAX, read).map_err(failed)?;
             for frame in near {
                 let (log, into) = (spans[frame.span].0.summary.log, &mut all[frame.span]);
                 let payload =

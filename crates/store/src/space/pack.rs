@@ -35,6 +35,8 @@ use crate::shared::{Event, Shared, State};
 const SEGMENTS_MAX: usize = 1024;
 /// Most bytes that are read at a time, unless a single run is larger.
 const PACK_READ_BYTES: usize = 1 << 20;
+/// Bytes that packing may have to move for each that is committed: it reads a segment, and writes up to as much again.
+const PACK_LEAD: u64 = 2;
 /// Most run entries that one packing holds in memory.
 const ENTRIES_MAX: usize = 1 << 18;
 /// What is written must be at most this percentage of what is freed, unless space is under pressure.
@@ -180,7 +182,7 @@ impl Shared {
                 Purpose::Reclaim,
                 live + live / 16 + 4 * BLOCK_BYTES as u64,
                 |stop| matches!(stop, Stop::Io(error) if is_out_of_space(&error.source)),
-                || self.pack(&job, &path).inspect_err(discard),
+                || self.pack(&job, &path, pressure).inspect_err(discard),
             )
             .and_then(|(segment, summaries)| {
                 self.take_effect(&job, &path, &Arc::new(segment), &summaries)
@@ -200,8 +202,8 @@ impl Shared {
         }
     }
 
-    /// Writes and syncs the packed file.
-    fn pack(&self, job: &Job, path: &Path) -> Result<(Segment, Vec<Summary>), Stop> {
+    /// Writes and syncs the packed file. It makes way for commits unless space is low.
+    fn pack(&self, job: &Job, path: &Path, pressure: Pressure) -> Result<(Segment, Vec<Summary>), Stop> {
         let io = |action: &'static str| -> Box<dyn FnOnce(io::Error) -> Stop> {
             let path = path.to_owned();
             Box::new(move |source| Stop::Io(failed(path, action)(source)))
@@ -213,6 +215,9 @@ impl Shared {
         };
         let file = self.disk.create(path, access).map_err(io("create"))?;
         let mut packer = Packer::new(self, file, SegmentKind::Packed, self.preparer.fresh_epoch());
+        if pressure != Pressure::LowSpace {
+            packer.pace = self.preparer.pace(PACK_LEAD);
+        }
         let mut left = job.spans.as_slice();
         while let Some((span, start)) = left.first() {
             let some = &left[..self.gatherable(left)];
@@ -220,7 +225,7 @@ impl Shared {
                 self.copy_span(span, *start, &mut packer, &io)?;
             }
             let gathered = self
-                .gather(some)
+                .gather(some, &mut packer.pace)
                 .map_err(|(segment, error)| Stop::Unreadable(segment, error))?;
             for ((span, _), gathered) in some.iter().zip(gathered) {
                 for (run, payload) in gathered.into_runs() {
@@ -253,8 +258,12 @@ impl Shared {
         let live = entries.iter().filter(|run| run.last_offset >= start);
         let runs: Vec<_> = live.map(|run| (Arc::clone(&span.segment), *run)).collect();
         let mut left = runs.as_slice();
-        while let Some(stretch) = Stretch::of(left, PACK_READ_BYTES) {
-            let payloads = self.files.payloads(log, &stretch, None).map_err(unreadable)?;
+        while !left.is_empty() {
+            let read = |bytes_max| {
+                let stretch = Stretch::of(left, bytes_max);
+                stretch.map_or(Ok(Vec::new()), |stretch| self.files.payloads(log, &stretch, None))
+            };
+            let payloads = packer.pace.request(PACK_READ_BYTES, read).map_err(unreadable)?;
             for ((_, run), payload) in left.iter().zip(&payloads) {
                 packer.add(log, run, payload.clone()).map_err(io("write"))?;
             }

@@ -18,6 +18,7 @@ use crate::read::BACKGROUND_IO_BYTES_MAX;
 use crate::segment::Segment;
 use crate::shared::Shared;
 use crate::wal::committer::write_footer;
+use crate::wal::pace::Pace;
 use crate::wal::prepare::write_header;
 use crate::wal::writer::GroupWriter;
 
@@ -37,6 +38,8 @@ pub(crate) struct Packer {
     cluster: ClusterId,
     group_bytes_max: usize,
     file: Arc<dyn DiskFile>,
+    /// Of its writes, and of the reads for it.
+    pub(super) pace: Pace,
     kind: SegmentKind,
     epoch: u64,
     seed: u32,
@@ -64,6 +67,7 @@ impl Packer {
                 _ => shared.options.group_bytes_max(),
             },
             file,
+            pace: Pace::default(),
             kind,
             epoch,
             seed,
@@ -143,7 +147,8 @@ impl Packer {
             previous_crc: self.group_crc,
             ..GroupHeader::default()
         });
-        self.file.write_at(group.buffer.as_slice(), self.position)?;
+        self.pace
+            .write_at(&*self.file, group.buffer.as_slice(), self.position)?;
         self.position += group.buffer.as_slice().len() as u64;
         self.group_crc = group.crc;
         self.bytes = 0;

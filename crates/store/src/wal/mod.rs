@@ -8,6 +8,7 @@
 
 pub(crate) mod committer;
 mod overlap;
+pub(crate) mod pace;
 pub(crate) mod plan;
 pub(crate) mod prepare;
 pub(crate) mod queue;

@@ -11,8 +11,9 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use super::pace::{Commits, Pace};
 use super::sizing::Sizing;
 use crate::buffer::{Buffer, HUGE_PAGE_BYTES};
 use crate::disk::{Access, Disk, DiskFile};
@@ -28,15 +29,6 @@ use crate::space::budget::{Budget, Purpose};
 const RETRY_MS: u64 = 500;
 /// Zeros written at a time. A commit that needs the file waits for one such write.
 const FILL_BYTES: usize = HUGE_PAGE_BYTES;
-
-/// Zeros written at a time while commits go on, since the sync of a commit waits for them too.
-const PACED_FILL_BYTES: usize = 128 << 10;
-
-/// While commits go on, filling rests this many times as long as it writes.
-const PACED_FILL_REST: u32 = 3;
-
-/// Commits count as going on for so long after the last one.
-const PACED_FOR: Duration = Duration::from_millis(50);
 
 /// A segment file that can be written to.
 #[derive(Clone)]
@@ -80,8 +72,7 @@ pub(crate) struct Preparer {
     preformat: bool,
     budget: Arc<Budget>,
     sizing: Mutex<Sizing>,
-    /// Bytes of commit groups since the store was opened.
-    written_bytes: AtomicU64,
+    commits: Arc<Commits>,
     slot: Mutex<Slot>,
     changed: Condvar,
     /// A commit waits: stop filling.
@@ -93,8 +84,6 @@ pub(crate) struct Preparer {
     awaited: AtomicBool,
     /// A snapshot waits for entries to be committed.
     snapshot_waits: AtomicBool,
-    /// A thread of its own prepares, so it may take its time.
-    has_thread: AtomicBool,
 }
 
 /// What a new preparer starts from.
@@ -119,7 +108,7 @@ impl Preparer {
             preformat: options.preformat,
             budget: start.budget,
             sizing: Mutex::new(Sizing::new(options)),
-            written_bytes: AtomicU64::new(0),
+            commits: Arc::default(),
             slot: Mutex::new(Slot::Idle),
             changed: Condvar::new(),
             hurry: AtomicBool::new(false),
@@ -127,7 +116,6 @@ impl Preparer {
             next_epoch: AtomicU64::new(start.next_epoch),
             awaited: AtomicBool::new(false),
             snapshot_waits: AtomicBool::new(false),
-            has_thread: AtomicBool::new(false),
         }
     }
 
@@ -137,18 +125,23 @@ impl Preparer {
 
     /// Counts a commit group towards the load.
     pub(crate) fn written(&self, bytes: u64) {
-        self.written_bytes.fetch_add(bytes, Ordering::Relaxed);
+        self.commits.bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// Returns the pace of a task that has to move `lead` bytes for each that is committed.
+    pub(crate) fn pace(&self, lead: u64) -> Pace {
+        Pace::new(&self.commits, lead)
     }
 
     /// Moves the window of the load on.
     pub(crate) fn tick(&self) {
-        self.sizing().tick(self.written_bytes.load(Ordering::Relaxed));
+        self.sizing().tick(self.commits.bytes.load(Ordering::Relaxed));
     }
 
     /// Returns the bytes that were written recently.
     pub(crate) fn recent_bytes(&self) -> u64 {
         self.sizing()
-            .recent_bytes(self.written_bytes.load(Ordering::Relaxed))
+            .recent_bytes(self.commits.bytes.load(Ordering::Relaxed))
     }
 
     /// Returns the size that a segment should have now.
@@ -317,7 +310,7 @@ impl Preparer {
 
     /// The body of the preparing thread: until [`Self::stop`].
     pub(crate) fn run(&self) {
-        self.has_thread.store(true, Ordering::Relaxed);
+        self.commits.has_threads.store(true, Ordering::Relaxed);
         loop {
             let slot = self.slot();
             let slot = match *slot {
@@ -448,25 +441,12 @@ impl Preparer {
     /// Writes zeros, until a commit needs the file.
     fn fill(&self, file: &dyn DiskFile, file_bytes: u64) -> io::Result<()> {
         let zeros = Buffer::zeroed(usize::try_from(file_bytes).map_or(FILL_BYTES, |all| all.min(FILL_BYTES)));
-        let (mut at, mut written, mut written_at) = (0, 0, None);
+        let (mut at, mut pace) = (0, self.pace(0));
         while at < file_bytes && !self.hurry.load(Ordering::Relaxed) {
-            let (began, written_now) = (Instant::now(), self.written_bytes.load(Ordering::Relaxed));
-            if std::mem::replace(&mut written, written_now) != written_now {
-                written_at = Some(began);
-            }
-            let is_paced = self.has_thread.load(Ordering::Relaxed)
-                && written_at.is_some_and(|at| began - at < PACED_FOR);
-            let len = (file_bytes - at).min(if is_paced { PACED_FILL_BYTES } else { FILL_BYTES } as u64);
-            let bytes = zeros
-                .as_slice()
-                .get(..usize::try_from(len).unwrap_or(FILL_BYTES))
-                .unwrap_or(&[]);
-            file.write_at(bytes, at)?;
-            at += len;
-            if is_paced {
-                // Short, since a commit that needs the file waits for its end.
-                std::thread::sleep((began.elapsed() * PACED_FILL_REST).min(Duration::from_millis(2)));
-            }
+            let left = usize::try_from(file_bytes - at).map_or(FILL_BYTES, |left| left.min(FILL_BYTES));
+            at += pace.request(left, |len| {
+                file.write_at(&zeros.as_slice()[..len], at).map(|()| len as u64)
+            })?;
         }
         Ok(())
     }
