@@ -5,6 +5,8 @@
 //! bytes. The allocation is made for the most keys and touched only as far as there are keys: the table doubles in place,
 //! where a general hash map needs half as much again while it grows.
 
+use std::sync::atomic::{AtomicU32, Ordering};
+
 use anabranch_core::ids::Offset;
 use siphasher::sip128::SipHasher13;
 
@@ -16,6 +18,9 @@ const GROW_TENTHS: usize = 7;
 
 /// So many slots are cleared or moved at a time: each page of new ones is a page fault. No table is halved below that.
 const TURN_SLOTS: usize = 8 << 10;
+
+/// So many keys are hashed at a time. One batch can have enough for milliseconds.
+const TURN_KEYS: u32 = 256;
 
 /// The slots of more keys would push each other out of the processor's cache.
 const PREFETCH_KEYS_MAX: usize = 4 << 10;
@@ -36,6 +41,8 @@ pub(super) struct KeyMap {
     keys: usize,
     keys_max: usize,
     make_way: fn(),
+    /// Keys that were hashed since it last made way. Atomic only so that a pass stays `Sync`.
+    hashed: AtomicU32,
 }
 
 impl KeyMap {
@@ -60,10 +67,16 @@ impl KeyMap {
             keys: 0,
             keys_max,
             make_way,
+            hashed: AtomicU32::new(0),
         })
     }
 
     fn hash(&self, key: &[u8]) -> [u32; 4] {
+        let hashed = (self.hashed.load(Ordering::Relaxed) + 1) % TURN_KEYS;
+        self.hashed.store(hashed, Ordering::Relaxed);
+        if hashed == 0 {
+            (self.make_way)();
+        }
         let hash = self.hasher.hash(key);
         [hash.h1, hash.h1 >> 32, hash.h2, hash.h2 >> 32].map(|word| word as u32)
     }
@@ -151,6 +164,20 @@ impl KeyMap {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn it_makes_way_within_the_keys_of_one_batch() {
+        static TURNS: AtomicU32 = AtomicU32::new(0);
+        let make_way = || {
+            TURNS.fetch_add(1, Ordering::Relaxed);
+        };
+        let mut map = KeyMap::new(&[1; 16], 0, 4_000, make_way).unwrap();
+        for key in 0..i64::from(4 * TURN_KEYS) {
+            assert!(map.insert(&key.to_le_bytes(), key));
+            assert!(!map.supersedes(&key.to_le_bytes(), key));
+        }
+        assert_eq!(TURNS.load(Ordering::Relaxed), 8);
+    }
 
     #[test]
     fn a_full_map_stays_within_its_memory_and_still_updates_its_keys() {

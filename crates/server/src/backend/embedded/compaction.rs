@@ -3,6 +3,7 @@
 //! Each step borrows a blocking thread of its own, so snapshots and packing never wait for a pass. It yields the CPU
 //! often, and keeps its priority: a starved thread that holds the lock of the store's index would stop the commits.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -171,7 +172,7 @@ async fn compact(
         .await
         .transpose()?
         .flatten()
-        .map(|pass| pass.yielding(std::thread::yield_now));
+        .map(|pass| pass.yielding(make_way));
     while let Some(current) = pass.take() {
         let (began, worker) = (Instant::now(), Arc::clone(broker));
         let Some((current, progress, bytes)) = on_thread(move || step(&worker, current)).await else {
@@ -189,6 +190,18 @@ async fn compact(
         }
     }
     Ok(None)
+}
+
+/// Yields the CPU, but then keeps it for half as long as it was away. On busy cores each yield costs a whole time slice.
+fn make_way() {
+    thread_local! {
+        static KEPT_UNTIL: Cell<Option<std::time::Instant>> = const { Cell::new(None) };
+    }
+    let now = std::time::Instant::now();
+    if KEPT_UNTIL.get().is_none_or(|until| until <= now) {
+        std::thread::yield_now();
+        KEPT_UNTIL.set(Some(now + now.elapsed() * 3 / 2));
+    }
 }
 
 /// Does one step. Returns the pass if it goes on, and the bytes that were read and written.
