@@ -230,6 +230,17 @@ class Cluster:
         for port in self.ports:
             self._ask(f"{topic} is gone", is_gone, [port])
 
+    def discard_topics(self, prefixes: tuple[str, ...]) -> None:
+        """Has the topics deleted whose names begin so, and does not wait for that."""
+
+        def discard(wire: Wire) -> bool:
+            for topic in messages.metadata(wire)["topics"]:
+                if topic.startswith(prefixes):
+                    messages.delete_topic(wire, topic)
+            return True
+
+        self._ask("topics are deleted", discard)
+
     def delete_records(self, topic: str, offset: int) -> None:
         """Deletes the records of partition 0 below an offset."""
         self._ask(

@@ -62,6 +62,9 @@ class Brokers:
             if self.kind == "kafka":
                 self._own_kafka.release()
 
+    def discard(self, context):
+        """Deletes what a scenario has left beside its broker: nothing."""
+
     def close(self):
         """Ends the shared broker."""
         if self._shared is not None:
@@ -186,3 +189,8 @@ class Run:
                 print(f"        closing a scenario: {error}", flush=True)
         if broker:
             self._brokers.give_back(broker, keep=outcome == FAILED)
+        if context and outcome != FAILED:
+            try:
+                self._brokers.discard(context)
+            except Failure as error:
+                print(f"        deleting a scenario's topics: {error}", flush=True)

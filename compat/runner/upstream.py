@@ -6,6 +6,7 @@ from typing import Any
 
 from . import scenarios
 from .cluster import Cluster, OptimisedServer, Server
+from .context import Context
 from .node import PORTS, Node, SecuredNode
 from .scenarios.registry import Scenario
 from .secured_cluster import RelayNode, SecuredCluster
@@ -112,6 +113,11 @@ class Nodes:
             PORTS.give_back(node.secure_port)
         if not keep:
             node.remove()
+
+    def discard(self, context: Context) -> None:
+        """Deletes the topics of a scenario whose node has ended. Each one slows the replication of all."""
+        if self._plain and context.broker.cluster is self._plain:
+            self._plain.discard_topics((context.name(""), f"_anabranch.{context.broker.name}."))
 
     def close(self) -> None:
         """Ends the Kafkas."""
