@@ -227,8 +227,12 @@ def pause(context, **options):
     crew.check()
 
 
-@elastic("broker-kill", short=("",), own_broker=True, seamless=True)
-@elastic("broker-kill", short=("", "-kip848"), own_broker=True)
+# Its owners stand still while a third member starts.
+KILL_SESSIONS = {"group.consumer.session.timeout.ms": "20000"}
+
+
+@elastic("broker-kill", short=("",), settings=KILL_SESSIONS, seamless=True)
+@elastic("broker-kill", short=("", "-kip848"), settings=KILL_SESSIONS)
 def broker_kill(context, **options):
     """The broker is killed in the phases of a division, and comes back: what was committed stays so, each key in order."""
     # Kafka's coordinator goes on while a node is down, and the next one takes 6 s to own the shard: sessions must outlast that.

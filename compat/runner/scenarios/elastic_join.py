@@ -1,6 +1,7 @@
 """Two co-partitioned topics in a group with the range assignor: they are split together."""
 
 import json
+import time
 import urllib.error
 from collections import Counter
 from pathlib import Path
@@ -83,8 +84,16 @@ class Joiners:
                 return False
             return bool(shown["state"] == "Stable" and len(shown["members"]) == len(self.logs))
 
-        self.context.until(FENCED_SECONDS, "all members have joined", is_stable)
-        self.context.stays(1, "the group is stable", is_stable)
+        # Kafka may assign a second after the last join, and a node sees that only then.
+        changed_at = time.monotonic()
+
+        def has_settled() -> bool:
+            nonlocal changed_at
+            if not is_stable():
+                changed_at = time.monotonic()
+            return time.monotonic() - changed_at > 1
+
+        self.context.until(FENCED_SECONDS, "all members have joined, and the group stays stable", has_settled)
 
     def drain(self, records: int) -> None:
         """Waits until so many records of each topic are processed, and checks that every member had both."""
