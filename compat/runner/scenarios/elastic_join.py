@@ -93,7 +93,9 @@ class Joiners:
                 changed_at = time.monotonic()
             return time.monotonic() - changed_at > 1
 
-        self.context.until(FENCED_SECONDS, "all members have joined, and the group stays stable", has_settled)
+        has_joined = is_stable if self.context.our_log else has_settled
+        self.context.until(FENCED_SECONDS, "all members have joined", has_joined)
+        self.context.stays(1, "the group is stable", is_stable)
 
     def drain(self, records: int) -> None:
         """Waits until so many records of each topic are processed, and checks that every member had both."""
