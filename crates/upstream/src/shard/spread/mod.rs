@@ -1,4 +1,4 @@
-//! A node that shares the work of its deployment, by the [directory](crate::directory).
+//! A node that shares the work of its deployment, by the [directory].
 //!
 //! Each node owns one shard, so it has one engine, one cache and one set of ports. Shards do not move between nodes:
 //! topics and groups move between shards, with their state.

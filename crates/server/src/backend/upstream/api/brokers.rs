@@ -124,7 +124,7 @@ pub(super) fn describe_log_dirs(
     })
 }
 
-/// Moves the replica of each partition's leader, which is the one that [`describe_log_dirs`] shows.
+/// Moves the replica of each partition's leader, which is the one that [`describe_log_dirs()`] shows.
 pub(super) fn alter_log_dirs(
     shard: Arc<Shard>,
     call: Call<'_>,
