@@ -58,7 +58,12 @@ func TestTheBrokerTakesTheSettings(t *testing.T) {
 			t.Fatal(err)
 		}
 		path := settings(t, release)
-		if out, err := exec.Command(binary(t), "config", "check", path).CombinedOutput(); err != nil {
+		check := exec.Command(binary(t), "config", "check", path)
+		if strings.Contains(read(t, path), `"upstream.config"`) {
+			// The check opens that file, which is in a Secret of the operator's.
+			check.Env = append(os.Environ(), "ANABRANCH_UPSTREAM_CONFIG="+written(t, nodeLogin))
+		}
+		if out, err := check.CombinedOutput(); err != nil {
 			t.Errorf("%s: %v: %s in\n%s", name, err, out, read(t, path))
 		}
 		if name != "full" {

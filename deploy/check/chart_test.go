@@ -241,7 +241,7 @@ func TestNotesSayWhatClientsMustKnow(t *testing.T) {
 		"claim": {"events-broker.streams.svc.k8s.example:19092", "[2001:db8::1]:9094"},
 		"upstream": {
 			"3 nodes in front of Kafka at kafka-0.kafka:9092,",
-			"_anabranch.streams-events.state",
+			`begin with "_anabranch.streams-events."`,
 			"ports 9092 to 9093",
 			"port-forward pod/events-anabranch-0 9099",
 		},

@@ -230,11 +230,13 @@ func checkTwoPods(t *testing.T, upstream, roleOfSecond string) {
 	}
 }
 
+// nodeLogin is what the Secret of upstream.configSecret holds.
+const nodeLogin = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=node\nsasl.password=sesame-sesame\n"
+
 func TestNodesStartInFrontOfASecuredKafka(t *testing.T) {
 	kafka := startedAt(t, mustRender(t, "{}"), "SASL_PLAINTEXT://127.0.0.1:0", "--advertise", "none",
 		"--set", "sasl.enabled.mechanisms=PLAIN", "--set", "sasl.initial.users.file="+written(t, "node=sesame-sesame\n"))
-	const properties = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=node\nsasl.password=sesame-sesame\n"
-	login := written(t, properties)
+	login := written(t, nodeLogin)
 	for name, one := range map[string]struct {
 		auth   string
 		hasTLS bool
