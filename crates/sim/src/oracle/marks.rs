@@ -26,8 +26,10 @@ pub struct Marks {
     /// The topics of each group that commits in transactions and has a member that offers the range assignor.
     pub ranged_transactions: BTreeMap<String, Vec<String>>,
     own_positions: BTreeMap<(usize, Key), OwnPosition>,
-    /// The highest acknowledged commit of each member, and the step at which it was sent.
+    /// The highest acknowledged commit of each member, and the step at which it was first sent.
     progress: BTreeMap<(String, Tp), (i64, u64)>,
+    /// The latest commit of each member that has reached the broker, and the step at which it first did.
+    arrived: BTreeMap<(String, Tp), (i64, u64)>,
     /// Groups in which a member was stalled when the broker decided on a mark that is not durable yet, once for each mark.
     stalled: Vec<String>,
     marked: BTreeSet<String>,
@@ -57,11 +59,22 @@ impl Marks {
             .retain(|of, position| !(position.is_revoked && of.0 == client && of.1 == *key));
     }
 
+    /// Notes that a commit has reached the broker. If its response is lost, repeating it is no further progress.
+    pub(crate) fn commit_arrived(&mut self, member: &str, tp: Tp, offset: i64, step: u64) {
+        let latest = self.arrived.entry((member.to_owned(), tp)).or_default();
+        if offset != latest.0 {
+            *latest = (offset, step);
+        }
+    }
+
     /// Notes the acknowledgement of a commit that was sent at the step `sent`.
     pub(super) fn committed(&mut self, member: &str, tp: Tp, offset: i64, sent: u64) {
-        let highest = self.progress.entry((member.to_owned(), tp)).or_default();
+        let key = (member.to_owned(), tp);
+        let arrived = self.arrived.get(&key).filter(|(latest, _)| *latest == offset);
+        let first_sent = arrived.map_or(sent, |(_, step)| sent.min(*step));
+        let highest = self.progress.entry(key).or_default();
         if offset > highest.0 {
-            *highest = (offset, sent);
+            *highest = (offset, first_sent);
         }
     }
 
@@ -182,6 +195,18 @@ mod tests {
         marks.revoked(1, &key);
         marks.reads_slice(1, &key);
         assert_eq!(marks.take_cause("g"), None, "it has lapsed");
+    }
+
+    #[test]
+    fn a_commit_that_is_repeated_after_a_lost_response_is_progress_only_once() {
+        let (tp, mut marks) = (Tp::default(), Marks::default());
+        marks.commit_arrived("m", tp, 128, 10);
+        marks.commit_arrived("m", tp, 128, 21);
+        marks.committed("m", tp, 128, 20);
+        assert_eq!(marks.progress[&("m".to_owned(), tp)], (128, 10));
+        marks.commit_arrived("m", tp, 129, 31);
+        marks.committed("m", tp, 129, 30);
+        assert_eq!(marks.progress[&("m".to_owned(), tp)], (129, 30));
     }
 
     #[test]
