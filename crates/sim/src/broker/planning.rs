@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use anabranch_core::cursor::Record;
+use anabranch_core::cursor::{Cursor, Record};
 use anabranch_core::group::state::Sharing;
 use anabranch_engine::counting::{CountTask, Counting, Thought};
 use anabranch_engine::recalling::RecallTask;
@@ -150,6 +150,8 @@ impl Process {
             // A split that has to end is revoked from all members. The mark is checked before a member hears of that.
             if now_marked.contains(&key.0) {
                 ctx.oracle.exemptions.note(Exemption::PauseCancelled);
+            } else if self.is_split_switched_off(&key) {
+                ctx.oracle.exemptions.note(Exemption::PauseAfterSwitchOff);
             } else if ctx.oracle.strangers.is_order_declared {
                 ctx.oracle.exemptions.note(Exemption::PauseUnderDeclaration);
             } else {
@@ -169,6 +171,15 @@ impl Process {
         let groups = self.node().groups().groups().iter();
         let marked = groups.filter(|(_, group)| group.never_split.is_some());
         marked.map(|(id, _)| id.clone()).collect()
+    }
+
+    /// Returns whether a partition is still split although the operator has set `elastic.mode=off` for its topic.
+    fn is_split_switched_off(&self, (group, tp): &Key) -> bool {
+        let group = self.node().groups().groups().get(group);
+        let cursor = group.and_then(|group| group.cursors.get(tp));
+        let topic = self.node().topic_by_id(tp.0);
+        let mode = topic.and_then(|topic| topic.configs.get("elastic.mode"));
+        matches!(cursor, Some(Cursor::Divided(_))) && mode.is_some_and(|mode| mode == "off")
     }
 
     /// Returns whether a member is to revoke a partition that it shares or is going to share.

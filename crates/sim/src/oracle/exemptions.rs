@@ -31,6 +31,7 @@ exemptions! {
     ReadAfterLoss: "a member read beside a direct consumer until its next heartbeat: Kafka had lost records",
     PauseUnderDeclaration: "a revocation ended a pause, which the operator had allowed by `elastic.order=key`",
     PauseCancelled: "a paused member had to revoke its slice: the group was marked",
+    PauseAfterSwitchOff: "a paused member had to revoke its slice: the operator had set `elastic.mode=off`",
     CommitFell: "a committed offset fell: a member had gone back",
     SliceFell: "the position in a slice fell: a member had gone back",
     SplitFell: "a whole split partition went back: a member had sought or committed out of turn",
