@@ -80,8 +80,9 @@ impl Scene {
         Ok(())
     }
 
-    /// Part F.4: of a held chain only the tail may have no record left. What was skipped is not known. Other faults
-    /// than the one against this rule leave empty slices as well; they are to be found by what they break first of all.
+    /// Part F.4: of a held chain only the tail may have no record left. What was skipped is not known, nor are the
+    /// records that a lower commit went back over. Other faults than the one against this rule leave empty slices as
+    /// well; they are to be found by what they break first of all.
     fn no_slice_is_empty(&self, setting: &Setting) -> Result<(), String> {
         let is_other = |fault| fault != Fault::EmptySlicesStay;
         if setting.budget.skips > 0 || setting.fault.is_some_and(is_other) {
@@ -91,7 +92,7 @@ impl Scene {
             .divided()
             .chains()
             .filter(|(name, chain)| chain.state() == ChainState::Held && !self.live.is_blind(*name));
-        for (_, chain) in held {
+        for (name, chain) in held {
             let position = chain.position();
             for slice in chain.slices() {
                 let Some(to) = slice.to else { continue };
@@ -104,7 +105,9 @@ impl Scene {
                     let first = slice.pieces.from_of(record.slot);
                     first.is_some_and(|first| first <= record.offset)
                 };
-                if !setting.records(from, to).any(is_its) {
+                let block = self.live.slice(name, slice.id).and_then(|found| found.block);
+                let went_back = setting.rewinds && block.is_some_and(|block| block.until > from);
+                if !went_back && !setting.records(from, to).any(is_its) {
                     let (id, member) = (slice.id.get(), chain.member());
                     return Err(format!("F4: slice {id} of {member} has no record left and stays"));
                 }

@@ -282,6 +282,8 @@ impl Scene {
                 .step(setting, |step| step.rewind(name, to, Note::default()))
                 .is_ok()
         {
+            // A late commit has overwritten a higher one, as on Kafka. That one is as good as lost.
+            self.clients[at].sent.take_if(|sent| *sent > to);
             return;
         }
         self.step(setting, |step| {

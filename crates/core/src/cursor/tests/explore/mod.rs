@@ -38,7 +38,7 @@
 //!
 //! Every test run: the settings of `settings::small`, complete; the faults, by the shortest way, but for two that are found
 //! only after many worlds; a few random walks through a world of three members and eight records that is too large to be
-//! seen whole. `cargo xtask explore` runs `settings::large` and the two besides, up to 3,000,000 worlds each, and more walks,
+//! seen whole. `cargo xtask explore` runs the large settings and the two besides, up to 3,000,000 worlds each, and more walks,
 //! and prints how many were seen.
 //!
 //! # Where what is

@@ -4,9 +4,13 @@
 use super::model::Setting;
 use super::search::{Order, Outcome, explore};
 use super::settings::{
-    Check, faults, large, moves_without_callbacks, small, taken_over_and_revoked, unfit_clients,
+    self, Check, Named, faults, moves_without_callbacks, small, taken_over_and_revoked, unfit_clients,
 };
 use crate::cursor::Fault;
+
+/// A search copies a world for every event: with the system's allocator it takes twice as long.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Most worlds of a search in every test run.
 const BOUND_SMALL: usize = 5_000;
@@ -63,14 +67,49 @@ fn the_real_cursor_holds_in_small_settings() {
     }
 }
 
-#[test]
-fn the_real_cursor_holds_in_larger_settings() {
+/// Goes through the large settings that the command asks for. Those that are not seen whole are cut at the bound.
+fn hold_if_wanted(large: Vec<Named>) {
     let Some(wanted) = wanted() else { return };
-    for (name, setting) in large() {
+    for (name, setting) in large {
         if wanted == "all" || name.contains(&wanted) {
             holds(name, &setting);
         }
     }
+}
+
+#[test]
+fn the_real_cursor_holds_when_one_thing_goes_wrong() {
+    hold_if_wanted(settings::one_thing_goes_wrong());
+}
+
+#[test]
+fn the_real_cursor_holds_when_two_things_go_wrong() {
+    hold_if_wanted(settings::two_things_go_wrong());
+}
+
+#[test]
+fn the_real_cursor_holds_in_larger_worlds() {
+    hold_if_wanted(settings::larger_worlds());
+}
+
+#[test]
+fn the_real_cursor_holds_with_commits_ahead_of_the_work() {
+    hold_if_wanted(settings::commits_ahead());
+}
+
+#[test]
+fn the_real_cursor_holds_with_handover_by_revocation() {
+    hold_if_wanted(settings::handover_by_revocation());
+}
+
+#[test]
+fn the_real_cursor_holds_with_applications_that_steer() {
+    hold_if_wanted(settings::applications_that_steer());
+}
+
+#[test]
+fn the_real_cursor_holds_through_takeovers() {
+    hold_if_wanted(settings::takeovers());
 }
 
 /// What finds what is wrong in a setting.

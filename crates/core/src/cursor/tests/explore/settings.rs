@@ -3,7 +3,7 @@
 use super::model::Setting;
 use crate::cursor::{Evidence, Fault};
 
-type Named = (&'static str, Setting);
+pub(super) type Named = (&'static str, Setting);
 
 /// Two members, two slots, three records, commits after the work; and a change.
 fn with(change: impl FnOnce(&mut Setting)) -> Setting {
@@ -88,18 +88,6 @@ pub(super) fn small() -> Vec<Named> {
     ]
 }
 
-/// Settings by command. Not all are seen whole; those that are not are cut at the bound.
-pub(super) fn large() -> Vec<Named> {
-    let mut all = one_thing_goes_wrong();
-    all.extend(two_things_go_wrong());
-    all.extend(larger_worlds());
-    all.extend(commits_ahead());
-    all.extend(handover_by_revocation());
-    all.extend(applications_that_steer());
-    all.extend(takeovers());
-    all
-}
-
 /// One slot with two records, of which one comes later, and a takeover with a former owner that still answers.
 fn taken_over(change: impl FnOnce(&mut Setting)) -> Setting {
     one_slot(|s| {
@@ -113,7 +101,7 @@ pub(super) fn taken_over_and_revoked() -> Setting {
     taken_over(|s| (s.log, s.budget.give_ups) = (&[0], 1)).revoking()
 }
 
-fn takeovers() -> Vec<Named> {
+pub(super) fn takeovers() -> Vec<Named> {
     let growing = |s: &mut Setting| (s.later, s.budget.takeovers) = (1, 1);
     let revoked = |change: fn(&mut Setting)| {
         revoking(|s| {
@@ -143,7 +131,7 @@ fn takeovers() -> Vec<Named> {
     ]
 }
 
-fn applications_that_steer() -> Vec<Named> {
+pub(super) fn applications_that_steer() -> Vec<Named> {
     let seek = |s: &mut Setting| (s.log, s.rewinds, s.budget.seeks) = (&[0, 1], true, 1);
     let resend =
         |s: &mut Setting| (s.log, s.rewinds, s.commits_max, s.budget.resends) = (&[0, 1], true, 2, 1);
@@ -161,7 +149,7 @@ fn applications_that_steer() -> Vec<Named> {
     ]
 }
 
-fn handover_by_revocation() -> Vec<Named> {
+pub(super) fn handover_by_revocation() -> Vec<Named> {
     let short = |change: fn(&mut Setting)| {
         revoking(|s| {
             s.log = &[0, 1];
@@ -207,7 +195,7 @@ pub(super) fn moves_without_callbacks() -> [(&'static str, Setting); 2] {
     ]
 }
 
-fn one_thing_goes_wrong() -> Vec<Named> {
+pub(super) fn one_thing_goes_wrong() -> Vec<Named> {
     vec![
         ("give-up", with(|s| s.budget.give_ups = 1)),
         ("leave", with(|s| s.budget.leaves = 1)),
@@ -221,7 +209,7 @@ fn one_thing_goes_wrong() -> Vec<Named> {
     ]
 }
 
-fn two_things_go_wrong() -> Vec<Named> {
+pub(super) fn two_things_go_wrong() -> Vec<Named> {
     vec![
         (
             "crash, foreign fetch",
@@ -283,7 +271,7 @@ fn two_things_go_wrong() -> Vec<Named> {
     ]
 }
 
-fn larger_worlds() -> Vec<Named> {
+pub(super) fn larger_worlds() -> Vec<Named> {
     vec![
         (
             "4 records, one per answer",
@@ -311,7 +299,7 @@ fn larger_worlds() -> Vec<Named> {
     ]
 }
 
-fn commits_ahead() -> Vec<Named> {
+pub(super) fn commits_ahead() -> Vec<Named> {
     vec![
         ("ahead by a record", ahead(1, |_| {})),
         ("ahead by a batch", ahead(2, |_| {})),
