@@ -7,6 +7,8 @@ from ..errors import ClientError
 from .registry import check, scenario
 
 SESSION_SECONDS = 6
+# A static member's successor must join within the session, and a new JVM may need seconds for its first consumer.
+STATIC_SESSION_MS = 20_000
 
 
 def _die(context, **options):
@@ -41,11 +43,11 @@ def die_848(context):
 
 
 def _static(context, **options):
-    crew = Crew(context, 4, session_ms=20_000, **options)
+    crew = Crew(context, 4, session_ms=STATIC_SESSION_MS, **options)
     crew.join("one", instance="instance-1")
     second = context.spawn()
     crew.join("two", driver=second, instance="instance-2")
-    # It is there before it is needed: a JVM may need seconds for its start, and a session of KIP-848 has no more than six.
+    # Started early, so that its start does not count against the session.
     successor = context.spawn()
     crew.settle()
     crew.write(40)
@@ -73,7 +75,12 @@ def static(context):
     _static(context)
 
 
-@scenario("group-static-kip848", needs=("static", "kip848", "static_848"), short=False)
+@scenario(
+    "group-static-kip848",
+    needs=("static", "kip848", "static_848"),
+    short=False,
+    settings={"group.consumer.session.timeout.ms": str(STATIC_SESSION_MS)},
+)
 def static_848(context):
     """The same by KIP-848, where the static member stops in an orderly way."""
     _static(context, protocol="consumer")
