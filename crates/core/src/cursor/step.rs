@@ -326,7 +326,7 @@ impl<'a> Step<'a> {
         let mut transit = if self.live.is_broken(Fault::TransitForgetsFrom) {
             Pieces::of(place, slots)
         } else {
-            leaving.raised(place)
+            leaving.raised(self.divided()?.behind_searched(name, self.live, place))
         };
         if self.live.is_broken(Fault::ReleaseLosesSlot) {
             transit.remove(&slots.iter().take(1).collect());
@@ -348,7 +348,7 @@ impl<'a> Step<'a> {
         if self.live.is_broken(Fault::MergeAtReceiver) {
             gained = Pieces::of(place, slots);
         }
-        let mut pieces = own.raised(place);
+        let mut pieces = own.raised(self.divided()?.behind_searched(name, self.live, place));
         pieces.merge(&gained);
         self.succeed(name, place, pieces, Pieces::new())
     }
@@ -368,7 +368,7 @@ impl<'a> Step<'a> {
             return Err(Refusal::NotThere);
         }
         let place = self.place(name)?;
-        let mut pieces = own.raised(place);
+        let mut pieces = own.raised(self.divided()?.behind_searched(name, self.live, place));
         pieces.merge(&returning);
         self.succeed(name, place, pieces, Pieces::new())
     }

@@ -1,6 +1,6 @@
 //! Whether a chain can get another slice, and where that would begin.
 
-use super::divided::Divided;
+use super::divided::{Chain, Divided};
 use super::fault::Fault;
 use super::live::Live;
 use super::offset::SliceId;
@@ -21,6 +21,14 @@ impl Divided {
             place = place.max(chain.pos);
         }
         Some(place)
+    }
+
+    /// Where the slots of the tail go on if it ends at `place`: behind what was searched in vain from there. A slice with
+    /// other slots does not know of that search, and outsiders have seen the range as done.
+    pub(super) fn behind_searched(&self, name: SliceId, live: &Live, place: Offset) -> Offset {
+        let tail = self.chain(name).map(Chain::tail);
+        tail.and_then(|tail| live.first_undone(name, tail, place))
+            .unwrap_or(place)
     }
 
     /// Whether the chain can get another slice: it has fewer than it may have, or its tail would be done at once.

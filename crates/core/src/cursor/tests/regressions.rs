@@ -178,3 +178,33 @@ fn a_member_that_went_back_is_still_rewound_after_a_restart_with_only_its_fresh_
     bench.recall();
     assert_eq!(bench.release("a", &half(1)), Err(Refusal::Rewound));
 }
+
+/// "b" has searched the log in vain and committed nothing, so only the volatile half knows how far it is.
+#[test]
+fn what_outsiders_saw_as_done_stays_done_when_a_member_without_records_gains_or_releases_slots() {
+    let unused = half(0).difference(&one(0));
+    for gains in [true, false] {
+        let mut bench = Bench::held(&[0, 0, 0, 0]);
+        bench.release("a", &half(1)).unwrap();
+        bench.grant("b", 1, &half(1)).unwrap();
+        bench.fetch(2, 0, 9);
+        bench.commit("a", 2, 4);
+        assert_eq!((bench.fetch(3, 0, 9), bench.outside()), (None, 4));
+        if gains {
+            bench.release("a", &unused).unwrap();
+            bench.jump_grant("b", &unused).unwrap();
+        } else {
+            bench.release("b", &one(1)).unwrap();
+        }
+        assert_eq!(bench.outside(), 4, "gains: {gains}");
+
+        // The next record of the slot is delivered, wherever the slot is now.
+        bench.log.push(1);
+        let slice = match gains {
+            true => bench.slices("b")[0],
+            false => bench.grant("c", 1, &one(1)).unwrap(),
+        };
+        let found = bench.fetch(slice, 4, 9).map(|(_, offsets, _)| offsets);
+        assert_eq!(found, Some(vec![4]), "gains: {gains}");
+    }
+}
