@@ -41,7 +41,11 @@ impl Ownership {
         let _ = self.align_siblings(group);
         let group = group.view();
         problem.shared = shared(group).map(|(tp, _)| *tp).collect();
-        let mut assignment = assign::assign(group.assignor(), problem);
+        // A client's assignor may order members otherwise than the broker's of the same name.
+        let kept = group.has_kafkas_targets().then(|| assign::keep_previous(problem));
+        let mut assignment = kept
+            .flatten()
+            .unwrap_or_else(|| assign::assign(group.assignor(), problem));
         self.placements.apply(group, problem, &mut assignment);
         self.assign_with_siblings(group, &mut assignment);
         for ((topic, partition), sharers) in shared(group) {

@@ -139,3 +139,26 @@ fn a_burst_is_let_go_when_the_takeover_lasts_too_long() {
     join.plan_after(500);
     assert_eq!(join.fetch_both("a", 1), ALL);
 }
+
+/// The range assignor of segmentio/kafka-go gives a single partition to the last member, and the broker's to the first.
+#[test]
+fn a_takeover_leaves_the_partitions_where_they_were_assigned_in_kafka() {
+    let mut join = waiting(&["a", "b", "c"]);
+    join.bench.coordinator.pass_through("g");
+    let both = BOTH.map(|topic| (join.tp(topic).0, vec![0]));
+    for (member, assignment) in [("a", &both[..0]), ("c", &both[..])] {
+        let epoch = join.members[member].member_epoch;
+        join.observe(Observed::ConsumerHeartbeat {
+            caller: &Bench::caller_of(member),
+            request: &alive(member, epoch, Some(Vec::new())),
+            epoch,
+            assignment: Some(assignment),
+            is_withheld: false,
+        });
+    }
+    let bench = &mut join.bench;
+    let effects = bench.coordinator.adopt(bench.now, &bench.topics, "g");
+    bench.take(effects);
+    let topics_of = |member| join.view().member(member).unwrap().target.len();
+    assert_eq!(["a", "b", "c"].map(topics_of), [0, 0, 2]);
+}

@@ -158,6 +158,29 @@ pub(crate) fn assign(assignor: Assignor, problem: &Problem) -> Plan {
     }
 }
 
+/// Returns the members' previous partitions as the plan, if they have all open ones, once each, and of each topic about equally many.
+pub(crate) fn keep_previous(problem: &Problem) -> Option<Plan> {
+    let mut plan = problem.empty_plan();
+    for topic in &problem.topics {
+        let (mut held, mut counts) = (Vec::new(), BTreeSet::new());
+        for (id, seeker) in &problem.members {
+            if seeker.topics.contains(&topic.id) {
+                let before = held.len();
+                for partition in seeker.previous.get(&topic.id).into_iter().flatten() {
+                    give(&mut plan, id, topic.id, *partition);
+                    held.push(*partition);
+                }
+                counts.insert(held.len() - before);
+            }
+        }
+        held.sort_unstable();
+        if held != problem.open(topic) || counts.last()? - counts.first()? > 1 {
+            return None;
+        }
+    }
+    Some(plan)
+}
+
 impl Problem {
     /// The partitions of a topic that are to be given to somebody, in rising order.
     fn open(&self, topic: &Topic) -> Vec<i32> {

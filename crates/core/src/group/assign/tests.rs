@@ -47,6 +47,25 @@ fn load(partitions: &Partitions) -> usize {
     partitions.values().map(BTreeSet::len).sum()
 }
 
+#[test]
+fn previous_partitions_are_kept_only_if_they_are_complete_and_even() {
+    let kept = |previous: [&[i32]; 2]| {
+        let mut problem = problem(&[3], &[("a", &[0]), ("b", &[0])]);
+        for (seeker, partitions) in problem.members.values_mut().zip(previous) {
+            seeker
+                .previous
+                .insert(id(0), partitions.iter().copied().collect());
+        }
+        keep_previous(&problem).map(|plan| [of(&plan, "a"), of(&plan, "b")])
+    };
+    let same = [vec![(0, vec![0])], vec![(0, vec![1, 2])]];
+    assert_eq!(kept([&[0], &[1, 2]]), Some(same));
+    assert_eq!(kept([&[0], &[1]]), None, "one is missing");
+    assert_eq!(kept([&[0, 1], &[1, 2]]), None, "one is there twice");
+    assert_eq!(kept([&[0, 1], &[2, 3]]), None, "one does not exist");
+    assert_eq!(kept([&[], &[0, 1, 2]]), None, "Kafka was still moving them");
+}
+
 /// Every partition that somebody wants is at exactly one member that wants it, and nothing else is.
 fn check_plan(problem: &Problem, plan: &Plan) {
     assert!(plan.keys().eq(problem.members.keys()));

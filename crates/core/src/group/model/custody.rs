@@ -53,6 +53,11 @@ impl<'a> GroupView<'a> {
         matches!(self.model.custody.get(self.id), Some(Custody::Adopted))
     }
 
+    /// Returns whether the members' targets are still those that they had in Kafka. A copy has no hash of its topics.
+    pub(crate) fn has_kafkas_targets(self) -> bool {
+        self.is_adopted() && self.consumer().is_some_and(|consumer| consumer.topics_hash == 0)
+    }
+
     pub(crate) fn is_returning(self) -> bool {
         matches!(self.model.custody.get(self.id), Some(Custody::Returning))
     }
