@@ -125,8 +125,9 @@ impl Steering {
         }
     }
 
-    /// Returns whether a member has worked its way to `offset` from its own commit before a rebalance, without a Fetch.
-    /// kafka-python 2 keeps the records that it has fetched if it is told to start where it stands.
+    /// Returns whether a member has worked its way to `offset` from its own commit before a rebalance, without a Fetch of
+    /// another offset. kafka-python 2 keeps the records that it has fetched if it is told to start where it stands, and
+    /// fetches the next ones before it has processed the last.
     fn goes_on_in_buffer(
         &self,
         group: GroupView<'_>,
@@ -141,8 +142,11 @@ impl Steering {
                 let is_own_start = |start| progress.committed == Some(start) && start < offset;
                 let has_fetched_since = || {
                     let readers = self.readers.like(&state.member, tp);
-                    let mut fetches = readers.filter_map(|(_, watched)| watched.fetch);
-                    fetches.any(|(request, _)| Some(request.arrived_ms) >= progress.advanced_ms)
+                    let mut arrivals = readers.filter_map(|(_, watched)| match watched.fetch? {
+                        (request, _) if request.offset == offset => watched.fetched_elsewhere_ms,
+                        (request, _) => Some(request.arrived_ms),
+                    });
+                    arrivals.any(|arrived_ms| Some(arrived_ms) >= progress.advanced_ms)
                 };
                 progress.unused_start.is_some_and(is_own_start)
                     && state.member.habits().family == Family::KafkaPython2

@@ -210,6 +210,9 @@ impl Steering {
             .replace((request, fetch.log_end))
             .map(|(before, _)| before);
         let is_new = before != Some(request);
+        if let Some(before) = before.filter(|before| before.offset != request.offset) {
+            watched.fetched_elsewhere_ms = Some(before.arrived_ms);
+        }
         if before.is_none() && (request.offset == fetch.log_start || watched.is_end(request.offset)) {
             watched.first_fetch = Some(request);
         }

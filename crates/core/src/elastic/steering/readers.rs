@@ -71,7 +71,9 @@ pub(super) struct Reader {
 pub(super) struct Watched {
     /// The latest Fetch, with the log end that it saw.
     pub(super) fetch: Option<(PartitionRequest, Offset)>,
-    /// Whether that Fetch would pass over records of a slice that were deleted unread.
+    /// When the latest Fetch of another offset arrived.
+    pub(super) fetched_elsewhere_ms: Option<u64>,
+    /// Whether the latest Fetch would pass over records of a slice that were deleted unread.
     pub(super) is_out_of_range: bool,
     /// The first Fetch, if it was at the log start or at an end that was looked up. Any other may continue a closed
     /// connection.

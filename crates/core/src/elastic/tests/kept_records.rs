@@ -5,11 +5,14 @@ use crate::group::{JoinGroup, PartitionRequest};
 
 #[test]
 fn kafka_python_2_starts_at_its_committed_offset_with_the_records_that_it_has() {
-    for (software, client_id, seeks, is_elsewhere) in [
-        ("", "kafka-python-2.0.2", false, false),
-        ("", "kafka-python-2.0.2", true, true),
+    for (software, client_id, fetches, is_elsewhere) in [
+        ("", "kafka-python-2.0.2", &[][..], false),
+        // It fetches ahead when it hands the last of its records to the application.
+        ("", "kafka-python-2.0.2", &[200], false),
+        ("", "kafka-python-2.0.2", &[150], true),
+        ("", "kafka-python-2.0.2", &[150, 200], true),
         // It drops its records, so it has committed where it sought.
-        ("apache-kafka-java 3.9.1", "app", false, true),
+        ("apache-kafka-java 3.9.1", "app", &[], true),
     ] {
         let (mut room, client) = (Room::new(), Client::new(software, client_id, 10));
         let key = (room.t, 0);
@@ -41,8 +44,8 @@ fn kafka_python_2_starts_at_its_committed_offset_with_the_records_that_it_has() 
         let member_id = id.clone();
         room.enter(&client.on(0), JoinGroup { member_id, ..range() });
         room.fetch(&client.on(0), None, &[0, 1]);
-        if seeks {
-            fetch(&mut room, 150);
+        for offset in fetches {
+            fetch(&mut room, *offset);
         }
         commit(&mut room, 200);
 
@@ -53,7 +56,7 @@ fn kafka_python_2_starts_at_its_committed_offset_with_the_records_that_it_has() 
             .signs(model.view("g"), &elastic.ownership, member, key, now_ms);
         assert_eq!(
             signs.has_unused_start, is_elsewhere,
-            "{client_id}, seeks: {seeks}"
+            "{client_id}, fetches at {fetches:?}"
         );
     }
 }
