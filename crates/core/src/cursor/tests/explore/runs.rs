@@ -15,7 +15,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// Most worlds of a search in every test run.
 const BOUND_SMALL: usize = 5_000;
 /// Most worlds of a search for a planted fault, which goes in breadth and keeps many at a time.
-const BOUND_FAULT: usize = 500_000;
+const BOUND_FAULT: usize = 1_500_000;
 /// Most worlds of a search by command; `ANABRANCH_EXPLORE_BOUND` sets another.
 const BOUND_LARGE: usize = 3_000_000;
 
