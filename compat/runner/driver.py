@@ -7,6 +7,7 @@ its standard input ends.
 """
 
 import json
+import os
 import queue
 import signal
 import subprocess
@@ -94,6 +95,8 @@ class Driver:
     def pause(self):
         """Stops the process where it is; whoever talks to it waits."""
         self._process.send_signal(signal.SIGSTOP)
+        # On a busy machine its threads go on for milliseconds after the signal, long enough to finish a batch and commit it.
+        os.waitid(os.P_PID, self.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
     def resume(self):
         """Lets a stopped process go on."""
