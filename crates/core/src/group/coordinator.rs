@@ -286,7 +286,7 @@ fn reason(kind: TimerKind) -> &'static str {
     match kind {
         TimerKind::Session => "it was not heard of for its session timeout",
         TimerKind::Release => "it did not release its partitions within its rebalance timeout",
-        TimerKind::Rejoin => "it was told to rejoin and did not within its rebalance timeout",
+        TimerKind::Rejoin => "it had to rejoin and did not within its rebalance timeout",
         TimerKind::Sync => "it joined and did not sync within its rebalance timeout",
         TimerKind::Pending => "it did not come back with the member id it was given",
         TimerKind::JoinPhase | TimerKind::SyncPhase | TimerKind::Parked => "the rebalance timeout has passed",

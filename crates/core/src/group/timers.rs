@@ -9,7 +9,7 @@ pub(crate) enum TimerKind {
     Session,
     /// The member did not release its partitions in time (consumer protocol).
     Release,
-    /// The member was told to rejoin and did not (classic, consumer group).
+    /// The member had to rejoin and did not (classic, consumer group).
     Rejoin,
     /// The member joined and did not sync (classic, consumer group).
     Sync,
@@ -70,6 +70,13 @@ impl Timers {
     /// Sets a deadline unless it runs already.
     pub(crate) fn set_if_absent(&mut self, key: TimerKey, at_ms: u64) {
         if !self.at.contains_key(&key) {
+            self.set(key, at_ms);
+        }
+    }
+
+    /// Sets a deadline unless it runs already and ends sooner.
+    pub(crate) fn set_if_sooner(&mut self, key: TimerKey, at_ms: u64) {
+        if self.get(&key).is_none_or(|old| at_ms < old) {
             self.set(key, at_ms);
         }
     }

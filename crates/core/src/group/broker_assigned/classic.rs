@@ -10,6 +10,7 @@
 //! - Heartbeat says REBALANCE_IN_PROGRESS only to a member that must give something up, or for which something has
 //!   become free. (Kafka tells every member at each new epoch; telling only those concerned keeps the others at
 //!   work.) Told, it has its rebalance timeout to rejoin; joined, the same time to sync.
+//! - OffsetCommit restarts the session, as in Kafka's classic groups.
 
 use std::collections::BTreeSet;
 
@@ -249,13 +250,39 @@ impl<H: Hooks> GroupCoordinator<H> {
         }
         self.restart_session(now.mono_ms, group, id);
         self.report_ownership(step, group, id, OwnershipReport::Heartbeat);
-        let must_rejoin = self.must_rejoin(group, id) || self.delays_hand_back(step.topics, group, id);
+        let must_rejoin = self.is_waited_for(step.topics, group, id);
         if must_rejoin && !self.hooks.defers_rejoin(self.model.view(group), id, now.mono_ms) {
             self.tell_to_rejoin(now.mono_ms, group, id);
             return ErrorCode::RebalanceInProgress;
         }
         self.timers.cancel(&TimerKey::new(group, id, TimerKind::Rejoin));
         ErrorCode::None
+    }
+
+    /// Counts an accepted OffsetCommit as a sign of life, if the member is a classic one.
+    ///
+    /// Its response cannot tell the member to rejoin, so commits alone could keep the others waiting for ever. A member
+    /// that is waited for therefore gets one session to ask, and then its rebalance timeout.
+    pub(in crate::group) fn classic_member_committed(&mut self, step: &Step<'_>, group: &str, id: &str) {
+        let Some(state) = self.member(group, id).filter(|state| state.member.is_classic()) else {
+            return;
+        };
+        // The sessions of a group that is passed through are Kafka's.
+        if self.model.view(group).passed().is_some() {
+            return;
+        }
+        let rejoin_at = step
+            .now
+            .mono_ms
+            .saturating_add(self.session_timeout_ms(group, &state.member))
+            .saturating_add(to_ms(state.member.rebalance_timeout_ms));
+        self.restart_session(step.now.mono_ms, group, id);
+        let rejoin = TimerKey::new(group, id, TimerKind::Rejoin);
+        if self.is_waited_for(step.topics, group, id) {
+            self.timers.set_if_absent(rejoin, rejoin_at);
+        } else {
+            self.timers.cancel(&rejoin);
+        }
     }
 
     /// From the first time it is told, a member has its rebalance timeout to rejoin.
@@ -265,7 +292,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         };
         let at = now_ms.saturating_add(to_ms(state.member.rebalance_timeout_ms));
         self.timers
-            .set_if_absent(TimerKey::new(group, id, TimerKind::Rejoin), at);
+            .set_if_sooner(TimerKey::new(group, id, TimerKind::Rejoin), at);
     }
 
     /// The member that a classic request names, if it may speak.

@@ -6,8 +6,13 @@ use crate::group::topics::Topics;
 use crate::ids::TopicId;
 
 impl<H: Hooks> GroupCoordinator<H> {
+    /// Whether the group waits for a classic member to rejoin, for a move or to get its client leader back.
+    pub(super) fn is_waited_for(&self, topics: &dyn Topics, group: &str, member_id: &str) -> bool {
+        self.must_rejoin(group, member_id) || self.delays_hand_back(topics, group, member_id)
+    }
+
     /// Whether a member has to catch up with the group's epoch, so that a client can lead the group again.
-    pub(super) fn delays_hand_back(&self, topics: &dyn Topics, group: &str, member_id: &str) -> bool {
+    fn delays_hand_back(&self, topics: &dyn Topics, group: &str, member_id: &str) -> bool {
         let epoch = self.member(group, member_id).map(|state| state.current.epoch);
         epoch != self.consumer(group).map(|consumer| consumer.epoch) && self.wants_leader(topics, group)
     }

@@ -55,7 +55,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         if let Err(error) = right {
             return (self.reject(&mut step, request, error), step.effects);
         }
-        self.commit_keeps_session(now, request);
+        self.commit_keeps_session(&step, request);
         self.seen(&mut step, caller, &request.group_id, &request.member_id);
         let committer = Committer {
             member_id: &request.member_id,
@@ -255,10 +255,11 @@ impl<H: Hooks> GroupCoordinator<H> {
         Ok(())
     }
 
-    /// In groups with a client leader a commit counts as a sign of life, as in Kafka.
-    fn commit_keeps_session(&mut self, now: Now, request: &OffsetCommit) {
+    /// A classic member's commit counts as a sign of life, as in Kafka, whoever assigns.
+    fn commit_keeps_session(&mut self, step: &Step<'_>, request: &OffsetCommit) {
+        let now = step.now;
         let Some(barrier) = self.barriers.get(&request.group_id) else {
-            return;
+            return self.classic_member_committed(step, &request.group_id, &request.member_id);
         };
         if let Some(player) = barrier.members.get(&request.member_id) {
             let at = now

@@ -55,7 +55,7 @@ fn who_is_told_to_rejoin_has_its_rebalance_timeout() {
         bench
             .notices
             .iter()
-            .any(|notice| notice.text.contains("told to rejoin"))
+            .any(|notice| notice.text.contains("had to rejoin"))
     );
 }
 

@@ -6,4 +6,5 @@ mod heartbeat;
 mod holds;
 mod lifecycle;
 mod lost_responses;
+mod sessions;
 mod static_members;
