@@ -250,7 +250,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         }
         self.restart_session(now.mono_ms, group, id);
         self.report_ownership(step, group, id, OwnershipReport::Heartbeat);
-        let must_rejoin = self.is_waited_for(step.topics, group, id);
+        let must_rejoin = self.blocks_rebalance(step.topics, group, id);
         if must_rejoin && !self.hooks.defers_rejoin(self.model.view(group), id, now.mono_ms) {
             self.tell_to_rejoin(now.mono_ms, group, id);
             return ErrorCode::RebalanceInProgress;
@@ -259,10 +259,10 @@ impl<H: Hooks> GroupCoordinator<H> {
         ErrorCode::None
     }
 
-    /// Counts an accepted OffsetCommit as a sign of life, if the member is a classic one.
+    /// Restarts the session of a classic member whose OffsetCommit was accepted.
     ///
     /// Its response cannot tell the member to rejoin, so commits alone could keep the others waiting for ever. A member
-    /// that is waited for therefore gets one session to ask, and then its rebalance timeout.
+    /// that blocks a rebalance gets its session timeout to send a heartbeat, and then its rebalance timeout.
     pub(in crate::group) fn classic_member_committed(&mut self, step: &Step<'_>, group: &str, id: &str) {
         let Some(state) = self.member(group, id).filter(|state| state.member.is_classic()) else {
             return;
@@ -278,7 +278,7 @@ impl<H: Hooks> GroupCoordinator<H> {
             .saturating_add(to_ms(state.member.rebalance_timeout_ms));
         self.restart_session(step.now.mono_ms, group, id);
         let rejoin = TimerKey::new(group, id, TimerKind::Rejoin);
-        if self.is_waited_for(step.topics, group, id) {
+        if self.blocks_rebalance(step.topics, group, id) {
             self.timers.set_if_absent(rejoin, rejoin_at);
         } else {
             self.timers.cancel(&rejoin);

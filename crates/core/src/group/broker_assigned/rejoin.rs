@@ -7,7 +7,7 @@ use crate::ids::TopicId;
 
 impl<H: Hooks> GroupCoordinator<H> {
     /// Whether the group waits for a classic member to rejoin, for a move or to get its client leader back.
-    pub(super) fn is_waited_for(&self, topics: &dyn Topics, group: &str, member_id: &str) -> bool {
+    pub(super) fn blocks_rebalance(&self, topics: &dyn Topics, group: &str, member_id: &str) -> bool {
         self.must_rejoin(group, member_id) || self.delays_hand_back(topics, group, member_id)
     }
 
