@@ -295,7 +295,7 @@ impl<J: Appender> Engine<J> {
         (ordered, outcome)
     }
 
-    /// The group as the planner sees it; see [`anabranch_core::group::Coordinator::look_at`].
+    /// The group for operators; see [`anabranch_core::group::Coordinator::look_at`].
     pub fn look_at(&mut self, now: Now, group: &str, counted: &Counted) -> Option<Snapshot> {
         let (groups, topics) = self.node.groups_mut();
         groups.look_at(now, &topics, group, counted)

@@ -109,7 +109,7 @@ impl Coordinator {
             && view.members().all(|state| is_peer(&state.member))
             && self.is_settled(group);
         let snapshot = is_ready
-            .then(|| self.look_at(now, topics, group, &Uncounted))
+            .then(|| self.snapshot(&mut Step::new(now, topics), group, &Uncounted))
             .flatten();
         let Some((mut newcomer, mut snapshot)) =
             snapshot.and_then(|all| Some((all.members.values().next()?.clone(), all)))

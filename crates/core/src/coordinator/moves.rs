@@ -61,7 +61,7 @@ impl Coordinator {
             && view.members().count() > 1
             && self.is_settled(group);
         let Some(mut snapshot) = is_ready
-            .then(|| self.look_at(now, topics, group, &Uncounted))
+            .then(|| self.snapshot(&mut Step::new(now, topics), group, &Uncounted))
             .flatten()
         else {
             return false;

@@ -12,7 +12,9 @@ use super::Coordinator;
 use crate::cursor::Cursor;
 use crate::elastic::control::{self, Control};
 use crate::elastic::inference::{Inference, exclusion, slot_rule, split_mode};
-use crate::elastic::{self, Decision, Elastic, Entry, Gain, Mode, Settled, Snapshot, Totals, Workload};
+use crate::elastic::{
+    self, Decision, Elastic, Entry, Gain, Mode, Reading, Settled, Snapshot, Totals, Workload,
+};
 use crate::group::hooks::Rebalance;
 use crate::group::model::GroupEdit;
 use crate::group::step::Step;
@@ -119,7 +121,9 @@ impl Coordinator {
         step.effects
     }
 
-    /// Returns a group as the planner sees it, or `None` unless the broker assigns its partitions.
+    /// Returns a group for operators, or `None` unless the broker assigns its partitions.
+    ///
+    /// It is the planner's snapshot, except that an unsplit partition stays with its owner until that has revoked it.
     pub fn look_at(
         &mut self,
         now: Now,
@@ -127,7 +131,18 @@ impl Coordinator {
         group: &str,
         counts: &dyn Counts,
     ) -> Option<Snapshot> {
-        self.snapshot(&mut Step::new(now, topics), group, counts)
+        let mut snapshot = self.snapshot(&mut Step::new(now, topics), group, counts)?;
+        let view = self.model().view(group);
+        for (id, topic) in &mut snapshot.topics {
+            for (number, partition) in &mut topic.partitions {
+                if let Reading::Plain(unsplit) = &mut partition.reading
+                    && let Some(owner) = view.owners((*id, *number)).and_then(BTreeSet::first)
+                {
+                    unsplit.holder = Some(owner.clone());
+                }
+            }
+        }
+        Some(snapshot)
     }
 
     /// Returns whether the settings of a group and a topic allow splits, whichever clients the members use.
@@ -321,7 +336,12 @@ impl Coordinator {
         })
     }
 
-    fn snapshot(&mut self, step: &mut Step<'_>, group: &str, counts: &dyn Counts) -> Option<Snapshot> {
+    pub(super) fn snapshot(
+        &mut self,
+        step: &mut Step<'_>,
+        group: &str,
+        counts: &dyn Counts,
+    ) -> Option<Snapshot> {
         let subscriptions = self.inner.subscriptions(step.topics, group)?;
         Some(self.inner.with_hooks(step, group, |elastic, group| {
             // While a client leads, a topic that is created or grows does not raise the group epoch.

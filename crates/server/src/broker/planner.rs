@@ -57,7 +57,7 @@ impl EngineHost {
         Some((ordered, tasks, after))
     }
 
-    /// The group as the planner sees it, and the moment.
+    /// The group for operators, and the moment.
     pub(crate) fn look_at(&self, group: &str, counted: &Counted) -> Option<(Snapshot, Now)> {
         let (mut core, now) = self.lock_for_groups();
         Some((core.engine.look_at(now, group, counted)?, now))

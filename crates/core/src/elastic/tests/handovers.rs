@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use super::moves::{World, moved};
-use crate::elastic::{Ended, Entry, Kind, Outcome, Settled, Totals};
+use super::planning::Uncounted;
+use super::sharers::{half, moves};
+use crate::elastic::{Ended, Entry, How, Kind, Outcome, Reading, Settled, Totals};
+use crate::slots::SlotSet;
 
 impl World {
     /// A member has most of its share in work and commits nothing: what was to go to a newcomer has come back.
@@ -37,6 +40,18 @@ impl World {
         let settled = self.ends().get(number).and_then(|(_, settled)| *settled)?;
         Some((settled.ended, settled.handover_ms))
     }
+
+    /// The owners of the partition, as operators are told.
+    fn reported_owners(&mut self) -> Vec<String> {
+        let ((topic, partition), bench) = (self.key(), &mut self.bench);
+        let snapshot = bench
+            .coordinator
+            .look_at(bench.now, &bench.topics, "g", &Uncounted);
+        match &snapshot.unwrap().topics[&topic].partitions[&partition].reading {
+            Reading::Plain(unsplit) => unsplit.holder.iter().cloned().collect(),
+            Reading::Divided(split) => split.shares.keys().cloned().collect(),
+        }
+    }
 }
 
 #[test]
@@ -52,6 +67,26 @@ fn a_division_is_done_when_the_receiver_has_its_part() {
     world.bench.check_fold();
     world.bench.restart();
     assert_eq!(world.ended(0), Some((Ended::Done, 700)), "it is durable");
+}
+
+#[test]
+fn the_owner_is_reported_until_it_has_revoked_for_a_first_split() {
+    let mut world = World::new(&["a", "b"]);
+    let parts = [("a", half(false)), ("b", half(true))];
+    world.act(&moves(world.key(), How::Divide, Some("a"), &parts));
+    assert_eq!(world.reported_owners(), ["a"]);
+    world.calm();
+    assert_eq!(world.reported_owners(), ["a", "b"]);
+}
+
+#[test]
+fn the_owner_is_reported_until_it_has_revoked_a_partition_that_moves_whole() {
+    let mut world = World::new(&["a", "b"]);
+    let parts = [("b", SlotSet::all())];
+    world.act(&moves(world.key(), How::Assign, Some("a"), &parts));
+    assert_eq!(world.reported_owners(), ["a"]);
+    world.calm();
+    assert_eq!(world.reported_owners(), ["b"]);
 }
 
 #[test]
