@@ -60,7 +60,7 @@ test("a backlog divides itself on the screen while members join", { timeout: 120
   // Back to when nobody shared anything: worked out from the decisions, or seen.
   await page.getByRole("slider", { name: "Time" }).focus();
   await page.keyboard.press("Home");
-  await page.getByRole("img", { name: /^Owners of the slots .* 100%$/ }).waitFor();
+  await page.getByRole("img", { name: /^Owners of the slots .*: . member-1 100%$/ }).waitFor();
   await page.getByRole("button", { name: "Now" }).click();
   assert.deepEqual(await nameless(page), []);
   assert.equal(await ended, 0, "the demo checks order and loss, watched or not");

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { BANDS, SPAN_MS, Seen, at, history, streams, tally } from "../page/lib/history.js";
-import { MOVING } from "../page/lib/slots.js";
+import { LOOSE, MOVING } from "../page/lib/slots.js";
 
 const plain = (member) => ({ shares: [{ member, end: null, slot_runs: [[0, 4095]] }], transits: [], loose: [] });
 const halves = (a, b) => ({
@@ -87,4 +87,60 @@ test("a member has no part of the past before its split, however fine the cut", 
   seen.note(20_000, { shares: thirds, transits: [], loose: [] });
   const moves = thirds.map(({ member, slot_runs }) => ({ topic: "t", partition: 0, from: "a", to: member, slot_runs }));
   assert.deepEqual(shares(history(seen.pictures, [split({ moves })], "t", 0)[0]), { a: 1 });
+});
+
+test("the past is the same whatever the first picture shows of a first split", () => {
+  const unowned = { shares: [], transits: [], loose: [] };
+  for (const partition of [plain("a"), plain("b"), unowned]) {
+    const seen = new Seen();
+    seen.note(5_500, partition);
+    for (const decision of [split(), split({ result: null, handover_ms: null })]) {
+      const pictures = history(seen.pictures, [decision], "t", 0);
+      assert.deepEqual(shares(at(pictures, 1_000)), { a: 1 });
+      assert.deepEqual(shares(at(pictures, 5_200)), { a: 0.5, [MOVING]: 0.5 });
+    }
+  }
+});
+
+test("a member that has left keeps its slots in the past", () => {
+  const seen = new Seen();
+  seen.note(20_000, plain("b"));
+  const moves = [{ topic: "t", partition: 0, from: null, to: "b", slot_runs: [[0, 2047]] }];
+  const pictures = history(seen.pictures, [split(), split({ seq: 2, time_ms: 10_000, moves })], "t", 0);
+  assert.deepEqual(shares(at(pictures, 1_000)), { a: 1 });
+  assert.deepEqual(shares(at(pictures, 8_000)), { a: 0.5, b: 0.5 });
+  assert.deepEqual(shares(at(pictures, 10_500)), { b: 0.5, [MOVING]: 0.5 });
+  assert.deepEqual(shares(at(pictures, 11_500)), { b: 1 });
+});
+
+test("a first picture may show a decision that is later by the page's clock", () => {
+  const seen = new Seen();
+  seen.note(4_900, halves("a", "b"));
+  assert.deepEqual(shares(at(history(seen.pictures, [split()], "t", 0), 1_000)), { a: 1 });
+});
+
+test("a later grant takes no slots from the past of their owner", () => {
+  const seen = new Seen();
+  seen.note(4_000, halves("a", "b"));
+  const moves = [{ topic: "t", partition: 0, from: null, to: "b", slot_runs: [[0, 2047]] }];
+  const onward = split({ seq: 2, time_ms: 6_000, moves: [{ ...moves[0], from: "b", to: "c" }] });
+  const pictures = history(seen.pictures, [split({ moves }), onward], "t", 0);
+  assert.deepEqual(shares(at(pictures, 1_000)), { a: 0.5, b: 0.5 });
+});
+
+test("a decision that was undone leaves the slots with their owner", () => {
+  const seen = new Seen();
+  seen.note(20_000, plain("a"));
+  const pictures = history(seen.pictures, [split({ result: "undone" })], "t", 0);
+  assert.deepEqual(pictures.map(shares), [{ a: 1 }, { a: 1 }]);
+});
+
+test("a partition whose members have all left has no owner since the last handover, and its owners before", () => {
+  const seen = new Seen();
+  seen.note(20_000, { shares: [], transits: [], loose: [{ to: null, slot_runs: [[0, 4095]] }] });
+  const moves = [{ topic: "t", partition: 0, from: "b", to: "c", slot_runs: [[3072, 4095]] }];
+  const pictures = history(seen.pictures, [split(), split({ seq: 2, time_ms: 10_000, moves })], "t", 0);
+  assert.deepEqual(shares(at(pictures, 1_000)), { a: 1 });
+  assert.deepEqual(shares(at(pictures, 8_000)), { a: 0.5, b: 0.5 });
+  assert.deepEqual(shares(at(pictures, 15_000)), { [LOOSE]: 1 });
 });

@@ -56,23 +56,23 @@ function bandsOf(slotOwners) {
 export function history(seen, decisions, topic, partition) {
   const first = seen[0];
   if (!first?.partition) return [...seen];
+  const changes = changesOf(decisions, topic, partition);
+  let slots = ownersBefore(first, changes.filter((one) => one.time_ms >= first.at));
   const past = [];
-  const slots = bandOwners(first.partition, SLOTS);
-  const give = (move, owner) => move.slot_runs.forEach(([low, high]) => slots.fill(owner, low, high + 1));
-  const earlier = decisions.filter((one) => one.outcome === "decided" && one.time_ms < first.at);
-  for (const decision of earlier.sort((a, b) => b.seq - a.seq)) {
-    const moves = (decision.moves ?? []).filter((move) => {
-      return move.topic === topic && move.partition === partition && move.from !== move.to;
-    });
-    if (moves.length === 0) continue;
+  for (const decision of withReceivers(changes.filter((one) => one.time_ms < first.at)).reverse()) {
+    // No decision records that a member left. Its slots are soon granted to others, unless all members left.
+    const wasEmpty = !slots.some(isOwned);
+    const next = slots;
+    slots = next.map((owner, slot) => (isOwned(owner) ? owner : decision.receivers[slot]));
+    const moved = decision.moves.filter((move) => move.from !== move.to);
     // What did not come about changed nothing.
-    if (decision.result !== "undone") {
+    if (decision.result !== "undone" && moved.length > 0) {
       const settled = decision.time_ms + (decision.handover_ms ?? 0);
-      if (settled < first.at) past.push({ at: settled, owners: bandsOf(slots) });
-      for (const move of moves) give(move, MOVING);
+      if (decision.result != null && settled < first.at) past.push({ at: settled, owners: bandsOf(wasEmpty ? next : slots) });
+      for (const move of decision.moves) give(slots, move, move.from === move.to ? move.to : MOVING);
       past.push({ at: decision.time_ms, owners: bandsOf(slots) });
     }
-    for (const move of moves) give(move, move.from);
+    for (const move of decision.moves) give(slots, move, move.from);
     if (decision.time_ms < first.at - SPAN_MS) break;
   }
   past.push({ at: first.at - SPAN_MS, owners: bandsOf(slots), assumed: true });
@@ -80,6 +80,46 @@ export function history(seen, decisions, topic, partition) {
   // Hand-overs may overlap: a picture never ends before it began.
   for (let i = 1; i < past.length; i++) past[i].at = Math.max(past[i].at, past[i - 1].at);
   return [...past, ...seen];
+}
+
+/** Returns the decisions that name slots of a partition, oldest first, each with only those moves. */
+function changesOf(decisions, topic, partition) {
+  const isOfPartition = (move) => move.topic === topic && move.partition === partition;
+  const decided = decisions.filter((one) => one.outcome === "decided");
+  const changes = decided.map((one) => ({ ...one, moves: (one.moves ?? []).filter(isOfPartition) }));
+  return changes.filter((one) => one.moves.length > 0).sort((a, b) => a.seq - b.seq);
+}
+
+/** Returns the owner of each slot in a picture, without the later decisions that it shows because the page's clock lags. */
+function ownersBefore(picture, later) {
+  const slots = bandOwners(picture.partition, SLOTS);
+  const named = new Uint8Array(SLOTS);
+  for (const move of later.flatMap((decision) => decision.moves)) {
+    for (const [low, high] of move.slot_runs) {
+      for (let slot = low; slot <= high; slot++) {
+        if (!named[slot]) slots[slot] = move.from ?? slots[slot];
+        named[slot] = 1;
+      }
+    }
+  }
+  return slots;
+}
+
+/** Adds `receivers` to each decision: the member that each slot was last given to, by it or by an earlier one. */
+function withReceivers(changes) {
+  const receivers = new Array(SLOTS).fill(null);
+  return changes.map((decision) => {
+    for (const move of decision.moves) give(receivers, move, decision.result === "undone" ? move.from : move.to);
+    return { ...decision, receivers: [...receivers] };
+  });
+}
+
+function give(slots, move, owner) {
+  for (const [low, high] of move.slot_runs) slots.fill(owner, low, high + 1);
+}
+
+function isOwned(owner) {
+  return owner != null && owner !== LOOSE;
 }
 
 /** The picture that held at a time. */
