@@ -7,7 +7,10 @@ use std::time::{Duration, Instant};
 
 use anabranch_peer::{Member, Told};
 use anabranch_wire::batch::BatchIter;
-use anabranch_wire::msg::{FetchRequest, OffsetFetchRequest, ProduceRequest, fetch, offset_fetch, produce};
+use anabranch_wire::msg::{
+    ConsumerGroupDescribeRequest, FetchRequest, OffsetFetchRequest, ProduceRequest, fetch, offset_fetch,
+    produce,
+};
 use anabranch_wire::prim::Records;
 use serde_json::Value;
 
@@ -218,7 +221,9 @@ fn assert_whole(server: &Server, expected: &Value) {
         let lowest = uncommitted(expected, group, topic)[0]["offset"].as_u64().unwrap();
         wait_for_committed_offset(server, group, lowest);
     }
-    for (route, released) in expected["responses"].as_object().unwrap() {
+    let mut responses = expected["responses"].clone();
+    correct_owner(server, &mut responses["groups/billing"]);
+    for (route, released) in responses.as_object().unwrap() {
         let mut current = server.api(route);
         // Some time after a start, the broker adds an empty slice at the end of the log for each member.
         let log_end = current["partitions"][0]["log_end"].clone();
@@ -285,6 +290,40 @@ fn assert_whole(server: &Server, expected: &Value) {
         (commit.committed_offset, commit.metadata.as_deref()),
         (17, Some("checked to 17\0"))
     );
+}
+
+/// Corrects the owner of `orders-1`, which `billing-2` has yet to revoke: the release reported the member that waits for
+/// it. Checks both against the current and the target assignment that Kafka's tools are told.
+fn correct_owner(server: &Server, billing: &mut Value) {
+    let request = ConsumerGroupDescribeRequest {
+        group_ids: vec!["billing".to_owned()],
+        ..Default::default()
+    };
+    let members = server
+        .connect()
+        .call(1, &request)
+        .unwrap()
+        .groups
+        .remove(0)
+        .members;
+    let member = |client_id: &str| members.iter().find(|one| one.client_id == client_id).unwrap();
+    let (owner, target) = (member("billing-2"), member("billing-3"));
+    let has_it = [
+        &owner.assignment,
+        &owner.target_assignment,
+        &target.assignment,
+        &target.target_assignment,
+    ]
+    .map(|assignment| {
+        assignment
+            .topic_partitions
+            .iter()
+            .any(|topic| topic.partitions.contains(&1))
+    });
+    assert_eq!(has_it, [true, false, false, true]);
+    let reported = &mut billing["partitions"][1]["shares"][0]["member"];
+    assert_eq!(*reported, target.member_id);
+    *reported = owner.member_id.clone().into();
 }
 
 /// Asserts that two documents are equal, except that objects in `current` may have more fields.
