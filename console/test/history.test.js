@@ -123,9 +123,18 @@ test("a later grant takes no slots from the past of their owner", () => {
   const seen = new Seen();
   seen.note(4_000, halves("a", "b"));
   const moves = [{ topic: "t", partition: 0, from: null, to: "b", slot_runs: [[0, 2047]] }];
+  seen.note(5_500, plain("b"));
   const onward = split({ seq: 2, time_ms: 6_000, moves: [{ ...moves[0], from: "b", to: "c" }] });
   const pictures = history(seen.pictures, [split({ moves }), onward], "t", 0);
   assert.deepEqual(shares(at(pictures, 1_000)), { a: 0.5, b: 0.5 });
+});
+
+test("a later split does not give the past to a member that the group's leader has assigned since", () => {
+  const seen = new Seen();
+  seen.note(1_000, plain("c"));
+  seen.note(3_000, plain("a"));
+  seen.note(6_000, halves("a", "b"));
+  assert.deepEqual(shares(at(history(seen.pictures, [split()], "t", 0), 500)), { c: 1 });
 });
 
 test("a decision that was undone leaves the slots with their owner", () => {
@@ -135,6 +144,16 @@ test("a decision that was undone leaves the slots with their owner", () => {
   assert.deepEqual(pictures.map(shares), [{ a: 1 }, { a: 1 }]);
 });
 
+test("slots of an undone decision are not shown with the member that never got them", () => {
+  const seen = new Seen();
+  seen.note(20_000, plain("c"));
+  const from = (owner, slot_runs) => [{ topic: "t", partition: 0, from: owner, to: "c", slot_runs }];
+  const toC = split({ seq: 2, time_ms: 8_000, moves: from("a", [[0, 1023]]) });
+  const grant = split({ seq: 3, time_ms: 12_000, moves: from(null, [[1024, 4095]]) });
+  const pictures = history(seen.pictures, [split({ result: "undone" }), toC, grant], "t", 0);
+  assert.deepEqual(shares(at(pictures, 10_000)), { a: 0.75, c: 0.25 });
+});
+
 test("a partition whose members have all left has no owner since the last handover, and its owners before", () => {
   const seen = new Seen();
   seen.note(20_000, { shares: [], transits: [], loose: [{ to: null, slot_runs: [[0, 4095]] }] });
@@ -142,5 +161,6 @@ test("a partition whose members have all left has no owner since the last handov
   const pictures = history(seen.pictures, [split(), split({ seq: 2, time_ms: 10_000, moves })], "t", 0);
   assert.deepEqual(shares(at(pictures, 1_000)), { a: 1 });
   assert.deepEqual(shares(at(pictures, 8_000)), { a: 0.5, b: 0.5 });
+  assert.deepEqual(shares(at(pictures, 10_500)), { a: 0.5, b: 0.25, [MOVING]: 0.25 });
   assert.deepEqual(shares(at(pictures, 15_000)), { [LOOSE]: 1 });
 });

@@ -57,18 +57,22 @@ export function history(seen, decisions, topic, partition) {
   const first = seen[0];
   if (!first?.partition) return [...seen];
   const changes = changesOf(decisions, topic, partition);
-  let slots = ownersBefore(first, changes.filter((one) => one.time_ms >= first.at));
+  let slots = bandOwners(first.partition, SLOTS);
+  // The page's clock lags the broker's, so the first picture may already show a decision from before the second.
+  const justAfter = changes.filter((one) => one.time_ms >= first.at && one.time_ms < (seen[1]?.at ?? Infinity));
+  for (const move of justAfter.flatMap((one) => one.moves).reverse()) {
+    if (move.from != null) give(slots, move, move.from);
+  }
   const past = [];
   for (const decision of withReceivers(changes.filter((one) => one.time_ms < first.at)).reverse()) {
     // No decision records that a member left. Its slots are soon granted to others, unless all members left.
-    const wasEmpty = !slots.some(isOwned);
-    const next = slots;
-    slots = next.map((owner, slot) => (isOwned(owner) ? owner : decision.receivers[slot]));
-    const moved = decision.moves.filter((move) => move.from !== move.to);
+    const withLeavers = slots.every(isOwned) ? slots : slots.map((owner, slot) => (isOwned(owner) ? owner : decision.receivers[slot]));
+    const afterwards = slots.some(isOwned) ? withLeavers : slots;
+    slots = withLeavers;
     // What did not come about changed nothing.
-    if (decision.result !== "undone" && moved.length > 0) {
+    if (decision.result !== "undone") {
       const settled = decision.time_ms + (decision.handover_ms ?? 0);
-      if (decision.result != null && settled < first.at) past.push({ at: settled, owners: bandsOf(wasEmpty ? next : slots) });
+      if (decision.result != null && settled < first.at) past.push({ at: settled, owners: bandsOf(afterwards) });
       for (const move of decision.moves) give(slots, move, move.from === move.to ? move.to : MOVING);
       past.push({ at: decision.time_ms, owners: bandsOf(slots) });
     }
@@ -88,21 +92,6 @@ function changesOf(decisions, topic, partition) {
   const decided = decisions.filter((one) => one.outcome === "decided");
   const changes = decided.map((one) => ({ ...one, moves: (one.moves ?? []).filter(isOfPartition) }));
   return changes.filter((one) => one.moves.length > 0).sort((a, b) => a.seq - b.seq);
-}
-
-/** Returns the owner of each slot in a picture, without the later decisions that it shows because the page's clock lags. */
-function ownersBefore(picture, later) {
-  const slots = bandOwners(picture.partition, SLOTS);
-  const named = new Uint8Array(SLOTS);
-  for (const move of later.flatMap((decision) => decision.moves)) {
-    for (const [low, high] of move.slot_runs) {
-      for (let slot = low; slot <= high; slot++) {
-        if (!named[slot]) slots[slot] = move.from ?? slots[slot];
-        named[slot] = 1;
-      }
-    }
-  }
-  return slots;
 }
 
 /** Adds `receivers` to each decision: the member that each slot was last given to, by it or by an earlier one. */

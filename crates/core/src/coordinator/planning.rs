@@ -336,6 +336,7 @@ impl Coordinator {
         })
     }
 
+    /// Returns a group as the planner sees it: an unsplit partition is with the member of its target assignment.
     pub(super) fn snapshot(
         &mut self,
         step: &mut Step<'_>,
