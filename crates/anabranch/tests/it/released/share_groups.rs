@@ -6,7 +6,7 @@ use anabranch_wire::msg::{ShareFetchRequest, ShareGroupDescribeRequest};
 use super::fixture::{Fixture, Server};
 
 /// The stored members and locks outlast a test.
-const LASTING: [&str; 2] = [
+pub(super) const LASTING: [&str; 2] = [
     "group.share.record.lock.duration.ms=600000",
     "group.share.session.timeout.ms=600000",
 ];

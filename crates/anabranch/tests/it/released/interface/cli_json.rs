@@ -23,6 +23,8 @@ const COMMANDS: &[&str] = &[
     "group plan billing",
     "group split billing orders:0 --dry-run",
     "group merge billing orders:0 --dry-run",
+    "advise audit --watch 1s --rate 10 --members 2",
+    "group enable audit",
     "group pause billing",
     "group resume billing",
     "group reset audit --topic refunds --to-offset 20",
@@ -90,6 +92,20 @@ pub(super) fn observe(fixture: &Fixture, server: &Server, entries: &mut Entries)
         &serde_json::from_str(&failed.err).unwrap_or_default(),
         entries,
     );
+}
+
+/// Adds the fields that only a share group or a dead letter has.
+pub(super) fn observe_share_group(entries: &mut Entries) {
+    let fixture = Fixture::of(include_bytes!("../../../released/share-groups.tar.gz"));
+    let server = fixture.serve_with(&crate::released::share_groups::LASTING);
+    server
+        .run("topic create dlq.jobs -p 1 -c errors.deadletterqueue.group.enable=true")
+        .expect(0);
+    server.run("consume dlq.jobs --from start -n 2").expect(0);
+    for command in ["group describe", "group explain", "group config", "group redrive"] {
+        let run = server.run(&format!("{command} old --format json"));
+        add_output(&format!("{command} (share group)"), &run, entries);
+    }
 }
 
 /// Adds the fields of each document on standard output. A command that prints none shows up as missing

@@ -30,6 +30,7 @@ fn nothing_of_the_released_interface_is_gone() {
     // These change topics and groups, so they come last.
     cli_json::observe(&fixture, &server, &mut current);
     exit_codes::observe(&fixture, &server, &mut current);
+    cli_json::observe_share_group(&mut current);
 
     // The next release takes its list from this file.
     let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join("interface.txt");
