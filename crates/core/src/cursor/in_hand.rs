@@ -83,6 +83,20 @@ impl Divided {
         })
     }
 
+    /// Returns whether a chain has a delivered and uncommitted record before the position `at`.
+    pub(crate) fn has_uncommitted_before(&self, live: &Live, name: SliceId, at: Position) -> bool {
+        let slices = self.chain(name).into_iter().flat_map(|chain| &chain.slices);
+        let mut unlisted = slices
+            .zip(self.handed_out(live, name))
+            .filter(|(_, (found, from))| found.unlisted(*from) > 0)
+            .map(|(slice, (_, offset))| Position {
+                slice: slice.id,
+                offset,
+            });
+        let firsts = [unlisted.next(), self.positions_in_hand(live, name).next()];
+        firsts.into_iter().flatten().any(|first| first < at)
+    }
+
     /// How many records a chain's member was handed and has not committed, about.
     pub fn outstanding(&self, live: &Live, name: SliceId) -> u64 {
         let counts = self.handed_out(live, name).map(|(found, from)| {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeBounds};
 
 use super::Ownership;
-use crate::cursor::{ChainView, Cursor, Live, SliceId, SliceOffset};
+use crate::cursor::{ChainView, Cursor, Live, Position, SliceId, SliceOffset};
 use crate::group::model::{GroupView, Model, TopicPartition};
 use crate::group::{QueueReader, Topics};
 use crate::ids::{Offset, TopicId};
@@ -114,9 +114,24 @@ impl<'a> Positions<'a> {
         })
     }
 
-    /// Returns whether a chain has uncommitted records, or has not been recalled since a restart.
-    pub(in crate::elastic) fn may_have_uncommitted(self, tp: TopicPartition, chain: SliceId) -> bool {
-        self.uncommitted(tp, chain) > 0 || self.with_live(tp, |live| live.is_blind(chain))
+    /// Returns whether a member that fetches at `at` has records to commit, or its chain has not been recalled since a
+    /// restart. Those from `at` on do not count: the member has dropped them, and commits them only if it gets them again.
+    pub(in crate::elastic) fn may_have_uncommitted(
+        self,
+        tp: TopicPartition,
+        chain: SliceId,
+        at: SliceOffset,
+    ) -> bool {
+        let (Some(split), Some(slice)) = (self.group.split_cursor(tp), at.slice()) else {
+            return false;
+        };
+        let at = Position {
+            slice,
+            offset: at.offset(),
+        };
+        self.with_live(tp, |live| {
+            live.is_blind(chain) || split.has_uncommitted_before(live, chain, at)
+        })
     }
 
     /// Counts the records from the committed offset on, durable or not; all records if there is no such offset.

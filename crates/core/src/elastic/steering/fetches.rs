@@ -277,7 +277,8 @@ impl Steering {
         let positions = fetch.ownership.positions(group);
         if group.has_transactional_slices() {
             // An offset reset leads through all open slices of the chain, and would repeat the output of the older ones.
-            if overtaken.is_some_and(|id| id != chain.front().id) && positions.may_have_uncommitted(tp, name)
+            if overtaken.is_some_and(|id| id != chain.front().id)
+                && positions.may_have_uncommitted(tp, name, at)
             {
                 return Screened::Withhold;
             }

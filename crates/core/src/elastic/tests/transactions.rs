@@ -9,6 +9,7 @@ use super::sibling_fixture::Join;
 use super::steering::log_offset;
 use crate::cursor::SliceOffset;
 use crate::elastic::Handover;
+use crate::group::elastic::DeletedRecords;
 use crate::group::tests::fixture::{Bench, t};
 use crate::group::{CommitPartition, OffsetCommit, OffsetLookup};
 use crate::ids::Offset;
@@ -279,6 +280,34 @@ fn a_later_slice_is_out_of_range_only_once_the_earlier_ones_are_committed() {
     world.recall(&[(150, 5), (160, 5)]);
     world.transact("a", next);
     assert!(world.fetch_at("a", next.to_wire()));
+}
+
+#[test]
+fn an_offset_reset_does_not_wait_for_records_that_an_abort_has_dropped() {
+    let (mut world, a) = split(Handover::Seamless);
+    world.leave("b");
+    world.live(1);
+    let later = world.read(moved(a, 161), &[(300, 4_000)], 301);
+    assert!(later.slice() > a.slice());
+    world.delete_below(500);
+    let committed = moved(a, 151);
+    let reset = moved(a, 500);
+    let next = moved(later, 601);
+    // The second time its first slice is known to be over, so only the later one is out of range.
+    for abort in 1..=2 {
+        assert!(
+            world.fetch_at("a", committed.to_wire()),
+            "withheld after abort {abort}"
+        );
+        assert_eq!(world.deleted(committed), DeletedRecords::Unread);
+        assert!(world.fetch_at("a", reset.to_wire()));
+        assert_eq!(world.deleted(reset), DeletedRecords::Skipped);
+        world.read(reset, &[(600, 5)], 601);
+        assert!(world.fetch_at("a", next.to_wire()));
+        world.search(next, 1_000);
+    }
+    world.transact("a", next);
+    assert_eq!(world.position("a"), next);
 }
 
 #[test]
