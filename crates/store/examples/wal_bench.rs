@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
 
-use anabranch_core::ids::{LogId, Lsn};
+use anabranch_ids::{LogId, Lsn};
 use anabranch_store::{Batch, Options, RealDisk, Replay, ReplayError, Store};
 use bytes::Bytes;
 

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use anabranch_core::ids::{LogId, Lsn, Offset};
+use anabranch_ids::{LogId, Lsn, Offset};
 
 /// Damage that a checksum or a contradiction revealed. Nothing of it was deleted or changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

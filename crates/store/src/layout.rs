@@ -16,7 +16,7 @@
 
 use std::path::{Path, PathBuf};
 
-use anabranch_core::ids::{LogId, Offset};
+use anabranch_ids::{LogId, Offset};
 
 use crate::format::header::{SegmentHeader, SegmentKind};
 use crate::segment::Segment;

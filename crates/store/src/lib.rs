@@ -27,7 +27,7 @@
 //! take a snapshot, and when to refuse appends is told by its owner. The formats are in `docs/format`, the reasons in
 //! `docs/adr`.
 //!
-//! [`Lsn`]: anabranch_core::ids::Lsn
+//! [`Lsn`]: anabranch_ids::Lsn
 
 mod buffer;
 mod cache;

@@ -15,7 +15,7 @@ mod time;
 
 use std::sync::Arc;
 
-use anabranch_core::ids::{LogId, Offset};
+use anabranch_ids::{LogId, Offset};
 use bytes::Bytes;
 
 use crate::error::ReadError;

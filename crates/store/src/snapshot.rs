@@ -6,7 +6,7 @@
 use std::io;
 use std::path::PathBuf;
 
-use anabranch_core::ids::Lsn;
+use anabranch_ids::Lsn;
 
 use crate::disk::{Access, Disk};
 use crate::error::{OpenError, SnapshotError, is_out_of_space};

@@ -25,7 +25,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use anabranch_core::ids::{LogId, Offset};
+use anabranch_ids::{LogId, Offset};
 
 use crate::error::MaintainError;
 use crate::format::header::SegmentKind;

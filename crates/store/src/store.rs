@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use anabranch_core::ids::{LogId, Lsn, Offset};
+use anabranch_ids::{LogId, Lsn, Offset};
 use bytes::Bytes;
 
 use crate::disk::{Disk, LockGuard};

@@ -11,7 +11,7 @@ mod workload;
 use std::path::Path;
 use std::sync::Arc;
 
-use anabranch_core::ids::{LogId, Lsn};
+use anabranch_ids::{LogId, Lsn};
 use anabranch_store::{Options, Replay, ReplayError, Step, Store};
 
 use memory::{Image, MemoryDisk};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
-use anabranch_core::ids::{LogId, Lsn};
+use anabranch_ids::{LogId, Lsn};
 use anabranch_store::{Batch, Step, Store};
 use anabranch_wire::batch::{BatchBuilder, BatchHeader, BatchIter};
 

@@ -1,7 +1,7 @@
 //! The few fields of a record batch (format v2) that the store looks at, at their fixed places. Everything else in a batch
 //! is opaque here and was checked when it was received.
 
-use anabranch_core::ids::Offset;
+use anabranch_ids::Offset;
 
 /// Length of a batch's fixed part.
 pub(crate) const BATCH_HEADER_BYTES: usize = 61;

@@ -7,7 +7,7 @@
 //! An opening store reads trailer and summaries in one go; the run entries of a log are read when one of its offsets is
 //! asked for, and checked against the checksum in its summary.
 
-use anabranch_core::ids::{LogId, Offset};
+use anabranch_ids::{LogId, Offset};
 
 use super::{BLOCK_BYTES, FILE_VERSION, Get, Put};
 use crate::index::Run;

@@ -8,7 +8,7 @@
 //! one's number, and a replay can put every entry of a group back into the order in which it was appended. Packed
 //! frames have no table, since they are never replayed.
 
-use anabranch_core::ids::{LogId, Offset};
+use anabranch_ids::{LogId, Offset};
 
 use super::{Get, Put, u32s};
 

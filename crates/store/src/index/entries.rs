@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use anabranch_core::ids::LogId;
+use anabranch_ids::LogId;
 
 use super::Run;
 

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use anabranch_core::ids::Offset;
+use anabranch_ids::Offset;
 
 use super::{Run, Span};
 use crate::format::footer::Summary;

@@ -14,7 +14,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use anabranch_core::ids::{LogId, Offset};
+use anabranch_ids::{LogId, Offset};
 
 use crate::format::footer::Summary;
 use crate::format::frame::{FrameKind, frame_bytes};

@@ -13,7 +13,7 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
-use anabranch_core::ids::LogId;
+use anabranch_ids::LogId;
 use bytes::Bytes;
 
 /// A place of a log in a segment: epoch, log, position.

@@ -3,7 +3,7 @@
 //! A slice of a buffer keeps all of that buffer in memory for as long as its response is in flight, and the response budget
 //! counts only the slice. So batches that are a small part of their buffer are copied.
 
-use anabranch_core::ids::Offset;
+use anabranch_ids::Offset;
 use bytes::Bytes;
 
 use super::Range;

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use anabranch_core::ids::LogId;
+use anabranch_ids::LogId;
 use bytes::Bytes;
 
 use super::cache::Room;

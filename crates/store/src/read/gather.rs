@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use anabranch_core::ids::Offset;
+use anabranch_ids::Offset;
 use bytes::Bytes;
 
 use super::files::{GAP_BYTES_MAX, READ_BYTES_MAX};

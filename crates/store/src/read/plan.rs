@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use anabranch_core::ids::{LogId, Offset};
+use anabranch_ids::{LogId, Offset};
 
 use super::{Files, Range};
 use crate::index::{Place, Run, Span};

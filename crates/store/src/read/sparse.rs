@@ -16,7 +16,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use anabranch_core::ids::LogId;
+use anabranch_ids::LogId;
 use bytes::Bytes;
 
 use super::cache::Place;

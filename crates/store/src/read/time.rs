@@ -1,6 +1,6 @@
 //! Finding batches by time.
 
-use anabranch_core::ids::{LogId, Offset};
+use anabranch_ids::{LogId, Offset};
 use bytes::Bytes;
 
 use super::{Failure, READ_BYTES_MAX, Range};

@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 use std::ops::{Range, RangeInclusive};
 
-use anabranch_core::ids::Offset;
+use anabranch_ids::Offset;
 
 use super::inventory::Found;
 use super::scan::Scanner;

@@ -24,7 +24,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use anabranch_core::ids::Lsn;
+use anabranch_ids::Lsn;
 
 use crate::cache::TailCache;
 use crate::disk::{Access, Disk, LockGuard};

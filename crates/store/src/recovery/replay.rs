@@ -1,6 +1,6 @@
 //! Hands the entries of a group to the owner of the state, in the order in which they were appended.
 
-use anabranch_core::ids::{LogId, Lsn, Offset};
+use anabranch_ids::{LogId, Lsn, Offset};
 
 use super::scan::Group;
 use crate::error::ReplayError;

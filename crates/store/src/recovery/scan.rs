@@ -2,7 +2,7 @@
 
 use std::io;
 
-use anabranch_core::ids::LogId;
+use anabranch_ids::LogId;
 
 use crate::buffer::Buffer;
 use crate::disk::DiskFile;

@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use anabranch_core::ids::LogId;
+use anabranch_ids::LogId;
 use bytes::Bytes;
 
 use crate::buffer::Pool;

@@ -1,6 +1,6 @@
 //! Entries that are durable together or not at all.
 
-use anabranch_core::ids::Lsn;
+use anabranch_ids::Lsn;
 
 use super::Store;
 use crate::wal::{Batch, Entry};

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 
-use anabranch_core::ids::Lsn;
+use anabranch_ids::Lsn;
 use bytes::Bytes;
 
 use super::Entry;

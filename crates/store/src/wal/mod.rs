@@ -15,7 +15,7 @@ pub(crate) mod queue;
 pub(crate) mod sizing;
 pub(crate) mod writer;
 
-use anabranch_core::ids::{LogId, Offset};
+use anabranch_ids::{LogId, Offset};
 use bytes::Bytes;
 
 /// One record batch to be appended.

@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use anabranch_core::ids::{LogId, Offset};
+use anabranch_ids::{LogId, Offset};
 
 use super::writer::{BuiltGroup, GroupWriter};
 use super::{Batch, Entry};

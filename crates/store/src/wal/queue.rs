@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 
-use anabranch_core::ids::Lsn;
+use anabranch_ids::Lsn;
 
 use super::Entry;
 

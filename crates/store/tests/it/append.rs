@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use crate::common::{Item, batch, joined, open_manual, read_all, small, stored};
-use anabranch_core::ids::{LogId, Lsn};
+use anabranch_ids::{LogId, Lsn};
 use anabranch_store::sim_disk::SimDisk;
 use anabranch_store::{Options, Step, Store};
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use crate::common::workload::{FOLDER, Ledger, Owner, drain, open_checked, step};
 use crate::common::{batch, open_manual, read_all, small};
-use anabranch_core::ids::LogId;
+use anabranch_ids::LogId;
 use anabranch_store::sim_disk::{Fault, Rng, SimDisk};
 use anabranch_store::{Disk, Durability, Options, Step, Store};
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::common::{Recorder, batch, open_manual, small, stored};
-use anabranch_core::ids::{LogId, Lsn, Offset};
+use anabranch_ids::{LogId, Lsn, Offset};
 use anabranch_store::sim_disk::{Rng, SimDisk};
 use anabranch_store::{OpenError, ReadError, Step, Store};
 

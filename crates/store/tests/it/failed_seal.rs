@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::common::{batch, open_manual, small};
-use anabranch_core::ids::Lsn;
+use anabranch_ids::Lsn;
 use anabranch_store::sim_disk::{Fault, SimDisk};
 use anabranch_store::{Step, Store};
 

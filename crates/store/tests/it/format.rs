@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::common::{Item, batch, open_manual, read_all, small, stored};
-use anabranch_core::ids::{LogId, Lsn};
+use anabranch_ids::{LogId, Lsn};
 use anabranch_store::sim_disk::{Fault, SimDisk};
 use anabranch_store::{Access, Disk, Options, Step};
 

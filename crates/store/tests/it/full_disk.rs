@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::common::workload::{FOLDER, Ledger, open_checked, state};
 use crate::common::{Item, batch, small, stored};
-use anabranch_core::ids::{LogId, Lsn};
+use anabranch_ids::{LogId, Lsn};
 use anabranch_store::sim_disk::{Fault, SimDisk};
 use anabranch_store::{Disk, Durability, Options, Step, Store};
 

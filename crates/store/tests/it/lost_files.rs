@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use crate::common::workload::{FOLDER, Ledger, Owner, drain, open_checked, step};
 use crate::common::{batch, small};
-use anabranch_core::ids::{LogId, Lsn};
+use anabranch_ids::{LogId, Lsn};
 use anabranch_store::offline::{BackupError, Report, accept_loss, backup, verify};
 use anabranch_store::sim_disk::{Fault, Rng, SimDisk};
 use anabranch_store::{Disk, Loss, OpenError, Partition, Replay, ReplayError, Step, Store};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::common::{batch, joined, open, open_manual, small, stored};
-use anabranch_core::ids::LogId;
+use anabranch_ids::LogId;
 use anabranch_store::sim_disk::SimDisk;
 use anabranch_store::{Options, ReadError, Step, Store};
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::common::workload::split;
 use crate::common::{batch, open_manual, small, stored};
-use anabranch_core::ids::LogId;
+use anabranch_ids::LogId;
 use anabranch_store::sim_disk::SimDisk;
 use anabranch_store::{Batch, Options, Step, Store};
 use bytes::Bytes;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::common::{Item, batch, open_manual, small};
-use anabranch_core::ids::{LogId, Lsn};
+use anabranch_ids::{LogId, Lsn};
 use anabranch_store::sim_disk::SimDisk;
 use anabranch_store::{Options, Step, Store};
 

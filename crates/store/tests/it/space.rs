@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::common::{Item, batch, open, open_manual, read_all, small, stored};
-use anabranch_core::ids::{LogId, Lsn};
+use anabranch_ids::{LogId, Lsn};
 use anabranch_store::sim_disk::{Fault, SimDisk};
 use anabranch_store::{Event, OpenError, Options, RealDisk, SnapshotError, Step, Store};
 

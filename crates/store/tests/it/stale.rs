@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::common::{Item, batch, open_manual, small, stored};
-use anabranch_core::ids::Lsn;
+use anabranch_ids::Lsn;
 use anabranch_store::sim_disk::SimDisk;
 use anabranch_store::{Durability, OpenError, Options, Step, Store};
 
@@ -116,7 +116,7 @@ fn a_recycled_file_holds_nothing_of_its_earlier_use() {
         assert_eq!(store.commit_once(), Step::Committed);
         if n % 20 == 19 {
             store.write_snapshot(store.committed(), b"").unwrap();
-            store.set_log_start(anabranch_core::ids::LogId(1), n);
+            store.set_log_start(anabranch_ids::LogId(1), n);
             while store.maintain().unwrap().more {}
         }
     }
@@ -179,7 +179,7 @@ fn every_use_of_a_file_has_an_epoch_of_its_own_also_after_a_start() {
     fill(&store, 0);
     // All that was sealed becomes spare, the files with the highest epochs but for the active and the prepared one.
     store.write_snapshot(store.committed(), b"").unwrap();
-    store.set_log_start(anabranch_core::ids::LogId(1), 40);
+    store.set_log_start(anabranch_ids::LogId(1), 40);
     while store.maintain().unwrap().more {}
     assert!(store.usage().spare_segments > 0);
     drop(store);

@@ -6,7 +6,7 @@ pub mod workload;
 use std::path::Path;
 use std::sync::Arc;
 
-use anabranch_core::ids::{LogId, Lsn, Offset};
+use anabranch_ids::{LogId, Lsn, Offset};
 use anabranch_store::{Batch, Disk, OpenError, Options, Replay, ReplayError, Store};
 use bytes::Bytes;
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use anabranch_core::ids::{LogId, Lsn, Offset};
+use anabranch_ids::{LogId, Lsn, Offset};
 use anabranch_store::sim_disk::{Rng, SimDisk};
 use anabranch_store::{Options, Replay, ReplayError, Step, Store};
 
