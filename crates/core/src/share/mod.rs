@@ -10,6 +10,7 @@
 //! | `head`, `partition` | the first record of each slot: locks, retries, the delivery limit |
 //! | `fresh` | without key order: the records that are locked and accepted a response at a time |
 //! | `members`, `sessions` | heartbeats; share sessions and acknowledgements |
+//! | `added_partitions` | where a group starts in the partitions that are added to its topics |
 //! | `acquire` | which records a fetch gets, and what is read for it |
 //! | `outage` | which records are spared a dead letter because all others fail too |
 //! | `letters` | records that wait for their dead letter |
@@ -19,6 +20,7 @@
 //! Like the coordinator, [`Shares`] applies a change first and returns it to be journaled.
 
 mod acquire;
+mod added_partitions;
 mod admin;
 mod change;
 mod fault;

@@ -1,5 +1,6 @@
 //! Share groups. Most cases run on the embedded log and through a node.
 
+mod added_partitions;
 pub(crate) mod consumer;
 mod in_kafka;
 mod logs;
