@@ -32,8 +32,8 @@ use crate::net::listener::Door;
 use crate::security::first_users;
 use crate::support::clock::{Clock, wall_ms};
 use crate::support::durable::Durable;
-use crate::support::on_thread;
 use crate::support::shutdown::Phase;
+use crate::support::{BoxFuture, on_thread};
 use crate::{Config, Durability, StartError};
 
 /// How long connections may take to end once they are cut.
@@ -77,6 +77,15 @@ impl Server {
     /// # Errors
     /// [`StartError`]; nothing runs then.
     pub async fn start_on(config: Config, disk: Arc<dyn Disk>) -> Result<Running, StartError> {
+        Self::boxed_launch(config, disk).await
+    }
+
+    #[inline(never)]
+    fn boxed_launch(config: Config, disk: Arc<dyn Disk>) -> BoxFuture<'static, Result<Running, StartError>> {
+        Box::pin(Self::launch(config, disk))
+    }
+
+    async fn launch(config: Config, disk: Arc<dyn Disk>) -> Result<Running, StartError> {
         if config.listeners.is_empty() {
             return Err(StartError::NoListener);
         }
@@ -297,6 +306,15 @@ impl Running {
     /// # Errors
     /// [`Failure`] if the broker had failed, or the store could not be closed in good order.
     pub async fn shutdown(self) -> Result<(), Failure> {
+        self.boxed_stop().await
+    }
+
+    #[inline(never)]
+    fn boxed_stop(self) -> BoxFuture<'static, Result<(), Failure>> {
+        Box::pin(self.stop())
+    }
+
+    async fn stop(self) -> Result<(), Failure> {
         drop(self.broker);
         let (broker, door, tasks) = (self.embedded, self.door, self.tasks);
         let shared = Arc::clone(&broker.shared);

@@ -22,6 +22,7 @@ use super::liveness::Liveness;
 use super::{Auth, Context, NodeOptions, UpstreamConfig};
 use crate::backend::sockets::Sockets;
 use crate::security::certificates::Certificates;
+use crate::support::BoxFuture;
 use crate::{Config, StartError};
 
 /// Requests of clients that are in flight to Kafka at most.
@@ -67,6 +68,23 @@ impl Node {
     /// # Errors
     /// [`NodeError`]; nothing runs then.
     pub async fn start_with(
+        config: Config,
+        upstream: UpstreamConfig,
+        options: NodeOptions,
+    ) -> Result<Self, NodeError> {
+        Self::boxed_launch(config, upstream, options).await
+    }
+
+    #[inline(never)]
+    fn boxed_launch(
+        config: Config,
+        upstream: UpstreamConfig,
+        options: NodeOptions,
+    ) -> BoxFuture<'static, Result<Self, NodeError>> {
+        Box::pin(Self::launch(config, upstream, options))
+    }
+
+    async fn launch(
         mut config: Config,
         upstream: UpstreamConfig,
         options: NodeOptions,
