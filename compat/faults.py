@@ -51,7 +51,7 @@ def arguments() -> argparse.Namespace:
         help="a fault ends when reading has gone on, or after this time (default 30)",
     )
     parser.add_argument("--seed", type=int, default=random.randrange(1 << 32), help="of the choices")
-    parser.add_argument("--binary", default=str(ROOT / "target" / "fast" / "anabranch"))
+    parser.add_argument("--binary", default=str(ROOT / "target" / "programs" / "anabranch"))
     parser.add_argument(
         "--cache", default=str(ROOT / ".cache" / "compat"), help="where clients are installed"
     )

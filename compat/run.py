@@ -6,7 +6,7 @@ import os
 import sys
 
 from runner import clients, sample, scenarios, setup, table, target, upstream
-from runner.checkpoint import Checkpoint, commit_of
+from runner.checkpoint import Checkpoint, commit_of, run_inputs
 from runner.jobs import Brokers, Run
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
@@ -28,13 +28,14 @@ def arguments():
     parser.add_argument("--scenario", action="append", default=[], metavar="TEXT", help="only names that contain this (repeatable)")
     parser.add_argument("--target", choices=list(RESULTS), default="anabranch", help="the broker under test; upstream is a node in front of a real Kafka")
     parser.add_argument("--brokers", type=int, choices=range(1, 10), metavar="N", help="Kafka brokers of --target upstream (default 1)")
-    parser.add_argument("--binary", default=os.path.join(ROOT, "target", "fast", "anabranch"), help="the anabranch binary")
+    parser.add_argument("--binary", default=os.path.join(ROOT, "target", "programs", "anabranch"), help="the anabranch binary")
     parser.add_argument("--cache", default=os.path.join(ROOT, ".cache", "compat"), help="where clients are installed")
     parser.add_argument("--lanes", type=int, default=3, help="clients run side by side (default 3)")
     once = parser.add_mutually_exclusive_group()
     once.add_argument("--repeat", type=int, default=1, metavar="N", help="everything N times, to find what fails now and then")
-    once.add_argument("--write-results", action="store_true", help="as --resume, and then write all rows of this commit to the target's compat/RESULTS*.md")
-    once.add_argument("--resume", action="store_true", help="keep each result of this commit, and run only the rows that have none")
+    once.add_argument("--write-results", action="store_true", help="as --resume, and then write all kept rows to the target's compat/RESULTS*.md")
+    once.add_argument("--resume", action="store_true", help="keep each result, and run only the rows that have none for the same inputs")
+    once.add_argument("--record", action="store_true", help="run every row, and keep its result for a later --resume")
     parser.add_argument("--install-only", action="store_true", help="install the selected clients and end")
     parser.add_argument("--list", action="store_true", help="print clients and scenarios and end")
     options = parser.parse_args()
@@ -93,7 +94,7 @@ def main():
         parts.add("tools")
     wants_binary = options.target != "kafka" or any(client.name == "anabranch-cli" for client in used)
     if wants_binary and not options.install_only and not os.access(environment.binary, os.X_OK):
-        sys.exit(f"{environment.binary} is not there: build it (cargo build --profile fast -p anabranch) or name it with --binary")
+        sys.exit(f"{environment.binary} is not there: build it (cargo xtask test --only build) or name it with --binary")
     try:
         setup.ensure(environment, parts)
     except setup.SetupError as error:
@@ -101,15 +102,18 @@ def main():
     if options.install_only:
         return 0
     checkpoint = None
-    if options.resume or options.write_results:
-        commit = commit_of(ROOT, environment.binary if wants_binary else None)
-        checkpoint = Checkpoint(environment.path("results", f"{commit}-{options.target}-{options.brokers or 1}-{depth(options)}"))
+    resumes = options.resume or options.write_results
+    if resumes or options.record:
+        binary = environment.binary if wants_binary else None
+        name = f"{run_inputs(environment.binary)}-{options.target}-{options.brokers or 1}-{depth(options)}"
+        checkpoint = Checkpoint(environment.path("results", name), commit_of(ROOT, binary, options.write_results))
     results = table.Table(clients.CLIENTS_TABLE, [scenario.name for scenario in scenarios.ALL], checkpoint)
-    if checkpoint:
+    if resumes:
+        checkpoint.load()
         final = {(client.name, scenario.name) for client, scenario in pairs if checkpoint.is_final(client.name, scenario.name)}
         results.results = [one for one in checkpoint.results() if (one.client, one.scenario) in final]
         pairs = [(client, scenario) for client, scenario in pairs if (client.name, scenario.name) not in final]
-        print(f"commit {commit}: {len(final)} rows have their result, {len(pairs)} are to run", flush=True)
+        print(checkpoint.report(results.results, len(pairs)), flush=True)
     brokers = upstream.Nodes(environment, options.brokers or 1) if options.target == "upstream" else Brokers(options.target, environment)
     try:
         Run(environment, brokers, options.short or options.sample, results).work(pairs * options.repeat, options.lanes)
@@ -122,7 +126,7 @@ def main():
         results.results = checkpoint.results()
         options.client = options.scenario = []
         not_run = {(client.name, scenario.name) for client, scenario in selected(options)} - {(r.client, r.scenario) for r in results.results}
-        results.write(page(options), broker, depth(options), commit, len(not_run), ABOUT[options.target])
+        results.write(page(options), broker, depth(options), len(not_run), ABOUT[options.target])
     return table.verdict(results)
 
 

@@ -255,7 +255,9 @@ fn run(args: &RunArgs) -> Result<()> {
         rounds: Vec::new(),
     };
     if let Some(commit) = results.commit.as_ref().filter(|_| folder == Some(bench)) {
-        provenance::check_publishable(&results.binary, commit)?;
+        // `cargo xtask bench` builds the broker as the last commit that changed it.
+        let built_as = std::env::var("SOURCE_COMMIT").ok().filter(|id| !id.is_empty());
+        provenance::check_publishable(&results.binary, built_as.as_ref().unwrap_or(commit))?;
     }
     for directory in folder.into_iter().chain([plan.places.work.as_path()]) {
         std::fs::create_dir_all(directory)

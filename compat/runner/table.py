@@ -5,6 +5,7 @@ import platform
 import sys
 import threading
 import time
+from collections import Counter
 
 from . import frameworks
 
@@ -24,6 +25,8 @@ class Result:
         self.late = late
         # Why there was a try before this one; empty if there was none.
         self.first_try = ""
+        # The commit at which it ran, if it is kept.
+        self.commit = ""
 
     def sign(self):
         """The cell of the matrix."""
@@ -90,8 +93,9 @@ class Table:
         failed = [result for result in self.results if result.outcome == FAILED]
         return [f"{result.client} {result.scenario}: {result.detail}".replace("\n", "\n        ") for result in failed]
 
-    def write(self, path, target, depth, commit, not_run=0, about=""):
-        """Writes the results of one commit as a document that says what it is `about`."""
+    def write(self, path, target, depth, not_run=0, about=""):
+        """Writes the results as a document that says what it is `about`. It names the commit of most rows; the others name theirs."""
+        commit = Counter(sorted(r.commit for r in self.results)).most_common(1)[0][0]
         clients = [name for name in self._clients if any(r.client == name for r in self.results)]
         versions = {r.client: r.version for r in self.results if r.version}
         passed, failed, none = (self.count(outcome) for outcome in (PASSED, FAILED, NOT_APPLICABLE))
@@ -129,6 +133,8 @@ class Table:
                 outcome = f"{r.outcome}: {r.detail}" if r.detail and r.outcome != FAILED else r.outcome
                 if r.first_try:
                     outcome += f"{_SECOND_TRY}{r.first_try}".replace("|", "/")
+                if r.commit != commit:
+                    outcome += f" (run at `{r.commit}`, with the same broker and scenarios)"
                 lines.append(f"| {r.client} | {r.version or versions.get(client, '')} | {r.scenario} | {outcome} | {r.seconds:.1f} |")
         with open(path, "w", encoding="utf-8") as out:
             out.write("\n".join(lines) + "\n")

@@ -74,7 +74,7 @@ class Judge(unittest.TestCase):
         self.assertEqual(said.splitlines()[-1], "1 passed (1 of them at the second try), 0 failed")
         with tempfile.TemporaryDirectory() as folder:
             path = os.path.join(folder, "RESULTS.md")
-            run.table.write(path, "a broker", "short", "1234567")
+            run.table.write(path, "a broker", "short")
             with open(path, encoding="utf-8") as text:
                 written = text.read()
         self.assertIn("1 passed (1 of them at the second try), 0 failed", written)

@@ -26,7 +26,7 @@ class Repeats(unittest.TestCase):
         results = table.Table(clients.CLIENTS_TABLE, ["framework-listener"])
         results.results = [table.Result("quix", "3", "framework-listener", table.REPEATS, 1.0, "87: why")]
         with tempfile.NamedTemporaryFile("r") as page:
-            results.write(page.name, "anabranch", "full", "abc1234")
+            results.write(page.name, "anabranch", "full")
             text = page.read()
         for part in (
             "0 passed, 0 failed, 1 not right",

@@ -1,7 +1,8 @@
 //! Documents that must stay true: rustdoc without warnings, files that are shown in them, links and file names that exist.
 
-use crate::step::{root, say};
-use crate::{include, links};
+use crate::programs::{Build, COMMIT_VARIABLE};
+use crate::step::{command, finish, root, say};
+use crate::{include, links, unit};
 use anyhow::{Context, Result, bail};
 use std::fs;
 use std::path::Path;
@@ -29,7 +30,7 @@ pub(crate) fn check_pages() -> Result<usize> {
 
 /// Builds the API documents with warnings as errors.
 pub(crate) fn rustdoc() -> Result<()> {
-    let status = Command::new("cargo")
+    let status = command("cargo")
         .args([
             "doc",
             "--workspace",
@@ -40,7 +41,7 @@ pub(crate) fn rustdoc() -> Result<()> {
         ])
         // These pages are for developers: private items are in them, and may be linked to.
         .env("RUSTDOCFLAGS", "-D warnings -A rustdoc::private_intra_doc_links")
-        .current_dir(root())
+        .env(COMMIT_VARIABLE, Build::Test.commit()?)
         .status()
         .context("cannot start cargo")?;
     if !status.success() {
@@ -85,20 +86,17 @@ pub(crate) fn run(args: &[String]) -> Result<String> {
             }
         }
         // The tests that hold the generated documents against the program rewrite them under this variable.
-        for (package, test) in [
-            ("anabranch", "pages_of_reference"),
-            ("anabranch-server", "the_description_of_the_api"),
-        ] {
-            let status = Command::new("cargo")
-                .args(["test", "--quiet", "--package", package, test])
-                .env("UPDATE_DOCS", "1")
-                .current_dir(root())
-                .status()
-                .context("cannot start cargo")?;
-            if !status.success() {
-                bail!("writing the documents ended with {status}");
-            }
-        }
+        finish(
+            unit::cargo_test()?
+                .args([
+                    "--quiet",
+                    "--tests",
+                    "--",
+                    "pages_of_reference",
+                    "the_description_of_the_api",
+                ])
+                .env("UPDATE_DOCS", "1"),
+        )?;
     }
     let count = check_pages()?;
     rustdoc()?;

@@ -2,9 +2,12 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Stdio;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
+use crate::checkout::Checkout;
+use crate::programs::COMMIT_VARIABLE;
 use crate::step::{command, finish, root, target};
 
 /// Installs from packaged crates, from a Git URL (so from the last commit), and from a Debian package of `binary`.
@@ -18,6 +21,29 @@ pub(crate) fn check(binary: &str) -> Result<()> {
     })();
     fs::remove_dir_all(&directory)?;
     checked
+}
+
+/// Builds and starts the broker as the README's first command does. It must name the commit that is checked out.
+pub(crate) fn quick_build() -> Result<()> {
+    let commit = Checkout::own().head()?;
+    let output = command("cargo")
+        .args(["run", "--locked", "--profile", "quick", "--", "version"])
+        .env_remove(COMMIT_VARIABLE)
+        .stderr(Stdio::inherit())
+        .output()
+        .context("cannot start cargo")?;
+    ensure!(
+        output.status.success(),
+        "`cargo run --profile quick` ended with {}",
+        output.status
+    );
+    let version = String::from_utf8_lossy(&output.stdout);
+    ensure!(
+        version.contains(&format!("commit {commit}, profile quick")),
+        "the quick build of commit {commit} calls itself `{}`",
+        version.trim()
+    );
+    Ok(())
 }
 
 fn demo(program: &Path) -> Result<()> {

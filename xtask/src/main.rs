@@ -3,6 +3,7 @@
 //! Every command prints its verdict as the last line and exits non-zero when it fails. `test` runs all checks
 //! (docs/testing.md); the others run one part of it, usually longer.
 
+mod checkout;
 mod claims;
 mod deploy;
 mod docs;
@@ -13,14 +14,18 @@ mod links;
 mod lint;
 mod programs;
 mod readme;
+mod results;
 mod setup;
 mod step;
 mod suite;
 mod tasks;
 mod tidy;
 mod tuned;
+mod unit;
 
 use std::process::ExitCode;
+
+use results::Pass;
 
 const USAGE: &str = "\
 usage: cargo xtask COMMAND [ARGS]
@@ -30,7 +35,8 @@ usage: cargo xtask COMMAND [ARGS]
              --full               also the whole client matrix, the chart, rustdoc, fuzzing and the long runs
              --only STEP[,STEP]   just these steps          --skip STEP[,STEP]   all but these
              --list               names of the steps
-             --resume             leave out what has passed on this commit in such a run
+             --changed            reuse what has passed with the same inputs; fails on untracked files
+             --resume             the same; with --full it needs a clean checkout, and writes the pages of results
              --keep-going         after a failure, run the steps that do not need the failed one
   compat   real clients against the real binary            (ARGS go to compat/run.py; try --help)
   guides   the programs of docs/first-split.md, done        (part of compat)
@@ -43,6 +49,8 @@ usage: cargo xtask COMMAND [ARGS]
   explore  every order of events of the divided cursor      (--only NAME, --bound STATES, --walks N)
   bench    side by side with Apache Kafka                   (--quick; --only ID,...; --resume; --baseline BINARY)
   docs     generated documents and links                    (--check fails instead of writing)
+
+compat, guides, crash, faults, sim and console use the test build, with assertions; --release asks for the optimised one.
 ";
 
 fn main() -> ExitCode {
@@ -53,7 +61,8 @@ fn main() -> ExitCode {
     let rest: Vec<String> = args.collect();
     let done = match command.as_str() {
         "test" => suite::test(&rest),
-        "step" => return step(&rest),
+        "step" => return exit_code(suite::step(&rest)),
+        "test-executable" => return exit_code(unit::run_executable(&rest).map(|()| Pass::Ran)),
         "compat" => tasks::compat(&rest),
         "guides" => tasks::guides(&rest),
         "crash" => tasks::crash(&rest),
@@ -79,10 +88,11 @@ fn main() -> ExitCode {
     }
 }
 
-/// Runs one step for `test`, which prints the verdict itself.
-fn step(args: &[String]) -> ExitCode {
-    match suite::step(args) {
-        Ok(()) => ExitCode::SUCCESS,
+/// Ends a child process of `test`, which prints the verdict itself.
+fn exit_code(result: anyhow::Result<Pass>) -> ExitCode {
+    match result {
+        Ok(Pass::Ran) => ExitCode::SUCCESS,
+        Ok(Pass::Reused) => ExitCode::from(suite::REUSED_EXIT_CODE),
         Err(error) => {
             step::say(&format!("error: {error:#}"));
             ExitCode::FAILURE

@@ -1,47 +1,49 @@
-//! Builds the programs that the tests run: the broker, the simulator, the crash run and the guide's Rust consumer.
+//! Builds the programs that the tests run.
 
 use std::fs;
+use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use crate::step::{cargo, target};
+use crate::checkout::Checkout;
+use crate::step::{command, finish, target};
 
-/// Each is the binary of the package of the same name.
-const PROGRAMS: [&str; 5] = [
-    "anabranch-bench",
-    "anabranch",
-    "anabranch-sim",
-    "anabranch-crash",
-    "billing",
-];
+// Each is the binary of the package of the same name.
+pub(crate) const BROKER: &str = "anabranch";
+pub(crate) const BENCH: &str = "anabranch-bench";
+pub(crate) const CRASH: &str = "anabranch-crash";
+pub(crate) const SIMULATOR: &str = "anabranch-sim";
+/// The Rust consumer of docs/first-split.md.
+pub(crate) const GUIDE: &str = "billing";
+
+/// Sets the commit that `anabranch version` names. Without it, every commit would rebuild the CLI.
+pub(crate) const COMMIT_VARIABLE: &str = "SOURCE_COMMIT";
 
 /// A way to build the programs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Build {
-    /// Shares the unit tests' dependencies, and optimises the crates that `xtask/programs.toml` names.
-    Quick,
-    /// The profile `fast`: everything is optimised.
-    Fast,
+    /// The profile `dev` with `xtask/programs.toml`: assertions and overflow checks are on, and faults can be planted.
+    Test,
+    /// The profile `release`, as users build it.
+    Release,
 }
 
 impl Build {
-    /// Returns its programs. Only the soak run needs the benchmark.
-    fn programs(self) -> &'static [&'static str] {
-        match self {
-            Build::Quick => &PROGRAMS[1..],
-            Build::Fast => &PROGRAMS,
+    /// Returns the build that a command's arguments ask for, and the arguments without `--release`.
+    pub(crate) fn chosen_by(args: &[String]) -> (Self, Vec<String>) {
+        let others = Vec::from_iter(args.iter().filter(|arg| *arg != "--release").cloned());
+        if others.len() < args.len() {
+            (Build::Release, others)
+        } else {
+            (Build::Test, others)
         }
-    }
-
-    fn each(self, flag: &str) -> String {
-        Vec::from_iter(self.programs().iter().map(|name| format!("{flag} {name}"))).join(" ")
     }
 
     /// Returns the path of a program that [`build`] has built.
     pub(crate) fn path(self, program: &str) -> String {
         let directory = match self {
-            Build::Quick => "programs",
-            Build::Fast => "programs-fast",
+            Build::Test => "programs",
+            Build::Release => "programs-release",
         };
         target()
             .join(directory)
@@ -49,42 +51,63 @@ impl Build {
             .to_string_lossy()
             .into_owned()
     }
+
+    /// Returns the commit that its broker names: Git's null id, or the last one that changed the product.
+    pub(crate) fn commit(self) -> Result<String> {
+        match self {
+            Build::Test => Ok("0000000".into()),
+            Build::Release => Checkout::own().product_commit(),
+        }
+    }
+
+    /// Returns a Cargo command of this build, to which the caller adds the packages and targets.
+    pub(crate) fn cargo(self, subcommand: &str) -> Result<Command> {
+        let flags: &[&str] = match self {
+            Build::Test => &[
+                "--config",
+                "xtask/programs.toml",
+                "--features",
+                "anabranch-sim/planted-faults",
+            ],
+            Build::Release => &["--release"],
+        };
+        let mut cargo = command("cargo");
+        cargo
+            .args([subcommand, "--locked"])
+            .args(flags)
+            .env(COMMIT_VARIABLE, self.commit()?);
+        Ok(cargo)
+    }
 }
 
-/// Builds the simulator with the profile `fast`, and returns its path. The command names all packages of [`build`],
-/// so that it shares their dependencies.
-pub(crate) fn simulator(has_mutants: bool) -> Result<String> {
-    let features = if has_mutants {
-        " --features anabranch-sim/planted-faults"
-    } else {
-        ""
-    };
-    let packages = Build::Fast.each("--package");
-    cargo(&format!(
-        "build --locked --quiet --profile fast {packages} --bin anabranch-sim{features}"
-    ))?;
-    Ok(target().join("fast/anabranch-sim").to_string_lossy().into_owned())
-}
-
-/// Builds all programs and copies them to where no later Cargo command replaces them.
+/// Builds some programs, and copies them to where no later Cargo command replaces them.
 ///
-/// Cargo chooses the features of dependencies by the packages and targets of a command, and builds a dependency again
-/// for each choice. So one command builds all programs.
-pub(crate) fn build(build: Build) -> Result<()> {
-    let (arguments, directory) = match build {
-        // With an example among the targets, dev-dependencies count for features as they do in `cargo test --workspace`.
-        Build::Quick => (
-            format!(
-                "--config xtask/programs.toml --workspace --example wal_bench {}",
-                build.each("--bin")
-            ),
-            "debug",
-        ),
-        Build::Fast => (format!("--profile fast {}", build.each("--package")), "fast"),
+/// Cargo chooses the features of dependencies by the packages of a command, and builds a dependency again for each
+/// choice. So the packages do not depend on which programs are wanted.
+pub(crate) fn build(build: Build, programs: &[&str]) -> Result<()> {
+    let directory = match build {
+        Build::Test => {
+            let mut cargo = build.cargo("build")?;
+            // With an example among the targets, dev-dependencies count for features as they do in `cargo test`.
+            cargo.args(["--workspace", "--example", "wal_bench"]);
+            finish(cargo.args(programs.iter().flat_map(|program| ["--bin", program])))?;
+            "debug"
+        }
+        Build::Release => {
+            for program in programs {
+                // The broker gets no feature of a tool, so it is the program of `cargo install`.
+                let tools = [BENCH, CRASH, GUIDE, SIMULATOR]
+                    .into_iter()
+                    .filter(|_| *program != BROKER);
+                let packages = tools.chain([BROKER]).flat_map(|package| ["--package", package]);
+                finish(build.cargo("build")?.args(packages).args(["--bin", program]))?;
+            }
+            "release"
+        }
     };
-    cargo(&format!("build --locked {arguments}"))?;
-    for program in build.programs() {
-        let (built, copy) = (target().join(directory).join(program), build.path(program));
+    for program in programs {
+        let built = target().join(directory).join(program);
+        let copy = build.path(program);
         // A program that is running cannot be overwritten, only replaced.
         let partial = target().join(format!("{program}.{}.partial", std::process::id()));
         fs::create_dir_all(build.path(""))

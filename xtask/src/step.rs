@@ -5,6 +5,18 @@ use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+/// Settings that make builds cheaper. A variable that the user has set is left as it is.
+const ENVIRONMENT: [(&str, &str); 4] = [
+    // No optimisation and no debug information. All Go builds use these flags, so they share the standard library.
+    ("GOFLAGS", "'-gcflags=all=-N -l -dwarf=false' -ldflags=-w"),
+    // Go's compiler runs for seconds and has memory to spare, so it can collect garbage less often.
+    ("GOGC", "400"),
+    // rustc's allocator, jemalloc, then uses huge pages and keeps freed memory: 6 % less CPU time.
+    ("MALLOC_CONF", "thp:always,metadata_thp:always,dirty_decay_ms:-1"),
+    // Maven ends before the JVM's optimising compiler pays back.
+    ("MAVEN_OPTS", "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"),
+];
+
 /// Prints one line of the task's own report.
 #[expect(clippy::print_stdout, reason = "the report of a developer task is its output")]
 pub(crate) fn say(line: &str) {
@@ -35,6 +47,19 @@ pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
     path.push(std::env::var_os("PATH").unwrap_or_default());
     let mut command = Command::new(program);
     command.current_dir(root()).env("PATH", path);
+    command.envs(
+        ENVIRONMENT
+            .into_iter()
+            .filter(|(name, _)| std::env::var_os(name).is_none()),
+    );
+    // `cargo run` describes xtask in these. The build script of ring watches them, so Cargo would rebuild ring and all
+    // that uses it whenever a command from a shell and one from here take turns.
+    for (name, _) in std::env::vars_os() {
+        let text = name.to_string_lossy();
+        if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
+            command.env_remove(&name);
+        }
+    }
     command
 }
 

@@ -1,22 +1,38 @@
 //! The parts of `test` as commands of their own.
 
-use crate::programs::{self, Build};
+use crate::checkout::Checkout;
+use crate::programs::{self, BENCH, BROKER, Build, COMMIT_VARIABLE, CRASH, GUIDE, SIMULATOR};
+use crate::results::Inputs;
 use crate::setup::{Host, Machine, tools};
-use crate::step::{cargo, command, finish, root, run, run_in, target};
+use crate::step::{command, finish, root, run, run_in, target};
 use crate::tuned;
 use anyhow::{Context, Result, bail, ensure};
 use std::ffi::OsStr;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
-use std::process::Command;
 
-/// The profile of the exploration: as fast as `dist`, without the long link.
-const PROFILE: &str = "fast";
+/// The tools that install and run the real clients.
+pub(crate) const CLIENT_TOOLS: &[tools::Tool] = &[
+    tools::PYTHON,
+    tools::JDK,
+    tools::MAVEN,
+    tools::GO,
+    tools::NODE,
+    tools::KCAT,
+];
+
+/// Pathspecs of the real clients and their scenarios.
+pub(crate) const CLIENT_FILES: &[&str] = &["compat", "docs/guide", ":!*.md"];
 
 /// Real clients against the real binary.
 pub(crate) fn compat(args: &[String]) -> Result<String> {
-    programs::build(Build::Fast)?;
-    run_compat(Build::Fast, args)?;
+    let (mut build, args) = Build::chosen_by(args);
+    // A page of results describes what users run.
+    if args.iter().any(|arg| arg == "--write-results") {
+        build = Build::Release;
+    }
+    programs::build(build, &[BROKER, GUIDE])?;
+    run_compat(build, &args)?;
     Ok("every scenario met its expectation".into())
 }
 
@@ -27,16 +43,17 @@ pub(crate) fn run_compat<S: AsRef<OsStr>>(build: Build, args: &[S]) -> Result<()
         "python3",
         &["-m", "unittest", "discover", "--quiet", "compat/tests"],
     )?;
-    // `--write-results` resumes too, and is for more than the sample.
-    let resume = if build == Build::Fast {
-        "--write-results"
-    } else {
-        "--resume"
+    // The runner adds the broker, which `--binary` may replace, and what only some rows read.
+    let inputs = Inputs {
+        executables: vec![build.path(GUIDE)],
+        files: CLIENT_FILES.iter().map(ToString::to_string).collect(),
+        settings: Host.versions(CLIENT_TOOLS),
     };
     finish(
         command("python3")
-            .args(["compat/run.py", "--binary", &build.path("anabranch")])
-            .args(std::env::var_os(crate::suite::RESUME_VARIABLE).map(|_| resume))
+            .args(["compat/run.py", "--binary", &build.path(BROKER)])
+            .env("COMPAT_INPUTS", inputs.key(&Checkout::own())?)
+            .env(COMMIT_VARIABLE, build.commit()?)
             .args(args),
     )
 }
@@ -50,24 +67,26 @@ pub(crate) fn guides(args: &[String]) -> Result<String> {
 
 /// kill -9 under load, restart, verify against what the clients were told.
 pub(crate) fn crash(args: &[String]) -> Result<String> {
-    programs::build(Build::Fast)?;
-    run_crash(Build::Fast, args)?;
+    let (build, args) = Build::chosen_by(args);
+    programs::build(build, &[BROKER, CRASH])?;
+    run_crash(build, &args)?;
     Ok("nothing acknowledged was lost, reordered, doubled or invented".into())
 }
 
 /// Runs the crash cycles with programs that are already built.
 pub(crate) fn run_crash<S: AsRef<OsStr>>(build: Build, args: &[S]) -> Result<()> {
     finish(
-        command(build.path("anabranch-crash"))
-            .args(["--binary", &build.path("anabranch")])
+        command(build.path(CRASH))
+            .args(["--binary", &build.path(BROKER)])
             .args(args),
     )
 }
 
 /// Faults of three nodes, three Kafka brokers and the network between them, during splits.
 pub(crate) fn faults(args: &[String]) -> Result<String> {
-    programs::build(Build::Fast)?;
-    run_faults(Build::Fast, args)?;
+    let (build, args) = Build::chosen_by(args);
+    programs::build(build, &[BROKER])?;
+    run_faults(build, &args)?;
     Ok("no record was lost, and no key out of order".into())
 }
 
@@ -75,23 +94,23 @@ pub(crate) fn faults(args: &[String]) -> Result<String> {
 pub(crate) fn run_faults<S: AsRef<OsStr>>(build: Build, args: &[S]) -> Result<()> {
     finish(
         command("python3")
-            .args(["compat/faults.py", "--binary", &build.path("anabranch")])
+            .args(["compat/faults.py", "--binary", &build.path(BROKER)])
             .args(args),
     )
 }
 
 /// Runs one broker without a restart, while clients, groups and topics come and go.
 pub(crate) fn soak(args: &[String]) -> Result<String> {
-    programs::build(Build::Fast)?;
+    programs::build(Build::Release, &[BROKER, BENCH])?;
     run_soak(args)?;
     Ok("every record was delivered, and memory, disk space and descriptors have levelled off".into())
 }
 
-/// Runs the soak with programs of the profile `fast` that are already built.
+/// Runs the soak with programs of the profile `release` that are already built.
 pub(crate) fn run_soak(args: &[String]) -> Result<()> {
     finish(
-        command(Build::Fast.path("anabranch-bench"))
-            .args(["soak", "--binary", &Build::Fast.path("anabranch")])
+        command(Build::Release.path(BENCH))
+            .args(["soak", "--binary", &Build::Release.path(BROKER)])
             .args(args),
     )
 }
@@ -109,13 +128,14 @@ pub(crate) fn kafka(args: &[String]) -> Result<String> {
 /// The console in headless Chromium, before the real binary with real members. With `--shots FOLDER` it leaves pictures of
 /// each view there, in both themes and two sizes.
 pub(crate) fn console(args: &[String]) -> Result<String> {
-    let shots = match args {
+    let (build, args) = Build::chosen_by(args);
+    let shots = match &args[..] {
         [] => None,
         [flag, folder] if flag == "--shots" => Some(std::path::absolute(folder)?),
-        _ => bail!("usage: cargo xtask console [--shots FOLDER]"),
+        _ => bail!("usage: cargo xtask console [--release] [--shots FOLDER]"),
     };
-    programs::build(Build::Fast)?;
-    run_console(Build::Fast, shots)?;
+    programs::build(build, &[BROKER])?;
+    run_console(build, shots)?;
     Ok("the console shows what the broker does, and does what it is told".into())
 }
 
@@ -136,7 +156,7 @@ pub(crate) fn run_console(build: Build, shots: Option<PathBuf>) -> Result<()> {
         command("npm")
             .args(["run", "--silent", "test:browser"])
             .current_dir(&folder)
-            .env("ANABRANCH", build.path("anabranch"))
+            .env("ANABRANCH", build.path(BROKER))
             .env("CHROMIUM", chromium.trim())
             .envs(shots.map(|shots| ("SHOTS", shots))),
     )
@@ -146,6 +166,7 @@ const HELD: &str = "every invariant held for every seed";
 
 /// Whole brokers with model clients and faults, from seeds.
 pub(crate) fn sim(args: &[String]) -> Result<String> {
+    let (build, args) = Build::chosen_by(args);
     let is_mutants = args.iter().any(|arg| arg.starts_with("--mutant"));
     if args.iter().any(|arg| arg == "--tuned") {
         ensure!(
@@ -156,7 +177,12 @@ pub(crate) fn sim(args: &[String]) -> Result<String> {
         run(&tuned::simulator()?.to_string_lossy(), &args)?;
         return Ok(HELD.into());
     }
-    run(&programs::simulator(is_mutants)?, args)?;
+    ensure!(
+        !is_mutants || build == Build::Test,
+        "only the test build has mutants; leave out --release"
+    );
+    programs::build(build, &[SIMULATOR])?;
+    run(&build.path(SIMULATOR), &args)?;
     if args.iter().any(|arg| arg == "--mutants")
         && !args.iter().any(|arg| arg == "--share" || arg == "--placement")
     {
@@ -170,14 +196,13 @@ pub(crate) fn sim(args: &[String]) -> Result<String> {
 
 /// The divided cursor with model clients, through every order of events; and every planted fault found.
 pub(crate) fn explore(args: &[String]) -> Result<String> {
-    let mut command = Command::new("cargo");
+    let mut command = command("cargo");
     command
-        .args(["test", "--locked", "--quiet", "--profile", PROFILE])
+        .args(["test", "--locked", "--quiet", "--release"])
         .args(["--package", "anabranch-core", "--lib"])
         .args(["cursor::tests::explore", "--", "--nocapture"])
         .env("ANABRANCH_EXPLORE", "all")
-        .env("ANABRANCH_EXPLORE_WALKS", "200")
-        .current_dir(root());
+        .env("ANABRANCH_EXPLORE_WALKS", "200");
     let mut args = args.iter();
     while let Some(arg) = args.next() {
         let variable = match arg.as_str() {
@@ -200,9 +225,16 @@ pub(crate) fn explore(args: &[String]) -> Result<String> {
 
 /// Anabranch and Apache Kafka in one run.
 pub(crate) fn bench(args: &[String]) -> Result<String> {
-    cargo("build --locked --profile dist --package anabranch --package anabranch-bench")?;
+    let commit = Build::Release.commit()?;
+    finish(
+        command("cargo")
+            .args(["build", "--locked", "--profile", "dist"])
+            .args(["--package", BROKER, "--package", BENCH])
+            .env(COMMIT_VARIABLE, &commit),
+    )?;
     finish(
         command(target().join("dist/anabranch-bench"))
+            .env(COMMIT_VARIABLE, &commit)
             .arg("run")
             .args(args),
     )?;

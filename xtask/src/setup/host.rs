@@ -21,6 +21,19 @@ const NPM_VERSION: &str = "10.9.4";
 /// The machine that this process runs on.
 pub(crate) struct Host;
 
+impl Host {
+    /// Returns what identifies the installed version of each tool: the output of its probe, and where that is a path,
+    /// the time at which the file was written.
+    pub(crate) fn versions(&self, tools: &[Tool]) -> Vec<String> {
+        let version = |tool| {
+            let output = self.probe(tool).unwrap_or_default();
+            let written = fs::metadata(output.trim()).and_then(|file| file.modified());
+            format!("{output} {:?}", written.ok())
+        };
+        tools.iter().map(version).collect()
+    }
+}
+
 impl Machine for Host {
     fn system(&self) -> System {
         let release = fs::read_to_string("/etc/os-release").unwrap_or_default();

@@ -3,7 +3,6 @@
 //! Each step is a child process (`xtask step NAME`), so that it has a priority and a log of its own. Its output is
 //! printed whole when it ends. The first failure stops all other steps, except with `--keep-going`.
 
-mod checkpoint;
 mod process;
 mod schedule;
 mod steps;
@@ -16,63 +15,50 @@ use std::{env, fs, thread};
 use anyhow::{Context, Result, bail, ensure};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 
+use crate::checkout::Checkout;
+use crate::results::{Pass, REUSE_VARIABLE, Results, Reuse};
 use crate::setup::{self, Host};
 use crate::step::{command, root, say, target};
-use checkpoint::Checkpoint;
-pub(crate) use checkpoint::RESUME_VARIABLE;
 use process::Process;
 use steps::{Depth, STEPS, Step};
 
 /// The time between two looks at the running steps.
 const POLL: Duration = Duration::from_millis(100);
 
-/// Settings that make a first build cheaper. A variable that the user has set is left as it is.
-const ENVIRONMENT: [(&str, &str); 6] = [
-    // Incremental state costs time in every build and only pays back in later ones.
-    ("CARGO_INCREMENTAL", "0"),
-    // A panic names its file and line without debug information; only backtraces lose theirs.
-    ("CARGO_PROFILE_DEV_DEBUG", "false"),
-    // No optimisation and no debug information. All Go builds use these flags, so they share the standard library.
-    ("GOFLAGS", "'-gcflags=all=-N -l -dwarf=false' -ldflags=-w"),
-    // Go's compiler runs for seconds and has memory to spare, so it can collect garbage less often.
-    ("GOGC", "400"),
-    // rustc's allocator, jemalloc, then uses huge pages and keeps freed memory: 6 % less CPU time.
-    ("MALLOC_CONF", "thp:always,metadata_thp:always,dirty_decay_ms:-1"),
-    // Maven ends before the JVM's optimising compiler pays back.
-    ("MAVEN_OPTS", "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"),
-];
+/// The exit code of a step that has reused its result.
+pub(crate) const REUSED_EXIT_CODE: u8 = 3;
 
 /// Runs all steps or the chosen ones, and prints a table of their times.
 pub(crate) fn test(args: &[String]) -> Result<String> {
-    let mut choice = schedule::choose(STEPS, args)?;
-    let checkpoint = choice
-        .resumes
-        .then(|| Checkpoint::of_commit(choice.depth))
-        .transpose()?;
-    if let Some(checkpoint) = &checkpoint {
-        let passed = choice.steps.extract_if(.., |step| checkpoint.has_passed(step));
-        passed.for_each(|step| say(&format!("{}: has passed on this commit", step.name)));
-        // Builds run again: another commit may have replaced their programs.
-        choice.steps = schedule::with_needs(STEPS, &choice.steps);
-    }
+    let choice = schedule::choose(STEPS, args)?;
     if choice.is_listing {
         choice.steps.iter().for_each(|step| say(step.name));
         return Ok(format!("{} steps", choice.steps.len()));
     }
     let started = Instant::now();
-    let mut tools = Vec::new();
+    let mut tools = vec![&setup::tools::GIT];
     for tool in choice.steps.iter().flat_map(|step| step.tools) {
         if !tools.contains(&tool) {
             tools.push(tool);
         }
     }
     setup::ensure(&mut Host, &tools)?;
+    let checkout = Checkout::own();
+    if choice.reuse != Reuse::Nothing {
+        checkout.ensure_all_tracked()?;
+    }
+    if choice.reuse == Reuse::Resume && choice.depth == Depth::Full {
+        ensure!(
+            !checkout.has_changes()?,
+            "--full --resume writes pages of results, but the checkout has changes; commit them, or use --full --changed"
+        );
+    }
 
     let count = choice.steps.len();
     let mut run = Run {
         started,
         depth: choice.depth,
-        checkpoint,
+        reuse: choice.reuse,
         keeps_going: choice.keeps_going,
         failures: Vec::new(),
         chosen: choice.steps.clone(),
@@ -87,7 +73,7 @@ pub(crate) fn test(args: &[String]) -> Result<String> {
 }
 
 /// Runs one step in this process, at its priority: `xtask step NAME NICE [--full]`.
-pub(crate) fn step(args: &[String]) -> Result<()> {
+pub(crate) fn step(args: &[String]) -> Result<Pass> {
     let (name, nice, depth) = match args {
         [name, nice] => (name, nice, Depth::Default),
         [name, nice, full] if full == "--full" => (name, nice, Depth::Full),
@@ -98,13 +84,17 @@ pub(crate) fn step(args: &[String]) -> Result<()> {
         .find(|step| step.name == name)
         .with_context(|| format!("no step `{name}`"))?;
     rustix::process::nice(nice.parse()?).context("cannot lower the priority")?;
-    (step.run)(depth)
+    let run = || (step.run)(depth);
+    match step.inputs(depth) {
+        Some(inputs) => Results::of_run().check(name, &inputs, run),
+        None => run().map(|()| Pass::Ran),
+    }
 }
 
 struct Run {
     started: Instant,
     depth: Depth,
-    checkpoint: Option<Checkpoint>,
+    reuse: Reuse,
     keeps_going: bool,
     failures: Vec<String>,
     chosen: Vec<&'static Step>,
@@ -161,12 +151,7 @@ impl Run {
                 &schedule::niceness(step, &self.chosen).to_string(),
             ])
             .args((self.depth == Depth::Full).then_some("--full"));
-        child.envs(self.checkpoint.as_ref().map(|_| (RESUME_VARIABLE, "1")));
-        child.envs(
-            ENVIRONMENT
-                .into_iter()
-                .filter(|(name, _)| env::var_os(name).is_none()),
-        );
+        child.env(REUSE_VARIABLE, self.reuse.name());
         let process = Process::start(&mut child, &logs.join(format!("{}.log", step.name)))?;
         let log = process.log.strip_prefix(root()).unwrap_or(&process.log);
         say(&format!("==> {} (log: {})", step.name, log.display()));
@@ -185,14 +170,22 @@ impl Run {
             if !output.trim().is_empty() {
                 say(&format!("--- {}\n{}", step.name, output.trim_end()));
             }
-            let result = if status.success() { "passed" } else { "FAILED" };
+            let is_reused = status.code() == Some(REUSED_EXIT_CODE.into());
+            let has_failed = !status.success() && !is_reused;
+            let result = if has_failed {
+                "FAILED"
+            } else if is_reused {
+                "reused"
+            } else {
+                "passed"
+            };
             say(&format!(
                 "<== {}: {result} in {} s",
                 step.name,
                 process.started.elapsed().as_secs()
             ));
             self.row(step.name, result, process.started, Some(cpu_seconds));
-            if !status.success() {
+            if has_failed {
                 let failure = format!(
                     "step `{}`; its output is above and in {}",
                     step.name,
@@ -203,10 +196,6 @@ impl Run {
                 for dropped in schedule::drop_dependants(STEPS, &mut self.waiting, step.name) {
                     self.table.push(format!("{:<16}not run", dropped.name));
                 }
-                continue;
-            }
-            if let Some(checkpoint) = &self.checkpoint {
-                checkpoint.add(step, self.depth)?;
             }
         }
         Ok(())

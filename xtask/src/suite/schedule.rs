@@ -3,6 +3,7 @@
 use anyhow::{Result, bail};
 
 use super::steps::{Depth, Load, Step};
+use crate::results::Reuse;
 
 /// At most this many timing-sensitive steps run at once. More would take CPU time from each other, which
 /// priorities cannot prevent.
@@ -13,21 +14,25 @@ const TIMED_MAX: usize = 2;
 pub(super) struct Choice<'a> {
     pub(super) depth: Depth,
     pub(super) is_listing: bool,
-    pub(super) resumes: bool,
+    pub(super) reuse: Reuse,
     pub(super) keeps_going: bool,
     /// The chosen steps and those that they need, in the table's order.
     pub(super) steps: Vec<&'a Step>,
 }
 
 pub(super) fn choose<'a>(table: &'a [Step], args: &[String]) -> Result<Choice<'a>> {
-    let (mut depth, mut is_listing, mut resumes, mut keeps_going) = (Depth::Default, false, false, false);
+    let mut depth = Depth::Default;
+    let mut is_listing = false;
+    let mut reuse = Reuse::Nothing;
+    let mut keeps_going = false;
     let (mut chosen, mut named): (Vec<&Step>, _) = (table.iter().collect(), Vec::new());
     let mut args = args.iter();
     while let Some(arg) = args.next() {
         match arg.as_str() {
             "--full" => depth = Depth::Full,
             "--list" => is_listing = true,
-            "--resume" => resumes = true,
+            "--changed" => reuse = Reuse::Changed,
+            "--resume" => reuse = Reuse::Resume,
             "--keep-going" => keeps_going = true,
             "--only" => {
                 named = names(table, args.next())?;
@@ -47,14 +52,14 @@ pub(super) fn choose<'a>(table: &'a [Step], args: &[String]) -> Result<Choice<'a
     Ok(Choice {
         depth,
         is_listing,
-        resumes,
+        reuse,
         keeps_going,
         steps: with_needs(table, &chosen),
     })
 }
 
 /// Returns some steps and those that they need, in the table's order.
-pub(super) fn with_needs<'a>(table: &'a [Step], chosen: &[&Step]) -> Vec<&'a Step> {
+fn with_needs<'a>(table: &'a [Step], chosen: &[&Step]) -> Vec<&'a Step> {
     // A step comes after those that it needs, so one pass backwards finds them all.
     let mut wanted: Vec<&str> = chosen.iter().map(|step| step.name).collect();
     for step in table.iter().rev() {
@@ -141,6 +146,14 @@ mod tests {
         }
         assert!(!default.contains(&"mutants"));
         assert_eq!(chosen("--full").unwrap().len(), STEPS.len());
+    }
+
+    #[test]
+    fn only_changed_and_resume_reuse_results_and_they_leave_out_no_step() {
+        assert_eq!(choose(STEPS, &[]).unwrap().reuse, Reuse::Nothing);
+        assert_eq!(choose(STEPS, &["--full".into()]).unwrap().reuse, Reuse::Nothing);
+        assert_eq!(chosen("--changed").unwrap(), chosen("").unwrap());
+        assert_eq!(chosen("--full --resume").unwrap(), chosen("--full").unwrap());
     }
 
     #[test]

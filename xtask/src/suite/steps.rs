@@ -2,13 +2,16 @@
 
 use anyhow::Result;
 
-use crate::programs::{self, Build};
+use crate::checkout::PRODUCT;
+use crate::programs::{self, BENCH, BROKER, Build, COMMIT_VARIABLE, CRASH, GUIDE, SIMULATOR};
+use crate::results::{Inputs, Reuse};
+use crate::setup::Host;
 use crate::setup::tools::{
     CHROMIUM, CXX, DPKG, GIT, GO, JDK, KCAT, KILL, MAKE, MAVEN, NODE, PROMETHEUS, PYTHON, SHELLCHECK,
     SYSTEMD, Tool,
 };
 use crate::step::{cargo, command, finish, run};
-use crate::{deploy, docs, fuzz, install, lint, readme, tasks, tidy};
+use crate::{deploy, docs, fuzz, install, lint, readme, tasks, tidy, unit};
 
 /// Whether `--full` was given.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,7 +29,7 @@ impl Depth {
     }
 
     fn build(self) -> Build {
-        self.pick(Build::Quick, Build::Fast)
+        self.pick(Build::Test, Build::Release)
     }
 }
 
@@ -63,6 +66,10 @@ pub(super) struct Step {
     /// Steps that go first if they are chosen. Cargo locks its directory, so this orders the builds.
     pub(super) after: &'static [&'static str],
     pub(super) tools: &'static [Tool],
+    /// The programs that it runs.
+    programs: &'static [&'static str],
+    /// Git pathspecs of the files that it reads.
+    files: &'static [&'static str],
     pub(super) is_full_only: bool,
 }
 
@@ -74,11 +81,40 @@ const fn step(name: &'static str, load: Load, run: fn(Depth) -> Result<()>) -> S
         needs: &[],
         after: &[],
         tools: &[],
+        programs: &[],
+        files: &[],
         is_full_only: false,
     }
 }
 
 impl Step {
+    /// Returns what its result depends on, or `None` if it declares nothing and so always runs. Such a step is quick, or
+    /// leaves it to Cargo to do nothing twice, or keeps a result for each of its parts.
+    pub(super) fn inputs(&self, depth: Depth) -> Option<Inputs> {
+        if self.programs.is_empty() && self.files.is_empty() {
+            return None;
+        }
+        let path = |program: &&str| match *program {
+            SIMULATOR => Build::Test.path(program),
+            _ => depth.build().path(program),
+        };
+        let mut settings = Host.versions(self.tools);
+        settings.push(format!("{depth:?}"));
+        Some(Inputs {
+            executables: self.programs.iter().map(path).collect(),
+            files: self.files.iter().map(ToString::to_string).collect(),
+            settings,
+        })
+    }
+
+    const fn runs(self, programs: &'static [&'static str]) -> Step {
+        Step { programs, ..self }
+    }
+
+    const fn reads(self, files: &'static [&'static str]) -> Step {
+        Step { files, ..self }
+    }
+
     const fn needs(self, needs: &'static [&'static str]) -> Step {
         Step { needs, ..self }
     }
@@ -103,20 +139,31 @@ use Load::{Background, Compute, Light, Timed};
 
 const LINTERS: &[Tool] = &[GIT, PYTHON, NODE, GO, JDK, MAVEN, SHELLCHECK];
 
+/// Pathspecs of what the linters may read. They recognise a script by its first line.
+const LINTED: &[&str] = &[":!*.md", ":!*.rs"];
+
 /// Every step comes after those that it waits for. Of the timed steps that are ready, the first ones start, so the
 /// long ones come first.
 pub(super) const STEPS: &[Step] = &[
     step("fmt", Compute, |_| cargo("fmt --all --check")),
     step("tidy", Compute, |_| tidy::run()).tools(&[GIT]),
-    step("build", Compute, |depth| programs::build(depth.build())).tools(&[MAKE, CXX]),
+    step("build", Compute, |depth| match depth {
+        Depth::Default => programs::build(Build::Test, &[BROKER, CRASH, GUIDE, SIMULATOR]),
+        Depth::Full => {
+            programs::build(Build::Release, &[BROKER, CRASH, GUIDE, BENCH])?;
+            programs::build(Build::Test, &[SIMULATOR])
+        }
+    })
+    .tools(&[MAKE, CXX]),
     step("clients", Compute, |depth| {
         let mut args = vec!["compat/run.py", "--install-only"];
         args.extend(depth.pick(Some("--sample"), None));
         run("python3", &args)
     })
-    .tools(&[PYTHON, JDK, MAVEN, GO, NODE, KCAT]),
+    .tools(tasks::CLIENT_TOOLS),
     // After `clients`, because two Mavens must not fill one local repository at the same time.
     step("lint", Compute, |_| lint::run())
+        .reads(LINTED)
         .after(&["clients"])
         .tools(LINTERS),
     step("deploy-build", Background, |_| deploy::compile())
@@ -127,13 +174,16 @@ pub(super) const STEPS: &[Step] = &[
         .after(&["build"])
         .tools(&[CXX])
         .full_only(),
-    step("unit-build", Compute, |_| {
-        cargo("test --workspace --locked --no-run")
-    })
-    .after(&["build"])
-    .tools(&[MAKE, CXX]),
+    step("unit-build", Compute, |_| unit::build())
+        .after(&["build"])
+        .tools(&[MAKE, CXX]),
     step("clippy", Compute, |_| {
-        cargo("clippy --workspace --all-targets --locked -- -D warnings")
+        let args = "clippy --workspace --all-targets --locked -- -D warnings".split(' ');
+        finish(
+            command("cargo")
+                .args(args)
+                .env(COMMIT_VARIABLE, Build::Test.commit()?),
+        )
     })
     .after(&["build", "unit-build"])
     .tools(&[MAKE, CXX]),
@@ -142,9 +192,11 @@ pub(super) const STEPS: &[Step] = &[
         .after(&["build", "unit-build", "clippy"])
         .tools(&[MAKE, CXX])
         .full_only(),
-    step("alerts", Compute, |_| deploy::alerts()).tools(&[PROMETHEUS]),
+    step("alerts", Compute, |_| deploy::alerts())
+        .reads(&["deploy/prometheus"])
+        .tools(&[PROMETHEUS]),
     step("compat", Timed, |depth| {
-        tasks::run_compat(depth.build(), depth.pick(&["--sample"][..], &["--lanes", "4"]))
+        matrix(depth, depth.pick("--sample", "--lanes 4"))
     })
     .needs(&["build", "clients"]),
     step("upstream", Timed, |depth| {
@@ -152,7 +204,7 @@ pub(super) const STEPS: &[Step] = &[
             "--target upstream --sample",
             "--target upstream --brokers 3 --scenario elastic- --scenario framework- --scenario upstream-",
         );
-        tasks::run_compat(depth.build(), &Vec::from_iter(args.split(' ')))
+        matrix(depth, args)
     })
     .needs(&["build", "clients"])
     // Both matrices at once make clients miss their deadlines on two cores.
@@ -161,112 +213,113 @@ pub(super) const STEPS: &[Step] = &[
         tasks::run_faults(depth.build(), &["--rounds", "24"])?;
         tasks::run_faults(depth.build(), &["--rounds", "6", "--kafka", "3.9", "--tls"])
     })
+    .runs(&[BROKER])
+    .reads(tasks::CLIENT_FILES)
+    .tools(tasks::CLIENT_TOOLS)
     .needs(&["build", "clients"])
     .after(&["upstream"])
     .full_only(),
     step("crash", Timed, |depth| {
         tasks::run_crash(depth.build(), &["--cycles", depth.pick("30", "1000")])
     })
+    .runs(&[BROKER, CRASH])
     .needs(&["build"]),
     step("soak", Light, |depth| match depth {
         Depth::Full => tasks::run_soak(&[]),
         Depth::Default => tasks::soak(&[]).map(drop),
     })
+    .runs(&[BROKER])
+    .reads(&["bench/Cargo.toml", "bench/src", "crates", ":!*.md"])
     .needs(&["build"])
     .full_only(),
-    step("readme", Timed, |depth| {
-        readme::run(&depth.build().path("anabranch"))
-    })
-    .needs(&["build"])
-    .tools(&[PYTHON, KCAT]),
+    step("readme", Timed, |depth| readme::run(&depth.build().path(BROKER)))
+        .runs(&[BROKER])
+        .reads(&[
+            "README.md",
+            "docs/first-split.md",
+            "docs/img",
+            "crates/testkit",
+            "*Cargo.toml",
+        ])
+        .needs(&["build"])
+        .tools(&[PYTHON, KCAT]),
     step("console", Timed, |depth| tasks::run_console(depth.build(), None))
+        .runs(&[BROKER])
+        .reads(&["console", "crates/registry/tests/records.json"])
         .needs(&["build"])
         .tools(&[NODE, CHROMIUM]),
     step("systemd", Compute, |depth| {
-        deploy::unit(&depth.build().path("anabranch"))
+        deploy::unit(&depth.build().path(BROKER))
     })
     .needs(&["build"])
     .tools(&[SYSTEMD]),
     step("deploy", Timed, |depth| {
-        deploy::check(&depth.build().path("anabranch"))
+        deploy::check(&depth.build().path(BROKER))
     })
+    .runs(&[BROKER])
+    .reads(&["deploy"])
     .needs(&["build", "deploy-build"])
-    .tools(&[SYSTEMD, PROMETHEUS])
+    .tools(&[GO, SYSTEMD, PROMETHEUS])
     .full_only(),
     step("fuzz", Timed, |depth| fuzz::run(depth.pick(15, 60)))
+        .reads(&["fuzz", "crates/ids", "crates/store", "crates/wire*", ":!*.md"])
         .needs(&["fuzz-build"])
         .full_only(),
     // These tests keep every core busy for minutes, which the clients' deadlines should not have to bear. Cargo
     // unlocks its directory before it runs them, so Clippy and rustdoc can use the time in which they wait.
-    step("unit", Timed, |_| cargo("test --workspace --locked --quiet"))
+    step("unit", Timed, |_| unit::run())
         .needs(&["unit-build"])
         .after(&["compat", "upstream"])
         .tools(&[KILL, DPKG]),
     step("sim", Background, |depth| {
-        run(
-            &depth.build().path("anabranch-sim"),
-            &["--letters", "--seeds", depth.pick("100", "750")],
-        )?;
-        run(
-            &depth.build().path("anabranch-sim"),
-            &["--seeds", depth.pick("2000", "10000")],
-        )?;
-        run(
-            &depth.build().path("anabranch-sim"),
-            &["--share", "--seeds", depth.pick("300", "10000")],
-        )
+        simulate(&["--letters", "--seeds", depth.pick("100", "750")])?;
+        simulate(&["--seeds", depth.pick("2000", "10000")])?;
+        simulate(&["--share", "--seeds", depth.pick("300", "10000")])
     })
+    .runs(&[SIMULATOR])
     .needs(&["build"])
     .after(&["unit-build"]),
     step("sim-upstream", Background, |depth| {
-        run(
-            &depth.build().path("anabranch-sim"),
-            &["--upstream", "--seeds", depth.pick("500", "1000")],
-        )?;
-        run(
-            &depth.build().path("anabranch-sim"),
-            &["--share", "--upstream", "--seeds", depth.pick("60", "2000")],
-        )?;
-        run(
-            &depth.build().path("anabranch-sim"),
-            &["--placement", "--seeds", depth.pick("50", "1000")],
-        )
+        simulate(&["--upstream", "--seeds", depth.pick("500", "1000")])?;
+        simulate(&["--share", "--upstream", "--seeds", depth.pick("60", "2000")])?;
+        simulate(&["--placement", "--seeds", depth.pick("50", "1000")])
     })
+    .runs(&[SIMULATOR])
     .needs(&["build"])
     .after(&["sim"]),
     step("lint-self-test", Compute, |_| lint::self_test())
+        .reads(LINTED)
         .after(&["clients", "lint"])
         .tools(LINTERS)
         .full_only(),
     step("mutants", Background, |_| {
-        tasks::sim(&["--share".into(), "--mutants".into()])?;
-        tasks::sim(&["--share".into(), "--upstream".into(), "--mutants".into()])?;
-        tasks::sim(&["--placement".into(), "--mutants".into()])?;
+        simulate(&["--share", "--mutants"])?;
+        simulate(&["--share", "--upstream", "--mutants"])?;
+        simulate(&["--placement", "--mutants"])?;
         // The planted faults of the exploration are left to `explore`.
-        run(&programs::simulator(true)?, &["--mutants"])
+        simulate(&["--mutants"])
     })
-    .after(&["build"])
+    .runs(&[SIMULATOR])
+    .needs(&["build"])
     .full_only(),
     step("explore", Background, |_| tasks::explore(&[]).map(drop))
+        .reads(&["crates/core", "crates/ids", "crates/wire*", ":!*.md"])
         .after(&["build"])
         .full_only(),
-    step("full-disk", Background, |_| {
-        // With `--workspace`, as in `unit`, so that nothing is built again.
-        let args = "test --workspace --locked --quiet --test it full_disk::".split(' ');
-        finish(command("cargo").args(args).env("STORE_EVERY_POINT", "1"))
-    })
-    .needs(&["unit-build"])
-    .after(&["unit"])
-    .full_only(),
-    step("release", Background, |_| {
-        cargo("run --locked --profile quick -- version")
-    })
-    .after(&["build"])
-    .tools(&[MAKE, CXX])
-    .full_only(),
+    step("full-disk", Background, |_| unit::full_disk())
+        .needs(&["unit-build"])
+        .after(&["unit"])
+        .full_only(),
+    step("release", Background, |_| install::quick_build())
+        .reads(PRODUCT)
+        .after(&["build"])
+        .tools(&[MAKE, CXX])
+        .full_only(),
     step("install", Background, |depth| {
-        install::check(&depth.build().path("anabranch"))
+        install::check(&depth.build().path(BROKER))
     })
+    .runs(&[BROKER])
+    .reads(&["crates", "deploy", ":!*.md"])
     .needs(&["build"])
     .after(&["release"])
     .tools(&[GIT, MAKE, CXX, DPKG])
@@ -274,14 +327,45 @@ pub(super) const STEPS: &[Step] = &[
     step("public-api", Compute, |_| {
         cargo("run --locked --quiet --package anabranch-api-check")
     })
+    .reads(&["crates", ":!*.md"])
     .after(&["unit"])
     .tools(&[GIT])
     .full_only(),
 ];
 
+/// Runs the simulator of the test build, so with assertions at either depth.
+fn simulate(args: &[&str]) -> Result<()> {
+    run(&Build::Test.path(SIMULATOR), args)
+}
+
+/// Runs a client matrix, which keeps a result for each row.
+fn matrix(depth: Depth, args: &str) -> Result<()> {
+    let results = match (Reuse::of_run(), depth) {
+        (Reuse::Nothing, _) => "--record",
+        (Reuse::Resume, Depth::Full) => "--write-results",
+        (Reuse::Changed | Reuse::Resume, _) => "--resume",
+    };
+    tasks::run_compat(depth.build(), &Vec::from_iter(args.split(' ').chain([results])))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_declared_input_exists_when_its_step_starts() {
+        for step in STEPS {
+            assert!(
+                step.programs.is_empty() || step.needs.contains(&"build"),
+                "{}",
+                step.name
+            );
+            for file in step.files.iter().filter(|file| !file.starts_with(':')) {
+                let listed = crate::checkout::Checkout::own().git(&["ls-files", "--error-unmatch"], &[file]);
+                assert!(listed.is_ok(), "{}: {listed:?}", step.name);
+            }
+        }
+    }
 
     #[test]
     fn the_manual_lists_every_step() {
