@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use anabranch_sim::declaration::Declaration;
 use anabranch_sim::focus::Focus;
-use anabranch_sim::oracle::exemptions::{Exemption, Exemptions};
+use anabranch_sim::oracle::exemptions::{Exemption, ExemptionTotals};
 use anabranch_sim::plan::Backend;
 use anabranch_sim::sights::{Sight, Sights};
 use anabranch_sim::world::Keep;
@@ -118,7 +118,7 @@ struct Total {
     /// Of the courses of all runs, in their order: the same for two programs in which all runs are the same.
     course: u64,
     sights: Sights,
-    exemptions: Exemptions,
+    exemptions: ExemptionTotals,
     violations: Vec<(u64, &'static str)>,
 }
 
@@ -162,13 +162,19 @@ fn main() -> anyhow::Result<ExitCode> {
     } else {
         SEEDS_FOR_ALL_SIGHTS
     };
-    let missing = if args.seeds() >= enough && args.focus.is_none() && !args.declared {
+    let has_all_kinds = args.focus.is_none() && !args.declared;
+    let missing = if args.seeds() >= enough && has_all_kinds {
         total.sights.missing(args.backend())
     } else {
         Vec::new()
     };
+    let excesses = if has_all_kinds {
+        total.exemptions.above_ceilings(args.backend())
+    } else {
+        Vec::new()
+    };
     total.report(&mut out, args.backend())?;
-    verdict(&mut out, &total, &missing, started)
+    verdict(&mut out, &total, &missing, &excesses, started)
 }
 
 /// What came of a seed.
@@ -345,9 +351,15 @@ impl Total {
         for sight in Sight::ALL.iter().filter(is_told) {
             writeln!(out, "{:>9}  {}", self.sights.count(*sight), sight.text())?;
         }
-        writeln!(out, "exemptions that were used:")?;
+        writeln!(out, "exemptions:\n     uses    seeds  ceiling")?;
         for (exemption, text) in Exemption::ALL {
-            writeln!(out, "{:>9}  {text}", self.exemptions.count(*exemption))?;
+            let usage = self.exemptions.usage(*exemption);
+            let ceiling = exemption.ceiling(backend);
+            writeln!(
+                out,
+                "{:>9}{:>9}{ceiling:>9}  {exemption:?}: {text}",
+                usage.uses, usage.seeds
+            )?;
         }
         let kinds: BTreeSet<_> = self.violations.iter().map(|(_, invariant)| invariant).collect();
         for kind in kinds {
@@ -366,15 +378,19 @@ fn verdict(
     out: &mut impl Write,
     total: &Total,
     missing: &[Sight],
+    excesses: &[String],
     started: Instant,
 ) -> anyhow::Result<ExitCode> {
     for sight in missing {
         writeln!(out, "never happened: {}", sight.text())?;
     }
-    let is_good = total.violations.is_empty() && missing.is_empty();
+    for excess in excesses {
+        writeln!(out, "{excess}")?;
+    }
+    let is_good = total.violations.is_empty() && missing.is_empty() && excesses.is_empty();
     writeln!(
         out,
-        "{}: {} seeds, {} steps, {} records sent, {} acknowledged, {} broker lives, {} seeds run twice, {} violations, {} situations missed, course {:016x}, {:.1} s",
+        "{}: {} seeds, {} steps, {} records sent, {} acknowledged, {} broker lives, {} seeds run twice, {} violations, {} situations missed, {} ceilings exceeded, course {:016x}, {:.1} s",
         if is_good { "ok" } else { "FAILED" },
         total.seeds,
         total.steps,
@@ -384,6 +400,7 @@ fn verdict(
         total.twice,
         total.violations.len(),
         missing.len(),
+        excesses.len(),
         total.course,
         started.elapsed().as_secs_f64(),
     )?;

@@ -1,12 +1,15 @@
 //! The cases in which an oracle accepts what its invariant forbids.
 //!
-//! Each follows from what a client or an operator did, never from the broker's own explanation. Each use is counted, so
-//! that an exemption which begins to hide more shows in the output of a run.
+//! Most follow from what a client or an operator did, and none from the broker's own explanation. Each has a ceiling on
+//! the fraction of seeds that use it, so a broker that provokes it more often fails.
 
 use std::collections::BTreeMap;
 
+use super::ceiling::Ceiling;
+use crate::plan::Backend;
+
 macro_rules! exemptions {
-    ($($name:ident: $text:literal,)*) => {
+    ($($name:ident($embedded:literal, $upstream:literal): $text:literal,)*) => {
         /// What was accepted, and why.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Exemption {
@@ -16,47 +19,56 @@ macro_rules! exemptions {
         impl Exemption {
             /// All exemptions, each with its sentence.
             pub const ALL: &[(Self, &str)] = &[$((Self::$name, $text),)*];
+
+            /// Returns the highest fraction of seeds that may use it.
+            pub fn ceiling(self, backend: Backend) -> Ceiling {
+                Ceiling(match (self, backend) {
+                    $((Self::$name, Backend::Embedded) => $embedded,)*
+                    $((Self::$name, Backend::Upstream) => $upstream,)*
+                })
+            }
         }
     };
 }
 
+// In brackets: the ceilings on the embedded log and in upstream mode, in per cent of the seeds.
 exemptions! {
-    MarkForOwnPosition: "a group was marked: a member had set its own position",
-    MarkForUnbrokenRuns: "a group was marked: a member that commits only unbroken runs had stalled in its slice",
-    MarkForStandstill: "a group was marked: another member had committed nothing of its slice for as long",
-    MarkForTransactions: "a group was marked: it commits in transactions, and may co-partition topics",
-    IdleWhileMarked: "a look for idle members was left out: the group was marked",
-    IdleInFirstSession: "a look for idle members was left out: a member was silent since a takeover in upstream mode",
-    UnseenLoss: "a group skipped a record in upstream mode: it replaced a lost one that the owner could not know of",
-    ReadAfterLoss: "a member read beside a direct consumer until its next heartbeat: Kafka had lost records",
-    PauseUnderDeclaration: "a revocation ended a pause, which the operator had allowed by `elastic.order=key`",
-    PauseCancelled: "a paused member had to revoke its slice: the group was marked",
-    PauseAfterSwitchOff: "a paused member had to revoke its slice: the operator had set `elastic.mode=off`",
-    CommitFell: "a committed offset fell: a member had gone back",
-    SliceFell: "the position in a slice fell: a member had gone back",
-    SplitFell: "a whole split partition went back: a member had sought or committed out of turn",
-    OffsetAtLogStart: "an offset that no client had sent was stored: it was the log start, and no step back",
-    EndForTool: "a split ended at another offset: a tool had committed it",
-    EndForDeletion: "a split ended without an offset: its topic was deleted, or its group was empty",
-    EndForMark: "a split ended, and repeated records: the group was marked",
-    EndForClient: "a split ended, and repeated records: a member could not read slices",
-    EndForIds: "a split ended, and repeated records: all small slice ids were used",
-    FallAfterSeek: "a member's offsets fell: it had sought, or lost its membership",
-    FallAfterReset: "a member's offsets fell: it had reset its offset",
-    FallAfterEnd: "a member's offsets fell: the split had to end",
-    FallForIds: "a member's offsets fell: all small slice ids were used",
-    SeekToEnd: "a seek to the end skipped records of a slice: the membership had changed",
-    SeekToEndAsReset: "a seek to the end skipped records of a slice: the member's position was deleted",
-    UnnoticedSeek: "a record was not checked for its owner: its member had sought to a time on a new connection",
-    BeginningOnNewConnection: "a record was not checked for its owner: its member had sought to the beginning, and got a log offset",
-    StoredOffsetBesideSlices: "a record was not checked for its owner: its member had sought to a stored offset, while others read slices",
-    RemovedMember: "a record was not checked for its owner: its member had been removed",
-    MissedRebalance: "a partition got a second owner: a static member had missed a whole rebalance",
-    SeamlessMove: "a slot moved without callbacks: the operator had set `seamless`",
-    UnprotectedJob: "a job's end was not checked: it had asked twice or in a split, or had not stayed a member",
+    MarkForOwnPosition(0.0, 0.0): "a group was marked: a member had set its own position",
+    MarkForUnbrokenRuns(0.0, 0.0): "a group was marked: a member that commits only unbroken runs had stalled in its slice",
+    MarkForStandstill(0.0, 0.0): "a group was marked: another member had committed nothing of its slice for as long",
+    MarkForTransactions(0.0, 0.0): "a group was marked: it commits in transactions, and may co-partition topics",
+    IdleWhileMarked(0.0, 0.0): "a look for idle members was left out: the group was marked",
+    IdleInFirstSession(0.0, 0.0): "a look for idle members was left out: a member was silent since a takeover in upstream mode",
+    UnseenLoss(0.0, 0.0): "a group skipped a record in upstream mode: it replaced a lost one that the owner could not know of",
+    ReadAfterLoss(0.0, 0.0): "a member read beside a direct consumer until its next heartbeat: Kafka had lost records",
+    PauseUnderDeclaration(0.0, 0.0): "a revocation ended a pause, which the operator had allowed by `elastic.order=key`",
+    PauseCancelled(0.0, 0.0): "a paused member had to revoke its slice: the group was marked",
+    PauseAfterSwitchOff(0.0, 0.0): "a paused member had to revoke its slice: the operator had set `elastic.mode=off`",
+    CommitFell(0.0, 0.0): "a committed offset fell: a member had gone back",
+    SliceFell(0.0, 0.0): "the position in a slice fell: a member had gone back",
+    SplitFell(0.0, 0.0): "a whole split partition went back: a member had sought or committed out of turn",
+    OffsetAtLogStart(0.0, 0.0): "an offset that no client had sent was stored: it was the log start, and no step back",
+    EndForTool(0.0, 0.0): "a split ended at another offset: a tool had committed it",
+    EndForDeletion(0.0, 0.0): "a split ended without an offset: its topic was deleted, or its group was empty",
+    EndForMark(0.0, 0.0): "a split ended, and repeated records: the group was marked",
+    EndForClient(0.0, 0.0): "a split ended, and repeated records: a member could not read slices",
+    EndForIds(0.0, 0.0): "a split ended, and repeated records: all small slice ids were used",
+    FallAfterSeek(0.0, 0.0): "a member's offsets fell: it had sought, or lost its membership",
+    FallAfterReset(0.0, 0.0): "a member's offsets fell: it had reset its offset",
+    FallAfterEnd(0.0, 0.0): "a member's offsets fell: the split had to end",
+    FallForIds(0.0, 0.0): "a member's offsets fell: all small slice ids were used",
+    SeekToEnd(0.0, 0.0): "a seek to the end skipped records of a slice: the membership had changed",
+    SeekToEndAsReset(0.0, 0.0): "a seek to the end skipped records of a slice: the member's position was deleted",
+    UnnoticedSeek(0.0, 0.0): "a record was not checked for its owner: its member had sought to a time on a new connection",
+    BeginningOnNewConnection(0.0, 0.0): "a record was not checked for its owner: its member had sought to the beginning, and got a log offset",
+    StoredOffsetBesideSlices(0.0, 0.0): "a record was not checked for its owner: its member had sought to a stored offset, while others read slices",
+    RemovedMember(0.0, 0.0): "a record was not checked for its owner: its member had been removed",
+    MissedRebalance(0.0, 0.0): "a partition got a second owner: a static member had missed a whole rebalance",
+    SeamlessMove(0.0, 0.0): "a slot moved without callbacks: the operator had set `seamless`",
+    UnprotectedJob(0.0, 0.0): "a job's end was not checked: it had asked twice or in a split, or had not stayed a member",
 }
 
-/// How often each exemption was used.
+/// How often each exemption was used in one run.
 #[derive(Clone, Debug, Default)]
 pub struct Exemptions {
     counts: BTreeMap<Exemption, u64>,
@@ -72,11 +84,78 @@ impl Exemptions {
     pub fn count(&self, exemption: Exemption) -> u64 {
         self.counts.get(&exemption).copied().unwrap_or(0)
     }
+}
 
-    /// Adds the counts of another run.
-    pub fn add(&mut self, other: &Self) {
-        for (exemption, count) in &other.counts {
-            *self.counts.entry(*exemption).or_default() += count;
+/// The exemptions of a set of seeds.
+#[derive(Clone, Debug, Default)]
+pub struct ExemptionTotals {
+    seeds: u64,
+    usages: BTreeMap<Exemption, Usage>,
+}
+
+/// How often a set of seeds has used one exemption.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Usage {
+    /// All uses.
+    pub uses: u64,
+    /// The seeds with at least one.
+    pub seeds: u64,
+}
+
+impl ExemptionTotals {
+    /// Adds the run of one seed.
+    pub fn add(&mut self, run: &Exemptions) {
+        self.seeds += 1;
+        for (exemption, count) in &run.counts {
+            let usage = self.usages.entry(*exemption).or_default();
+            usage.uses += count;
+            usage.seeds += 1;
+        }
+    }
+
+    /// Returns how often an exemption was used.
+    pub fn usage(&self, exemption: Exemption) -> Usage {
+        self.usages.get(&exemption).copied().unwrap_or_default()
+    }
+
+    /// Returns a failure for each exemption that too many seeds have used.
+    pub fn above_ceilings(&self, backend: Backend) -> Vec<String> {
+        let check = |(exemption, usage): (&Exemption, &Usage)| {
+            exemption
+                .ceiling(backend)
+                .check(&format!("{exemption:?}"), usage.seeds, self.seeds)
+        };
+        self.usages.iter().filter_map(check).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_exemption_fails_a_set_in_which_one_seed_too_many_uses_it() {
+        for (exemption, _) in Exemption::ALL {
+            for (backend, seeds) in [(Backend::Embedded, 2_000), (Backend::Upstream, 500)] {
+                let failures = |users| {
+                    let mut totals = ExemptionTotals::default();
+                    for seed in 0..seeds {
+                        let mut run = Exemptions::default();
+                        if seed < users {
+                            run.note(*exemption);
+                            run.note(*exemption);
+                        }
+                        totals.add(&run);
+                    }
+                    totals.above_ceilings(backend).len()
+                };
+                let allowed = exemption.ceiling(backend).allowed(seeds);
+                assert_eq!(
+                    [failures(allowed), failures(allowed + 1)],
+                    [0, 1],
+                    "{exemption:?}"
+                );
+            }
         }
     }
 }

@@ -52,6 +52,7 @@ pub mod agreement;
 pub mod batches;
 mod by_offset;
 pub mod callbacks;
+pub mod ceiling;
 pub mod chains;
 pub mod commits;
 pub mod compaction;

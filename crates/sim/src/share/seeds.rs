@@ -10,6 +10,7 @@ use super::Run;
 use super::backend::Backend;
 use super::broker::Broker;
 use crate::broker::ShareNodes;
+use crate::oracle::ceiling::Ceiling;
 use crate::plan::Backend as Mode;
 
 /// Each mutant, with the oracle that must notice it.
@@ -30,6 +31,9 @@ const UPSTREAM_MUTANTS: [(ShareFault, &str); 2] = [
     (ShareFault::PlaceholderLeaves, "placeholder"),
 ];
 
+/// The ceiling of the only exemption: a member has renewed its lock too late.
+const LATE_RENEWALS: Ceiling = Ceiling(0.0);
+
 /// Runs seeds, prints each violation, and returns whether there was none.
 pub fn run(out: &mut impl Write, mode: Mode, seeds: Range<u64>) -> Result<bool> {
     match mode {
@@ -47,7 +51,7 @@ fn run_on<B: Backend>(out: &mut impl Write, seeds: Range<u64>) -> Result<bool> {
             Ok(run) => {
                 deliveries += run.oracle.deliveries;
                 restarts += run.restarts;
-                exemptions += run.oracle.exemptions;
+                exemptions += u64::from(run.oracle.exemptions > 0);
             }
             Err(violation) => {
                 violations += 1;
@@ -59,13 +63,18 @@ fn run_on<B: Backend>(out: &mut impl Write, seeds: Range<u64>) -> Result<bool> {
             }
         }
     }
-    let verdict = if violations == 0 { "ok" } else { "FAILED" };
+    let count = seeds.end - seeds.start;
+    let excess = LATE_RENEWALS.check("for a late renewal", exemptions, count);
+    if let Some(excess) = &excess {
+        writeln!(out, "{excess}")?;
+    }
+    let is_good = violations == 0 && excess.is_none();
+    let verdict = if is_good { "ok" } else { "FAILED" };
     writeln!(
         out,
-        "{verdict}: {} seeds, {deliveries} deliveries, {restarts} restarts or takeovers, {exemptions} exemptions, {violations} violations",
-        seeds.count()
+        "{verdict}: {count} seeds, {deliveries} deliveries, {restarts} restarts or takeovers, {exemptions} seeds with an exemption, {violations} violations"
     )?;
-    Ok(violations == 0)
+    Ok(is_good)
 }
 
 /// Plants each mutant, and returns whether its oracle notices it in one of these seeds.
