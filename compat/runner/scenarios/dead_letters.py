@@ -2,9 +2,10 @@
 
 import json
 import subprocess
+import time
 from pathlib import Path
 
-from .. import batch, messages
+from .. import batch, frameworks, messages
 from ..context import Context
 from ..guide import ROOT
 from . import console
@@ -14,6 +15,8 @@ WHO = ("librdkafka", "java-4.3")
 BEYOND_KAFKA = "its consumer groups have no dead letters"
 PARTITIONS, RECORDS, POISON = 2, 900, 400
 FAILURES_MAX = 10
+# More than the failures that make a letter.
+RESTARTS = 6
 
 
 def _program(context: Context) -> list[str]:
@@ -46,11 +49,17 @@ def _consume(context: Context, arguments: list[str], values: set[str]) -> int:
     return len(members) - 1
 
 
+def _give_letters(context: Context, group: str) -> str:
+    """Gives a group a dead-letter topic, and returns its name."""
+    letters = f"dlq.{group}"
+    messages.create_topic(context.wire(), letters, configs={"errors.deadletterqueue.group.enable": "true"})
+    console.run(context, "group", "config", group, f"errors.deadletterqueue.topic.name={letters}")
+    return letters
+
+
 def _park(context: Context, ending: str) -> None:
     topic, group, wire = context.topic(ending, PARTITIONS), context.name(ending), context.wire()
-    letters = f"dlq.{context.name(ending)}"
-    messages.create_topic(wire, letters, configs={"errors.deadletterqueue.group.enable": "true"})
-    console.run(context, "group", "config", group, f"errors.deadletterqueue.topic.name={letters}")
+    letters = _give_letters(context, group)
     values = [[f"{partition}-{n}" for n in range(RECORDS)] for partition in range(PARTITIONS)]
     values[0][POISON] = "poison"
     for partition, own in enumerate(values):
@@ -79,3 +88,34 @@ def close(context: Context) -> None:
 def crash(context: Context) -> None:
     """The same for members that commit by the library's timer, and crash."""
     _park(context, "crash")
+
+
+def _run_until_paused(context: Context, command: list[str], value: str) -> None:
+    """Runs the application until it has processed a value and paused its retry topic, and then closes it."""
+    path = Path(context.file("seen"))
+    with path.open("wb") as seen, Path(context.file("member.log")).open("ab") as log:
+        member = subprocess.Popen(command, stdout=seen, stderr=log)
+    try:
+        expected = {value, "paused"}
+        context.until(120, f"the output has {expected}", lambda: expected <= set(path.read_text().split()))
+        time.sleep(2)
+        member.terminate()
+        member.wait(60)
+    finally:
+        member.kill()
+        member.wait()
+
+
+@scenario("dead-letter-retry-topic", who=("spring-3", "spring-4"), short=False, beyond_kafka=BEYOND_KAFKA)
+def retry_topic(context: Context) -> None:
+    """Restarts do not park the record that waits in a retry topic, and the main topic goes on."""
+    topic, group = context.topic(), context.name("retries")
+    messages.create_topic(context.wire(), f"{topic}-retry")
+    letters = _give_letters(context, group)
+    *java, _ = frameworks.named(context.client.name).command(context.environment)
+    context.raw_write(topic, batch.build([(None, b"later")]))
+    for run in range(RESTARTS):
+        context.raw_write(topic, batch.build([(None, b"%d" % run)]))
+        _run_until_paused(context, [*java, "RetryTopic", context.broker.bootstrap, group, topic], str(run))
+    count = messages.list_offset(context.wire(), letters, 0, -1)[-1]
+    check(count == 0, f"{count} letters after {RESTARTS} restarts")

@@ -89,7 +89,7 @@ enum GroupCommand {
     Resume(elastic::GroupArgs),
     /// Keep one record from a group, with or without members.
     Skip(elastic::SkipArgs),
-    /// Append the records of a group's dead letters to their partitions again.
+    /// Append the records of a group's dead letters to their partitions again, or to another topic.
     Redrive(redrive::Args),
     /// Show what would be decided about a group now, without doing it.
     Plan(elastic::GroupArgs),

@@ -6,6 +6,8 @@
 
 mod former;
 pub mod reached;
+#[cfg(test)]
+mod tests;
 
 pub use former::*;
 
@@ -230,9 +232,11 @@ limits! {
         SHARE_SESSION_PARTITIONS_MAX: usize = 2_000_000, "share.session.partitions.max", "partitions", "Of all sessions together.";
         SHARE_RESPONSE_BYTES_MAX: usize = 4 * MIB, "share.response.bytes.max", "bytes", "Of one ShareFetch. A larger record comes alone.";
         SHARE_LOOK_AHEAD_PARTITION_MAX: usize = 4_000_000, "share.look.ahead.partition.max", "records",
-            "Unfinished records of one partition that a group looks past to find other keys, at 4 bytes each.";
+            "Unfinished records of one partition that a group looks past to find other keys, at 6 bytes each.";
         SHARE_LOOK_AHEAD_TOTAL_MAX: usize = 8_000_000, "share.look.ahead.total.max", "records",
             "The same for all groups; the first record of a slot counts as 33. Beyond it each partition still has 256.";
+        SHARE_WAITING_KEYS_MAX: usize = 16_384, "share.waiting.keys.max", "keys",
+            "Keys of one partition that wait for a retry and hold up no other key. Without key order each record counts as one.";
         SHARE_BACKOFF_MS_MAX: u64 = 900_000, "share.backoff.ms.max", "milliseconds", "The delay before a retry doubles up to this.";
     }
 
@@ -317,9 +321,17 @@ limits! {
         SKIPPED_RECORDS_MAX: usize = 1_024, "skipped.records.max", "records",
             "Records that `group skip` keeps from a group in one partition.";
         DEAD_LETTER_SEARCHES_MAX: usize = 64, "dead.letter.searches.max", "searches",
-            "Failing records that are searched for at a time, in a consumer group with a dead-letter topic.";
+            "Failing or slow records that are searched for at a time, in one consumer group.";
         DEAD_LETTERS_IN_A_ROW_MAX: usize = 3, "dead.letters.in.a.row.max", "records",
-            "Dead letters of a consumer group, or of one of its partitions, with no record committed in between. An outage must not empty a topic.";
+            "Dead letters of a consumer group, or of one of its partitions, before it has committed a record. An outage must not empty a topic.";
+        DEAD_LETTERS_PER_SUCCESS_MAX: usize = 3, "dead.letters.per.success.max", "records",
+            "Failing records for each one that a group commits or accepts. With more, the broker assumes an outage.";
+        DEAD_LETTERS_SAVED_MAX: usize = 8, "dead.letters.saved.max", "records",
+            "Dead letters in a row that the committed records of a consumer group allow, however many those were.";
+        DEAD_LETTER_ISOLATION_MS: u64 = 15_000, "dead.letter.isolation.ms", "milliseconds",
+            "How long the search for a failing record withholds a member's other partitions before they get a turn: three automatic commits.";
+        DEAD_LETTER_SEARCH_MS: u64 = 180_000, "dead.letter.search.ms", "milliseconds",
+            "How long that search delivers its suspects in portions after a failure.";
         SLOW_SEARCHES_MAX: usize = 8, "slow.searches.max", "searches",
             "Slow records that are looked for or known at a time, in one partition of a group. Beyond it the oldest is forgotten.";
         SIBLING_TOPICS_MAX: usize = 64, "sibling.topics.max", "topics",
@@ -474,25 +486,5 @@ limits! {
             "How often that clock is written to the journal: what a restart may cost in deferred deletion.";
         RETENTION_CLOCK_SETBACK_MS_MAX: u64 = 30 * 86_400_000, "retention.clock.setback.ms.max", "milliseconds",
             "How long the broker runs with a wall clock before the latest time that it has seen, until it takes that time for the wrong one. Until then retention returns to it at once when the wall clock does.";
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use std::collections::BTreeSet;
-
-    #[test]
-    fn rows_are_complete_and_unique() {
-        let names: BTreeSet<_> = ALL.iter().map(|limit| limit.name).collect();
-        assert_eq!(names.len(), ALL.len());
-        for limit in ALL {
-            assert!(limit.default > 0, "{}", limit.name);
-            assert!(
-                !limit.unit.is_empty() && limit.reason.ends_with('.'),
-                "{}",
-                limit.name
-            );
-        }
     }
 }

@@ -11,6 +11,7 @@ use anabranch_core::ids::{Now, Offset, TopicId};
 use crate::Engine;
 use crate::fetch::{Look, Reads, Seen};
 use crate::journal::Appender;
+use crate::share::redriven_for;
 use crate::slice_fetch::Part;
 
 /// Applies a limit to a look at a partition.
@@ -115,6 +116,7 @@ impl<J: Appender> Engine<J> {
                 Part::Slice(slice) if seen.records_max.is_some() => (slice.key, Some(slice.plan.slice)),
                 _ => continue,
             };
+            let batches = &read.batches;
             if let Some(read) = &read.of_slice
                 && let Some(at) = read
                     .records
@@ -123,6 +125,9 @@ impl<J: Appender> Engine<J> {
             {
                 let (groups, topics) = self.node.groups_mut();
                 groups.search_delivered(&topics, caller, key, at, &Sent::Records(&read.records));
+                if let [only] = read.records[..] {
+                    groups.suspect_delivered(key, only.offset, &|| redriven_for(batches));
+                }
             }
         }
     }

@@ -24,6 +24,9 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);
 /// Short enough to find a new coordinator within a session.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The highest data format of the journals that this node reads.
+const FORMAT: u32 = 5;
+
 /// What a node announces.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Node {
@@ -64,6 +67,9 @@ struct Announcement {
     /// Whether it can work with a [directory](crate::directory).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     spreads: bool,
+    /// The highest data format that it reads; 0 from a node of 0.3.0 or older.
+    #[serde(default)]
+    format: u32,
 }
 
 /// The assignment of every member.
@@ -74,6 +80,17 @@ struct Assignment {
     /// The nodes that can work with a directory. A leader that cannot lists none.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     spreading: BTreeSet<i32>,
+    /// The format of each node. A leader of 0.3.0 or older lists none.
+    #[serde(default)]
+    formats: Vec<(i32, u32)>,
+}
+
+impl Assignment {
+    fn reads_current_format(&self, node: &Node) -> bool {
+        self.formats
+            .iter()
+            .any(|(id, format)| *id == node.id && *format >= FORMAT)
+    }
 }
 
 /// Returns the node that a member's metadata announces.
@@ -135,6 +152,8 @@ pub struct View {
     /// When the last request was sent whose response showed that the placement is current. After this node has missed a
     /// placement it is `None` until the next heartbeat.
     pub confirmed_at: Option<Instant>,
+    /// Whether a node cannot read the entries of data format 5.
+    pub has_older_node: bool,
 }
 
 /// This node's membership.
@@ -190,10 +209,9 @@ impl Membership {
             };
             match result {
                 // Kafka gives a restarted node its former assignment, which may have its former addresses and abilities.
-                Ok(Some(Assignment { placement, spreading }))
-                    if !placement.nodes.contains(&self.node)
-                        || (may_be_former
-                            && spreading.contains(&self.node.id) != self.spreading.is_some()) =>
+                Ok(Some(assignment))
+                    if !assignment.placement.nodes.contains(&self.node)
+                        || (may_be_former && !self.lists_abilities(&assignment)) =>
                 {
                     (generation, may_be_former) = (generation.saturating_sub(1), false);
                 }
@@ -201,15 +219,24 @@ impl Membership {
                     let has_missed = self.view.borrow().confirmed_at.is_some()
                         && assignment.is_some()
                         && !matches!(self.member.generation.checked_sub(generation), Some(0 | 1));
-                    let placement = assignment.map(|Assignment { placement, spreading }| {
-                        if let Some(sender) = &self.spreading {
-                            sender.send_replace(spreading);
-                        }
-                        placement
+                    let has_older_node = assignment.as_ref().map(|assignment| {
+                        let mut nodes = assignment.placement.nodes.iter();
+                        nodes.any(|node| !assignment.reads_current_format(node))
                     });
+                    let placement = assignment.map(
+                        |Assignment {
+                             placement, spreading, ..
+                         }| {
+                            if let Some(sender) = &self.spreading {
+                                sender.send_replace(spreading);
+                            }
+                            placement
+                        },
+                    );
                     (is_assigned, generation, failing_since) = (true, self.member.generation, None);
                     self.view.send_modify(|view| {
                         view.placement = placement.unwrap_or_else(|| std::mem::take(&mut view.placement));
+                        view.has_older_node = has_older_node.unwrap_or(view.has_older_node);
                         view.confirmed_at = (!has_missed).then_some(sent_at);
                     });
                 }
@@ -254,6 +281,12 @@ impl Membership {
         }
     }
 
+    /// Returns whether an assignment knows what this node can do.
+    fn lists_abilities(&self, assignment: &Assignment) -> bool {
+        assignment.spreading.contains(&self.node.id) == self.spreading.is_some()
+            && assignment.reads_current_format(&self.node)
+    }
+
     async fn join(&mut self, generation: i32) -> Result<Assignment, Failure> {
         let owned = {
             let view = self.view.borrow();
@@ -269,6 +302,7 @@ impl Membership {
             owned,
             generation,
             spreads: self.spreading.is_some(),
+            format: FORMAT,
         };
         let joined = self.member.join(json(&announcement)).await?;
         let mut assignments = Vec::new();
@@ -283,7 +317,9 @@ impl Membership {
                 .filter(|one| one.spreads)
                 .map(|one| one.node.id)
                 .collect();
+            let formats = members.iter().map(|one| (one.node.id, one.format)).collect();
             let placement = json(&Assignment {
+                formats,
                 placement: place(members),
                 spreading,
             });
@@ -329,6 +365,7 @@ mod tests {
             owned: owned.to_vec(),
             generation,
             spreads: false,
+            format: FORMAT,
         }
     }
 

@@ -41,6 +41,15 @@ pub fn slot_of_key(key: &[u8]) -> Slot {
     Slot((positive >> SHIFT) as u16)
 }
 
+/// Returns 16 further bits of the hash that gives a record its slot under [`SlotRule::ByOffset`].
+///
+/// They tell the keys of one slot apart. Share groups store them, so they never change.
+#[inline]
+pub fn key_tag(key: Option<&[u8]>, offset: i64) -> u16 {
+    let hash = murmur2(key.unwrap_or(&offset.to_be_bytes()));
+    (hash.cast_unsigned() >> (SHIFT - u16::BITS)) as u16
+}
+
 /// How a record without a key gets its slot. A split cursor keeps one rule for as long as it is split.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum SlotRule {
@@ -168,6 +177,12 @@ mod tests {
         let hashed = |last| slot_of_key(&[0, 0, 0, 0, 0, 0, 0, last]);
         assert_eq!(SlotRule::ByBatch.slot(None, 10, 12), hashed(10));
         assert_eq!(SlotRule::ByOffset.slot(None, 10, 12), hashed(12));
+    }
+
+    #[test]
+    fn a_tag_is_the_bits_below_those_of_the_slot() {
+        assert_eq!(key_tag(Some(b"abc"), 7), ((479_470_107 >> 3) & 0xffff) as u16);
+        assert_eq!(key_tag(None, 7), key_tag(Some(&[0, 0, 0, 0, 0, 0, 0, 7]), 0));
     }
 
     #[test]

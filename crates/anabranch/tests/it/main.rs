@@ -27,6 +27,8 @@ mod procedures;
 #[cfg(test)]
 mod queues;
 #[cfg(test)]
+mod redrive;
+#[cfg(test)]
 mod released;
 #[cfg(test)]
 mod running;

@@ -76,21 +76,22 @@ pub(super) const OUTAGE_LETTERS: ConfigKey = ConfigKey::new(
     Int,
     Some("3"),
     Check::AtLeast(0),
-    "The most records of a partition that become dead letters at the delivery limit while a share group accepts none. \
-     Further records repeat their last delivery until a member accepts one.",
+    "The most records of a partition that become dead letters at the delivery limit while more than three of four \
+     records fail. Further ones repeat their last delivery until that ends.",
 );
 pub(super) const OUTAGE_REJECTIONS: ConfigKey = number(
     "elastic.share.outage.rejections.max",
     "100",
-    "When a share group with a dead-letter topic has rejected so many records of a partition and accepted none, the \
-     partition delivers single records, with pauses of up to a minute, until a member accepts one.",
+    "When a share group with a dead-letter topic has rejected so many records of a partition in a row, `group explain` \
+     says so. Only if the group sets this, the partition then delivers single records, with pauses of up to a minute, \
+     until a member accepts one.",
 );
 pub(super) const OFFSET_RESET: ConfigKey = ConfigKey::new(
     "share.auto.offset.reset",
     String,
     Some("latest"),
     Check::OffsetReset,
-    "Where a share group starts in a partition that it has not read: earliest, latest, or by_duration:PnDTnHnMn.nS.",
+    "Where a share group starts in a topic that it has not read: earliest, latest, or by_duration:PnDTnHnMn.nS.",
 );
 pub(super) const ISOLATION: ConfigKey = ConfigKey::new(
     "share.isolation.level",

@@ -10,7 +10,7 @@ use crate::group::hooks::Rebalance;
 use crate::group::model::TopicPartition;
 use crate::group::step::Step;
 use crate::group::{Caller, Effects, PartitionRequest, Topics};
-use crate::ids::{Now, TopicId};
+use crate::ids::{Now, Offset, TopicId};
 
 impl Coordinator {
     /// Returns the limit that a search for a failing record puts on a Fetch. Call it with each result of
@@ -48,7 +48,7 @@ impl Coordinator {
 
     /// Returns whether any consumer group has a dead-letter topic.
     pub fn watches_any_deliveries(&self) -> bool {
-        self.elastic().dead_letters.totals().next().is_some()
+        self.elastic().letter_totals().next().is_some()
     }
 
     /// Notes the records that were read at `at`, of an unsplit partition or under a [`SearchLimit::Records`], before the response leaves.
@@ -64,29 +64,40 @@ impl Coordinator {
         elastic.search_delivered((model, topics), caller, key, at, sent);
     }
 
+    /// Notes a record that a response has alone under a [`SearchLimit::Records`]. `redriven_for` returns the value of its
+    /// [`REDRIVE_GROUP_HEADER`](crate::share::REDRIVE_GROUP_HEADER); it is called only for the last suspect of a search.
+    pub fn suspect_delivered(
+        &mut self,
+        key: TopicPartition,
+        offset: Offset,
+        redriven_for: &dyn Fn() -> Option<String>,
+    ) {
+        self.inner.parts_mut().1.check_redriven(key, offset, redriven_for);
+    }
+
     /// Returns the records at which the members of a group with a dead-letter topic fail.
     pub fn failing_records(&self, group: &str) -> Vec<FailingRecord> {
-        self.elastic().dead_letters.failing(group)
+        self.elastic().failing(group)
     }
 
     /// Iterates over the records of all groups that wait for their letter or their skip.
     pub fn given_up_records(&self) -> impl Iterator<Item = FailingRecord> {
-        self.elastic().dead_letters.given_up()
+        self.elastic().given_up()
     }
 
     /// Returns whether a record is given up whose letter has not been tried yet.
     pub fn has_new_given_up(&self) -> bool {
-        self.elastic().dead_letters.has_untried()
+        self.elastic().has_untried_letter()
     }
 
     /// Iterates over the consumer groups with a dead-letter topic, each with its letters since the process started.
     pub fn letter_totals(&self) -> impl Iterator<Item = (&str, u64)> {
-        self.elastic().dead_letters.totals()
+        self.elastic().letter_totals()
     }
 
     /// Notes that the letter of a record is durable.
     pub fn letter_written(&mut self, record: &FailingRecord) {
-        self.inner.parts_mut().1.dead_letters.letter_written(record);
+        self.inner.parts_mut().1.letter_written(record);
     }
 
     /// Notes why a record that is given up goes on waiting.
@@ -98,7 +109,7 @@ impl Coordinator {
         why: &str,
     ) -> Effects {
         self.edit(now, topics, &record.group, |elastic, group| {
-            elastic.dead_letters.parking_failed(group, record, why);
+            elastic.parking_failed(group, record, why);
         })
         .1
     }
@@ -114,7 +125,7 @@ impl Coordinator {
         let mut step = Step::new(now, topics);
         self.change(&mut step, &record.group, |elastic, group| {
             elastic.park(group, record, inherited).unwrap_or_else(|why| {
-                elastic.dead_letters.parking_failed(group, record, &why);
+                elastic.parking_failed(group, record, &why);
                 Rebalance::NotNeeded
             })
         });
@@ -123,6 +134,6 @@ impl Coordinator {
 
     /// Ends the searches of a group that has no dead-letter topic any more.
     pub(crate) fn end_searches(&mut self, group: &str) {
-        self.inner.parts_mut().1.dead_letters.forget_group(group);
+        self.inner.parts_mut().1.forget_dead_letters(group);
     }
 }

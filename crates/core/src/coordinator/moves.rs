@@ -85,7 +85,7 @@ impl Coordinator {
             let (model, elastic) = self.inner.parts_mut();
             elastic.clients.group_leaves(model.view(id));
             elastic.forget_group(id);
-            elastic.dead_letters.forget_group(id);
+            elastic.forget_dead_letters(id);
         }
         self.model_mut().replace(topics, groups, part);
     }

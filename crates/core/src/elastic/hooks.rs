@@ -75,7 +75,14 @@ impl Hooks for Elastic {
         topics: &dyn Topics,
         topic: TopicId,
     ) -> BTreeSet<i32> {
-        self.ownership.positions(group).closed_queues(topics, topic)
+        // A group that read its own dead letters would fail at each again.
+        let letters = topics
+            .dead_letter_topic(group.id)
+            .and_then(|name| topics.by_name(name));
+        match letters.filter(|letters| letters.id == topic) {
+            Some(letters) => (0..letters.partitions).collect(),
+            None => self.ownership.positions(group).closed_queues(topics, topic),
+        }
     }
 
     fn assign(&mut self, group: &mut GroupEdit<'_, '_>, problem: &mut Problem) -> Plan {
@@ -198,8 +205,9 @@ impl Hooks for Elastic {
                     (slice, offset),
                     commit,
                 );
-                if self.watched_in_slice(group.view(), tp, committer.member_id) < before {
-                    self.note_progress(group, tp, committer.member_id);
+                let after = self.watched_in_slice(group.view(), tp, committer.member_id);
+                if after < before {
+                    self.note_progress(group, tp, committer.member_id, before - after);
                 }
             }
             Some((Some(_), _)) => return Some(ErrorCode::InvalidRequest),

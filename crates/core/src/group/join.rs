@@ -30,6 +30,20 @@ enum Host {
     Leader,
 }
 
+/// Takes its group's dead-letter topic out of a consumer's subscription, where a pattern in the client may have put it.
+/// Returns `None` if the group has none.
+fn without_own_letters(topics: &dyn Topics, request: &JoinGroup) -> Option<JoinGroup> {
+    let letters = topics.dead_letter_topic(&request.group_id);
+    let letters = letters.filter(|_| request.protocol_type == CONSUMER)?;
+    let mut request = request.clone();
+    for (_, metadata) in &mut request.protocols {
+        if let Some(shortened) = super::protocol::without_topic(metadata, letters) {
+            *metadata = shortened;
+        }
+    }
+    Some(request)
+}
+
 impl<H: Hooks> GroupCoordinator<H> {
     /// Handles JoinGroup. The answer comes as a reply under `token`, at once or later.
     /// `fresh` becomes the id of a new member.
@@ -44,6 +58,8 @@ impl<H: Hooks> GroupCoordinator<H> {
     ) -> Effects {
         let mut step = Step::new(now, topics);
         let caller = self.with_software(caller);
+        let shortened = without_own_letters(topics, request);
+        let request = shortened.as_ref().unwrap_or(request);
         let done = self
             .check_join(topics, request)
             .and_then(|()| self.host(&mut step, request));

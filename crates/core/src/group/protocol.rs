@@ -84,6 +84,26 @@ impl ProtocolError {
     }
 }
 
+/// Removes a topic from the metadata of a member, and keeps all other bytes. Returns `None` unless that is a subscription
+/// with the topic.
+pub fn without_topic(metadata: &Bytes, topic: &str) -> Option<Bytes> {
+    let topics = Subscription::parse(metadata).ok()?.topics;
+    let kept = Vec::from_iter(topics.iter().filter(|name| *name != topic));
+    if kept.len() == topics.len() {
+        return None;
+    }
+    // The version, then the number of topics, then each name with its length.
+    let mut bytes = metadata.get(..2)?.to_vec();
+    bytes.extend(i32::try_from(kept.len()).ok()?.to_be_bytes());
+    for name in kept {
+        bytes.extend(i16::try_from(name.len()).ok()?.to_be_bytes());
+        bytes.extend(name.as_bytes());
+    }
+    let names_len: usize = topics.iter().map(|name| 2 + name.len()).sum();
+    bytes.extend(metadata.get(6 + names_len..)?);
+    Some(bytes.into())
+}
+
 const NAMES_FIT: &str = "topic names are at most 249 bytes, or came as a short string";
 
 /// Encodes a subscription of version 0 without user data, which is what tools are shown for a member.
@@ -168,6 +188,22 @@ mod tests {
                 read.rack_id.as_deref(),
                 if version >= 3 { Some("rack") } else { None }
             );
+        }
+    }
+
+    #[test]
+    fn a_topic_is_removed_and_nothing_else() {
+        for version in 0..=3 {
+            let whole = subscription_bytes(version);
+            let expected = Subscription {
+                topics: vec!["a".to_owned()],
+                ..Subscription::parse(&whole).unwrap()
+            };
+            assert_eq!(
+                Subscription::parse(&without_topic(&whole, "bc").unwrap()),
+                Ok(expected)
+            );
+            assert_eq!(without_topic(&whole, "b"), None);
         }
     }
 

@@ -44,6 +44,10 @@ pub trait Topics {
     fn dead_letter_limit(&self, _group: &str) -> Option<i16> {
         None
     }
+    /// Returns the name of a group's dead-letter topic, if it has one.
+    fn dead_letter_topic(&self, _group: &str) -> Option<&str> {
+        None
+    }
     /// Returns the leader epoch that the latest restore began; 0 if there was none.
     fn leader_epoch(&self) -> i32 {
         0

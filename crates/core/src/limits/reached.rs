@@ -104,6 +104,7 @@ counters! {
     ADMIN_STREAMS_MAX, ADMIN_DISK_WAIT_MS_MAX: "Status 503.";
 
     SKIPPED_RECORDS_MAX: "Those that the group has passed are forgotten; if there are none, the command fails.";
+    SHARE_WAITING_KEYS_MAX: "Each further waiting key holds up one in 4,096 of the others.";
     DEAD_LETTER_SEARCHES_MAX: "The search with the fewest failures ends; no record is skipped.";
     DEAD_LETTERS_IN_A_ROW_MAX: "Further records are delivered again until a member commits one.";
     SLOW_SEARCHES_MAX: "The oldest search ends; no record is skipped.";

@@ -234,8 +234,9 @@ impl Node {
             self.check_group(id, &configs)?;
             self.check_share_configs(id, &configs)?;
         }
-        if let Resource::Topic(_) = resource {
+        if let Resource::Topic(name) = resource {
             self.check_topic_configs(&configs)?;
+            self.check_dead_letter_topic(name, &configs)?;
         }
         if self
             .overrides(resource)?

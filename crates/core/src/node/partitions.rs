@@ -74,13 +74,17 @@ impl Topics for Partitions<'_> {
         let own = self
             .state
             .group_configs(group)
-            .filter(|own| super::shares::has_dead_letter_topic(own))?;
+            .filter(|own| super::shares::dead_letter_topic(own).is_some())?;
         let reader = Reader {
             scope: Scope::Group,
             own: Some((own, Source::Group)),
             layers: self.layers,
         };
         Some(i16::try_from(reader.count("share.delivery.count.limit")).unwrap_or(i16::MAX))
+    }
+
+    fn dead_letter_topic(&self, group: &str) -> Option<&str> {
+        super::shares::dead_letter_topic(self.state.group_configs(group)?)
     }
 
     fn is_share_group(&self, group: &str) -> bool {

@@ -6,7 +6,7 @@ use anabranch_wire::ErrorCode;
 
 use super::{Node, check_name, layers};
 use crate::Refused;
-use crate::config::{Reader, Scope, Values};
+use crate::config::{Reader, Scope, Source, Values};
 use crate::group::elastic::FailingRecord;
 use crate::ids::Now;
 use crate::meta::{Command, Resource};
@@ -17,10 +17,12 @@ fn needs_share_group(setting: &str) -> bool {
     setting.starts_with("elastic.share.")
 }
 
-pub(super) fn has_dead_letter_topic(configs: &Values) -> bool {
-    configs
-        .get(DEAD_LETTER_TOPIC)
-        .is_some_and(|name| !name.trim().is_empty())
+/// The size of a batch with one letter that has no copy, at least.
+const LETTER_BYTES_MIN: u64 = 300;
+
+/// Returns the dead-letter topic among the settings of a group.
+pub(super) fn dead_letter_topic(configs: &Values) -> Option<&str> {
+    Some(configs.get(DEAD_LETTER_TOPIC)?.trim()).filter(|name| !name.is_empty())
 }
 
 impl Node {
@@ -132,7 +134,7 @@ impl Node {
             resource: Resource::Group(id),
             configs,
         } = command
-            && !has_dead_letter_topic(configs)
+            && dead_letter_topic(configs).is_none()
         {
             self.groups.end_searches(id);
         }
@@ -189,7 +191,44 @@ impl Node {
                      (errors.deadletterqueue.topic.name.prefix), and not with `__`"
                 ));
             }
+            let topic = self.topic_by_name(value.trim());
+            if let Some(why) = topic.and_then(|topic| self.why_unfit_for_letters(&topic.configs)) {
+                return reject(format!("{value} cannot be a dead-letter topic: {why}"));
+            }
         }
         Ok(())
+    }
+
+    /// Checks that the new settings of a topic leave it fit for the dead letters of the groups that name it. INVALID_CONFIG.
+    pub(super) fn check_dead_letter_topic(&self, name: &str, configs: &Values) -> Result<(), Refused> {
+        let Some(why) = self.why_unfit_for_letters(configs) else {
+            return Ok(());
+        };
+        let before = self.topic_by_name(name);
+        let was_fit = before.is_none_or(|topic| self.why_unfit_for_letters(&topic.configs).is_none());
+        let mut groups = self.state.all_group_configs().values();
+        if was_fit && groups.any(|own| dead_letter_topic(own) == Some(name)) {
+            let message = format!("{name} is the dead-letter topic of a group, and would not work: {why}");
+            return Err(Refused::new(ErrorCode::InvalidConfig, message));
+        }
+        Ok(())
+    }
+
+    fn why_unfit_for_letters(&self, configs: &Values) -> Option<String> {
+        let read = Reader {
+            scope: Scope::Topic,
+            own: Some((configs, Source::Topic)),
+            layers: self.layers(),
+        };
+        if read.text("cleanup.policy").contains("compact") {
+            return Some(
+                "a compacted topic rejects letters without a key, and deletes all but the last of each key; \
+                 use cleanup.policy=delete"
+                    .to_owned(),
+            );
+        }
+        let bytes_max = read.count("max.message.bytes");
+        (bytes_max < LETTER_BYTES_MIN)
+            .then(|| format!("no letter fits its max.message.bytes of {bytes_max}; raise that"))
     }
 }

@@ -112,6 +112,7 @@ impl Node {
         }
         let configs = checked_configs(&wish.configs)?;
         self.check_topic_configs(&configs)?;
+        self.check_dead_letter_topic(&wish.name, &configs)?;
         let partitions = self.wished_partitions(wish, &configs)?;
         let id = TopicId(fresh);
         if id == TopicId::default() || self.topic_by_id(id).is_some() {

@@ -21,11 +21,14 @@ const KEY_ORDER_AHEAD: usize = 16_384;
 /// Without key order so many records are kept ready.
 const UNORDERED_AHEAD: usize = 1_024;
 
+/// Without key order a scan lists so many records: a batch that the default number of locks allows is listed whole.
+const UNORDERED_SCAN: usize = 2_048;
+
 /// Records that a partition may queue however much the others have.
 const RESERVED_AHEAD: usize = 256;
 
-/// A slot with a record takes as much memory as so many further records.
-const SLOT_WEIGHT: usize = 32;
+/// A queue with a record takes as much memory as so many further records.
+const QUEUE_WEIGHT: usize = 32;
 
 /// Scans and lookups in one plan.
 const TASKS_MAX: usize = 8;
@@ -49,19 +52,19 @@ pub struct LogView {
 }
 
 impl LogView {
-    pub(super) fn new(log: &Log, settings: &ShareSettings) -> Self {
+    pub(super) fn new(log: &Log, is_read_committed: bool) -> Self {
         let stable = log.last_stable_offset();
         Self {
             key: (log.topic(), log.partition()),
             log: log.id(),
             start: log.start(),
             stable,
-            end: if settings.is_read_committed {
+            end: if is_read_committed {
                 stable
             } else {
                 log.high_watermark()
             },
-            aborted: settings.is_read_committed.then(|| log.aborted()),
+            aborted: is_read_committed.then(|| log.aborted()),
         }
     }
 }
@@ -83,6 +86,9 @@ pub struct ReadTask {
     pub view: LogView,
     /// The records, ascending.
     pub records: Vec<Delivery>,
+    /// Whether it is the last delivery of one record before its dead letter. If a redrive has sent that record to this
+    /// group, call [`Shares::note_redriven`].
+    pub is_last_delivery: bool,
 }
 
 /// A part of a log whose records are to be listed. [`Shares::scanned`] takes the result.
@@ -94,6 +100,8 @@ pub struct ScanTask {
     pub from: Offset,
     /// The most records to list.
     pub records_max: usize,
+    /// Key order needs [`Scanned::tags`], and the other [`Scanned::batches`].
+    pub order: Order,
     generation: u64,
 }
 
@@ -102,6 +110,10 @@ pub struct ScanTask {
 pub struct Scanned {
     /// The offset of each record and the slot of its key, ascending.
     pub records: Vec<(Offset, Slot)>,
+    /// The [`key_tag`](anabranch_wire::slot::key_tag) of each record. Without them a slot counts as one key.
+    pub tags: Vec<u16>,
+    /// The offsets of the batches that have several records, ascending.
+    pub batches: Vec<Range<Offset>>,
     /// The list is complete below this offset.
     pub upto: Offset,
 }
@@ -135,41 +147,47 @@ struct Portion {
     taken: usize,
     limit: usize,
     members: usize,
+    /// Whether the last batch is completed beyond `limit`.
+    has_whole_batches: bool,
 }
 
 impl Portion {
     /// Locks the oldest free records below `end`.
     fn take(&mut self, edit: &mut Edit<'_>, holder: &Holder, end: Offset) -> Vec<Delivery> {
         let (partition, settings) = (&*edit.partition, edit.settings);
-        let locks = settings
+        let free_locks = settings
             .locks_max
             .saturating_sub(partition.index.locks)
-            .min(partition.outage.locks_max(settings))
-            .min((settings.locks_max / self.members).max(1));
+            .min(partition.outage.locks_max(settings));
+        let locks = free_locks.min((settings.locks_max / self.members).max(1));
         let mut records = Vec::new();
         for &offset in partition.index.free.range(..end).take(locks) {
             let head = &partition.heads[&offset];
             let count = head.deliveries.saturating_add(1);
-            let limit = if count >= settings.delivery_limit.clamp(2, 3) {
-                // A record that crashes its consumers must not take its neighbours to the delivery limit.
-                1
-            } else if settings.order == Order::Key {
+            let mut limit = settings.response_max(count);
+            if settings.order == Order::Key {
                 // Clients acknowledge a response as a whole, so a hot key advances by one record per response.
-                (partition.ahead.usage().records / (self.members * partition.ahead.depth(head.slot))).max(1)
-            } else {
-                usize::MAX
-            };
+                let depth = partition.ahead.depth(head.queue);
+                limit = limit.min((partition.ahead.usage().records / (self.members * depth)).max(1));
+            }
             if self.taken >= self.limit.min(limit) {
                 break;
             }
             self.limit = self.limit.min(limit);
+            self.has_whole_batches &= limit == usize::MAX;
             self.taken += 1;
             records.push(Delivery { offset, count });
         }
         for record in &records {
             edit.lock(record.offset, holder);
         }
-        let bundle = edit.lock_bundle(holder, end, (locks - records.len()).min(self.limit - self.taken));
+        let most = (locks - records.len()).min(self.limit.saturating_sub(self.taken));
+        let most_for_batch = if self.has_whole_batches {
+            free_locks - records.len()
+        } else {
+            0
+        };
+        let bundle = edit.lock_bundle(holder, end, most, most_for_batch);
         self.taken += bundle.len();
         records.extend(bundle.iter().map(|&offset| Delivery { offset, count: 1 }));
         records.sort_unstable_by_key(|record| record.offset);
@@ -212,14 +230,18 @@ impl Shares<'_> {
         };
         let mut portion = Portion {
             taken: 0,
-            limit: records_max,
+            limit: match settings.order {
+                Order::Key => records_max.min(found.poll_size.next(settings.lock_ms)),
+                Order::None => records_max,
+            },
             members: group.members.len(),
+            has_whole_batches: found.is_batch_optimized,
         };
         for &key in keys[first..].iter().chain(&keys[..first]) {
             let Some(log) = self.context.log(key) else {
                 continue;
             };
-            let view = LogView::new(log, settings);
+            let view = LogView::new(log, settings.is_read_committed);
             let has_room = plan.scans.len() + plan.lookups.len() < TASKS_MAX;
             match settings.reset {
                 _ if self.partition(id, key).is_some() => {}
@@ -246,7 +268,13 @@ impl Shares<'_> {
                     .and_then(|partition| self.next_scan(partition, settings, &view)),
             );
             if !records.is_empty() {
-                plan.reads.push(ReadTask { view, records });
+                let is_last_delivery = settings.dead_letter_topic.is_some()
+                    && matches!(records[..], [one] if one.count >= settings.delivery_limit);
+                plan.reads.push(ReadTask {
+                    view,
+                    records,
+                    is_last_delivery,
+                });
             }
         }
         if let (Some(found), Some(read)) = (self.all.sessions.get_mut(session), plan.reads.first()) {
@@ -264,7 +292,7 @@ impl Shares<'_> {
     ) -> Vec<(LogId, Range<Offset>)> {
         let each = keys.iter().filter_map(|&key| {
             let partition = self.partition(&session.group, key)?;
-            let view = LogView::new(self.context.log(key)?, settings);
+            let view = LogView::new(self.context.log(key)?, settings.is_read_committed);
             let free = [
                 partition.index.free.first().copied(),
                 partition.fresh.first_waiting(),
@@ -289,11 +317,12 @@ impl Shares<'_> {
             partition.ahead.scanned,
         );
         // The slots that have a record, as far as `free` has counted.
-        let taken = own.slots + partition.fresh.locked() + free - partition.index.free.len();
+        let slot_queues = own.queues - partition.ahead.key_queues();
+        let taken = slot_queues + partition.fresh.locked() + free - partition.index.free.len();
         let wanted = match settings.order {
             _ if self.has_fault(ShareFault::ScanWaitsForQueue) && own.records > 0 => 0,
             Order::Key if own.records < KEY_ORDER_AHEAD || (free == 0 && taken < SLOTS) => KEY_ORDER_AHEAD,
-            Order::None if free < UNORDERED_AHEAD && taken < SLOTS => UNORDERED_AHEAD,
+            Order::None if free < UNORDERED_AHEAD && taken < SLOTS => UNORDERED_SCAN,
             _ => 0,
         };
         let records_max = wanted.min(self.all.scan_room(partition));
@@ -301,6 +330,7 @@ impl Shares<'_> {
             view: view.clone(),
             from,
             records_max,
+            order: settings.order,
             generation: self.all.generation,
         })
     }
@@ -325,7 +355,7 @@ impl Shares<'_> {
         let is_current = task.generation == self.all.generation;
         let has_moved = self.edit(&session.group, task.view.key, settings, |edit| {
             if is_current && task.from <= edit.partition.ahead.scanned {
-                edit.extend(&scanned.records, scanned.upto);
+                edit.extend(scanned);
             }
             edit.partition.ahead.scanned != task.from
         });
@@ -365,6 +395,9 @@ impl Shares<'_> {
                 }
             }
         });
+        if let Some(found) = self.all.sessions.get_mut(session).filter(|_| !sent.is_empty()) {
+            found.poll_size.sent(self.now.mono_ms);
+        }
         sent
     }
 }
@@ -374,7 +407,7 @@ impl super::ShareGroups {
     pub(super) fn scan_room(&self, partition: &Partition) -> usize {
         let (own, all) = (
             partition.usage().records,
-            self.usage.records + SLOT_WEIGHT * self.usage.slots,
+            self.usage.records + QUEUE_WEIGHT * self.usage.queues,
         );
         let shared = SHARE_LOOK_AHEAD_TOTAL_MAX
             .saturating_sub(all)

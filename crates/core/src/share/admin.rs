@@ -27,10 +27,12 @@ pub struct PartitionView {
     pub locked: usize,
     /// The records that wait for their next delivery.
     pub retrying: usize,
-    /// The records at the delivery limit that get no dead letter, since no record is accepted.
+    /// The records at the delivery limit that get no dead letter, since most records fail.
     pub spared: usize,
     /// Whether it delivers single records, since its members reject all.
     pub is_slowed: bool,
+    /// The rejections since the last accepted record, once they have reached `elastic.share.outage.rejections.max`.
+    pub rejected_in_a_row: Option<u64>,
     /// The records that wait for their dead letter.
     pub parking: usize,
     /// The records that were rejected or reached the delivery limit since the broker started.
@@ -49,7 +51,7 @@ pub struct Blocker {
     pub offset: Offset,
     /// Its slot.
     pub slot: u16,
-    /// The queued records of its slot after it.
+    /// The queued records that wait for it.
     pub waiting: usize,
     /// How often it was delivered.
     pub deliveries: i16,
@@ -114,11 +116,11 @@ impl ShareGroup {
         let (offset, head) = heads
             .iter()
             .rev()
-            .max_by_key(|(_, head)| ahead.depth(head.slot))?;
-        let waiting = ahead.depth(head.slot) - 1;
+            .max_by_key(|(_, head)| ahead.depth(head.queue))?;
+        let waiting = ahead.depth(head.queue) - 1;
         (waiting > 0).then(|| Blocker {
             offset: *offset,
-            slot: head.slot,
+            slot: head.queue.slot(),
             waiting,
             deliveries: head.deliveries,
             state: match head.state {
@@ -153,7 +155,7 @@ impl ShareGroups {
 
     /// Describes a group's position in a log; `None` if it has none.
     pub fn view(&self, id: &str, settings: &ShareSettings, log: &Log) -> Option<PartitionView> {
-        let view = LogView::new(log, settings);
+        let view = LogView::new(log, settings.is_read_committed);
         let partition = self.groups.get(id)?.partitions.get(&view.key)?;
         let Partition {
             progress,
@@ -177,17 +179,17 @@ impl ShareGroups {
                 Order::None => resume.abs_diff(scanned).div_ceil(SLOTS as u64),
                 Order::Key => 1,
             });
-        let queued = (partition.usage().records - heads.range(scanned..).count()) as u64;
+        // The position of a slot has passed the head of a key's queue, so `finished` has counted that.
+        let unscanned = heads.range(scanned..).filter(|(_, head)| !head.queue.is_of_key());
+        let queued = (partition.usage().records - unscanned.count()) as u64;
         Some(PartitionView {
             start,
             lag: (queued + records_from(scanned).saturating_sub(finished.sum())).min(records_from(start)),
             locked: index.locks,
-            retrying: heads.len() + partition.fresh.locked()
-                - index.locks
-                - index.free.len()
-                - index.parking.len(),
+            retrying: index.waiting.len(),
             spared: partition.outage.spared(),
             is_slowed: partition.outage.is_slowed(settings),
+            rejected_in_a_row: partition.outage.rejected_in_a_row(settings),
             parking: index.parking.len(),
             given_up: partition.given_up,
             is_look_ahead_full: scanned < view.end && self.scan_room(partition) == 0,

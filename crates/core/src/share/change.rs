@@ -75,7 +75,7 @@ fn get_key(d: &mut Decoder<'_>) -> Result<PartitionKey, CodecError> {
 }
 
 fn put_position(e: &mut Encoder, key: PartitionKey, progress: &Progress) {
-    e.u8(5);
+    e.u8(if progress.has_keys() { 9 } else { 5 });
     put_key(e, key);
     progress.put(e);
 }
@@ -95,7 +95,7 @@ impl Kind {
             }
             Self::Position(key, progress) => put_position(e, *key, progress),
             Self::Records(key, delta) => {
-                e.u8(6);
+                e.u8(if delta.has_keys() { 10 } else { 6 });
                 put_key(e, *key);
                 delta.put(e);
             }
@@ -118,8 +118,8 @@ impl Kind {
             2 => Self::Deleted,
             3 => Self::Member(d.string()?, Box::new(get_member(d)?)),
             4 => Self::MemberLeft(d.string()?),
-            5 => Self::Position(get_key(d)?, Progress::get(d)?),
-            6 => Self::Records(get_key(d)?, Progress::get(d)?),
+            tag @ (5 | 9) => Self::Position(get_key(d)?, Progress::get(d, tag == 9)?),
+            tag @ (6 | 10) => Self::Records(get_key(d)?, Progress::get(d, tag == 10)?),
             7 => Self::TopicRemoved(TopicId(d.id()?)),
             8 => Self::LeaderEpoch(get_key(d)?, d.ivar32()?),
             tag => {

@@ -26,6 +26,8 @@ pub enum ShareFault {
     ReachedMirrored,
     /// In upstream mode, the placeholder leaves Kafka's group after it has joined.
     PlaceholderLeaves,
+    /// The later records of a key that waits for a retry are queued in its slot.
+    WaitingKeyOvertaken,
 }
 
 #[derive(Clone, Copy, Debug, Default)]

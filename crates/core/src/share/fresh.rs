@@ -4,12 +4,16 @@
 //! Anything else that happens to such a *bundle* first turns its records into heads. In each slot, the head and its queue come
 //! before the fresh records.
 
+use std::collections::VecDeque;
+use std::ops::Range;
+
 use anabranch_wire::slot::SLOTS;
 
 use super::head::{Head, HeadState, Holder};
 use super::look_ahead::{LookAhead, Pushed};
-use super::outage::Moment;
+use super::outage::{Accepted, Moment};
 use super::partition::Edit;
+use super::queue_id::QueueId;
 use crate::ids::Offset;
 
 /// Each fetch passes over the records whose slots are taken. Beyond so many, they move to the queues of their slots.
@@ -18,6 +22,10 @@ const WAITING_MAX: usize = 4 * SLOTS;
 /// Returns the slot of a record in a group without key order.
 fn slot_of(offset: Offset) -> u16 {
     offset.rem_euclid(SLOTS as Offset) as u16
+}
+
+fn queue_of(offset: Offset) -> QueueId {
+    QueueId::of_slot(slot_of(offset))
 }
 
 /// One bit for each slot.
@@ -32,7 +40,7 @@ impl SlotBits {
         }
         let slot = slot_of(offset);
         let (word, bit) = (&mut self.0[usize::from(slot / 64)], 1 << (slot % 64));
-        let is_free = *word & bit == 0 && ahead.depth(slot) == 0;
+        let is_free = *word & bit == 0 && ahead.depth(queue_of(offset)) == 0;
         if is_free {
             *word |= bit;
         }
@@ -59,6 +67,8 @@ pub(super) struct Bundle {
 pub(super) struct Fresh {
     /// The scanned records that are not locked, ascending.
     waiting: Vec<Offset>,
+    /// The offsets of their batches that have several records, ascending.
+    batches: VecDeque<Range<Offset>>,
     bundles: Vec<Bundle>,
     /// The slots of the bundles.
     taken: SlotBits,
@@ -106,7 +116,36 @@ impl Fresh {
             .drain(..self.waiting.partition_point(|offset| *offset < end));
         if self.waiting.is_empty() {
             self.waiting = Vec::new();
+            self.batches = VecDeque::new();
         }
+        let first = self.first_waiting().unwrap_or(end);
+        self.batches
+            .drain(..self.batches.partition_point(|batch| batch.end <= first));
+    }
+
+    /// Notes the batches of a scan.
+    pub(super) fn add_batches(&mut self, batches: &[Range<Offset>]) {
+        let known = self.batches.back().map_or(0, |last| last.end);
+        self.batches
+            .extend(batches.iter().filter(|batch| batch.end > known).cloned());
+    }
+
+    /// Returns the offset after the batch of a record.
+    fn batch_end(&self, offset: Offset) -> Offset {
+        let batch = self
+            .batches
+            .get(self.batches.partition_point(|batch| batch.end <= offset));
+        batch
+            .filter(|batch| batch.contains(&offset))
+            .map_or(offset + 1, |batch| batch.end)
+    }
+
+    /// Removes up to `most` of the oldest records below `end` whose slots are free, and takes their slots.
+    fn take(&mut self, ahead: &LookAhead, end: Offset, most: usize) -> impl Iterator<Item = Offset> {
+        let below = ..self.waiting.partition_point(|offset| *offset < end);
+        self.waiting
+            .extract_if(below, |offset| self.taken.claim(*offset, ahead))
+            .take(most)
     }
 }
 
@@ -116,44 +155,44 @@ impl Edit<'_> {
         let partition = &mut *self.partition;
         let (progress, reached) = (&partition.progress, partition.progress.reached());
         partition.fresh.waiting.extend(offsets.filter(|&offset| {
-            (offset >= reached || offset >= progress.resume(slot_of(offset)))
-                && partition.ahead.last(slot_of(offset)) < Some(offset)
+            (offset >= reached || offset >= progress.slot_resume(slot_of(offset)))
+                && partition.ahead.last(queue_of(offset)) < Some(offset)
         }));
         if partition.fresh.waiting.len() <= WAITING_MAX {
             return;
         }
         self.unbundle(|_| true);
         for offset in std::mem::take(&mut self.partition.fresh.waiting) {
-            match self.partition.ahead.push(offset, slot_of(offset)) {
-                Pushed::First => self.add_free(offset, slot_of(offset)),
+            match self.partition.ahead.push(offset, queue_of(offset), None) {
+                Pushed::First => self.add_free(offset, queue_of(offset)),
                 Pushed::Later => {}
                 Pushed::TooFar => self.partition.fresh.waiting.push(offset),
             }
         }
     }
 
-    /// Locks up to `most` of the oldest records below `end` whose slots are free, and returns them.
-    pub(super) fn lock_bundle(&mut self, holder: &Holder, end: Offset, most: usize) -> &[Offset] {
-        let (partition, until_ms) = (&mut *self.partition, self.now_ms + self.settings.lock_ms);
-        let Fresh {
-            waiting,
-            bundles,
-            taken,
-            locked,
-        } = &mut partition.fresh;
-        let offsets = Vec::from_iter(
-            waiting
-                .extract_if(.., |offset| {
-                    *offset < end && taken.claim(*offset, &partition.ahead)
-                })
-                .take(most),
-        );
-        if offsets.is_empty() {
+    /// Locks up to `most` of the oldest records below `end` whose slots are free, and returns them. It completes the batch
+    /// of the last one, as far as that makes `most_for_batch` records.
+    pub(super) fn lock_bundle(
+        &mut self,
+        holder: &Holder,
+        end: Offset,
+        most: usize,
+        most_for_batch: usize,
+    ) -> &[Offset] {
+        let partition = &mut *self.partition;
+        let until_ms = self.now_ms + self.settings.lock_ms;
+        let mut offsets = Vec::from_iter(partition.fresh.take(&partition.ahead, end, most));
+        let Some(&last) = offsets.last() else {
             return &[];
-        }
+        };
+        let batch_end = partition.fresh.batch_end(last).min(end);
+        let room = most_for_batch.saturating_sub(offsets.len());
+        offsets.extend(partition.fresh.take(&partition.ahead, batch_end, room));
+        let Fresh { bundles, locked, .. } = &mut partition.fresh;
         *locked += offsets.len();
         partition.index.locks += offsets.len();
-        partition.deadline.lower(Some(until_ms));
+        partition.lock_deadline.lower(Some(until_ms));
         bundles.push(Bundle {
             holder: holder.clone(),
             until_ms,
@@ -174,7 +213,7 @@ impl Edit<'_> {
             self.now_ms + self.settings.lock_ms,
             Some(self.partition.outage.now()),
         );
-        self.partition.deadline.lower(Some(bundle.until_ms));
+        self.partition.lock_deadline.lower(Some(bundle.until_ms));
         true
     }
 
@@ -191,7 +230,11 @@ impl Edit<'_> {
                 .set(slot_of(run[0]), run[0] + 1..run[run.len() - 1] + 2);
         }
         self.has_freed = true;
-        self.end_outage(bundle.sent_at.unwrap_or_default());
+        self.note_accepted(Accepted {
+            records: bundle.offsets.len() as u64,
+            delivered_at: bundle.sent_at.unwrap_or_default(),
+            is_retry: false,
+        });
         true
     }
 
@@ -208,18 +251,16 @@ impl Edit<'_> {
                 offsets,
             } = self.remove_bundle(at);
             for offset in offsets {
-                let (slot, state) = (
-                    slot_of(offset),
-                    HeadState::Locked {
-                        holder: holder.clone(),
-                        until_ms,
-                    },
-                );
-                self.partition.ahead.push(offset, slot);
+                let queue = queue_of(offset);
+                let state = HeadState::Locked {
+                    holder: holder.clone(),
+                    until_ms,
+                };
+                self.partition.ahead.push(offset, queue, None);
                 self.add_head(
                     offset,
                     Head {
-                        slot,
+                        queue,
                         deliveries: 1,
                         state,
                         sent_at,

@@ -1,8 +1,8 @@
-//! The first unfinished record of each slot, its *head*. Only a head has a state.
+//! The first unfinished record of each queue, its *head*. Only a head has a state.
 //!
 //! ```text
 //!            lock              accept
-//!   Free ----------> Locked ------------------------------------> finished: the slot's next record is Free
+//!   Free ----------> Locked ------------------------------------> finished: the queue's next record is Free
 //!    ^                |   | reject, or a failure at the limit        ^
 //!    '--- Waiting <---'   '-------------------------------> Parking -'
 //!     release, expiry                               (with a dead-letter topic)
@@ -13,11 +13,12 @@ use std::sync::Arc;
 
 use super::outage::Moment;
 use super::progress::Cause;
+use super::queue_id::QueueId;
 use crate::ids::Offset;
 
 #[derive(Debug)]
 pub(super) struct Head {
-    pub(super) slot: u16,
+    pub(super) queue: QueueId,
     pub(super) deliveries: i16,
     pub(super) state: HeadState,
     /// When a response last had it; `None` while it is locked and still being read.
@@ -33,10 +34,10 @@ pub(super) enum HeadState {
 }
 
 impl HeadState {
-    pub(super) fn until_ms(&self) -> Option<u64> {
+    pub(super) fn locked_until_ms(&self) -> Option<u64> {
         match self {
-            Self::Locked { until_ms, .. } | Self::Waiting { until_ms } => Some(*until_ms),
-            Self::Free | Self::Parking(_) => None,
+            Self::Locked { until_ms, .. } => Some(*until_ms),
+            _ => None,
         }
     }
 
@@ -59,6 +60,8 @@ pub(super) struct Holder {
 pub(super) struct Index {
     pub(super) free: BTreeSet<Offset>,
     pub(super) parking: BTreeSet<Offset>,
+    /// Each with the end of its retry delay.
+    pub(super) waiting: BTreeSet<(u64, Offset)>,
     /// The records of bundles count too.
     pub(super) locks: usize,
     pub(super) locks_by_session: BTreeMap<u64, usize>,
@@ -73,7 +76,7 @@ impl Index {
                 self.locks += 1;
                 *self.locks_by_session.entry(holder.session).or_default() += 1;
             }
-            HeadState::Waiting { .. } => {}
+            HeadState::Waiting { until_ms } => _ = self.waiting.insert((*until_ms, offset)),
         }
     }
 
@@ -88,7 +91,7 @@ impl Index {
                     _ => _ = self.locks_by_session.remove(&holder.session),
                 }
             }
-            HeadState::Waiting { .. } => {}
+            HeadState::Waiting { until_ms } => _ = self.waiting.remove(&(*until_ms, offset)),
         }
     }
 }

@@ -6,6 +6,9 @@ use super::{LogView, PartitionKey, ShareFault, ShareSettings, Shares};
 use crate::ids::Offset;
 use crate::log::Log;
 
+/// The header in which `anabranch group redrive` names the group that a record is sent back for.
+pub const REDRIVE_GROUP_HEADER: &str = "__dlq.redrive.group";
+
 /// Letters of one partition that are written together.
 const LETTERS_MAX: usize = 256;
 
@@ -34,6 +37,8 @@ pub struct Letters {
     pub source: String,
     /// Their log.
     pub view: LogView,
+    /// The same log as `read_committed` readers see it.
+    pub committed: LogView,
     /// The dead-letter topic.
     pub target: String,
     /// Whether a letter has the key, value and headers of its record.
@@ -54,7 +59,8 @@ impl Letters {
         Some(Self {
             group: group.to_owned(),
             source: source.to_owned(),
-            view: LogView::new(log, &settings),
+            view: LogView::new(log, settings.is_read_committed),
+            committed: LogView::new(log, true),
             copies_records: settings.copies_records,
             target: settings.dead_letter_topic?,
             records: vec![letter],
@@ -77,8 +83,8 @@ impl Shares<'_> {
         parking
     }
 
-    /// Returns the letters to write for a partition now. If its group no longer has a dead-letter topic, the records are
-    /// finished without them.
+    /// Returns the letters to write for a partition now. If its group no longer has a dead-letter topic, or the records
+    /// are letters in that topic already, they are finished without them.
     pub fn letters_due(&mut self, id: &str, key: PartitionKey) -> Option<Letters> {
         let (partition, settings) = (self.partition(id, key)?, self.settings(id));
         if partition
@@ -100,10 +106,12 @@ impl Shares<'_> {
                 cause,
             }
         };
+        let log = self.context.log(key)?;
         let letters = Letters {
             group: id.to_owned(),
             source: self.context.state.topic_by_id(key.0)?.name.clone(),
-            view: LogView::new(self.context.log(key)?, &settings),
+            view: LogView::new(log, settings.is_read_committed),
+            committed: LogView::new(log, true),
             copies_records: settings.copies_records,
             target: settings.dead_letter_topic.unwrap_or_default(),
             records: partition
@@ -114,10 +122,20 @@ impl Shares<'_> {
                 .map(letter)
                 .collect(),
         };
-        if letters.target.is_empty() || self.has_fault(ShareFault::LetterNotAwaited) {
+        let needs_letters = !letters.target.is_empty() && letters.target != letters.source;
+        if !needs_letters || self.has_fault(ShareFault::LetterNotAwaited) {
             self.letters_written(&letters, letters.records.len());
         }
-        (!letters.target.is_empty() && !letters.records.is_empty()).then_some(letters)
+        (needs_letters && !letters.records.is_empty()).then_some(letters)
+    }
+
+    /// Notes that a delivered record has been a dead letter of the group. No outage spares it.
+    pub fn note_redriven(&mut self, id: &str, key: PartitionKey, offset: Offset) {
+        let group = self.all.groups.get_mut(id);
+        let partition = group.and_then(|group| group.partitions.get_mut(&key));
+        if let Some(partition) = partition.filter(|partition| partition.heads.contains_key(&offset)) {
+            partition.outage.note_redriven(offset);
+        }
     }
 
     /// Finishes the first `count` records, whose letters are durable.

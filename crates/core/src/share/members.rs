@@ -148,7 +148,7 @@ impl Shares<'_> {
             ..before
         };
         if (&member.topics, &member.assigned) != (&before.topics, &before.assigned) {
-            self.start_added_partitions(&id, &member.assigned);
+            self.start_added_partitions(&id, &before, &member.assigned);
             member.previous_epoch = epoch;
             member.epoch = self.all.groups[&id].epoch.saturating_add(1);
         }

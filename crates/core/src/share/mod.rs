@@ -1,18 +1,21 @@
 //! Share groups (KIP-932): members lock single records, and acknowledge each.
 //!
 //! Every record is in one of 4,096 slots, and only the first unfinished record of a slot can be locked. In key order the slot
-//! follows from the key; otherwise it is the offset modulo 4,096. Both orders are therefore one state machine.
+//! follows from the key; otherwise it is the offset modulo 4,096. Both orders are therefore one state machine. A key that waits
+//! for a retry leaves its slot for a queue of its own.
 //!
 //! | file | what it owns |
 //! |---|---|
 //! | `progress`, `slot_offsets`, `change` | the durable state, its changes and their bytes |
-//! | `look_ahead` | the unfinished offsets of each slot, as far as the log is scanned |
-//! | `head`, `partition` | the first record of each slot: locks, retries, the delivery limit |
+//! | `look_ahead`, `queue_id` | the unfinished offsets of each queue, as far as the log is scanned |
+//! | `head`, `partition` | the first record of each queue: locks, retries, the delivery limit |
+//! | `waiting_keys` | when a key leaves its slot, and when it returns |
 //! | `fresh` | without key order: the records that are locked and accepted a response at a time |
 //! | `members`, `sessions` | heartbeats; share sessions and acknowledgements |
 //! | `added_partitions` | where a group starts in the partitions that are added to its topics |
 //! | `acquire` | which records a fetch gets, and what is read for it |
-//! | `outage` | which records are spared a dead letter because all others fail too |
+//! | `poll_size` | in key order: how many records a member finishes within their locks |
+//! | `outage` | which records are spared a dead letter because most others fail too |
 //! | `letters` | records that wait for their dead letter |
 //! | `truncation` | positions in a log of another cluster that loses records |
 //! | `admin` | views, resets and deletions |
@@ -32,13 +35,16 @@ mod members;
 mod moves;
 mod outage;
 mod partition;
+mod poll_size;
 mod progress;
+mod queue_id;
 mod sessions;
 pub(crate) mod settings;
 mod slot_offsets;
 #[cfg(test)]
 mod tests;
 mod truncation;
+mod waiting_keys;
 
 use std::collections::BTreeMap;
 
@@ -46,7 +52,7 @@ pub use acquire::{Delivery, LogView, Plan, ReadTask, ScanTask, Scanned, TimeTask
 pub use admin::{Blocker, PartitionView};
 pub use change::ShareChange;
 pub use fault::ShareFault;
-pub use letters::{Letter, Letters};
+pub use letters::{Letter, Letters, REDRIVE_GROUP_HEADER};
 pub use members::{Heartbeat, HeartbeatResponse, Member};
 pub use progress::Progress;
 pub use sessions::{Acknowledgement, SessionRef, SessionRequest};
@@ -77,6 +83,7 @@ pub struct ShareGroups {
     generation: u64,
     deadline: Deadline,
     is_stopping: bool,
+    keeps_format_4: bool,
     may_have_letters: bool,
     planted: Planted,
 }
@@ -184,6 +191,11 @@ impl<'a> Shares<'a> {
         self.all.is_stopping = true;
     }
 
+    /// Sets whether all changes must be readable by release 0.3.0. A key that waits for a retry then stays in its slot.
+    pub fn keep_format_4(&mut self, keeps: bool) {
+        self.all.keeps_format_4 = keeps;
+    }
+
     /// Starts session timeouts, locks and retry delays at their full length, after a replay.
     pub(crate) fn recover(&mut self) {
         self.recover_some(|_| true);
@@ -213,7 +225,7 @@ impl<'a> Shares<'a> {
         for id in Vec::from_iter(due.map(|(id, _)| id.clone())) {
             self.edit_all(
                 &id,
-                |partition| partition.deadline.is_due(now_ms),
+                |partition| partition.deadline().is_due(now_ms),
                 |edit| edit.expire(),
             );
             self.expire_members(&id);
@@ -221,7 +233,7 @@ impl<'a> Shares<'a> {
                 let of_records = group
                     .partitions
                     .values()
-                    .filter_map(|partition| partition.deadline.0);
+                    .filter_map(|partition| partition.deadline().0);
                 group.deadline = Deadline(of_records.chain(group.expiries.values().copied()).min());
             }
         }
@@ -262,12 +274,13 @@ impl<'a> Shares<'a> {
             log.start(),
             self.all.planted,
         );
+        edit.keeps_format_4 = self.all.keeps_format_4;
         let result = work(&mut edit);
         let (delta, has_freed) = edit.finish();
         self.all.usage += partition.usage();
         self.all.may_have_letters |= !partition.index.parking.is_empty();
-        group.deadline.lower(partition.deadline.0);
-        self.all.deadline.lower(partition.deadline.0);
+        group.deadline.lower(partition.deadline().0);
+        self.all.deadline.lower(partition.deadline().0);
         self.effects.woken.extend(has_freed.then_some(log.id()));
         self.effects.changes.extend(delta.map(|delta| ShareChange {
             group: id.to_owned(),

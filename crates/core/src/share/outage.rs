@@ -1,16 +1,17 @@
-//! Tells a record that fails by itself from an outage, in which all records of a partition fail.
+//! Tells records that fail by themselves from an outage, in which most records of a partition fail.
 //!
-//! A record fails by itself if another was delivered and accepted after its first failure. Without that evidence only a few
-//! records in a row become dead letters. The others are *spared*: they repeat their last delivery, one record at a time, until
-//! a member accepts any.
+//! Each accepted record outweighs three that had begun to fail before it was delivered. Once all of those are outweighed,
+//! they fail by themselves. Without that evidence only a few records become dead letters at the delivery limit. The others
+//! are *spared*: they repeat their last delivery, one record at a time.
 //!
-//! A rejected record must not be delivered again. So after many rejections in a row the partition is *slowed* instead: it
-//! delivers single records, with growing pauses. All of this is volatile, so a restart allows a few more letters.
+//! A rejection is the application's own verdict, and always makes a letter. Only a group that asks for it is *slowed* after
+//! many in a row: it gets single records, with growing pauses. All of this is volatile, so a restart allows a few more letters.
 
 use std::collections::BTreeMap;
 
 use super::ShareSettings;
 use crate::ids::Offset;
+use crate::limits::DEAD_LETTERS_PER_SUCCESS_MAX;
 
 /// The time between two deliveries of spared records of one partition.
 const PROBE_INTERVAL_MS: u64 = 1_000;
@@ -18,17 +19,29 @@ const PROBE_INTERVAL_MS: u64 = 1_000;
 /// Each pause of a slowed partition is one such interval longer, up to this.
 const PAUSE_MS_MAX: u64 = 60_000;
 
-/// A count of failures, which orders deliveries and failures.
+/// A count of the records that have failed, which orders deliveries and failures.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Moment(u64);
+
+/// Records that a member has accepted.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Accepted {
+    pub(super) records: u64,
+    /// The member began to work on them after this.
+    pub(super) delivered_at: Moment,
+    /// Whether they had failed before.
+    pub(super) is_retry: bool,
+}
 
 #[derive(Debug, Default)]
 pub(super) struct Outage {
     now: Moment,
-    /// The latest delivery of a record that was then accepted.
+    /// Accepted records outweigh the failures up to this.
+    outweighed: Moment,
+    /// The latest delivery of an accepted record before which all failures are outweighed.
     worked_at: Moment,
     first_failures: BTreeMap<Offset, Moment>,
-    /// Records that were given up without evidence since the last accepted one.
+    /// Records that were given up without evidence since `worked_at` last rose.
     letters: u64,
     /// When the retry delay of each spared record ends, in monotonic milliseconds.
     spared: BTreeMap<Offset, u64>,
@@ -56,8 +69,14 @@ impl Outage {
         self.rejections.count += 1;
     }
 
+    /// Returns the rejections since the last accepted record, if they have reached the group's threshold.
+    pub(super) fn rejected_in_a_row(&self, settings: &ShareSettings) -> Option<u64> {
+        Some(self.rejections.count)
+            .filter(|count| settings.dead_letter_topic.is_some() && *count >= settings.outage_rejections_max)
+    }
+
     pub(super) fn is_slowed(&self, settings: &ShareSettings) -> bool {
-        settings.dead_letter_topic.is_some() && self.rejections.count >= settings.outage_rejections_max
+        settings.slows_rejections && self.rejected_in_a_row(settings).is_some()
     }
 
     /// Returns the most records that may be locked now.
@@ -87,19 +106,29 @@ impl Outage {
     }
 
     pub(super) fn note_failure(&mut self, offset: Offset) {
-        self.now.0 += 1;
-        self.first_failures.entry(offset).or_insert(self.now);
+        self.first_failures.entry(offset).or_insert_with(|| {
+            self.now.0 += 1;
+            self.now
+        });
     }
 
-    /// Notes that a record has failed while its member accepted a later one of the same request.
-    pub(super) fn note_lone_failure(&mut self, offset: Offset) {
+    /// Notes that a record has been a dead letter before, and so needs no evidence to become one again.
+    pub(super) fn note_redriven(&mut self, offset: Offset) {
         self.first_failures.insert(offset, Moment::default());
     }
 
-    /// Ends an outage. Returns the spared records, each with the end of its retry delay.
-    pub(super) fn note_success(&mut self, delivered_at: Moment) -> BTreeMap<Offset, u64> {
-        (self.worked_at, self.letters) = (self.worked_at.max(delivered_at), 0);
+    /// Notes accepted records. If the outage may be over, returns the spared records, each with the end of its retry delay.
+    pub(super) fn note_success(&mut self, accepted: Accepted) -> BTreeMap<Offset, u64> {
         self.rejections = Rejections::default();
+        let weight = accepted.records * DEAD_LETTERS_PER_SUCCESS_MAX as u64;
+        let reach = accepted.delivered_at.min(Moment(self.outweighed.0 + weight));
+        self.outweighed = self.outweighed.max(reach);
+        if (self.worked_at.0 + 1..=self.outweighed.0).contains(&accepted.delivered_at.0) {
+            self.worked_at = accepted.delivered_at;
+            self.letters = 0;
+        } else if !accepted.is_retry {
+            return BTreeMap::new();
+        }
         std::mem::take(&mut self.spared)
     }
 

@@ -1,18 +1,17 @@
 //! One group's records in one partition, and the changes of their [heads](super::head).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-use anabranch_wire::slot::Slot;
 
 use super::fault::{Planted, ShareFault};
 use super::fresh::Fresh;
 use super::head::{Head, Index};
 pub(super) use super::head::{HeadState, Holder};
 use super::look_ahead::{LookAhead, Pushed, Usage};
-use super::outage::{Moment, Outage};
+use super::outage::{Accepted, Moment, Outage};
 use super::progress::{Attempt, Cause, Progress, Stage};
-use super::{Deadline, LeaderEpoch, Order, ShareSettings};
+use super::queue_id::QueueId;
+use super::{Deadline, LeaderEpoch, Order, Scanned, ShareSettings};
 use crate::ids::Offset;
 
 /// The session of a lock from before a restart.
@@ -27,7 +26,10 @@ pub(super) struct Partition {
     pub(super) heads: BTreeMap<Offset, Head>,
     pub(super) index: Index,
     pub(super) fresh: Fresh,
-    pub(super) deadline: Deadline,
+    /// The keys that have left their slots, and may have no queued record.
+    pub(super) idle_keys: BTreeSet<QueueId>,
+    /// No lock expires before it.
+    pub(super) lock_deadline: Deadline,
     pub(super) outage: Outage,
     /// Records that were rejected or reached the delivery limit since the broker started.
     pub(super) given_up: u64,
@@ -45,6 +47,14 @@ impl Partition {
         }
     }
 
+    /// Returns when [`Edit::expire`] has something to do.
+    pub(super) fn deadline(&self) -> Deadline {
+        let mut deadline = self.lock_deadline;
+        deadline.lower(self.index.waiting.first().map(|(until_ms, _)| *until_ms));
+        deadline.lower(self.outage.paused_until_ms());
+        deadline
+    }
+
     /// Counts the records that could be locked now; beyond `most` the count may stop.
     pub(super) fn available(&self, most: usize) -> usize {
         self.index.free.len() + self.fresh.available(&self.ahead, most)
@@ -54,12 +64,13 @@ impl Partition {
     pub(super) fn new(progress: Progress) -> Self {
         Self {
             ahead: LookAhead::new(progress.start),
+            idle_keys: progress.keys.keys().copied().collect(),
             progress,
             leader_epoch: LeaderEpoch::UNKNOWN,
             heads: BTreeMap::new(),
             index: Index::default(),
             fresh: Fresh::default(),
-            deadline: Deadline::default(),
+            lock_deadline: Deadline::default(),
             outage: Outage::default(),
             given_up: 0,
             letter_failure: None,
@@ -77,7 +88,11 @@ pub(super) struct Edit<'a> {
     pub(super) delta: Progress,
     /// Whether a lock or a retry delay has ended.
     pub(super) has_freed: bool,
-    has_accepted: bool,
+    /// Whether the request accepts a record.
+    pub(super) has_accepted: bool,
+    has_scanned: bool,
+    /// As [`super::Shares::keep_format_4`] has set it.
+    pub(super) keeps_format_4: bool,
 }
 
 impl<'a> Edit<'a> {
@@ -97,6 +112,8 @@ impl<'a> Edit<'a> {
             delta: Progress::default(),
             has_freed: false,
             has_accepted: false,
+            has_scanned: false,
+            keeps_format_4: false,
         }
     }
 
@@ -113,8 +130,8 @@ impl<'a> Edit<'a> {
         debug_assert!(start >= partition.progress.start, "the start offset only rises");
         debug_assert_eq!(
             partition.heads.len(),
-            partition.ahead.usage().slots,
-            "a slot has one head"
+            partition.ahead.usage().queues,
+            "a queue has one head"
         );
         delta.start = start;
         delta.resume.keep_above(start);
@@ -125,8 +142,12 @@ impl<'a> Edit<'a> {
                 .iter()
                 .for_each(|(slot, _)| delta.resume.set(slot, start..start + 1));
         }
-        let is_change = delta != Progress::at(partition.progress.start);
+        let unchanged = Progress::at(partition.progress.start);
         partition.progress.apply(&delta);
+        if self.has_scanned || delta != unchanged {
+            partition.return_keys(&mut delta);
+        }
+        let is_change = delta != unchanged;
         (is_change.then_some(delta), self.has_freed)
     }
 
@@ -137,7 +158,7 @@ impl<'a> Edit<'a> {
             ..Partition::new(std::mem::take(&mut self.partition.progress))
         };
         for (
-            slot,
+            queue,
             Attempt {
                 offset,
                 deliveries,
@@ -153,11 +174,11 @@ impl<'a> Edit<'a> {
                 }),
                 Stage::Parking(cause) => HeadState::Parking(cause),
             };
-            self.partition.ahead.push(offset, slot);
+            self.partition.ahead.push(offset, queue, None);
             self.add_head(
                 offset,
                 Head {
-                    slot,
+                    queue,
                     deliveries,
                     state,
                     sent_at: Some(Moment::default()),
@@ -175,30 +196,37 @@ impl<'a> Edit<'a> {
             ahead,
             heads,
             index,
+            idle_keys,
             ..
         } = &mut *self.partition;
+        idle_keys.extend(progress.keys.keys());
         heads.retain(|_, head| head.sent_at.is_some() || head.deliveries > 0);
         index.free.retain(|offset| heads.contains_key(offset));
         *ahead = LookAhead::new(progress.start);
         for (offset, head) in heads {
-            ahead.push(*offset, head.slot);
+            ahead.push(*offset, head.queue, None);
         }
     }
 
-    /// Queues the unfinished ones among all records from the scan's position up to `upto`.
-    pub(super) fn extend(&mut self, records: &[(Offset, Slot)], mut upto: Offset) {
+    /// Queues the unfinished ones among the records of a scan.
+    pub(super) fn extend(&mut self, found: &Scanned) {
+        self.has_scanned = true;
         let scanned = self.partition.ahead.scanned;
-        let unseen = records[records.partition_point(|(offset, _)| *offset < scanned)..].iter();
+        let mut upto = found.upto;
+        let seen = found.records.partition_point(|(offset, _)| *offset < scanned);
+        let unseen = found.records[seen..].iter();
         if self.settings.order == Order::None {
             self.partition.ahead.scanned = scanned.max(upto);
+            self.partition.fresh.add_batches(&found.batches);
             return self.add_fresh(unseen.map(|(offset, _)| *offset));
         }
-        for (offset, slot) in unseen.map(|(offset, slot)| (*offset, slot.get())) {
-            if offset < self.partition.progress.resume(slot) {
+        let tags = found.tags.iter().copied().chain(std::iter::repeat(0)).skip(seen);
+        for (&(offset, slot), tag) in unseen.zip(tags) {
+            let Some(queue) = self.queue_for(offset, slot.get(), tag) else {
                 continue;
-            }
-            match self.partition.ahead.push(offset, slot) {
-                Pushed::First => self.add_free(offset, slot),
+            };
+            match self.partition.ahead.push(offset, queue, Some(tag)) {
+                Pushed::First => self.add_free(offset, queue),
                 Pushed::Later => {}
                 Pushed::TooFar => {
                     upto = offset;
@@ -250,7 +278,7 @@ impl<'a> Edit<'a> {
                 self.now_ms + self.settings.lock_ms,
                 Some(self.partition.outage.now()),
             );
-            self.partition.deadline.lower(Some(*until_ms));
+            self.partition.lock_deadline.lower(Some(*until_ms));
         }
     }
 
@@ -277,6 +305,9 @@ impl<'a> Edit<'a> {
         } else {
             return self.give_up(offset, Cause::DeliveryLimit);
         }
+        if matches!(self.partition.heads[&offset].state, HeadState::Waiting { .. }) {
+            self.leave_slot(offset);
+        }
         self.journal(offset, Stage::Released);
         self.has_freed = true;
     }
@@ -292,10 +323,9 @@ impl<'a> Edit<'a> {
             .spare(offset, self.settings.outage_letters_max, self.now_ms, backoff_ms)
     }
 
-    /// Notes that a member has accepted a record, which leaves spared records only their retry delay.
-    pub(super) fn end_outage(&mut self, sent_at: Moment) {
-        self.has_accepted = true;
-        for (offset, until_ms) in self.partition.outage.note_success(sent_at) {
+    /// Notes accepted records. If they end an outage, that leaves spared records only their retry delay.
+    pub(super) fn note_accepted(&mut self, accepted: Accepted) {
+        for (offset, until_ms) in self.partition.outage.note_success(accepted) {
             if self
                 .partition
                 .heads
@@ -309,10 +339,8 @@ impl<'a> Edit<'a> {
 
     /// Begins the pause that follows each delivery of a slowed partition.
     pub(super) fn pause_if_slowed(&mut self) {
-        let Partition { outage, deadline, .. } = &mut *self.partition;
-        if outage.is_slowed(self.settings) {
-            outage.begin_pause(self.now_ms);
-            deadline.lower(outage.paused_until_ms());
+        if self.partition.outage.is_slowed(self.settings) {
+            self.partition.outage.begin_pause(self.now_ms);
         }
     }
 
@@ -340,18 +368,23 @@ impl<'a> Edit<'a> {
         self.has_freed = true;
     }
 
-    /// Finishes a head, which frees the next record of its slot.
+    /// Finishes a head, which frees the next record of its queue.
     pub(super) fn complete(&mut self, offset: Offset) {
-        let Some(Head { slot, state, .. }) = self.partition.heads.remove(&offset) else {
+        let Some(Head { queue, state, .. }) = self.partition.heads.remove(&offset) else {
             return;
         };
         self.partition.index.remove(offset, &state);
         self.partition.outage.forget(offset);
-        self.delta.attempts.remove(&slot);
-        self.delta.resume.set(slot, offset + 1..offset + 2);
+        self.delta.attempts.remove(&queue);
+        if queue.is_of_key() {
+            self.delta.keys.insert(queue, offset + 1);
+            self.partition.idle_keys.insert(queue);
+        } else {
+            self.delta.resume.set(queue.slot(), offset + 1..offset + 2);
+        }
         self.has_freed = true;
-        if let Some(next) = self.partition.ahead.pop(slot, self.log_start) {
-            self.add_free(next, slot);
+        if let Some(next) = self.partition.ahead.pop(queue, self.log_start) {
+            self.add_free(next, queue);
         }
     }
 
@@ -359,32 +392,25 @@ impl<'a> Edit<'a> {
     pub(super) fn expire(&mut self) {
         let now_ms = self.now_ms;
         self.has_freed |= self.partition.outage.end_pause(now_ms);
+        while let Some(&(until_ms, offset)) = self.partition.index.waiting.first()
+            && until_ms <= now_ms
+        {
+            self.set_state(offset, HeadState::Free, 0);
+            self.has_freed = true;
+        }
+        if !self.partition.lock_deadline.is_due(now_ms) {
+            return;
+        }
         self.unbundle(|bundle| bundle.until_ms <= now_ms);
         for offset in
-            self.heads_where(|state| state.until_ms().is_some_and(|until_ms| until_ms <= self.now_ms))
+            self.heads_where(|state| state.locked_until_ms().is_some_and(|until_ms| until_ms <= now_ms))
         {
-            if self.partition.heads[&offset].state.holder().is_some() {
-                self.release(offset);
-            } else {
-                self.set_state(offset, HeadState::Free, 0);
-                self.has_freed = true;
-            }
+            self.release(offset);
         }
-        self.partition.deadline = Deadline(
-            self.partition
-                .heads
-                .values()
-                .filter_map(|head| head.state.until_ms())
-                .chain(
-                    self.partition
-                        .fresh
-                        .bundles()
-                        .iter()
-                        .map(|bundle| bundle.until_ms),
-                )
-                .chain(self.partition.outage.paused_until_ms())
-                .min(),
-        );
+        let heads = self.partition.heads.values();
+        let bundles = self.partition.fresh.bundles().iter();
+        let locks = heads.filter_map(|head| head.state.locked_until_ms());
+        self.partition.lock_deadline = Deadline(locks.chain(bundles.map(|bundle| bundle.until_ms)).min());
     }
 
     fn heads_where(&self, matches: impl Fn(&HeadState) -> bool) -> Vec<Offset> {
@@ -416,11 +442,11 @@ impl<'a> Edit<'a> {
         }
     }
 
-    pub(super) fn add_free(&mut self, offset: Offset, slot: u16) {
+    pub(super) fn add_free(&mut self, offset: Offset, queue: QueueId) {
         self.add_head(
             offset,
             Head {
-                slot,
+                queue,
                 deliveries: 0,
                 state: HeadState::Free,
                 sent_at: None,
@@ -430,7 +456,7 @@ impl<'a> Edit<'a> {
 
     pub(super) fn add_head(&mut self, offset: Offset, head: Head) {
         self.partition.index.add(offset, &head.state);
-        self.partition.deadline.lower(head.state.until_ms());
+        self.partition.lock_deadline.lower(head.state.locked_until_ms());
         self.partition.heads.insert(offset, head);
     }
 
@@ -440,16 +466,19 @@ impl<'a> Edit<'a> {
         };
         self.partition.index.remove(offset, &head.state);
         self.partition.index.add(offset, &state);
-        self.partition.deadline.lower(state.until_ms());
+        self.partition.lock_deadline.lower(state.locked_until_ms());
         head.state = state;
         head.sent_at.take_if(|_| more_deliveries > 0);
         head.deliveries = head.deliveries.saturating_add(more_deliveries);
     }
 
     fn journal(&mut self, offset: Offset, stage: Stage) {
-        if let Some(&Head { slot, deliveries, .. }) = self.partition.heads.get(&offset) {
+        if let Some(&Head {
+            queue, deliveries, ..
+        }) = self.partition.heads.get(&offset)
+        {
             self.delta.attempts.insert(
-                slot,
+                queue,
                 Attempt {
                     offset,
                     deliveries,

@@ -5,9 +5,13 @@ use std::sync::Arc;
 
 use anabranch_wire::slot::SLOTS;
 
+use super::queue_id::QueueId;
 use super::slot_offsets::SlotOffsets;
 use crate::codec::{CodecError, Decoder, Encoder};
 use crate::ids::Offset;
+
+/// In a change, the position of a key that returns to its slot.
+pub(super) const RETURNED: Offset = -1;
 
 /// Which records are finished, and which have been delivered. A change has the same form, with only the slots that it concerns.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -16,8 +20,10 @@ pub struct Progress {
     pub(super) start: Offset,
     /// The records of a slot are finished below its entry. Entries are above `start`.
     pub(super) resume: SlotOffsets,
-    /// The first unfinished record of a slot, if it has been delivered.
-    pub(super) attempts: BTreeMap<u16, Attempt>,
+    /// The records of a key that has left its slot are finished below its entry, whatever the slot's says.
+    pub(super) keys: BTreeMap<QueueId, Offset>,
+    /// The first unfinished record of a queue, if it has been delivered.
+    pub(super) attempts: BTreeMap<QueueId, Attempt>,
 }
 
 /// A record that was delivered and is not finished.
@@ -60,7 +66,33 @@ impl Progress {
 
     /// Returns the offset below which the records of a slot are finished.
     pub fn resume(&self, slot: u16) -> Offset {
+        let keys = self.keys.iter().filter(|(key, _)| key.slot() == slot);
+        keys.map(|(_, resume)| self.start.max(*resume))
+            .fold(self.slot_resume(slot), Offset::min)
+    }
+
+    /// Returns the offset below which the records of one key are finished. `tag` is its
+    /// [`key_tag`](anabranch_wire::slot::key_tag); without key order it is the record's offset divided by 4,096.
+    pub fn key_resume(&self, slot: u16, tag: u32) -> Offset {
+        match self.keys.get(&QueueId::of_key(slot, tag)) {
+            Some(resume) => self.start.max(*resume),
+            None => self.slot_resume(slot),
+        }
+    }
+
+    /// Returns the offset below which the records of a slot are finished, except those of keys that have left it.
+    pub(super) fn slot_resume(&self, slot: u16) -> Offset {
         self.resume.get(slot).unwrap_or(self.start)
+    }
+
+    /// Returns whether it names a key's queue, and so needs data format 5.
+    pub(super) fn has_keys(&self) -> bool {
+        !self.keys.is_empty()
+            || self
+                .attempts
+                .keys()
+                .next_back()
+                .is_some_and(|last| last.is_of_key())
     }
 
     /// Returns the offset after the last record that is finished or delivered.
@@ -71,6 +103,7 @@ impl Progress {
             .map(|attempt| attempt.offset.saturating_add(1));
         delivered
             .chain(self.resume.highest())
+            .chain(self.keys.values().copied())
             .fold(self.start, Offset::max)
     }
 
@@ -82,15 +115,24 @@ impl Progress {
         }
         for (slots, offsets) in delta.resume.runs() {
             self.resume.set(slots.start, offsets);
-            while let Some((&slot, _)) = self.attempts.range(slots.clone()).next() {
-                self.attempts.remove(&slot);
+            let queues = QueueId::of_slot(slots.start)..QueueId::of_slot(slots.end);
+            while let Some((&queue, _)) = self.attempts.range(queues.clone()).next() {
+                self.attempts.remove(&queue);
             }
         }
-        for (slot, attempt) in &delta.attempts {
-            if attempt.deliveries == 0 {
-                self.attempts.remove(slot);
+        for (key, resume) in &delta.keys {
+            self.attempts.remove(key);
+            if *resume == RETURNED {
+                self.keys.remove(key);
             } else {
-                self.attempts.insert(*slot, attempt.clone());
+                self.keys.insert(*key, *resume);
+            }
+        }
+        for (queue, attempt) in &delta.attempts {
+            if attempt.deliveries == 0 {
+                self.attempts.remove(queue);
+            } else {
+                self.attempts.insert(*queue, attempt.clone());
             }
         }
     }
@@ -105,6 +147,9 @@ impl Progress {
             .map(|(slot, resume)| (slot, end.min(resume)))
             .collect();
         kept.resume.keep_above(kept.start);
+        kept.keys
+            .values_mut()
+            .for_each(|resume| *resume = end.min(*resume));
         kept.attempts.retain(|_, attempt| attempt.offset < end);
         kept
     }
@@ -117,8 +162,8 @@ impl Progress {
             e.len(slots.len());
         });
         let mut previous = None;
-        e.list(&self.attempts, |e, (slot, attempt)| {
-            e.uvar(u64::from(*slot));
+        e.list(&self.attempts, |e, (queue, attempt)| {
+            e.uvar(queue.number());
             e.uvar(attempt.offset.abs_diff(self.start));
             e.ivar(i64::from(attempt.deliveries));
             match &attempt.stage {
@@ -133,9 +178,16 @@ impl Progress {
                 Stage::Parking(Cause::DeliveryLimit) => e.u8(4),
             }
         });
+        if self.has_keys() {
+            e.list(&self.keys, |e, (key, resume)| {
+                e.uvar(key.number());
+                e.ivar(*resume);
+            });
+        }
     }
 
-    pub(super) fn get(d: &mut Decoder<'_>) -> Result<Self, CodecError> {
+    /// Decodes a position. `has_keys` is what [`Self::has_keys`] returned when it was encoded.
+    pub(super) fn get(d: &mut Decoder<'_>, has_keys: bool) -> Result<Self, CodecError> {
         let start = d.ivar()?;
         let place = |d: &Decoder<'_>, slot: u64, above: u64| {
             let offset = start
@@ -157,8 +209,15 @@ impl Progress {
         })?;
         let mut previous: Option<Arc<str>> = None;
         d.list(|d| {
-            let (slot, above, deliveries) = (d.uvar()?, d.uvar()?, d.ivar16()?);
-            let (slot, offset) = place(d, slot, above)?;
+            let queue = QueueId::from_number(d.uvar()?);
+            let above = d.uvar()?;
+            let deliveries = d.ivar16()?;
+            let slot = if has_keys {
+                u64::from(queue.slot())
+            } else {
+                queue.number()
+            };
+            let (_, offset) = place(d, slot, above)?;
             let stage = match (d.u8()?, previous.clone()) {
                 (0, _) => Stage::Released,
                 (1, _) => Stage::Locked(Arc::clone(previous.insert(d.str()?.into()))),
@@ -168,7 +227,7 @@ impl Progress {
                 _ => return Err(d.invalid("a record of a share group has an unknown state")),
             };
             progress.attempts.insert(
-                slot,
+                queue,
                 Attempt {
                     offset,
                     deliveries,
@@ -177,6 +236,17 @@ impl Progress {
             );
             Ok(())
         })?;
+        if has_keys {
+            d.list(|d| {
+                let key = QueueId::from_number(d.uvar()?);
+                let resume = d.ivar()?;
+                if !key.is_of_key() || resume < RETURNED {
+                    return Err(d.invalid("a key of a share group has a wrong queue or offset"));
+                }
+                progress.keys.insert(key, resume);
+                Ok(())
+            })?;
+        }
         Ok(progress)
     }
 }

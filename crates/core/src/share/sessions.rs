@@ -6,7 +6,9 @@ use std::sync::Arc;
 use anabranch_wire::ErrorCode;
 
 use super::members::{check_ids, invalid};
+use super::outage::{Accepted, Moment};
 use super::partition::{Edit, Holder};
+use super::poll_size::PollSize;
 use super::progress::Cause;
 use super::{Order, PartitionKey, ShareFault, ShareGroups, ShareSettings, Shares};
 use crate::Refused;
@@ -34,6 +36,19 @@ pub struct Acknowledgement {
     pub types: Vec<i8>,
 }
 
+impl Acknowledgement {
+    /// Counts the offsets that it accepts or rejects.
+    fn finished(&self) -> u64 {
+        let finishing = self.types.iter().filter(|kind| [ACCEPT, REJECT].contains(kind));
+        let each = if self.types.len() == 1 {
+            self.last.abs_diff(self.first) + 1
+        } else {
+            1
+        };
+        finishing.count() as u64 * each
+    }
+}
+
 /// What ShareFetch and ShareAcknowledge have in common.
 #[derive(Clone, Debug, Default)]
 pub struct SessionRequest {
@@ -49,6 +64,8 @@ pub struct SessionRequest {
     pub is_fetch: bool,
     /// Whether it declares that it renews locks.
     pub is_renewal: bool,
+    /// Whether it has the acquire mode `batch_optimized`, which gets whole batches unless the group keeps key order.
+    pub is_batch_optimized: bool,
     /// The partitions that it names, with their acknowledgements.
     pub partitions: BTreeMap<PartitionKey, Vec<Acknowledgement>>,
     /// The partitions that leave the session.
@@ -80,6 +97,8 @@ pub(super) struct Session {
     partitions: BTreeSet<PartitionKey>,
     /// The partition that came first in the last response with records. The next begins after it.
     pub(super) served_first: Option<PartitionKey>,
+    pub(super) is_batch_optimized: bool,
+    pub(super) poll_size: PollSize,
 }
 
 #[derive(Debug, Default)]
@@ -159,6 +178,7 @@ impl Shares<'_> {
         };
         if request.is_fetch {
             session.connection = request.connection;
+            session.is_batch_optimized = request.is_batch_optimized;
             sessions.partitions -= session.partitions.len();
             session.partitions.extend(request.partitions.keys());
             for forgotten in &request.forgotten {
@@ -207,6 +227,8 @@ impl Shares<'_> {
             next_epoch: OPEN,
             partitions: BTreeSet::new(),
             served_first: None,
+            is_batch_optimized: false,
+            poll_size: PollSize::default(),
         };
         sessions.open.insert(key.clone(), session);
         Ok(())
@@ -264,6 +286,13 @@ impl Shares<'_> {
                 ErrorCode::InvalidRecordState,
                 "the group has share.renew.acknowledge.enable=false",
             ));
+        }
+        if let Some(found) = self.all.sessions.get_mut(session) {
+            let finished = ranges
+                .iter()
+                .map(Acknowledgement::finished)
+                .fold(0, u64::saturating_add);
+            found.poll_size.acknowledged(self.now.mono_ms, finished);
         }
         self.edit(&session.group, key, settings, |edit| {
             acknowledge(edit, &session.holder, ranges)
@@ -328,7 +357,6 @@ fn acknowledge(edit: &mut Edit<'_>, holder: &Holder, ranges: &[Acknowledgement])
         return Ok(());
     }
     edit.unbundle(|bundle| bundle.holder.member == holder.member);
-    let (mut last_accepted, mut worked_at) = (None, None);
     // However long a range is, this ends at the first offset that is not a head.
     for (offset, kind) in each.clone() {
         let is_own =
@@ -338,24 +366,29 @@ fn acknowledge(edit: &mut Edit<'_>, holder: &Holder, ranges: &[Acknowledgement])
             .heads
             .get(&offset)
             .filter(|head| head.state.holder().is_some_and(is_own));
-        let sent_at = head
-            .and_then(|head| head.sent_at)
+        head.and_then(|head| head.sent_at)
             .ok_or_else(|| not_held(offset))?;
-        if kind == ACCEPT {
-            (last_accepted, worked_at) = (Some(offset), worked_at.max(Some(sent_at)));
-        }
+        edit.has_accepted |= kind == ACCEPT;
     }
-    if let Some(sent_at) = worked_at {
-        edit.end_outage(sent_at);
-    }
+    // A member works through a response in order, so an accepted record comes after the failures before it.
+    let mut released_at = Moment::default();
     for (offset, kind) in each {
-        if kind == RELEASE && Some(offset) < last_accepted {
-            edit.partition.outage.note_lone_failure(offset);
-        }
         match kind {
-            RELEASE => edit.release(offset),
+            RELEASE => {
+                edit.release(offset);
+                released_at = edit.partition.outage.now();
+            }
             REJECT => edit.give_up(offset, Cause::Rejected),
             RENEW => edit.renew(offset, holder),
+            ACCEPT => {
+                let head = &edit.partition.heads[&offset];
+                edit.note_accepted(Accepted {
+                    records: 1,
+                    delivered_at: released_at.max(head.sent_at.unwrap_or_default()),
+                    is_retry: head.deliveries > 1,
+                });
+                edit.complete(offset);
+            }
             _ => edit.complete(offset),
         }
     }

@@ -5,6 +5,7 @@ use crate::config::{Layers, Reader, Scope, Source, Values};
 use crate::limits::SHARE_BACKOFF_MS_MAX;
 
 pub(crate) const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+const OUTAGE_REJECTIONS: &str = "elastic.share.outage.rejections.max";
 
 /// The values of `elastic.share.order`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,6 +93,8 @@ pub struct ShareSettings {
     pub(super) heartbeat_interval_ms: u64,
     pub(super) outage_letters_max: u64,
     pub(super) outage_rejections_max: u64,
+    /// Whether the group has set [`Self::outage_rejections_max`] itself.
+    pub(super) slows_rejections: bool,
     backoff_ms: u64,
 }
 
@@ -117,8 +120,21 @@ impl ShareSettings {
             session_timeout_ms: read.count("share.session.timeout.ms"),
             heartbeat_interval_ms: read.count("share.heartbeat.interval.ms"),
             outage_letters_max: read.count("elastic.share.outage.letters.max"),
-            outage_rejections_max: read.count("elastic.share.outage.rejections.max"),
+            outage_rejections_max: read.count(OUTAGE_REJECTIONS),
+            slows_rejections: own.is_some_and(|own| own.contains_key(OUTAGE_REJECTIONS)),
             backoff_ms: read.count("elastic.share.retry.backoff.ms"),
+        }
+    }
+
+    /// Returns the most records of a response that has one in this delivery.
+    ///
+    /// A record that fails its whole poll must not take its neighbours to the delivery limit. So its last three polls shrink.
+    pub(super) fn response_max(&self, delivery: i16) -> usize {
+        match (delivery, self.delivery_limit - delivery) {
+            (2.., ..=0) => 1,
+            (3.., 1) => 8,
+            (3.., 2) => 64,
+            _ => usize::MAX,
         }
     }
 

@@ -1,8 +1,13 @@
 //! The rules that depend on time or on large queues. The server's tests cover the protocol.
 
+mod outages;
+mod polls;
+mod waiting_keys;
+
 use anabranch_wire::ErrorCode;
 use anabranch_wire::slot::Slot;
 
+use super::queue_id::QueueId;
 use super::settings::OffsetReset;
 use super::*;
 use crate::group::{Caller, Connection};
@@ -20,6 +25,8 @@ struct World {
     node: Node,
     now: Now,
     slots: Vec<u16>,
+    /// The tags of their keys; without them each slot has one key.
+    tags: Vec<u16>,
     sessions: Vec<SessionRef>,
 }
 
@@ -43,6 +50,7 @@ impl World {
             node,
             now,
             slots: slots.into_iter().collect(),
+            tags: Vec::new(),
             sessions: Vec::new(),
         };
         world.connect(0);
@@ -128,7 +136,17 @@ impl World {
             let records = (task.from..upto)
                 .map(|offset| (offset, Slot::new(self.slots[offset as usize]).unwrap()))
                 .collect();
-            assert!(shares.scanned(session, &settings, task, &Scanned { records, upto }));
+            let scanned = Scanned {
+                records,
+                tags: self
+                    .tags
+                    .get(task.from as usize..upto as usize)
+                    .unwrap_or_default()
+                    .to_vec(),
+                upto,
+                ..Scanned::default()
+            };
+            assert!(shares.scanned(session, &settings, task, &scanned));
         }
     }
 
@@ -219,7 +237,7 @@ fn a_hot_key_travels_alone_and_hides_no_other() {
     let mut world = World::new(&[ORDERED], std::iter::repeat_n(7, 100_000).chain([8, 9]));
     assert_eq!(world.fetch(0), [(0, 1)]);
     assert_eq!(world.fetch(0), [], "it still holds a record");
-    assert_eq!(world.fetch(1), [(100_000, 1), (100_001, 1)]);
+    assert_eq!(world.fetch(1), [(100_000, 1)]);
     let blocker = world.node.shares().groups()["g"].blocker(KEY).unwrap();
     assert_eq!(
         (blocker.offset, blocker.waiting, blocker.member.as_deref()),
@@ -228,73 +246,11 @@ fn a_hot_key_travels_alone_and_hides_no_other() {
     world.wait(45_000);
     assert_eq!(
         world.node.shares().usage.records,
-        3,
+        2,
         "an empty group keeps only what it has delivered"
     );
     world.node.shares_mut(world.now).delete_group("g").unwrap();
     assert_eq!(world.node.shares().usage, Usage::default());
-}
-
-#[test]
-fn an_outage_costs_three_letters_and_ends_with_the_first_accepted_record() {
-    for configs in [&[LETTERS][..], &[LETTERS, ORDERED]] {
-        let mut world = World::new(configs, 0..110);
-        world.work(|offset| if offset < 10 { 1 } else { 2 });
-        for _ in 0..10 {
-            world.wait(1_000);
-            assert_eq!((world.work(|_| 2), world.letters_and_spared()), (1, (3, 97)));
-        }
-        for wait_ms in [1_000, 0] {
-            world.wait(wait_ms);
-            world.work(|offset| if offset < 100 { 1 } else { 2 });
-        }
-        assert_eq!(
-            (world.letters_and_spared(), world.start_and_lag().1),
-            ((13, 0), 13)
-        );
-    }
-}
-
-#[test]
-fn a_partition_whose_records_are_all_rejected_is_slowed_until_one_is_accepted() {
-    for configs in [&[LETTERS][..], &[LETTERS, ORDERED]] {
-        let mut world = World::new(
-            &[configs, &[("share.session.timeout.ms", "9000000")]].concat(),
-            0..2_000,
-        );
-        let first = world.work(|_| 3);
-        assert!((100..=501).contains(&first), "{first}");
-        for pause_ms in (1..70).map(|count| 60_000.min(count * 1_000)) {
-            world.wait(pause_ms - 1);
-            assert_eq!(world.work(|_| 3), 0);
-            world.wait(1);
-            assert_eq!(world.work(|_| 3), 1);
-        }
-        world.wait(60_000);
-        assert_eq!(world.work(|_| 1), 2_000 - first - 69);
-    }
-    assert_eq!(World::new(&[], 0..2_000).work(|_| 3), 2_000);
-    let accepts_few = |offset| if offset % 200 == 0 { 1 } else { 3 };
-    assert_eq!(World::new(&[LETTERS], 0..1_000).work(accepts_few), 1_000);
-}
-
-#[test]
-fn lone_failures_rejections_and_groups_without_letters_spare_nothing() {
-    let after = |configs: &[(&str, &str)], kind: fn(Offset) -> i8| {
-        let mut world = World::new(configs, 0..20);
-        world.work(kind);
-        world.letters_and_spared()
-    };
-    assert_eq!(
-        after(&[LETTERS], |offset| if offset < 19 { 2 } else { 1 }),
-        (19, 0)
-    );
-    assert_eq!(after(&[LETTERS], |_| 3), (20, 0));
-    assert_eq!(after(&[], |_| 2), (0, 0));
-    assert_eq!(
-        after(&[LETTERS, ("elastic.share.outage.letters.max", "15")], |_| 2),
-        (15, 5)
-    );
 }
 
 #[test]
@@ -316,7 +272,10 @@ fn without_order_accepted_responses_need_no_heads_and_a_held_one_stops_only_its_
         let held = world.fetch(1);
         assert_eq!(world.work(|_| 1), rounds * (4_096 - 500));
         assert_eq!(world.start_and_lag(), (0, rounds as u64 * 500));
-        assert_eq!(world.node.shares().usage.slots, if rounds == 3 { 0 } else { 500 });
+        assert_eq!(
+            world.node.shares().usage.queues,
+            if rounds == 3 { 0 } else { 500 }
+        );
         world
             .acknowledge_all(1, held.iter().map(|(offset, _)| (*offset, 1)))
             .unwrap();
@@ -326,16 +285,6 @@ fn without_order_accepted_responses_need_no_heads_and_a_held_one_stops_only_its_
         assert_eq!(world.start_and_lag(), (rounds as i64 * 4_096, 0));
         assert_eq!(world.node.shares().usage, Usage::default());
     }
-}
-
-#[test]
-fn the_third_delivery_comes_alone() {
-    let mut world = World::new(&[], [0; 2]);
-    for count in 1..=2 {
-        assert_eq!(world.fetch(0), [(0, count), (1, count)]);
-        (0..2).for_each(|offset| world.acknowledge(0, offset, 2).unwrap());
-    }
-    assert_eq!([world.fetch(0), world.fetch(0)], [[(0, 3)], [(1, 3)]]);
 }
 
 #[test]
@@ -365,8 +314,24 @@ fn a_change_has_the_bytes_of_the_format_page() {
     let delta = Progress {
         start: 10,
         resume: [(3, 13), (4, 14)].into_iter().collect(),
-        attempts: [(7, locked(10)), (9, locked(11))].into(),
+        keys: BTreeMap::new(),
+        attempts: [
+            (QueueId::of_slot(7), locked(10)),
+            (QueueId::of_slot(9), locked(11)),
+        ]
+        .into(),
     };
+    assert_bytes_of_format_page(delta);
+    let key = QueueId::of_key(7, 2);
+    assert_bytes_of_format_page(Progress {
+        start: 10,
+        resume: [(7, 11)].into_iter().collect(),
+        keys: [(key, 10)].into(),
+        attempts: [(key, locked(10))].into(),
+    });
+}
+
+fn assert_bytes_of_format_page(delta: Progress) {
     let command = Command::Share(ShareChange {
         group: "g".into(),
         kind: Kind::Records(KEY, delta),

@@ -300,6 +300,9 @@ impl ShareFetch {
                 Default::default()
             });
             let acquired = shares.confirm(session, settings, task, &picked.found, picked.upto);
+            if task.is_last_delivery && done.redriven_for.as_deref() == Some(&*self.request.group) {
+                shares.note_redriven(&self.request.group, task.view.key, task.records[0].offset);
+            }
             if !acquired.is_empty() {
                 // Clients drop the records of a partition with an error. A scan that has failed fails again.
                 let result = self.response.partitions.entry(task.view.key).or_default();

@@ -6,6 +6,7 @@ use anabranch_core::ids::{LogId, Offset};
 use anabranch_core::share::{Plan, Scanned, TimeTask};
 use anabranch_wire::batch::BatchIter;
 
+use super::redriven_for;
 use crate::slices::{Picked, ScanCache, ShareReader, Source, SourceError};
 
 /// A plan, with the size of its response.
@@ -48,6 +49,8 @@ impl Backlog {
 pub struct Done {
     pub(super) is_backlog_short: bool,
     pub(super) reads: Vec<Result<Picked, SourceError>>,
+    /// The group for which a redrive has sent the record of a last delivery. Such a record comes alone.
+    pub(super) redriven_for: Option<String>,
     pub(super) scans: Vec<Result<Scanned, SourceError>>,
     /// For each of [`Job::lookups`]: the first offset at its time or else the log's end; `None` after a failure.
     pub starts: Vec<Option<Offset>>,
@@ -84,7 +87,12 @@ impl Job {
                 bytes == 0,
             );
             match &picked {
-                Ok(picked) => bytes += picked.bytes,
+                Ok(picked) => {
+                    bytes += picked.bytes;
+                    if task.is_last_delivery {
+                        done.redriven_for = redriven_for(&picked.batches);
+                    }
+                }
                 Err(SourceError::NeedsDisk) => return false,
                 Err(error) => tracing::warn!(log = %task.view.log, %error, "cannot read for a share group"),
             }

@@ -1,11 +1,13 @@
-//! Builds dead letters with Kafka's headers. It reads the log, and so runs outside the owner's lock.
+//! Builds dead letters with Kafka's headers, and those that a redrive needs. It reads the log, and so runs outside the owner's lock.
 
 use std::fmt::Display;
 
 use anabranch_core::ids::Offset;
 use anabranch_core::limits::DECOMPRESSED_BATCH_BYTES_MAX;
-use anabranch_core::share::{Letter, Letters, LogView};
+use anabranch_core::share::{Letter, Letters, LogView, REDRIVE_GROUP_HEADER};
 use anabranch_wire::batch::{BatchBuilder, DecompressLimits, HeaderField, Record, records};
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 
 use crate::slices::{ScanCache, ShareReader, Source, SourceError};
@@ -13,15 +15,35 @@ use crate::slices::{ScanCache, ShareReader, Source, SourceError};
 /// A batch gets no further letter once it has this size.
 const BATCH_BYTES: usize = 256 << 10;
 
-/// Reads one record. `read` gets `None` if the record is deleted or cannot be decoded.
-fn with_record<T>(
-    reader: &ShareReader<'_>,
-    offset: Offset,
-    read: impl FnOnce(Option<Record<'_>>) -> T,
-) -> Result<T, SourceError> {
-    let batch = reader.pick(&[offset], usize::MAX, true)?.batches.concat();
+/// A record with its timestamp in milliseconds.
+struct Original<'a> {
+    record: Record<'a>,
+    timestamp_ms: i64,
+}
+
+/// Decodes the first record of some batches. `read` gets `None` if there is none, or if it cannot be decoded.
+fn with_first<T>(batches: &[Bytes], read: impl FnOnce(Option<Original<'_>>) -> T) -> T {
+    let batch = batches.concat();
     let set = records(&batch, &DecompressLimits::of_size(DECOMPRESSED_BATCH_BYTES_MAX)).ok();
-    Ok(read(set.as_ref().and_then(|set| set.iter().next()?.ok())))
+    read(set.as_ref().and_then(|set| {
+        let record = set.iter().next()?.ok()?;
+        let timestamp_ms = set.timestamp_of(&record);
+        Some(Original { record, timestamp_ms })
+    }))
+}
+
+/// Reads one record as a batch; none if the record is deleted.
+fn read_one(reader: &ShareReader<'_>, offset: Offset) -> Result<Vec<Bytes>, SourceError> {
+    Ok(reader.pick(&[offset], usize::MAX, true)?.batches)
+}
+
+/// Returns the group for which a redrive has sent the first record of some batches.
+pub(crate) fn redriven_for(batches: &[Bytes]) -> Option<String> {
+    with_first(batches, |first| {
+        let mut headers = first?.record.headers.flatten();
+        let mark = headers.find(|header| header.key == REDRIVE_GROUP_HEADER.as_bytes())?;
+        String::from_utf8(mark.value?.to_vec()).ok()
+    })
 }
 
 /// Returns the key of the record at an offset; `None` if it has none or no longer exists.
@@ -31,9 +53,8 @@ pub fn key_at(
     view: &LogView,
     offset: Offset,
 ) -> Result<Option<Vec<u8>>, SourceError> {
-    with_record(&ShareReader::new(source, cache, view), offset, |record| {
-        Some(record?.key?.to_vec())
-    })
+    let batches = read_one(&ShareReader::new(source, cache, view), offset)?;
+    Ok(with_first(&batches, |first| Some(first?.record.key?.to_vec())))
 }
 
 /// Builds a batch with the first letters, at least one, and returns it with their count.
@@ -43,29 +64,25 @@ pub fn letter_batch(
     letters: &Letters,
     wall_ms: i64,
 ) -> Result<(Bytes, usize), String> {
-    let (reader, mut batch) = (
-        ShareReader::new(source, cache, &letters.view),
-        BatchBuilder::new(),
-    );
+    let reader = ShareReader::new(source, cache, &letters.view);
+    let committed = ShareReader::new(source, cache, &letters.committed);
+    let mut batch = BatchBuilder::new();
     for letter in &letters.records {
-        if letters.copies_records {
-            let unreadable =
-                |why: &dyn Display| format!("the record at offset {} cannot be read: {why}", letter.offset);
-            if !reader
-                .reaches(letter.offset)
-                .map_err(|error| unreadable(&error))?
-            {
-                return Err(unreadable(
-                    &"its partition has no leader, or its transaction is open",
-                ));
-            }
-            with_record(&reader, letter.offset, |record| {
-                append(&mut batch, letters, letter, record, wall_ms);
-            })
-            .map_err(|error| unreadable(&error))?;
-        } else {
-            append(&mut batch, letters, letter, None, wall_ms);
-        }
+        let found = match read_original(&reader, letter.offset) {
+            Ok(found) => found,
+            Err(why) if letters.copies_records => return Err(why),
+            // A redrive reads such a record itself.
+            Err(_) => Vec::new(),
+        };
+        let is_committed = found.is_empty()
+            || letters.view.aborted.is_some()
+            || (letter.offset < letters.committed.end
+                && read_one(&committed, letter.offset).is_ok_and(|found| !found.is_empty()));
+        with_first(&found, |original| {
+            let headers = describe(letters, letter, original.as_ref(), is_committed);
+            let copy = original.filter(|_| letters.copies_records);
+            append(&mut batch, copy.map(|copy| copy.record), &headers, wall_ms);
+        });
         if batch.size() >= BATCH_BYTES {
             break;
         }
@@ -74,23 +91,43 @@ pub fn letter_batch(
     Ok((batch.finish().map_err(|error| error.to_string())?, count))
 }
 
-fn append(
-    batch: &mut BatchBuilder,
+fn read_original(reader: &ShareReader<'_>, offset: Offset) -> Result<Vec<Bytes>, String> {
+    let unreadable = |why: &dyn Display| format!("the record at offset {offset} cannot be read: {why}");
+    if !reader.reaches(offset).map_err(|error| unreadable(&error))? {
+        return Err(unreadable(
+            &"its partition has no leader, or its transaction is open",
+        ));
+    }
+    read_one(reader, offset).map_err(|error| unreadable(&error))
+}
+
+/// Returns the headers that a letter adds.
+fn describe(
     letters: &Letters,
     letter: &Letter,
-    record: Option<Record<'_>>,
-    wall_ms: i64,
-) {
-    let own = record.into_iter().flat_map(|record| record.headers).flatten();
-    let own = Vec::from_iter(own.map(|header| (String::from_utf8_lossy(header.key), header.value)));
-    let added = [
+    original: Option<&Original<'_>>,
+    is_committed: bool,
+) -> Vec<(&'static str, String)> {
+    let (topic, partition) = letters.view.key;
+    let mut headers = vec![
         ("__dlq.errors.topic", letters.source.clone()),
-        ("__dlq.errors.partition", letters.view.key.1.to_string()),
+        ("__dlq.errors.partition", partition.to_string()),
         ("__dlq.errors.offset", letter.offset.to_string()),
         ("__dlq.errors.group", letters.group.clone()),
         ("__dlq.errors.delivery.count", letter.deliveries.to_string()),
         ("__dlq.errors.message", letter.cause.to_owned()),
+        ("__dlq.errors.topic.id", URL_SAFE_NO_PAD.encode(topic.0)),
     ];
+    headers.extend(original.map(|original| ("__dlq.errors.timestamp", original.timestamp_ms.to_string())));
+    if !is_committed {
+        headers.push(("__dlq.errors.uncommitted", "true".to_owned()));
+    }
+    headers
+}
+
+fn append(batch: &mut BatchBuilder, copy: Option<Record<'_>>, added: &[(&str, String)], wall_ms: i64) {
+    let own = copy.into_iter().flat_map(|record| record.headers).flatten();
+    let own = Vec::from_iter(own.map(|header| (String::from_utf8_lossy(header.key), header.value)));
     let mut headers = Vec::from_iter(own.iter().map(|(key, value)| HeaderField { key, value: *value }));
     headers.extend(added.iter().map(|(key, value)| HeaderField {
         key,
@@ -98,8 +135,8 @@ fn append(
     }));
     batch.append(
         wall_ms,
-        record.and_then(|record| record.key),
-        record.and_then(|record| record.value),
+        copy.and_then(|record| record.key),
+        copy.and_then(|record| record.value),
         &headers,
     );
 }

@@ -3,7 +3,7 @@
 use std::ops::{ControlFlow, Range};
 
 use anabranch_core::ids::{LogId, Offset};
-use anabranch_core::share::{LogView, ScanTask, Scanned};
+use anabranch_core::share::{LogView, Order, ScanTask, Scanned};
 use anabranch_wire::batch::{BatchHeader, Gather, Room, share_batch};
 use anabranch_wire::slot::SlotRule;
 use bytes::Bytes;
@@ -85,27 +85,38 @@ impl<'a> ShareReader<'a> {
     }
 
     pub(crate) fn scan(&self, task: &ScanTask) -> Result<Scanned, SourceError> {
-        let mut records = Vec::new();
+        let mut scanned = Scanned::default();
+        let mut left_out = None;
         let reached = self.visit(task.from..self.view.end, |batch| {
+            let room = task.records_max - scanned.records.len();
             match &batch.content {
-                Content::Records(index) => {
-                    let unseen = index.slots(RULE).filter(|(offset, _)| *offset >= task.from);
-                    records.extend(unseen.take(task.records_max + 1 - records.len()));
+                // A batch is cut only if it is the first, so that a response can have it whole.
+                Content::Records(index) if index.len() > room && !scanned.records.is_empty() => {
+                    left_out = Some(batch.header.base_offset);
                 }
-                Content::Unreadable(_) => records.push(unit(batch)),
+                Content::Records(index) => {
+                    let mut unseen = index.slots(RULE).filter(|(offset, _)| *offset >= task.from);
+                    scanned.records.extend(unseen.by_ref().take(room));
+                    left_out = unseen.next().map(|(offset, _)| offset);
+                    match task.order {
+                        Order::Key => scanned.tags.extend(index.key_tags(task.from).take(room)),
+                        Order::None if index.len() > 1 => scanned
+                            .batches
+                            .push(batch.header.base_offset..batch.header.next_offset()),
+                        Order::None => {}
+                    }
+                }
+                Content::Unreadable(_) if room == 0 => left_out = Some(unit(batch).0),
+                Content::Unreadable(_) => {
+                    scanned.records.push(unit(batch));
+                    scanned.tags.push(0);
+                }
                 Content::Control => {}
             }
-            if records.len() > task.records_max {
-                ControlFlow::Break(())
-            } else {
-                ControlFlow::Continue(())
-            }
+            left_out.map_or(ControlFlow::Continue(()), |_| ControlFlow::Break(()))
         })?;
-        let upto = records
-            .get(task.records_max)
-            .map_or(reached, |(offset, _)| *offset);
-        records.truncate(task.records_max);
-        Ok(Scanned { records, upto })
+        scanned.upto = left_out.unwrap_or(reached);
+        Ok(scanned)
     }
 
     /// Picks the records at the offsets `wanted`, which ascend, as far as they fit.

@@ -7,7 +7,7 @@ use crate::broker::Broker;
 
 rows! {
     LETTERS: Counter "anabranch_group_dead_letters_total" ["consumergroup"] "Dead letters that were written for a consumer group";
-    BLOCKED: Gauge "anabranch_group_dead_letters_blocked" ["consumergroup"] "Failing records that are not moved to the dead-letter topic, because of an error or because every record fails";
+    BLOCKED: Gauge "anabranch_group_dead_letters_blocked" ["consumergroup"] "Failing records that are not moved to the dead-letter topic, because of an error or because most records fail";
 }
 
 pub(super) fn families(broker: &Broker) -> Vec<Family> {

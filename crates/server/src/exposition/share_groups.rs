@@ -9,8 +9,8 @@ rows! {
     MEMBERS: Gauge "anabranch_share_group_members" ["consumergroup"] "Members of a share group";
     LAG: Gauge "anabranch_share_group_lag" ["consumergroup", "topic"] "Records that a share group has not finished";
     RECORDS: Gauge "anabranch_share_group_records" ["consumergroup", "topic", "state"] "Unfinished records that are `locked` by a member, `retrying` after a delay, or `parking` until their dead letter is written";
-    SPARED: Gauge "anabranch_share_group_spared_records" ["consumergroup", "topic"] "Records at the delivery limit that get no dead letter, since all records of their partition fail";
-    BLOCKED: Gauge "anabranch_share_group_blocked_partitions" ["consumergroup", "topic"] "Partitions whose records wait because dead letters cannot be written, or because all records fail or are rejected";
+    SPARED: Gauge "anabranch_share_group_spared_records" ["consumergroup", "topic"] "Records at the delivery limit that get no dead letter, since most records of their partition fail";
+    BLOCKED: Gauge "anabranch_share_group_blocked_partitions" ["consumergroup", "topic"] "Partitions whose records wait because dead letters cannot be written, because most records fail, or because the group slows its rejections";
     GIVEN_UP: Counter "anabranch_share_group_given_up_total" ["consumergroup", "topic"] "Records that were rejected or reached the delivery limit";
 }
 

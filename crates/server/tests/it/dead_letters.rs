@@ -1,5 +1,7 @@
 //! Dead letters of consumer groups, on the embedded log and through a node.
 
+mod healthy;
+
 use std::net::SocketAddr;
 
 use anabranch_wire::batch::{DecompressLimits, records};
@@ -24,9 +26,13 @@ async fn prepare(address: SocketAddr, letters: &str) -> Client {
 
 /// Returns the offsets of a `read_uncommitted` response. Like a client, it passes a marker.
 async fn fetched(client: &mut Client, from: i64) -> Vec<i64> {
-    let mut texts = values(&client.fetch("t", 0, from, 20).await);
+    fetched_within(client, from, 20).await
+}
+
+async fn fetched_within(client: &mut Client, from: i64, wait_ms: i32) -> Vec<i64> {
+    let mut texts = values(&client.fetch("t", 0, from, wait_ms).await);
     if matches!(&texts[..], [marker] if marker.starts_with('\0')) {
-        texts = values(&client.fetch("t", 0, from + 1, 20).await);
+        texts = values(&client.fetch("t", 0, from + 1, wait_ms).await);
     }
     let all = texts.into_iter().filter_map(|value| value.parse().ok());
     all.filter(|offset| *offset >= from).collect()
@@ -44,7 +50,8 @@ async fn fail_once(server: &impl Endpoint, fails: impl Fn(i64) -> bool) -> Vec<i
             let Some(position) = member.position().await else {
                 continue;
             };
-            let offsets = fetched(&mut reader, position.max(0)).await;
+            // A member that leaves long after its Fetch has timed out counts as paused.
+            let offsets = fetched_within(&mut reader, position.max(0), 4_000).await;
             if offsets.iter().any(|offset| fails(*offset)) {
                 member.client.call(1, &request::leave(&member.joined)).await;
                 return offsets;
@@ -214,6 +221,7 @@ async fn the_commit_of_a_marker_does_not_end_an_outage_at_a_node() {
     let mut end = transact(&mut admin, 40..43).await;
     end.committed = true;
     admin.call(3, &end).await;
+    admin.call(8, &request::commit("g", 0, 40)).await;
     for offset in 40..43 {
         fail_five_times(&node, offset).await;
         until(async || committed(&mut admin).await == offset + 1).await;
@@ -264,19 +272,35 @@ async fn a_record_between_the_gaps_of_a_compacted_log_is_found() {
 }
 
 #[tokio::test]
-async fn one_commit_between_two_departures_begins_a_search_and_two_do_not() {
-    for (commits, delivered) in [(1, 3), (2, 36)] {
-        let server = TestServer::start().await;
-        prepare(server.address(), "dlq.t").await;
-        for start in [0, commits] {
-            let mut member = Member::enter(&server, LIBRDKAFKA).await;
-            member.follow().await;
-            fetched(&mut member.client, start).await;
-            for offset in start..start + commits {
-                member.commit(offset + 1).await;
-            }
-            member.client.call(1, &request::leave(&member.joined)).await;
-        }
-        assert_eq!(fail_once(&server, |_| true).await.len(), delivered);
+async fn committed_records_allow_more_letters_in_a_row() {
+    let server = TestServer::start().await;
+    let mut admin = prepare(server.address(), "dlq.t").await;
+    admin.create_topic("dlq.t", 1, &ENABLED).await;
+    for offset in POISON..POISON + 8 {
+        fail_five_times(&server, offset).await;
+        until(async || committed(&mut admin).await == offset + 1).await;
+    }
+    fail_five_times(&server, POISON + 8).await;
+    assert_eq!(fail_five_times(&server, POISON + 8).await, [1; 5]);
+}
+
+#[tokio::test]
+async fn redriven_records_in_a_row_are_no_outage() {
+    let server = TestServer::start().await;
+    let mut admin = prepare(server.address(), "dlq.t").await;
+    admin.create_topic("dlq.t", 1, &ENABLED).await;
+    admin.call(8, &request::commit("g", 0, RECORDS)).await;
+    let mut batch = anabranch_wire::batch::BatchBuilder::new();
+    let mark = [anabranch_wire::batch::HeaderField {
+        key: "__dlq.redrive.group",
+        value: Some(b"g"),
+    }];
+    for offset in RECORDS..RECORDS + 4 {
+        batch.append(0, None, Some(offset.to_string().as_bytes()), &mark);
+    }
+    admin.produce("t", 0, batch.finish().unwrap()).await;
+    for offset in RECORDS..RECORDS + 4 {
+        fail_five_times(&server, offset).await;
+        until(async || committed(&mut admin).await == offset + 1).await;
     }
 }

@@ -45,6 +45,11 @@ pub(super) struct Member {
     pub(super) commits_ms: u64,
     /// It is stuck at a record, and leaves at this time.
     pub(super) stuck_until_ms: Option<u64>,
+    /// Whether it has paused partition 0, and when it last did.
+    pub(super) is_paused: bool,
+    pub(super) paused_ms: u64,
+    pub(super) poll_interval_ms: i32,
+    pub(super) processed: u64,
 }
 
 impl Member {
@@ -53,8 +58,17 @@ impl Member {
             connection,
             instance,
             starts_ms,
+            poll_interval_ms: POLL_INTERVAL_MS,
             ..Self::default()
         }
+    }
+
+    /// Pauses partition 0, and seeks back to a record of it.
+    pub(super) fn pause(&mut self, record: Fetched, now_ms: u64) {
+        self.queue.retain(|one| one.id.0 != 0);
+        self.positions.insert(0, record.offset);
+        self.is_paused = true;
+        self.paused_ms = now_ms;
     }
 
     pub(super) fn broker_restarted(&mut self) {
@@ -92,6 +106,7 @@ impl Member {
         }
         self.positions.retain(|partition, _| owned.contains(partition));
         self.queue.retain(|one| owned.contains(&one.id.0));
+        self.is_paused &= owned.contains(&0);
         self.owned = owned;
     }
 
@@ -119,7 +134,7 @@ impl Member {
             group_id: GROUP.to_owned(),
             member_id: self.id.clone(),
             member_epoch,
-            rebalance_timeout_ms: POLL_INTERVAL_MS,
+            rebalance_timeout_ms: self.poll_interval_ms,
             topic_names: Some(vec!["t".to_owned()]),
             owned: Some(owned.into_iter().collect()),
             ..ConsumerHeartbeat::default()
@@ -166,7 +181,7 @@ impl Member {
             version: 5,
             group_id,
             session_timeout_ms: 8_000,
-            rebalance_timeout_ms: POLL_INTERVAL_MS,
+            rebalance_timeout_ms: self.poll_interval_ms,
             member_id,
             instance_id,
             protocol_type: "consumer".to_owned(),
@@ -237,9 +252,11 @@ impl Member {
             self.positions
                 .extend(found.map(|one| (one.partition, one.offset.max(0))));
         }
-        if !self.positions.is_empty() {
+        let mut wanted = self.positions.clone();
+        wanted.retain(|partition, _| *partition != 0 || !self.is_paused);
+        if !wanted.is_empty() {
             for one in broker
-                .fetch(&caller(self.connection + 1), TOPIC, &self.positions)?
+                .fetch(&caller(self.connection + 1), TOPIC, &wanted)?
                 .into_iter()
                 .filter(|_| !is_lost)
             {

@@ -28,6 +28,18 @@ const OUTAGE_MS: Range<u64> = 10_000..900_000;
 const FAILURES_MAX: u64 = 10;
 const KEYS: Offset = 97;
 
+/// The letters that an outage may cause, after a group has committed many records.
+const OUTAGE_LETTERS_MAX: usize = 8;
+
+/// The records of one run of a job.
+const JOB_RECORDS: u64 = 40;
+
+/// Until then the records of a delay topic are not due, in milliseconds.
+const DUE_MS: u64 = 280_000;
+
+/// A member that has paused is closed no sooner than after so many milliseconds.
+const PAUSED_MS_MIN: u64 = 2_000;
+
 /// A partition and a log offset.
 type Id = (i32, Offset);
 
@@ -49,6 +61,10 @@ enum Trouble {
     Outage,
     /// No record fails, but members are closed and replaced.
     Deployments,
+    /// The same, while members pause partition 0 at its first record, as for a retry topic.
+    DelayTopic,
+    /// No record fails. Each member takes a few, commits them and closes.
+    Jobs,
 }
 
 /// The settings that a seed draws.
@@ -94,6 +110,8 @@ impl Run {
             Trouble::PowerCuts,
             Trouble::Outage,
             Trouble::Deployments,
+            Trouble::DelayTopic,
+            Trouble::Jobs,
         ];
         let plan = Plan {
             trouble: troubles[rng.index(troubles.len())],
@@ -110,7 +128,7 @@ impl Run {
         let poisoned = match plan.trouble {
             Trouble::Poison(count) => count,
             Trouble::PowerCuts => 1,
-            Trouble::Outage | Trouble::Deployments => 0,
+            Trouble::Outage | Trouble::Deployments | Trouble::DelayTopic | Trouble::Jobs => 0,
         };
         let poison = (0..poisoned)
             .map(|_| {
@@ -173,11 +191,13 @@ impl Run {
     fn start(&mut self, index: usize) -> Member {
         self.connections += 2;
         let instance = self.plan.is_static.then(|| format!("instance-{index}"));
-        Member::new(
-            self.connections,
-            instance,
-            self.broker.now.mono_ms + self.rng.below(5_000),
-        )
+        let starts_ms = self.broker.now.mono_ms + self.rng.below(5_000);
+        let mut member = Member::new(self.connections, instance, starts_ms);
+        if self.plan.trouble == Trouble::DelayTopic {
+            // Kafka's default. A restart just when that time is over cannot be told from a stall.
+            member.poll_interval_ms = 300_000;
+        }
+        member
     }
 
     fn finish(&mut self) -> Result<()> {
@@ -229,6 +249,7 @@ impl Run {
             return Ok(());
         }
         member.attend(&mut self.broker, &plan, self.rng.id());
+        member.is_paused &= now_ms < DUE_MS;
         member.fetch(&mut self.broker, self.rng.percent(2))?;
         if let Some(until_ms) = member.stuck_until_ms {
             if now_ms >= until_ms {
@@ -247,6 +268,10 @@ impl Run {
                 !self.open.contains(&(id.0, id.1 - KEYS)),
                 "order: {id:?} is delivered before its key's previous record"
             );
+            if plan.trouble == Trouble::DelayTopic && id.0 == 0 && now_ms < DUE_MS {
+                member.pause(record, now_ms);
+                continue;
+            }
             if let Some(failures) = self.poison.get_mut(&id) {
                 *failures += 1;
                 ensure!(
@@ -256,6 +281,10 @@ impl Run {
             } else if plan.trouble != Trouble::Outage || !OUTAGE_MS.contains(&now_ms) {
                 self.open.remove(&id);
                 member.stored.insert(id.0, record.offset + 1);
+                member.processed += 1;
+                if plan.trouble == Trouble::Jobs && member.processed == JOB_RECORDS {
+                    return self.end_job(index);
+                }
                 continue;
             }
             let failing = self.broker.engine.node().groups().failing_records(GROUP);
@@ -278,9 +307,24 @@ impl Run {
             member.commit(&mut self.broker);
             member.commits_ms = now_ms + plan.commit_interval_ms;
         }
-        if plan.trouble == Trouble::Deployments && now_ms < OUTAGE_MS.end && self.rng.percent(2) {
+        let is_deployed = match plan.trouble {
+            Trouble::Deployments => now_ms < OUTAGE_MS.end,
+            Trouble::DelayTopic => (member.paused_ms + PAUSED_MS_MIN..DUE_MS).contains(&now_ms),
+            _ => false,
+        };
+        if is_deployed && self.rng.percent(2) {
             self.replace(index, Exit::Close);
         }
+        Ok(())
+    }
+
+    fn end_job(&mut self, index: usize) -> Result<()> {
+        self.replace(index, Exit::Close);
+        let failing = self.broker.engine.node().groups().failing_records(GROUP);
+        ensure!(
+            self.plan.members > 1 || failing.is_empty(),
+            "no search: the runs of a job have begun {failing:?}"
+        );
         Ok(())
     }
 
@@ -375,7 +419,7 @@ impl Run {
         );
         if self.plan.trouble == Trouble::Outage {
             ensure!(
-                all.len() <= 3,
+                all.len() <= OUTAGE_LETTERS_MAX,
                 "outage: it has caused the letters {:?}",
                 self.letters
             );

@@ -283,6 +283,7 @@ impl Run {
                     owners: vec![self.owner],
                 },
                 confirmed_at: Some(self.link.now().0),
+                has_older_node: false,
             });
         }
         Ok(())

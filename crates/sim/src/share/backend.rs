@@ -42,6 +42,8 @@ pub(crate) enum Status {
 pub(crate) trait Backend: Sized {
     /// The simulator's flags for it.
     const FLAGS: &str;
+    /// Whether it has [`Self::grow`].
+    const CAN_GROW: bool = false;
 
     fn start(seed: u64, plan: &Plan) -> Result<Self>;
     /// Lets time pass. Returns the time, and the logs whose parked fetches are to look again.
@@ -87,6 +89,10 @@ pub(crate) trait Backend: Sized {
     fn offsets(&self, topic: TopicId, index: i32) -> Range<Offset>;
     fn next_offset(&self, index: i32) -> Offset;
     fn produce(&mut self, index: i32, batch: Bytes) -> Result<()>;
+    /// Raises the number of partitions of both topics.
+    fn grow(&mut self, _partitions: i32) -> Result<()> {
+        anyhow::bail!("this back end adds no partitions")
+    }
     /// Returns whether the records may have been deleted.
     fn delete_below(&mut self, index: i32, offset: Offset) -> Result<bool>;
     /// Reads durable dead letters, at least one batch.
@@ -130,7 +136,10 @@ pub(crate) fn set_up(update: &mut Update<'_, impl Appender>, plan: &Plan) -> Res
         ("share.delivery.count.limit", &plan.delivery_limit),
         ("share.partition.max.record.locks", &plan.locks),
         ("share.session.timeout.ms", &600),
-        ("share.auto.offset.reset", &"earliest"),
+        (
+            "share.auto.offset.reset",
+            if plan.grows { &"latest" } else { &"earliest" },
+        ),
         (
             "elastic.share.order",
             if plan.is_ordered { &"key" } else { &"none" },

@@ -19,7 +19,10 @@ use anyhow::{Result, ensure};
 use bytes::Bytes;
 
 use super::Plan;
-use super::backend::{Backend, LETTERS, Later, Life, Status, TOPIC, at_once, conditions, set_up};
+use super::backend::{
+    Backend, GROUP, LETTERS, LETTERS_NAME, Later, Life, Status, TOPIC, TOPIC_NAME, at_once, conditions,
+    set_up,
+};
 use crate::rng::Rng;
 
 pub(super) struct Broker {
@@ -78,6 +81,7 @@ impl Broker {
 
 impl Backend for Broker {
     const FLAGS: &str = "--share";
+    const CAN_GROW: bool = true;
 
     fn start(seed: u64, plan: &Plan) -> Result<Self> {
         let now = Now {
@@ -86,6 +90,12 @@ impl Backend for Broker {
         };
         let mut broker = Self::open(SimDisk::new(seed), now, plan.cache_bytes, 0)?;
         broker.engine.update(now, |update| set_up(update, plan)).0?;
+        if plan.grows {
+            broker.share(0, |shares| {
+                shares.ensure_group(GROUP)?;
+                (0..plan.partitions).try_for_each(|index| shares.reset(GROUP, TOPIC_NAME, index, 0))
+            })?;
+        }
         broker.commit();
         Ok(broker)
     }
@@ -194,6 +204,14 @@ impl Backend for Broker {
 
     fn produce(&mut self, index: i32, batch: Bytes) -> Result<()> {
         self.append(TOPIC, index, batch).map(drop)
+    }
+
+    fn grow(&mut self, partitions: i32) -> Result<()> {
+        for name in [TOPIC_NAME, LETTERS_NAME] {
+            let commands = self.engine.node().create_partitions(name, partitions, None)?;
+            let _ = self.engine.update(self.now, |update| update.run(commands));
+        }
+        Ok(())
     }
 
     fn delete_below(&mut self, index: i32, offset: Offset) -> Result<bool> {

@@ -34,6 +34,8 @@ pub(super) struct Member {
     admission: Option<Later<bool>>,
     member_epoch: i32,
     session_epoch: i32,
+    /// The partitions that its last assignment had.
+    partitions: i32,
     pub(super) held: Vec<Held>,
     /// It does nothing before this time.
     pub(super) due_ms: u64,
@@ -149,7 +151,13 @@ impl<B: Backend> Run<B> {
         let response = self
             .broker
             .share(life, |shares| shares.heartbeat(&Caller::default(), heartbeat));
-        self.members[id].member_epoch = response.map_or(0, |response| response.epoch.max(0));
+        let member = &mut self.members[id];
+        member.partitions = match response.as_ref().map(|response| response.assigned.as_deref()) {
+            Ok(Some(&[(_, count)])) => count,
+            Ok(_) => member.partitions,
+            Err(_) => 0,
+        };
+        member.member_epoch = response.map_or(0, |response| response.epoch.max(0));
     }
 
     fn choose_acknowledgements(&mut self, id: usize) -> Vec<(Held, i8)> {
@@ -197,13 +205,16 @@ impl<B: Backend> Run<B> {
             connection: Connection(id as u64),
             epoch,
             is_fetch: epoch == 0 || self.rng.percent(70),
+            is_batch_optimized: id % 2 == 1,
             is_renewal: acknowledged.iter().any(|(_, kind)| *kind == RENEW),
             ..SessionRequest::default()
         };
-        if epoch == 0 {
-            session
-                .partitions
-                .extend((0..self.plan.partitions).map(|index| ((TOPIC, index), Vec::new())));
+        if session.is_fetch {
+            let first = if epoch == 0 { 0 } else { self.plan.partitions };
+            session.partitions.extend(
+                (first..member.partitions.max(self.plan.partitions))
+                    .map(|index| ((TOPIC, index), Vec::new())),
+            );
         }
         for (held, kind) in &acknowledged {
             let (offset, ranges) = (

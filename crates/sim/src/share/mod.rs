@@ -15,6 +15,7 @@ use anabranch_core::ids::{Lsn, Now};
 use anabranch_core::share::{Letters, ShareFault};
 use anabranch_engine::share::letter_batch;
 use anabranch_wire::batch::{BatchBuilder, Compression};
+use anabranch_wire::slot::{SLOTS, slot_of_key};
 use anyhow::{Result, bail, ensure};
 
 use crate::rng::Rng;
@@ -41,8 +42,13 @@ const DRAIN_MS: u64 = 600_000;
 pub(crate) struct Plan {
     is_ordered: bool,
     has_letters: bool,
+    /// At the start.
     pub(crate) partitions: i32,
+    /// Whether a partition is added. The group then has `share.auto.offset.reset=latest`.
+    grows: bool,
     keys: u64,
+    /// The keys are those of so many slots.
+    slots: u16,
     batch_max: u64,
     lock_ms: u64,
     backoff_ms: u64,
@@ -88,6 +94,9 @@ struct Run<B> {
     outgoing: VecDeque<Outgoing>,
     writer: Writer,
     oracle: Oracle,
+    /// The topic's partitions by now.
+    partitions: i32,
+    keys: Vec<[u8; 8]>,
     restarts: u64,
 }
 
@@ -100,6 +109,12 @@ impl<B: Backend> Run<B> {
             is_ordered: rng.percent(65),
             has_letters: rng.percent(50),
             partitions: if is_large { 1 } else { rng.between(1, 3) as i32 },
+            grows: B::CAN_GROW && rng.percent(30),
+            slots: if !is_large && rng.percent(50) {
+                6
+            } else {
+                SLOTS as u16
+            },
             keys: if is_large { 3_000 } else { rng.between(2, 60) },
             batch_max: if is_large { 300 } else { rng.between(2, 16) },
             lock_ms: rng.between(300, 700),
@@ -109,7 +124,12 @@ impl<B: Backend> Run<B> {
             cache_bytes: 1 << rng.between(12, 22),
             fault,
         };
+        let keys = (0..)
+            .map(u64::to_be_bytes)
+            .filter(|key| slot_of_key(key).get() < plan.slots);
         Ok(Self {
+            keys: keys.take(plan.keys as usize).collect(),
+            partitions: plan.partitions,
             broker: B::start(seed, &plan)?,
             owner: None,
             active_ms: 0,
@@ -133,7 +153,7 @@ impl<B: Backend> Run<B> {
         self.broker.heal();
         self.phase = Phase::Stuck(None);
         for _ in 0..2 {
-            (0..self.plan.partitions).try_for_each(|index| self.produce(index))?;
+            (0..self.partitions).try_for_each(|index| self.produce(index))?;
             self.drain("independence")?;
         }
         self.phase = Phase::Drain;
@@ -257,7 +277,7 @@ impl<B: Backend> Run<B> {
     }
 
     fn disturb(&mut self) -> Result<()> {
-        let index = self.rng.below(self.plan.partitions as u64) as i32;
+        let index = self.rng.below(self.partitions as u64) as i32;
         match self.rng.below(1_000) {
             0..35 => self.produce(index)?,
             35..42 => {
@@ -280,6 +300,13 @@ impl<B: Backend> Run<B> {
                     self.oracle.deleted(index, below);
                 }
             }
+            47..50 if self.plan.grows && self.partitions == self.plan.partitions => {
+                self.broker.grow(self.partitions + 1)?;
+                self.oracle.add_partition();
+                self.partitions += 1;
+                self.produce(self.plan.partitions)?;
+                self.commit()?;
+            }
             _ => {}
         }
         Ok(())
@@ -293,7 +320,7 @@ impl<B: Backend> Run<B> {
         }
         for offset in first..first + self.rng.between(1, self.plan.batch_max) as i64 {
             let keys = self.rng.between(1, self.plan.keys);
-            let key = self.rng.below(keys).to_be_bytes();
+            let key = self.keys[self.rng.below(keys) as usize];
             let key = self.rng.percent(90).then_some(&key[..]);
             batch.append(self.now.wall_ms, key, Some(&offset.to_be_bytes()), &[]);
             self.oracle.produced(index, offset, key);

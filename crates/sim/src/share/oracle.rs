@@ -6,7 +6,7 @@ use std::ops::Range;
 use anabranch_core::ids::Offset;
 use anabranch_core::share::Delivery;
 use anabranch_wire::batch::{BatchIter, DecompressLimits, Record as Stored, records};
-use anabranch_wire::slot::{SLOTS, SlotRule};
+use anabranch_wire::slot::{SLOTS, SlotRule, key_tag};
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 
@@ -14,10 +14,17 @@ use super::Plan;
 use super::backend::{Backend, GROUP, LETTERS, TOPIC};
 use super::member::{ACCEPT, Held, REJECT, RELEASE, RENEW};
 
+/// A slot, and the tag of a key if keys can leave their slots.
+type Sequence = (u16, u32);
+
 #[derive(Debug, Default)]
 struct Record {
     slot: u16,
-    /// The previous record of its slot.
+    /// Tells its key from the others of the slot.
+    tag: u32,
+    /// The records that are delivered one after the other have the same.
+    sequence: Sequence,
+    /// The previous record of its sequence.
     previous: Option<usize>,
     /// The highest delivery count that a member has seen.
     count: u64,
@@ -35,7 +42,7 @@ struct Record {
     is_finished: bool,
 }
 
-/// The member that works on a slot.
+/// The member that works on a sequence.
 #[derive(Debug)]
 struct Worker {
     member: usize,
@@ -50,8 +57,8 @@ struct Worker {
 #[derive(Debug, Default)]
 struct Partition {
     records: Vec<Record>,
-    workers: BTreeMap<u16, Worker>,
-    last_of_slot: BTreeMap<u16, usize>,
+    workers: BTreeMap<Sequence, Worker>,
+    last_of_sequence: BTreeMap<Sequence, usize>,
     deleted_below: usize,
     start: Offset,
     letters_read: Offset,
@@ -102,25 +109,37 @@ impl Oracle {
         let partition = &mut self.partitions[index as usize];
         if partition.records.len() > offset as usize {
             partition.records.truncate(offset as usize);
-            partition.last_of_slot = partition
+            partition.last_of_sequence = partition
                 .records
                 .iter()
-                .map(|record| record.slot)
+                .map(|record| record.sequence)
                 .zip(0..)
                 .collect();
         }
-        let slot = if self.plan.is_ordered {
-            SlotRule::ByOffset.slot(key, 0, offset).get()
+        let (slot, tag) = if self.plan.is_ordered {
+            (
+                SlotRule::ByOffset.slot(key, 0, offset).get(),
+                u32::from(key_tag(key, offset)),
+            )
         } else {
-            (offset % SLOTS as i64) as u16
+            ((offset % SLOTS as i64) as u16, (offset / SLOTS as i64) as u32)
         };
-        let previous = partition.last_of_slot.insert(slot, offset as usize);
+        // Only a record that waits for a retry leaves its slot.
+        let may_wait = self.plan.backoff_ms > 0 || self.plan.has_letters;
+        let sequence = (slot, if may_wait { tag } else { 0 });
+        let previous = partition.last_of_sequence.insert(sequence, offset as usize);
         partition.records.push(Record {
             slot,
+            tag,
+            sequence,
             previous,
             lost_fetches: self.lost_fetches,
             ..Record::default()
         });
+    }
+
+    pub(super) fn add_partition(&mut self) {
+        self.partitions.push(Partition::default());
     }
 
     pub(super) fn deleted(&mut self, index: i32, below: Offset) {
@@ -190,7 +209,7 @@ impl Oracle {
                 until_ms: at_ms + self.plan.lock_ms,
                 has_renewed_late: false,
             };
-            if let Some(before) = partition.workers.insert(record.slot, worker)
+            if let Some(before) = partition.workers.insert(record.sequence, worker)
                 && at_ms < before.until_ms
             {
                 ensure!(
@@ -212,10 +231,10 @@ impl Oracle {
         if kind != RENEW
             && partition
                 .workers
-                .get(&record.slot)
+                .get(&record.sequence)
                 .is_some_and(|worker| worker.member == member)
         {
-            partition.workers.remove(&record.slot);
+            partition.workers.remove(&record.sequence);
         }
     }
 
@@ -225,7 +244,7 @@ impl Oracle {
             &mut partition.records[held.record.offset as usize],
             held.record.count,
         );
-        match (kind, partition.workers.get_mut(&record.slot)) {
+        match (kind, partition.workers.get_mut(&record.sequence)) {
             (RELEASE, _) => {
                 // In an outage a record repeats its last delivery instead of becoming a letter.
                 let count =
@@ -268,7 +287,7 @@ impl Oracle {
             );
             for offset in before as usize..broker.offsets(TOPIC, index as i32).end as usize {
                 let (partition, record) = (&self.partitions[index], &self.partitions[index].records[offset]);
-                if offset as Offset >= position.resume(record.slot) {
+                if offset as Offset >= position.key_resume(record.slot, record.tag) {
                     ensure!(
                         !record.is_finished,
                         "progress: {offset} of t-{index} is no longer finished"

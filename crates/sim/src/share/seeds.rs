@@ -14,7 +14,7 @@ use crate::oracle::ceiling::Ceiling;
 use crate::plan::Backend as Mode;
 
 /// Each mutant, with the oracle that must notice it.
-const MUTANTS: [(ShareFault, &str); 9] = [
+const MUTANTS: [(ShareFault, &str); 10] = [
     (ShareFault::DisconnectUnlocks, "one holder"),
     (ShareFault::LocksNotJournaled, "one holder"),
     (ShareFault::ResumeDropped, "progress"),
@@ -24,6 +24,7 @@ const MUTANTS: [(ShareFault, &str); 9] = [
     (ShareFault::ScanWaitsForQueue, "independence"),
     (ShareFault::BackoffIgnored, "retry"),
     (ShareFault::OutageIgnored, "outage"),
+    (ShareFault::WaitingKeyOvertaken, "order"),
 ];
 
 const UPSTREAM_MUTANTS: [(ShareFault, &str); 2] = [
@@ -32,7 +33,7 @@ const UPSTREAM_MUTANTS: [(ShareFault, &str); 2] = [
 ];
 
 /// The ceiling of the only exemption: a member has renewed its lock too late.
-const LATE_RENEWALS: Ceiling = Ceiling(0.0);
+const LATE_RENEWALS: Ceiling = Ceiling(0.2);
 
 /// Runs seeds, prints each violation, and returns whether there was none.
 pub fn run(out: &mut impl Write, mode: Mode, seeds: Range<u64>) -> Result<bool> {

@@ -112,15 +112,15 @@ fn a_folder_of_a_later_release_is_refused() {
     let meta = folder.path().join("META");
     let text = std::fs::read_to_string(&meta)
         .unwrap()
-        .replace("format.version=4", "format.version=5");
+        .replace("format.version=5", "format.version=6");
     std::fs::write(&meta, text).unwrap();
     let error = open(folder.path(), disk(), small()).unwrap_err();
     assert!(
         matches!(
             error,
             OpenError::NewerFormat {
-                found: 5,
-                supported: 4,
+                found: 6,
+                supported: 5,
                 ..
             }
         ),

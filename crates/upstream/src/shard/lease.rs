@@ -150,8 +150,13 @@ pub(super) async fn write(
     let (watcher, mut views) = (shard.clone(), view.clone());
     views.mark_changed();
     shard.spawn(async move {
+        let mut had_older_node = None;
         while views.changed().await.is_ok() {
             watcher.lease.note_confirmation(views.borrow().confirmed_at);
+            let has_older_node = views.borrow().has_older_node;
+            if had_older_node.replace(has_older_node) != Some(has_older_node) {
+                watcher.share(|shares| shares.keep_format_4(has_older_node));
+            }
         }
     });
     let mut snapshot_bytes = 0;

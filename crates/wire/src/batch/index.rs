@@ -13,7 +13,7 @@ use super::error::BatchError;
 use super::header::{BatchHeader, HEADER_LEN};
 use super::records::{RecordSet, records};
 use super::varint::Cursor;
-use crate::slot::{Slot, SlotRule, slot_of_batch, slot_of_key, slot_of_offset};
+use crate::slot::{Slot, SlotRule, key_tag, slot_of_batch, slot_of_key, slot_of_offset};
 
 /// A record in the body of its batch. Records lie one behind the other, so an end is also the next one's start.
 #[derive(Clone, Copy, Debug)]
@@ -170,6 +170,29 @@ impl IndexedBatch {
         self.entries
             .iter()
             .map(move |entry| (self.offset_of(entry), entry.slot(rule, self.offset_of(entry))))
+    }
+
+    /// Iterates over the [`key_tag`] of each record from the offset `from` on, in order.
+    pub fn key_tags(&self, from: i64) -> impl Iterator<Item = u16> + '_ {
+        let first = self.entries.partition_point(|entry| self.offset_of(entry) < from);
+        (first..self.entries.len()).map(|index| {
+            let start = index.checked_sub(1).map_or(0, |before| self.entries[before].end);
+            key_tag(self.key_at(start), self.offset_of(&self.entries[index]))
+        })
+    }
+
+    /// Returns the key of the record that begins at `start`.
+    fn key_at(&self, start: u32) -> Option<&[u8]> {
+        let mut record = Cursor {
+            rest: self.body.get(start as usize..)?,
+        };
+        // Length, attributes, timestamp and offset are in front of it.
+        record.take_i32()?;
+        record.take_u8()?;
+        record.take_i64()?;
+        record.take_i32()?;
+        let len = usize::try_from(record.take_i32()?).ok()?;
+        record.rest.get(..len)
     }
 
     pub(super) fn entries(&self) -> &[Entry] {

@@ -196,8 +196,9 @@ impl Admin {
             ApiError::check(response.error_code, None)?;
             let offsets = response.topics.iter().flat_map(|topic| {
                 let partitions = topic.partitions.iter();
-                partitions.map(|one| {
-                    PartitionOffset::new(
+                partitions.map(|one| PartitionOffset {
+                    metadata: one.metadata.clone().unwrap_or_default(),
+                    ..PartitionOffset::new(
                         &topic.name,
                         one.partition_index,
                         one.committed_offset,
@@ -215,6 +216,16 @@ impl Admin {
         group: &str,
         offsets: &[(TopicPartition, i64)],
     ) -> Outcome<Result<Vec<PartitionOffset>, ApiError>> {
+        self.commit_with_metadata(group, offsets, "")
+    }
+
+    /// Commits as [`Self::commit`] does, and gives each offset this metadata.
+    pub(crate) fn commit_with_metadata(
+        &self,
+        group: &str,
+        offsets: &[(TopicPartition, i64)],
+        metadata: &str,
+    ) -> Outcome<Result<Vec<PartitionOffset>, ApiError>> {
         let mut topics: BTreeMap<&str, Vec<_>> = BTreeMap::new();
         for (at, offset) in offsets {
             topics
@@ -223,6 +234,7 @@ impl Admin {
                 .push(OffsetCommitRequestPartition {
                     partition_index: at.partition,
                     committed_offset: *offset,
+                    committed_metadata: Some(metadata.to_owned()),
                     ..Default::default()
                 });
         }
@@ -255,6 +267,7 @@ impl Admin {
             let result = |(at, offset): &(TopicPartition, i64)| PartitionOffset {
                 at: at.clone(),
                 offset: *offset,
+                metadata: metadata.to_owned(),
                 error: match codes.get(&(at.topic.as_str(), at.partition)) {
                     Some(code) => ApiError::check(*code, None).err(),
                     None => Some(ApiError::missing()),

@@ -4,6 +4,7 @@ mod bulk;
 mod configs;
 mod groups;
 mod offsets;
+mod produce;
 mod security;
 mod share_groups;
 mod topics;

@@ -22,6 +22,8 @@ pub(crate) struct PartitionOffset {
     pub(crate) at: TopicPartition,
     /// The offset; negative if there is none.
     pub(crate) offset: i64,
+    /// The metadata of a committed offset.
+    pub(crate) metadata: String,
     /// Why there is none.
     pub(crate) error: Option<ApiError>,
 }
@@ -54,6 +56,7 @@ impl PartitionOffset {
         PartitionOffset {
             at: TopicPartition { topic, partition },
             offset,
+            metadata: String::new(),
             error: ApiError::check(code, None).err(),
         }
     }

@@ -1,7 +1,7 @@
 //! A stored directory and a state topic with share groups; `tests/released/make_share_groups.py` says what is in them.
 
 use anabranch_wire::msg::share_fetch::{AcknowledgementBatch, FetchPartition, FetchTopic};
-use anabranch_wire::msg::{ShareFetchRequest, ShareGroupDescribeRequest};
+use anabranch_wire::msg::{ShareFetchRequest, ShareGroupDescribeRequest, ShareGroupHeartbeatRequest};
 
 use super::fixture::{Fixture, Server};
 
@@ -146,5 +146,65 @@ fn the_commands_show_redrive_and_reset_them() {
         json("group explain old")["health"]["summary"],
         "Share group old has no members and 3 unfinished records."
     );
+    server.stop();
+}
+
+/// `tests/released/make_format_5.py` says what is in the directory.
+#[test]
+fn format_5_keeps_a_key_that_has_left_its_slot() {
+    let fixture = unpack("format-5");
+    let server = fixture.serve_with(&[]);
+    for group in ["old", "new"] {
+        server
+            .run(&format!("group config {group} elastic.share.retry.backoff.ms=0"))
+            .expect(0);
+    }
+    server.stop();
+    let server = fixture.serve_with(&LASTING);
+    for group in ["old", "new"] {
+        let mut connection = server.connect();
+        let join = ShareGroupHeartbeatRequest {
+            group_id: group.into(),
+            member_id: "m".into(),
+            subscribed_topic_names: Some(vec!["jobs".into()]),
+            ..Default::default()
+        };
+        let topic_id = connection
+            .call(1, &join)
+            .unwrap()
+            .assignment
+            .unwrap()
+            .topic_partitions[0]
+            .topic_id;
+        let mut accepted = Vec::new();
+        for (share_session_epoch, expected) in (0..).zip([&[(0, 2)][..], &[(2, 1)], &[]]) {
+            let partitions = vec![FetchPartition {
+                partition_index: 0,
+                acknowledgement_batches: accepted,
+            }];
+            let request = ShareFetchRequest {
+                group_id: Some(group.into()),
+                member_id: Some("m".into()),
+                topics: vec![FetchTopic { topic_id, partitions }],
+                share_session_epoch,
+                max_records: 9,
+                max_wait_ms: if expected.is_empty() { 100 } else { 10_000 },
+                ..Default::default()
+            };
+            let response = connection.call(2, &request).unwrap();
+            let acquired = &response.responses[0].partitions[0].acquired_records;
+            let found = Vec::from_iter(
+                acquired
+                    .iter()
+                    .map(|range| (range.last_offset, range.delivery_count)),
+            );
+            assert_eq!(found, expected, "{group}");
+            accepted = Vec::from_iter(acquired.iter().map(|range| AcknowledgementBatch {
+                first_offset: range.first_offset,
+                last_offset: range.last_offset,
+                acknowledge_types: vec![1],
+            }));
+        }
+    }
     server.stop();
 }

@@ -6,8 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use super::search::{Span, Spans};
+use super::conduct::Conduct;
 use crate::cursor::{Cursor, Record};
+use crate::elastic::delivery::span::{self, Span, Spans};
 use crate::elastic::ownership::Ownership;
 use crate::group::model::{GroupView, TopicPartition};
 use crate::group::{Connection, Topics};
@@ -35,19 +36,16 @@ impl Cursors<'_> {
         let (name, _) = self.group.held_chain(tp, member_id)?;
         let (split, live) = self.ownership.split(self.group, tp)?;
         let count = Some(split.outstanding(live, name)).filter(|count| *count > 0)?;
-        let mut records = Vec::from_iter(split.in_hand(live, name).take(listed_max));
-        records.sort_unstable();
-        let offsets = if records.len() as u64 == count {
-            records.first()?.offset..records.last()?.offset + 1
-        } else {
-            records.clear();
-            split.outside_offset(live)..self.topics.log_end(tp.0, tp.1)
-        };
+        let records = Vec::from_iter(split.in_hand(live, name).take(listed_max));
+        if records.len() as u64 == count {
+            return Span::of_slice(records);
+        }
+        let lowest = split.outside_offset(live);
         Some(Span {
-            offsets,
+            offsets: lowest..self.topics.log_end(tp.0, tp.1),
             count,
-            records,
-            is_of_slice: true,
+            records: Vec::new(),
+            next_in_slice: Some(records.first().map_or(lowest, |first| first.offset)),
         })
     }
 }
@@ -105,7 +103,7 @@ impl Reader {
             offsets: from..self.end(),
             count,
             records,
-            is_of_slice: false,
+            next_in_slice: None,
         })
     }
 }
@@ -122,8 +120,15 @@ pub(super) struct Deliveries {
     pub(super) expected_until_ms: Option<u64>,
     /// The partition from which suspects are being read for it.
     pub(super) turn: Option<Turn>,
-    /// Since when a search has waited for its next commit.
-    pub(super) waiting_since_ms: Option<u64>,
+    /// When it last committed a record, or a search last began to give it suspects.
+    pub(super) active_ms: u64,
+    /// Since when a search has withheld its other partitions.
+    pub(super) withheld_since_ms: Option<u64>,
+    /// Until then those have their turn, and the suspects wait.
+    pub(super) others_until_ms: u64,
+    /// Whether a Fetch waits for its next commit.
+    pub(super) is_waiting: bool,
+    pub(super) conduct: Conduct,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -172,6 +177,12 @@ impl Deliveries {
         self.readers.get_mut(&tp)?.get_mut(&connection)
     }
 
+    /// Returns the offset at which the member began to read a partition.
+    pub(super) fn first_fetched(&self, tp: TopicPartition) -> Option<Offset> {
+        let own = self.readers.get(&tp)?.values().filter(|one| !one.is_outsider);
+        own.map(|one| one.start).max()
+    }
+
     /// Returns whether only this connection can be the member's in a partition.
     pub(super) fn is_only_reader(&self, tp: TopicPartition, connection: Connection) -> bool {
         let all = self.readers.get(&tp).into_iter().flat_map(BTreeMap::keys);
@@ -212,6 +223,7 @@ impl Deliveries {
     /// Keeps what a closed connection was delivered, since a crash closes it before the member is removed. Of each
     /// partition one closed reader stays, which stands for all.
     pub(super) fn connection_closed(&mut self, connection: Connection) {
+        self.conduct.connection_closed(connection);
         let is_own = self.connections.remove(&connection);
         for readers in self.readers.values_mut() {
             let Some(mut reader) = readers
@@ -232,6 +244,7 @@ impl Deliveries {
 
     pub(super) fn retain_partitions(&mut self, is_kept: impl Fn(TopicPartition) -> bool) {
         self.readers.retain(|tp, _| is_kept(*tp));
+        self.conduct.retain_partitions(is_kept);
     }
 
     /// Returns the member's uncommitted records.
@@ -239,9 +252,16 @@ impl Deliveries {
         self.spans(cursors, member_id, SLOW_SUSPECTS_MAX)
     }
 
-    /// Counts the member's uncommitted records.
-    pub(super) fn count(&self, cursors: Cursors<'_>, member_id: &str) -> u64 {
-        super::search::count(&self.spans(cursors, member_id, 0))
+    /// Counts the member's uncommitted records in some partitions.
+    pub(super) fn count(
+        &self,
+        cursors: Cursors<'_>,
+        member_id: &str,
+        concerns: impl Fn(TopicPartition) -> bool,
+    ) -> u64 {
+        let mut spans = self.spans(cursors, member_id, 0);
+        spans.retain(|tp, _| concerns(*tp));
+        span::count(&spans)
     }
 
     fn spans(&self, cursors: Cursors<'_>, member_id: &str, listed_max: usize) -> Spans {

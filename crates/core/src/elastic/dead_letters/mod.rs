@@ -1,18 +1,19 @@
 //! Finds the record at which the members of a consumer group fail, if the group has a dead-letter topic (ADR 0027).
 //!
-//! A *failure* is the departure of a member with uncommitted records. From the second one at the same records on, a member
-//! gets those *suspects* in portions, and each further failure narrows them to one portion. A record is given up when it was
-//! a suspect in as many failures as the delivery limit, and the member's only record in the last two. It then waits for its
-//! letter, and is skipped once that is durable.
+//! The [search](super::delivery::search) narrows the uncommitted records of members that leave. A record is given up when it
+//! was a suspect in as many failures as the delivery limit, and the member's only record in the last two. It then waits for
+//! its letter, and is skipped once that is durable.
 //!
-//! - `search`: the suspects; `deliveries`: what each member has; `fetches`: what it gets next; `parking`: the skip.
+//! - `deliveries`: what each member has; `conduct`: whether it has failed at that; `fetches`: what it gets next.
+//! - `allowance`: how many letters the group may get; `parking`: the skip.
 //!
 //! All state is volatile: after a restart the record is found again, and may get a second letter.
 
+mod allowance;
+mod conduct;
 mod deliveries;
 mod fetches;
 mod parking;
-mod search;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -21,13 +22,14 @@ pub use fetches::{SearchLimit, Sent};
 pub use parking::{FailingRecord, FailingState};
 
 use super::Elastic;
-use crate::group::Connection;
+use super::delivery::search::{Departure, PendingLetter, Search};
 use crate::group::hooks::Event;
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
+use crate::group::{Connection, Topics};
 use crate::ids::{Offset, TopicId};
-use crate::limits::DEAD_LETTERS_IN_A_ROW_MAX;
+use crate::limits::reached;
+use allowance::Allowance;
 use deliveries::{Cursors, Deliveries};
-use search::{PendingLetter, Search};
 
 /// The groups with a dead-letter topic. An entry outlives its group, which a node forgets when the last member has failed.
 #[derive(Debug, Default)]
@@ -43,27 +45,13 @@ pub(crate) struct DeadLetters {
 struct Watch {
     delivery_limit: i16,
     members: BTreeMap<String, Deliveries>,
-    searches: Vec<Search>,
-    /// The records that were given up since a member last committed one: in the group, and in each partition.
-    in_a_row: usize,
-    in_a_row_of: BTreeMap<TopicPartition, usize>,
+    allowance: Allowance,
     /// The offsets at which an owner that has yet to revoke would fetch a skipped record, and until when that is withheld.
     passed: BTreeMap<TopicPartition, (Range<Offset>, u64)>,
     letters: u64,
 }
 
 impl DeadLetters {
-    /// Drops the state of a group that has no dead-letter topic any more.
-    pub(crate) fn forget_group(&mut self, group: &str) {
-        if self.groups.remove(group).is_some() {
-            self.parking.remove(group);
-            self.by_topic.retain(|_, groups| {
-                groups.remove(group);
-                !groups.is_empty()
-            });
-        }
-    }
-
     pub(crate) fn watches(&self, topic: TopicId) -> bool {
         self.by_topic.contains_key(&topic)
     }
@@ -88,66 +76,83 @@ impl Watch {
         search.failures >= self.delivery_limit && search.failures_alone >= 2
     }
 
-    /// Returns whether every record seems to fail, as in an outage of a service that the application needs.
-    fn is_suspended(&self, tp: TopicPartition) -> bool {
-        self.in_a_row.max(self.in_a_row_of.get(&tp).copied().unwrap_or(0)) >= DEAD_LETTERS_IN_A_ROW_MAX
+    /// Returns whether a proven record gets no letter, since most records seem to fail.
+    fn is_suspended(&self, search: &Search) -> bool {
+        !search.is_redriven && search.first().is_some_and(|(tp, _)| self.allowance.is_spent(tp))
     }
 
-    /// Drops the suspects that are committed, skipped or deleted.
-    fn drop_finished(&mut self, cursors: Cursors<'_>) {
-        let Cursors {
-            group,
-            ownership,
-            topics,
-        } = cursors;
-        self.searches.retain(|search| {
-            search.suspects.iter().any(|(tp, span)| {
-                let lowest = ownership.positions(group).lowest(*tp).unwrap_or(0);
-                let from = lowest.max(topics.log_start(tp.0, tp.1)).max(span.offsets.start);
-                let from = group.first_unskipped(*tp, from);
-                let ends_with_record = !span.is_of_slice || !span.records.is_empty();
-                from < span.offsets.end
-                    && (ends_with_record || topics.records_between(tp.0, tp.1, from, span.offsets.end) > 0)
-            })
-        });
-    }
-
-    /// Notes a departure. Returns a warning if it begins a search, or if it would give up one record too many.
-    fn member_failed(&mut self, cursors: Cursors<'_>, member_id: &str) -> Option<String> {
-        let held = self
-            .members
-            .remove(member_id)
-            .unwrap_or_default()
-            .uncommitted(cursors, member_id);
-        let (tp, offset) = search::note_failure(&mut self.searches, held)?.first()?;
-        let place = format!("offset {offset} of {}-{}", cursors.topics.by_id(tp.0)?.name, tp.1);
-        let search = self.searches.last()?;
+    /// Gives up the record of a search if it is proven. Returns a warning if the search has just begun, or if it would give up one
+    /// record too many.
+    fn conclude(&mut self, search: &mut Search, topics: &dyn Topics) -> Option<String> {
+        let (tp, offset) = search.first()?;
+        let place = format!("offset {offset} of {}-{}", topics.by_id(tp.0)?.name, tp.1);
         if !self.is_proven(search) {
-            return (search.failures == 2).then(|| {
+            return (search.has_begun() && search.failures == 2).then(|| {
                 format!("two members have left without committing {place}; their records are delivered in portions, to find one that fails")
             });
         }
-        if crate::limits::reached::DEAD_LETTERS_IN_A_ROW_MAX.when(self.is_suspended(tp)) {
+        if reached::DEAD_LETTERS_IN_A_ROW_MAX.when(self.is_suspended(search)) {
             return Some(format!(
-                "the record at {place} gets no dead letter: no record was committed between the last {DEAD_LETTERS_IN_A_ROW_MAX} letters; \
-                 check the services that the application needs"
+                "the record at {place} gets no dead letter: most recent records have failed; check the services that the application needs"
             ));
         }
-        self.searches.last_mut()?.letter = Some(PendingLetter::default());
-        self.in_a_row += 1;
-        *self.in_a_row_of.entry(tp).or_default() += 1;
+        search.letter = Some(PendingLetter::default());
+        if !search.is_redriven {
+            self.allowance.spend(tp);
+        }
         None
     }
 }
 
+impl Cursors<'_> {
+    /// Returns whether a search has a suspect that is neither committed, skipped nor deleted.
+    fn has_suspects(self, search: &Search) -> bool {
+        search.suspects.iter().any(|(tp, span)| {
+            let lowest = self.ownership.positions(self.group).lowest(*tp).unwrap_or(0);
+            let from = lowest
+                .max(self.topics.log_start(tp.0, tp.1))
+                .max(span.offsets.start);
+            let from = self.group.first_unskipped(*tp, from);
+            let ends_with_record = !span.is_of_slice() || !span.records.is_empty();
+            from < span.offsets.end
+                && (ends_with_record || self.topics.records_between(tp.0, tp.1, from, span.offsets.end) > 0)
+        })
+    }
+}
+
 impl Elastic {
+    /// Drops the state of a group that has no dead-letter topic any more, or that leaves this broker.
+    pub(crate) fn forget_dead_letters(&mut self, group: &str) {
+        let all = &mut self.dead_letters;
+        if all.groups.remove(group).is_some() {
+            all.parking.remove(group);
+            all.by_topic.retain(|_, groups| {
+                groups.remove(group);
+                !groups.is_empty()
+            });
+            self.delivery
+                .suspects
+                .retain(group, |search| !search.is_for_letter);
+        }
+    }
+
     /// Follows the members of a group that has a dead-letter topic. Call it before a departure frees the member's slices.
     pub(super) fn watch_failures(&mut self, group: &mut GroupEdit<'_, '_>, event: Event<'_>) {
         let view = group.view();
-        let (member_id, has_failed) = match event {
-            Event::MemberRemoved { member_id, .. } | Event::MemberReplaced { old: member_id, .. } => {
-                (member_id, true)
+        match event {
+            Event::Joined { caller, member_id } | Event::Seen { caller, member_id }
+                if self.review_watch(group) =>
+            {
+                let has_joined = matches!(event, Event::Joined { .. });
+                self.watch_member(group, caller.connection, member_id, has_joined);
             }
+            // The copy of a group that Kafka coordinates has no sessions.
+            Event::MemberRemoved {
+                member_id,
+                session_expired,
+                ..
+            } => self.member_departed(group, member_id, session_expired && view.passed().is_none()),
+            Event::MemberReplaced { old, .. } => self.member_departed(group, old, true),
             // Kafka assigns the partitions of a dead member to another before the node learns of its removal.
             Event::AssignmentChanged { member_id, before } => {
                 let has_lost = || {
@@ -156,43 +161,115 @@ impl Elastic {
                         .iter()
                         .any(|tp| !view.is_owner(*tp, member_id))
                 };
-                (
-                    member_id,
-                    view.passed().is_some() && !self.clients.is_connected(view.id, member_id) && has_lost(),
-                )
+                if view.passed().is_some() && !self.clients.is_connected(view.id, member_id) && has_lost() {
+                    self.member_departed(group, member_id, true);
+                } else if self.review_watch(group) {
+                    self.watch_assignment(group, member_id);
+                }
             }
-            Event::Joined { member_id, .. } | Event::Seen { member_id, .. } => (member_id, false),
-            _ => return,
+            _ => {}
+        }
+    }
+
+    /// Follows a group's delivery limit, and ends its finished searches. Returns whether it has a dead-letter topic.
+    fn review_watch(&mut self, group: &GroupEdit<'_, '_>) -> bool {
+        let Some(delivery_limit) = group.topics().dead_letter_limit(group.id) else {
+            return false;
         };
-        let Some(delivery_limit) = group.topics().dead_letter_limit(view.id) else {
-            return;
-        };
-        let all = &mut self.dead_letters;
-        let watch = all.groups.entry(view.id.to_owned()).or_default();
+        let watch = self.dead_letters.groups.entry(group.id.to_owned()).or_default();
+        watch.delivery_limit = delivery_limit;
         let cursors = Cursors {
-            group: view,
+            group: group.view(),
             ownership: &self.ownership,
             topics: group.topics(),
         };
-        watch.delivery_limit = delivery_limit;
-        watch.drop_finished(cursors);
-        if has_failed {
-            let warning = watch.member_failed(cursors, member_id);
-            if watch.searches.iter().any(|search| search.letter.is_some()) {
-                all.parking.insert(view.id.to_owned());
+        self.delivery
+            .suspects
+            .retain(group.id, |search| cursors.has_suspects(search));
+        true
+    }
+
+    /// Notes a group request of a member.
+    fn watch_member(
+        &mut self,
+        group: &GroupEdit<'_, '_>,
+        connection: Connection,
+        member_id: &str,
+        has_joined: bool,
+    ) {
+        self.watch_assignment(group, member_id);
+        let watch = self.dead_letters.groups.get_mut(group.id);
+        let (Some(watch), Some(state)) = (watch, group.view().member(member_id)) else {
+            return;
+        };
+        if has_joined && !state.member.is_cooperative() {
+            watch.members.remove(member_id);
+        }
+        let poll_interval_ms = u64::from(state.member.rebalance_timeout_ms.unsigned_abs());
+        let conduct = &mut watch.deliveries(member_id).conduct;
+        conduct.seen(group.now().mono_ms, connection, poll_interval_ms);
+    }
+
+    /// Follows the partitions that a member owns.
+    fn watch_assignment(&mut self, group: &GroupEdit<'_, '_>, member_id: &str) {
+        let view = group.view();
+        let all = &mut self.dead_letters;
+        let assigned = view.member(member_id).map(|state| state.current.assigned.keys());
+        for topic in assigned.into_iter().flatten() {
+            all.by_topic.entry(*topic).or_default().insert(view.id.to_owned());
+        }
+        let watch = all.groups.get_mut(view.id);
+        if let Some(deliveries) = watch.and_then(|watch| watch.members.get_mut(member_id)) {
+            deliveries.retain_partitions(|tp| view.is_owner(tp, member_id));
+        }
+    }
+
+    /// Adds a departure to the search, and gives up the record that it proves.
+    fn member_departed(&mut self, group: &mut GroupEdit<'_, '_>, member_id: &str, session_expired: bool) {
+        let has_topic = self.review_watch(group);
+        let Some(watch) = self.dead_letters.groups.get_mut(group.id).filter(|_| has_topic) else {
+            return;
+        };
+        let now_ms = group.now().mono_ms;
+        let cursors = Cursors {
+            group: group.view(),
+            ownership: &self.ownership,
+            topics: group.topics(),
+        };
+        let deliveries = watch.members.remove(member_id).unwrap_or_default();
+        let uncommitted = deliveries.uncommitted(cursors, member_id);
+        let has_progress = deliveries.conduct.has_progress;
+        let partitions = Vec::from_iter(uncommitted.keys().copied());
+        let held = deliveries.conduct.blame(now_ms, uncommitted, session_expired);
+        // The two failures that prove a record must follow each other, or enough restarts would prove any.
+        for search in self.delivery.suspects.of_mut(group.id) {
+            let is_excused = |tp| search.suspects.contains_key(tp) && !held.contains_key(tp);
+            if partitions.iter().any(is_excused) {
+                search.failures_alone = 0;
             }
-            if let Some(warning) = warning {
-                group.warn(warning);
-            }
-        } else if let Some(state) = view.member(member_id) {
-            for topic in state.current.assigned.keys() {
-                all.by_topic.entry(*topic).or_default().insert(view.id.to_owned());
-            }
-            if matches!(event, Event::Joined { .. }) && !state.member.is_cooperative() {
-                watch.members.remove(member_id);
-            } else if let Some(deliveries) = watch.members.get_mut(member_id) {
-                deliveries.retain_partitions(|tp| view.is_owner(tp, member_id));
-            }
+        }
+        let stalls = held
+            .keys()
+            .filter_map(|tp| self.delivery.stalled_ms(now_ms, group.id, *tp, member_id));
+        let departure = Departure {
+            stalled_ms: stalls.max(),
+            held,
+            session_expired,
+            has_progress,
+            is_for_letter: true,
+        };
+        let Some(search) = self
+            .delivery
+            .member_left(now_ms, group.id, &mut self.ownership, &departure)
+        else {
+            return;
+        };
+        let warning = watch.conclude(search, group.topics());
+        if search.letter.is_some() {
+            self.dead_letters.parking.insert(group.id.to_owned());
+        }
+        if let Some(warning) = warning {
+            group.warn(warning);
         }
     }
 
@@ -220,56 +297,51 @@ impl Elastic {
             return;
         };
         if member_id.is_empty() {
-            watch.searches.retain(|search| !search.suspects.contains_key(&tp));
+            self.delivery
+                .suspects
+                .retain(group.id, |search| !search.suspects.contains_key(&tp));
             watch.passed.remove(&tp);
         }
-        // Without a cursor a node does not know whether the offset is new; the member's next commit shows that.
-        let from = self
-            .ownership
-            .positions(group.view())
-            .lowest(tp)
-            .unwrap_or(offset)
-            .max(0);
-        if from < offset {
-            watch
-                .searches
-                .iter_mut()
-                .for_each(|search| search.note_commit(tp));
+        let committed = self.ownership.positions(group.view()).lowest(tp);
+        let first_fetched = || watch.members.get(member_id)?.first_fetched(tp);
+        let from = committed.or_else(first_fetched).unwrap_or(offset).max(0);
+        if from >= offset {
+            return;
         }
+        self.delivery.suspects.note_commit(group.id, tp);
         let passes_only_markers = watch
             .members
             .get(member_id)
             .is_some_and(|one| one.had_no_record(tp, from..offset));
-        if from < offset
-            && !passes_only_markers
-            && group.topics().records_between(tp.0, tp.1, from, offset) > 0
-        {
-            self.note_progress(group, tp, member_id);
+        let records = group.topics().records_between(tp.0, tp.1, from, offset);
+        if !passes_only_markers && records > 0 {
+            self.note_progress(group, tp, member_id, records);
         }
     }
 
-    /// Notes that a member has committed a record, and wakes its fetches that wait for that.
+    /// Notes that a member has committed records, and wakes its fetches that wait for that.
     pub(super) fn note_progress(
         &mut self,
         group: &mut GroupEdit<'_, '_>,
         tp: TopicPartition,
         member_id: &str,
+        records: u64,
     ) {
         let Some(watch) = self.dead_letters.groups.get_mut(group.id) else {
             return;
         };
         // An outage may be over, and its failures prove nothing.
-        if std::mem::take(&mut watch.in_a_row) > 1 {
-            for search in &mut watch.searches {
+        if watch.allowance.earn(tp, records) {
+            for search in self.delivery.suspects.of_mut(group.id) {
                 search.failures_alone = 0;
             }
         }
-        watch.in_a_row_of.remove(&tp);
-        if watch
-            .members
-            .get_mut(member_id)
-            .is_some_and(|one| one.waiting_since_ms.take().is_some())
-        {
+        let Some(deliveries) = watch.members.get_mut(member_id) else {
+            return;
+        };
+        deliveries.conduct.committed();
+        deliveries.active_ms = group.now().mono_ms;
+        if std::mem::take(&mut deliveries.is_waiting) {
             let owned = group
                 .view()
                 .member(member_id)

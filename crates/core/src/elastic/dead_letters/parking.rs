@@ -1,9 +1,9 @@
 //! Records that are given up: each waits for its letter, and is then skipped.
 
-use super::DeadLetters;
-use super::search::{self, PendingLetter, Search};
 use crate::cursor::{Cursor, Plain};
 use crate::elastic::Elastic;
+use crate::elastic::delivery::search::{PendingLetter, Search};
+use crate::elastic::delivery::span;
 use crate::elastic::skip::NotSkipped;
 use crate::group::hooks::Rebalance;
 use crate::group::model::{GroupEdit, TopicPartition};
@@ -39,7 +39,7 @@ pub enum FailingState {
     LetterDue,
     /// Its letter is durable, and it waits to be skipped.
     LetterWritten,
-    /// It gets no letter, since every record seems to fail.
+    /// It gets no letter, since most records seem to fail.
     Suspended,
 }
 
@@ -49,10 +49,10 @@ impl Search {
     }
 }
 
-impl DeadLetters {
+impl Elastic {
     /// Describes the searches of a group.
     pub(crate) fn failing(&self, group: &str) -> Vec<FailingRecord> {
-        let Some(watch) = self.groups.get(group) else {
+        let Some(watch) = self.dead_letters.groups.get(group) else {
             return Vec::new();
         };
         let describe = |search: &Search| {
@@ -61,44 +61,53 @@ impl DeadLetters {
                 group: group.to_owned(),
                 key,
                 offset,
-                suspects: search::count(&search.suspects),
+                suspects: span::count(&search.suspects),
                 failures: search.failures,
                 state: match &search.letter {
                     Some(letter) if letter.is_written => FailingState::LetterWritten,
                     Some(_) => FailingState::LetterDue,
-                    None if watch.is_proven(search) && watch.is_suspended(key) => FailingState::Suspended,
+                    None if watch.is_proven(search) && watch.is_suspended(search) => FailingState::Suspended,
                     None => FailingState::Sought,
                 },
                 error: search.letter.as_ref().and_then(|letter| letter.error.clone()),
             })
         };
-        watch.searches.iter().filter_map(describe).collect()
+        self.delivery
+            .suspects
+            .of(group)
+            .iter()
+            .filter_map(describe)
+            .collect()
     }
 
     /// Iterates over the records that are given up and not yet skipped.
     pub(crate) fn given_up(&self) -> impl Iterator<Item = FailingRecord> {
-        let all = self.parking.iter().flat_map(|group| self.failing(group));
+        let all = self
+            .dead_letters
+            .parking
+            .iter()
+            .flat_map(|group| self.failing(group));
         all.filter(|one| matches!(one.state, FailingState::LetterDue | FailingState::LetterWritten))
     }
 
-    pub(crate) fn has_untried(&self) -> bool {
-        let searches = self
-            .parking
-            .iter()
-            .filter_map(|id| self.groups.get(id))
-            .flat_map(|watch| &watch.searches);
+    pub(crate) fn has_untried_letter(&self) -> bool {
+        let groups = self.dead_letters.parking.iter();
+        let searches = groups.flat_map(|id| self.delivery.suspects.of(id));
         searches
             .filter_map(|search| search.letter.as_ref())
             .any(|letter| !letter.is_written && letter.error.is_none())
     }
 
     /// Iterates over the groups, each with the number of its letters.
-    pub(crate) fn totals(&self) -> impl Iterator<Item = (&str, u64)> {
-        self.groups.iter().map(|(id, watch)| (id.as_str(), watch.letters))
+    pub(crate) fn letter_totals(&self) -> impl Iterator<Item = (&str, u64)> {
+        self.dead_letters
+            .groups
+            .iter()
+            .map(|(id, watch)| (id.as_str(), watch.letters))
     }
 
     fn letter(&mut self, record: &FailingRecord) -> Option<&mut PendingLetter> {
-        let mut searches = self.groups.get_mut(&record.group)?.searches.iter_mut();
+        let mut searches = self.delivery.suspects.of_mut(&record.group).iter_mut();
         searches.find(|search| search.is_of(record))?.letter.as_mut()
     }
 
@@ -109,7 +118,7 @@ impl DeadLetters {
                 error: None,
             };
         }
-        if let Some(watch) = self.groups.get_mut(&record.group) {
+        if let Some(watch) = self.dead_letters.groups.get_mut(&record.group) {
             watch.letters += 1;
         }
     }
@@ -147,12 +156,7 @@ impl Elastic {
         inherited: Option<Plain>,
     ) -> Result<Rebalance, String> {
         let (tp, offset) = (record.key, record.offset);
-        let mut searches = self
-            .dead_letters
-            .groups
-            .get(group.id)
-            .into_iter()
-            .flat_map(|watch| &watch.searches);
+        let mut searches = self.delivery.suspects.of(group.id).iter();
         let found = searches
             .find(|search| search.is_of(record) && search.letter.as_ref().is_some_and(|one| one.is_written));
         let Some(span) = found.and_then(|search| search.suspects.get(&tp)) else {
@@ -172,7 +176,7 @@ impl Elastic {
         };
         // Only markers and gaps lie between the members' position and the record.
         let is_next = |committed: &Plain| {
-            offsets.contains(&committed.offset) || (committed.offset < log_start && !span.is_of_slice)
+            offsets.contains(&committed.offset) || (committed.offset < log_start && !span.is_of_slice())
         };
         if let Some(committed) = unsplit.filter(is_next).filter(|_| {
             offset >= log_start && group.view().state.is_some() && group.topics().by_id(tp.0).is_some()
@@ -219,13 +223,21 @@ impl Elastic {
             ) => Rebalance::NotNeeded,
         };
         if let Some(watch) = self.dead_letters.groups.get_mut(group.id) {
-            watch.searches.retain(|search| !search.is_of(record));
+            self.delivery
+                .suspects
+                .retain(group.id, |search| !search.is_of(record));
             if group.view().owners(tp).is_some() {
                 watch
                     .passed
                     .insert(tp, (offsets, group.now().mono_ms + LOOKALIKE_WAIT_MS_MAX));
             }
-            if watch.searches.iter().all(|search| search.letter.is_none()) {
+            if self
+                .delivery
+                .suspects
+                .of(group.id)
+                .iter()
+                .all(|search| search.letter.is_none())
+            {
                 self.dead_letters.parking.remove(group.id);
             }
         }

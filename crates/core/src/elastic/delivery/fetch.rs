@@ -1,6 +1,6 @@
 //! A Fetch of a slice offset: where it reads, how much it may return, and the reservation of what it returns.
 
-use super::slow_record_search::Portion;
+use super::slow_records::Portion;
 use super::{Delivery, GapLimit};
 use crate::cursor::{
     Divided, Found, IdUse, Live, Position, ReadPlan, Recall, Record, Refusal, Reserved, SliceId, SliceOffset,
@@ -130,7 +130,7 @@ impl Delivery {
                 self.gaps.started(now_ms, group.id, (tp, plan.chain));
             }
         }
-        self.slow_records.delivered(now_ms, group.id, tp, records);
+        self.suspects.delivered(now_ms, group.id, tp, records);
         Ok(reserved)
     }
 
@@ -155,10 +155,10 @@ impl Delivery {
         } else {
             split.outstanding(live, plan.chain)
         });
-        let portion = self.slow_records.get(group, tp).map_or(Portion::All, |suspects| {
-            let is_uncommitted = |offset| !is_repeated && split.is_in_hand(live, plan.chain, offset);
-            suspects.portion(plan, flow.steady_interval_ms(), is_uncommitted)
-        });
+        let is_uncommitted = |offset| !is_repeated && split.is_in_hand(live, plan.chain, offset);
+        let portion = self
+            .suspects
+            .portion((group, tp), plan, flow.steady_interval_ms(), is_uncommitted);
         let interval_ms = flow.pace().interval_ms.filter(|_| may_stall && !is_repeated);
         let gap_limit = self.gaps.limit((group, tp), (split, live), plan, interval_ms);
         match portion {

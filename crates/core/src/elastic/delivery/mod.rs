@@ -10,7 +10,8 @@
 //! - `draining`: members whose commits have to catch up before they revoke.
 //! - `last_offset_commits`: applications that commit the offset of their last record, not the next one.
 //! - `offset_maps`: commit metadata that must not reach another slice.
-//! - `slow_records`: records that take a member longer than its group waits; `slow_record_search` has the rules.
+//! - `search`: the records that members had uncommitted when they left, each set a `span`.
+//! - `slow_records`: such records that take a member longer than its group waits.
 //!
 //! All its state is volatile, and none of that bears on order or loss.
 
@@ -25,9 +26,10 @@ mod flow_window;
 mod last_offset_commits;
 mod offset_maps;
 mod partition_end;
-mod slow_record_search;
+pub(super) mod search;
 mod slow_records;
 mod slow_start;
+pub(super) mod span;
 
 pub(super) use activity::Activity;
 pub use deleted_records::DeletedRecords;
@@ -52,7 +54,7 @@ use crate::ids::Offset;
 use activity::Activities;
 use flow_control::FlowControl;
 use last_offset_commits::LastOffsetCommits;
-use slow_records::SlowRecords;
+use search::{Departure, Search, Suspects};
 
 /// The volatile state of delivery in all groups.
 #[derive(Debug, Default)]
@@ -61,7 +63,7 @@ pub(crate) struct Delivery {
     flows: FlowControl,
     pub(super) gaps: GapStalls,
     last_offsets: LastOffsetCommits,
-    slow_records: SlowRecords,
+    pub(super) suspects: Suspects,
     pub(crate) slow_start: slow_start::SlowStart,
     pub(crate) draining: draining::Draining,
 }
@@ -173,17 +175,35 @@ impl Delivery {
         session_expired: bool,
     ) {
         let (view, now_ms) = (group.view(), group.now().mono_ms);
-        for tp in held.partitions() {
-            let departure = self.departure(view, ownership, now_ms, tp, member_id, session_expired);
-            let set_aside = departure.and_then(|one| self.slow_records.member_left(now_ms, view.id, tp, one));
-            if let Some(record) = set_aside {
-                // The member that was to get its slot has other work.
-                ownership.set_aside(view.id, tp, &[record.slot].into_iter().collect());
+        // With a dead-letter topic, `watch_failures` has noted one departure from all its partitions.
+        if group.topics().dead_letter_limit(view.id).is_none() {
+            for tp in held.partitions() {
+                if let Some(departure) =
+                    self.departure(view, ownership, now_ms, tp, member_id, session_expired)
+                {
+                    self.member_left(now_ms, view.id, ownership, &departure);
+                }
             }
         }
         self.activities.forget_member(view.id, member_id);
         self.gaps.forget_member(view.id, member_id);
         self.last_offsets.forget_member(view.id, member_id);
+    }
+
+    /// Notes a departure with uncommitted records. Returns the search that it begins or continues.
+    pub(super) fn member_left(
+        &mut self,
+        now_ms: u64,
+        group: &str,
+        ownership: &mut Ownership,
+        departure: &Departure,
+    ) -> Option<&mut Search> {
+        let search = self.suspects.member_left(now_ms, group, departure)?;
+        if let Some((tp, record)) = search.set_aside() {
+            // The member that was to get its slot has other work.
+            ownership.set_aside(group, tp, &[record.slot].into_iter().collect());
+        }
+        Some(search)
     }
 
     /// Updates what the cursors know of processed and deleted records, widens the windows of members that do not
@@ -195,9 +215,7 @@ impl Delivery {
         let mut woken = Vec::new();
         for (tp, split, live) in ownership.splits(group.view()) {
             let has_room = self.flows.review(now_ms, id, tp, (split, live), &self.activities);
-            let may_read_on = self
-                .slow_records
-                .review(now_ms, id, tp, (split, live), &self.flows);
+            let may_read_on = self.suspects.review(now_ms, id, tp, (split, live), &self.flows);
             if has_room || may_read_on {
                 woken.push(tp);
             }
@@ -261,7 +279,9 @@ impl Delivery {
         self.flows.forget_split(group, tp);
         self.gaps.forget_split(group, tp);
         self.last_offsets.forget_split(group, tp);
-        self.slow_records.forget_split(group, tp);
+        self.suspects.retain(group, |search| {
+            search.is_for_letter || !search.suspects.contains_key(&tp)
+        });
     }
 
     pub(super) fn forget_group(&mut self, group: &str) {
@@ -269,7 +289,7 @@ impl Delivery {
         self.flows.forget_group(group);
         self.gaps.forget_group(group);
         self.last_offsets.forget_group(group);
-        self.slow_records.forget_group(group);
+        self.suspects.retain(group, |search| search.is_for_letter);
         self.slow_start.forget_group(group);
         self.draining.forget_group(group);
     }

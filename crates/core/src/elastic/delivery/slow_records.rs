@@ -1,52 +1,72 @@
-//! The searches for slow records in all split partitions, and what fetches and the planner learn from them.
+//! Slow records in split partitions: the portions of their [search](super::search), and what the planner learns from it.
+//!
+//! A portion is one record for a member that commits after each record. For one that commits by a timer, it is as many as
+//! get it through all suspects within [`SLOW_SEARCH_MS`]. A group with a dead-letter topic gets its portions from
+//! `dead_letters`, which also covers unsplit partitions.
 
 use anabranch_wire::slot::Slot;
 
 use super::Delivery;
 use super::flow_control::FlowControl;
-use super::slow_record_search::{Departure, Suspects};
-use crate::cursor::{ChainState, Divided, Live, Record, SliceId};
+use super::search::{Departure, Search, Stage, Suspects};
+use super::span::Span;
+use crate::cursor::{ChainState, Divided, Live, ReadPlan, Record, SliceId};
 use crate::elastic::ownership::Ownership;
-use crate::elastic::partition_map::PartitionMap;
-use crate::elastic::{SetAside, Stuck};
+use crate::elastic::{SetAside, SlowRecord, Stuck};
 use crate::group::model::{GroupView, TopicPartition};
+use crate::ids::Offset;
+use crate::limits::SLOW_SEARCH_MS;
 
-/// The suspect records of each split partition.
-#[derive(Debug, Default)]
-pub(super) struct SlowRecords {
-    suspects: PartitionMap<Suspects>,
+/// How long a search delays splits unless a member stalls, in milliseconds. A member that commits one portion
+/// after the other for so long can also hand slots over, and other members may be idle meanwhile.
+const SPLIT_DELAY_MS: u64 = SLOW_SEARCH_MS / 3;
+
+/// How far a member may read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Portion {
+    /// Not at all, before it commits.
+    Nothing,
+    /// Below this offset.
+    Until(Offset),
+    /// No search concerns it.
+    All,
 }
 
-impl SlowRecords {
-    /// Returns the suspects of a partition, or `None` if it has none.
-    pub(super) fn get(&self, group: &str, tp: TopicPartition) -> Option<&Suspects> {
-        self.suspects
-            .get(group, tp)
-            .filter(|suspects| !suspects.is_empty())
+impl Search {
+    fn has_slice_portions(&self) -> bool {
+        self.has_begun() && !self.is_for_letter
     }
+}
 
-    /// Starts or narrows a search after a member has left. Returns the record whose slot is set aside now.
-    pub(super) fn member_left(
-        &mut self,
-        now_ms: u64,
-        group: &str,
-        tp: TopicPartition,
-        departure: Departure,
-    ) -> Option<Record> {
-        self.suspects
-            .get_or_default(group, tp)
-            .member_left(now_ms, departure)
+impl Suspects {
+    /// Returns how far a read may go, for a member that commits every `interval_ms`.
+    pub(super) fn portion(
+        &self,
+        (group, tp): (&str, TopicPartition),
+        plan: &ReadPlan,
+        interval_ms: u64,
+        is_uncommitted: impl Fn(Offset) -> bool,
+    ) -> Portion {
+        let sought = self.of(group).iter().filter(|search| search.has_slice_portions());
+        let portions = sought.map(|search| portion(search.records(tp), plan, interval_ms, &is_uncommitted));
+        portions.min().unwrap_or(Portion::All)
     }
 
     /// Notes that these records, in offset order, were delivered.
     pub(super) fn delivered(&mut self, now_ms: u64, group: &str, tp: TopicPartition, records: &[Record]) {
-        if let Some(suspects) = self.suspects.get_mut(group, tp) {
-            suspects.delivered(now_ms, records);
+        let is_delivered = |record: &Record| records.binary_search(record).is_ok();
+        for search in self.of_mut(group) {
+            if search.has_slice_portions()
+                && search.begun_ms.is_none()
+                && search.records(tp).iter().any(is_delivered)
+            {
+                search.begun_ms = Some(now_ms);
+            }
         }
     }
 
-    /// Narrows the searches of a partition to the records of stalled members. Returns whether a member may read
-    /// further now.
+    /// Narrows the searches of a partition to the uncommitted records of stalled members, and ends those below the group's
+    /// lowest position. Returns whether a member may read further now.
     pub(super) fn review(
         &mut self,
         now_ms: u64,
@@ -55,27 +75,69 @@ impl SlowRecords {
         (split, live): (&Divided, &Live),
         flows: &FlowControl,
     ) -> bool {
-        let Some(suspects) = self
-            .suspects
-            .get_mut(group, tp)
-            .filter(|suspects| !suspects.is_empty())
-        else {
+        if self.of(group).is_empty() {
             return false;
-        };
+        }
         let names = split.chains().map(|(name, _)| name);
         let stalled: Vec<SliceId> = names
             .filter(|name| stalled_ms(flows, now_ms, group, tp, split, *name).is_some())
             .collect();
-        let is_stalled_at = |offset| stalled.iter().any(|name| split.is_in_hand(live, *name, offset));
-        suspects.review(now_ms, split.outside_offset(live), is_stalled_at)
+        let is_stalled_at = |record: &Record| {
+            let mut chains = stalled.iter();
+            chains.any(|name| split.is_in_hand(live, *name, record.offset))
+        };
+        let done = split.outside_offset(live);
+        self.retain(group, |search| {
+            search.is_for_letter || search.records(tp).last().is_none_or(|last| last.offset >= done)
+        });
+        let mut is_freer = false;
+        for search in self.of_mut(group).iter_mut().filter(|search| search.has_begun()) {
+            let Some(span) = search.suspects.get_mut(&tp) else {
+                continue;
+            };
+            let is_stalled = span.records.iter().any(is_stalled_at);
+            search.delays_splits = is_stalled || now_ms.saturating_sub(search.gone_ms) < SPLIT_DELAY_MS;
+            search.is_confirmed |= is_stalled;
+            if search.is_for_letter {
+                continue;
+            }
+            if is_stalled {
+                span.records.retain(is_stalled_at);
+                is_freer |= (span.records.len() as u64) < span.count;
+                span.count = span.records.len() as u64;
+            }
+            // A member that gathers records for one large commit must not wait for them for good.
+            if search
+                .begun_ms
+                .is_some_and(|begun_ms| now_ms >= begun_ms + 2 * SLOW_SEARCH_MS)
+            {
+                search.stage = Stage::Noted;
+                is_freer = true;
+            }
+        }
+        is_freer
     }
+}
 
-    pub(super) fn forget_split(&mut self, group: &str, tp: TopicPartition) {
-        self.suspects.remove(group, tp);
-    }
-
-    pub(super) fn forget_group(&mut self, group: &str) {
-        self.suspects.remove_group(group);
+fn portion(
+    suspects: &[Record],
+    plan: &ReadPlan,
+    interval_ms: u64,
+    is_uncommitted: impl Fn(Offset) -> bool,
+) -> Portion {
+    let size = (suspects.len() as u64).saturating_mul(interval_ms) / SLOW_SEARCH_MS;
+    let size = usize::try_from(size).unwrap_or(usize::MAX).max(1);
+    let held = suspects
+        .iter()
+        .filter(|record| is_uncommitted(record.offset))
+        .count();
+    let is_ahead =
+        |record: &&Record| record.offset >= plan.scan_from && plan.sieve.keeps(record.slot, record.offset);
+    let ahead = suspects.iter().filter(is_ahead);
+    match ahead.take(size.saturating_sub(held)).last() {
+        Some(last) => Portion::Until(last.offset + 1),
+        None if held > 0 => Portion::Nothing,
+        None => Portion::All,
     }
 }
 
@@ -85,31 +147,43 @@ pub(in crate::elastic) struct Searches<'a> {
     tp: TopicPartition,
     split: &'a Divided,
     live: &'a Live,
-    suspects: &'a Suspects,
+    /// Those of the whole group.
+    all: &'a [Search],
     flows: &'a FlowControl,
 }
 
 impl Delivery {
-    /// Returns the searches of a partition, or `None` if no record of it is suspect.
+    /// Returns the searches of a partition, or `None` if no record of its group is suspect.
     pub(in crate::elastic) fn searches<'a>(
         &'a self,
         group: GroupView<'a>,
         ownership: &'a Ownership,
         tp: TopicPartition,
     ) -> Option<Searches<'a>> {
-        let suspects = self.slow_records.get(group.id, tp)?;
+        let all = Some(self.suspects.of(group.id)).filter(|all| !all.is_empty())?;
         let (split, live) = ownership.split(group, tp)?;
         Some(Searches {
             group: group.id,
             tp,
             split,
             live,
-            suspects,
+            all,
             flows: &self.flows,
         })
     }
 
-    /// Describes the departure of a member from a partition. Returns `None` unless it has read a slice of it.
+    /// Returns for how many milliseconds a member has been stalled in its slice of a partition, if it is.
+    pub(in crate::elastic) fn stalled_ms(
+        &self,
+        now_ms: u64,
+        group: &str,
+        tp: TopicPartition,
+        member_id: &str,
+    ) -> Option<u64> {
+        self.flows.get(group, tp, member_id)?.stalled_ms(now_ms)
+    }
+
+    /// Describes the departure of a member from a partition. Returns `None` unless it has uncommitted records of a slice.
     pub(super) fn departure(
         &self,
         group: GroupView<'_>,
@@ -122,40 +196,64 @@ impl Delivery {
         let (name, _) = group.held_chain(tp, member_id)?;
         let (split, live) = ownership.split(group, tp)?;
         let flow = self.flows.get(group.id, tp, member_id)?;
+        let span = Span::of_slice(split.in_hand(live, name).take(flow.reach()).collect())?;
         Some(Departure {
+            held: [(tp, span)].into(),
             stalled_ms: flow.stalled_ms(now_ms),
-            records: split.in_hand(live, name).take(flow.reach()).collect(),
             session_expired,
+            has_progress: false,
+            is_for_letter: false,
         })
     }
 }
 
 impl Searches<'_> {
-    /// Returns the slow record at which the member of a chain is stalled.
+    /// Iterates over the uncommitted suspects of a chain's member, in some searches.
+    fn held(&self, chain: SliceId, concerns: impl Fn(&Search) -> bool) -> impl Iterator<Item = &Record> {
+        let searches = self.all.iter().filter(move |search| concerns(search));
+        searches
+            .flat_map(|search| search.records(self.tp))
+            .filter(move |record| self.split.is_in_hand(self.live, chain, record.offset))
+    }
+
+    /// Returns the slow record at which the member of a chain is stalled. One that has outlasted the member before it by far
+    /// is not going the same way, and is no longer taken for stuck.
     pub(in crate::elastic) fn stuck(&self, now_ms: u64, chain: SliceId) -> Option<Stuck> {
         let stalled_ms = stalled_ms(self.flows, now_ms, self.group, self.tp, self.split, chain)?;
-        let is_uncommitted = |offset| self.split.is_in_hand(self.live, chain, offset);
+        let mut held = self.held(chain, |search| {
+            search.is_confirmed && stalled_ms < 2 * search.patience_ms()
+        });
         Some(Stuck {
-            record: self.suspects.stuck_at(stalled_ms, is_uncommitted)?,
+            record: SlowRecord {
+                offset: held.next()?.offset,
+                suspects: 1 + held.count() as u64,
+            },
             not_in_work: self.split.not_in_work(self.live, chain),
         })
     }
 
-    /// Returns whether a portion of suspects is delivered to the member of a chain and uncommitted.
+    /// Returns whether the member of a chain has an uncommitted portion that delays the split of its slice.
     pub(in crate::elastic) fn holds_suspect(&self, chain: SliceId) -> bool {
-        self.suspects
-            .has_portion(|offset| self.split.is_in_hand(self.live, chain, offset))
+        let mut held = self.held(chain, |search| search.has_begun() && search.delays_splits);
+        held.next().is_some()
     }
 
     /// Returns the slots that have no owner and contain an unprocessed slow record.
     pub(in crate::elastic) fn set_aside(&self, now_ms: u64) -> Vec<(Slot, SetAside)> {
         let unowned = self.split.grantable(self.live);
-        let is_waiting = |(slot, aside): &(Slot, SetAside)| {
-            unowned
-                .from_of(*slot)
-                .is_some_and(|from| from <= aside.record.offset)
+        let waiting = |search: &Search| {
+            let (_, Record { offset, slot }) = search.set_aside().filter(|(tp, _)| *tp == self.tp)?;
+            unowned.from_of(slot).filter(|from| *from <= offset)?;
+            let suspects = search.records(self.tp).len() as u64;
+            let aside = SetAside {
+                record: SlowRecord { offset, suspects },
+                wait_left_ms: search
+                    .patience_ms()
+                    .saturating_sub(now_ms.saturating_sub(search.gone_ms)),
+            };
+            Some((slot, aside))
         };
-        self.suspects.set_aside(now_ms).filter(is_waiting).collect()
+        self.all.iter().filter_map(waiting).collect()
     }
 }
 

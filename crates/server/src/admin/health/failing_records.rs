@@ -1,7 +1,6 @@
 //! What the search for a failing record adds to the state of a consumer group.
 
 use anabranch_core::group::elastic::FailingState;
-use anabranch_core::limits::DEAD_LETTERS_IN_A_ROW_MAX;
 use anabranch_core::node::Node;
 
 use super::diagnosis::plural;
@@ -33,7 +32,7 @@ pub(super) fn describe(health: &mut Health, node: &Node, visible: &Visibility) {
     };
     let (place, failures) = (
         format!("offset {} of {topic}-{}", record.offset, record.key.1),
-        record.failures,
+        plural(u64::from(record.failures.unsigned_abs()), "failure"),
     );
     let why = record.error.as_deref().map(|why| {
         if visible.topic(&target) {
@@ -45,9 +44,7 @@ pub(super) fn describe(health: &mut Health, node: &Node, visible: &Visibility) {
     let waits = "The record waits until that is fixed, or the group has no dead-letter topic.";
     let (predicate, action) = match (record.state, why) {
         (FailingState::Suspended, _) => (
-            format!(
-                "fails at {place}, which gets no dead letter: no record was committed between the last {DEAD_LETTERS_IN_A_ROW_MAX} letters"
-            ),
+            format!("fails at {place}, which gets no dead letter: most recent records have failed"),
             "Check the services that the application needs. If the record is at fault, use `anabranch group skip`.",
         ),
         (FailingState::LetterDue, Some(why)) => {
@@ -60,7 +57,7 @@ pub(super) fn describe(health: &mut Health, node: &Node, visible: &Visibility) {
         (FailingState::Sought, None) => {
             let suspects = plural(record.suspects, "record");
             health.summary = format!(
-                "{} After {failures} failures of members, the broker suspects {suspects} from {place} on.",
+                "{} After {failures} of members, the broker suspects {suspects} from {place} on.",
                 health.summary
             );
             return;

@@ -208,7 +208,7 @@ fn diagnose(
         return (
             "stalled",
             format!(
-                "has a partition in which all records fail, and spares {} a dead letter",
+                "has a partition in which most records fail, and spares {} a dead letter",
                 plural(spared, "record")
             ),
             Some(
@@ -222,7 +222,7 @@ fn diagnose(
             "rejects every record of a partition, which is slowed to save them from the dead-letter topic"
                 .to_owned(),
             Some(
-                "Check what its members depend on. If the records are at fault, raise elastic.share.outage.rejections.max.",
+                "Check what its members depend on. If the records are at fault, raise or remove elastic.share.outage.rejections.max.",
             ),
         );
     }
@@ -237,6 +237,9 @@ fn diagnose(
     let mut predicate = format!("has {unfinished}, {locked} locked and {retrying} waiting for a retry");
     if partitions().any(|one| one.is_look_ahead_full) {
         predicate += "; its look-ahead is full, so later records of all keys wait";
+    }
+    if let Some(count) = partitions().filter_map(|one| one.rejected_in_a_row).max() {
+        predicate += &format!("; its members have rejected the last {count} records of a partition");
     }
     match hot.filter(|hot| hot.unread * group.members.max(2) as u64 > unread) {
         Some(hot) => (

@@ -26,6 +26,10 @@ use crate::broker::Broker;
 use crate::net::connection::{Close, Pending, Reply};
 use crate::net::throttle;
 
+// The acquire modes.
+const BATCH_OPTIMIZED: i8 = 0;
+const RECORD_LIMIT: i8 = 1;
+
 /// A client that gets an error with it asks for metadata.
 const NO_LEADER: LeaderIdAndEpoch = LeaderIdAndEpoch {
     leader_id: -1,
@@ -52,6 +56,7 @@ pub(crate) fn fetch(call: Call<'_>, request: ShareFetchRequest) -> Result<Pendin
         connection: call.peer.connection,
         epoch: request.share_session_epoch,
         is_fetch: true,
+        is_batch_optimized: request.share_acquire_mode == BATCH_OPTIMIZED,
         is_renewal: request.is_renew_ack,
         ..Default::default()
     };
@@ -89,9 +94,9 @@ pub(crate) fn fetch(call: Call<'_>, request: ShareFetchRequest) -> Result<Pendin
     Ok(serve(&call, ShareFetch::new(session, limits), fetch_response))
 }
 
-/// Returns what is wrong with a request. Both acquire modes get at most `max_records`.
+/// Returns what is wrong with a request.
 fn objection(request: &ShareFetchRequest) -> Option<String> {
-    if !matches!(request.share_acquire_mode, 0 | 1) {
+    if !matches!(request.share_acquire_mode, BATCH_OPTIMIZED | RECORD_LIMIT) {
         return Some(format!("{} is not an acquire mode", request.share_acquire_mode));
     }
     let sizes = [

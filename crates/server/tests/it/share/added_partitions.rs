@@ -81,3 +81,14 @@ async fn a_partition_that_is_older_than_the_group_starts_at_its_end_also_if_it_i
     })
     .await;
 }
+
+#[tokio::test]
+async fn a_topic_that_is_created_for_a_waiting_member_is_read_from_its_first_record() {
+    on_both(async |address| {
+        let mut admin = Client::connect(address).await;
+        assert_eq!(admin.call(1, &heartbeat("1", 0)).await.error_code, 0);
+        prepare(address, "aa", &[LATEST]).await;
+        assert_eq!(Consumer::join(address, "1").await.take(1).await, [(0, 1)]);
+    })
+    .await;
+}

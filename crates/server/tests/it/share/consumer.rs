@@ -14,6 +14,8 @@ pub(crate) const ACCEPT: i8 = 1;
 pub(crate) const RELEASE: i8 = 2;
 pub(crate) const REJECT: i8 = 3;
 
+const RECORD_LIMIT: i8 = 1;
+
 /// First offset, last offset and types.
 pub(crate) type Range<'a> = (i64, i64, &'a [i8]);
 
@@ -141,6 +143,7 @@ impl Consumer {
             group_id: Some("g".into()),
             member_id: Some(self.id.clone()),
             share_session_epoch: self.epoch,
+            share_acquire_mode: RECORD_LIMIT,
             topics: vec![FetchTopic {
                 topic_id: self.topic_id,
                 partitions: vec![FetchPartition {

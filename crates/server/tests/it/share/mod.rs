@@ -2,6 +2,7 @@
 
 mod added_partitions;
 pub(crate) mod consumer;
+mod failures;
 mod in_kafka;
 mod logs;
 
@@ -96,8 +97,10 @@ async fn a_group_starts_at_the_end_or_at_a_time_and_a_new_record_ends_its_wait()
 #[tokio::test]
 async fn records_that_do_not_fit_are_not_counted_as_delivered() {
     let server = TestServer::start().await;
-    prepare(server.address(), "abc", &[ORDERED]).await;
+    prepare(server.address(), "zabc", &[ORDERED]).await;
     let mut member = Consumer::join(server.address(), "1").await;
+    member.take(1).await;
+    member.acknowledge(&[(0, 0, &[ACCEPT])]).await;
     let response = member
         .call(&[], |request| (request.max_records, request.max_bytes) = (9, 1))
         .await;
@@ -106,8 +109,8 @@ async fn records_that_do_not_fit_are_not_counted_as_delivered() {
         ..Default::default()
     };
     assert_eq!(values(&sent), ["a"]);
-    member.acknowledge(&[(0, 0, &[ACCEPT])]).await;
-    assert_eq!(member.take(9).await, [(1, 1), (2, 1)]);
+    member.acknowledge(&[(1, 1, &[ACCEPT])]).await;
+    assert_eq!(member.take(1).await, [(2, 1)]);
 }
 
 #[tokio::test]
@@ -200,7 +203,7 @@ async fn a_key_waits_until_its_dead_letter_can_be_written() {
             let record = set.iter().next().unwrap().unwrap();
             let texts = [record.key, record.value]
                 .into_iter()
-                .chain(record.headers.map(|header| header.unwrap().value));
+                .chain(record.headers.take(6).map(|header| header.unwrap().value));
             Vec::from_iter(texts.map(|text| String::from_utf8_lossy(text.unwrap_or(b"-")))).join(" ")
         };
         assert_eq!(letter(0).await, "a a t 0 0 g 1 Offset rejected by client.");

@@ -17,8 +17,9 @@ use crate::sights::Sight;
 /// How many transactions of a hundred the application aborts by itself, until faults have healed.
 const ABORT_PERCENT: u64 = 8;
 
-/// Before one in so many requests of a transaction the process freezes, often for longer than its session.
-const FREEZE_ONE_IN: u64 = 150;
+/// Before one in so many steps of a transaction the process freezes, often for longer than its session. Every third member
+/// runs on a starved machine, and has the second.
+const FREEZE_ONE_IN: [u64; 2] = [150, 20];
 
 /// The first so many of [`KNOWN`] send their group metadata with the offsets: Java, librdkafka and franz-go.
 const LIBRARIES: usize = 6;
@@ -37,6 +38,7 @@ pub(super) struct Pipeline {
     thens: Vec<Then>,
     /// Until when its process is frozen, unless faults heal before, in milliseconds since the start of the run.
     frozen_until_ms: u64,
+    freezes_one_in: u64,
 }
 
 impl Pipeline {
@@ -52,6 +54,7 @@ impl Pipeline {
             running: None,
             thens: Vec::new(),
             frozen_until_ms: 0,
+            freezes_one_in: FREEZE_ONE_IN[usize::from(index.is_multiple_of(3))],
         })
     }
 
@@ -132,7 +135,19 @@ impl Member {
             (pipeline.running, pipeline.thens) = (Some((offsets, step)), vec![then]);
         }
         self.waits = true;
+        self.may_freeze(ctx);
         self.send_transactional(ctx);
+    }
+
+    /// Now and then stops the member's heartbeats and its transactional requests for some seconds.
+    fn may_freeze(&mut self, ctx: &mut Ctx<'_>) {
+        if let Some(pipeline) = &mut self.pipeline
+            && !self.settled
+            && ctx.world.rng.below(pipeline.freezes_one_in) == 0
+        {
+            pipeline.frozen_until_ms = ctx.world.elapsed_ms() + ctx.world.rng.between(500, 11_000);
+            self.deaf_until_ms = pipeline.frozen_until_ms;
+        }
     }
 
     pub(super) fn send_transactional(&mut self, ctx: &mut Ctx<'_>) {
@@ -145,15 +160,11 @@ impl Member {
     }
 
     pub(super) fn transacted(&mut self, ctx: &mut Ctx<'_>, answer: Option<&Answer>) {
+        self.may_freeze(ctx);
         let Some(pipeline) = &mut self.pipeline else {
             return;
         };
         let outcome = match pipeline.transactor.answered(ctx, answer) {
-            Progress::Next if !self.settled && ctx.world.rng.below(FREEZE_ONE_IN) == 0 => {
-                pipeline.frozen_until_ms = ctx.world.elapsed_ms() + ctx.world.rng.between(500, 11_000);
-                self.deaf_until_ms = pipeline.frozen_until_ms;
-                return self.send_transactional(ctx);
-            }
             Progress::Next => return self.send_transactional(ctx),
             Progress::Retry => return self.seat.wake_in(ctx, 100, TRANSACT),
             Progress::Done(outcome) => outcome,

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use anabranch_core::group::protocol::encode_subscription;
+use anabranch_core::group::protocol::{encode_subscription, without_topic};
 use anabranch_core::group::{Assignor, JoinGroup, Observed};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::join_group::JoinGroupRequestProtocol;
@@ -61,6 +61,16 @@ impl<H: Host> Forwarder<H> {
     /// Forwards a JoinGroup.
     pub async fn join(self, mut request: JoinGroupRequest) -> JoinGroupResponse {
         let (_in_flight, own) = (self.begin_join(), self.shard.settings.placeholder_name());
+        let letters = self
+            .shard
+            .read(|node| node.share_settings(&request.group_id).dead_letter_topic);
+        if let Some(letters) = letters.filter(|_| request.protocol_type == "consumer") {
+            for protocol in &mut request.protocols {
+                if let Some(shortened) = without_topic(&protocol.metadata, &letters) {
+                    protocol.metadata = shortened;
+                }
+            }
+        }
         let protocols = request.protocols.iter();
         let mut join = JoinGroup {
             version: self.version,

@@ -277,6 +277,15 @@ async fn alter_one(
     let broker = &call.broker;
     if resource.0 == GROUP {
         super::share::check_configs(shard, call, resource.1, &changes).await?;
+        // The shard checks the policy of a dead-letter topic that it knows.
+        let named = changes
+            .iter()
+            .filter(|one| one.name == "errors.deadletterqueue.topic.name");
+        let names = named.filter_map(|one| Some(one.value.as_ref()?.trim()).filter(|name| !name.is_empty()));
+        let missing = topics::missing(shard, names);
+        topics::adopt(shard, &missing)
+            .await
+            .map_err(|failure| unconfirmed(&failure))?;
         if let Some(peers) = &shard.peers {
             peers.check_configs(resource.1, &changes, replaces).await?;
         }

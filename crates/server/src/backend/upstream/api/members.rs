@@ -21,6 +21,9 @@ use crate::net::throttle::Response;
 /// Kafka would match the pattern with the permissions of the service account.
 const OWN_PATTERNS: &str = "a member subscribes by a pattern, to which the deployment's own ACLs apply";
 
+/// Kafka would assign that topic.
+const OWN_LETTERS: &str = "a member's subscription covers the group's dead-letter topic";
+
 pub(super) fn forwarder(shard: &Shard, call: &mut OwnedCall, entered: Entered) -> Forwarder<ShardHost> {
     let caller = api::groups::caller(&call.call());
     Forwarder::new(shard, entered, caller, call.header.api_version)
@@ -218,6 +221,17 @@ pub(super) fn consumer_heartbeat(
     )
 }
 
+fn covers_own_letters(call: &Call<'_>, admission: &Admission) -> bool {
+    let core = call.broker.lock();
+    let Some(letters) = core.node().share_settings(&admission.group).dead_letter_topic else {
+        return false;
+    };
+    let settings = core.node().groups().settings().clone();
+    drop(core);
+    let matches = |pattern: &String| !settings.matching_topics(pattern, &[&letters]).is_empty();
+    admission.topics.contains(&letters) || admission.pattern.as_ref().is_some_and(matches)
+}
+
 /// Handles a ConsumerGroupHeartbeat that names a subscription. Holds the group if Kafka cannot coordinate the member.
 fn subscribe(
     shard: Arc<Shard>,
@@ -227,12 +241,18 @@ fn subscribe(
 ) -> Handled {
     let serve = api::consumer_groups::heartbeat;
     check_names(admission.topics.len())?;
+    let has_own_letters = covers_own_letters(&call, &admission);
     if let Some(entered) = admission.try_admit(&shard) {
+        if has_own_letters {
+            entered.pin(OWN_LETTERS);
+        }
         return serve_join((&shard, &admission, &entered), call, request, serve);
     }
     call.prepare(|mut call| async move {
         let why_held = if admission.pattern.is_some() && call.access.is_some() {
             OWN_PATTERNS
+        } else if has_own_letters {
+            OWN_LETTERS
         } else {
             let response = match admission.enter(&shard).await {
                 Ok(entered) if entered.is_held() => {

@@ -1,0 +1,86 @@
+//! Records that a member was delivered and has not committed.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use crate::cursor::{Record, Sieve};
+use crate::group::model::TopicPartition;
+use crate::ids::Offset;
+
+/// Uncommitted records of one partition.
+#[derive(Clone, Debug)]
+pub(in crate::elastic) struct Span {
+    pub(in crate::elastic) offsets: Range<Offset>,
+    /// Their number at most.
+    pub(in crate::elastic) count: u64,
+    /// All of them, ascending; empty if they are not known one by one.
+    pub(in crate::elastic) records: Vec<Record>,
+    /// In a slice: the offset of the one that its member was to process next. `None` in an unsplit partition.
+    pub(in crate::elastic) next_in_slice: Option<Offset>,
+}
+
+pub(in crate::elastic) type Spans = BTreeMap<TopicPartition, Span>;
+
+pub(in crate::elastic) fn count(spans: &Spans) -> u64 {
+    spans.values().map(|span| span.count).fold(0, u64::saturating_add)
+}
+
+impl Span {
+    /// Lists records of a slice, which come in the order in which its member works on them. Returns `None` without any.
+    pub(in crate::elastic) fn of_slice(mut records: Vec<Record>) -> Option<Self> {
+        let next_in_slice = Some(records.first()?.offset);
+        records.sort_unstable();
+        Some(Self {
+            offsets: records.first()?.offset..records.last()?.offset + 1,
+            count: records.len() as u64,
+            records,
+            next_in_slice,
+        })
+    }
+
+    pub(in crate::elastic) fn is_of_slice(&self) -> bool {
+        self.next_in_slice.is_some()
+    }
+
+    fn contains(&self, record: Record) -> bool {
+        let listed = self
+            .records
+            .binary_search_by_key(&record.offset, |one| one.offset);
+        self.offsets.contains(&record.offset) && (self.records.is_empty() || listed.is_ok())
+    }
+
+    pub(super) fn intersection(&self, former: &Self) -> Option<Self> {
+        let offsets = self.offsets.start.max(former.offsets.start)..self.offsets.end.min(former.offsets.end);
+        let (listed, other) = if self.records.is_empty() {
+            (former, self)
+        } else {
+            (self, former)
+        };
+        let records = Vec::from_iter(listed.records.iter().copied().filter(|one| other.contains(*one)));
+        let count = if listed.records.is_empty() {
+            self.count
+                .min(former.count)
+                .min(offsets.end.abs_diff(offsets.start))
+        } else {
+            records.len() as u64
+        };
+        (count > 0 && !offsets.is_empty()).then_some(Self {
+            offsets,
+            count,
+            records,
+            next_in_slice: self.next_in_slice,
+        })
+    }
+
+    /// Returns the offset at which a read from `from` on comes to these records. `sieve` is that of its slice.
+    pub(in crate::elastic) fn next(&self, from: Offset, sieve: Option<&Sieve>) -> Option<Offset> {
+        if let Some(sieve) = sieve.filter(|_| !self.records.is_empty()) {
+            let mut ahead = self.records[self.records.partition_point(|one| one.offset < from)..].iter();
+            return ahead
+                .find(|one| sieve.keeps(one.slot, one.offset))
+                .map(|one| one.offset);
+        }
+        let end = self.offsets.end.min(sieve.map_or(Offset::MAX, Sieve::to));
+        Some(from.max(self.offsets.start)).filter(|next| *next < end)
+    }
+}
