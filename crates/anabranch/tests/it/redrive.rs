@@ -189,9 +189,10 @@ fn a_record_that_fits_only_compressed_goes_back_and_one_that_does_not_fit_stops_
     let large = "L".repeat(50_000);
     let noise =
         String::from_iter((0..4_000_u32).map(|n| n.wrapping_mul(n).wrapping_mul(2_654_435_761).to_string()));
-    let setup = Setup::new("max.message.bytes=2000", &[("a", &large), ("b", "2")]);
+    let setup = Setup::new(PLAIN, &[("a", &large), ("b", "2"), ("c", &noise)]);
+    setup.run("topic alter t --set max.message.bytes=2000").expect(0);
     setup.letter(0, None, &[]);
-    setup.letter(0, Some(("a", &noise)), &[]);
+    setup.letter(2, Some(("c", &noise)), &[]);
     setup.letter(1, None, &[]);
     for _ in 0..2 {
         let run = setup.run("group redrive g --execute").expect(1);
@@ -200,7 +201,7 @@ fn a_record_that_fits_only_compressed_goes_back_and_one_that_does_not_fit_stops_
             "{}",
             run.err
         );
-        assert_eq!(setup.values("t", 2), "L2");
+        assert_eq!(setup.values("t", 3), "L2");
     }
 }
 

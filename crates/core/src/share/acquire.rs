@@ -183,7 +183,9 @@ impl Portion {
         }
         let most = (locks - records.len()).min(self.limit.saturating_sub(self.taken));
         let most_for_batch = if self.has_whole_batches {
-            free_locks - records.len()
+            // One batch must leave the other members a lock each, or a member that hangs would stop them.
+            let spared = settings.locks_max.saturating_sub(self.members - 1);
+            free_locks.min(spared).saturating_sub(records.len())
         } else {
             0
         };

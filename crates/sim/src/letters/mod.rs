@@ -474,6 +474,16 @@ mod tests {
     }
 
     #[test]
+    fn a_record_is_found_although_each_member_commits_in_other_partitions() {
+        super::Run::new(57_000_705).unwrap().finish().unwrap();
+    }
+
+    #[test]
+    fn the_first_commit_of_a_job_counts_beside_a_consumer_that_looks_like_it() {
+        super::Run::new(57_000_047).unwrap().finish().unwrap();
+    }
+
+    #[test]
     fn the_first_seeds_keep_all_invariants() {
         let mut out = Vec::new();
         assert!(

@@ -109,6 +109,12 @@ pub fn mutants(out: &mut impl Write, mode: Mode, seeds: &Range<u64>) -> Result<b
 #[cfg(test)]
 mod tests {
     #[test]
+    fn a_member_that_hangs_at_a_whole_batch_leaves_the_others_a_lock() {
+        let seeds = 57_002_464..57_002_465;
+        assert!(super::run(&mut Vec::new(), super::Mode::Embedded, seeds).unwrap());
+    }
+
+    #[test]
     fn the_first_seeds_keep_all_invariants() {
         let mut out = Vec::new();
         assert!(

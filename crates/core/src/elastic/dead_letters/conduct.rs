@@ -16,6 +16,9 @@ const SILENCE_MS: u64 = 1_000;
 /// The last heartbeat of a member that exceeds `max.poll.interval.ms` is within so many milliseconds of that.
 const NOTICE_MS: u64 = 5_000;
 
+/// Kafka's shortest session by default, in milliseconds.
+const SESSION_MS_MIN: u64 = 6_000;
+
 /// Times are monotonic milliseconds.
 #[derive(Debug, Default)]
 pub(super) struct Conduct {
@@ -116,12 +119,15 @@ impl Conduct {
         held
     }
 
-    fn has_paused(&self, now_ms: u64, tp: TopicPartition, session_expired: bool) -> bool {
+    /// Returns whether it had stopped fetching a partition, and lived on.
+    pub(super) fn has_paused(&self, now_ms: u64, tp: TopicPartition, session_expired: bool) -> bool {
         let Some(fetches) = self.partitions.get(&tp) else {
             return false;
         };
         let silent_from_ms = fetches.until_ms + SILENCE_MS;
-        let has_died = session_expired || self.connection.is_none();
+        // The mirror of a group that a client leads reports a LeaveGroup as an expired session too.
+        let has_gone_silent = session_expired && now_ms >= self.seen_ms + SESSION_MS_MIN;
+        let has_died = has_gone_silent || self.connection.is_none();
         let alive_ms = if has_died { self.seen_ms } else { now_ms };
         let mut all = self.partitions.values();
         all.any(|other| other.looked_ms > silent_from_ms)

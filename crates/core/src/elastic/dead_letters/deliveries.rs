@@ -177,10 +177,10 @@ impl Deliveries {
         self.readers.get_mut(&tp)?.get_mut(&connection)
     }
 
-    /// Returns the offset at which the member began to read a partition.
-    pub(super) fn first_fetched(&self, tp: TopicPartition) -> Option<Offset> {
-        let own = self.readers.get(&tp)?.values().filter(|one| !one.is_outsider);
-        own.map(|one| one.start).max()
+    /// Iterates over the offsets at which the member may have begun to read a partition.
+    pub(super) fn first_fetched(&self, tp: TopicPartition) -> impl Iterator<Item = Offset> {
+        let all = self.readers.get(&tp).into_iter().flat_map(BTreeMap::values);
+        all.filter(|one| !one.is_outsider).map(|one| one.start)
     }
 
     /// Returns whether only this connection can be the member's in a partition.

@@ -240,6 +240,9 @@ impl Elastic {
         let uncommitted = deliveries.uncommitted(cursors, member_id);
         let has_progress = deliveries.conduct.has_progress;
         let partitions = Vec::from_iter(uncommitted.keys().copied());
+        let has_paused = partitions
+            .iter()
+            .any(|tp| deliveries.conduct.has_paused(now_ms, *tp, session_expired));
         let held = deliveries.conduct.blame(now_ms, uncommitted, session_expired);
         // The two failures that prove a record must follow each other, or enough restarts would prove any.
         for search in self.delivery.suspects.of_mut(group.id) {
@@ -256,6 +259,7 @@ impl Elastic {
             held,
             session_expired,
             has_progress,
+            has_paused,
             is_for_letter: true,
         };
         let Some(search) = self
@@ -303,7 +307,16 @@ impl Elastic {
             watch.passed.remove(&tp);
         }
         let committed = self.ownership.positions(group.view()).lowest(tp);
-        let first_fetched = || watch.members.get(member_id)?.first_fetched(tp);
+        // Any of the connections may be the member's. In doubt a first commit starts no search, and earns no letter.
+        if committed.is_none()
+            && let Some(one) = watch.members.get_mut(member_id)
+            && let Some(from) = one.first_fetched(tp).min().filter(|from| *from < offset)
+            && !one.had_no_record(tp, from..offset)
+        {
+            one.conduct.has_progress = true;
+            self.delivery.suspects.note_commit(group.id, tp);
+        }
+        let first_fetched = || watch.members.get(member_id)?.first_fetched(tp).max();
         let from = committed.or_else(first_fetched).unwrap_or(offset).max(0);
         if from >= offset {
             return;

@@ -8,7 +8,7 @@
 //!   a member stalled and left ----------------------------------------------------> Sought --+
 //!                                                                                   ^  ^     | the next one leaves:
 //!   any other departure --> Noted -- the next one leaves at the same records -------+  +-----+ fewer suspects
-//!                             '----- it had committed only elsewhere --> Starved ---'
+//!                             '----- it had committed only elsewhere --> Starved ---' the next one commits none of them
 //! ```
 //!
 //! One departure is most likely a deployment, and one expired session a dead machine. A member that has committed since it
@@ -67,6 +67,8 @@ pub(in crate::elastic) struct Search {
     pub(super) is_set_aside: bool,
     /// When the last member left.
     pub(super) gone_ms: u64,
+    /// Whether a commit has cleared some of the suspects since.
+    has_moved: bool,
     /// How long that one had stalled; `None` if it had not.
     stalled_ms: Option<u64>,
 }
@@ -86,6 +88,8 @@ pub(in crate::elastic) struct Departure {
     pub(in crate::elastic) session_expired: bool,
     /// Whether it has committed records since it began to read its unsplit partitions.
     pub(in crate::elastic) has_progress: bool,
+    /// Whether it had stopped fetching a partition of these records, and lived on.
+    pub(in crate::elastic) has_paused: bool,
     pub(in crate::elastic) is_for_letter: bool,
 }
 
@@ -135,10 +139,12 @@ impl Search {
     /// Returns the stage after a departure with some of the suspects; `None` if that does not continue the series.
     fn stage_after(&self, departure: &Departure) -> Option<Stage> {
         let common = self.common(&departure.held);
+        // In a busy group every member commits elsewhere, also one that got the suspects first and failed at them.
+        let has_had_turn = self.stage == Stage::Starved && !self.has_moved && !departure.has_paused;
         let is_same_place = common.iter().any(|(tp, span)| match span.next_in_slice {
             Some(next) => self.suspects[tp].next_in_slice == Some(next),
             // A commit has taken its partition out of the suspects.
-            None => !departure.has_progress,
+            None => !departure.has_progress || has_had_turn,
         });
         let has_stalled_again = self.stalled_ms.is_some() && departure.stalled_ms.is_some();
         if common.is_empty() {
@@ -227,6 +233,7 @@ impl Suspects {
             is_confirmed: false,
             delays_splits: true,
             gone_ms: now_ms,
+            has_moved: false,
             stalled_ms: departure.stalled_ms,
         });
         searches.last_mut()
@@ -236,7 +243,7 @@ impl Suspects {
     pub(in crate::elastic) fn note_commit(&mut self, group: &str, tp: TopicPartition) {
         self.retain(group, |search| {
             if !search.has_begun() {
-                search.suspects.remove(&tp);
+                search.has_moved |= search.suspects.remove(&tp).is_some();
             }
             !search.suspects.is_empty()
         });

@@ -202,6 +202,7 @@ impl Delivery {
             stalled_ms: flow.stalled_ms(now_ms),
             session_expired,
             has_progress: false,
+            has_paused: false,
             is_for_letter: false,
         })
     }
