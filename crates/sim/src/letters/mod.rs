@@ -480,7 +480,7 @@ mod tests {
 
     #[test]
     fn the_first_commit_of_a_job_counts_beside_a_consumer_that_looks_like_it() {
-        super::Run::new(57_000_047).unwrap().finish().unwrap();
+        super::Run::new(57_002_560).unwrap().finish().unwrap();
     }
 
     #[test]
