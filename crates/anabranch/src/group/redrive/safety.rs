@@ -116,7 +116,7 @@ impl Source<'_> {
             match self.adopt(letter, original) {
                 Err(reason) => _ = verdicts.reasons.insert(letter.offset, reason),
                 Ok(true) if may_be_uncommitted(letter) => {
-                    _ = in_doubt.insert(letter.offset, letter.source_offset)
+                    _ = in_doubt.insert(letter.offset, letter.source_offset);
                 }
                 Ok(_) => {}
             }
