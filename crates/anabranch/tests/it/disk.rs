@@ -1,6 +1,5 @@
 //! What producers and readers are told when the broker's disk is full, or has damage.
 
-use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::Path;
 
 use tempfile::TempDir;
@@ -52,19 +51,15 @@ fn a_producer_is_told_that_the_brokers_disk_is_full() {
     );
 }
 
-/// Inverts some bytes in the middle of a file.
+/// Inverts the leading zeros of a record near the middle of a file. Damage between records may harm no reader.
 fn damage(file: &Path) {
-    let mut file = std::fs::OpenOptions::new()
-        .read(true)
-        .write(true)
-        .open(file)
-        .unwrap();
-    let middle = SeekFrom::Start(file.metadata().unwrap().len() / 2);
-    let mut bytes = [0; 16];
-    file.seek(middle).unwrap();
-    file.read_exact(&mut bytes).unwrap();
-    file.seek(middle).unwrap();
-    file.write_all(&bytes.map(|byte| !byte)).unwrap();
+    const ZEROS: [u8; 90] = [b'0'; 90];
+    let mut bytes = std::fs::read(file).unwrap();
+    let is_record = |at: &usize| bytes[*at..].starts_with(&ZEROS);
+    let (first, middle) = (0..bytes.len() / 2, bytes.len() / 2..bytes.len());
+    let at = middle.chain(first.rev()).find(is_record).unwrap();
+    bytes[at..at + 16].fill(!b'0');
+    std::fs::write(file, bytes).unwrap();
 }
 
 #[test]

@@ -4,12 +4,16 @@ use std::io::{Read, Write};
 use std::ops::{Deref, DerefMut};
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::thread::JoinHandle;
+use std::time::Duration;
 
 use anabranch_testkit::{Launcher, READY, Signal, clean_command};
 use serde_json::Value;
 use tempfile::TempDir;
 
 const BINARY: &str = env!("CARGO_BIN_EXE_anabranch");
+
+const RUN_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// A run of the program that has ended.
 pub(crate) struct Run {
@@ -111,27 +115,39 @@ pub(crate) fn run(args: &[&str]) -> Run {
     run_with(args, b"")
 }
 
-/// Runs a prepared command to its end.
+/// Runs a prepared command to its end. One that does not end fails the test, with what it has said.
 pub(crate) fn finish(command: &mut Command, input: &[u8]) -> Run {
-    let mut child = command
+    command
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("the program starts");
+        .stderr(Stdio::piped());
+    let mut child = Process::start(command).0.timeout(RUN_TIMEOUT);
     let mut stdin = child.stdin.take().expect("stdin is piped");
     let input = input.to_vec();
     // A program that does not read its input closes the pipe; that is its right.
     let writer = std::thread::spawn(move || {
         let _ = stdin.write_all(&input);
     });
-    let output = child.wait_with_output().expect("the program ends");
+    let out = collect(child.stdout.take().expect("stdout is piped"));
+    let err = collect(child.stderr.take().expect("stderr is piped"));
+    let status = child.wait_for_exit();
+    drop(child);
     writer.join().expect("the writer ends");
+    let err = String::from_utf8_lossy(&err.join().expect("stderr is read")).into_owned();
+    let status = status.unwrap_or_else(|error| panic!("{error}: {command:?}\n{err}"));
     Run {
-        code: output.status.code().expect("the program exits by itself"),
-        out: output.stdout,
-        err: String::from_utf8_lossy(&output.stderr).into_owned(),
+        code: status.code().expect("the program exits by itself"),
+        out: out.join().expect("stdout is read"),
+        err,
     }
+}
+
+fn collect(mut pipe: impl Read + Send + 'static) -> JoinHandle<Vec<u8>> {
+    std::thread::spawn(move || {
+        let mut bytes = Vec::new();
+        pipe.read_to_end(&mut bytes).expect("the pipe is read");
+        bytes
+    })
 }
 
 /// A broker: the program's own, or the one that `ANABRANCH_TEST_BROKER` names, to see whether an expectation holds for
