@@ -21,7 +21,7 @@ impl<H: Hooks> GroupCoordinator<H> {
             return;
         };
         let modern = consumer.modern;
-        let has_removed = self.forget_members(step, group, ids);
+        let has_removed = self.forget_members(step, group, ids, &BTreeSet::new());
         for id in ids {
             self.timers.cancel_member(group, id);
         }
@@ -32,11 +32,13 @@ impl<H: Hooks> GroupCoordinator<H> {
     }
 
     /// Takes members out of the model, and leaves their deadlines alone. Returns whether any was there.
+    /// `leavers` have left by request, although they have no session any more.
     pub(in crate::group) fn forget_members(
         &mut self,
         step: &mut Step<'_>,
         group: &str,
         ids: &BTreeSet<String>,
+        leavers: &BTreeSet<String>,
     ) -> bool {
         let mut has_removed = false;
         for member_id in ids {
@@ -47,7 +49,7 @@ impl<H: Hooks> GroupCoordinator<H> {
             let removed = Event::MemberRemoved {
                 member_id,
                 held: &held,
-                session_expired: self.timers.get(&session).is_none(),
+                session_expired: self.timers.get(&session).is_none() && !leavers.contains(member_id),
             };
             let change = GroupChange::MemberGone {
                 group: group.to_owned(),

@@ -96,6 +96,7 @@ impl<H: Hooks> GroupCoordinator<H> {
             std::mem::take(&mut barrier.save),
             std::mem::take(&mut barrier.has_changed),
         );
+        let leavers = std::mem::take(&mut barrier.leavers);
         if !must_save && !has_changed {
             return;
         }
@@ -103,7 +104,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         if !barrier.can_be_mirrored() || (barrier.members.is_empty() && !was_mirrored) {
             if was_mirrored {
                 let all = self.mirrored_ids(group);
-                self.forget_members(step, group, &all);
+                self.forget_members(step, group, &all, &leavers);
                 barrier
                     .members
                     .values_mut()
@@ -127,7 +128,7 @@ impl<H: Hooks> GroupCoordinator<H> {
             };
             self.record(step, change);
         }
-        if self.mirror_members(step, group, barrier) || starts_join_phase {
+        if self.mirror_members(step, group, barrier, &leavers) || starts_join_phase {
             self.next_epoch(step, group, false);
         }
         self.mirror_generation(step, group, barrier);
@@ -147,7 +148,13 @@ impl<H: Hooks> GroupCoordinator<H> {
     }
 
     /// Gives the mirror the members of the barrier. Returns whether it needs a new target assignment.
-    fn mirror_members(&mut self, step: &mut Step<'_>, group: &str, barrier: &mut Barrier) -> bool {
+    fn mirror_members(
+        &mut self,
+        step: &mut Step<'_>,
+        group: &str,
+        barrier: &mut Barrier,
+        leavers: &BTreeSet<String>,
+    ) -> bool {
         let mut needs_target = false;
         for (id, player) in &mut barrier.members {
             if std::mem::replace(&mut player.is_mirrored, true) {
@@ -167,7 +174,7 @@ impl<H: Hooks> GroupCoordinator<H> {
         }
         let mut gone = self.mirrored_ids(group);
         gone.retain(|id| !barrier.members.contains_key(id));
-        self.forget_members(step, group, &gone) || needs_target
+        self.forget_members(step, group, &gone, leavers) || needs_target
     }
 
     /// Gives the members of the mirror the barrier's generation, and the leader's assignment once that has come.

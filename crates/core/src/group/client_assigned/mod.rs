@@ -66,6 +66,8 @@ pub(super) struct Barrier {
     save: bool,
     /// A member came, went or joined again since the mirror was last updated.
     has_changed: bool,
+    /// The members that have sent LeaveGroup since then.
+    leavers: BTreeSet<String>,
 }
 
 /// A member with its parked requests.

@@ -59,6 +59,7 @@ impl<H: Hooks> GroupCoordinator<H> {
                 let error = found.as_ref().err().copied().unwrap_or_default();
                 if let Ok(id) = found {
                     barrier.remove_member(context, &id);
+                    barrier.leavers.insert(id);
                 }
                 (leaver.clone(), error)
             };

@@ -2,7 +2,8 @@
 
 use super::fixture::{Bench, TestTopics, alive, at, classic, fetch, modern, simple, t};
 use crate::elastic::{Elastic, Mode};
-use crate::group::hooks::Hooks;
+use crate::group::hooks::{Event, Hooks};
+use crate::group::model::GroupEdit;
 use crate::group::*;
 use crate::ids::Now;
 
@@ -55,4 +56,48 @@ fn run<H: Hooks + Default>() -> Vec<String> {
 #[test]
 fn a_group_with_elastic_mode_off_runs_as_it_does_without_hooks() {
     assert_eq!(run::<Elastic>(), run::<()>());
+}
+
+/// For each removed member, whether its session had expired.
+#[derive(Default)]
+struct Removals(Vec<bool>);
+
+impl Hooks for Removals {
+    fn on_event(&mut self, _: &mut GroupEdit<'_, '_>, event: Event<'_>) {
+        if let Event::MemberRemoved { session_expired, .. } = event {
+            self.0.push(session_expired);
+        }
+    }
+}
+
+#[test]
+fn a_member_that_leaves_a_client_led_group_is_not_reported_as_expired() {
+    for leaves in [true, false] {
+        let mut coordinator = GroupCoordinator::<Removals>::default();
+        let topics = TestTopics::of(&[("t", 1)]);
+        let at = |mono_ms| Now {
+            mono_ms,
+            ..Now::default()
+        };
+        let join = JoinGroup {
+            version: 3,
+            ..classic("", "range", &["t"])
+        };
+        let _ = coordinator.join(at(0), &topics, [1; 16], Token(1), &Bench::caller(), &join);
+        let _ = coordinator.handle_timeouts(at(4_000), &topics);
+        let view = coordinator.model().view("g");
+        let member_id = view.members().next().unwrap().member.member_id.clone();
+        if leaves {
+            let request = LeaveGroup {
+                group_id: "g".to_owned(),
+                members: vec![Leaver {
+                    member_id,
+                    instance_id: None,
+                }],
+            };
+            let _ = coordinator.leave(at(4_000), &topics, &request);
+        }
+        let _ = coordinator.handle_timeouts(at(600_000), &topics);
+        assert_eq!(coordinator.hooks.0, [!leaves]);
+    }
 }
