@@ -88,6 +88,12 @@ impl Member {
         if partitions.is_empty() {
             return;
         }
+        let logged = partitions.iter().map(|one| (one.partition, one.offset));
+        broker.note(&format!(
+            "m{} commits {:?}",
+            self.connection,
+            Vec::from_iter(logged)
+        ));
         let request = OffsetCommit {
             version: 9,
             group_id: GROUP.to_owned(),
@@ -255,11 +261,20 @@ impl Member {
         let mut wanted = self.positions.clone();
         wanted.retain(|partition, _| *partition != 0 || !self.is_paused);
         if !wanted.is_empty() {
-            for one in broker
-                .fetch(&caller(self.connection + 1), TOPIC, &wanted)?
-                .into_iter()
-                .filter(|_| !is_lost)
-            {
+            let fetched = broker.fetch(&caller(self.connection + 1), TOPIC, &wanted)?;
+            for run in fetched.chunk_by(|one, next| one.id.0 == next.id.0) {
+                let (first, last, verb) = (
+                    run[0].id,
+                    run[run.len() - 1].id,
+                    if is_lost { "loses" } else { "gets" },
+                );
+                broker.note(&format!(
+                    "m{} {verb} {} records, {first:?} to {last:?}",
+                    self.connection,
+                    run.len()
+                ));
+            }
+            for one in fetched.into_iter().filter(|_| !is_lost) {
                 self.positions.insert(one.id.0, one.offset + 1);
                 self.queue.push_back(one);
             }
@@ -284,6 +299,7 @@ impl Member {
     }
 
     pub(super) fn disconnect(&self, broker: &mut Broker) {
+        broker.note(&format!("m{} ends", self.connection));
         for connection in [self.connection, self.connection + 1] {
             broker.engine.connection_closed(Connection(connection));
         }

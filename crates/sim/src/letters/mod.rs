@@ -467,29 +467,4 @@ pub fn run(out: &mut impl Write, seeds: Range<u64>, prints_trace: bool) -> Resul
 }
 
 #[cfg(test)]
-mod tests {
-    #[test]
-    fn a_suspect_comes_without_the_records_of_a_slice_that_its_fetch_names_first() {
-        super::Run::new(7_800_012).unwrap().finish().unwrap();
-    }
-
-    #[test]
-    fn a_record_is_found_although_each_member_commits_in_other_partitions() {
-        super::Run::new(57_000_705).unwrap().finish().unwrap();
-    }
-
-    #[test]
-    fn the_first_commit_of_a_job_counts_beside_a_consumer_that_looks_like_it() {
-        super::Run::new(57_002_560).unwrap().finish().unwrap();
-    }
-
-    #[test]
-    fn the_first_seeds_keep_all_invariants() {
-        let mut out = Vec::new();
-        assert!(
-            super::run(&mut out, 1..7, false).unwrap(),
-            "{}",
-            String::from_utf8_lossy(&out)
-        );
-    }
-}
+mod tests;

@@ -9,15 +9,13 @@ use std::collections::BTreeMap;
 use crate::elastic::delivery::span::{Span, Spans};
 use crate::group::Connection;
 use crate::group::model::TopicPartition;
+use crate::limits::COMMIT_INTERVAL_ASSUMED_MS;
 
 /// A member has stopped fetching a partition so long after its last Fetch has timed out, in milliseconds.
 const SILENCE_MS: u64 = 1_000;
 
 /// The last heartbeat of a member that exceeds `max.poll.interval.ms` is within so many milliseconds of that.
 const NOTICE_MS: u64 = 5_000;
-
-/// Kafka's shortest session by default, in milliseconds.
-const SESSION_MS_MIN: u64 = 6_000;
 
 /// Times are monotonic milliseconds.
 #[derive(Debug, Default)]
@@ -31,6 +29,9 @@ pub(super) struct Conduct {
     partitions: BTreeMap<TopicPartition, Fetches>,
     /// Whether it has committed a record since it began to fetch its latest partition.
     pub(super) has_progress: bool,
+    /// When it last committed a record, and when it first got records after that.
+    committed_ms: Option<u64>,
+    served_ms: Option<u64>,
     /// The one record that it got while it had no other, unless it has committed or soon got more.
     single: Option<Single>,
 }
@@ -83,6 +84,7 @@ impl Conduct {
     pub(super) fn delivered(&mut self, tp: TopicPartition) {
         if let Some(fetches) = self.partitions.get_mut(&tp) {
             fetches.delivered_ms = fetches.looked_ms;
+            self.served_ms.get_or_insert(fetches.looked_ms);
             self.single
                 .take_if(|single| fetches.looked_ms < single.alone_until_ms);
         }
@@ -99,9 +101,18 @@ impl Conduct {
     }
 
     /// Notes the commit of a record.
-    pub(super) fn committed(&mut self) {
+    pub(super) fn committed(&mut self, now_ms: u64) {
+        (self.committed_ms, self.served_ms) = (Some(now_ms), None);
         self.has_progress = true;
         self.single = None;
+    }
+
+    /// Returns for how many milliseconds a member with records has committed none, if that is its `max.poll.interval.ms`.
+    pub(super) fn stalled_ms(&self, now_ms: u64) -> Option<u64> {
+        let held_ms = now_ms.saturating_sub(self.served_ms.or(self.committed_ms)?);
+        // A timer may have committed once more after the last poll.
+        let is_over = (1..=held_ms + COMMIT_INTERVAL_ASSUMED_MS).contains(&self.poll_interval_ms);
+        (is_over && held_ms > COMMIT_INTERVAL_ASSUMED_MS).then_some(held_ms)
     }
 
     /// Returns those of a departed member's uncommitted records at which it may have failed.
@@ -125,9 +136,7 @@ impl Conduct {
             return false;
         };
         let silent_from_ms = fetches.until_ms + SILENCE_MS;
-        // The mirror of a group that a client leads reports a LeaveGroup as an expired session too.
-        let has_gone_silent = session_expired && now_ms >= self.seen_ms + SESSION_MS_MIN;
-        let has_died = has_gone_silent || self.connection.is_none();
+        let has_died = session_expired || self.connection.is_none();
         let alive_ms = if has_died { self.seen_ms } else { now_ms };
         let mut all = self.partitions.values();
         all.any(|other| other.looked_ms > silent_from_ms)

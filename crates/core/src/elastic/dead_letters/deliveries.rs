@@ -64,6 +64,8 @@ pub(super) struct Reader {
     /// It began ahead of the group, or another connection is the member's in this partition.
     pub(super) is_outsider: bool,
     is_closed: bool,
+    /// It has fetched records again: a response was lost, or the application went back.
+    has_gone_back: bool,
     /// Since when it has got no records, in monotonic milliseconds.
     pub(super) withheld_since_ms: Option<u64>,
 }
@@ -158,6 +160,7 @@ impl Deliveries {
             ..Reader::default()
         });
         reader.is_outsider &= !(reader.start > offset && committed == Some(offset));
+        reader.has_gone_back |= offset < reader.end();
         (reader.start, reader.unlisted_end) = (reader.start.min(offset), reader.unlisted_end.min(offset));
         reader
             .records
@@ -181,6 +184,11 @@ impl Deliveries {
     pub(super) fn first_fetched(&self, tp: TopicPartition) -> impl Iterator<Item = Offset> {
         let all = self.readers.get(&tp).into_iter().flat_map(BTreeMap::values);
         all.filter(|one| !one.is_outsider).map(|one| one.start)
+    }
+
+    pub(super) fn has_gone_back(&self, tp: TopicPartition) -> bool {
+        let mut all = self.readers.get(&tp).into_iter().flat_map(BTreeMap::values);
+        all.any(|one| !one.is_outsider && one.has_gone_back)
     }
 
     /// Returns whether only this connection can be the member's in a partition.

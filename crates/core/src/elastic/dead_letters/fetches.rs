@@ -305,9 +305,7 @@ impl Deliveries {
             |search: &Search| search.stage == Stage::Starved && search.suspects.contains_key(&read.tp);
         let has_suspects = self.portion.is_some() || self.turn.is_some();
         let limit = match read.nearest(searches) {
-            Some((at, index)) if at == read.from => {
-                self.limit_suspects(&mut searches[index], read, uncommitted)
-            }
+            Some((at, index)) if at == read.from => self.limit_suspects(searches, index, read, uncommitted),
             _ if has_suspects && !self.is_stuck(now_ms) && now_ms >= self.others_until_ms => {
                 self.withhold(now_ms)
             }
@@ -339,8 +337,19 @@ impl Deliveries {
         SearchLimit::Nothing
     }
 
-    /// Limits a read that begins at suspects, for a member with so many uncommitted records in all.
-    fn limit_suspects(&mut self, search: &mut Search, read: &Read<'_>, uncommitted: u64) -> SearchLimit {
+    /// Limits a read that begins at the suspects of one search, for a member with so many uncommitted records in all.
+    fn limit_suspects(
+        &mut self,
+        searches: &mut [Search],
+        index: usize,
+        read: &Read<'_>,
+        uncommitted: u64,
+    ) -> SearchLimit {
+        let of_any_search = self.count(read.cursors, read.member_id, |tp| {
+            let mut limiting = searches.iter().filter(|search| search.limits(read.now_ms));
+            limiting.any(|search| search.suspects.contains_key(&tp))
+        });
+        let search = &mut searches[index];
         if search.letter.is_some() {
             return SearchLimit::Nothing;
         }
@@ -354,7 +363,7 @@ impl Deliveries {
         let is_overdue = self
             .withheld_since_ms
             .is_some_and(|since_ms| now_ms >= since_ms + DEAD_LETTER_ISOLATION_MS);
-        if is_overdue && of_search == 0 && self.turn.is_none() {
+        if is_overdue && of_any_search == 0 && self.turn.is_none() {
             self.withheld_since_ms = None;
             self.others_until_ms = now_ms + OTHERS_TURN_MS;
         }

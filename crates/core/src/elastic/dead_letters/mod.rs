@@ -49,6 +49,8 @@ struct Watch {
     /// The offsets at which an owner that has yet to revoke would fetch a skipped record, and until when that is withheld.
     passed: BTreeMap<TopicPartition, (Range<Offset>, u64)>,
     letters: u64,
+    /// Whether it has given up a record, and no member has left with records since that was skipped.
+    has_given_up: bool,
 }
 
 impl DeadLetters {
@@ -97,6 +99,7 @@ impl Watch {
             ));
         }
         search.letter = Some(PendingLetter::default());
+        self.has_given_up = true;
         if !search.is_redriven {
             self.allowance.spend(tp);
         }
@@ -239,10 +242,14 @@ impl Elastic {
         let deliveries = watch.members.remove(member_id).unwrap_or_default();
         let uncommitted = deliveries.uncommitted(cursors, member_id);
         let has_progress = deliveries.conduct.has_progress;
+        let is_among_failures = self.delivery.suspects.has_failing_record(group.id)
+            || (!uncommitted.is_empty() && std::mem::take(&mut watch.has_given_up));
         let partitions = Vec::from_iter(uncommitted.keys().copied());
         let has_paused = partitions
             .iter()
             .any(|tp| deliveries.conduct.has_paused(now_ms, *tp, session_expired));
+        let has_put_off = has_paused || partitions.iter().any(|tp| deliveries.has_gone_back(*tp));
+        let timed_out_ms = deliveries.conduct.stalled_ms(now_ms).filter(|_| !has_paused);
         let held = deliveries.conduct.blame(now_ms, uncommitted, session_expired);
         // The two failures that prove a record must follow each other, or enough restarts would prove any.
         for search in self.delivery.suspects.of_mut(group.id) {
@@ -255,11 +262,12 @@ impl Elastic {
             .keys()
             .filter_map(|tp| self.delivery.stalled_ms(now_ms, group.id, *tp, member_id));
         let departure = Departure {
-            stalled_ms: stalls.max(),
+            stalled_ms: stalls.max().or(timed_out_ms),
             held,
             session_expired,
             has_progress,
-            has_paused,
+            has_put_off,
+            is_among_failures,
             is_for_letter: true,
         };
         let Some(search) = self
@@ -352,7 +360,7 @@ impl Elastic {
         let Some(deliveries) = watch.members.get_mut(member_id) else {
             return;
         };
-        deliveries.conduct.committed();
+        deliveries.conduct.committed(group.now().mono_ms);
         deliveries.active_ms = group.now().mono_ms;
         if std::mem::take(&mut deliveries.is_waiting) {
             let owned = group

@@ -12,7 +12,7 @@
 //! ```
 //!
 //! One departure is most likely a deployment, and one expired session a dead machine. A member that has committed since it
-//! got the suspects was getting its work done.
+//! got the suspects was getting its work done. Once a member has failed at a portion, the group loses that benefit of the doubt.
 //!
 //! A search ends in one of two ways: `slow_records` leaves the record's slot alone with one member, and `dead_letters` skips
 //! the record. A wrong suspicion costs a bounded amount of time, and has no effect on order or loss.
@@ -83,14 +83,25 @@ pub(in crate::elastic) struct PendingLetter {
 #[derive(Debug)]
 pub(in crate::elastic) struct Departure {
     pub(in crate::elastic) held: Spans,
-    /// How long it had committed none of a slice's records, in milliseconds; `None` if it had not stalled.
+    /// How long it had committed none of its records, in milliseconds; `None` if it had not stalled.
     pub(in crate::elastic) stalled_ms: Option<u64>,
     pub(in crate::elastic) session_expired: bool,
     /// Whether it has committed records since it began to read its unsplit partitions.
     pub(in crate::elastic) has_progress: bool,
-    /// Whether it had stopped fetching a partition of these records, and lived on.
-    pub(in crate::elastic) has_paused: bool,
+    /// Whether it had paused a partition of these records, or fetched some of them again.
+    pub(in crate::elastic) has_put_off: bool,
+    /// Whether the group has a failing record, or this is the first departure after one.
+    pub(in crate::elastic) is_among_failures: bool,
     pub(in crate::elastic) is_for_letter: bool,
+}
+
+impl Departure {
+    /// Returns whether it needs no second departure to begin a search.
+    fn begins_search(&self) -> bool {
+        let has_stalled = self.stalled_ms.is_some() && !self.session_expired;
+        let may_be_done = self.has_put_off || (self.has_progress && !self.session_expired);
+        has_stalled || (self.is_among_failures && !may_be_done)
+    }
 }
 
 impl Search {
@@ -140,7 +151,7 @@ impl Search {
     fn stage_after(&self, departure: &Departure) -> Option<Stage> {
         let common = self.common(&departure.held);
         // In a busy group every member commits elsewhere, also one that got the suspects first and failed at them.
-        let has_had_turn = self.stage == Stage::Starved && !self.has_moved && !departure.has_paused;
+        let has_had_turn = self.stage == Stage::Starved && !self.has_moved && !departure.has_put_off;
         let is_same_place = common.iter().any(|(tp, span)| match span.next_in_slice {
             Some(next) => self.suspects[tp].next_in_slice == Some(next),
             // A commit has taken its partition out of the suspects.
@@ -193,18 +204,23 @@ impl Suspects {
         }
         let searches = self.groups.entry(group.to_owned()).or_default();
         let continued = (0..searches.len()).filter_map(|at| Some((at, searches[at].stage_after(departure)?)));
-        let continued = continued.max_by_key(|(at, _)| searches[*at].failures);
+        // Searches may overlap. The member's portion came from the one that covers most of it.
+        let continued = continued.max_by_key(|(at, _)| {
+            let search = &searches[*at];
+            let covered = search.is_live().then(|| span::count(&search.common(held)));
+            (covered, search.failures)
+        });
         let former = continued.map(|(at, _)| searches.remove(at));
         let stage = match continued {
-            _ if departure.stalled_ms.is_some() && !departure.session_expired => Stage::Sought,
+            _ if departure.begins_search() => Stage::Sought,
             Some((_, stage)) => stage,
             None => Stage::Noted,
         };
         let former = former.as_ref();
-        // Commits have taken whole partitions out of the suspects, so a search of unsplit ones begins with all that is held.
-        let narrows = |former: &&Search| {
-            former.is_live() || stage == Stage::Starved || held.values().all(span::Span::is_of_slice)
-        };
+        // Commits have taken whole partitions out of the suspects, and two failures may be at different records. So a search
+        // for a letter begins with all that is held.
+        let narrows =
+            |former: &&Search| former.is_live() || stage == Stage::Starved || !departure.is_for_letter;
         let suspects = former
             .filter(narrows)
             .map_or_else(|| held.clone(), |former| former.common(held));
@@ -237,6 +253,23 @@ impl Suspects {
             stalled_ms: departure.stalled_ms,
         });
         searches.last_mut()
+    }
+
+    /// Returns whether a member has failed at a portion of a search that may end in a letter.
+    pub(in crate::elastic) fn has_failing_record(&self, group: &str) -> bool {
+        let mut searches = self.of(group).iter();
+        searches.any(|search| search.is_for_letter && search.has_begun() && search.failures > 2)
+    }
+
+    /// Counts the records of a partition, not all below `from`, that a member has just left uncommitted.
+    pub(super) fn left_uncommitted(&self, group: &str, tp: TopicPartition, from: Offset) -> u64 {
+        let noted = self
+            .of(group)
+            .iter()
+            .filter(|search| search.is_for_letter && !search.has_begun());
+        let spans = noted.filter_map(|search| search.suspects.get(&tp));
+        let ahead = spans.filter(|span| from < span.offsets.end);
+        ahead.map(|span| span.count).max().unwrap_or(0)
     }
 
     /// Notes a commit that moves a group in an unsplit partition. That clears its records there, unless they are sought.

@@ -202,7 +202,8 @@ impl Delivery {
             stalled_ms: flow.stalled_ms(now_ms),
             session_expired,
             has_progress: false,
-            has_paused: false,
+            has_put_off: false,
+            is_among_failures: false,
             is_for_letter: false,
         })
     }

@@ -82,17 +82,18 @@ impl Elastic {
         let groups = listed
             .take_while(|(of, _)| *of == tp)
             .map(|(_, id)| model.view(id));
-        groups
+        let group = groups
             .filter(|group| {
                 // The members that were idle in that round may have slices by now.
                 let sharers = group.sharers(tp).filter(|_| at.slice().is_some());
                 group.members().nth(sharers.map_or(1, BTreeMap::len)).is_some()
             })
-            .find_map(|group| self.clients.likely_fetcher(group, caller, (tp, at)))?;
+            .find(|group| self.clients.likely_fetcher(*group, caller, (tp, at)).is_some())?;
         let available = topics.records_from(tp.0, tp.1, at.offset());
-        self.steering
-            .ramp(caller.connection, tp)?
-            .limit(at, available, now_ms)
+        let ramp = self.steering.ramp(caller.connection, tp)?;
+        // Otherwise each member commits a few records on its way to one that fails, and none seems to have failed.
+        let least = self.delivery.suspects.left_uncommitted(group.id, tp, at.offset());
+        Some(ramp.limit(at, available, now_ms)?.max(least))
     }
 }
 
