@@ -1,4 +1,5 @@
-//! Writes Avro as plain JSON: a union is its value, bytes are Base64, and a decimal is a string of all its digits.
+//! Writes Avro as plain JSON: bytes are Base64, and a decimal is a string of all its digits. A union is its
+//! value, unless two of its branches look alike: then it names the branch, as in Avro's JSON encoding.
 
 mod schema;
 
@@ -15,7 +16,6 @@ use serde::de::{
     Deserialize, DeserializeSeed, Deserializer, EnumAccess, Error, MapAccess, SeqAccess, Visitor,
 };
 use serde_bytes::ByteBuf;
-use serde_json::Value;
 
 use crate::Output;
 pub(crate) use schema::AvroSchema;
@@ -125,7 +125,7 @@ impl<'de> Visitor<'de> for Json<'_> {
         if value.is_finite() {
             self.value(value)
         } else {
-            self.value(value.to_string().replace("inf", "Infinity"))
+            self.value(crate::non_finite(value))
         }
     }
 
@@ -151,20 +151,59 @@ impl<'de> Visitor<'de> for Json<'_> {
 
     fn visit_map<A: MapAccess<'de>>(mut self, mut fields: A) -> Result<(), A::Error> {
         let mut before = "{";
-        while let Some(Value::String(name)) = fields.next_key()? {
-            if let Some(scale) = name.strip_prefix(DECIMAL).filter(|_| before == "{") {
-                let digits = decimal(
-                    &fields.next_value::<ByteBuf>()?,
-                    scale.parse().map_err(A::Error::custom)?,
-                );
-                return self.value(digits.ok_or_else(|| A::Error::custom("a decimal is too long"))?);
-            }
+        while let Some(key) = fields.next_key()? {
+            let name = match key {
+                Key::Name(name) => name,
+                Key::Decimal { scale } => {
+                    let digits = decimal(&fields.next_value::<ByteBuf>()?, scale);
+                    return self.value(digits.ok_or_else(|| A::Error::custom("a decimal is too long"))?);
+                }
+            };
             self.raw::<A::Error>(before)?;
             self.value::<A::Error>(name)?;
             fields.next_value_seed(self.after(":"))?;
             before = ",";
         }
         self.raw(if before == "{" { "{}" } else { "}" })
+    }
+}
+
+/// The name of a record's field, or a key of a map.
+enum Key {
+    Name(String),
+    /// The field that [`DECIMAL`] marks.
+    Decimal {
+        scale: usize,
+    },
+}
+
+impl<'de> Deserialize<'de> for Key {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(KeyVisitor)
+    }
+}
+
+/// The library lends the names that are in the schema, and hands over the keys that are in the record.
+struct KeyVisitor;
+
+impl Visitor<'_> for KeyVisitor {
+    type Value = Key;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a name")
+    }
+
+    fn visit_str<E: Error>(self, name: &str) -> Result<Key, E> {
+        match name.strip_prefix(DECIMAL) {
+            Some(scale) => Ok(Key::Decimal {
+                scale: scale.parse().map_err(E::custom)?,
+            }),
+            None => Ok(Key::Name(name.to_owned())),
+        }
+    }
+
+    fn visit_string<E: Error>(self, key: String) -> Result<Key, E> {
+        Ok(Key::Name(key))
     }
 }
 

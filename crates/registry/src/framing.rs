@@ -56,4 +56,12 @@ impl<'a> Frame<'a> {
             }),
         }
     }
+
+    /// Returns the length of the whole key or value if the id is before the payload, and `None` if it is in a
+    /// header.
+    pub(crate) fn prefixed_length(&self) -> Option<usize> {
+        self.indexes
+            .is_none()
+            .then_some(1 + size_of::<i32>() + self.payload.len())
+    }
 }

@@ -102,6 +102,7 @@ impl Settings {
         Ok(Registry {
             api: Api::new(servers, self.headers),
             cache: Default::default(),
+            parser_turn: Default::default(),
         })
     }
 }

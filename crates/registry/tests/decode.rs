@@ -2,75 +2,21 @@
 
 #![cfg(test)]
 
-use std::io::{BufRead, BufReader, Write};
-use std::net::TcpListener;
+mod cases {
+    pub(crate) mod avro;
+    pub(crate) mod lookups;
+    pub(crate) mod memory;
+    pub(crate) mod mock;
+    pub(crate) mod protobuf;
+}
+
 use std::path::Path;
 
-use anabranch_registry::{Part, Registry, Settings, URL_PROPERTY};
+use anabranch_registry::{Part, Settings, URL_PROPERTY};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use cases::mock::{LOGIN, decode, open, serve, with_schema};
 use serde_json::{Value, json};
-
-const LOGIN: &str = "ann:sesame";
-
-/// Serves documents by path, to requests with [`LOGIN`]. Below `/down` it closes the connection. Returns its URL.
-fn serve(responses: Value) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    std::thread::spawn(move || {
-        for mut stream in listener.incoming().take(1_000).flatten() {
-            let head = Vec::from_iter(
-                BufReader::new(&stream)
-                    .lines()
-                    .map(Result::unwrap)
-                    .take_while(|line| !line.is_empty()),
-            );
-            let path = head[0].split(' ').nth(1).unwrap();
-            let status = match responses[path] {
-                _ if path.starts_with("/down") => continue,
-                _ if !head
-                    .iter()
-                    .any(|line| line.ends_with(&format!("Basic {}", STANDARD.encode(LOGIN)))) =>
-                {
-                    401
-                }
-                Value::Null => 404,
-                _ => 200,
-            };
-            let body = responses[path].to_string();
-            write!(
-                stream,
-                "HTTP/1.1 {status} X\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}",
-                body.len()
-            )
-            .unwrap();
-        }
-    });
-    url
-}
-
-fn open(url: &str, login: &str) -> Registry {
-    let mut settings = Settings::default();
-    for (name, value) in [(URL_PROPERTY, url), ("basic.auth.user.info", login)] {
-        assert_eq!(settings.set(name, value, Path::new("")), Ok(true));
-    }
-    settings.open().unwrap()
-}
-
-/// Decodes a payload with schema 1.
-fn decode(registry: &Registry, payload: &[u8]) -> Result<String, String> {
-    Ok(registry
-        .decode(Part::Value, &[&[0, 0, 0, 0, 1], payload].concat(), None)
-        .unwrap()?
-        .json)
-}
-
-fn with_schema(kind: &str, schema: &str) -> Registry {
-    open(
-        &serve(json!({"/schemas/ids/1": {"schemaType": kind, "schema": schema}})),
-        LOGIN,
-    )
-}
 
 #[test]
 fn records_of_confluents_serializers_are_decoded_and_corrupt_ones_give_json_or_a_reason() {
