@@ -15,8 +15,9 @@ const KEY = records["avro-string"].value;
 const UNKNOWN = "\0\0\0\0\x63abc";
 
 const registry = createServer((request, response) => {
-  const status = request.headers.authorization !== `Basic ${btoa("ann:sesame")}` ? 401 : request.url in responses ? 200 : 404;
-  response.writeHead(status).end(JSON.stringify(status === 200 ? responses[request.url] : {}));
+  const document = responses[request.url] ?? responses[request.url.split("?")[0]];
+  const status = request.headers.authorization !== `Basic ${btoa("ann:sesame")}` ? 401 : document ? 200 : 404;
+  response.writeHead(status).end(JSON.stringify(status === 200 ? document : {}));
 });
 let [broker, browser, directory, properties] = [];
 
@@ -47,6 +48,7 @@ test("consume prints JSON, and its layout json still copies the bytes", async ()
   assert.equal(await consume("orders", "--schema-registry", "none"), await broker.run(["consume", "orders", "-e"]));
   const lines = await consume("orders", "-f", "json");
   assert.match(lines, /"key_decoded":"customer-7","value_decoded":\{"id":9223372036854775807,.*"value_decode_error":"schema 99: /s);
+  assert.match(lines, /"value_decoded":\{"sku":"bolt"\},"value_decoded_type":"shop.Cart.Line"/);
   await broker.run(["produce", "copy", "--input", "json"], lines);
   assert.equal(await consume("copy", "-f", "json"), lines.replaceAll('"topic":"orders"', '"topic":"copy"'));
 });
@@ -64,6 +66,7 @@ test("the console shows and searches decoded records, and says why one is not de
   await page.getByText(/^1 record, .* in 1 partition\.$/).waitFor();
   await page.getByRole("link", { name: "0", exact: true }).click();
   await page.getByText("Avro, schema 2").waitFor();
+  await page.getByText("shop.Order", { exact: true }).waitFor();
   await page.getByText('"id": 9223372036854775807,').waitFor();
   assert.deepEqual(await nameless(page), []);
   await shots(page, "avro");
@@ -75,4 +78,22 @@ test("a hot key is named as its schema decodes it", async () => {
   await broker.run(["produce", "hot", "--input", "json"], `{"key_base64":"${KEY}","value":"v"}\n`.repeat(500));
   await broker.run(["consume", "hot", "-g", "billing", "-n", "1"]);
   await until(async () => (await broker.run(["group", "explain", "billing"])).includes('key "customer-7" has about 100 %'), "the key");
+  const advise = (...args) => broker.run(["advise", "billing", "--watch", "1s", "--command-config", properties, ...args]);
+  assert.match(await advise(), /hot keys in a sample of \d+: "customer-7" 100 %/);
+  const [hot] = JSON.parse(await advise("--format", "json")).groups[0].partitions[0].hot_keys;
+  assert.deepEqual([hot.key_decoded, hot.encoding], ["customer-7", "hex"]);
+});
+
+test("every reader of records names the topic's subject to the registry", async () => {
+  responses["/schemas/ids/3?subject=abroad-key"] = { schema: '"bytes"' };
+  const json = JSON.stringify(btoa("\x14customer-7"));
+  await broker.run(["topic", "create", "abroad"]);
+  await broker.run(["produce", "abroad", "--input", "json"], `{"key_base64":"${KEY}","value":"v"}\n`.repeat(500));
+  const consume = ["consume", "abroad", "-g", "customs", "-n", "1", "-f", "%k", "--command-config", properties];
+  assert.equal((await broker.run(consume)).trim(), json);
+  assert.equal((await broker.api("topics/abroad/record?partition=0&offset=0")).key.decoded.json, json);
+  assert.equal((await broker.api("topics/abroad/messages")).messages[0].key.decoded.json, json);
+  const search = { method: "POST", headers: { "content-type": "application/json" }, body: JSON.stringify({ key: json }) };
+  assert.equal((await (await fetch(`${broker.url}/api/v1/topics/abroad/search`, search)).json()).records[0].key.decoded.json, json);
+  await until(async () => (await broker.run(["group", "explain", "customs"])).includes(`key ${json} has`), "the key");
 });

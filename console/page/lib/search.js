@@ -2,7 +2,7 @@
 
 /**
  * @typedef {{ text: string, bytes: number, hex?: boolean, cut?: boolean, decode_error?: string,
- *   decoded?: { format: string, schema: string, json: string, cut: boolean } }} Text
+ *   decoded?: { format: string, schema: string, type_name?: string, json: string, cut: boolean } }} Text
  * @typedef {{ partition: number, start: number, end?: number }} Range
  * @typedef {{ partition: number, offset: number, time_ms: number, slot: number, key: Text | null, value: Text | null,
  *   headers: { name: string, value: Text | null }[], transaction?: string }} FoundRecord

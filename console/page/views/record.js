@@ -85,7 +85,10 @@ export function recordView(topic, partition, offset) {
  */
 function preview(bytes, absent) {
   if (!bytes || bytes.bytes === 0) return h("i", { class: "quiet" }, bytes ? "empty" : absent);
-  if (bytes.decoded) return h("span", {}, badge(bytes.decoded.format), " ", bytes.decoded.json.slice(0, PREVIEW));
+  if (bytes.decoded) {
+    const { format, type_name: type, json } = bytes.decoded;
+    return h("span", { title: type }, badge(type ? `${format} ${type.split(".").at(-1)}` : format), " ", json.slice(0, PREVIEW));
+  }
   if (bytes.decode_error) return h("span", { title: bytes.decode_error }, badge("not decoded", "warn"), " ", bytes.text.slice(0, PREVIEW));
   return h("span", {}, bytes.hex ? [badge("hex"), " "] : [], bytes.text.slice(0, PREVIEW));
 }
@@ -132,7 +135,9 @@ function section(title, bytes, more) {
     const raw = h("input", { type: "checkbox" });
     raw.addEventListener("change", () => content.replaceChildren(raw.checked ? whole(bytes, "null") : indented));
     content.replaceChildren(indented);
-    header.append(badge(decoded ? `${decoded.format}, schema ${decoded.schema}` : "JSON"), h("label", {}, raw, "raw"));
+    header.append(badge(decoded ? `${decoded.format}, schema ${decoded.schema}` : "JSON"));
+    if (decoded?.type_name) header.append(h("code", {}, decoded.type_name));
+    header.append(h("label", {}, raw, "raw"));
   }
   if (bytes && !isCut) header.append(button(`Copy ${title.toLowerCase()}`, () => copy(decoded?.json ?? bytes.text, `Copied the ${title.toLowerCase()}.`), "small"));
   return h("section", {}, header, bytes?.decode_error ? h("p", { class: "problem" }, `Not decoded: ${bytes.decode_error}.`) : null, content);

@@ -47,7 +47,7 @@ pub(crate) struct Received<'a> {
 }
 
 /// The JSON of bytes that name a schema, or why there is none.
-pub(crate) type Decoded = Option<Result<String, String>>;
+pub(crate) type Decoded = Option<Result<anabranch_registry::Decoded, String>>;
 
 impl Received<'_> {
     /// Returns the key's JSON if it was decoded, else its bytes.
@@ -63,7 +63,7 @@ impl Received<'_> {
 
 fn shown<'a>(decoded: &'a Decoded, bytes: Option<&'a [u8]>) -> &'a [u8] {
     match decoded {
-        Some(Ok(json)) => json.as_bytes(),
+        Some(Ok(decoded)) => decoded.json.as_bytes(),
         _ => bytes.unwrap_or_default(),
     }
 }
@@ -85,7 +85,12 @@ pub(crate) fn write_json(out: &mut impl Write, record: &Received<'_>) -> io::Res
     write_bytes(out, "value", record.value)?;
     for (name, decoded) in [("key", &record.decoded_key), ("value", &record.decoded_value)] {
         match decoded {
-            Some(Ok(json)) => write!(out, ",\"{name}_decoded\":{json}")?,
+            Some(Ok(decoded)) => {
+                write!(out, ",\"{name}_decoded\":{}", decoded.json)?;
+                if let Some(type_name) = &decoded.type_name {
+                    write_bytes(out, &format!("{name}_decoded_type"), Some(type_name.as_bytes()))?;
+                }
+            }
             Some(Err(reason)) => write_bytes(out, &format!("{name}_decode_error"), Some(reason.as_bytes()))?,
             None => {}
         }

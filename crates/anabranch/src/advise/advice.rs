@@ -3,13 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anabranch_core::elastic::ElasticSettings;
+use anabranch_registry::{Part, Registry};
 use serde::Serialize;
+use serde_json::value::RawValue;
 
 use super::Options;
 use super::forecast::Forecast;
 use super::load::{Backlog, GroupLoad, Reader};
 use super::obstacles::{Catalog, Obstacle};
-use super::sample::{KEY_BYTES_MAX, Keys, Samples};
+use super::sample::{KEY_BYTES_MAX, Keys, SampledKey, Samples};
 use super::text::{comparison, percent};
 use crate::client::GroupDescription;
 use crate::output::{argument, plural};
@@ -62,6 +64,11 @@ pub(super) struct HotKey {
     /// Whether only the beginning of the key may be shown.
     pub(super) truncated: bool,
     pub(super) fraction: f64,
+    /// The key's JSON, if it has a schema in the registry.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) key_decoded: Option<Box<RawValue>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) key_decode_error: Option<String>,
 }
 
 /// A partition whose member is behind.
@@ -104,6 +111,7 @@ pub(super) struct Advisor<'a> {
     pub(super) settings: &'a ElasticSettings,
     pub(super) samples: &'a Samples,
     pub(super) catalog: &'a Catalog,
+    pub(super) registry: Option<&'a Registry>,
     pub(super) bootstrap: &'a str,
     pub(super) has_properties: bool,
     /// Whether `bootstrap` names Anabranch, not Kafka.
@@ -144,7 +152,7 @@ impl Advisor<'_> {
             idle_members: load.readers.iter().filter(is_idle).count(),
             partitions: backlogs
                 .iter()
-                .map(|one| hot_partition(one, keys_of(one)))
+                .map(|one| hot_partition(one, keys_of(one), self.registry))
                 .collect(),
             estimates: self.estimates(load, members, &|one| {
                 keys_of(one).map_or(usual, |keys| keys.hottest_slot)
@@ -275,9 +283,20 @@ format!("anabranch group enable -b NODE {group}"),
     }
 }
 
-fn hot_partition(backlog: &Backlog, keys: Option<&Keys>) -> HotPartition {
-    let hot_key = |(bytes, fraction): &(Vec<u8>, f64)| {
+fn hot_partition(backlog: &Backlog, keys: Option<&Keys>, registry: Option<&Registry>) -> HotPartition {
+    let hot_key = |(sampled, fraction): &(SampledKey, f64)| {
+        let bytes = &sampled.bytes;
         let truncated = bytes.len() == KEY_BYTES_MAX;
+        let header = |name: &str| {
+            sampled
+                .schema_header
+                .as_deref()
+                .filter(|_| name == Part::Key.header())
+        };
+        // The beginning of a key could be read as another key.
+        let decoded = registry
+            .filter(|_| !truncated)
+            .and_then(|registry| registry.decode_in(&backlog.at.topic, Part::Key, bytes, header));
         // The cut may have gone through a character.
         let text = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
         let is_text = bytes.len() - text.len() < if truncated { 4 } else { 1 };
@@ -291,6 +310,8 @@ fn hot_partition(backlog: &Backlog, keys: Option<&Keys>) -> HotPartition {
             encoding,
             truncated,
             fraction: *fraction,
+            key_decode_error: decoded.clone().and_then(Result::err),
+            key_decoded: decoded.and_then(|decoded| RawValue::from_string(decoded.ok()?.json).ok()),
         }
     };
     HotPartition {

@@ -19,6 +19,7 @@ use std::cmp::Reverse;
 use std::time::{Duration, Instant};
 
 use anabranch_core::elastic::{ElasticSettings, UNDETECTABLE_HABITS};
+use anabranch_registry::Registry;
 use anabranch_server::settings::{parse_duration_ms, parse_size_bytes};
 use indicatif::{ProgressBar, ProgressFinish};
 use serde::Serialize;
@@ -96,8 +97,16 @@ struct Report {
 }
 
 pub(crate) fn run(args: &Args, format: Format) -> Outcome {
+    let registry = registry(&args.connection, format);
     let admin = Admin::connect(&args.connection)?;
-    advise(&admin, &args.connection, &args.groups, &args.options, format)
+    advise(
+        &admin,
+        &args.connection,
+        registry.as_ref(),
+        &args.groups,
+        &args.options,
+        format,
+    )
 }
 
 /// Prints the advice for a group that a node's Kafka cluster coordinates. The node forwards the requests.
@@ -112,12 +121,32 @@ pub(crate) fn explain(admin: &Admin, connection: &Connection, group: &str, forma
         &format!("Kafka coordinates group {group}; watching it as `anabranch advise` does"),
         format,
     );
-    advise(admin, connection, &[group.to_owned()], &options, format)
+    let registry = registry(connection, format);
+    advise(
+        admin,
+        connection,
+        registry.as_ref(),
+        &[group.to_owned()],
+        &options,
+        format,
+    )
+}
+
+/// Opens the schema registry of the client properties. They may have a login that only serializers support.
+fn registry(connection: &Connection, format: Format) -> Option<Registry> {
+    connection.registry(None).unwrap_or_else(|failure| {
+        output::note(
+            &format!("note: hot keys are not decoded: {}", failure.message),
+            format,
+        );
+        None
+    })
 }
 
 fn advise(
     admin: &Admin,
     connection: &Connection,
+    registry: Option<&Registry>,
     named: &[String],
     options: &Options,
     format: Format,
@@ -156,6 +185,7 @@ fn advise(
         settings: &settings,
         samples: &samples,
         catalog: &Catalog::read(admin, &history)?,
+        registry,
         bootstrap: connection.broker(),
         has_properties: connection.has_properties(),
         is_anabranch: matches!(admin.instance(), Ok(Some(_))),

@@ -7,7 +7,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 
-use anabranch_wire::batch::{BatchError, BatchIter, DecompressLimits, records};
+use anabranch_registry::Part;
+use anabranch_wire::batch::{BatchError, BatchIter, DecompressLimits, Record, records};
 use anabranch_wire::slot::{SLOTS, Slot, SlotRule, murmur2};
 
 use super::load::{Backlog, GroupLoad};
@@ -31,6 +32,9 @@ const RECORDS_MAX: usize = 1_000_000;
 /// Longer keys are cut off.
 pub(super) const KEY_BYTES_MAX: usize = 100;
 
+/// Enough for a schema's GUID and message indexes.
+const HEADER_BYTES_MAX: usize = 32;
+
 /// Kafka's default limit for a batch. So much of the budget is set aside for each request in flight.
 const BATCH_BYTES_ASSUMED: u64 = 1 << 20;
 
@@ -44,7 +48,28 @@ type Fetched = Vec<Result<Vec<u8>, String>>;
 
 struct SampledRecord {
     slot: Slot,
-    key: Option<Box<[u8]>>,
+    key: Option<SampledKey>,
+}
+
+/// The beginning of a key, and of the header that may name its schema.
+#[derive(Clone, Debug)]
+pub(super) struct SampledKey {
+    pub(super) bytes: Box<[u8]>,
+    pub(super) schema_header: Option<Box<[u8]>>,
+}
+
+impl SampledKey {
+    fn of(record: &Record<'_>) -> Option<Self> {
+        let beginning = |bytes: &[u8], length: usize| bytes.get(..length).unwrap_or(bytes).into();
+        let headers = record.headers.into_iter().flatten();
+        let header = headers
+            .filter(|header| header.key == Part::Key.header().as_bytes())
+            .last();
+        Some(Self {
+            bytes: beginning(record.key?, KEY_BYTES_MAX),
+            schema_header: header.and_then(|header| Some(beginning(header.value?, HEADER_BYTES_MAX))),
+        })
+    }
 }
 
 #[derive(Default)]
@@ -64,7 +89,7 @@ pub(super) struct Keys {
     /// The fraction of the records that is in the fullest slot.
     pub(super) hottest_slot: f64,
     /// Up to three hot keys with their fractions, the hottest first.
-    pub(super) hot: Vec<(Vec<u8>, f64)>,
+    pub(super) hot: Vec<(SampledKey, f64)>,
     /// The fraction of the records that has no key.
     pub(super) keyless: f64,
 }
@@ -179,21 +204,21 @@ impl Samples {
         for one in &found {
             slots[one.slot.index()] += 1;
         }
-        let mut keys: HashMap<(Slot, &[u8]), usize> = HashMap::new();
+        let mut keys: HashMap<(Slot, &[u8]), (&SampledKey, usize)> = HashMap::new();
         for one in found.iter().filter(|one| is_hot(slots[one.slot.index()])) {
             if let Some(key) = &one.key {
-                *keys.entry((one.slot, key)).or_default() += 1;
+                keys.entry((one.slot, &key.bytes)).or_insert((key, 0)).1 += 1;
             }
         }
-        let mut hot = Vec::from_iter(keys.into_iter().filter(|(_, count)| is_hot(*count)));
-        hot.sort_by_key(|(key, count)| (Reverse(*count), *key));
+        let mut hot = Vec::from_iter(keys.into_iter().filter(|(_, (_, count))| is_hot(*count)));
+        hot.sort_by_key(|(order, (_, count))| (Reverse(*count), *order));
         Ok(Keys {
             records: found.len(),
             hottest_slot: fraction(slots.into_iter().max().unwrap_or(0)),
             hot: hot
                 .into_iter()
                 .take(3)
-                .map(|((_, key), count)| (key.to_vec(), fraction(count)))
+                .map(|(_, (key, count))| (key.clone(), fraction(count)))
                 .collect(),
             keyless: fraction(found.iter().filter(|one| one.key.is_none()).count()),
         })
@@ -228,7 +253,7 @@ impl PartitionSample {
                 {
                     let sampled = SampledRecord {
                         slot: SlotRule::CURRENT.slot(record.key, header.base_offset, offset),
-                        key: record.key.map(|key| key[..key.len().min(KEY_BYTES_MAX)].into()),
+                        key: SampledKey::of(&record),
                     };
                     self.by_offset.insert(offset as u64, sampled);
                 }

@@ -91,6 +91,7 @@ fn advise_with(history: &History, budget: u64, key: fn(i64) -> i64) -> Advice {
         settings: &ElasticSettings::default(),
         samples: &sample(&loads, budget, key),
         catalog: &Catalog::default(),
+        registry: None,
         bootstrap: "kafka:1",
         has_properties: false,
         is_anabranch: false,

@@ -147,9 +147,14 @@ fn details(advice: &Advice) -> String {
 fn partition(one: &HotPartition, lag: u64) -> String {
     let key = |hot: &HotKey| {
         let (more, part) = (if hot.truncated { "..." } else { "" }, percent(hot.fraction));
-        match hot.encoding {
-            "hex" => format!("0x{}{more} {part}", hot.key),
-            _ => format!("\"{}{more}\" {part}", hot.key),
+        let key = match (&hot.key_decoded, hot.encoding) {
+            (Some(json), _) => json.to_string(),
+            (None, "hex") => format!("0x{}{more}", hot.key),
+            (None, _) => format!("\"{}{more}\"", hot.key),
+        };
+        match &hot.key_decode_error {
+            Some(reason) => format!("{key} {part} (not decoded: {reason})"),
+            None => format!("{key} {part}"),
         }
     };
     let keys = match (one.sampled_records, &one.hot_keys[..]) {

@@ -44,10 +44,8 @@ impl Decoding {
     }
 
     fn decode(&mut self, record: &Received<'_>, part: Part, bytes: Option<&[u8]>) -> Decoded {
-        let header = record.headers.iter().rfind(|(name, _)| *name == part.header());
-        let decoded = self
-            .registry
-            .decode(part, bytes?, header.and_then(|(_, value)| *value))?;
+        let header = |wanted: &str| record.headers.iter().rfind(|(name, _)| *name == wanted)?.1;
+        let decoded = self.registry.decode_in(record.topic, part, bytes?, header)?;
         if let Err(reason) = &decoded
             && self.reported.len() < REASONS_MAX
             && self.reported.insert(reason.clone())
@@ -63,6 +61,6 @@ impl Decoding {
                 record.offset, record.topic, record.partition
             ));
         }
-        Some(decoded.map(|decoded| decoded.json))
+        Some(decoded)
     }
 }

@@ -10,8 +10,8 @@ use serde_json::value::RawValue;
 use crate::record::{Header, Record};
 use crate::time::{check_timestamp_ms, parse_date_ms};
 
-/// The fields of a record. The last eight are skipped.
-const RECORD_FIELDS: [&str; 15] = [
+/// The fields of a record. The last ten are skipped.
+const RECORD_FIELDS: [&str; 17] = [
     "key",
     "value",
     "key_base64",
@@ -25,6 +25,8 @@ const RECORD_FIELDS: [&str; 15] = [
     "broker",
     "key_decoded",
     "value_decoded",
+    "key_decoded_type",
+    "value_decoded_type",
     "key_decode_error",
     "value_decode_error",
 ];

@@ -1,4 +1,5 @@
-//! Decodes the keys and values of one request with the schema registry, if there is one, in a bounded time.
+//! Decodes the keys and values of one request and topic with the schema registry, if there is one, in a
+//! bounded time.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -7,7 +8,7 @@ use std::time::{Duration, Instant};
 use anabranch_registry::{Decoded, Part, Registry};
 use anabranch_wire::batch::Record;
 
-use super::messages::{hexadecimal, text};
+use super::messages::{BYTES, hexadecimal, text};
 use super::model::{DecodedText, Text};
 
 /// After so much decoding a request starts no further batch; after the second it decodes nothing more.
@@ -16,6 +17,7 @@ const TIME_MAX: Duration = Duration::from_secs(20);
 
 pub(super) struct Decoder {
     registry: Option<Arc<Registry>>,
+    topic: String,
     spent: Cell<Duration>,
 }
 
@@ -27,9 +29,10 @@ pub(super) fn bytes_of<'a>(record: &Record<'a>, part: Part) -> Option<&'a [u8]> 
 }
 
 impl Decoder {
-    pub(super) fn new(registry: Option<Arc<Registry>>) -> Self {
+    pub(super) fn new(registry: Option<Arc<Registry>>, topic: &str) -> Self {
         Self {
             registry,
+            topic: topic.to_owned(),
             spent: Cell::default(),
         }
     }
@@ -44,12 +47,15 @@ impl Decoder {
         if self.spent.get() >= TIME_MAX {
             return Some(Err(format!("this request has already decoded for {TIME_MAX:?}")));
         }
-        let headers = record.headers.into_iter().flatten();
-        let header = headers
-            .filter(|header| header.key == part.header().as_bytes())
-            .last();
+        let header = |name: &str| {
+            let headers = record.headers.into_iter().flatten();
+            headers
+                .filter(|header| header.key == name.as_bytes())
+                .last()?
+                .value
+        };
         let began = Instant::now();
-        let decoded = registry.decode(part, bytes, header.and_then(|header| header.value));
+        let decoded = registry.decode_in(&self.topic, part, bytes, header);
         self.spent.set(self.spent.get() + began.elapsed());
         decoded
     }
@@ -62,12 +68,17 @@ impl Decoder {
             None => return Some(shown),
             Some(Err(reason)) => shown.decode_error = Some(reason),
             Some(Ok(Decoded {
-                format, schema, json, ..
+                format,
+                schema,
+                type_name,
+                json,
+                ..
             })) => {
                 let Text { text: json, cut, .. } = text(json.as_bytes(), bytes_max);
                 shown.decoded = Some(DecodedText {
                     format: format.to_owned(),
                     schema,
+                    type_name: type_name.map(|name| text(name.as_bytes(), BYTES).text),
                     json,
                     cut,
                 });

@@ -76,7 +76,8 @@ pub(super) async fn messages(
 ) -> Result<Json<Messages>, Rejection> {
     let range = range(&broker, &topic, &wanted)?;
     let search = move |broker: &Broker| {
-        Search::of(&wanted, topic, &range, admin.decoder()).run(broker, &wanted, &range)
+        let decoder = admin.decoder(&topic);
+        Search::of(&wanted, topic, &range, decoder).run(broker, &wanted, &range)
     };
     read_off_worker(broker, search).await.map(Json)
 }

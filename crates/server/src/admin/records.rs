@@ -170,6 +170,7 @@ pub(super) async fn record(
     if !(start..end).contains(&offset) {
         return Err(missing(&format!("it starts at {start} and ends before {end}")));
     }
+    let decoder = admin.decoder(&topic);
     let first = read_off_worker(broker, move |broker| {
         reader.visit(broker, offset, 1, |one| {
             let is_unstable = one.set.header().is_transactional() && offset >= reader.last_stable;
@@ -179,13 +180,7 @@ pub(super) async fn record(
                 .or(is_unstable.then_some("unstable"));
             ControlFlow::Break(FoundRecord {
                 partition,
-                message: message(
-                    &admin.decoder(),
-                    SlotRule::CURRENT,
-                    one.set,
-                    &one.record,
-                    BYTES_MAX,
-                ),
+                message: message(&decoder, SlotRule::CURRENT, one.set, &one.record, BYTES_MAX),
                 transaction: transaction.map(str::to_owned),
             })
         })

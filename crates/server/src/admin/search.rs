@@ -35,7 +35,7 @@ pub(super) async fn search(
     Path(topic): Path<String>,
     Json(request): Json<SearchRequest>,
 ) -> Result<Json<SearchResponse>, Rejection> {
-    let query = query_of(&admin, &request)?;
+    let query = query_of(&admin, &topic, &request)?;
     let (mut scans, tail) = broker.with(|core| scans_of(core.node(), &topic, &request))?;
     let found = read_off_worker(Arc::clone(&broker), move |broker| {
         if let Some(time_ms) = request.time_ms {
@@ -50,7 +50,7 @@ pub(super) async fn search(
     Ok(Json(SearchResponse { tail, ..found }))
 }
 
-fn query_of(admin: &Admin, request: &SearchRequest) -> Result<Query, Rejection> {
+fn query_of(admin: &Admin, topic: &str, request: &SearchRequest) -> Result<Query, Rejection> {
     if request.offset.is_some() && request.time_ms.is_some() {
         return Err(bad_request("offset and time_ms exclude each other; give one").into());
     }
@@ -68,7 +68,7 @@ fn query_of(admin: &Admin, request: &SearchRequest) -> Result<Query, Rejection> 
     }
     Ok(Query {
         filter: Filter::of(request).map_err(|text| bad_request(&text))?,
-        decoder: admin.decoder(),
+        decoder: admin.decoder(topic),
         is_oldest_first: request.oldest_first,
         limit,
         bytes_max,

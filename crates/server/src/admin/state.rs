@@ -96,9 +96,9 @@ impl Admin {
         &self.0.sessions
     }
 
-    /// Returns a decoder for one request.
-    pub(super) fn decoder(&self) -> Decoder {
-        Decoder::new(self.0.registry.clone())
+    /// Returns a decoder for the records of `topic` in one request.
+    pub(super) fn decoder(&self, topic: &str) -> Decoder {
+        Decoder::new(self.0.registry.clone(), topic)
     }
 
     pub(super) fn monitor(&self) -> &Monitor {

@@ -122,9 +122,10 @@ pub(super) async fn take(
         fullest.truncate(HOT_PARTITIONS_MAX);
         let found = read_off_worker(Arc::clone(&broker), move |broker| {
             let find = |one: &groups::Banded| {
+                let decoder = admin.decoder(&snapshot.topics.get(&one.key.0)?.name);
                 admin
                     .key_samples()
-                    .find(broker, &admin.decoder(), &group, &snapshot, one.key)
+                    .find(broker, &decoder, &group, &snapshot, one.key)
             };
             Ok(fullest.iter().filter_map(find).collect())
         });

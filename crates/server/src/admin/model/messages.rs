@@ -81,6 +81,9 @@ pub struct DecodedText {
     pub format: String,
     /// The schema's id or GUID.
     pub schema: String,
+    /// The full name of the Avro record or Protobuf message.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub type_name: Option<String>,
     /// The JSON text, up to the bound that was asked for.
     pub json: String,
     /// Whether the end of `json` was left out.
