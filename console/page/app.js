@@ -3,7 +3,7 @@
 import { get, session } from "./lib/api.js";
 import { bootstrapOf, target } from "./lib/cli.js";
 import { merge } from "./lib/decisions.js";
-import { attribute, children, h, text as put } from "./lib/dom.js";
+import { attribute, children, h, text as put, visible } from "./lib/dom.js";
 import { parseLink } from "./lib/links.js";
 import { Live } from "./lib/live.js";
 import { toast } from "./lib/parts.js";
@@ -149,7 +149,7 @@ function go() {
   Object.assign(state, { group: null, gone: false, decisions: [] });
   view = route();
   children(document.getElementById("main"), view.element);
-  document.title = `${view.title} · Anabranch`;
+  document.title = `${visible(view.title)} · Anabranch`;
   const isStandby = upstream.role === "standby";
   const here = isStandby ? "nodes" : (location.hash.split("/")[1] ?? "");
   for (const [hash, anchor] of links) {

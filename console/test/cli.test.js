@@ -7,6 +7,7 @@ test("words are quoted where the shell would read them", () => {
   assert.equal(word("it's $HOME"), "'it'\\''s $HOME'");
   assert.equal(word(""), "''");
   assert.equal(word("a\u001b[201~\n'"), String.raw`$'a\x1b[201~\x0a\''`);
+  assert.equal(word("a\u202eb"), String.raw`$'a\xe2\x80\xaeb'`);
 });
 
 test("commands are those of the program", () => {

@@ -1,14 +1,17 @@
 // Builds the command line that shows or does the same as a panel.
 
+/** Characters that would act on a terminal, or on the order in which a line is shown. */
+const CONTROLS = /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu;
+
 /** The broker that commands name: `bootstrap` is its Kafka listener, `admin` its HTTP port. Null until it is known. */
 export const target = { bootstrap: null, admin: null };
 
-/** Quotes a word of a shell command where that is needed. Control characters are escaped: they would act on the terminal. */
+/** Quotes a word of a shell command where that is needed. Control characters are escaped. */
 export function word(text) {
   if (/^[A-Za-z0-9_.:/@%+,-][A-Za-z0-9_.:/=@%+,-]*$/.test(text)) return text;
-  if (!/\p{Cc}/u.test(text)) return `'${text.replaceAll("'", "'\\''")}'`;
+  if (text.search(CONTROLS) < 0) return `'${text.replaceAll("'", "'\\''")}'`;
   const bytes = (one) => [...new TextEncoder().encode(one)].map((byte) => `\\x${byte.toString(16).padStart(2, "0")}`).join("");
-  return `$'${text.replaceAll(/[\\']/g, "\\$&").replaceAll(/\p{Cc}/gu, bytes)}'`;
+  return `$'${text.replaceAll(/[\\']/g, "\\$&").replaceAll(CONTROLS, bytes)}'`;
 }
 
 /** Returns the `HOST:PORT` of a listener, preferably of one on `host`, the name under which the page was loaded. */

@@ -1,7 +1,23 @@
 // Elements, made and changed. Text is always text: nothing here, nor anywhere else, reads markup from a string.
+// Text reaches the page through these functions, which make its control characters visible.
 
 const SVG = "http://www.w3.org/2000/svg";
 const SVG_TAGS = new Set(["svg", "path", "rect", "line", "circle", "g", "defs", "pattern", "title"]);
+
+/** The attributes that a user reads. */
+const LABELS = new Set(["title", "aria-label"]);
+
+/** Control characters other than tabs and line breaks, Unicode's line separators, and bidirectional controls. */
+const CONTROLS = /(?![\t\n\r])[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu;
+
+/**
+ * Returns a text with its control characters as JSON escapes. A bidirectional control in a name or a record would
+ * otherwise reverse the words and numbers after it.
+ * @param {string} words
+ */
+export function visible(words) {
+  return words.replaceAll(CONTROLS, (control) => `\\u${control.charCodeAt(0).toString(16).padStart(4, "0")}`);
+}
 
 /**
  * An element. `props`: `on` has listeners by event, `class` and all else are attributes; null and false are left out.
@@ -21,7 +37,8 @@ export function h(tag, props = {}, ...children) {
       attribute(element, name, value);
     }
   }
-  element.append(...children.flat().filter((child) => child != null && child !== false));
+  const present = children.flat().filter((child) => child != null && child !== false);
+  element.append(...present.map((child) => (typeof child === "string" ? visible(child) : child)));
   return element;
 }
 
@@ -31,13 +48,14 @@ export function attribute(element, name, value) {
     if (element.hasAttribute(name)) element.removeAttribute(name);
     return;
   }
-  const text = value === true ? "" : String(value);
+  const raw = value === true ? "" : String(value);
+  const text = LABELS.has(name) ? visible(raw) : raw;
   if (element.getAttribute(name) !== text) element.setAttribute(name, text);
 }
 
 /** Sets the text if it differs, so that a page that changes little costs little, and a selection survives. */
 export function text(element, value) {
-  const wanted = String(value);
+  const wanted = visible(String(value));
   if (element.textContent !== wanted) element.textContent = wanted;
 }
 

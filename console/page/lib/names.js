@@ -1,7 +1,7 @@
 // Names that are too long for where they stand. The page shows their beginning and their end; the text itself, for copies,
 // searches and readers, stays whole.
 
-import { attribute, h } from "./dom.js";
+import { attribute, h, visible } from "./dom.js";
 
 /** Longer names are shortened; kept ones have room in every panel. */
 const LONG = 36;
@@ -35,7 +35,7 @@ export function say(element, text, names = []) {
   const parts = pieces(text, names);
   const isLong = parts.some((one) => one.long);
   if (element.tagName === "A") attribute(element, "aria-label", isLong ? text : null);
-  element.replaceChildren(...parts.map((one) => (one.long ? shortened(one.words) : one.words)));
+  element.replaceChildren(...parts.map((one) => (one.long ? shortened(one.words) : visible(one.words))));
 }
 
 function shortened(name) {

@@ -1,6 +1,6 @@
 // The parts that all views are made of: panels, tiles, badges, the button that copies a command.
 
-import { h, text } from "./dom.js";
+import { attribute, h, text } from "./dom.js";
 
 /** Says something in passing. */
 export function toast(words, tone = "") {
@@ -78,7 +78,7 @@ export function tiles(names) {
       text(tile.value, value);
       text(tile.small, small);
       // A long line is cut.
-      tile.small.title = small;
+      attribute(tile.small, "title", small);
     },
     add: (name, child) => by.get(name).tile.append(child),
     /** @param {string[]} hidden */

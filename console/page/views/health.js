@@ -3,7 +3,7 @@
 import { post } from "../lib/api.js";
 import { cli } from "../lib/cli.js";
 import { askToken, formDialog } from "../lib/dialog.js";
-import { attribute, h, text as put } from "../lib/dom.js";
+import { attribute, h, text as put, visible } from "../lib/dom.js";
 import * as text from "../lib/format.js";
 import { recordLink, searchLink } from "../lib/links.js";
 import { button, copyButton, toast } from "../lib/parts.js";
@@ -41,7 +41,7 @@ export function healthBanner(group) {
     show(health) {
       attribute(element, "class", `health ${toneOf(health)}`);
       put(summary, health.summary);
-      const pieces = (health.action ?? "").split("`");
+      const pieces = visible(health.action ?? "").split("`");
       if (action.textContent !== pieces.join("")) action.replaceChildren(...pieces.map((piece, at) => (at % 2 ? h("code", {}, piece) : piece)));
       // Rows stay while they name the same records, so that their buttons keep the focus.
       const wanted = JSON.stringify([health.stalls, health.hot_keys].map((all) => all.map(recordLink)));

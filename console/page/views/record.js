@@ -2,7 +2,7 @@
 
 import { get } from "../lib/api.js";
 import { cli } from "../lib/cli.js";
-import { attribute, h } from "../lib/dom.js";
+import { attribute, h, visible } from "../lib/dom.js";
 import * as text from "../lib/format.js";
 import { indentJson } from "../lib/json.js";
 import { recordLink } from "../lib/links.js";
@@ -131,7 +131,7 @@ function section(title, bytes, more) {
   if (decoded) pieces = indentJson(decoded.json) ?? [{ kind: "plain", text: decoded.json }];
   if (pieces) {
     const indented = h("span");
-    for (const one of pieces) indented.append(one.kind === "plain" ? one.text : h("span", { class: `json-${one.kind}` }, one.text));
+    for (const one of pieces) indented.append(one.kind === "plain" ? visible(one.text) : h("span", { class: `json-${one.kind}` }, one.text));
     const raw = h("input", { type: "checkbox" });
     raw.addEventListener("change", () => content.replaceChildren(raw.checked ? whole(bytes, "null") : indented));
     content.replaceChildren(indented);

@@ -61,5 +61,5 @@ export function settingsPanel(command, edit) {
  * @param {((name: string) => void) | undefined} edit
  */
 function name(cell, row, edit) {
-  if (!cell.hasChildNodes()) cell.append(edit ? button(row.name, () => edit(row.name), "link") : row.name);
+  if (!cell.hasChildNodes()) cell.append(edit ? button(row.name, () => edit(row.name), "link") : h("span", {}, row.name));
 }

@@ -2,7 +2,7 @@
 
 import { get } from "../lib/api.js";
 import { cli } from "../lib/cli.js";
-import { h } from "../lib/dom.js";
+import { h, text as put } from "../lib/dom.js";
 import * as text from "../lib/format.js";
 import { badge, button, link, panel, tiles } from "../lib/parts.js";
 import { table } from "../lib/table.js";
@@ -83,7 +83,7 @@ export function topicView(app, name, query) {
       draw();
     } catch (error) {
       problem.hidden = false;
-      problem.textContent = error.message;
+      put(problem, error.message);
       if (error.status !== 404) return;
       for (const part of parts) part.hidden = true;
       queues.hide();
