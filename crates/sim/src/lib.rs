@@ -43,6 +43,7 @@ pub mod rng;
 pub mod run;
 pub mod share;
 pub mod sights;
+pub mod twins;
 pub mod world;
 
 pub use run::{Outcome, Run};

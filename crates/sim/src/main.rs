@@ -50,6 +50,12 @@ struct Args {
     /// Runs nodes that share topics and groups by a directory; with --mutants, breaks the rules of a move.
     #[arg(long, conflicts_with_all = ["share", "letters", "upstream", "focus", "declared", "trace", "mutant", "twice", "jobs"])]
     placement: bool,
+    /// Runs an application without faults, with `elastic.mode=off` and with splitting, and compares the two.
+    #[arg(long, conflicts_with_all = ["share", "letters", "placement", "upstream", "focus", "declared", "mutants", "mutant", "twice"])]
+    twins: bool,
+    /// With --twins, runs this named application or `all`, by default with one seed.
+    #[arg(long, value_name = "NAME", requires = "twins")]
+    case: Option<String>,
     /// Prints the whole trace of each run.
     #[arg(long)]
     trace: bool,
@@ -69,6 +75,9 @@ struct Args {
 
 impl Args {
     fn seeds(&self) -> u64 {
+        if self.case.is_some() {
+            return self.seeds.unwrap_or(1);
+        }
         let breaks = self.mutants || self.mutant.is_some();
         self.seeds.unwrap_or(if breaks { 3_000 } else { 200 })
     }
@@ -131,6 +140,16 @@ fn main() -> anyhow::Result<ExitCode> {
             args.first..args.first.saturating_add(args.seeds()),
             args.trace,
         )?;
+        return Ok(ExitCode::from(u8::from(!is_good)));
+    }
+    if args.twins {
+        let options = anabranch_sim::twins::Options {
+            seeds: args.first..args.first.saturating_add(args.seeds()),
+            case: args.case.as_deref(),
+            is_traced: args.trace,
+            jobs: args.jobs(),
+        };
+        let is_good = anabranch_sim::twins::run(&mut out, &options)?;
         return Ok(ExitCode::from(u8::from(!is_good)));
     }
     let started = Instant::now();

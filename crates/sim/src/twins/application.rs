@@ -1,0 +1,281 @@
+//! An application as data: its clients, its load and what its work costs. Times are in seconds.
+
+use std::fmt;
+
+/// The broker's default for `elastic.merge.delay.ms`.
+const MERGE_DELAY_S: f64 = 300.0;
+
+/// How much longer than a round trip an offset commit takes, for the broker's disk.
+const SYNC_S: f64 = 0.001;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Library {
+    /// Fetches each partition of which it has nothing buffered.
+    Java3,
+    /// Fetches only when it has nothing buffered of any partition of the broker.
+    Java4,
+    /// Fetches in the background until its queue is full.
+    Librdkafka,
+}
+
+/// The group protocol, with the name of the assignor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Protocol {
+    Eager(&'static str),
+    Cooperative,
+    /// KIP-848.
+    Consumer(&'static str),
+}
+
+/// When members commit. Except with `Timer` they commit synchronously, and also in the revocation callback.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Commit {
+    EachPoll,
+    /// The library's auto-commit, at this interval.
+    Timer(f64),
+    /// After so many records.
+    Count(usize),
+    /// A sink: it collects so many records, or for so long, and then processes and commits them.
+    Batch { records: usize, linger_s: f64 },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Keys {
+    Uniform(u32),
+    /// So many keys, of which the nth has about 1/n of the records of the first.
+    Zipf(u32),
+    /// One key has this fraction of the records.
+    Hot(f64),
+    /// Each key has so many records in a row.
+    Runs(u32),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Arrivals {
+    /// So many records at once.
+    Burst(usize),
+    /// Random arrivals whose rate, in records a second, goes evenly from the first value to the last.
+    Flow {
+        for_s: f64,
+        first_rate: f64,
+        last_rate: f64,
+    },
+}
+
+/// One part of the load.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct Stream {
+    pub(super) from_s: f64,
+    pub(super) arrivals: Arrivals,
+    pub(super) keys: Keys,
+    /// Its keys are hashed to the first so many partitions.
+    pub(super) partitions: i32,
+    /// The mean cost of one of its records.
+    pub(super) record_s: f64,
+}
+
+/// The costs besides [`Stream::record_s`].
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(super) struct Cost {
+    /// Whether the cost of a record is drawn from an exponential distribution.
+    pub(super) varies: bool,
+    /// One key in 50 costs so many times as much.
+    pub(super) costly_keys: Option<f64>,
+    /// For each poll that has records; in a sink, for each batch.
+    pub(super) poll_s: f64,
+    /// For each assignment callback with new partitions.
+    pub(super) assignment_s: f64,
+    /// All records are processed in a database that takes so many calls at a time.
+    pub(super) connections: Option<usize>,
+}
+
+/// A time in which work takes longer.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct Slowdown {
+    /// `None` for all members.
+    pub(super) member: Option<usize>,
+    pub(super) from_s: f64,
+    pub(super) to_s: f64,
+    pub(super) factor: f64,
+}
+
+/// A change of the group's members.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Scaling {
+    Fixed,
+    /// All members but the first so many start at this time.
+    Joins { early: usize, at_s: f64 },
+    /// The last member is killed at this time, before the load.
+    Kill { at_s: f64 },
+    /// Every 15 s, members are started up to the number that the broker asks for, and up to this limit.
+    Autoscaler { members_max: usize },
+}
+
+/// A burst, or a time of load or slowness. It has drained when all records that arrived by its end are processed.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct Incident {
+    pub(super) from_s: f64,
+    pub(super) to_s: f64,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Application {
+    /// Draws the records, and the moments at which members start.
+    pub(super) seed: u64,
+    /// Whether the elastic twin has `elastic.order=key`.
+    pub(super) is_declared: bool,
+    /// `None` for the broker's default.
+    pub(super) merge_delay_s: Option<f64>,
+    pub(super) library: Library,
+    pub(super) protocol: Protocol,
+    pub(super) commit: Commit,
+    pub(super) poll_records_max: usize,
+    pub(super) round_trip_s: f64,
+    pub(super) members: usize,
+    pub(super) scaling: Scaling,
+    pub(super) partitions: i32,
+    pub(super) cost: Cost,
+    /// The lasting factors of the members' costs, repeated over all members.
+    pub(super) slowness: Vec<f64>,
+    pub(super) slowdowns: Vec<Slowdown>,
+    pub(super) streams: Vec<Stream>,
+    /// How often the producer sends what a flow has brought.
+    pub(super) send_interval_s: f64,
+    pub(super) batch_bytes: usize,
+    pub(super) value_bytes: usize,
+    pub(super) incidents: Vec<Incident>,
+    /// From then on any one member would keep up with all that arrives.
+    pub(super) calm_from_s: f64,
+}
+
+impl Stream {
+    pub(super) fn to_s(&self) -> f64 {
+        match self.arrivals {
+            Arrivals::Burst(_) => self.from_s,
+            Arrivals::Flow { for_s, .. } => self.from_s + for_s,
+        }
+    }
+}
+
+impl Arrivals {
+    pub(super) fn steady(for_s: f64, rate: f64) -> Self {
+        Self::Flow {
+            for_s,
+            first_rate: rate,
+            last_rate: rate,
+        }
+    }
+}
+
+impl Application {
+    /// Returns the factor of a member's costs at a time.
+    pub(super) fn slowness_at(&self, member: usize, at_s: f64) -> f64 {
+        let mut factor = self.slowness[member % self.slowness.len()];
+        for slowdown in &self.slowdowns {
+            let is_hit = slowdown.member.is_none_or(|slow| slow == member);
+            if is_hit && slowdown.from_s <= at_s && at_s < slowdown.to_s {
+                factor *= slowdown.factor;
+            }
+        }
+        factor
+    }
+
+    /// Returns whether a member runs at a time of the load. Members that an autoscaler starts do not count.
+    pub(super) fn is_running(&self, member: usize, now_s: f64) -> bool {
+        match self.scaling {
+            Scaling::Joins { early, at_s } => member < early || at_s <= now_s,
+            Scaling::Kill { .. } => member + 1 < self.members,
+            Scaling::Fixed | Scaling::Autoscaler { .. } => true,
+        }
+    }
+
+    /// Returns how long a synchronous commit takes.
+    pub(super) fn commit_s(&self) -> f64 {
+        self.round_trip_s + SYNC_S
+    }
+
+    /// Returns the least that polls and commits cost for each record, which is when polls and batches are full.
+    pub(super) fn overhead_s(&self) -> f64 {
+        let poll_records = self.poll_records_max as f64;
+        match self.commit {
+            Commit::EachPoll => (self.cost.poll_s + self.commit_s()) / poll_records,
+            Commit::Timer(_) => self.cost.poll_s / poll_records,
+            Commit::Count(records) => self.cost.poll_s / poll_records + self.commit_s() / records as f64,
+            Commit::Batch { records, .. } => (self.cost.poll_s + self.commit_s()) / records as f64,
+        }
+    }
+
+    /// Returns for how long a sink collects records; 0 for other applications.
+    pub(super) fn linger_s(&self) -> f64 {
+        match self.commit {
+            Commit::Batch { linger_s, .. } => linger_s,
+            _ => 0.0,
+        }
+    }
+
+    /// Returns how long a record may wait in the application itself: for its batch, and for the call of that.
+    pub(super) fn batch_time_s(&self) -> f64 {
+        self.linger_s() + self.cost.poll_s
+    }
+
+    pub(super) fn merge_delay_s(&self) -> f64 {
+        self.merge_delay_s.unwrap_or(MERGE_DELAY_S)
+    }
+}
+
+impl fmt::Display for Stream {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "at {:.0} s ", self.from_s)?;
+        match self.arrivals {
+            Arrivals::Burst(records) => write!(out, "{records} records at once")?,
+            Arrivals::Flow {
+                for_s,
+                first_rate,
+                last_rate,
+            } => {
+                if first_rate != last_rate {
+                    write!(out, "{first_rate:.1} to ")?;
+                }
+                write!(out, "{last_rate:.1} records a second for {for_s:.0} s")?;
+            }
+        }
+        let cost_ms = self.record_s * 1e3;
+        write!(
+            out,
+            ", {cost_ms:.2} ms each, keys {:.2?}, into {} partitions",
+            self.keys, self.partitions
+        )
+    }
+}
+
+impl fmt::Display for Application {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let order = if self.is_declared { "key" } else { "auto" };
+        writeln!(
+            out,
+            "    group: {} members ({:.0?}) on {} partitions, elastic.order={order}",
+            self.members, self.scaling, self.partitions
+        )?;
+        writeln!(
+            out,
+            "    client: {:?}, {:?}, commit {:?}, polls of up to {}, round trip {} ms",
+            self.library,
+            self.protocol,
+            self.commit,
+            self.poll_records_max,
+            self.round_trip_s * 1e3
+        )?;
+        writeln!(out, "    work: {:.2?}, slowness {:.1?}", self.cost, self.slowness)?;
+        for slowdown in &self.slowdowns {
+            writeln!(out, "    work: {slowdown:.1?}")?;
+        }
+        for stream in &self.streams {
+            writeln!(out, "    load: {stream}")?;
+        }
+        write!(
+            out,
+            "    producer: sends every {} s, values of {} bytes, batches of up to {} bytes",
+            self.send_interval_s, self.value_bytes, self.batch_bytes
+        )
+    }
+}

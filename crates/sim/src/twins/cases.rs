@@ -1,0 +1,306 @@
+//! Named applications that were also run with real clients. `TWINS.md` has the figures of both.
+
+use super::application::{
+    Application, Arrivals, Commit, Cost, Incident, Keys, Library, Protocol, Scaling, Slowdown, Stream,
+};
+use super::history::{History, percentile};
+use super::input::Record;
+use super::time::{micros, seconds};
+
+pub(super) struct Case {
+    pub(super) name: &'static str,
+    /// Builds the application. The seed draws its records, and the phases of its members' timers.
+    pub(super) application: fn(u64) -> Application,
+    /// Describes the figure of the run with real clients, if that is not among the oracles' figures.
+    pub(super) measure: Option<fn(&[Record], &History) -> String>,
+}
+
+const fn case(name: &'static str, application: fn(u64) -> Application) -> Case {
+    Case {
+        name,
+        application,
+        measure: None,
+    }
+}
+
+pub(super) const ALL: [Case; 13] = [
+    case("database_recovers", database_recovers),
+    Case {
+        measure: Some(three_quarters_written),
+        ..case("sink_backlog", sink_backlog)
+    },
+    case("healthy_kip848", healthy_kip848),
+    case("healthy_cooperative", healthy_cooperative),
+    case("poll_cost_bursts", poll_cost_bursts),
+    case("poll_cost_stream", poll_cost_stream),
+    case("sink_healthy", sink_healthy),
+    case("dead_standby", dead_standby),
+    Case {
+        measure: Some(wait_during_stream),
+        ..case("slow_machine", slow_machine)
+    },
+    Case {
+        measure: Some(desired_members),
+        ..case("shared_database", shared_database)
+    },
+    case("trickle_after_burst", trickle_after_burst),
+    case("join_lone", join_lone),
+    Case {
+        measure: Some(early_efficiency),
+        ..case("members_200", members_200)
+    },
+];
+
+/// Returns librdkafka consumers with default settings. Each burst is an incident; without bursts, each stream is.
+pub(super) fn group(seed: u64, members: usize, partitions: i32, streams: Vec<Stream>) -> Application {
+    let is_burst = |stream: &Stream| matches!(stream.arrivals, Arrivals::Burst(_));
+    let has_bursts = streams.iter().any(is_burst);
+    let incidents = streams.iter().filter(|stream| is_burst(stream) || !has_bursts);
+    let incidents = incidents.map(|stream| Incident {
+        from_s: stream.from_s,
+        to_s: stream.to_s(),
+    });
+    Application {
+        seed,
+        is_declared: false,
+        merge_delay_s: None,
+        library: Library::Librdkafka,
+        protocol: Protocol::Eager("range"),
+        commit: Commit::Timer(5.0),
+        poll_records_max: 1,
+        round_trip_s: 0.001,
+        members,
+        scaling: Scaling::Fixed,
+        partitions,
+        cost: Cost::default(),
+        slowness: vec![1.0],
+        slowdowns: Vec::new(),
+        send_interval_s: 0.25,
+        batch_bytes: 1_000_000,
+        value_bytes: 12,
+        incidents: incidents.collect(),
+        calm_from_s: streams.iter().map(Stream::to_s).fold(0.0, f64::max),
+        streams,
+    }
+}
+
+fn java(application: Application) -> Application {
+    Application {
+        library: Library::Java4,
+        poll_records_max: 500,
+        ..application
+    }
+}
+
+fn steady(partitions: i32, for_s: f64, rate: f64, record_s: f64) -> Stream {
+    Stream {
+        from_s: 0.0,
+        arrivals: Arrivals::steady(for_s, rate),
+        keys: Keys::Uniform(2_000),
+        partitions,
+        record_s,
+    }
+}
+
+/// Returns a burst into the first partition.
+fn burst(from_s: f64, records: usize, record_s: f64) -> Stream {
+    Stream {
+        from_s,
+        arrivals: Arrivals::Burst(records),
+        keys: Keys::Uniform(5_000),
+        partitions: 1,
+        record_s,
+    }
+}
+
+/// A call of one second for each poll or batch.
+fn one_call() -> Cost {
+    Cost {
+        poll_s: 1.0,
+        ..Cost::default()
+    }
+}
+
+/// Records take 0.3 ms, and 200 ms for 45 s.
+fn database_recovers(seed: u64) -> Application {
+    let incident = Incident {
+        from_s: 10.0,
+        to_s: 55.0,
+    };
+    Application {
+        slowdowns: vec![Slowdown {
+            member: None,
+            from_s: incident.from_s,
+            to_s: incident.to_s,
+            factor: 0.2 / 0.000_3,
+        }],
+        incidents: vec![incident],
+        ..group(seed, 2, 1, vec![steady(1, 150.0, 80.0, 0.000_3)])
+    }
+}
+
+const SINK_BURST_AT_S: f64 = 68.0;
+const SINK_BURST_RECORDS: usize = 12_000;
+
+/// A sink has 3 records a second, and then 12 full batches at once.
+fn sink_backlog(seed: u64) -> Application {
+    let streams = vec![
+        steady(3, 240.0, 3.0, 0.0),
+        burst(SINK_BURST_AT_S, SINK_BURST_RECORDS, 0.0),
+    ];
+    Application {
+        commit: Commit::Batch {
+            records: 1_000,
+            linger_s: 30.0,
+        },
+        cost: one_call(),
+        ..group(seed, 3, 3, streams)
+    }
+}
+
+fn three_quarters_written(_: &[Record], history: &History) -> String {
+    let mut ends = Vec::from_iter(history.processed.iter().flatten().map(|it| it.ended));
+    ends.sort_unstable();
+    let written = ends.get(SINK_BURST_RECORDS * 3 / 4).unwrap_or(&history.ended);
+    let took_s = seconds(*written) - SINK_BURST_AT_S;
+    format!("three quarters written in {took_s:.1} s")
+}
+
+/// Members that are 3 % busy on even partitions.
+fn healthy(seed: u64, members: usize, rate: f64, protocol: Protocol) -> Application {
+    let stream = Stream {
+        keys: Keys::Uniform(50_000),
+        ..steady(6, 100.0, rate, 0.000_02)
+    };
+    Application {
+        protocol,
+        ..java(group(seed, members, 6, vec![stream]))
+    }
+}
+
+fn healthy_kip848(seed: u64) -> Application {
+    healthy(seed, 3, 4_000.0, Protocol::Consumer("uniform"))
+}
+
+fn healthy_cooperative(seed: u64) -> Application {
+    healthy(seed, 2, 3_000.0, Protocol::Cooperative)
+}
+
+fn batch_listener(application: Application) -> Application {
+    Application {
+        commit: Commit::EachPoll,
+        cost: one_call(),
+        ..java(application)
+    }
+}
+
+/// Three times, one partition gets less than one poll of records.
+fn poll_cost_bursts(seed: u64) -> Application {
+    let bursts = [0.0, 21.0, 42.0].map(|from_s| burst(from_s, 400, 0.0));
+    batch_listener(group(seed, 3, 3, bursts.to_vec()))
+}
+
+/// A batch listener at 6 % of its capacity, with a standby.
+fn poll_cost_stream(seed: u64) -> Application {
+    batch_listener(group(seed, 3, 2, vec![steady(2, 80.0, 60.0, 0.0)]))
+}
+
+/// A sink that keeps up, and writes every 30 s.
+fn sink_healthy(seed: u64) -> Application {
+    Application {
+        commit: Commit::Batch {
+            records: 100_000,
+            linger_s: 30.0,
+        },
+        cost: one_call(),
+        ..group(seed, 2, 1, vec![steady(1, 110.0, 70.0, 0.0)])
+    }
+}
+
+/// A standby is killed. Five seconds later the partition gets 20 s of work.
+fn dead_standby(seed: u64) -> Application {
+    Application {
+        scaling: Scaling::Kill { at_s: -5.0 },
+        ..group(seed, 3, 1, vec![burst(0.0, 2_000, 0.01)])
+    }
+}
+
+const SLOW_MACHINE_STREAM_S: f64 = 150.0;
+
+/// Four members are half busy, and one becomes five times slower.
+fn slow_machine(seed: u64) -> Application {
+    Application {
+        slowdowns: vec![Slowdown {
+            member: Some(1),
+            from_s: 10.0,
+            to_s: f64::INFINITY,
+            factor: 5.0,
+        }],
+        ..group(seed, 4, 8, vec![steady(8, SLOW_MACHINE_STREAM_S, 40.0, 0.05)])
+    }
+}
+
+fn wait_during_stream(records: &[Record], history: &History) -> String {
+    let waits = history.waits(records, micros(SLOW_MACHINE_STREAM_S));
+    let p99_s = percentile(&waits, 99).map_or(0.0, seconds);
+    format!("p99 wait until the stream ends {p99_s:.1} s")
+}
+
+/// The database takes two calls at a time, and the stream brings a tenth more than that does.
+fn shared_database(seed: u64) -> Application {
+    let backlog = Stream {
+        partitions: 2,
+        ..burst(0.0, 800, 0.1)
+    };
+    Application {
+        scaling: Scaling::Autoscaler { members_max: 16 },
+        cost: Cost {
+            connections: Some(2),
+            ..Cost::default()
+        },
+        incidents: vec![Incident {
+            from_s: 0.0,
+            to_s: 150.0,
+        }],
+        ..group(seed, 2, 2, vec![backlog, steady(2, 150.0, 22.0, 0.1)])
+    }
+}
+
+fn desired_members(_: &[Record], history: &History) -> String {
+    format!("asks for {:?} members", history.desired_members)
+}
+
+/// After one burst, a record comes every two seconds.
+fn trickle_after_burst(seed: u64) -> Application {
+    Application {
+        merge_delay_s: Some(15.0),
+        calm_from_s: 0.0,
+        ..group(seed, 4, 1, vec![burst(0.0, 600, 0.1), steady(1, 130.0, 0.5, 0.01)])
+    }
+}
+
+/// One member has 3,000 records of 100 ms, and seven join after 10 s.
+fn join_lone(seed: u64) -> Application {
+    Application {
+        is_declared: true,
+        scaling: Scaling::Joins { early: 1, at_s: 10.0 },
+        ..java(group(seed, 8, 1, vec![burst(0.0, 3_000, 0.1)]))
+    }
+}
+
+/// A minute of work for each of 200 members arrives at once.
+fn members_200(seed: u64) -> Application {
+    let backlog = Stream {
+        keys: Keys::Uniform(50_000),
+        partitions: 12,
+        ..burst(0.0, 12_000, 1.0)
+    };
+    java(group(seed, 200, 12, vec![backlog]))
+}
+
+/// Describes the work done over the work possible after 1.7 ideal times, when the run with real clients ends.
+fn early_efficiency(records: &[Record], history: &History) -> String {
+    let processed = history.processed.iter().flatten();
+    let done = processed.filter(|it| it.ended <= micros(102.0)).count();
+    format!("efficiency {:.2} in the first 102 s", done as f64 / records.len() as f64 / 1.7)
+}

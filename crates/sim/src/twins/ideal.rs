@@ -1,0 +1,70 @@
+//! The least time in which an application's members could drain an incident, if any member could take any key.
+
+use super::application::{Application, Incident};
+use super::input::{Record, arrived_by};
+use super::time::seconds;
+
+/// Speeds are taken as constant for so many seconds.
+const STEP_S: f64 = 0.25;
+
+/// Returns the ideal time from the start of an incident until it has drained, in seconds.
+///
+/// It is the latest of three bounds: all members work without a pause, so does the database, and the fastest member
+/// takes the records of a key one after the other. A sink's last batch also waits for its timer.
+pub(super) fn ideal_s(application: &Application, records: &[Record], incident: Incident) -> f64 {
+    let records = &records[..arrived_by(records, incident.to_s)];
+    let speeds = |at_s: f64| {
+        let running = (0..application.members).filter(move |member| application.is_running(*member, at_s));
+        running.map(move |member| 1.0 / application.slowness_at(member, at_s))
+    };
+    let mut all = Capacity::new(|at_s| speeds(at_s).sum());
+    let mut fastest = Capacity::new(|at_s| speeds(at_s).fold(0.0, f64::max));
+    let overhead_s = application.overhead_s();
+    let mut members_end_s = 0.0_f64;
+    let mut database_end_s = 0.0_f64;
+    let mut key_ends_s = Vec::<f64>::with_capacity(records.len());
+    for record in records {
+        let arrival_s = seconds(record.arrival);
+        let cost_s = seconds(record.cost);
+        members_end_s = all.finish(members_end_s.max(arrival_s), cost_s + overhead_s);
+        if let Some(connections) = application.cost.connections {
+            database_end_s = fastest.finish(database_end_s.max(arrival_s), cost_s / connections as f64);
+        }
+        let key_free_s = record.previous.map_or(0.0, |id| key_ends_s[id as usize]);
+        key_ends_s.push(fastest.finish(key_free_s.max(arrival_s), cost_s + overhead_s));
+    }
+    let end_s = key_ends_s
+        .into_iter()
+        .fold(members_end_s.max(database_end_s), f64::max);
+    (end_s + application.linger_s()).max(incident.to_s) - incident.from_s
+}
+
+/// The seconds of work that get done in a second, over time.
+struct Capacity<F> {
+    at: F,
+    /// By step, as far as it was needed.
+    known: Vec<f64>,
+}
+
+impl<F: Fn(f64) -> f64> Capacity<F> {
+    fn new(at: F) -> Self {
+        Self { at, known: Vec::new() }
+    }
+
+    /// Returns when work that begins at `now_s` ends.
+    fn finish(&mut self, mut now_s: f64, mut work_s: f64) -> f64 {
+        loop {
+            let step = (now_s / STEP_S) as usize;
+            while self.known.len() <= step {
+                self.known.push((self.at)(self.known.len() as f64 * STEP_S));
+            }
+            let step_end_s = (step + 1) as f64 * STEP_S;
+            let possible_s = (step_end_s - now_s) * self.known[step];
+            if work_s <= possible_s {
+                return now_s + work_s / self.known[step];
+            }
+            work_s -= possible_s;
+            now_s = step_end_s;
+        }
+    }
+}

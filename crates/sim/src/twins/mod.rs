@@ -1,0 +1,215 @@
+//! `--twins`: runs an application twice without faults, with `elastic.mode=off` and with splitting, and compares
+//! what its members saw. `TWINS.md` is the manual.
+//!
+//! ```text
+//! draw or cases --> application --> input --+--> run (off) ------> history --+--> oracles --> summary
+//!                                           +--> run (elastic) --> history --+
+//!                                           '--> ideal ----------------------'
+//! ```
+//!
+//! A `run` has a `broker`, which is the engine and the store, and a model `member` for each consumer.
+
+mod application;
+mod broker;
+mod cases;
+mod draw;
+mod history;
+mod ideal;
+mod input;
+mod member;
+mod oracles;
+mod run;
+mod summary;
+#[cfg(test)]
+mod tests;
+mod time;
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::io::Write;
+use std::ops::Range;
+use std::panic::catch_unwind;
+use std::sync::{Mutex, mpsc};
+
+use anyhow::{Context, Result, anyhow, ensure};
+
+use application::Application;
+use cases::Case;
+use oracles::{Comparison, Figures, Ideal};
+use run::Twin;
+use summary::Summary;
+
+/// Which applications to run, and how.
+#[derive(Debug)]
+pub struct Options<'a> {
+    /// The seeds.
+    pub seeds: Range<u64>,
+    /// A named application, or `all`, to run with each seed; `None` draws an application from each seed.
+    pub case: Option<&'a str>,
+    /// Whether to print the events of both twins.
+    pub is_traced: bool,
+    /// How many seeds are run at a time.
+    pub jobs: usize,
+}
+
+/// One application to run twice.
+#[derive(Clone, Copy)]
+struct Pair {
+    seed: u64,
+    case: Option<&'static Case>,
+}
+
+/// The result of both twins.
+struct Outcome {
+    comparison: Comparison,
+    traces: String,
+    /// The figures of both twins as text.
+    figures: String,
+}
+
+impl Pair {
+    fn application(self) -> Application {
+        self.case.map_or(draw::application as fn(_) -> _, |case| case.application)(self.seed)
+    }
+
+    fn name(self) -> String {
+        match self.case {
+            Some(case) => format!("{} {}", case.name, self.seed),
+            None => self.seed.to_string(),
+        }
+    }
+
+    fn run(self, is_traced: bool) -> Result<Outcome> {
+        let application = &self.application();
+        let records = &input::records(application);
+        let mut traces = String::new();
+        let mut text = String::new();
+        let mut handover_s = 0.0;
+        let mut run_twin = |twin: Twin| -> Result<Figures> {
+            let (history, trace) = run::run(application, records, twin, is_traced)
+                .with_context(|| format!("the {twin:?} twin has failed"))?;
+            for line in trace {
+                writeln!(traces, "{twin:?} {line}")?;
+            }
+            let figures = Figures::of(application, records, &history);
+            write!(text, "    {twin:?}: {figures}")?;
+            if let Some(measure) = self.case.and_then(|case| case.measure) {
+                write!(text, "; {}", measure(records, &history))?;
+            }
+            writeln!(text)?;
+            if twin == Twin::Off {
+                handover_s = oracles::handover_s(application, &history);
+            }
+            Ok(figures)
+        };
+        let off = run_twin(Twin::Off)?;
+        let elastic = run_twin(Twin::Elastic)?;
+        let ideals = Vec::from_iter(application.incidents.iter().map(|incident| Ideal {
+            length_s: incident.to_s - incident.from_s,
+            drained_s: ideal::ideal_s(application, records, *incident),
+        }));
+        let ideal_drains_s = Vec::from_iter(ideals.iter().map(|ideal| ideal.drained_s - ideal.length_s));
+        write!(text, "    Ideal: drains in {ideal_drains_s:.1?} s")?;
+        let comparison = Comparison {
+            off,
+            elastic,
+            ideals,
+            batch_time_s: application.batch_time_s(),
+            handover_s,
+        };
+        if let Some(efficiency) = comparison.efficiency() {
+            write!(text, "; efficiency {efficiency:.2}")?;
+        }
+        Ok(Outcome {
+            comparison,
+            traces,
+            figures: text,
+        })
+    }
+
+    /// Counts an outcome. Prints it if it has a violation, is of a named application, or is traced.
+    fn report(self, out: &mut impl Write, summary: &mut Summary, outcome: Result<Outcome>) -> Result<()> {
+        let name = self.name();
+        match outcome {
+            Ok(outcome) => {
+                summary.add(&name, &outcome.comparison);
+                out.write_all(outcome.traces.as_bytes())?;
+                let mut is_good = true;
+                for verdict in outcome.comparison.verdicts() {
+                    if let Some(violation) = verdict.violation {
+                        is_good = false;
+                        let oracle = verdict.oracle.name();
+                        writeln!(out, "--- seed {name}: VIOLATED: {oracle}: {violation}")?;
+                    }
+                }
+                if is_good {
+                    if self.case.is_none() && outcome.traces.is_empty() {
+                        return Ok(());
+                    }
+                    writeln!(out, "--- seed {name}: ok")?;
+                }
+                writeln!(out, "{}\n{}", self.application(), outcome.figures)?;
+            }
+            Err(error) => {
+                summary.add_aborted(&name);
+                writeln!(out, "--- seed {name}: ABORTED: {error:#}\n{}", self.application())?;
+            }
+        }
+        let case = self.case.map_or_else(String::new, |case| format!(" --case {}", case.name));
+        let seed = self.seed;
+        writeln!(out, "    replay: cargo xtask sim --twins{case} --trace --first {seed} --seeds 1")?;
+        Ok(())
+    }
+}
+
+/// Returns the named applications that `--case` selects, or one `None` for drawn applications.
+fn select(name: Option<&str>) -> Result<Vec<Option<&'static Case>>> {
+    let Some(name) = name else {
+        return Ok(vec![None]);
+    };
+    let selected = cases::ALL.iter().filter(|case| name == "all" || case.name == name);
+    let selected = Vec::from_iter(selected.map(Some));
+    let names = cases::ALL.map(|case| case.name).join(", ");
+    ensure!(!selected.is_empty(), "there is no case {name:?}; use all, or one of {names}");
+    Ok(selected)
+}
+
+/// Runs both twins of each application, prints each violation and a summary, and returns whether the set passes.
+///
+/// # Errors
+///
+/// Fails if the case is unknown, or `out` cannot be written.
+pub fn run(out: &mut impl Write, options: &Options<'_>) -> Result<bool> {
+    let cases = select(options.case)?.into_iter();
+    let pairs = cases.flat_map(|case| options.seeds.clone().map(move |seed| Pair { seed, case }));
+    let pairs = &Mutex::new(pairs.enumerate());
+    let mut summary = Summary::default();
+    std::thread::scope(|scope| {
+        let (sender, receiver) = mpsc::channel();
+        for _ in 0..options.jobs {
+            let sender = sender.clone();
+            scope.spawn(move || {
+                while let Some((nth, pair)) = pairs.lock().ok().and_then(|mut pairs| pairs.next()) {
+                    let outcome = catch_unwind(|| pair.run(options.is_traced));
+                    let outcome = outcome.unwrap_or_else(|_| Err(anyhow!("a twin has panicked")));
+                    if sender.send((nth, pair, outcome)).is_err() {
+                        return;
+                    }
+                }
+            });
+        }
+        drop(sender);
+        let mut early = BTreeMap::new();
+        let mut reported = 0;
+        for (nth, pair, outcome) in receiver {
+            early.insert(nth, (pair, outcome));
+            while let Some((pair, outcome)) = early.remove(&reported) {
+                reported += 1;
+                pair.report(out, &mut summary, outcome)?;
+            }
+        }
+        anyhow::Ok(())
+    })?;
+    writeln!(out, "{summary}")?;
+    Ok(summary.passes())
+}

@@ -1,0 +1,269 @@
+//! The figures of a twin, and the oracles that compare two twins. Times are in seconds.
+
+use std::fmt;
+
+use super::application::{Application, Commit};
+use super::history::{History, percentile};
+use super::input::{Record, arrived_by};
+use super::time::seconds;
+
+/// An application is healthy if no record waits longer than this, plus its own batch time.
+const HEALTHY_WAIT_S: f64 = 10.0;
+
+/// The elastic twin may take so many times as long, plus one handover.
+const SLOWER_MAX: f64 = 1.1;
+
+/// What a handover takes besides heartbeats and callbacks: a waiting Fetch, and some round trips.
+const HANDOVER_EXTRA_S: f64 = 1.0;
+
+/// Shorter incidents have no efficiency.
+const IDEAL_MIN_S: f64 = 60.0;
+
+/// The least efficiency of a seed. Members have spare capacity if they stay below it with the mode off.
+pub(super) const EFFICIENCY_MIN: f64 = 0.75;
+
+/// The time that the broker gets to notice that a merge is due.
+const MERGE_GRACE_S: f64 = 15.0;
+
+/// For how long a group is watched after its slices should have merged.
+pub(super) const MERGE_WATCH_S: f64 = 60.0;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Oracle {
+    Untouched,
+    NeverSlower,
+    Help,
+    Ends,
+    NoLoss,
+    KeyOrder,
+}
+
+/// The result of an oracle that applies to a seed.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Verdict {
+    pub(super) oracle: Oracle,
+    /// `None` if the seed meets the oracle.
+    pub(super) violation: Option<String>,
+}
+
+/// What the oracles need of one twin.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Figures {
+    /// For each incident, the time from its end until it has drained.
+    pub(super) drains_s: Vec<f64>,
+    pub(super) p99_wait_s: f64,
+    pub(super) longest_wait_s: f64,
+    pub(super) revocations: usize,
+    pub(super) last_revocation_s: Option<f64>,
+    pub(super) repeats: u64,
+    pub(super) unprocessed: usize,
+    pub(super) out_of_order: usize,
+    pub(super) first_slice_s: Option<f64>,
+    /// The last time at which a partition was assigned to several members.
+    pub(super) shared_until_s: Option<f64>,
+    pub(super) merge_deadline_s: f64,
+}
+
+/// The length and the ideal time of an incident.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct Ideal {
+    pub(super) length_s: f64,
+    /// From the start of the incident.
+    pub(super) drained_s: f64,
+}
+
+/// Both twins of a seed, and what they are checked against.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Comparison {
+    pub(super) off: Figures,
+    pub(super) elastic: Figures,
+    /// For each incident.
+    pub(super) ideals: Vec<Ideal>,
+    pub(super) batch_time_s: f64,
+    pub(super) handover_s: f64,
+}
+
+/// Returns the time allowed for one handover: a heartbeat for the old owner and one for the new, the call that the
+/// old owner finishes, and the new owner's assignment callback.
+pub(super) fn handover_s(application: &Application, history: &History) -> f64 {
+    let callbacks_s = application.cost.poll_s + application.cost.assignment_s;
+    2.0 * seconds(history.heartbeat_interval) + callbacks_s + HANDOVER_EXTRA_S
+}
+
+/// Returns when the slices must have merged. The delay begins once the load is calm, and all earlier records are
+/// processed and have had time to be committed. The merge then gets two handovers.
+pub(super) fn merge_deadline_s(application: &Application, records: &[Record], history: &History) -> f64 {
+    let drained_s = seconds(history.drained(arrived_by(records, application.calm_from_s)));
+    let commit_s = match application.commit {
+        Commit::Timer(interval_s) => interval_s,
+        _ => application.batch_time_s(),
+    };
+    let calm_s = drained_s.max(application.calm_from_s) + commit_s;
+    calm_s + application.merge_delay_s() + MERGE_GRACE_S + 2.0 * handover_s(application, history)
+}
+
+impl Oracle {
+    pub(super) const ALL: [Self; 6] = [
+        Self::Untouched,
+        Self::NeverSlower,
+        Self::Help,
+        Self::Ends,
+        Self::NoLoss,
+        Self::KeyOrder,
+    ];
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Untouched => "healthy stays untouched",
+            Self::NeverSlower => "never slower",
+            Self::Help => "help",
+            Self::Ends => "it ends",
+            Self::NoLoss => "no loss",
+            Self::KeyOrder => "key order",
+        }
+    }
+
+    /// Returns the percentage of the seeds that must meet the oracle, of those that it applies to.
+    pub(super) fn required_percent(self) -> usize {
+        match self {
+            Self::Untouched | Self::NeverSlower => 99,
+            Self::Help => 95,
+            Self::Ends | Self::NoLoss | Self::KeyOrder => 100,
+        }
+    }
+}
+
+impl Figures {
+    pub(super) fn of(application: &Application, records: &[Record], history: &History) -> Self {
+        let waits = history.waits(records, history.ended);
+        let drain_s = |to_s: f64| (seconds(history.drained(arrived_by(records, to_s))) - to_s).max(0.0);
+        let incidents = application.incidents.iter();
+        Self {
+            drains_s: incidents.map(|incident| drain_s(incident.to_s)).collect(),
+            p99_wait_s: percentile(&waits, 99).map_or(0.0, seconds),
+            longest_wait_s: percentile(&waits, 100).map_or(0.0, seconds),
+            revocations: history.revocations.len(),
+            last_revocation_s: history.revocations.last().copied().map(seconds),
+            repeats: history.repeats,
+            unprocessed: history.unprocessed,
+            out_of_order: history.out_of_order.len(),
+            first_slice_s: history.first_slice.map(seconds),
+            shared_until_s: history.shared_until().map(seconds),
+            merge_deadline_s: merge_deadline_s(application, records, history),
+        }
+    }
+}
+
+impl fmt::Display for Figures {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            out,
+            "drains in {:.1?} s, p99 wait {:.1} s, longest {:.1} s, {} revocations, {} repeats",
+            self.drains_s, self.p99_wait_s, self.longest_wait_s, self.revocations, self.repeats
+        )?;
+        match self.first_slice_s {
+            Some(at_s) => write!(out, ", first slice at {at_s:.1} s"),
+            None => write!(out, ", never split"),
+        }
+    }
+}
+
+impl Comparison {
+    /// Returns the verdicts of the oracles that apply.
+    pub(super) fn verdicts(&self) -> Vec<Verdict> {
+        let applying = Oracle::ALL.into_iter().filter(|oracle| self.applies(*oracle));
+        let verdict = |oracle| Verdict {
+            oracle,
+            violation: self.violation(oracle),
+        };
+        applying.map(verdict).collect()
+    }
+
+    fn applies(&self, oracle: Oracle) -> bool {
+        match oracle {
+            Oracle::Untouched => self.off.longest_wait_s <= HEALTHY_WAIT_S + self.batch_time_s,
+            Oracle::Help => self.efficiency().is_some(),
+            Oracle::Ends => self.elastic.shared_until_s.is_some(),
+            Oracle::NeverSlower | Oracle::NoLoss | Oracle::KeyOrder => true,
+        }
+    }
+
+    fn violation(&self, oracle: Oracle) -> Option<String> {
+        let Self { off, elastic, .. } = self;
+        match oracle {
+            Oracle::Untouched => self.disturbance(),
+            Oracle::NeverSlower => {
+                let (ratio, description) = self.slowest();
+                (ratio > 1.0).then_some(description)
+            }
+            Oracle::Help => {
+                let efficiency = self.efficiency().filter(|value| *value < EFFICIENCY_MIN)?;
+                Some(format!("the efficiency is {efficiency:.2}"))
+            }
+            Oracle::Ends => self.late_merge(),
+            Oracle::NoLoss => (off.unprocessed + elastic.unprocessed > 0).then(|| {
+                format!(
+                    "{} records are never processed, and {} with the mode off",
+                    elastic.unprocessed, off.unprocessed
+                )
+            }),
+            Oracle::KeyOrder => (off.out_of_order + elastic.out_of_order > 0).then(|| {
+                format!(
+                    "{} records overtake their key's previous one, and {} with the mode off",
+                    elastic.out_of_order, off.out_of_order
+                )
+            }),
+        }
+    }
+
+    fn disturbance(&self) -> Option<String> {
+        let revocations = self.elastic.revocations.saturating_sub(self.off.revocations);
+        let repeats = self.elastic.repeats.saturating_sub(self.off.repeats);
+        if revocations > 0 || repeats > 0 {
+            return Some(format!("the broker causes {revocations} revocations and {repeats} repeats"));
+        }
+        let at_s = self.elastic.first_slice_s?;
+        Some(format!("a member gets slice offsets at {at_s:.0} s"))
+    }
+
+    /// Returns the time of the elastic twin that is highest against its limit: their ratio, and a description.
+    pub(super) fn slowest(&self) -> (f64, String) {
+        let compare = |what: &str, elastic_s: f64, off_s: f64| {
+            let limit_s = SLOWER_MAX * off_s + self.handover_s;
+            let description = format!("{what} is {elastic_s:.1} s against {off_s:.1} s; the limit is {limit_s:.1} s");
+            (elastic_s / limit_s, description)
+        };
+        let mut slowest = compare("the p99 wait", self.elastic.p99_wait_s, self.off.p99_wait_s);
+        for (elastic_s, off_s) in self.elastic.drains_s.iter().zip(&self.off.drains_s) {
+            let drain = compare("the time to drain", *elastic_s, *off_s);
+            if drain.0 > slowest.0 {
+                slowest = drain;
+            }
+        }
+        slowest
+    }
+
+    /// Returns the elastic twin's ideal time over its actual time, in its worst incident. Returns `None` unless an
+    /// incident is long enough, and leaves capacity unused with the mode off.
+    pub(super) fn efficiency(&self) -> Option<f64> {
+        let incidents = self.ideals.iter().zip(&self.off.drains_s).zip(&self.elastic.drains_s);
+        let efficiencies = incidents.filter_map(|((ideal, off_s), elastic_s)| {
+            let efficiency = |drain_s: f64| (ideal.drained_s / (ideal.length_s + drain_s)).min(1.0);
+            let applies = ideal.drained_s >= IDEAL_MIN_S && efficiency(*off_s) < EFFICIENCY_MIN;
+            applies.then(|| efficiency(*elastic_s))
+        });
+        efficiencies.reduce(f64::min)
+    }
+
+    fn late_merge(&self) -> Option<String> {
+        let deadline_s = self.elastic.merge_deadline_s;
+        let is_late = |at_s: &f64| *at_s > deadline_s;
+        let (what, at_s) = match self.elastic.shared_until_s.filter(is_late) {
+            Some(at_s) => ("is assigned to several members", at_s),
+            None => ("is revoked", self.elastic.last_revocation_s.filter(is_late)?),
+        };
+        Some(format!(
+            "a partition {what} at {at_s:.0} s; the merge was due by {deadline_s:.0} s"
+        ))
+    }
+}

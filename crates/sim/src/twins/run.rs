@@ -1,0 +1,257 @@
+//! One twin: the loop of events, the producer and the autoscaler.
+
+use std::collections::BTreeMap;
+
+use anabranch_core::group::Caller;
+use anabranch_wire::batch::BatchBuilder;
+use anyhow::{Result, ensure};
+
+use super::application::{Application, Scaling};
+use super::broker::{Broker, clocks_at};
+use super::history::History;
+use super::input::{Record, arrived_by, fraction};
+use super::member::{Event, Member, commit_request};
+use super::oracles::{MERGE_WATCH_S, merge_deadline_s};
+use super::time::{EventQueue, Micros, ORIGIN, micros, seconds};
+use crate::rng::Rng;
+
+/// Members start within so many seconds of the broker, so that they do not commit and send heartbeats in step.
+const EARLY_STARTS_S: f64 = 10.0;
+
+/// Members that join later start within so many seconds of each other.
+const LATE_STARTS_S: f64 = 2.0;
+
+const AUTOSCALER_INTERVAL_S: f64 = 15.0;
+
+/// A run gives up when no record has arrived or been processed for so long.
+const STALL_MAX: Micros = 900_000_000;
+
+/// A run with so many events is in an endless loop.
+const STEPS_MAX: u64 = 20_000_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Twin {
+    /// With `elastic.mode=off`.
+    Off,
+    Elastic,
+}
+
+enum Action {
+    Produce,
+    Autoscale,
+    Member(usize, Event),
+}
+
+/// Everything of a run but its members.
+pub(super) struct World<'a> {
+    pub(super) application: &'a Application,
+    pub(super) records: &'a [Record],
+    pub(super) broker: Broker,
+    pub(super) history: History,
+    queue: EventQueue<Action>,
+    /// When each connection of the shared database is free.
+    database: Vec<Micros>,
+}
+
+impl World<'_> {
+    pub(super) fn now(&self) -> Micros {
+        self.broker.now
+    }
+
+    pub(super) fn schedule(&mut self, at: Micros, member: usize, event: Event) {
+        self.queue.push(at, Action::Member(member, event));
+    }
+
+    /// Returns when a call of this duration ends that a member makes now, after it has waited for the database.
+    pub(super) fn call_database(&mut self, duration: Micros) -> Micros {
+        let now = self.now();
+        match self.database.iter_mut().min() {
+            Some(free) => {
+                *free = now.max(*free) + duration;
+                *free
+            }
+            None => now + duration,
+        }
+    }
+}
+
+struct Run<'a> {
+    world: World<'a>,
+    members: Vec<Member>,
+    /// Draws the same start times and member ids in both twins.
+    rng: Rng,
+    produced: usize,
+    steps: u64,
+}
+
+/// Runs one twin to its end. Returns what its members saw, and its trace if `is_traced`.
+pub(super) fn run(
+    application: &Application,
+    records: &[Record],
+    twin: Twin,
+    is_traced: bool,
+) -> Result<(History, Vec<String>)> {
+    let mut broker = Broker::start(application.partitions, &settings(application, twin))?;
+    broker.trace = is_traced.then(Vec::new);
+    let mut run = Run {
+        world: World {
+            application,
+            records,
+            broker,
+            history: History::new(records.len(), application.partitions),
+            queue: EventQueue::new(),
+            database: vec![ORIGIN; application.cost.connections.unwrap_or(0)],
+        },
+        members: Vec::new(),
+        rng: Rng::new(!application.seed),
+        produced: 0,
+        steps: 0,
+    };
+    run.set_up();
+    run.process_all()?;
+    let history = &run.world.history;
+    let mut end = history.last_progress;
+    if history.shared_until().is_some() {
+        end = end.max(micros(merge_deadline_s(application, records, history) + MERGE_WATCH_S));
+    }
+    while run.world.now() < end {
+        run.step()?;
+    }
+    run.world.history.ended = run.world.now();
+    Ok((run.world.history, run.world.broker.trace.unwrap_or_default()))
+}
+
+fn settings(application: &Application, twin: Twin) -> Vec<(String, Option<String>)> {
+    let mut settings = Vec::new();
+    let mut set = |name: &str, value: &str| settings.push((name.to_owned(), Some(value.to_owned())));
+    if twin == Twin::Off {
+        set("elastic.mode", "off");
+    } else if application.is_declared {
+        set("elastic.order", "key");
+    }
+    if let Some(delay_s) = application.merge_delay_s {
+        set("elastic.merge.delay.ms", &format!("{:.0}", delay_s * 1e3));
+    }
+    settings
+}
+
+impl Run<'_> {
+    fn set_up(&mut self) {
+        let application = self.world.application;
+        // The group has committed offsets, like a service that has run before.
+        let offsets = (0..application.partitions).map(|partition| (partition, 0));
+        let request = commit_request("", -1, offsets);
+        let broker = &mut self.world.broker;
+        broker.request(|groups, topics, now| groups.commit(now, topics, &Caller::default(), &request));
+        for member in 0..application.members {
+            match application.scaling {
+                Scaling::Joins { early, at_s } if member >= early => self.add_member(at_s, LATE_STARTS_S),
+                _ => self.add_member(seconds(ORIGIN), EARLY_STARTS_S),
+            }
+        }
+        let queue = &mut self.world.queue;
+        match application.scaling {
+            Scaling::Kill { at_s } => {
+                queue.push(micros(at_s), Action::Member(application.members - 1, Event::Kill));
+            }
+            Scaling::Autoscaler { .. } => queue.push(micros(AUTOSCALER_INTERVAL_S), Action::Autoscale),
+            Scaling::Fixed | Scaling::Joins { .. } => {}
+        }
+        if let Some(first) = self.world.records.first() {
+            queue.push(first.arrival, Action::Produce);
+        }
+    }
+
+    fn add_member(&mut self, from_s: f64, within_s: f64) {
+        let index = self.members.len();
+        let starts = micros(from_s + within_s * fraction(&mut self.rng));
+        self.members
+            .push(Member::new(index, self.world.application, self.rng.bits()));
+        self.world.schedule(starts, index, Event::Start);
+    }
+
+    /// Runs until every record is processed, or until the group has evidently lost one.
+    fn process_all(&mut self) -> Result<()> {
+        let last_arrival = self.world.records.last().map_or(0, |record| record.arrival);
+        while self.world.history.unprocessed > 0
+            && self.world.now() < last_arrival.max(self.world.history.last_progress) + STALL_MAX
+        {
+            self.step()?;
+        }
+        Ok(())
+    }
+
+    fn step(&mut self) -> Result<()> {
+        let world = &mut self.world;
+        self.steps += 1;
+        ensure!(self.steps < STEPS_MAX, "the run has not ended after {STEPS_MAX} events, at {} s", seconds(world.now()));
+        let next_timer = world.broker.next_timer();
+        let next_action = world.queue.next_time();
+        ensure!(next_timer.min(next_action) < Micros::MAX, "no event is left");
+        world.broker.now = next_timer.min(next_action).max(world.now());
+        if next_timer <= next_action {
+            world.broker.on_timer()?;
+        } else if let Some(action) = world.queue.pop() {
+            match action {
+                Action::Produce => self.produce()?,
+                Action::Autoscale => self.autoscale(),
+                Action::Member(index, event) => self.members[index].handle(world, event)?,
+            }
+        }
+        let world = &mut self.world;
+        world.broker.wake_fetches()?;
+        while let Some((member, response)) = world.broker.responses.pop() {
+            let arrives = world.now() + micros(world.application.round_trip_s);
+            world.schedule(arrives, member, Event::Response(response));
+        }
+        Ok(())
+    }
+
+    /// Appends the records that are due. A record's value begins with its id.
+    fn produce(&mut self) -> Result<()> {
+        let world = &mut self.world;
+        let now = world.now();
+        let mut batches = BTreeMap::<i32, BatchBuilder>::new();
+        let mut value = vec![0; world.application.value_bytes];
+        while let Some(record) = world.records.get(self.produced) {
+            if record.arrival > now {
+                world.queue.push(record.arrival, Action::Produce);
+                break;
+            }
+            value[..4].copy_from_slice(&(self.produced as u32).to_be_bytes());
+            let key = record.key.to_be_bytes();
+            let batch = batches.entry(record.partition).or_default();
+            batch.append(clocks_at(now).wall_ms, Some(&key), Some(&value), &[]);
+            if batch.size() >= world.application.batch_bytes {
+                let full = std::mem::take(batch).finish()?;
+                world.broker.append(record.partition, full)?;
+                world.broker.sync();
+            }
+            self.produced += 1;
+        }
+        for (partition, batch) in batches.into_iter().filter(|(_, batch)| !batch.is_empty()) {
+            world.broker.append(partition, batch.finish()?)?;
+        }
+        world.broker.sync();
+        Ok(())
+    }
+
+    fn autoscale(&mut self) {
+        let Scaling::Autoscaler { members_max } = self.world.application.scaling else {
+            return;
+        };
+        let now_s = seconds(self.world.now());
+        let records = self.world.records;
+        let arrived = arrived_by(records, now_s) - arrived_by(records, now_s - AUTOSCALER_INTERVAL_S);
+        let needed = self.world.broker.members_needed(arrived as f64 / AUTOSCALER_INTERVAL_S);
+        let desired = needed.unwrap_or(self.members.len() as u64);
+        self.world.history.desired_members.push(desired);
+        while self.members.len() < members_max.min(desired as usize) {
+            self.add_member(now_s, LATE_STARTS_S);
+        }
+        let next_s = now_s + AUTOSCALER_INTERVAL_S;
+        if next_s < self.world.application.calm_from_s {
+            self.world.queue.push(micros(next_s), Action::Autoscale);
+        }
+    }
+}
