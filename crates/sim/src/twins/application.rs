@@ -3,7 +3,7 @@
 use std::fmt;
 
 /// The broker's default for `elastic.merge.delay.ms`.
-const MERGE_DELAY_S: f64 = 300.0;
+pub(super) const MERGE_DELAY_S: f64 = 300.0;
 
 /// How much longer than a round trip an offset commit takes, for the broker's disk.
 const SYNC_S: f64 = 0.001;
@@ -36,7 +36,10 @@ pub(super) enum Commit {
     /// After so many records.
     Count(usize),
     /// A sink: it collects so many records, or for so long, and then processes and commits them.
-    Batch { records: usize, linger_s: f64 },
+    Batch {
+        records: usize,
+        linger_s: f64,
+    },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -104,11 +107,18 @@ pub(super) struct Slowdown {
 pub(super) enum Scaling {
     Fixed,
     /// All members but the first so many start at this time.
-    Joins { early: usize, at_s: f64 },
+    Joins {
+        early: usize,
+        at_s: f64,
+    },
     /// The last member is killed at this time, before the load.
-    Kill { at_s: f64 },
+    Kill {
+        at_s: f64,
+    },
     /// Every 15 s, members are started up to the number that the broker asks for, and up to this limit.
-    Autoscaler { members_max: usize },
+    Autoscaler {
+        members_max: usize,
+    },
 }
 
 /// A burst, or a time of load or slowness. It has drained when all records that arrived by its end are processed.
@@ -223,6 +233,24 @@ impl Application {
     }
 }
 
+impl fmt::Display for Cost {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let spread = if self.varies { "exponential" } else { "constant" };
+        write!(
+            out,
+            "{spread} cost per record, {:.2} s per poll, {:.1} s per assignment",
+            self.poll_s, self.assignment_s
+        )?;
+        if let Some(factor) = self.costly_keys {
+            write!(out, ", some keys cost {factor} times as much")?;
+        }
+        if let Some(connections) = self.connections {
+            write!(out, ", a database with {connections} connections")?;
+        }
+        Ok(())
+    }
+}
+
 impl fmt::Display for Stream {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "at {:.0} s ", self.from_s)?;
@@ -234,9 +262,9 @@ impl fmt::Display for Stream {
                 last_rate,
             } => {
                 if first_rate != last_rate {
-                    write!(out, "{first_rate:.1} to ")?;
+                    write!(out, "{first_rate:.2} to ")?;
                 }
-                write!(out, "{last_rate:.1} records a second for {for_s:.0} s")?;
+                write!(out, "{last_rate:.2} records a second for {for_s:.0} s")?;
             }
         }
         let cost_ms = self.record_s * 1e3;
@@ -253,8 +281,11 @@ impl fmt::Display for Application {
         let order = if self.is_declared { "key" } else { "auto" };
         writeln!(
             out,
-            "    group: {} members ({:.0?}) on {} partitions, elastic.order={order}",
-            self.members, self.scaling, self.partitions
+            "    group: {} members ({:.0?}) on {} partitions, elastic.order={order}, merge delay {} s",
+            self.members,
+            self.scaling,
+            self.partitions,
+            self.merge_delay_s()
         )?;
         writeln!(
             out,
@@ -265,7 +296,7 @@ impl fmt::Display for Application {
             self.poll_records_max,
             self.round_trip_s * 1e3
         )?;
-        writeln!(out, "    work: {:.2?}, slowness {:.1?}", self.cost, self.slowness)?;
+        writeln!(out, "    work: {}, slowness {:.1?}", self.cost, self.slowness)?;
         for slowdown in &self.slowdowns {
             writeln!(out, "    work: {slowdown:.1?}")?;
         }

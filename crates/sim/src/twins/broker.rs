@@ -236,7 +236,12 @@ impl Broker {
     }
 
     /// Sends a member's Fetch of these partitions and offsets.
-    pub(super) fn fetch(&mut self, member: usize, caller: &Arc<Caller>, from: &[(i32, Offset)]) -> Result<()> {
+    pub(super) fn fetch(
+        &mut self,
+        member: usize,
+        caller: &Arc<Caller>,
+        from: &[(i32, Offset)],
+    ) -> Result<()> {
         let want = |&(partition, offset)| Want {
             partition,
             leader_epoch: -1,
@@ -304,7 +309,8 @@ impl Broker {
                             (_, Err(error)) => Err(error.code()),
                         },
                     });
-                    self.responses.push((member, Response::Fetch(partitions.collect())));
+                    self.responses
+                        .push((member, Response::Fetch(partitions.collect())));
                     return Ok(());
                 }
             };
@@ -400,7 +406,10 @@ impl Broker {
     pub(super) fn members_needed(&self, arrivals_per_s: f64) -> Option<u64> {
         let node = self.engine.node();
         let partitions = node.topic_by_id(TOPIC)?.partitions();
-        let unread = |partition| node.groups().unread(&node.partitions(), GROUP, (TOPIC, partition));
+        let unread = |partition| {
+            node.groups()
+                .unread(&node.partitions(), GROUP, (TOPIC, partition))
+        };
         let workload = Workload {
             backlog: (0..partitions).map(unread).sum(),
             arrivals_per_s,

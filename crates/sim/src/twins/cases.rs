@@ -275,7 +275,12 @@ fn trickle_after_burst(seed: u64) -> Application {
     Application {
         merge_delay_s: Some(15.0),
         calm_from_s: 0.0,
-        ..group(seed, 4, 1, vec![burst(0.0, 600, 0.1), steady(1, 130.0, 0.5, 0.01)])
+        ..group(
+            seed,
+            4,
+            1,
+            vec![burst(0.0, 600, 0.1), steady(1, 130.0, 0.5, 0.01)],
+        )
     }
 }
 
@@ -302,5 +307,8 @@ fn members_200(seed: u64) -> Application {
 fn early_efficiency(records: &[Record], history: &History) -> String {
     let processed = history.processed.iter().flatten();
     let done = processed.filter(|it| it.ended <= micros(102.0)).count();
-    format!("efficiency {:.2} in the first 102 s", done as f64 / records.len() as f64 / 1.7)
+    format!(
+        "efficiency {:.2} in the first 102 s",
+        done as f64 / records.len() as f64 / 1.7
+    )
 }

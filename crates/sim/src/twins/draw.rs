@@ -4,7 +4,8 @@
 //! application takes about as long to simulate.
 
 use super::application::{
-    Application, Arrivals, Commit, Cost, Incident, Keys, Library, Protocol, Scaling, Slowdown, Stream,
+    Application, Arrivals, Commit, Cost, Incident, Keys, Library, MERGE_DELAY_S, Protocol, Scaling, Slowdown,
+    Stream,
 };
 use super::input::{COSTLY_KEY_IN, fraction};
 use crate::rng::Rng;
@@ -22,8 +23,11 @@ const POLL_MAX_S: f64 = 100.0;
 /// The values of all records together, in bytes.
 const VALUES_BYTES_MAX: usize = 4 << 20;
 
-/// A trickle lasts so many seconds: until after the slices of most runs should have merged.
-const TRICKLE_S: f64 = 660.0;
+/// Most applications have this merge delay in seconds, since waiting for the default takes most of a run's time.
+const SHORT_MERGE_DELAY_S: f64 = 60.0;
+
+/// A trickle outlasts the merge delay by so many seconds, which leaves time to drain a backlog and to watch the merge.
+const TRICKLE_EXTRA_S: f64 = 260.0;
 
 /// A stream whose size is in seconds of work.
 struct Load {
@@ -215,9 +219,13 @@ impl Draw {
 
     fn protocol(&mut self, library: Library) -> Protocol {
         match self.rng.below(10) {
-            0..3 if library != Library::Java3 => Protocol::Consumer(self.pick(&["uniform", "uniform", "range"])),
+            0..3 if library != Library::Java3 => {
+                Protocol::Consumer(self.pick(&["uniform", "uniform", "range"]))
+            }
             3..5 => Protocol::Cooperative,
-            _ if library == Library::Librdkafka => Protocol::Eager(self.pick(&["range", "range", "roundrobin"])),
+            _ if library == Library::Librdkafka => {
+                Protocol::Eager(self.pick(&["range", "range", "roundrobin"]))
+            }
             _ => Protocol::Eager(self.pick(&["range", "range", "roundrobin", "sticky"])),
         }
     }
@@ -255,7 +263,11 @@ impl Draw {
             varies: self.rng.percent(40),
             costly_keys: (has_many_keys && self.rng.percent(20)).then(|| self.pick(&[10.0, 100.0])),
             poll_s: if has_calls { call_s } else { 0.0 },
-            assignment_s: if self.rng.percent(10) { self.magnitude(0.2, 3.0) } else { 0.0 },
+            assignment_s: if self.rng.percent(10) {
+                self.magnitude(0.2, 3.0)
+            } else {
+                0.0
+            },
             connections: self.rng.percent(10).then(|| 1 + self.rng.index(self.members / 2)),
         }
     }
@@ -302,12 +314,14 @@ impl Draw {
             record_s: own_s,
         }));
         let calm_from_s = streams.iter().map(Stream::to_s).fold(0.0, f64::max);
-        if self.rng.percent(40) {
+        let is_small = self.members <= 8 && self.partitions <= 8;
+        let merge_delay_s = (!is_small || self.rng.percent(80)).then_some(SHORT_MERGE_DELAY_S);
+        if self.rng.percent(if is_small { 35 } else { 15 }) {
             // At most a fifth of what the slowest member can do.
             let rate = self.magnitude(0.2, 2.0).min(0.2 / (record_s * slowest));
             streams.push(Stream {
                 from_s: calm_from_s,
-                arrivals: Arrivals::steady(TRICKLE_S, rate),
+                arrivals: Arrivals::steady(merge_delay_s.unwrap_or(MERGE_DELAY_S) + TRICKLE_EXTRA_S, rate),
                 keys: Keys::Uniform(2_000),
                 partitions: self.partitions,
                 record_s: own_s,
@@ -321,7 +335,7 @@ impl Draw {
         Application {
             seed,
             is_declared: self.rng.percent(50),
-            merge_delay_s: None,
+            merge_delay_s,
             library,
             protocol: self.protocol(library),
             commit,

@@ -72,7 +72,8 @@ impl History {
     }
 
     pub(super) fn note_offset(&mut self, offset: Offset, now: Micros) {
-        if self.first_slice.is_none() && SliceOffset::from_wire(offset).is_some_and(|at| at.slice().is_some()) {
+        if self.first_slice.is_none() && SliceOffset::from_wire(offset).is_some_and(|at| at.slice().is_some())
+        {
             self.first_slice = Some(now);
         }
     }
@@ -103,9 +104,10 @@ impl History {
     /// Returns, in ascending order, how long each record that had arrived by `until` had waited by then.
     pub(super) fn waits(&self, records: &[Record], until: Micros) -> Vec<Micros> {
         let arrived = records.iter().take_while(|record| record.arrival <= until);
-        let mut waits = Vec::from_iter(arrived.zip(&self.processed).map(|(record, processing)| {
-            processing.map_or(until, |it| it.began.min(until)) - record.arrival
-        }));
+        let mut waits =
+            Vec::from_iter(arrived.zip(&self.processed).map(|(record, processing)| {
+                processing.map_or(until, |it| it.began.min(until)) - record.arrival
+            }));
         waits.sort_unstable();
         waits
     }

@@ -10,9 +10,10 @@ const STEP_S: f64 = 0.25;
 /// Returns the ideal time from the start of an incident until it has drained, in seconds.
 ///
 /// It is the latest of three bounds: all members work without a pause, so does the database, and the fastest member
-/// takes the records of a key one after the other. A sink's last batch also waits for its timer.
+/// takes the records of a key one after the other. The first two include the records that arrive before the incident
+/// has drained, since those get their turn meanwhile. A sink's last batch also waits for its timer.
 pub(super) fn ideal_s(application: &Application, records: &[Record], incident: Incident) -> f64 {
-    let records = &records[..arrived_by(records, incident.to_s)];
+    let own_records = arrived_by(records, incident.to_s);
     let speeds = |at_s: f64| {
         let running = (0..application.members).filter(move |member| application.is_running(*member, at_s));
         running.map(move |member| 1.0 / application.slowness_at(member, at_s))
@@ -22,16 +23,21 @@ pub(super) fn ideal_s(application: &Application, records: &[Record], incident: I
     let overhead_s = application.overhead_s();
     let mut members_end_s = 0.0_f64;
     let mut database_end_s = 0.0_f64;
-    let mut key_ends_s = Vec::<f64>::with_capacity(records.len());
-    for record in records {
+    let mut key_ends_s = Vec::<f64>::with_capacity(own_records);
+    for (id, record) in records.iter().enumerate() {
         let arrival_s = seconds(record.arrival);
+        if id >= own_records && arrival_s >= members_end_s.max(database_end_s) {
+            break;
+        }
         let cost_s = seconds(record.cost);
         members_end_s = all.finish(members_end_s.max(arrival_s), cost_s + overhead_s);
         if let Some(connections) = application.cost.connections {
             database_end_s = fastest.finish(database_end_s.max(arrival_s), cost_s / connections as f64);
         }
-        let key_free_s = record.previous.map_or(0.0, |id| key_ends_s[id as usize]);
-        key_ends_s.push(fastest.finish(key_free_s.max(arrival_s), cost_s + overhead_s));
+        if id < own_records {
+            let key_free_s = record.previous.map_or(0.0, |id| key_ends_s[id as usize]);
+            key_ends_s.push(fastest.finish(key_free_s.max(arrival_s), cost_s + overhead_s));
+        }
     }
     let end_s = key_ends_s
         .into_iter()
@@ -48,7 +54,10 @@ struct Capacity<F> {
 
 impl<F: Fn(f64) -> f64> Capacity<F> {
     fn new(at: F) -> Self {
-        Self { at, known: Vec::new() }
+        Self {
+            at,
+            known: Vec::new(),
+        }
     }
 
     /// Returns when work that begins at `now_s` ends.

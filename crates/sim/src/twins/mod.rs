@@ -69,7 +69,8 @@ struct Outcome {
 
 impl Pair {
     fn application(self) -> Application {
-        self.case.map_or(draw::application as fn(_) -> _, |case| case.application)(self.seed)
+        self.case
+            .map_or(draw::application as fn(_) -> _, |case| case.application)(self.seed)
     }
 
     fn name(self) -> String {
@@ -155,9 +156,14 @@ impl Pair {
                 writeln!(out, "--- seed {name}: ABORTED: {error:#}\n{}", self.application())?;
             }
         }
-        let case = self.case.map_or_else(String::new, |case| format!(" --case {}", case.name));
+        let case = self
+            .case
+            .map_or_else(String::new, |case| format!(" --case {}", case.name));
         let seed = self.seed;
-        writeln!(out, "    replay: cargo xtask sim --twins{case} --trace --first {seed} --seeds 1")?;
+        writeln!(
+            out,
+            "    replay: cargo xtask sim --twins{case} --trace --first {seed} --seeds 1"
+        )?;
         Ok(())
     }
 }
@@ -167,10 +173,15 @@ fn select(name: Option<&str>) -> Result<Vec<Option<&'static Case>>> {
     let Some(name) = name else {
         return Ok(vec![None]);
     };
-    let selected = cases::ALL.iter().filter(|case| name == "all" || case.name == name);
+    let selected = cases::ALL
+        .iter()
+        .filter(|case| name == "all" || case.name == name);
     let selected = Vec::from_iter(selected.map(Some));
     let names = cases::ALL.map(|case| case.name).join(", ");
-    ensure!(!selected.is_empty(), "there is no case {name:?}; use all, or one of {names}");
+    ensure!(
+        !selected.is_empty(),
+        "there is no case {name:?}; use all, or one of {names}"
+    );
     Ok(selected)
 }
 

@@ -220,7 +220,9 @@ impl Comparison {
         let revocations = self.elastic.revocations.saturating_sub(self.off.revocations);
         let repeats = self.elastic.repeats.saturating_sub(self.off.repeats);
         if revocations > 0 || repeats > 0 {
-            return Some(format!("the broker causes {revocations} revocations and {repeats} repeats"));
+            return Some(format!(
+                "the broker causes {revocations} revocations and {repeats} repeats"
+            ));
         }
         let at_s = self.elastic.first_slice_s?;
         Some(format!("a member gets slice offsets at {at_s:.0} s"))
@@ -230,7 +232,8 @@ impl Comparison {
     pub(super) fn slowest(&self) -> (f64, String) {
         let compare = |what: &str, elastic_s: f64, off_s: f64| {
             let limit_s = SLOWER_MAX * off_s + self.handover_s;
-            let description = format!("{what} is {elastic_s:.1} s against {off_s:.1} s; the limit is {limit_s:.1} s");
+            let description =
+                format!("{what} is {elastic_s:.1} s against {off_s:.1} s; the limit is {limit_s:.1} s");
             (elastic_s / limit_s, description)
         };
         let mut slowest = compare("the p99 wait", self.elastic.p99_wait_s, self.off.p99_wait_s);
@@ -246,7 +249,11 @@ impl Comparison {
     /// Returns the elastic twin's ideal time over its actual time, in its worst incident. Returns `None` unless an
     /// incident is long enough, and leaves capacity unused with the mode off.
     pub(super) fn efficiency(&self) -> Option<f64> {
-        let incidents = self.ideals.iter().zip(&self.off.drains_s).zip(&self.elastic.drains_s);
+        let incidents = self
+            .ideals
+            .iter()
+            .zip(&self.off.drains_s)
+            .zip(&self.elastic.drains_s);
         let efficiencies = incidents.filter_map(|((ideal, off_s), elastic_s)| {
             let efficiency = |drain_s: f64| (ideal.drained_s / (ideal.length_s + drain_s)).min(1.0);
             let applies = ideal.drained_s >= IDEAL_MIN_S && efficiency(*off_s) < EFFICIENCY_MIN;

@@ -112,7 +112,9 @@ pub(super) fn run(
     let history = &run.world.history;
     let mut end = history.last_progress;
     if history.shared_until().is_some() {
-        end = end.max(micros(merge_deadline_s(application, records, history) + MERGE_WATCH_S));
+        end = end.max(micros(
+            merge_deadline_s(application, records, history) + MERGE_WATCH_S,
+        ));
     }
     while run.world.now() < end {
         run.step()?;
@@ -184,7 +186,11 @@ impl Run<'_> {
     fn step(&mut self) -> Result<()> {
         let world = &mut self.world;
         self.steps += 1;
-        ensure!(self.steps < STEPS_MAX, "the run has not ended after {STEPS_MAX} events, at {} s", seconds(world.now()));
+        ensure!(
+            self.steps < STEPS_MAX,
+            "the run has not ended after {STEPS_MAX} events, at {} s",
+            seconds(world.now())
+        );
         let next_timer = world.broker.next_timer();
         let next_action = world.queue.next_time();
         ensure!(next_timer.min(next_action) < Micros::MAX, "no event is left");
@@ -243,7 +249,10 @@ impl Run<'_> {
         let now_s = seconds(self.world.now());
         let records = self.world.records;
         let arrived = arrived_by(records, now_s) - arrived_by(records, now_s - AUTOSCALER_INTERVAL_S);
-        let needed = self.world.broker.members_needed(arrived as f64 / AUTOSCALER_INTERVAL_S);
+        let needed = self
+            .world
+            .broker
+            .members_needed(arrived as f64 / AUTOSCALER_INTERVAL_S);
         let desired = needed.unwrap_or(self.members.len() as u64);
         self.world.history.desired_members.push(desired);
         while self.members.len() < members_max.min(desired as usize) {

@@ -100,7 +100,8 @@ impl fmt::Display for Summary {
             }
             writeln!(out)?;
         }
-        if let Some((median, low)) = percentile(&self.efficiencies, 50).zip(percentile(&self.efficiencies, 5)) {
+        if let Some((median, low)) = percentile(&self.efficiencies, 50).zip(percentile(&self.efficiencies, 5))
+        {
             writeln!(
                 out,
                 "efficiency: median {median:.2} (required {MEDIAN_EFFICIENCY_MIN}), \

@@ -83,7 +83,10 @@ fn a_healthy_group_gets_no_revocation_repeat_or_slice_that_its_twin_lacks() {
     assert_eq!(violated(&healthy()), []);
     let untouched = [Oracle::Untouched];
     assert_eq!(violated_after(healthy(), |it| it.elastic.repeats = 1), untouched);
-    assert_eq!(violated_after(healthy(), |it| it.elastic.first_slice_s = Some(3.0)), untouched);
+    assert_eq!(
+        violated_after(healthy(), |it| it.elastic.first_slice_s = Some(3.0)),
+        untouched
+    );
     let mut revoked = healthy();
     revoked.elastic.revocations = 1;
     assert_eq!(violated(&revoked), untouched);
@@ -96,10 +99,19 @@ fn a_healthy_group_gets_no_revocation_repeat_or_slice_that_its_twin_lacks() {
 #[test]
 fn drain_and_wait_may_be_a_tenth_and_one_handover_longer() {
     let slower = [Oracle::NeverSlower];
-    assert_eq!(violated_after(healthy(), |it| it.elastic.drains_s = vec![8.05]), []);
-    assert_eq!(violated_after(healthy(), |it| it.elastic.drains_s = vec![8.15]), slower);
+    assert_eq!(
+        violated_after(healthy(), |it| it.elastic.drains_s = vec![8.05]),
+        []
+    );
+    assert_eq!(
+        violated_after(healthy(), |it| it.elastic.drains_s = vec![8.15]),
+        slower
+    );
     assert_eq!(violated_after(healthy(), |it| it.elastic.p99_wait_s = 8.05), []);
-    assert_eq!(violated_after(healthy(), |it| it.elastic.p99_wait_s = 8.15), slower);
+    assert_eq!(
+        violated_after(healthy(), |it| it.elastic.p99_wait_s = 8.15),
+        slower
+    );
 }
 
 #[test]
@@ -107,8 +119,14 @@ fn help_is_owed_for_a_long_incident_beside_spare_capacity() {
     assert_eq!(backlog(125.0).efficiency(), Some(0.8));
     assert_eq!(violated(&backlog(133.0)), []);
     assert_eq!(violated(&backlog(134.0)), [Oracle::Help]);
-    assert_eq!(violated_after(backlog(134.0), |it| it.ideals[0].drained_s = 59.0), []);
-    assert_eq!(violated_after(backlog(134.0), |it| it.off.drains_s = vec![130.0]), []);
+    assert_eq!(
+        violated_after(backlog(134.0), |it| it.ideals[0].drained_s = 59.0),
+        []
+    );
+    assert_eq!(
+        violated_after(backlog(134.0), |it| it.off.drains_s = vec![130.0]),
+        []
+    );
 }
 
 #[test]
@@ -137,7 +155,10 @@ fn a_record_that_is_lost_repeated_or_begun_before_its_predecessor_ends_is_notice
     assert_eq!(history.out_of_order, [2]);
     let mut twins = healthy();
     twins.elastic = Figures::of(&small_backlog(), &records, &history);
-    assert_eq!(violated(&twins), [Oracle::Untouched, Oracle::NoLoss, Oracle::KeyOrder]);
+    assert_eq!(
+        violated(&twins),
+        [Oracle::Untouched, Oracle::NoLoss, Oracle::KeyOrder]
+    );
 }
 
 #[test]
@@ -159,13 +180,31 @@ fn the_ideal_is_bound_by_the_members_the_database_and_the_hottest_key() {
     let ideal_after = |change: &dyn Fn(&mut Application)| {
         let mut application = small_backlog();
         change(&mut application);
-        let incident = Incident { from_s: 0.0, to_s: 0.0 };
-        micros(ideal::ideal_s(&application, &input::records(&application), incident))
+        let incident = Incident {
+            from_s: 0.0,
+            to_s: 0.0,
+        };
+        micros(ideal::ideal_s(
+            &application,
+            &input::records(&application),
+            incident,
+        ))
     };
     assert_eq!(ideal_after(&|_| {}), micros(7.5));
     assert_eq!(ideal_after(&|it| it.cost.connections = Some(2)), micros(15.0));
-    assert_eq!(ideal_after(&|it| it.streams[0].keys = Keys::Runs(200)), micros(20.0));
-    assert_eq!(ideal_after(&|it| it.scaling = Scaling::Joins { early: 1, at_s: 10.0 }), micros(15.0));
+    assert_eq!(
+        ideal_after(&|it| it.streams[0].keys = Keys::Runs(200)),
+        micros(20.0)
+    );
+    assert_eq!(
+        ideal_after(&|it| it.scaling = Scaling::Joins { early: 1, at_s: 10.0 }),
+        micros(15.0)
+    );
+    let later = Stream {
+        from_s: 5.0,
+        ..small_backlog().streams[0]
+    };
+    assert_eq!(ideal_after(&|it| it.streams.push(later)), micros(15.0));
     let slowdown = Slowdown {
         member: None,
         from_s: 0.0,
@@ -205,7 +244,11 @@ fn both_twins_process_the_same_records_at_the_same_cost() {
 #[test]
 fn with_the_mode_off_each_client_works_without_a_pause_or_a_rebalance() {
     for library in [Library::Java4, Library::Librdkafka] {
-        for protocol in [Protocol::Eager("roundrobin"), Protocol::Cooperative, Protocol::Consumer("range")] {
+        for protocol in [
+            Protocol::Eager("roundrobin"),
+            Protocol::Cooperative,
+            Protocol::Consumer("range"),
+        ] {
             let application = Application {
                 library,
                 protocol,
@@ -219,7 +262,21 @@ fn with_the_mode_off_each_client_works_without_a_pause_or_a_rebalance() {
 }
 
 #[test]
+fn a_librdkafka_member_acknowledges_a_repeated_assignment_once() {
+    let application = Application {
+        protocol: Protocol::Consumer("uniform"),
+        ..small_backlog()
+    };
+    let history = history_of(&application, Twin::Elastic);
+    assert!(history.first_slice.is_some());
+    assert_eq!((history.unprocessed, history.repeats), (0, 0));
+}
+
+#[test]
 fn an_unknown_case_is_rejected_with_the_known_names() {
     let error = select(Some("sink")).err().unwrap().to_string();
-    assert!(error.contains("\"sink\"") && error.contains("sink_backlog"), "{error}");
+    assert!(
+        error.contains("\"sink\"") && error.contains("sink_backlog"),
+        "{error}"
+    );
 }

@@ -61,11 +61,11 @@ pub(super) struct Offsets<'a>(pub(super) &'a [(i32, Offset)]);
 
 impl fmt::Display for Offsets<'_> {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let describe = |&(partition, offset): &(i32, Offset)| {
-            match SliceOffset::from_wire(offset).and_then(|at| Some((at.offset(), at.slice()?))) {
-                Some((offset, slice)) => format!("t-{partition}@{offset} in {slice:?}"),
-                None => format!("t-{partition}@{offset}"),
-            }
+        let describe = |&(partition, offset): &(i32, Offset)| match SliceOffset::from_wire(offset)
+            .and_then(|at| Some((at.offset(), at.slice()?)))
+        {
+            Some((offset, slice)) => format!("t-{partition}@{offset} in {slice:?}"),
+            None => format!("t-{partition}@{offset}"),
         };
         out.write_str(&Vec::from_iter(self.0.iter().map(describe)).join(", "))
     }
@@ -178,11 +178,15 @@ impl Fetcher {
                 Ok(batches) if batches.is_empty() => {}
                 Ok(batches) => {
                     let count = self.buffer_batches(world, partition, requested, &batches.concat())?;
-                    world.broker.note(format_args!("pod{member} gets {count} records from {at}"));
+                    world
+                        .broker
+                        .note(format_args!("pod{member} gets {count} records from {at}"));
                 }
                 Err(ErrorCode::OffsetOutOfRange) => bail!("the position {at} of pod{member} is out of range"),
                 Err(error) => {
-                    world.broker.note(format_args!("pod{member} gets {error:?} for {at}"));
+                    world
+                        .broker
+                        .note(format_args!("pod{member} gets {error:?} for {at}"));
                     self.back_off(world, ERROR_BACKOFF);
                 }
             }
@@ -211,14 +215,21 @@ impl Fetcher {
                 continue;
             }
             world.history.note_offset(header.last_offset(), world.now());
-            let set = records(&bytes[at..at + header.size()], &DecompressLimits::of_size(1 << 24))?;
+            let set = records(
+                &bytes[at..at + header.size()],
+                &DecompressLimits::of_size(1 << 24),
+            )?;
             for record in &set {
                 let record = record?;
                 let offset = set.offset_of(&record);
                 if offset >= requested {
                     let id = record.value.and_then(<[u8]>::first_chunk);
                     let id = u32::from_be_bytes(*id.context("a record has no id")?);
-                    self.buffer.push_back(Buffered { id, partition, offset });
+                    self.buffer.push_back(Buffered {
+                        id,
+                        partition,
+                        offset,
+                    });
                     state.buffered += 1;
                 }
             }

@@ -81,7 +81,10 @@ pub(super) struct Membership {
 
 /// Returns the partitions of an assignment that has one topic at most.
 fn partitions_of<T>(topics: Vec<(T, Vec<i32>)>) -> BTreeSet<i32> {
-    topics.into_iter().flat_map(|(_, partitions)| partitions).collect()
+    topics
+        .into_iter()
+        .flat_map(|(_, partitions)| partitions)
+        .collect()
 }
 
 impl Membership {
@@ -213,9 +216,11 @@ impl Membership {
         self.last_join = world.now();
         let fresh_id = self.rng.id();
         world.broker.note(format_args!("pod{} joins", self.member));
-        world.broker.request_waiting(self.member, |groups, topics, now, token| {
-            groups.join(now, topics, fresh_id, token, &self.caller, &request)
-        });
+        world
+            .broker
+            .request_waiting(self.member, |groups, topics, now, token| {
+                groups.join(now, topics, fresh_id, token, &self.caller, &request)
+            });
     }
 
     fn on_joined(&mut self, world: &mut World<'_>, joined: JoinAnswer) {
@@ -242,14 +247,18 @@ impl Membership {
         if world.application.library != Library::Librdkafka {
             self.heartbeat_in(world, CLASSIC_HEARTBEAT_INTERVAL);
         }
-        world.broker.request_waiting(self.member, |groups, topics, now, token| {
-            groups.sync(now, topics, token, &self.caller, &request)
-        });
+        world
+            .broker
+            .request_waiting(self.member, |groups, topics, now, token| {
+                groups.sync(now, topics, token, &self.caller, &request)
+            });
     }
 
     /// Handles the error of a JoinGroup, SyncGroup or heartbeat.
     fn on_error(&mut self, world: &mut World<'_>, error: ErrorCode) {
-        world.broker.note(format_args!("pod{} gets {error:?}", self.member));
+        world
+            .broker
+            .note(format_args!("pod{} gets {error:?}", self.member));
         let is_classic = !matches!(world.application.protocol, Protocol::Consumer(_));
         match error {
             ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration | ErrorCode::FencedMemberEpoch => {

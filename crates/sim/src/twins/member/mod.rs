@@ -36,8 +36,7 @@ pub(super) enum Event {
     /// The application thread has finished a task.
     Resume,
     HeartbeatTimer,
-    CommitTimer,
-    /// A backoff, or the time of a sink's batch, is over.
+    /// A backoff, the auto-commit interval or the time of a sink's batch is over.
     Wake,
 }
 
@@ -51,7 +50,9 @@ enum Task {
     Revoke(BTreeSet<i32>),
     Assign(BTreeSet<i32>),
     /// Lets the library continue its rebalance after the callbacks.
-    EndCallbacks { has_revoked: bool },
+    EndCallbacks {
+        has_revoked: bool,
+    },
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -73,8 +74,8 @@ pub(super) struct Member {
     batch_due: Micros,
     /// The records processed since the last commit.
     uncommitted: usize,
-    /// Java's auto-commit timer has expired, and the next poll commits.
-    is_commit_due: bool,
+    /// When the auto-commit is due. librdkafka sends it then, and Java in its next poll.
+    next_commit: Micros,
     /// No OffsetFetch is sent before then.
     next_lookup: Micros,
 }
@@ -126,7 +127,7 @@ impl Member {
             batch: Vec::new(),
             batch_due: ORIGIN,
             uncommitted: 0,
-            is_commit_due: false,
+            next_commit: Micros::MAX,
             next_lookup: ORIGIN,
         }
     }
@@ -144,8 +145,6 @@ impl Member {
             Event::Response(Response::Group(answer)) => self.membership.receive(answer),
             Event::Resume => self.thread = Thread::Polling,
             Event::HeartbeatTimer => self.membership.on_heartbeat_timer(world),
-            Event::CommitTimer if is_librdkafka => self.auto_commit(world),
-            Event::CommitTimer => self.is_commit_due = true,
             Event::Wake => {}
         }
         let mut polls = 0;
@@ -161,6 +160,9 @@ impl Member {
             }
         }
         if is_librdkafka {
+            if self.next_commit <= world.now() {
+                self.auto_commit(world);
+            }
             self.membership.advance(world, &self.fetcher);
             self.look_up_positions(world);
             self.fetcher.send(world)?;
@@ -198,7 +200,7 @@ impl Member {
         }
         // Java's KIP-848 consumer reads the positions for its auto-commit after the poll has moved them.
         let commits_ahead = matches!(application.protocol, Protocol::Consumer(_));
-        let commits = self.is_commit_due && self.membership.is_stable();
+        let commits = is_java && self.next_commit <= world.now() && self.membership.is_stable();
         if commits && !commits_ahead {
             self.auto_commit(world);
         }
@@ -303,15 +305,23 @@ impl Member {
                     world.history.revocations.push(now);
                 }
                 let index = self.index;
-                world.broker.note(format_args!("pod{index} revokes {partitions:?}"));
+                world
+                    .broker
+                    .note(format_args!("pod{index} revokes {partitions:?}"));
                 self.fetcher.unassign(world, &partitions);
             }
             Task::Assign(partitions) => {
                 let index = self.index;
-                world.broker.note(format_args!("pod{index} is assigned {partitions:?}"));
+                world
+                    .broker
+                    .note(format_args!("pod{index} is assigned {partitions:?}"));
                 self.fetcher.assign(world, &partitions);
             }
             Task::EndCallbacks { has_revoked } => {
+                // So the Java members of one classic rebalance commit in step.
+                if application.library != Library::Librdkafka {
+                    self.restart_commit_timer(world);
+                }
                 self.membership.end_callbacks(world, &self.fetcher, has_revoked);
             }
         }
@@ -343,8 +353,8 @@ impl Member {
 
     fn restart_commit_timer(&mut self, world: &mut World<'_>) {
         if let Commit::Timer(interval_s) = world.application.commit {
-            self.is_commit_due = false;
-            world.schedule(world.now() + micros(interval_s), self.index, Event::CommitTimer);
+            self.next_commit = world.now() + micros(interval_s);
+            world.schedule(self.next_commit, self.index, Event::Wake);
         }
     }
 
