@@ -159,7 +159,7 @@ pub(super) struct Application {
 }
 
 impl Stream {
-    pub(super) fn to_s(&self) -> f64 {
+    pub(super) fn end_s(&self) -> f64 {
         match self.arrivals {
             Arrivals::Burst(_) => self.from_s,
             Arrivals::Flow { for_s, .. } => self.from_s + for_s,
@@ -178,6 +178,10 @@ impl Arrivals {
 }
 
 impl Application {
+    pub(super) fn is_java_kip848(&self) -> bool {
+        self.library != Library::Librdkafka && matches!(self.protocol, Protocol::Consumer(_))
+    }
+
     /// Returns the factor of a member's costs at a time.
     pub(super) fn slowness_at(&self, member: usize, at_s: f64) -> f64 {
         let mut factor = self.slowness[member % self.slowness.len()];

@@ -58,7 +58,7 @@ pub(super) fn group(seed: u64, members: usize, partitions: i32, streams: Vec<Str
     let incidents = streams.iter().filter(|stream| is_burst(stream) || !has_bursts);
     let incidents = incidents.map(|stream| Incident {
         from_s: stream.from_s,
-        to_s: stream.to_s(),
+        to_s: stream.end_s(),
     });
     Application {
         seed,
@@ -79,7 +79,7 @@ pub(super) fn group(seed: u64, members: usize, partitions: i32, streams: Vec<Str
         batch_bytes: 1_000_000,
         value_bytes: 12,
         incidents: incidents.collect(),
-        calm_from_s: streams.iter().map(Stream::to_s).fold(0.0, f64::max),
+        calm_from_s: streams.iter().map(Stream::end_s).fold(0.0, f64::max),
         streams,
     }
 }

@@ -313,7 +313,7 @@ impl Draw {
             partitions: load.partitions,
             record_s: own_s,
         }));
-        let calm_from_s = streams.iter().map(Stream::to_s).fold(0.0, f64::max);
+        let calm_from_s = streams.iter().map(Stream::end_s).fold(0.0, f64::max);
         let is_small = self.members <= 8 && self.partitions <= 8;
         let merge_delay_s = (!is_small || self.rng.percent(80)).then_some(SHORT_MERGE_DELAY_S);
         if self.rng.percent(if is_small { 35 } else { 15 }) {

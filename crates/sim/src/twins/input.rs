@@ -51,7 +51,7 @@ fn send_times(stream: &Stream, interval_s: f64, rng: &mut Rng) -> Vec<f64> {
     while passed_s < for_s {
         if fraction(rng) * peak <= first_rate + (last_rate - first_rate) * passed_s / for_s {
             let sent_s = ((stream.from_s + passed_s) / interval_s).ceil() * interval_s;
-            times.push(sent_s.min(stream.to_s()));
+            times.push(sent_s.min(stream.end_s()));
         }
         passed_s += exponential(rng) / peak;
     }

@@ -16,6 +16,10 @@ const SLOWER_MAX: f64 = 1.1;
 /// What a handover takes besides heartbeats and callbacks: a waiting Fetch, and some round trips.
 const HANDOVER_EXTRA_S: f64 = 1.0;
 
+/// The least time in which a member follows the broker. Java's KIP-848 consumer has a shorter heartbeat interval,
+/// but then needs several polls.
+const REACTION_MIN_S: f64 = 3.0;
+
 /// Shorter incidents have no efficiency.
 const IDEAL_MIN_S: f64 = 60.0;
 
@@ -87,7 +91,7 @@ pub(super) struct Comparison {
 /// old owner finishes, and the new owner's assignment callback.
 pub(super) fn handover_s(application: &Application, history: &History) -> f64 {
     let callbacks_s = application.cost.poll_s + application.cost.assignment_s;
-    2.0 * seconds(history.heartbeat_interval) + callbacks_s + HANDOVER_EXTRA_S
+    2.0 * seconds(history.heartbeat_interval).max(REACTION_MIN_S) + callbacks_s + HANDOVER_EXTRA_S
 }
 
 /// Returns when the slices must have merged. The delay begins once the load is calm, and all earlier records are

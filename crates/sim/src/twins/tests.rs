@@ -256,7 +256,7 @@ fn with_the_mode_off_each_client_works_without_a_pause_or_a_rebalance() {
             };
             let history = history_of(&application, Twin::Off);
             assert_eq!(history.drained(300), micros(30.001), "{application}");
-            assert_eq!(history.revocations, [], "{application}");
+            assert!(history.revocations.is_empty(), "{application}");
         }
     }
 }

@@ -32,7 +32,7 @@ pub(super) struct Buffered {
 
 #[derive(Default)]
 struct Partition {
-    /// The offset of the next Fetch; `None` until the committed offset is known.
+    /// The offset of the next Fetch; `None` until the committed offset is known, and while it is withheld.
     fetch_offset: Option<Offset>,
     buffered: usize,
     /// Where the library's position is once the application has taken the buffered records. That is after the last
@@ -89,6 +89,11 @@ impl Fetcher {
         self.partitions.keys().copied().collect()
     }
 
+    /// Returns the assigned partitions that are not in `target`.
+    pub(super) fn assigned_beyond(&self, target: &BTreeSet<i32>) -> BTreeSet<i32> {
+        &self.assigned() - target
+    }
+
     pub(super) fn assign(&mut self, world: &mut World<'_>, partitions: &BTreeSet<i32>) {
         for &partition in partitions {
             self.partitions.insert(partition, Partition::default());
@@ -98,10 +103,20 @@ impl Fetcher {
     }
 
     pub(super) fn unassign(&mut self, world: &mut World<'_>, partitions: &BTreeSet<i32>) {
+        self.withhold(partitions);
         for partition in partitions {
             self.partitions.remove(partition);
-            self.without_position.remove(partition);
             world.history.note_unassigned(*partition, world.now());
+        }
+    }
+
+    /// Stops fetching these partitions, and drops their buffered records. Their offsets can still be committed.
+    pub(super) fn withhold(&mut self, partitions: &BTreeSet<i32>) {
+        for partition in partitions {
+            self.without_position.remove(partition);
+            if let Some(state) = self.partitions.get_mut(partition) {
+                state.fetch_offset = None;
+            }
         }
         self.buffer
             .retain(|record| !partitions.contains(&record.partition));

@@ -7,7 +7,8 @@
 //! ```
 //!
 //! Heartbeats are sent in the background. librdkafka also joins there, while Java takes one step of a rebalance in
-//! each poll, and a cooperative member gets records in between.
+//! each poll, and a cooperative or KIP-848 member gets records in between. Java's KIP-848 consumer does not wake an
+//! idle poll for a step: that waits for a Fetch response or for the poll's timeout.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -31,10 +32,15 @@ const CLASSIC_HEARTBEAT_INTERVAL: Micros = 3_000_000;
 /// librdkafka's least time between two joins, except after a cooperative revocation.
 const JOIN_INTERVAL: Micros = 1_000_000;
 
+/// The timeout with which the application calls Java's `poll`.
+const POLL_TIMEOUT: Micros = 1_000_000;
+
 /// What the application thread has to do in a poll.
 pub(super) enum Rebalance {
     /// Send the auto-commit that comes before a cooperative Java member's JoinGroup.
     CommitBeforeJoin,
+    /// Get no more records of these partitions, which a later poll revokes.
+    Withhold(BTreeSet<i32>),
     /// Run the callbacks that lead to this assignment.
     To(BTreeSet<i32>),
     /// Drop all partitions without a commit.
@@ -71,11 +77,14 @@ pub(super) struct Membership {
     sync_error: Option<ErrorCode>,
     /// An assignment whose callbacks have not begun.
     target: Option<BTreeSet<i32>>,
+    /// The assignment that Java's KIP-848 consumer is moving to, and when it took its last step.
+    reconciling: Option<BTreeSet<i32>>,
+    last_step: Micros,
     /// The latest assignment. A KIP-848 member ignores a repetition of it, and a `sticky` member reports it.
     latest: BTreeSet<i32>,
     next_heartbeat: Micros,
     last_join: Micros,
-    /// Draws member ids.
+    /// Draws member ids, and how much of a poll's timeout is left.
     rng: Rng,
 }
 
@@ -98,6 +107,8 @@ impl Membership {
             joined: None,
             sync_error: None,
             target: None,
+            reconciling: None,
+            last_step: ORIGIN,
             latest: BTreeSet::new(),
             next_heartbeat: ORIGIN,
             last_join: ORIGIN,
@@ -149,12 +160,13 @@ impl Membership {
     }
 
     /// Returns what a poll has to do for a rebalance, if anything.
-    pub(super) fn take_rebalance(&mut self, world: &mut World<'_>) -> Option<Rebalance> {
+    pub(super) fn take_rebalance(&mut self, world: &mut World<'_>, fetcher: &Fetcher) -> Option<Rebalance> {
         let application = world.application;
         match (self.state, application.protocol) {
             (State::Fenced, _) => {
                 self.state = State::Revoking;
                 self.target = None;
+                self.reconciling = None;
                 Some(Rebalance::Lost)
             }
             (State::MustRejoin, Protocol::Eager(_)) => {
@@ -168,8 +180,32 @@ impl Membership {
                 self.join_at(world, world.now() + micros(commit_s));
                 Some(Rebalance::CommitBeforeJoin)
             }
+            _ if application.is_java_kip848() => self.reconcile(world, fetcher),
             _ => self.target.take().map(Rebalance::To),
         }
+    }
+
+    /// Takes the next step of Java's KIP-848 consumer: withhold, revoke, assign.
+    fn reconcile(&mut self, world: &mut World<'_>, fetcher: &Fetcher) -> Option<Rebalance> {
+        if world.now() == self.last_step {
+            return None;
+        }
+        let Some(target) = &self.reconciling else {
+            let revoked = fetcher.assigned_beyond(self.target.as_ref()?);
+            self.reconciling = self.target.take();
+            self.await_next_poll(world);
+            return Some(Rebalance::Withhold(revoked));
+        };
+        if fetcher.assigned_beyond(target).is_empty() {
+            self.reconciling.take().map(Rebalance::To)
+        } else {
+            Some(Rebalance::To(target & &fetcher.assigned()))
+        }
+    }
+
+    fn await_next_poll(&mut self, world: &mut World<'_>) {
+        self.last_step = world.now();
+        world.schedule(world.now() + POLL_TIMEOUT, self.member, Event::Wake);
     }
 
     /// Continues after the callbacks for a [`Rebalance`].
@@ -181,6 +217,7 @@ impl Membership {
             State::Assigning if has_revoked && is_librdkafka => self.join(world, fetcher),
             State::Assigning if has_revoked => self.state = State::MustRejoin,
             State::Assigning => self.state = State::Stable,
+            State::Stable if self.reconciling.is_some() => self.await_next_poll(world),
             State::Stable => self.consumer_heartbeat(world, Some(fetcher.assigned())),
             _ => {}
         }
@@ -340,13 +377,20 @@ impl Membership {
                 if let Some(changed) = assignment.filter(|new| is_first || *new != self.latest) {
                     self.latest.clone_from(&changed);
                     self.target = Some(changed);
-                    world.schedule(world.now(), self.member, Event::Wake);
+                    let is_java = world.application.is_java_kip848();
+                    let delay = if is_java {
+                        1 + self.rng.below(POLL_TIMEOUT as u64)
+                    } else {
+                        0
+                    };
+                    world.schedule(world.now() + delay as Micros, self.member, Event::Wake);
                 }
                 self.heartbeat_in(world, Micros::from(response.heartbeat_interval_ms) * 1_000);
             }
             Err(refused) => {
                 self.on_error(world, refused.code());
                 self.heartbeat_in(world, RETRY_BACKOFF);
+                world.schedule(world.now() + RETRY_BACKOFF, self.member, Event::Wake);
             }
         }
     }

@@ -144,7 +144,12 @@ impl Member {
             Event::Response(Response::Fetch(partitions)) => self.fetcher.receive(world, partitions)?,
             Event::Response(Response::Group(answer)) => self.membership.receive(answer),
             Event::Resume => self.thread = Thread::Polling,
-            Event::HeartbeatTimer => self.membership.on_heartbeat_timer(world),
+            Event::HeartbeatTimer => {
+                self.membership.on_heartbeat_timer(world);
+                if world.application.is_java_kip848() {
+                    return Ok(());
+                }
+            }
             Event::Wake => {}
         }
         let mut polls = 0;
@@ -192,14 +197,14 @@ impl Member {
         if is_java {
             self.membership.advance(world, &self.fetcher);
         }
-        if let Some(rebalance) = self.membership.take_rebalance(world) {
+        if let Some(rebalance) = self.membership.take_rebalance(world, &self.fetcher) {
             self.rebalance(world, rebalance);
             if !self.tasks.is_empty() {
                 return Ok(());
             }
         }
         // Java's KIP-848 consumer reads the positions for its auto-commit after the poll has moved them.
-        let commits_ahead = matches!(application.protocol, Protocol::Consumer(_));
+        let commits_ahead = application.is_java_kip848();
         let commits = is_java && self.next_commit <= world.now() && self.membership.is_stable();
         if commits && !commits_ahead {
             self.auto_commit(world);
@@ -265,11 +270,11 @@ impl Member {
                 self.tasks.push_back(Task::EndCallbacks { has_revoked: true });
                 return;
             }
+            Rebalance::Withhold(partitions) => return self.fetcher.withhold(&partitions),
             Rebalance::To(target) => target,
         };
-        let assigned = self.fetcher.assigned();
-        let revoked = &assigned - &target;
-        let added = &target - &assigned;
+        let revoked = self.fetcher.assigned_beyond(&target);
+        let added = &target - &self.fetcher.assigned();
         let has_revoked = !revoked.is_empty();
         if has_revoked {
             self.process_batch(application);
@@ -398,9 +403,7 @@ impl Member {
         if !self.fetcher.lacks_positions() || world.now() < self.next_lookup {
             return;
         }
-        let application = world.application;
-        let names_itself =
-            application.library == Library::Java4 && matches!(application.protocol, Protocol::Consumer(_));
+        let names_itself = world.application.is_java_kip848();
         let membership = &self.membership;
         let request = OffsetFetch {
             group_id: GROUP.to_owned(),
