@@ -44,6 +44,8 @@ pub(super) enum Event {
 enum Task {
     /// Works for so many seconds at normal speed.
     Work(f64),
+    /// Runs the assignment callback, which no slowdown affects.
+    Prepare,
     Process(Buffered),
     /// Commits, and waits for the response.
     Commit,
@@ -286,7 +288,7 @@ impl Member {
             self.tasks.push_back(Task::Revoke(revoked));
         }
         if !added.is_empty() {
-            self.tasks.push_back(Task::Work(application.cost.assignment_s));
+            self.tasks.push_back(Task::Prepare);
             self.tasks.push_back(Task::Assign(added));
         }
         self.tasks.push_back(Task::EndCallbacks { has_revoked });
@@ -299,6 +301,7 @@ impl Member {
         let mut ends = now;
         match task {
             Task::Work(work_s) => ends += micros(work_s * slowness),
+            Task::Prepare => ends += micros(application.cost.assignment_s),
             Task::Process(buffered) => ends = self.process(world, buffered, slowness),
             Task::Commit => {
                 if self.commit(world) {
