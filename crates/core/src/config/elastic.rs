@@ -44,8 +44,8 @@ rows! {
          splits co-partitioned topics at any time, and leaves out the small first deliveries that test whether commits cross \
          gaps.";
     MERGE_DELAY: "elastic.merge.delay.ms", Long, "300000", Check::AtLeast(0),
-        "How long a split partition must have no unread records before its slices merge at one member, in milliseconds. \
-         That member keeps slice offsets until all members that held a slice have left. Slices of members that left do \
+        "How long one member must have had time for a split partition before its slices merge, in milliseconds. \
+         One member keeps slice offsets until all members that held a slice have left. Slices of members that left do \
          not wait for it.";
     MODE: "elastic.mode", String, "slices", Check::OneOf(&["off", "queues", "slices"]),
         "How a topic follows the size of its groups. slices: the unread records of a partition are split by key among the members, when \

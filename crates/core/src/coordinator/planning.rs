@@ -304,7 +304,9 @@ impl Coordinator {
             return BTreeSet::new();
         };
         self.inner.with_hooks(step, group, |elastic, group| {
-            elastic.control.observe(group.view(), &snapshot);
+            elastic
+                .control
+                .observe(group.view(), &elastic.ownership, &snapshot);
             elastic.delivery.limit_fetches(group, &snapshot);
         });
         let snapshot = self.inner.with_hooks(step, group, |elastic, group| {

@@ -23,7 +23,11 @@ pub(crate) async fn behind_a_hot_key(server: &impl Endpoint) -> Member {
     }
     let mut member = Member::enter(server, LIBRDKAFKA).await;
     member.client.fetch("t", 0, 0, 0).await;
-    member.commit(100).await;
+    // These show its interval, so a stall is reported after 15 s and not after a minute.
+    for offset in [98, 99, 100] {
+        member.commit(offset).await;
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
     member
 }
 

@@ -79,7 +79,7 @@ struct GroupPlanning {
 
 #[derive(Debug, Default)]
 struct SplitTimes {
-    /// Since when the partition has had no remaining records.
+    /// Since when the partition has had no remaining records, or one member would have kept up.
     quiet_since_ms: Option<u64>,
     /// Since when it has had slots without an owner.
     unowned_since_ms: Option<u64>,
@@ -156,13 +156,18 @@ impl Control {
 
     /// Updates the times that a snapshot shows to have started or ended, and drops what is kept about deleted
     /// topics and about entries that have left the decision log.
-    pub(crate) fn observe(&mut self, group: GroupView<'_>, snapshot: &Snapshot) {
+    pub(crate) fn observe(&mut self, group: GroupView<'_>, ownership: &Ownership, snapshot: &Snapshot) {
         let since = |before: Option<u64>, is_so: bool| is_so.then(|| before.unwrap_or(snapshot.now.mono_ms));
-        for (topic, view) in &snapshot.topics {
-            for (partition, view) in &view.partitions {
+        for (id, topic) in &snapshot.topics {
+            for (partition, view) in &topic.partitions {
                 if let Reading::Divided(split) = &view.reading {
-                    let times = self.splits.get_or_default(group.id, (*topic, *partition));
-                    times.quiet_since_ms = since(times.quiet_since_ms, view.remaining() == 0);
+                    let tp = (*id, *partition);
+                    // A merge in a stream could separate records of co-partitioned topics that a member joins.
+                    let is_alone = || ownership.siblings().of(group.id, tp).len() == 1;
+                    let is_quiet = view.remaining() == 0
+                        || (is_alone() && snapshot.one_member_suffices(tp, &topic.settings, split));
+                    let times = self.splits.get_or_default(group.id, tp);
+                    times.quiet_since_ms = since(times.quiet_since_ms, is_quiet);
                     times.unowned_since_ms = since(times.unowned_since_ms, split.has_loose());
                 }
             }

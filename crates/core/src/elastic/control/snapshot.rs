@@ -75,9 +75,13 @@ impl Control {
                 continue;
             };
             let load = Load::of(view, &id, &snapshot);
-            let state = match member.current.epoch {
-                LEAVE_FOR_A_WHILE => MemberState::Away,
-                _ => load.state(),
+            let state = match load.state() {
+                _ if member.current.epoch == LEAVE_FOR_A_WHILE => MemberState::Away,
+                // It may have been killed, and keys that it gets would wait for the end of its session.
+                MemberState::Idle | MemberState::Drained if !clients.is_connected(view.id, &id) => {
+                    MemberState::Away
+                }
+                state => state,
             };
             let activity = delivery.observe_member(
                 now.mono_ms,

@@ -145,7 +145,7 @@ impl Inference<'_> {
     }
 }
 
-/// Returns whether some partition has several slices and nothing to read, or is a queue whose declaration was taken back.
+/// Returns whether some partition has several slices and no need of them, or is a queue whose declaration was taken back.
 fn may_merge(snapshot: &Snapshot) -> bool {
     snapshot.topics.values().any(|topic| {
         topic.partitions.values().any(|partition| {

@@ -41,7 +41,7 @@ pub enum Why {
     Uneven,
     /// The fence did not open in time.
     FenceTimeout,
-    /// There has been nothing to read for long.
+    /// One member would have kept up for long.
     Quiet,
     /// The topic is not to be divided any more.
     SwitchedOff,

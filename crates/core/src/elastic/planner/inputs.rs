@@ -313,7 +313,7 @@ pub struct FoldInputs {
     pub of: PartitionRef,
     /// The shares.
     pub shares: Vec<FoldShare>,
-    /// For how long there has been nothing to read, in milliseconds; none: there is.
+    /// For how long one member would have kept up, in milliseconds; none: it would not.
     pub quiet_for_ms: Option<u64>,
     /// `elastic.merge.delay.ms`, milliseconds.
     pub merge_delay_ms: u64,
@@ -341,7 +341,7 @@ pub struct PlainInputs {
     pub of: PartitionRef,
     /// Who has all its slots.
     pub member: MemberId,
-    /// For how long there has been nothing to read, in milliseconds; none: there is.
+    /// For how long one member would have kept up, in milliseconds; none: it would not.
     pub quiet_for_ms: Option<u64>,
     /// `elastic.merge.delay.ms`, milliseconds.
     pub merge_delay_ms: u64,

@@ -7,9 +7,11 @@ use std::collections::BTreeMap;
 use anabranch_wire::slot::SLOTS;
 
 use super::counts::SlotCounts;
-use super::snapshot::{MemberState, MemberView, PartitionView, Reading, Snapshot};
+use super::settings::ElasticSettings;
+use super::snapshot::{DividedView, MemberState, MemberView, PartitionView, Reading, ShareView, Snapshot};
 use super::thresholds::median_record_us;
-use crate::limits::{COMMIT_INTERVAL_ASSUMED_MS, HANDED_OUT_AHEAD_MS, LOAD_HORIZON_MS};
+use crate::group::model::TopicPartition;
+use crate::limits::{COMMIT_INTERVAL_ASSUMED_MS, HANDED_OUT_AHEAD_MS, LOAD_HORIZON_MS, SPLIT_FIRST_WORK_MS};
 
 /// A member has spare capacity if its own records take at most so many thousandths of its time.
 const SPARE_UP_TO_PERMILLE: u64 = 750;
@@ -89,6 +91,19 @@ impl MemberView {
     pub(in crate::elastic) fn could_take_work(&self) -> bool {
         self.is_needy() || (self.state == MemberState::Busy && self.progress.has_spare_capacity)
     }
+
+    /// Returns for how many milliseconds records may have arrived that the member has processed and not yet committed.
+    fn uncommitted_span_ms(&self, now_ms: u64) -> u64 {
+        let last_ms = self.commits.last_ms;
+        let since_commit_ms = last_ms.map_or(u64::MAX, |at_ms| now_ms.saturating_sub(at_ms));
+        // Until two commits have shown its interval, it may be a sink that writes once a minute.
+        let at_work_ms = now_ms.saturating_sub(self.since_ms);
+        let interval_ms = self
+            .commits
+            .interval_ms
+            .unwrap_or(at_work_ms.min(LOAD_HORIZON_MS));
+        since_commit_ms.min(interval_ms.max(COMMIT_INTERVAL_ASSUMED_MS)) + HANDED_OUT_AHEAD_MS
+    }
 }
 
 /// The sums over the partitions and slices of one member.
@@ -107,16 +122,7 @@ impl Snapshot {
         let is_one_behind = self.members.values().any(|member| member.progress.is_behind);
         for (id, member) in &mut self.members {
             let held = holdings.get(id).copied().unwrap_or_default();
-            let interval_ms = member
-                .commits
-                .interval_ms
-                .unwrap_or(0)
-                .max(COMMIT_INTERVAL_ASSUMED_MS);
-            let since_commit_ms = member
-                .commits
-                .last_ms
-                .map(|at_ms| self.now.mono_ms.saturating_sub(at_ms));
-            let open_ms = since_commit_ms.unwrap_or(u64::MAX).min(interval_ms) + HANDED_OUT_AHEAD_MS;
+            let open_ms = member.uncommitted_span_ms(self.now.mono_ms);
             // Half as many again, since records do not come evenly.
             let usual = held
                 .steady_per_min
@@ -145,6 +151,51 @@ impl Snapshot {
                 && held.remaining <= progress.usual_uncommitted
                 && busy_permille.is_some_and(|busy| busy <= SPARE_UP_TO_PERMILLE);
         }
+    }
+
+    /// Returns whether any one holder of a split partition is known to have time for all its records.
+    pub(in crate::elastic) fn one_member_suffices(
+        &self,
+        tp: TopicPartition,
+        settings: &ElasticSettings,
+        split: &DividedView,
+    ) -> bool {
+        let holders = || split.shares.keys().filter_map(|id| self.members.get(id));
+        let Some(record_us) = holders().filter_map(|one| one.progress.record_us).max() else {
+            return false;
+        };
+        let remaining = split
+            .shares
+            .values()
+            .map(|slice| slice.remaining)
+            .fold(0, u64::saturating_add);
+        let interval_ms = holders()
+            .filter_map(|one| one.commits.interval_ms)
+            .max()
+            .unwrap_or(0);
+        // What would be split again is a backlog, by number or by time.
+        let usual = holders().map(|one| one.progress.usual_uncommitted);
+        let usual = usual
+            .filter(|_| settings.adaptive.split_records)
+            .fold(0, u64::saturating_add);
+        let is_backlog = remaining.saturating_sub(usual) >= settings.split_min_remaining
+            || remaining.saturating_mul(record_us) / 1_000 >= SPLIT_FIRST_WORK_MS.saturating_add(interval_ms);
+        let steady_per_min = self.traffic.get(&tp).map_or(0, |traffic| traffic.steady_per_min);
+        let busy_permille = |(id, slice): (&String, &ShareView)| {
+            let own_per_min = self.members.get(id).map_or(0, |one| {
+                one.progress.arrivals.saturating_mul(60_000) / LOAD_HORIZON_MS
+            });
+            let gained_per_min =
+                steady_per_min.saturating_mul((SLOTS - slice.slots.len()) as u64) / SLOTS as u64;
+            own_per_min
+                .saturating_add(gained_per_min)
+                .saturating_mul(record_us)
+                / 60_000
+        };
+        !is_backlog
+            && split.loose.is_empty()
+            && holders().all(|one| !one.progress.is_behind && !one.progress.is_stalled)
+            && split.shares.iter().map(busy_permille).max() <= Some(SPARE_UP_TO_PERMILLE)
     }
 
     fn holdings(&self) -> BTreeMap<String, Holdings> {

@@ -29,8 +29,8 @@ pub(super) fn decide_return(inputs: &ReturnInputs) -> Outcome {
     })
 }
 
-/// Whether the shares of live members flow together at the one that has most of the slots. Slow: only when there has been
-/// nothing to read for long, or when the topic is not to be divided any more.
+/// Whether the shares of live members flow together at the one that has most of the slots. Slow: only when one member would
+/// have kept up for long, or when the topic is not to be divided any more.
 pub(super) fn decide_fold(inputs: &FoldInputs) -> Outcome {
     let why = match ripe(inputs.mode, inputs.quiet_for_ms, inputs.merge_delay_ms) {
         Ok(why) => why,

@@ -56,8 +56,8 @@ pub enum MemberState {
     Stuck,
     /// It says that it is about to go: it gets nothing more.
     Leaving,
-    /// It is not there, and may come back before its session ends: a static member that restarts. Nothing of it is
-    /// touched.
+    /// It is not there, and may come back before its session ends: a static member that restarts, or one without work
+    /// whose connection has closed. Nothing of it is touched.
     Away,
 }
 
@@ -148,7 +148,7 @@ pub struct PartitionView {
     pub reading: Reading,
     /// Slice ids that can still be given out before quarantine ends for others.
     pub ids_left: u32,
-    /// Since when there has been nothing to read in it and nothing in flight; none: there is.
+    /// Since when it has had nothing to read, or no more than one member has time for; none: it has more.
     pub quiet_since_ms: Option<u64>,
     /// An earlier decision about it takes effect when a member has given it up: until then nothing else is decided.
     pub awaits_yield: bool,

@@ -78,7 +78,7 @@ impl WhyNot {
             Self::NothingToServe => "no subscribed topic has a backlog to split".to_owned(),
             Self::NoReceiver => "no member can take them at the moment".to_owned(),
             Self::Waiting { left_ms } => format!("the planner waits for another {left_ms} ms"),
-            Self::NotQuiet => "the partition has unread records".to_owned(),
+            Self::NotQuiet => "one member may not keep up with the partition".to_owned(),
             Self::EvenEnough => "no move would even out the load enough".to_owned(),
             Self::Off => "elastic.mode is off".to_owned(),
             Self::Queues => format!("elastic.mode is queues; {}", enable_hint("GROUP")),

@@ -17,6 +17,7 @@ mod full_chain;
 mod gain;
 mod gap_stalls;
 mod handovers;
+mod healthy_groups;
 mod id_exhaustion;
 mod identity;
 mod kept_records;

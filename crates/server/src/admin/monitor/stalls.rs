@@ -212,14 +212,11 @@ pub(super) fn current(node: &Node, group: &str, waits: &Waits, snapshot: Option<
     stalls
 }
 
-/// Returns for how long a member may commit nothing before it counts as stalled.
+/// Returns for how long a member may commit nothing before it counts as stalled. One whose interval is not known yet may
+/// be a sink that writes once a minute.
 fn patience_ms(member: &MemberView) -> u64 {
-    member
-        .commits
-        .interval_ms
-        .unwrap_or(0)
-        .saturating_mul(3)
-        .clamp(STALL_MS_MIN, STALL_MS_MAX)
+    let missed_ms = member.commits.interval_ms.map(|ms| ms.saturating_mul(3));
+    missed_ms.map_or(WAIT_MS_MIN, |ms| ms.clamp(STALL_MS_MIN, STALL_MS_MAX))
 }
 
 #[cfg(test)]

@@ -331,12 +331,24 @@ impl<'a> Gather<'a> {
                     view,
                     partition: *partition,
                     owner,
-                    remaining: reading.remaining,
+                    // A partition with any records at all is not moved to a member that is behind.
+                    remaining: match owner.is_some_and(|id| self.keeps_up(id)) {
+                        true => reading.remaining.min(1),
+                        false => reading.remaining,
+                    },
                 });
             }
         }
         plain.sort_by_key(|item| (item.owner.is_some(), item.topic, item.partition));
         plain
+    }
+
+    /// Returns whether a member's uncommitted records are no backlog. Under a threshold that is set, they always count.
+    fn keeps_up(&self, member_id: &str) -> bool {
+        let member = self.snapshot.members.get(member_id);
+        let mut topics = self.snapshot.topics.values();
+        member.is_some_and(|member| self.load(member_id).0 <= member.progress.usual_uncommitted)
+            && topics.all(|topic| topic.settings.adaptive.split_records)
     }
 
     /// Half of the members with the most to give, half with the least to do.
@@ -349,7 +361,10 @@ impl<'a> Gather<'a> {
             .iter()
             .map(|(id, member)| Load {
                 id: id.clone(),
-                records: self.load(id).0,
+                records: match self.keeps_up(id) {
+                    true => self.load(id).0.min(self.load(id).1.into()),
+                    false => self.load(id).0,
+                },
                 items: self.load(id).1,
                 needy: needy.contains(id),
                 takes: member.takes(),
