@@ -35,6 +35,11 @@ fn a_failure_narrows_the_search_that_gave_the_portion() {
 }
 
 #[test]
+fn a_wider_search_does_not_give_the_same_portion_for_ever() {
+    passes(57_501_359);
+}
+
+#[test]
 fn a_member_with_a_portion_gets_no_other_records_through_a_second_search() {
     passes(57_002_605);
 }

@@ -147,6 +147,14 @@ impl Search {
         each.collect()
     }
 
+    /// Returns whether some of these records may be its portion. It would give the same portion again unless it is replaced.
+    fn may_have_served(&self, held: &Spans) -> bool {
+        let is_served = |(tp, span): (&TopicPartition, &span::Span)| {
+            self.suspects.get(tp).is_some_and(|own| own.is_read_with(span))
+        };
+        self.is_for_letter && self.has_begun() && self.letter.is_none() && held.iter().any(is_served)
+    }
+
     /// Returns the stage after a departure with some of the suspects; `None` if that does not continue the series.
     fn stage_after(&self, departure: &Departure) -> Option<Stage> {
         let common = self.common(&departure.held);
@@ -227,7 +235,8 @@ impl Suspects {
         // A deployment does not end the memory of a stall.
         let is_plain = stage == Stage::Noted && departure.stalled_ms.is_none();
         searches.retain(|search| {
-            search.common(&suspects).is_empty() || (is_plain && search.stalled_ms.is_some())
+            let is_replaced = !search.common(&suspects).is_empty() || search.may_have_served(held);
+            !is_replaced || (is_plain && search.stalled_ms.is_some())
         });
         make_room(searches, &suspects)?;
         let is_alone = span::count(held) == 1 && held.values().all(|span| span.records.len() == 1);

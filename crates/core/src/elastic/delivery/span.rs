@@ -72,6 +72,14 @@ impl Span {
         })
     }
 
+    /// Returns whether a read of `held` comes to these records. That of an unsplit partition goes by their offsets alone.
+    pub(super) fn is_read_with(&self, held: &Self) -> bool {
+        match held.is_of_slice() {
+            true => held.intersection(self).is_some(),
+            false => self.offsets.start < held.offsets.end && held.offsets.start < self.offsets.end,
+        }
+    }
+
     /// Returns the offset at which a read from `from` on comes to these records. `sieve` is that of its slice.
     pub(in crate::elastic) fn next(&self, from: Offset, sieve: Option<&Sieve>) -> Option<Offset> {
         if let Some(sieve) = sieve.filter(|_| !self.records.is_empty()) {
