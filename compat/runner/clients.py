@@ -1,7 +1,7 @@
 """The table of clients: how each is started, what must be installed for it, and what it cannot do, with the reason.
 
 Kinds: `library` clients run the scenarios of scenarios/ that speak the driver protocol; `command` clients (kcat, Kafka's
-tools, Anabranch's own commands), the `raw` one, `guide` ones (programs of docs/first-split.md) and `framework` ones
+tools, Anabranch's own commands), the `raw` one, `guide` ones (programs of docs/standalone/first-split.md) and `framework` ones
 (frameworks.py) have scenarios of their own.
 """
 
@@ -40,13 +40,13 @@ class Client:
 
 
 class Guide(Client):
-    """The program of one chapter of docs/first-split.md."""
+    """The program of one chapter of docs/standalone/first-split.md."""
 
     def __init__(self, language):
         # Rust's is built with the broker, from the workspace's lock file.
         super().__init__(f"guide-{language}", "guide", None if language == "rust" else f"guide-{language}")
         self.language = language
-        self.title = f"docs/first-split.md, {language}"
+        self.title = f"docs/standalone/first-split.md, {language}"
 
     def folder(self, environment, chapter):
         """Where it is started."""

@@ -1,4 +1,4 @@
-"""docs/first-split.md as something to do: its commands, and the programs that it shows.
+"""docs/standalone/first-split.md as something to do: its commands, and the programs that it shows.
 
 The page is what is tried. A chapter of it is about one language, and has a block of commands: the first goes to the program's
 folder, the last starts it, those in between prepare it, once. The page's other commands are run as they stand, too.
@@ -8,7 +8,7 @@ import os
 import re
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-PAGE = os.path.join(ROOT, "docs", "first-split.md")
+PAGE = os.path.join(ROOT, "docs", "standalone", "first-split.md")
 # What the page calls the two members.
 NAMES = ("one", "two")
 _LINE = re.compile(r"(one|two) (customer-\d+) order (\d+)")

@@ -22,7 +22,7 @@ CORE = (
     "admin-topics",
     "elastic-split",
 )
-# The programs of docs/first-split.md have one scenario, and each of them runs it.
+# The programs of docs/standalone/first-split.md have one scenario, and each of them runs it.
 CORE_OF_GUIDES = ("guide-first-split",)
 # These libraries need the least CPU time, so they get the long scenarios.
 LIGHT_CLIENTS = ("librdkafka", "franz-go")

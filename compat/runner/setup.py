@@ -210,7 +210,7 @@ def _nothing():
 
 
 def _guide(language):
-    """The program of a chapter of docs/first-split.md: in a copy of its folder, by the page's own commands."""
+    """The program of a chapter of docs/standalone/first-split.md: in a copy of its folder, by the page's own commands."""
 
     def chapter():
         return guide.page()[0][language]
@@ -225,7 +225,7 @@ def _guide(language):
         for line in chapter().prepare:
             program = line.split()[0]
             if "/" not in program:
-                _need(program, f"the {chapter().name} program of docs/first-split.md needs it")
+                _need(program, f"the {chapter().name} program of docs/standalone/first-split.md needs it")
             _run(environment, part, ["bash", "-euc", line], cwd=home)
 
     return install, lambda: [guide.PAGE, *chapter().files()]

@@ -1,4 +1,4 @@
-"""How docs/first-split.md is read, and what its programs print is judged. Run: python3 -m unittest discover compat/tests"""
+"""How docs/standalone/first-split.md is read, and what its programs print is judged. Run: python3 -m unittest discover compat/tests"""
 
 import os
 import sys

@@ -145,7 +145,7 @@ fn writer(address: &str) -> KafkaResult<Writer> {
     let writer: Writer = config(address)
         .set("transactional.id", TOPIC)
         .set("linger.ms", "0")
-        // After a new bootstrap librdkafka can hang: see docs/transactions.md.
+        // After a new bootstrap librdkafka can hang: see docs/standalone/transactions.md.
         .set("metadata.recovery.strategy", "none")
         .create()?;
     writer.init_transactions(TIMEOUT)?;

@@ -1,5 +1,5 @@
 # As many consumers as would help, past the number of partitions: for groups whose partitions are divided
-# (elastic.mode=slices). Prometheus scrapes the broker (docs/monitoring.md).
+# (elastic.mode=slices). Prometheus scrapes the broker (docs/operate/monitoring.md).
 apiVersion: keda.sh/v1alpha1
 kind: ScaledObject
 metadata:

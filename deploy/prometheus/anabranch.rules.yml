@@ -82,7 +82,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} rejects connections"
-          description: "One of its limits is reached (docs/limits.md). The log of the broker says which."
+          description: "One of its limits is reached (docs/reference/limits.md). The log of the broker says which."
           runbook_url: docs/operations.md#alerts
 
   - name: anabranch-groups

@@ -1,7 +1,7 @@
 //! The one entry point for developers: `cargo xtask test | compat | guides | console | crash | soak | faults | kafka | sim | explore | bench | docs`.
 //!
 //! Every command prints its verdict as the last line and exits non-zero when it fails. `test` runs all checks
-//! (docs/testing.md); the others run one part of it, usually longer.
+//! (docs/internals/testing.md); the others run one part of it, usually longer.
 
 mod checkout;
 mod claims;
@@ -39,7 +39,7 @@ usage: cargo xtask COMMAND [ARGS]
              --resume             the same; with --full it needs a clean checkout, and writes the pages of results
              --keep-going         after a failure, run the steps that do not need the failed one
   compat   real clients against the real binary            (ARGS go to compat/run.py; try --help)
-  guides   the programs of docs/first-split.md, done        (part of compat)
+  guides   the programs of docs/standalone/first-split.md, done        (part of compat)
   crash    kill -9 under load, then verify                 (--cycles N, default 100; --seed S)
   faults   the same for upstream mode: nodes, Kafka, network (--rounds N, default 12; try --help)
   soak     one broker under changing clients must level off (--minutes N, default 30)

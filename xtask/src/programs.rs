@@ -13,7 +13,7 @@ pub(crate) const BROKER: &str = "anabranch";
 pub(crate) const BENCH: &str = "anabranch-bench";
 pub(crate) const CRASH: &str = "anabranch-crash";
 pub(crate) const SIMULATOR: &str = "anabranch-sim";
-/// The Rust consumer of docs/first-split.md.
+/// The Rust consumer of docs/standalone/first-split.md.
 pub(crate) const GUIDE: &str = "billing";
 
 /// Sets the commit that `anabranch version` names. Without it, every commit would rebuild the CLI.

@@ -91,10 +91,10 @@ fn runs_the_broker() -> Result<()> {
 
 /// Whoever goes on from the README to the next page has this broker: its topic is another one.
 fn goes_on(broker: &Broker, binary: &str) -> Result<()> {
-    let page = fs::read_to_string(root().join("docs/first-split.md"))?;
+    let page = fs::read_to_string(root().join("docs/standalone/first-split.md"))?;
     let lines = shell_lines(&page);
     let create = lines.iter().find(|line| line.contains(" topic create "));
-    let create = create.context("docs/first-split.md creates no topic")?;
+    let create = create.context("docs/standalone/first-split.md creates no topic")?;
     say(create);
     broker.shell(binary, create).map(drop)
 }

@@ -58,7 +58,7 @@ pub(crate) fn run_compat<S: AsRef<OsStr>>(build: Build, args: &[S]) -> Result<()
     )
 }
 
-/// What docs/first-split.md says, done in each of its languages.
+/// What docs/standalone/first-split.md says, done in each of its languages.
 pub(crate) fn guides(args: &[String]) -> Result<String> {
     let mut command = vec!["--scenario".to_owned(), "guide-".into()];
     command.extend_from_slice(args);

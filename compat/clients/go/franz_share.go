@@ -12,7 +12,7 @@ import (
 // The oldest franz-go has no share consumer, and is built without this file.
 func init() { programs["payments"] = bookPayments }
 
-// bookPayments is the program of docs/share-groups.md. Its arguments are BOOTSTRAP GROUP TOPIC.
+// bookPayments is the program of docs/reference/share-groups.md. Its arguments are BOOTSTRAP GROUP TOPIC.
 func bookPayments(args []string) {
 	client, err := kgo.NewClient(kgo.SeedBrokers(args[0]), kgo.ShareGroup(args[1]), kgo.ConsumeTopics(args[2]))
 	if err != nil {

@@ -5,7 +5,7 @@ import org.springframework.kafka.listener.AcknowledgingShareConsumerAwareMessage
 import org.springframework.kafka.listener.ContainerProperties;
 import org.springframework.kafka.listener.ShareKafkaMessageListenerContainer;
 
-/** The program of docs/share-groups.md as a listener of Spring Kafka. Arguments: BOOTSTRAP GROUP TOPIC. */
+/** The program of docs/reference/share-groups.md as a listener of Spring Kafka. Arguments: BOOTSTRAP GROUP TOPIC. */
 public class Application {
     public static void main(String[] args) throws InterruptedException {
         AcknowledgingShareConsumerAwareMessageListener<String, String> listener = (payment, acknowledgment, consumer) -> {

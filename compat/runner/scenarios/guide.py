@@ -1,4 +1,4 @@
-"""docs/first-split.md, done: its commands and its program, in each language that it has."""
+"""docs/standalone/first-split.md, done: its commands and its program, in each language that it has."""
 
 import os
 import signal
@@ -77,7 +77,7 @@ def _is_serve(line):
 
 @scenario("guide-first-split", who=("guide",), beyond_kafka="a real Kafka does not divide a partition")
 def first_split(context):
-    """The program of docs/first-split.md, started twice before a backlog, shares it: nothing lost, each key in order, stopped in good order."""
+    """The program of docs/standalone/first-split.md, started twice before a backlog, shares it: nothing lost, each key in order, stopped in good order."""
     chapters, lines = guide.page()
     chapter = chapters[context.client.language]
     before = [line for line in lines if " topic create " in line or " produce " in line]

@@ -1,4 +1,4 @@
-"""Share groups, with the programs of docs/share-groups.md and with Kafka's tools."""
+"""Share groups, with the programs of docs/reference/share-groups.md and with Kafka's tools."""
 
 import subprocess
 from collections import Counter

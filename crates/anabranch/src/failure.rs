@@ -5,7 +5,7 @@ use std::io;
 
 use anabranch_server::is_unresolved_name;
 
-/// Exit codes; documented in `docs/cli.md` and in `anabranch --help`.
+/// Exit codes; documented in `docs/reference/cli.md` and in `anabranch --help`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Exit {
     /// The command was understood and did not succeed.

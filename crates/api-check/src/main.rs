@@ -56,7 +56,7 @@ fn main() -> Result<()> {
         bail!(
             "{} breaking changes to the public items of the release:\n\n{}\n\n\
              Restore them. Keep the old path of a moved or renamed item with `pub use`; \
-             see docs/compatibility.md",
+             see docs/reference/compatibility.md",
             breaks.len(),
             breaks.join("\n")
         );

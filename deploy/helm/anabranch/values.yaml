@@ -1,5 +1,5 @@
 # One broker with its data on a persistent volume or, with `upstream`, nodes in front of a Kafka cluster.
-# docs/kubernetes.md explains what is not obvious; values.schema.json holds types and ranges.
+# docs/operate/kubernetes.md explains what is not obvious; values.schema.json holds types and ranges.
 
 image:
   # Required: where you pushed the image of deploy/docker/Dockerfile. The chart of a release has it filled in.
@@ -104,7 +104,7 @@ persistence:
   # What becomes of the claim when the release is uninstalled: Retain or Delete.
   whenDeleted: Retain
 
-# Caches, and requests and responses in flight, have bounds (docs/limits.md) that add up to about 1 GiB at their fullest.
+# Caches, and requests and responses in flight, have bounds (docs/reference/limits.md) that add up to about 1 GiB at their fullest.
 resources:
   requests: {cpu: 500m, memory: 512Mi}
   limits: {memory: 1536Mi}
@@ -164,7 +164,7 @@ metrics:
     enabled: false
     labels: {grafana_dashboard: "1"}
 
-# ScaledObjects for Deployments of consumers in this namespace: as many as would help (docs/monitoring.md).
+# ScaledObjects for Deployments of consumers in this namespace: as many as would help (docs/operate/monitoring.md).
 keda:
   prometheusAddress: http://prometheus-operated.monitoring:9090
   consumers: []

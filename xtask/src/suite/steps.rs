@@ -1,4 +1,4 @@
-//! The steps of `cargo xtask test`. A new step is one entry of [`STEPS`] and one row of docs/testing.md.
+//! The steps of `cargo xtask test`. A new step is one entry of [`STEPS`] and one row of docs/internals/testing.md.
 
 use anyhow::Result;
 
@@ -236,7 +236,7 @@ pub(super) const STEPS: &[Step] = &[
         .runs(&[BROKER])
         .reads(&[
             "README.md",
-            "docs/first-split.md",
+            "docs/standalone/first-split.md",
             "docs/img",
             "crates/testkit",
             "*Cargo.toml",
@@ -369,11 +369,11 @@ mod tests {
 
     #[test]
     fn the_manual_lists_every_step() {
-        let page = std::fs::read_to_string(crate::step::root().join("docs/testing.md")).unwrap();
+        let page = std::fs::read_to_string(crate::step::root().join("docs/internals/testing.md")).unwrap();
         for step in STEPS {
             assert!(
                 page.contains(&format!("`{}`", step.name)),
-                "docs/testing.md lacks `{}`",
+                "docs/internals/testing.md lacks `{}`",
                 step.name
             );
         }

@@ -71,7 +71,7 @@ fn judge(metrics: &str) -> Vec<Finding> {
             "anabranch_connections_refused_total" if sample.value > 0.0 => findings.push(Finding::warning(
                 CHECK,
                 format!("it has refused {} connections since its start because of a limit", sample.value),
-                "its log says which limit; docs/limits.md explains them",
+                "its log says which limit; docs/reference/limits.md explains them",
             )),
             "anabranch_group_stuck_seconds" if sample.value > STUCK_S => findings.push(Finding::warning(
                 CHECK,

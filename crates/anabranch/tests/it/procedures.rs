@@ -10,8 +10,8 @@ use tempfile::TempDir;
 use crate::support::{Process, Run, finish, program, run, run_with, serve};
 
 const OPERATIONS: &str = concat!(
-    include_str!("../../../../docs/backup.md"),
-    include_str!("../../../../docs/disk-problems.md")
+    include_str!("../../../../docs/standalone/backup.md"),
+    include_str!("../../../../docs/standalone/disk-problems.md")
 );
 
 /// A broker with small segments.

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::mock::{decode, delimited, with_schema};
 
-/// The bound that docs/schemas.md states.
+/// The bound that docs/operate/schemas.md states.
 const MEMORY_BYTES_MAX: isize = 64 << 20;
 
 /// Just below the largest payload that is decoded.

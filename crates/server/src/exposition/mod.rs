@@ -17,7 +17,7 @@
 //! `anabranch_`. Keys of records never become labels. Series by group and partition are bounded
 //! ([`METRIC_SERIES_MAX`](anabranch_core::limits::METRIC_SERIES_MAX)); sums by topic are always there.
 //!
-//! [`metrics_page`] is the reference in `docs/metrics.md`, from the same rows ([`Row`]).
+//! [`metrics_page`] is the reference in `docs/reference/metrics.md`, from the same rows ([`Row`]).
 
 mod clients;
 mod compaction;

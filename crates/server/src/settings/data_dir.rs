@@ -169,7 +169,7 @@ impl<'a> DataDir<'a> {
             origin: origin.clone(),
             message: format!(
                 "{} holds Apache Kafka's data, which this broker cannot read and has not changed. Name an empty \
-                 directory outside it (--data DIR or ANABRANCH_DATA); docs/replacing-kafka.md shows how to copy the topics",
+                 directory outside it (--data DIR or ANABRANCH_DATA); docs/standalone/replacing-kafka.md shows how to copy the topics",
                 found.display()
             ),
         })

@@ -46,7 +46,7 @@ impl Settings {
                     format!(
                         "every client that reaches {address} can read, write and delete everything, unencrypted"
                     ),
-                    "secure the listener (docs/security.md), or write PLAINTEXT:// before its address if that is intended",
+                    "secure the listener (docs/operate/security.md), or write PLAINTEXT:// before its address if that is intended",
                 );
             }
         }

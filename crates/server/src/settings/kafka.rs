@@ -32,7 +32,7 @@ mod tests {
 
     #[test]
     fn the_page_about_elastic_groups_has_every_setting_of_theirs() {
-        let page = include_str!("../../../../docs/elastic-reference.md");
+        let page = include_str!("../../../../docs/reference/elastic-groups.md");
         let mut rows: Vec<&str> = page
             .lines()
             .filter(|line| line.starts_with("| `elastic."))
@@ -48,7 +48,7 @@ mod tests {
             let begin = format!("| `{}` | `{default}` | {} | ", key.name, own.join(", "));
             assert!(
                 row.starts_with(&begin),
-                "docs/elastic-reference.md lacks {begin:?}"
+                "docs/reference/elastic-groups.md lacks {begin:?}"
             );
         }
     }

@@ -137,7 +137,7 @@ given by `--set KEY=VALUE`.
 
 In `server.properties` and in the variables of Kafka's container images (`KAFKA_NUM_PARTITIONS`,
 `KAFKA_CFG_NUM_PARTITIONS`), a name that is unknown or has no effect here is a warning. A setting that asks for security
-that would not be served is an error in every source. [kafka-configuration.md](kafka-configuration.md) has the rules.
+that would not be served is an error in every source. [kafka-configuration.md](../standalone/kafka-configuration.md) has the rules.
 
 ";
 

@@ -15,7 +15,7 @@ pub(super) const URL: Item = Item {
     kind: Kind::Text,
     default: "none",
     summary: "schema registry with which the console decodes Avro, Protobuf and JSON Schema records",
-    details: "One or more http or https URLs, separated by commas. Kafka clients are not affected. See docs/schemas.md.",
+    details: "One or more http or https URLs, separated by commas. Kafka clients are not affected. See docs/operate/schemas.md.",
     set: |settings, _, texts| {
         let urls = Some(words(texts).join(",")).filter(|urls| urls != "none");
         if let Some(urls) = &urls {

@@ -1,4 +1,4 @@
-//! The two compatibility guarantees of `docs/compatibility.md`: the release's data directory opens whole, and
+//! The two compatibility guarantees of `docs/reference/compatibility.md`: the release's data directory opens whole, and
 //! its interface is still there. What the release wrote and listed is in `tests/released`.
 
 mod backup;

@@ -46,7 +46,7 @@ fn nothing_of_the_released_interface_is_gone() {
     let breaks = breaking_changes(RELEASED, &current);
     assert!(
         breaks.is_empty(),
-        "programs written against the release rely on these; restore them (docs/compatibility.md):\n  {}\n\
+        "programs written against the release rely on these; restore them (docs/reference/compatibility.md):\n  {}\n\
          The current interface is listed in {}",
         breaks.join("\n  "),
         file.display()

@@ -65,7 +65,7 @@ fn every_word_has_a_number_of_its_own() {
 
 /// The codes in the table below a heading of the page for operators.
 fn codes_below(heading: &str) -> BTreeSet<&'static str> {
-    let page = include_str!("../../../../../../docs/elastic-reference.md");
+    let page = include_str!("../../../../../../docs/reference/elastic-groups.md");
     let (_, below) = page.split_once(&format!("\n## {heading}\n")).unwrap();
     let rows = below.lines().take_while(|line| !line.starts_with("## "));
     let first_cells = rows.filter_map(|row| row.strip_prefix("| ")?.split(" | ").next());
