@@ -12,6 +12,7 @@ test("words are quoted where the shell would read them", () => {
 
 test("commands are those of the program", () => {
   assert.equal(cli.split("bill ing", "orders", 3, true), "anabranch group split 'bill ing' orders:3 --dry-run");
+  assert.equal(cli.enableDryRun("g"), "anabranch group enable g --dry-run");
   assert.equal(cli.decisions(null), "anabranch decisions");
   assert.equal(cli.decisions("g"), "anabranch decisions --group g");
   assert.equal(

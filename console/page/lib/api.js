@@ -22,6 +22,11 @@ export async function get(parts, query = {}) {
   return answer(await reach(path(parts, query), {}));
 }
 
+/** Returns the requirements of the safety checklist. Each completes "the application ...". */
+export async function checklist() {
+  return answer(await reach("/console/checklist", {}));
+}
+
 /** The login to a broker with ACLs. */
 export const session = {
   /** The name of the user; null without a login. */

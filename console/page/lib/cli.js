@@ -47,6 +47,7 @@ export const cli = {
   group: (group) => both("group describe", [group]),
   members: (group) => both("group describe", [group], [["--members", true]]),
   explain: (group) => http("group explain", [group]),
+  enableDryRun: (group) => both("group enable", [group], [["--dry-run", true]]),
   decisions: (group) => http("decisions", [], [["--group", group]]),
   split: (group, topic, partition, dry) => http("group split", [group, `${topic}:${partition}`], [["--dry-run", dry]]),
   merge: (group, topic, partition, dry) => http("group merge", [group, `${topic}:${partition}`], [["--dry-run", dry]]),

@@ -10,6 +10,7 @@ import { readers, unread } from "../lib/slots.js";
 import { canResume, statusBadge, statusText } from "../lib/status.js";
 import { upstream } from "../lib/upstream.js";
 import { orderDialog, resetDialog, setPaused } from "./actions.js";
+import { checklistDialog } from "./checklist.js";
 import { decisionList } from "./decisions.js";
 import { healthBanner } from "./health.js";
 import { historyPanel } from "./history.js";
@@ -203,6 +204,7 @@ function numbers(sums, group, loads, row, health) {
 
 function actions(app, name, owners) {
   let group = null;
+  const checklist = button("Checklist…", () => checklistDialog(name));
   const split = button("Split…", () => orderDialog(app, name, "split", group, owners));
   const merge = button("Merge…", () => orderDialog(app, name, "merge", group, owners));
   const pause = button("Pause", () => setPaused(app, name, !canResume(group.elastic)));
@@ -210,10 +212,10 @@ function actions(app, name, owners) {
   reset.hidden = upstream.role != null;
   const copy = copyButton(() => (group ? cli.explain(name) : cli.group(name)));
   return {
-    element: h("div", { class: "actions" }, split, merge, pause, reset, copy),
+    element: h("div", { class: "actions" }, checklist, split, merge, pause, reset, copy),
     show(now, members) {
       group = now;
-      for (const one of [split, merge, pause]) one.hidden = !now;
+      for (const one of [checklist, split, merge, pause]) one.hidden = !now;
       reset.disabled = members > 0;
       attribute(reset, "title", members > 0 ? "Stop the group's members first" : null);
       if (!now) return;

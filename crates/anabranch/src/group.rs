@@ -13,6 +13,7 @@ mod redrive;
 mod release;
 mod reset;
 mod shares;
+mod signs;
 mod status;
 
 use anabranch_wire::ErrorCode;
@@ -32,6 +33,7 @@ Examples:
   anabranch group reset billing --topic orders --to-earliest       shows what would change
   anabranch group reset billing --topic orders:0 --to-datetime 2026-01-31T12:00:00Z --execute
   anabranch group delete billing
+  anabranch group enable billing --dry-run                         show the safety checklist
   anabranch group enable billing                                   split it: it needs only key order
   anabranch group config billing elastic.mode=off                  never split this group
   anabranch group explain billing                                  why it is split as it is, or not at all
@@ -110,7 +112,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
             describe::run(&kafka()?, &shares::Slices::of(&args.admin)?, what, format)
         }
         GroupCommand::Reset(what) => reset::run(&kafka()?, &args.admin, what, format),
-        GroupCommand::Enable(what) => enable::run(&kafka()?, what, format),
+        GroupCommand::Enable(what) => enable::run(&kafka()?, &args.admin, what, format),
         GroupCommand::Release(what) => release::run(&args.connection, &args.admin, what, format),
         GroupCommand::Delete { groups } => delete(&kafka()?, groups, format),
         GroupCommand::Config { group, changes } => config(&kafka()?, group, changes, format),

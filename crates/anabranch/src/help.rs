@@ -14,7 +14,7 @@ use crate::failure::{Failure, Outcome, reason};
 use crate::output;
 
 /// Pages about tasks: name, what it is about, text.
-const TOPICS: [(&str, &str, &str); 8] = [
+const TOPICS: [(&str, &str, &str); 9] = [
     (
         "start",
         "from nothing to a first record, and to a service",
@@ -29,6 +29,11 @@ const TOPICS: [(&str, &str, &str); 8] = [
         "elastic",
         "more consumers than partitions",
         include_str!("help/elastic.txt"),
+    ),
+    (
+        "upstream",
+        "split a group of the Kafka cluster that you have",
+        include_str!("help/upstream.txt"),
     ),
     (
         "queues",
@@ -59,7 +64,7 @@ const TOPICS: [(&str, &str, &str); 8] = [
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// A command, such as `topic create`, or a topic: start, lag, elastic, queues, offsets, security, trouble, kafka.
+    /// A command, such as `topic create`, or a topic: start, lag, elastic, upstream, queues, offsets, security, trouble, kafka.
     #[arg(value_name = "COMMAND or TOPIC")]
     words: Vec<String>,
 }

@@ -21,6 +21,7 @@ mod acl;
 mod advise;
 mod allocator;
 mod bundle;
+mod checklist;
 mod cli;
 mod client;
 mod cluster;

@@ -342,7 +342,8 @@ impl Started {
         lines.push(
             "The broker cannot detect these. To turn splitting off: anabranch group config GROUP elastic.mode=off".to_owned(),
         );
-        lines.push("or for all groups: anabranch cluster config elastic.mode=off\n".to_owned());
+        lines.push("or for all groups: anabranch cluster config elastic.mode=off".to_owned());
+        lines.push("The whole safety checklist: anabranch group enable GROUP --dry-run\n".to_owned());
         lines.join("\n              ")
     }
 

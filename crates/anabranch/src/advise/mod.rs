@@ -18,8 +18,9 @@ mod watch;
 use std::cmp::Reverse;
 use std::time::{Duration, Instant};
 
-use anabranch_core::elastic::{ElasticSettings, UNDETECTABLE_HABITS};
+use anabranch_core::elastic::ElasticSettings;
 use anabranch_registry::Registry;
+use anabranch_server::admin::checklist::CHECKLIST;
 use anabranch_server::settings::{parse_duration_ms, parse_size_bytes};
 use indicatif::{ProgressBar, ProgressFinish};
 use serde::Serialize;
@@ -27,6 +28,7 @@ use serde::Serialize;
 use self::advice::{Advice, Advisor};
 use self::load::GroupLoad;
 use self::obstacles::Catalog;
+pub(crate) use self::obstacles::topic_signs;
 use self::sample::Samples;
 use crate::client::{Admin, Connection, Fetcher};
 use crate::failure::{Failure, Outcome};
@@ -93,7 +95,7 @@ struct Report {
     /// Those that gain come first, each kind by falling lag.
     groups: Vec<Advice>,
     /// Each completes "a split gives wrong results in an application that ...".
-    check_in_code: &'static [&'static str],
+    check_in_code: Vec<&'static str>,
 }
 
 pub(crate) fn run(args: &Args, format: Format) -> Outcome {
@@ -184,7 +186,7 @@ fn advise(
         options,
         settings: &settings,
         samples: &samples,
-        catalog: &Catalog::read(admin, &history)?,
+        catalog: &Catalog::read(admin, history.logs.keys())?,
         registry,
         bootstrap: connection.broker(),
         has_properties: connection.has_properties(),
@@ -204,7 +206,7 @@ fn advise(
         sampled_bytes: samples.bytes,
         sample_budget_bytes: options.sample_bytes,
         groups,
-        check_in_code: &UNDETECTABLE_HABITS,
+        check_in_code: CHECKLIST.map(|item| item.violation).to_vec(),
     };
     match format {
         Format::Json => output::print_json(&report)?,

@@ -8,8 +8,7 @@ use anabranch_core::group::state::{ClassicMember, Member};
 use serde::Serialize;
 
 use super::load::GroupLoad;
-use super::watch::History;
-use crate::client::{Admin, GroupDescription, GroupMember};
+use crate::client::{Admin, GroupDescription, GroupMember, TopicPartition};
 use crate::failure::Outcome;
 
 /// A reason why the broker would not split a group.
@@ -30,8 +29,12 @@ pub(super) struct Catalog {
 }
 
 impl Catalog {
-    pub(super) fn read(admin: &Admin, history: &History) -> Outcome<Self> {
-        let mut topics = Vec::from_iter(history.logs.keys().map(|at| at.topic.clone()));
+    /// Reads the names of all topics, and the configuration of those with `partitions`, which are sorted.
+    pub(super) fn read<'a>(
+        admin: &Admin,
+        partitions: impl Iterator<Item = &'a TopicPartition>,
+    ) -> Outcome<Self> {
+        let mut topics = Vec::from_iter(partitions.map(|at| at.topic.clone()));
         topics.dedup();
         let compacted = admin
             .topic_configs(&topics)?
@@ -64,9 +67,30 @@ impl Catalog {
         {
             lasting.push(format!("{} is an internal topic", largest.at.topic));
         }
+        let backlogs = load.readers.iter().flat_map(|reader| &reader.backlogs);
+        let signs = self.signs(group, backlogs.map(|one| &one.at));
+        let obstacle = |lifted_by_enable| {
+            move |text| Obstacle {
+                text,
+                lifted_by_enable,
+            }
+        };
+        lasting
+            .into_iter()
+            .map(obstacle(false))
+            .chain(signs.into_iter().map(obstacle(true)))
+            .collect()
+    }
+
+    /// Lists the obstacles that `group enable` lifts, for a group that reads the partitions `read`.
+    fn signs<'a>(
+        &self,
+        group: &GroupDescription,
+        read: impl Iterator<Item = &'a TopicPartition>,
+    ) -> Vec<String> {
         let mut partitions: BTreeMap<&str, usize> = BTreeMap::new();
-        for one in load.readers.iter().flat_map(|reader| &reader.backlogs) {
-            *partitions.entry(&one.at.topic).or_default() += 1;
+        for at in read {
+            *partitions.entry(&at.topic).or_default() += 1;
         }
         let mut signs = Vec::new();
         for (state, words) in [
@@ -104,18 +128,19 @@ impl Catalog {
                     .to_owned(),
             );
         }
-        let obstacle = |lifted_by_enable| {
-            move |text| Obstacle {
-                text,
-                lifted_by_enable,
-            }
-        };
-        lasting
-            .into_iter()
-            .map(obstacle(false))
-            .chain(signs.into_iter().map(obstacle(true)))
-            .collect()
+        signs
     }
+}
+
+/// Lists the signs against a split in a group's id, its assignor, and the topics that it is assigned or has committed.
+pub(crate) fn topic_signs(admin: &Admin, group: &GroupDescription) -> Outcome<Vec<String>> {
+    let committed = admin
+        .committed(&group.group)?
+        .map_err(|error| error.failure(&format!("read the offsets of group \"{}\"", group.group)))?;
+    let mut read = BTreeSet::from_iter(committed.iter().map(|one| &one.at));
+    read.extend(group.members.iter().flat_map(|member| &member.assignment));
+    let catalog = Catalog::read(admin, read.iter().copied())?;
+    Ok(catalog.signs(group, read.into_iter()))
 }
 
 /// Applies the broker's own rules to a member's client id and assignor.

@@ -2,6 +2,7 @@
 
 use super::Report;
 use super::advice::{Advice, DrainTime, Estimate, HotKey, HotPartition, Verdict};
+use crate::checklist;
 use crate::output::{Table, grouped, human_bytes, line, or_dash, plural};
 
 /// So many groups that were not named are shown in full.
@@ -39,13 +40,9 @@ pub(super) fn report(report: &Report, are_named: bool) -> String {
         ));
     }
     if groups[0].verdict <= Verdict::GainsWithMoreMembers {
-        let habits: String = report
-            .check_in_code
-            .iter()
-            .map(|habit| format!("  - {habit}\n"))
-            .collect();
+        let items = checklist::numbered(&checklist::requirements("key")).join("\n");
         parts.push(format!(
-            "Check the code first. A split gives wrong results in an application that\n{habits}\
+            "Check the code first. `group enable` is safe only if the application\n{items}\n\
              Kafka does not show a group's client library, or whether it commits in transactions; either can prevent a split.\n\
              The times assume that members do not slow each other down, as they would at a saturated database.\n"
         ));

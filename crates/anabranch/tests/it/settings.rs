@@ -173,10 +173,19 @@ fn holds(page: &str, made: &str) {
 
 #[test]
 fn the_pages_of_reference_are_up_to_date() {
-    holds("reference/config.md", &run(&["config", "reference"]).expect(0).text());
+    holds(
+        "reference/config.md",
+        &run(&["config", "reference"]).expect(0).text(),
+    );
     holds("reference/cli.md", &run(&["reference"]).expect(0).text());
-    holds("reference/metrics.md", &run(&["config", "metrics"]).expect(0).text());
-    holds("reference/limits.md", &run(&["config", "limits"]).expect(0).text());
+    holds(
+        "reference/metrics.md",
+        &run(&["config", "metrics"]).expect(0).text(),
+    );
+    holds(
+        "reference/limits.md",
+        &run(&["config", "limits"]).expect(0).text(),
+    );
     let names = Vec::from_iter(anabranch_server::settings::Settings::accepted_names());
     holds(
         "../deploy/helm/anabranch/files/settings.txt",

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use anabranch_core::cursor::SliceOffset;
 use anabranch_core::elastic::UNDETECTABLE_HABITS;
 use anabranch_peer::{Member, Told};
+use anabranch_server::admin::checklist::CHECKLIST;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -249,6 +250,20 @@ fn group_enable_splits_a_compacted_backlog_while_members_run_and_says_what_is_vo
         group().contains("`anabranch group enable billing`")
     });
 
+    let preview = server.run("group enable billing --dry-run").expect(0).text();
+    assert!(preview.contains("- topic prices is compacted"), "{preview}");
+    let requirements = CHECKLIST.map(|item| item.requirement);
+    assert!(requirements.iter().all(|one| preview.contains(one)), "{preview}");
+    assert_eq!(server.get("/console/checklist"), json!(requirements).to_string());
+    let preview = server
+        .run("group enable billing --dry-run --format json")
+        .expect(0)
+        .json();
+    assert_eq!(preview["vouched_for"], json!(requirements));
+    assert_eq!(preview["members_unchecked"], Value::Null);
+    let unknown = server.run("group enable later --dry-run").expect(0).text();
+    assert!(unknown.contains("there is no such group yet"), "{unknown}");
+
     server.run("group enable billing --order any").expect(2);
     server.run("group config billing elastic.order=any").expect(1);
     assert_eq!(server.mode("group config billing"), json!(["off", "inherited"]));
@@ -257,6 +272,7 @@ fn group_enable_splits_a_compacted_backlog_while_members_run_and_says_what_is_vo
         text.contains("elastic.order=key") && text.contains("no state per partition"),
         "{text}"
     );
+    assert!(requirements.iter().all(|one| text.contains(one)), "{text}");
     work_until(&mut members, "the split", || group().contains("\"divided\""));
 
     let later = server

@@ -24,6 +24,7 @@
 //! | `search` | records of all partitions, by key, value and header |
 //! | `topic_changes` | creating, configuring and deleting a topic; producing a record |
 //! | `broker_info` | the broker's disk, listeners and settings |
+//! | `checklist` | what an application must fulfil to be split |
 //! | `events` | all of it as it changes |
 //! | `state` | what the handlers share |
 //!
@@ -36,6 +37,7 @@
 pub(crate) mod access;
 mod bands;
 pub(crate) mod broker_info;
+pub mod checklist;
 mod custody;
 mod decisions;
 mod decoder;

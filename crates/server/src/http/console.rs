@@ -4,7 +4,6 @@
 //! elsewhere, and nobody may put the page into a frame: the policy that is sent with each of them says so. All data comes
 //! from [`crate::admin`].
 
-use axum::Router;
 use axum::http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, IF_NONE_MATCH, REFERRER_POLICY,
     X_CONTENT_TYPE_OPTIONS,
@@ -12,6 +11,9 @@ use axum::http::header::{
 use axum::http::{HeaderMap, HeaderName, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use axum::{Json, Router};
+
+use crate::admin::checklist::CHECKLIST;
 
 /// What a browser lets the page do.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
@@ -73,6 +75,7 @@ static FILES: &[File] = files! {
     "/console/lib/upstream.js" SCRIPT "lib/upstream.js";
     "/console/views/actions.js" SCRIPT "views/actions.js";
     "/console/views/broker.js" SCRIPT "views/broker.js";
+    "/console/views/checklist.js" SCRIPT "views/checklist.js";
     "/console/views/decisions.js" SCRIPT "views/decisions.js";
     "/console/views/group.js" SCRIPT "views/group.js";
     "/console/views/health.js" SCRIPT "views/health.js";
@@ -101,7 +104,9 @@ pub(crate) fn routes() -> Router {
             get(move |headers: HeaderMap| async move { file.answer(&headers) }),
         )
     };
-    FILES.iter().fold(Router::new(), add)
+    let checklist = get(|| async { Json(CHECKLIST.map(|item| item.requirement)) });
+    let router = Router::new().route("/console/checklist", checklist);
+    FILES.iter().fold(router, add)
 }
 
 impl File {

@@ -1,0 +1,21 @@
+//! The safety checklist as `advise` and `group enable` print it.
+
+use anabranch_server::admin::checklist::CHECKLIST;
+
+/// Replaces the first item, which is about order, under `elastic.order=none`.
+const NO_ORDER: &str = "needs no order at all, and may process records of one key at the same time";
+
+/// Returns what an application must fulfil under a value of `elastic.order`. Each completes "the application ...".
+pub(crate) fn requirements(order: &str) -> Vec<&'static str> {
+    let mut requirements = CHECKLIST.map(|item| item.requirement);
+    if order == "none" {
+        requirements[0] = NO_ORDER;
+    }
+    requirements.to_vec()
+}
+
+/// Returns one line for each requirement, with the number that it has in the manual.
+pub(crate) fn numbered(requirements: &[&str]) -> Vec<String> {
+    let lines = requirements.iter().zip(1..);
+    Vec::from_iter(lines.map(|(requirement, number)| format!("{number:>4}. {requirement}")))
+}

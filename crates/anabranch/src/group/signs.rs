@@ -1,0 +1,197 @@
+//! Signs that a group's application does not pass the safety checklist, for `group enable --dry-run`.
+
+use std::collections::BTreeSet;
+
+use anabranch_server::admin::model::{Decision, Group, MemberState, Verdict};
+use serde::Serialize;
+
+use crate::client::{Admin, AdminUrl, Wanted};
+use crate::failure::{Exit, Outcome};
+use crate::names::with_names;
+
+/// Begins the clause that ends each of the broker's reasons which `group enable` lifts.
+const ENABLE_HINT: &str = "; if the application needs only the order of each key";
+
+/// So many of the group's latest decisions are searched.
+const DECISIONS_MAX: u32 = 200;
+
+/// So many signs are printed as text.
+const PRINTED_MAX: usize = 10;
+
+/// What speaks against enabling a group.
+#[derive(Debug, Default, Serialize)]
+pub(super) struct Signs {
+    /// Sentences without a full stop.
+    signs: Vec<String>,
+    /// Why the behaviour of the members is unknown; `None` if the broker has reported it.
+    members_unchecked: Option<String>,
+}
+
+impl Signs {
+    /// Reads the signs in a group's topics by the Kafka protocol, and those in its members from the HTTP API.
+    pub(super) fn read(admin: &Admin, url: &AdminUrl, group: &str) -> Outcome<Self> {
+        let Some(description) = super::find(admin, group)? else {
+            return Ok(Self::default().unchecked("there is no such group yet"));
+        };
+        let mut found = Self {
+            signs: crate::advise::topic_signs(admin, &description)?,
+            members_unchecked: None,
+        };
+        if admin.instance()?.is_none() {
+            return Ok(found.unchecked("this broker is not Anabranch"));
+        }
+        let (seen, decisions) = match fetch(url, group) {
+            Ok(fetched) => fetched,
+            Err(failure) if failure.exit == Exit::NotFound => {
+                return Ok(found.unchecked("this broker does not see the group's consumers"));
+            }
+            Err(failure) => return Ok(found.unchecked(&failure.message)),
+        };
+        found.signs.extend(member_signs(&seen, &decisions));
+        if seen.members.is_empty() {
+            return Ok(found.unchecked("no member is connected to this broker"));
+        }
+        Ok(found)
+    }
+
+    fn unchecked(self, reason: &str) -> Self {
+        Self {
+            members_unchecked: Some(reason.to_owned()),
+            ..self
+        }
+    }
+
+    /// Returns the text that follows the checklist.
+    pub(super) fn lines(&self) -> Vec<String> {
+        let heading = if self.signs.is_empty() {
+            "The broker has seen no sign against a split. Most items show in no request, so check the code."
+        } else {
+            "The broker has seen these signs against a split. Check the code for each before you enable the group:"
+        };
+        let mut lines = vec![heading.to_owned()];
+        let printed = self.signs.iter().take(PRINTED_MAX);
+        lines.extend(printed.map(|sign| format!("   - {sign}")));
+        if self.signs.len() > PRINTED_MAX {
+            let more = self.signs.len() - PRINTED_MAX;
+            lines.push(format!("   - and {more} more; --format json has all"));
+        }
+        if let Some(reason) = &self.members_unchecked {
+            lines.push(format!("The behaviour of its members was not checked: {reason}."));
+        }
+        lines
+    }
+}
+
+fn fetch(url: &AdminUrl, group: &str) -> Outcome<(Group, Vec<Decision>)> {
+    let api = url.open()?;
+    let seen = api.group(group)?;
+    let latest = api.decisions(Wanted {
+        group: Some(group),
+        limit: DECISIONS_MAX,
+        ..Wanted::default()
+    })?;
+    Ok((seen, latest.decisions))
+}
+
+/// Returns the sign in one of the broker's reasons; `None` if `group enable` does not lift that reason.
+fn lifted(reason: &str) -> Option<&str> {
+    reason.split_once(ENABLE_HINT).map(|(sign, _)| sign)
+}
+
+/// Lists the signs in a group's mark, in its members and in its refusals, each once.
+fn member_signs(group: &Group, decisions: &[Decision]) -> Vec<String> {
+    let mut signs = Vec::new();
+    if let Some(mark) = &group.elastic.never_split {
+        signs.push(format!("the broker has marked the group: {mark}"));
+    }
+    for member in &group.members {
+        let id = &member.member;
+        if let Some(sign) = member.ineligible.as_deref().and_then(lifted) {
+            signs.push(format!("member {id}: {sign}"));
+        }
+        let behaviour = match member.state {
+            MemberState::Paused => "does not fetch, so it may have paused a partition",
+            MemberState::Stuck => "has unread records and commits none, so it may have paused a partition",
+            _ => continue,
+        };
+        signs.push(format!("member {id} {behaviour}"));
+    }
+    let refusals = decisions
+        .iter()
+        .rev()
+        .filter(|one| one.outcome == Verdict::Refused);
+    let reasons = refusals.filter_map(|one| lifted(&one.text));
+    signs.extend(reasons.map(|sign| format!("in the decision log: {sign}")));
+    let mut known = BTreeSet::new();
+    let named = signs.iter().map(|sign| with_names(group, sign));
+    Vec::from_iter(named.filter(|sign| known.insert(sign.clone())))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn member(id: &str, state: &str, ineligible: Option<&str>) -> Value {
+        json!({"member": id, "client_id": id, "host": "", "software": "", "state": state, "since_ms": 0,
+               "ineligible": ineligible})
+    }
+
+    fn refusal(text: &str) -> Decision {
+        let decision = json!({"seq": 1, "time_ms": 0, "group": "billing", "topic": "orders", "partition": 0,
+            "kind": "split", "outcome": "refused", "reason": "ineligible", "text": text, "to": [], "slots": 0,
+            "before": [], "after": [], "count": 1});
+        serde_json::from_value(decision).unwrap()
+    }
+
+    #[test]
+    fn a_mark_members_that_do_not_work_and_reasons_that_enable_lifts_are_signs() {
+        let unknown = format!("its client is unknown{ENABLE_HINT}, run it");
+        let group = json!({
+            "group": "billing", "state": "Stable", "protocol": "classic", "partitions": [],
+            "elastic": {"mode": "off", "eligible": false, "paused": false, "never_split": "it stalls at a gap"},
+            "members": [
+                member("m1", "busy", None),
+                member("m2", "stuck", None),
+                member("m3", "paused", None),
+                member("m4", "idle", Some(&unknown)),
+                member("m5", "idle", Some("it brings its own assignor")),
+            ],
+        });
+        let seeks = format!("it would seek again{ENABLE_HINT}, run it");
+        let decisions = [&seeks, "elastic.mode is off", &seeks].map(refusal);
+        assert_eq!(
+            member_signs(&serde_json::from_value(group).unwrap(), &decisions),
+            [
+                "the broker has marked the group: it stalls at a gap",
+                "member m2 has unread records and commits none, so it may have paused a partition",
+                "member m3 does not fetch, so it may have paused a partition",
+                "member m4: its client is unknown",
+                "in the decision log: it would seek again",
+            ]
+        );
+    }
+
+    #[test]
+    fn the_hint_is_the_one_that_the_broker_writes() {
+        let sentence = anabranch_core::elastic::WhyNot::Queues.sentence();
+        assert_eq!(lifted(&sentence), Some("elastic.mode is queues"));
+    }
+
+    #[test]
+    fn a_long_list_is_cut_and_unchecked_members_are_named() {
+        let signs = Signs {
+            signs: Vec::from_iter((0..12).map(|number| format!("sign {number}"))),
+            members_unchecked: Some("no listener".to_owned()),
+        };
+        assert_eq!(
+            signs.lines()[PRINTED_MAX..],
+            [
+                "   - sign 9",
+                "   - and 2 more; --format json has all",
+                "The behaviour of its members was not checked: no listener.",
+            ]
+        );
+    }
+}
