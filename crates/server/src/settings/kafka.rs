@@ -20,6 +20,11 @@ pub fn broker_keys() -> impl Iterator<Item = (&'static str, Option<&'static str>
         .map(|key| (key.name, key.default))
 }
 
+/// Returns the settings of groups that no broker-wide setting of the same name has, in name order.
+pub(super) fn group_keys() -> impl Iterator<Item = &'static ConfigKey> {
+    Scope::Group.keys().iter().filter(|own| key(own.name).is_none())
+}
+
 /// The broker-wide Kafka setting of that name.
 pub(super) fn key(name: &str) -> Option<&'static ConfigKey> {
     keys().find(|key| key.name == name)

@@ -12,6 +12,9 @@ pub fn explain(name: &str, resolved: &Resolved) -> Option<String> {
         if let Some(key) = kafka::key(name) {
             return Some(explain_key(key, resolved));
         }
+        if let Some(key) = kafka::group_keys().find(|key| key.name == name) {
+            return Some(explain_group_key(key));
+        }
         if name == super::protocols::PROTOCOL_MAP {
             return Some(format!(
                 "{name}\n  gives listeners their protocol, as in EXTERNAL:SASL_SSL,INTERNAL:PLAINTEXT.\n"
@@ -78,6 +81,29 @@ fn explain_key(key: &ConfigKey, resolved: &Resolved) -> String {
     text
 }
 
+/// Explains a setting that only groups have.
+fn explain_group_key(key: &ConfigKey) -> String {
+    let mut text = format!("{}\n", key.name);
+    for line in wrap(key.doc, 76) {
+        text.push_str(&format!("  {line}\n"));
+    }
+    text.push_str(&format!(
+        "\n  default      {}\n  set by       anabranch group config GROUP {}=VALUE\n",
+        group_default(key, ""),
+        key.name
+    ));
+    text
+}
+
+/// Describes the default of a group's setting, with names and values between two `quote`s.
+fn group_default(key: &ConfigKey, quote: &str) -> String {
+    match (key.synonyms.first(), key.default) {
+        (Some((synonym, _)), _) => format!("the broker's {quote}{synonym}{quote}"),
+        (None, None | Some("")) => "not set".to_owned(),
+        (None, Some(default)) => format!("{quote}{default}{quote}"),
+    }
+}
+
 /// The reference page of all settings, in Markdown.
 pub fn reference_page() -> String {
     let mut page = String::from(INTRODUCTION);
@@ -105,8 +131,22 @@ pub fn reference_page() -> String {
         "\nAccepted without effect, with a warning that says why: {}.\n",
         names.join(", ")
     ));
+    page.push_str(GROUP_INTRODUCTION);
+    for key in kafka::group_keys() {
+        let default = group_default(key, "`");
+        page.push_str(&format!("| `{}` | {default} | {} |\n", key.name, key.doc));
+    }
     page
 }
+
+const GROUP_INTRODUCTION: &str = "
+## Settings that only groups have
+
+Set these with `anabranch group config GROUP KEY=VALUE`, or with `kafka-configs.sh --entity-type groups`.
+
+| setting | default | what it is |
+|---|---|---|
+";
 
 const KAFKA_INTRODUCTION: &str = "
 ## Broker-wide Kafka settings

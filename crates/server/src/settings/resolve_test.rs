@@ -339,6 +339,11 @@ fn every_setting_is_explained() {
     assert!(partitions.contains("value        1  (default)"), "{partitions}");
     assert!(partitions.contains("KAFKA_NUM_PARTITIONS"), "{partitions}");
     assert!(reference_page().contains("| `num.partitions` | `1` |"));
+    let order = explain("elastic.share.order", &resolved).unwrap();
+    assert!(
+        order.contains("default      none") && order.contains("group config GROUP elastic.share.order=VALUE"),
+        "{order}"
+    );
     assert_eq!(explain("colour", &resolved), None);
 }
 

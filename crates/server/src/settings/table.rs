@@ -165,7 +165,7 @@ pub static ITEMS: &[Item] = &[
         kafka_names: &[],
         kind: Kind::Path,
         default: "none",
-        summary: "file with the token that lets orders in from other machines",
+        summary: "file with the bearer token for remote admin requests",
         details: "Splitting, merging, pausing and resetting over HTTP is for this machine alone, until this names a file with one \
                   line: then it is for everyone who sends it (Authorization: Bearer TOKEN). 16 to 1,024 characters without \
                   spaces; `openssl rand -hex 32` makes a good one. It is read when the broker starts. Requests that came through a \
