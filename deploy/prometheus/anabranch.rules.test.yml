@@ -26,7 +26,7 @@ tests:
             exp_annotations:
               summary: "a:9099 does not respond"
               description: "The broker's HTTP listener has not responded for a minute. `anabranch doctor` on its machine says what is wrong."
-              runbook_url: docs/operations.md#alerts
+              runbook_url: docs/operate/alerts.md
 
   - name: members without work are worth a word only while records wait
     interval: 1m
@@ -51,7 +51,7 @@ tests:
             exp_annotations:
               summary: "2 members of group busy have nothing to do while records wait"
               description: "`anabranch group explain busy` says why nothing was split for them."
-              runbook_url: docs/operations.md#alerts
+              runbook_url: docs/operate/alerts.md
 
   - name: a group that was left alone with its records
     interval: 1m
@@ -75,7 +75,7 @@ tests:
             exp_annotations:
               summary: "Group g has unread records and no members"
               description: "Start its consumers, or delete the group if it is not used any more: `anabranch group delete g`."
-              runbook_url: docs/operations.md#alerts
+              runbook_url: docs/operate/alerts.md
 
   - name: a disk that fills up, and one that is just small
     interval: 1m
@@ -99,7 +99,7 @@ tests:
             exp_annotations:
               summary: "The disk of a:9099 will be almost full within four hours"
               description: "At the speed of the last hour. Shorten retention or add space before records are rejected."
-              runbook_url: docs/operations.md#alerts
+              runbook_url: docs/operate/alerts.md
 
   - name: handovers that are undone again and again
     interval: 1m
@@ -123,7 +123,7 @@ tests:
             exp_annotations:
               summary: "19 handovers of a:9099 were undone within half an hour"
               description: "Members did not commit in time what they had been sent. `anabranch decisions` names them; a longer elastic.fence.timeout.ms, or more frequent commits, help."
-              runbook_url: docs/operations.md#alerts
+              runbook_url: docs/operate/alerts.md
 
   - name: a transaction that stays open, and short ones
     interval: 1m
@@ -146,7 +146,7 @@ tests:
             exp_annotations:
               summary: "A transaction on a:9099 has been open for over five minutes"
               description: "Consumers of committed records wait for it in its partitions. `anabranch txn list` names it."
-              runbook_url: docs/operations.md#alerts
+              runbook_url: docs/operate/alerts.md
       - eval_time: 9m
         alertname: AnabranchTransactionOpenLong
         exp_alerts: []
@@ -172,7 +172,7 @@ tests:
             exp_annotations:
               summary: "a:9099 remembers 2M aborted transactions"
               description: "They stay in memory and in every snapshot until their records are deleted."
-              runbook_url: docs/operations.md#alerts
+              runbook_url: docs/operate/alerts.md
 
   - name: a cleaner that is slow, and one that fails
     interval: 1m
@@ -201,7 +201,7 @@ tests:
             exp_annotations:
               summary: "Compaction of prices-0 on b:9099 keeps failing"
               description: "The partition grows meanwhile. The broker's log says why."
-              runbook_url: docs/operations.md#alerts
+              runbook_url: docs/operate/alerts.md
       - eval_time: 60m
         alertname: AnabranchCompactionFallsBehind
         exp_alerts: []
@@ -215,7 +215,7 @@ tests:
             exp_annotations:
               summary: "Compaction on a:9099 is 1h 30m 0s behind"
               description: "A partition has been due all that time, and grows meanwhile."
-              runbook_url: docs/operations.md#alerts
+              runbook_url: docs/operate/alerts.md
 
   - name: a shard that is taken over, one that is not, and another deployment
     interval: 1m
@@ -255,7 +255,7 @@ tests:
             exp_annotations:
               summary: "Shard 1 of the deployment one has no owner"
               description: "Its consumers wait. The nodes' logs say why none takes over, and `anabranch doctor` with a node's settings checks Kafka."
-              runbook_url: docs/operations.md#alerts
+              runbook_url: docs/operate/alerts.md
 
   - name: one of two nodes that share the work does not serve its shard
     interval: 1m
@@ -284,7 +284,7 @@ tests:
             exp_annotations:
               summary: "Shard 2 of the deployment one has no owner"
               description: "Its consumers wait. The nodes' logs say why none takes over, and `anabranch doctor` with a node's settings checks Kafka."
-              runbook_url: docs/operations.md#alerts
+              runbook_url: docs/operate/alerts.md
 
   - name: a group that waits during a rolling deployment, and one that keeps waiting
     interval: 1m
@@ -310,7 +310,7 @@ tests:
             exp_annotations:
               summary: "Groups wait at b:9099 because they cannot be locked in Kafka"
               description: "Their members at this node read nothing. Usually a group still has members in Kafka or at another shard; the node's log names it."
-              runbook_url: docs/operations.md#alerts
+              runbook_url: docs/operate/alerts.md
 
   - name: a node that reads four times, one that reads once, a quiet one and a standby
     interval: 1m
@@ -342,7 +342,7 @@ tests:
             exp_annotations:
               summary: "a:9099 reads 4 bytes from Kafka for each byte that it delivers"
               description: "The members of a split are further apart than the cache holds. Raise upstream.cache.disk.bytes or upstream.cache.bytes."
-              runbook_url: docs/operations.md#alerts
+              runbook_url: docs/operate/alerts.md
 
   - name: a node with two shards is one process, and its cache is no log
     interval: 1m
@@ -382,7 +382,7 @@ tests:
             exp_annotations:
               summary: "a:9099 was started 3 times within half an hour"
               description: "It ends by itself when the disk fails, and is then started again. Its last log lines say why."
-              runbook_url: docs/operations.md#alerts
+              runbook_url: docs/operate/alerts.md
       - eval_time: 10m
         alertname: AnabranchFilesRunOut
         exp_alerts:
@@ -393,7 +393,7 @@ tests:
             exp_annotations:
               summary: "a:9099 has used 90% of its files and sockets"
               description: "Raise the limit (LimitNOFILE= of the unit, or ulimit -n), or find out who opens so many connections."
-              runbook_url: docs/operations.md#alerts
+              runbook_url: docs/operate/alerts.md
       - eval_time: 70m
         alertname: AnabranchDiskFillsUp
         exp_alerts: []
@@ -418,7 +418,7 @@ tests:
             exp_annotations:
               summary: "Failing records of group billing are not moved to its dead-letter topic"
               description: "The topic cannot be written, or every record fails. `anabranch group explain` says which."
-              runbook_url: docs/operations.md#alerts
+              runbook_url: docs/operate/alerts.md
           - exp_labels:
               severity: warning
               job: anabranch
@@ -427,4 +427,4 @@ tests:
             exp_annotations:
               summary: "Failing records of group payments are not moved to its dead-letter topic"
               description: "The topic cannot be written, or every record fails. `anabranch group explain` says which."
-              runbook_url: docs/operations.md#alerts
+              runbook_url: docs/operate/alerts.md

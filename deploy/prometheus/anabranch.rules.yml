@@ -14,7 +14,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not respond"
           description: "The broker's HTTP listener has not responded for a minute. `anabranch doctor` on its machine says what is wrong."
-          runbook_url: docs/operations.md#alerts
+          runbook_url: docs/operate/alerts.md
 
       # In upstream mode each shard's port reports the same process, so only shard 0 counts.
       - alert: AnabranchRestartsOften
@@ -24,7 +24,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} was started {{ $value }} times within half an hour"
           description: "It ends by itself when the disk fails, and is then started again. Its last log lines say why."
-          runbook_url: docs/operations.md#alerts
+          runbook_url: docs/operate/alerts.md
 
       - alert: AnabranchDiskAlmostFull
         expr: anabranch_disk_almost_full == 1
@@ -33,7 +33,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} rejects records: its disk is almost full"
           description: "Shorten retention (`anabranch topic alter NAME --set retention.ms=...`), delete topics, or add space. Reading goes on."
-          runbook_url: docs/operations.md#alerts
+          runbook_url: docs/operate/alerts.md
 
       # The disk of a node in upstream mode has only a cache, which is bounded.
       - alert: AnabranchDiskFillsUp
@@ -44,7 +44,7 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} will be almost full within four hours"
           description: "At the speed of the last hour. Shorten retention or add space before records are rejected."
-          runbook_url: docs/operations.md#alerts
+          runbook_url: docs/operate/alerts.md
 
       - alert: AnabranchDiskSlow
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(anabranch_sync_seconds_bucket[5m]))) > 0.1
@@ -54,7 +54,7 @@ groups:
         annotations:
           summary: "One in a hundred syncs of {{ $labels.instance }} takes {{ $value | humanizeDuration }}"
           description: "Every acknowledged record waits for a sync. Is something else busy on that disk? `anabranch doctor` measures it."
-          runbook_url: docs/operations.md#alerts
+          runbook_url: docs/operate/alerts.md
 
       - alert: AnabranchStorageErrors
         expr: increase(anabranch_errors_total{error="KafkaStorageError"}[5m]) > 0
@@ -63,7 +63,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} could not read or write records"
           description: "Clients got KafkaStorageError. The broker's log names the file or, in upstream mode, Kafka's error."
-          runbook_url: docs/operations.md#alerts
+          runbook_url: docs/operate/alerts.md
 
       - alert: AnabranchFilesRunOut
         expr: process_open_fds{job="anabranch"} / process_max_fds{job="anabranch"} > 0.8 unless on (job, instance) anabranch_upstream_info{shard!="0"}
@@ -73,7 +73,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has used {{ $value | humanizePercentage }} of its files and sockets"
           description: "Raise the limit (LimitNOFILE= of the unit, or ulimit -n), or find out who opens so many connections."
-          runbook_url: docs/operations.md#alerts
+          runbook_url: docs/operate/alerts.md
 
       - alert: AnabranchConnectionsRefused
         expr: increase(anabranch_connections_refused_total[5m]) > 0
@@ -83,7 +83,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} rejects connections"
           description: "One of its limits is reached (docs/reference/limits.md). The log of the broker says which."
-          runbook_url: docs/operations.md#alerts
+          runbook_url: docs/operate/alerts.md
 
   - name: anabranch-groups
     rules:
@@ -94,7 +94,7 @@ groups:
         annotations:
           summary: "Group {{ $labels.consumergroup }} has committed nothing in a partition of {{ $labels.topic }} for {{ $value | humanizeDuration }}"
           description: "Records wait there, and the group has members. `anabranch group describe {{ $labels.consumergroup }}` shows where and whose; a record that a consumer cannot process is the usual cause."
-          runbook_url: docs/operations.md#alerts
+          runbook_url: docs/operate/alerts.md
 
       - alert: AnabranchGroupFallsBehind
         expr: anabranch_group_lag_seconds > 600 and deriv(kafka_consumergroup_lag_sum[15m]) > 0
@@ -104,7 +104,7 @@ groups:
         annotations:
           summary: "Group {{ $labels.consumergroup }} is {{ $value | humanizeDuration }} behind in {{ $labels.topic }}, and falls further behind"
           description: "anabranch_group_desired_members says how many members would catch up within a minute."
-          runbook_url: docs/operations.md#alerts
+          runbook_url: docs/operate/alerts.md
 
       - alert: AnabranchGroupWithoutMembers
         expr: kafka_consumergroup_members == 0 and on (job, instance, consumergroup) sum by (job, instance, consumergroup) (kafka_consumergroup_lag_sum) > 0
@@ -114,7 +114,7 @@ groups:
         annotations:
           summary: "Group {{ $labels.consumergroup }} has unread records and no members"
           description: "Start its consumers, or delete the group if it is not used any more: `anabranch group delete {{ $labels.consumergroup }}`."
-          runbook_url: docs/operations.md#alerts
+          runbook_url: docs/operate/alerts.md
 
       - alert: AnabranchMembersIdle
         expr: anabranch_group_idle_members > 0 and on (job, instance, consumergroup) max by (job, instance, consumergroup) (anabranch_group_lag_seconds) > 300
@@ -124,7 +124,7 @@ groups:
         annotations:
           summary: "{{ $value }} members of group {{ $labels.consumergroup }} have nothing to do while records wait"
           description: "`anabranch group explain {{ $labels.consumergroup }}` says why nothing was split for them."
-          runbook_url: docs/operations.md#alerts
+          runbook_url: docs/operate/alerts.md
 
       - alert: AnabranchHotKey
         expr: anabranch_group_hottest_slot_share > 0.5 and on (job, instance, consumergroup, topic) anabranch_group_lag_seconds > 300
@@ -134,7 +134,7 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of what group {{ $labels.consumergroup }} has to read in a partition of {{ $labels.topic }} is in one slot"
           description: "Most likely of one key. One member must read all of it, in order; more members do not help."
-          runbook_url: docs/operations.md#alerts
+          runbook_url: docs/operate/alerts.md
 
       - alert: AnabranchHandOverSlow
         expr: anabranch_group_moving_slots > 0
@@ -144,7 +144,7 @@ groups:
         annotations:
           summary: "Slots of {{ $labels.topic }}-{{ $labels.partition }} have been in transit between members of {{ $labels.consumergroup }} for minutes"
           description: "They wait for commits of their former owner; after elastic.fence.timeout.ms they go back. Does it commit?"
-          runbook_url: docs/operations.md#alerts
+          runbook_url: docs/operate/alerts.md
 
       - alert: AnabranchHandOversUndone
         expr: increase(anabranch_decisions_ended_total{end="undone"}[30m]) > 5
@@ -153,7 +153,7 @@ groups:
         annotations:
           summary: "{{ $value | humanize }} handovers of {{ $labels.instance }} were undone within half an hour"
           description: "Members did not commit in time what they had been sent. `anabranch decisions` names them; a longer elastic.fence.timeout.ms, or more frequent commits, help."
-          runbook_url: docs/operations.md#alerts
+          runbook_url: docs/operate/alerts.md
 
       - alert: AnabranchTransactionOpenLong
         expr: anabranch_transaction_oldest_open_seconds > 300
@@ -162,7 +162,7 @@ groups:
         annotations:
           summary: "A transaction on {{ $labels.instance }} has been open for over five minutes"
           description: "Consumers of committed records wait for it in its partitions. `anabranch txn list` names it."
-          runbook_url: docs/operations.md#alerts
+          runbook_url: docs/operate/alerts.md
 
       - alert: AnabranchManyAbortedTransactions
         expr: anabranch_transaction_aborted_ranges > 1000000
@@ -172,7 +172,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} remembers {{ $value | humanize }} aborted transactions"
           description: "They stay in memory and in every snapshot until their records are deleted."
-          runbook_url: docs/operations.md#alerts
+          runbook_url: docs/operate/alerts.md
 
       - alert: AnabranchCompactionFails
         expr: anabranch_compaction_failing == 1
@@ -182,7 +182,7 @@ groups:
         annotations:
           summary: "Compaction of {{ $labels.topic }}-{{ $labels.partition }} on {{ $labels.instance }} keeps failing"
           description: "The partition grows meanwhile. The broker's log says why."
-          runbook_url: docs/operations.md#alerts
+          runbook_url: docs/operate/alerts.md
 
       - alert: AnabranchCompactionFallsBehind
         expr: anabranch_compaction_behind_seconds > 3600 unless on (job, instance) anabranch_compaction_failing == 1
@@ -191,7 +191,7 @@ groups:
         annotations:
           summary: "Compaction on {{ $labels.instance }} is {{ $value | humanizeDuration }} behind"
           description: "A partition has been due all that time, and grows meanwhile."
-          runbook_url: docs/operations.md#alerts
+          runbook_url: docs/operate/alerts.md
 
   - name: anabranch-dead-letters
     rules:
@@ -203,7 +203,7 @@ groups:
         annotations:
           summary: "Failing records of group {{ $labels.consumergroup }} are not moved to its dead-letter topic"
           description: "The topic cannot be written, or every record fails. `anabranch group explain` says which."
-          runbook_url: docs/operations.md#alerts
+          runbook_url: docs/operate/alerts.md
 
   - name: anabranch-upstream
     rules:
@@ -215,7 +215,7 @@ groups:
         annotations:
           summary: "Shard {{ $labels.shard }} of the deployment {{ $labels.name }} has no owner"
           description: "Its consumers wait. The nodes' logs say why none takes over, and `anabranch doctor` with a node's settings checks Kafka."
-          runbook_url: docs/operations.md#alerts
+          runbook_url: docs/operate/alerts.md
 
       - alert: AnabranchGroupsWaitForLock
         expr: anabranch_upstream_groups{state="waiting"} > 0
@@ -225,7 +225,7 @@ groups:
         annotations:
           summary: "Groups wait at {{ $labels.instance }} because they cannot be locked in Kafka"
           description: "Their members at this node read nothing. Usually a group still has members in Kafka or at another shard; the node's log names it."
-          runbook_url: docs/operations.md#alerts
+          runbook_url: docs/operate/alerts.md
 
       # Below 1 MB/s the extra reads cost Kafka too little to matter.
       - alert: AnabranchReadAmplification
@@ -236,4 +236,4 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} reads {{ $value | humanize }} bytes from Kafka for each byte that it delivers"
           description: "The members of a split are further apart than the cache holds. Raise upstream.cache.disk.bytes or upstream.cache.bytes."
-          runbook_url: docs/operations.md#alerts
+          runbook_url: docs/operate/alerts.md

@@ -2,23 +2,32 @@
 
 use crate::programs::{Build, COMMIT_VARIABLE};
 use crate::step::{command, finish, root, say};
-use crate::{include, links, unit};
+use crate::{include, links, released_links, unit};
 use anyhow::{Context, Result, bail};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-/// Checks in all pages what they show of files, every link within the repository, and every path that ARCHITECTURE.md names.
+/// The pages that describe the code by its paths.
+const MAPS: [&str; 3] = [
+    "ARCHITECTURE.md",
+    "docs/internals/threads.md",
+    "docs/internals/walks.md",
+];
+
+/// Checks in all pages what they show of files, every link within the repository, the links of released versions, and every
+/// path that the [`MAPS`] name.
 pub(crate) fn check_pages() -> Result<usize> {
     let pages = pages()?;
-    let mut broken = links::broken(&pages, |path| root().join(path).exists());
+    let linking = [&pages[..], &[released_links::page()]].concat();
+    let mut broken = links::broken(&linking, |path| root().join(path).exists());
     for (file, text) in &pages {
         if included(file, text)? != *text {
             broken.push(format!(
                 "{file} shows a file as it was: `cargo xtask docs` puts it right"
             ));
         }
-        if file == "ARCHITECTURE.md" {
+        if MAPS.contains(&file.as_str()) {
             check_paths(file, text, &mut broken);
         }
     }

@@ -14,6 +14,7 @@ mod links;
 mod lint;
 mod programs;
 mod readme;
+mod released_links;
 mod results;
 mod setup;
 mod step;

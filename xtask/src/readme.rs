@@ -1,4 +1,4 @@
-//! The README, done: its commands run as they stand there, against a broker that is started as it says.
+//! The README and the quickstart, done: their commands run as they stand there, against a broker that is started as they say.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,6 +12,9 @@ use crate::step::{command, root, say};
 
 /// What the page begins with: the main job, and all tests.
 const FIRST: [&str; 2] = ["cargo run --profile quick -- demo", "cargo xtask test"];
+
+/// The page with the commands for a standalone broker.
+const QUICKSTART: &str = "docs/standalone/quickstart.md";
 
 /// The broker's address in the page; here it gets a port that is free.
 const ADDRESS: &str = "127.0.0.1:9092";
@@ -49,8 +52,10 @@ pub(crate) fn run(binary: &str) -> Result<()> {
 
     let broker = Broker::start(binary)?;
     let mut printed = String::new();
+    let quickstart = fs::read_to_string(root().join(QUICKSTART))?;
     for line in lines
         .into_iter()
+        .chain(shell_lines(&quickstart))
         .filter(|line| !line.starts_with("anabranch serve"))
     {
         let program = line.split(' ').next().unwrap_or_default();
@@ -58,14 +63,14 @@ pub(crate) fn run(binary: &str) -> Result<()> {
             say(line);
             printed.push_str(&broker.shell(binary, line)?);
         } else if !LEFT.contains(&program) {
-            bail!("the README has a line that nobody tries: {line}");
+            bail!("the README or {QUICKSTART} has a line that nobody tries: {line}");
         }
     }
     goes_on(&broker, binary)?;
     for expected in PRINTED {
         ensure!(
             printed.contains(expected),
-            "the README's lines do not print {expected:?}, but:\n{printed}"
+            "the lines of {QUICKSTART} do not print {expected:?}, but:\n{printed}"
         );
     }
     Ok(())

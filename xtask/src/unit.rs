@@ -33,7 +33,7 @@ const READS: &[(&str, &[&str])] = &[
             "crates/tls/tests/fixtures",
             "deploy",
             "docs/openapi.json",
-            "docs/operations.md",
+            "docs/operate/alerts.md",
         ],
     ),
     ("anabranch-store", &["docs/format"]),

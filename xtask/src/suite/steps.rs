@@ -237,6 +237,7 @@ pub(super) const STEPS: &[Step] = &[
         .reads(&[
             "README.md",
             "docs/standalone/first-split.md",
+            "docs/standalone/quickstart.md",
             "docs/img",
             "crates/testkit",
             "*Cargo.toml",
