@@ -9,7 +9,7 @@ import threading
 from collections import Counter
 from collections.abc import Callable
 
-from . import guide
+from . import guide, runbook
 from .table import FAILED, Result
 
 # Runs of one commit write these, so they are no change of it.
@@ -49,6 +49,9 @@ def run_inputs(binary: str) -> str:
 
 def row_inputs(client: str) -> str:
     """Returns a hash of what only this client's rows depend on."""
+    if client == "librdkafka":
+        # It is the client of `upstream-runbook`.
+        return _digest(runbook.PAGE)
     return _digest(guide.PAGE) if client.startswith("guide-") else ""
 
 

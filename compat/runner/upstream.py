@@ -19,6 +19,7 @@ SAMPLE = (
     ("librdkafka", "elastic-split"),
     ("librdkafka", "upstream-move"),
     ("librdkafka", "upstream-release"),
+    ("librdkafka", "upstream-runbook"),
     ("java-4.3", "upstream-move-kip848"),
 )
 

@@ -3,12 +3,14 @@
 import contextlib
 import copy
 import subprocess
+import time
 from typing import Any
 
 from .. import direct, messages
 from ..context import Context
 from ..errors import ClientError
 from ..node import PORTS
+from ..runbook import Runbook
 from ..workers import FENCED_SECONDS, Workers, now_us
 from ..worklog import Judge
 from . import console
@@ -149,6 +151,54 @@ def release(context: Context) -> None:
 def release_kip848(context: Context) -> None:
     """The same by KIP-848."""
     _release(context, protocol="consumer")
+
+
+@scenario("upstream-runbook", who=("librdkafka",), settings={"elastic.mode": "off"})
+def runbook(context: Context) -> None:
+    """The commands of docs/upstream.md split a group and give it back, and print what the page shows."""
+    crew = direct.workers(context, **_family(context))
+    crew.write(2 * RECORDS)
+    node, in_kafka = context.broker.bootstrap, context.broker.cluster.servers[0].bootstrap
+    names = {"kafka1:9092": in_kafka, "node1:9092": node, "billing": crew.group, "orders": crew.topic}
+    # `doctor` would otherwise look at the default ports and data directory.
+    places = {"BOOTSTRAP": node, "LISTEN": "127.0.0.1:0", "HTTP": "none", "DATA": context.file("doctor")}
+    environment = {f"ANABRANCH_{name}": value for name, value in places.items()}
+    page = Runbook(context.environment.binary, names, environment)
+
+    def await_explanation() -> None:
+        step = page.take("group explain")
+
+        def is_printed() -> bool:
+            # Each look starts a process.
+            time.sleep(1)
+            return not step.lacking(page.output(step))
+
+        crew.until(2 * FENCED_SECONDS, f"the lines {step.shown}", is_printed)
+
+    crew.join("old", bootstrap=in_kafka)
+    crew.until_committed("old", FENCED_SECONDS)
+    page.run("doctor")
+    # The runner has started the node with these settings.
+    page.take(f"serve --upstream {in_kafka} --listen {node} --set elastic.mode=off")
+    crew.join("first")
+    _await_members(crew, 1, 1)
+    page.run("group describe")
+    crew.leave("old")
+    crew.join("second")
+    crew.join("third")
+    await_explanation()
+    page.run(f"group enable {crew.group} --dry-run")
+    page.run(f"group enable {crew.group} -b")
+    await_explanation()
+    crew.spread(3)
+    page.run("group release")
+    check(not page.steps, f"the runbook has further steps: {page.steps}")
+    crew.join("back", bootstrap=in_kafka)
+    _await_members(crew, 3, 1)
+    for name in ("third", "second", "first"):
+        crew.leave(name)
+    crew.drain(2 * FENCED_SECONDS)
+    crew.check()
 
 
 def _await_commits(crew: Workers, *names: str) -> None:
