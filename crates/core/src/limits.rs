@@ -1,6 +1,6 @@
 //! Every bound of the broker, in one place: name, default, unit, reason.
 //!
-//! Code uses the constant; `docs/limits.md` is made from the same rows, in [`ALL`]. A bound that an operator can change
+//! Code uses the constant; `docs/reference/limits.md` is made from the same rows, in [`ALL`]. A bound that an operator can change
 //! is named by the configuration key in `key`, and the constant is then its default (a test of the server holds the keys
 //! against the constants). Whatever is sized by a peer has a row here; memory that no row bounds is a defect.
 
@@ -307,7 +307,7 @@ limits! {
         HANDED_OUT_RECORDS_MAX: usize = 65_536, "handed.out.records.max", "records",
             "Records delivered to a member and not yet committed that are remembered one by one (16 bytes each). Beyond it the oldest half is remembered as a block: slots in it move later, never earlier.";
         HANDED_OUT_RECORDS_MIN: u64 = 100, "handed.out.records.min", "records",
-            "What a member may have taken and not committed, however slow it is.";
+            "Under `elastic.handover=seamless`, what a member may have taken and not committed, however slow it is. Under `revoke` that is half of `handed.out.records.max`.";
         HANDED_OUT_RECORDS_START: u64 = 1_000, "handed.out.records.start", "records",
             "The same for a member of a group in which no member's speed is known yet; it doubles every second until the first commit.";
         GAPS_CROSSED_MIN: usize = 64, "gaps.crossed.min", "gaps",
@@ -346,11 +346,11 @@ limits! {
         COMMIT_INTERVAL_ASSUMED_MS: u64 = 5_000, "commit.interval.assumed.ms", "milliseconds",
             "Time between two commits of a member that has not been seen to commit twice: the default of Kafka's clients. A longer measured handover counts as this, so that one stall does not prevent later steals.";
         HANDED_OUT_AHEAD_MS: u64 = 1_000, "handed.out.ahead.ms", "milliseconds of work",
-            "What a member is sent beyond what it can process until its next commit. Delivered records cannot move to another member; less than this, and a member would wait for the broker.";
+            "What a response has, in a group that may be split. Also what a window has beyond what its member processes until the next commit.";
         SPLIT_FIRST_WORK_MS: u64 = 10_000, "split.first.work.ms", "milliseconds of work",
-            "Unless `elastic.split.min.remaining` is set, a partition with fewer records than that is split too if its owner needs so long for them, plus its time between two commits. A slow start lasts no longer.";
+            "Unless `elastic.split.min.remaining` is set, a member is behind if it needs so long for its records, plus its time between two commits.";
         SPLIT_WORK_MS: u64 = 4_000, "split.work.ms", "milliseconds of work",
-            "The same for a slice, and for each further member that gets a part. It applies to steals unless `elastic.steal.min.remaining` is set. A member's first commit shows its speed only after this time.";
+            "The least that a member must have left for its slice to be split again, unless `elastic.steal.min.remaining` is set. A member's first commit shows its speed only after this time.";
         HANDOVER_ASSUMED_MS: u64 = 2_000, "handover.assumed.ms", "milliseconds",
             "Time that a move by revocation is taken to need until one has been measured in the group. Unless `elastic.steal.min.ms` is set, a steal by revocation needs twice that time in remaining work. A backlog that is held back after a lull is delivered unsplit if no split is decided within this time.";
         SLOW_STILL_MS_MIN: u64 = 2_000, "slow.still.ms.min", "milliseconds",
@@ -388,7 +388,7 @@ limits! {
         MEASURED_OVER_MS_MIN: u64 = 500, "measured.over.ms.min", "milliseconds",
             "Shortest time over which a rate is measured. A member that is held back at a gap gets more after this time without a commit. One that commits more often is held to `gaps.crossed.min` uncommitted gaps until its group is known to cope.";
         LOAD_HORIZON_MS: u64 = 60_000, "load.horizon.ms", "milliseconds",
-            "The records that are expected within this time count beside the backlog, in a split and in `anabranch_group_desired_members`.";
+            "The records that are expected within this time count beside the backlog in `anabranch_group_desired_members`, and those of half to twice this time in a split.";
         COUNT_WAIT_MS: u64 = 50, "count.wait.ms", "milliseconds",
             "How long slots without an owner wait for their records to be counted before one member gets them all.";
         HEARTBEAT_WHILE_IDLE_MS: i32 = 500, "heartbeat.while.idle.ms", "milliseconds",

@@ -350,6 +350,9 @@ impl<J: Appender> Engine<J> {
                 }
                 (Screening::WholeLog(from), seen) => *seen = see_log_from(&self.node, key, from),
                 (Screening::Reject, seen) => *seen = Err(ErrorCode::InvalidRequest),
+                (Screening::Serve, Ok(seen)) if one.records_max == Some(0) => {
+                    (seen.part, seen.shows_end) = (Part::Nothing, false);
+                }
                 (Screening::Serve, Ok(seen)) => seen.records_max = one.records_max,
                 (_, Err(_)) => {}
             }

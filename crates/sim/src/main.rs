@@ -56,6 +56,9 @@ struct Args {
     /// With --twins, runs this named application or `all`, by default with one seed.
     #[arg(long, value_name = "NAME", requires = "twins")]
     case: Option<String>,
+    /// With --twins, requires only the oracles that forbid harm, of every seed.
+    #[arg(long, requires = "twins")]
+    no_harm: bool,
     /// Prints the whole trace of each run.
     #[arg(long)]
     trace: bool,
@@ -146,6 +149,7 @@ fn main() -> anyhow::Result<ExitCode> {
         let options = anabranch_sim::twins::Options {
             seeds: args.first..args.first.saturating_add(args.seeds()),
             case: args.case.as_deref(),
+            is_harm_only: args.no_harm,
             is_traced: args.trace,
             jobs: args.jobs(),
         };

@@ -274,6 +274,8 @@ pub(super) const STEPS: &[Step] = &[
         .tools(&[KILL, DPKG]),
     step("sim", Background, |depth| {
         simulate(&["--letters", "--seeds", depth.pick("100", "750")])?;
+        simulate(&["--twins", "--case", "all"])?;
+        simulate(&["--twins", "--no-harm", "--seeds", "60"])?;
         simulate(&["--seeds", depth.pick("2000", "10000")])?;
         simulate(&["--share", "--seeds", depth.pick("300", "10000")])
     })

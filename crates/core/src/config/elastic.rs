@@ -49,7 +49,7 @@ rows! {
          not wait for it.";
     MODE: "elastic.mode", String, "slices", Check::OneOf(&["off", "queues", "slices"]),
         "How a topic follows the size of its groups. slices: the unread records of a partition are split by key among the members, when \
-         some have nothing to do. off: as Apache Kafka; existing splits merge. queues: the number of queues of the topic follows the \
+         one is behind and others have time. off: as Apache Kafka; existing splits merge. queues: the number of queues of the topic follows the \
          largest group, and only groups with a declared elastic.order are split; on a group it is as off.";
     ORDER: "elastic.order", String, "auto", Check::OneOf(&["auto", "key", "none"]),
         "What the application needs of a partition. auto: that is not known, so the broker does not split while it sees a sign \
@@ -62,15 +62,15 @@ rows! {
         "The least time between two splits of a topic in one group, in milliseconds.";
     SPLIT_MIN_REMAINING: "elastic.split.min.remaining", Long, "1000", Check::AtLeast(1),
         "A partition or slice is split for members without work only if so many of its records are still to be \
-         processed. While this is set in no scope, fewer are enough if they take the owner 10 seconds (4 once the \
-         partition is split).";
+         processed. While this is set in no scope, their time decides instead: the owner must need 10 seconds more than \
+         one commit interval. The default number then applies only where no member's speed is known.";
     STEAL_MIN_MS: "elastic.steal.min.ms", Long, "500", Check::AtLeast(0),
         "A member that has drained its own slice takes from another only if that one has work for so long, in \
          milliseconds at its measured rate. While this is set in no scope, a steal by revocation also needs twice the \
          measured time of a handover.";
     STEAL_MIN_REMAINING: "elastic.steal.min.remaining", Long, "1000", Check::AtLeast(1),
         "A member that has drained its own slice takes from another only if so many of that one's records are still to \
-         be processed. While this is set in no scope, fewer are enough if they take their owner 4 seconds.";
+         be processed. While this is set in no scope, their time decides instead: the owner must need 4 seconds.";
     WATCHDOG_COMMIT: "elastic.watchdog.commit.ms", Long, "60000", Check::AtLeast(1000),
         "A member that was sent records and has not committed anything for so long, in milliseconds, counts as one \
          that never commits: nothing is moved away from it until it does.";

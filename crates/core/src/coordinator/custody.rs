@@ -4,6 +4,7 @@ use anabranch_wire::slot::SLOTS;
 
 use super::Coordinator;
 use crate::cursor::{Cursor, Live};
+use crate::elastic::inference::Inference;
 use crate::elastic::{self, MemberState, Mode, Plan, SlotCounts, Snapshot};
 use crate::group::state::{Kind, Member, Progress};
 use crate::group::step::Step;
@@ -26,6 +27,7 @@ impl Coordinator {
     /// Leaves a group without splits to Kafka's coordinator. From now on only [`Self::observe`] changes its members.
     pub fn pass_through(&mut self, group: &str) {
         self.inner.pass_through(group);
+        self.inner.parts_mut().1.control.passed(group);
     }
 
     /// Updates the copy of a group that is passed through.
@@ -162,7 +164,8 @@ impl Coordinator {
             })
     }
 
-    /// Returns whether a group is to be Kafka's: it commits in transactions, or its mode is `off` in all its topics.
+    /// Returns whether a group is to be Kafka's: it commits in transactions, its mode is `off` in all its topics, or it is
+    /// declared and its splits have ended for want of a backlog.
     pub fn is_released(&self, topics: &dyn Topics, group: &str) -> bool {
         let view = self.model().view(group);
         let names = view.members().flat_map(|state| &state.member.topics);
@@ -172,7 +175,15 @@ impl Coordinator {
             .chain(names.filter_map(|name| Some(topics.by_name(name)?.id)));
         // No topic has the default id, so that gives the mode of the group or the broker.
         let first = read.next().unwrap_or_default();
+        let is_done = || {
+            // The search for a failing record and its dead letter are not to be cut short.
+            self.elastic().control.is_calm(group)
+                && Inference::of(view, topics).is_none()
+                && topics.dead_letter_topic(group).is_none()
+                && !self.has_own_state(group)
+        };
         self.is_transactional(group)
+            || is_done()
             || [first]
                 .into_iter()
                 .chain(read)

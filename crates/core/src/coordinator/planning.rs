@@ -237,6 +237,11 @@ impl Coordinator {
         Some(1e6 / self.elastic().delivery.record_us(group)?.max(1) as f64)
     }
 
+    /// Returns the number of members beyond which a group with a backlog has not become faster, if more were tried.
+    pub fn downstream_limit(&self, group: &str) -> Option<u64> {
+        self.elastic().control.downstream_limit(group)
+    }
+
     /// Iterates over how many members the keys of a backlog have work for, in each counted partition of a topic.
     pub fn members_for_keys<'a>(&'a self, group: &'a str, topic: TopicId) -> impl Iterator<Item = u64> + 'a {
         let positions = self.elastic().ownership.positions(self.model().view(group));

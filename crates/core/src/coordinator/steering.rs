@@ -80,7 +80,8 @@ impl Coordinator {
         (withhold(caller), step.effects)
     }
 
-    /// Returns the most records for a response after [`Screening::Serve`], while another member could take work.
+    /// Returns the most records for a response after [`Screening::Serve`], in a group that may be split. With 0 the Fetch
+    /// waits as if there were no records.
     pub fn response_limit(
         &mut self,
         now: Now,

@@ -40,6 +40,7 @@ impl Hooks for Elastic {
             Event::MemberUpdating(member) => super::clients::log_client_profile(group, member),
             Event::AssignmentChanged { member_id, before } => {
                 self.ownership.assignment_changed(group, member_id, before);
+                self.delivery.assignment_changed(group, member_id);
             }
             Event::MemberRemoved {
                 member_id,
@@ -90,6 +91,7 @@ impl Hooks for Elastic {
         let assignment = self.ownership.assign(group, problem);
         self.control.assigned(group, &mut self.ownership);
         self.delivery.review_draining(group);
+        self.delivery.slow_start.assigned(group, &assignment);
         assignment
     }
 
@@ -222,6 +224,9 @@ impl Hooks for Elastic {
                 if !lulls.is_first_commit(group.id, tp, commit.offset) {
                     self.delivery
                         .unsplit_commit(group, committer.member_id, tp, commit.offset);
+                }
+                if is_member {
+                    self.control.traffic.committed(group, tp, commit.offset);
                 }
                 *rebalance |= self.ownership.commit_with_skips(group, committer, tp, commit)?;
             }

@@ -110,7 +110,7 @@ pub enum MemberState {
     Stuck,
     /// Its partitions are being revoked.
     Leaving,
-    /// It has sent no heartbeat for a while, and its session has not expired.
+    /// It is a static member that restarts, or has no work and no connection. Its session has not expired.
     Away,
     /// A state that only a newer broker knows.
     #[serde(other)]

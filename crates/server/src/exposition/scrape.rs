@@ -162,7 +162,8 @@ impl Scrape {
         for (key, _) in state.cursors.range((from, Unbounded)).take(work) {
             if last.replace(*key).is_none_or(|(topic, _)| topic != key.0) {
                 let more = room(node, &topics, &group.id, key.0, group.members == 0);
-                group.room = group.room.saturating_add(more);
+                let limit = node.groups().downstream_limit(&group.id);
+                group.room = group.room.saturating_add(more).min(limit.unwrap_or(u64::MAX));
             }
             cursors += 1;
         }

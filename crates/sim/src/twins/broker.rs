@@ -417,6 +417,7 @@ impl Broker {
         };
         let may_split = node.groups().allows_splits(&node.partitions(), GROUP, TOPIC);
         let room = if may_split { u64::MAX } else { partitions as u64 };
+        let room = room.min(node.groups().downstream_limit(GROUP).unwrap_or(u64::MAX));
         Some(workload.members_needed().clamp(1, room))
     }
 }

@@ -46,6 +46,8 @@ pub struct Options<'a> {
     pub seeds: Range<u64>,
     /// A named application, or `all`, to run with each seed; `None` draws an application from each seed.
     pub case: Option<&'a str>,
+    /// Whether the set passes if no seed violates an oracle that forbids harm, whatever the others say.
+    pub is_harm_only: bool,
     /// Whether to print the events of both twins.
     pub is_traced: bool,
     /// How many seeds are run at a time.
@@ -222,5 +224,10 @@ pub fn run(out: &mut impl Write, options: &Options<'_>) -> Result<bool> {
         anyhow::Ok(())
     })?;
     writeln!(out, "{summary}")?;
-    Ok(summary.passes())
+    if !options.is_harm_only {
+        return Ok(summary.passes());
+    }
+    let verdict = if summary.is_harmless() { "ok" } else { "FAILED" };
+    writeln!(out, "{verdict}: the oracles that forbid harm")?;
+    Ok(summary.is_harmless())
 }

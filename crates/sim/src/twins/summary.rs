@@ -76,6 +76,20 @@ impl Summary {
         met * 100 >= tally.applied * oracle.required_percent() && !(oracle == Oracle::Help && is_median_low)
     }
 
+    /// Returns whether no run has disturbed a healthy group, been slower, lost a record or reordered a key.
+    pub(super) fn is_harmless(&self) -> bool {
+        let forbidding = [
+            Oracle::Untouched,
+            Oracle::NeverSlower,
+            Oracle::NoLoss,
+            Oracle::KeyOrder,
+        ];
+        self.aborted.is_empty()
+            && forbidding
+                .iter()
+                .all(|oracle| self.tallies[*oracle as usize].violated.is_empty())
+    }
+
     pub(super) fn passes(&self) -> bool {
         self.aborted.is_empty() && Oracle::ALL.into_iter().all(|oracle| self.is_met(oracle))
     }

@@ -5,15 +5,16 @@ use std::ops::Range;
 
 use anabranch_wire::slot::{Slot, SlotRule};
 
+use super::traffic::Traffic;
 use super::{Control, Revocations};
 use crate::cursor::{ChainState, ChainView, Cursor, Divided, Pieces, Record, Rewound};
 use crate::elastic::clients::{Clients, check_rights, check_stateless, member_eligibility};
-use crate::elastic::delivery::Delivery;
+use crate::elastic::delivery::{Delivery, Work};
 use crate::elastic::inference::{Inference, exclusion, has_outdated_slots, slot_rule, split_mode};
 use crate::elastic::ownership::{Ownership, places_by_load, whole_owner};
 use crate::elastic::{
     DividedView, ElasticSettings, Eligibility, Loose, MemberState, MemberView, Mode, PartitionView,
-    PlainView, Reading, SetAside, ShareCounts, ShareView, SlotCounts, Snapshot, TopicView, Transit,
+    PlainView, Progress, Reading, SetAside, ShareCounts, ShareView, SlotCounts, Snapshot, TopicView, Transit,
 };
 use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::group::state::Sharing;
@@ -68,13 +69,14 @@ impl Control {
                 topic.excluded = Some(why.text.clone());
             }
         }
+        self.traffic.describe(group, ownership, &mut snapshot);
         let inference = Inference::of(view, group.topics());
         let indistinct = clients.indistinct(view);
         for (id, topics) in subscriptions {
             let Some(member) = view.member(&id) else {
                 continue;
             };
-            let load = Load::of(view, &id, &snapshot);
+            let load = Load::of(view, &id, &snapshot, &self.traffic);
             let state = match load.state() {
                 _ if member.current.epoch == LEAVE_FOR_A_WHILE => MemberState::Away,
                 // It may have been killed, and keys that it gets would wait for the end of its session.
@@ -83,13 +85,8 @@ impl Control {
                 }
                 state => state,
             };
-            let activity = delivery.observe_member(
-                now.mono_ms,
-                view.id,
-                &id,
-                state,
-                (load.remaining, load.uncommitted),
-            );
+            let activity =
+                delivery.observe_member(now.mono_ms, view.id, &id, state, (load.work, load.uncommitted));
             let (host, client_id) = (&member.member.client_host, &member.member.client_id);
             let has_unsplit_work =
                 load.has_unsplit_work && !clients.throttled.includes(now.mono_ms, host, client_id);
@@ -105,7 +102,10 @@ impl Control {
                 rate: activity.rate,
                 commits: activity.commits,
                 uncommitted_ms: activity.uncommitted_ms,
-                progress: activity.progress(now.mono_ms, has_unsplit_work),
+                progress: Progress {
+                    unwatched_records: load.unwatched.min(activity.left),
+                    ..activity.progress(now.mono_ms, has_unsplit_work)
+                },
             };
             snapshot.members.insert(id, member);
         }
@@ -113,8 +113,8 @@ impl Control {
         let revocations = self.groups.get(view.id).map_or(&none, |state| &state.revocations);
         revocations.describe(view, ownership, &mut snapshot);
         delivery.draining.describe(view.id, &mut snapshot);
-        self.traffic.describe(group, ownership, &mut snapshot);
         snapshot.estimate_loads();
+        snapshot.downstream_limit = self.downstream_limit(view.id);
         describe_outdated_splits(group, &mut snapshot);
         super::planted::falsify(&mut snapshot, ownership);
         snapshot
@@ -240,6 +240,7 @@ impl Sources<'_> {
         PlainView {
             holder,
             remaining: self.topics.records_from(tp.0, tp.1, from),
+            position: from,
             counts: self
                 .counts
                 .records_by_rule(tp, from, slot_rule(self.group, self.topics, tp)),
@@ -342,7 +343,9 @@ impl Sources<'_> {
 #[derive(Default)]
 struct Load {
     holdings: usize,
-    remaining: u64,
+    work: Work,
+    /// The remaining records of holdings whose oldest came while the planner did not watch the group.
+    unwatched: u64,
     uncommitted: u64,
     /// It may have more to do than `remaining` says.
     is_unknown: bool,
@@ -353,27 +356,39 @@ struct Load {
 }
 
 impl Load {
-    fn of(group: GroupView<'_>, member_id: &str, snapshot: &Snapshot) -> Self {
+    fn of(group: GroupView<'_>, member_id: &str, snapshot: &Snapshot, traffic: &Traffic) -> Self {
         let mut load = Self::default();
         for (topic, view) in &snapshot.topics {
             for (partition, view) in &view.partitions {
                 let tp = (*topic, *partition);
-                match &view.reading {
+                let (position, remaining, share) = match &view.reading {
                     Reading::Plain(unsplit) if group.is_owner(tp, member_id) => {
                         load.holdings += 1;
-                        load.remaining = load.remaining.saturating_add(unsplit.remaining);
                         load.has_unsplit_work |= unsplit.remaining > 0;
                         load.is_unknown |= unsplit.without_position;
+                        (unsplit.position, unsplit.remaining, 1.0)
                     }
-                    Reading::Plain(_) => {}
+                    Reading::Plain(_) => continue,
                     Reading::Divided(split) => {
-                        if let Some(slice) = split.shares.get(member_id) {
-                            let has_work = slice.remaining > 0;
-                            load.holdings += usize::from(!slice.slots.is_empty() || has_work);
-                            load.is_stuck |= slice.stuck.is_some();
-                            load.remaining = load.remaining.saturating_add(slice.remaining);
-                            load.uncommitted = load.uncommitted.saturating_add(slice.handed_out);
-                        }
+                        let Some(slice) = split.shares.get(member_id) else {
+                            continue;
+                        };
+                        load.holdings += usize::from(!slice.slots.is_empty() || slice.remaining > 0);
+                        load.is_stuck |= slice.stuck.is_some();
+                        load.uncommitted = load.uncommitted.saturating_add(slice.handed_out);
+                        (slice.position, slice.remaining, slice.share_of_arrivals())
+                    }
+                };
+                let rates = snapshot.traffic.get(&tp).copied().unwrap_or_default();
+                let per_min = (rates.steady_per_min.max(rates.latest_per_min) as f64 * share) as u64;
+                let work = &mut load.work;
+                work.arrivals_per_min = work.arrivals_per_min.saturating_add(per_min);
+                work.remaining = work.remaining.saturating_add(remaining);
+                if remaining > 0 {
+                    let arrived_ms = traffic.arrived_ms(group.id, tp, position);
+                    work.oldest_ms = work.oldest_ms.into_iter().chain(arrived_ms).min();
+                    if traffic.came_unwatched(group.id, tp, position) {
+                        load.unwatched = load.unwatched.saturating_add(remaining);
                     }
                 }
             }
@@ -384,7 +399,7 @@ impl Load {
     fn state(&self) -> MemberState {
         match () {
             () if self.holdings == 0 => MemberState::Idle,
-            () if self.remaining == 0 && !self.is_unknown => MemberState::Drained,
+            () if self.work.remaining == 0 && !self.is_unknown => MemberState::Drained,
             () if self.is_stuck => MemberState::Stuck,
             () => MemberState::Busy,
         }
@@ -404,10 +419,13 @@ fn slice_view(chain: &ChainView, end: Offset, count: &dyn Fn(&Pieces) -> Option<
     };
     let estimated_from = chain.movable.lowest().filter(|_| counts.is_none() && !is_done);
     let movable_max = estimated_from.and_then(|from| u64::try_from(end.saturating_sub(from)).ok());
+    let position = chain.undone_from.unwrap_or(end).min(end);
     ShareView {
         slots: chain.movable.slots(),
         remaining: movable.saturating_add(undone),
         handed_out: undone,
+        position,
+        log_records: end.abs_diff(position),
         underestimate_max: movable_max.map_or(0, |most| most.saturating_sub(movable)),
         counts: counts.map(|movable| ShareCounts {
             movable,

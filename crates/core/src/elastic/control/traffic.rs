@@ -1,4 +1,4 @@
-//! Measures how fast records arrive in the partitions of a group, and remembers how they spread over the slots.
+//! Measures when and how fast records arrive in the partitions of a group, and remembers how they spread over the slots.
 
 use std::collections::VecDeque;
 
@@ -7,13 +7,16 @@ use crate::elastic::partition_map::PartitionMap;
 use crate::elastic::{PartitionTraffic, Snapshot};
 use crate::group::model::{GroupEdit, TopicPartition};
 use crate::ids::{Offset, TopicId};
-use crate::limits::{LOAD_HORIZON_MS, MEASURED_OVER_MS_MIN};
+use crate::limits::{LOAD_HORIZON_MS, MEASURED_OVER_MS_MIN, SPLIT_FIRST_WORK_MS};
 
 /// Intervals that a rate is measured over.
 const INTERVALS: usize = 10;
 
 /// The steady rate leaves out so many of them with the most records. One burst may fall into two.
 const BURST_INTERVALS: usize = 2;
+
+/// The most log ends that are remembered of a partition. Beyond it every other one is forgotten.
+const ENDS_MAX: usize = 128;
 
 /// The measurements of all groups.
 #[derive(Debug, Default)]
@@ -27,6 +30,10 @@ struct Meter {
     last: Option<(u64, Offset)>,
     /// Records a minute in each interval, oldest first.
     rates: VecDeque<u64>,
+    /// Log ends that the group has not committed, ascending, each with when it was first seen.
+    ends: VecDeque<(Offset, u64)>,
+    /// The log end in the first planning round after a time without any.
+    unwatched_end: Offset,
     /// The hottest slot's part of the backlog in thousandths, and the log end when that was counted.
     hottest: Option<(u64, Offset)>,
     /// When a count was last asked for.
@@ -48,14 +55,47 @@ impl Traffic {
             for (&partition, state) in &view.partitions {
                 let (tp, end) = ((topic, partition), topics.log_end(topic, partition));
                 let meter = self.partitions.get_or_default(group.id, tp);
-                meter.sample(snapshot.now.mono_ms, end);
-                let earlier = meter
-                    .hottest
-                    .filter(|(_, until)| positions.lowest(tp) < Some(*until));
+                let (now_ms, lowest) = (snapshot.now.mono_ms, positions.lowest(tp));
+                let gap_ms = SPLIT_FIRST_WORK_MS.saturating_add(snapshot.settings.interval_ms);
+                if meter
+                    .last
+                    .is_none_or(|(at_ms, _)| now_ms.saturating_sub(at_ms) > gap_ms)
+                {
+                    (meter.unwatched_end, meter.last) = (end, None);
+                    meter.rates.clear();
+                }
+                meter.sample(now_ms, end);
+                meter.note_end(now_ms, lowest.unwrap_or(0), end);
+                let earlier = meter.hottest.filter(|(_, until)| lowest < Some(*until));
                 meter.hottest = state.hottest_permille().map(|share| (share, end)).or(earlier);
                 snapshot.traffic.insert(tp, meter.traffic());
             }
         }
+    }
+
+    /// Notes the log end at a member's commit, since the planner does not watch a member that is alone.
+    pub(in crate::elastic) fn committed(
+        &mut self,
+        group: &GroupEdit<'_, '_>,
+        tp: TopicPartition,
+        offset: Offset,
+    ) {
+        let meter = self.partitions.get_or_default(group.id, tp);
+        meter.note_end(group.now().mono_ms, offset, group.topics().log_end(tp.0, tp.1));
+    }
+
+    /// Returns by when an uncommitted record had arrived, in monotonic milliseconds.
+    pub(super) fn arrived_ms(&self, group: &str, tp: TopicPartition, offset: Offset) -> Option<u64> {
+        let ends = &self.partitions.get(group, tp)?.ends;
+        ends.get(ends.partition_point(|(end, _)| *end <= offset))
+            .map(|(_, at_ms)| *at_ms)
+    }
+
+    /// Returns whether a record arrived while the planner did not watch the group.
+    pub(super) fn came_unwatched(&self, group: &str, tp: TopicPartition, offset: Offset) -> bool {
+        self.partitions
+            .get(group, tp)
+            .is_some_and(|meter| offset < meter.unwatched_end)
     }
 
     /// Iterates over the counted partitions of a topic, each with its hottest slot's thousandths and the log end then.
@@ -87,6 +127,21 @@ impl Traffic {
 }
 
 impl Meter {
+    fn note_end(&mut self, now_ms: u64, committed: Offset, end: Offset) {
+        while self.ends.pop_front_if(|(seen, _)| *seen <= committed).is_some() {}
+        while self.ends.pop_back_if(|(seen, _)| *seen > end).is_some() {}
+        let is_new = |(seen, at_ms): &(Offset, u64)| {
+            *seen < end && now_ms.saturating_sub(*at_ms) >= MEASURED_OVER_MS_MIN
+        };
+        if end <= committed || !self.ends.back().is_none_or(is_new) {
+            return;
+        }
+        if self.ends.len() == ENDS_MAX {
+            self.ends = self.ends.iter().copied().step_by(2).collect();
+        }
+        self.ends.push_back((end, now_ms));
+    }
+
     fn sample(&mut self, now_ms: u64, end: Offset) {
         let (at_ms, before) = *self.last.get_or_insert((now_ms, end));
         let passed_ms = now_ms.saturating_sub(at_ms);

@@ -5,10 +5,11 @@
 use std::collections::BTreeMap;
 
 use super::average::mixed;
-use super::backlog_pace::BacklogPace;
+use super::lag::{Lag, Work};
 use crate::elastic::{Commits, MemberState, Progress};
 use crate::limits::{
-    COMMIT_INTERVAL_ASSUMED_MS, HANDED_OUT_RECORDS_MIN, MEASURED_OVER_MS_MIN, SLOW_STILL_MS_MIN,
+    COMMIT_INTERVAL_ASSUMED_MS, HANDED_OUT_AHEAD_MS, HANDED_OUT_RECORDS_MIN, MEASURED_OVER_MS_MIN,
+    SLOW_STILL_MS_MIN,
 };
 
 /// The activity of members, by group and member id.
@@ -62,8 +63,13 @@ pub(in crate::elastic) struct Activity {
     pub(in crate::elastic) rate: Option<u64>,
     /// Since when it has had a record that it has not committed, and made no progress.
     pub(in crate::elastic) uncommitted_ms: Option<u64>,
-    /// Its time per record, which stays exact below one record a second.
-    pub(super) backlog: BacklogPace,
+    /// Its lag, and its time per record, which stays exact below one record a second.
+    pub(super) lag: Lag,
+    /// The most records of an unsplit partition that it may not have processed: those that its latest commit left. 0 if
+    /// it is from before a restart of the broker and has not committed since.
+    pub(in crate::elastic) left: u64,
+    /// When it got its first assignment.
+    assigned_ms: Option<u64>,
     /// Records that it has committed.
     done: u64,
     /// `done` and the time when its rate was last measured.
@@ -82,7 +88,9 @@ impl Activity {
             commits: Commits::default(),
             rate: None,
             uncommitted_ms: None,
-            backlog: BacklogPace::default(),
+            lag: Lag::default(),
+            left: 0,
+            assigned_ms: None,
             done: 0,
             measured: None,
             first_interval_ms: 0,
@@ -96,10 +104,17 @@ impl Activity {
         let seen_ms = self.commits.last_ms.max(self.uncommitted_ms).unwrap_or(0);
         let silent_ms = now_ms.saturating_sub(seen_ms.max(self.since_ms));
         let interval_ms = self.commits.interval_ms.unwrap_or(COMMIT_INTERVAL_ASSUMED_MS);
+        let interval_ms = interval_ms.max(self.lag.last_poll_ms);
         let has_work = has_unsplit_work || self.uncommitted_ms.is_some();
         Progress {
-            record_us: self.backlog.record_us,
-            is_behind: self.backlog.is_behind,
+            record_us: self.lag.record_us,
+            measured_records: self.lag.measured_records,
+            keeping_up_per_min: self.lag.keeping_up_per_min(),
+            has_unmeasured_lag: self.lag.has_unmeasured_lag(),
+            unseen_ms: self.lag.unseen_ms(now_ms),
+            batch_records: self.lag.batch_records,
+            is_overdue: self.lag.is_overdue(),
+            is_behind: self.lag.is_behind(),
             is_stalled: has_work && silent_ms >= interval_ms.saturating_mul(2).max(SLOW_STILL_MS_MIN),
             ..Progress::default()
         }
@@ -115,6 +130,7 @@ impl Activity {
     /// Notes a commit that covers `records` more records. A commit of several partitions counts once.
     pub(super) fn committed(&mut self, now_ms: u64, records: u64) {
         self.done = self.done.saturating_add(records);
+        self.lag.committed(now_ms, records);
         let commits = &mut self.commits;
         if commits.last_ms == Some(now_ms) {
             return;
@@ -128,6 +144,28 @@ impl Activity {
         }
         commits.last_ms = Some(now_ms);
         self.uncommitted_ms = Some(now_ms);
+    }
+
+    /// Notes that the member has got other partitions.
+    pub(super) fn assigned(&mut self, now_ms: u64) {
+        if self.assigned_ms.is_none() && self.commits.last_ms.is_none() {
+            (self.assigned_ms, self.left) = (Some(now_ms), u64::MAX);
+        }
+    }
+
+    /// Notes that a commit is about to leave so many records of one partition. One at the member's start shows nothing.
+    pub(super) fn leaves(&mut self, now_ms: u64, records: u64) {
+        if self
+            .assigned_ms
+            .is_none_or(|at_ms| now_ms.saturating_sub(at_ms) >= HANDED_OUT_AHEAD_MS)
+        {
+            let is_same_request = self.commits.last_ms == Some(now_ms) && self.left < u64::MAX;
+            self.left = if is_same_request {
+                self.left.max(records)
+            } else {
+                records
+            };
+        }
     }
 
     /// Notes that the last commit may have come early, for a revocation. Alone it shows no interval.
@@ -145,7 +183,7 @@ impl Activity {
     /// Notes the first commit in a partition, which covers at most `records` records and leaves `left`. The member's
     /// start is not known, so measuring starts only now.
     pub(super) fn began(&mut self, now_ms: u64, records: u64, left: u64) {
-        self.backlog.began(now_ms, records, left);
+        self.lag.began(now_ms, records, left);
         if self.commits.last_ms.is_none() && self.state == MemberState::Busy {
             self.first_interval_ms = now_ms.saturating_sub(self.since_ms);
             // Fewer records may show only how long its start took.
@@ -155,6 +193,12 @@ impl Activity {
         }
         self.commits.last_ms = Some(now_ms);
         self.measured = Some((self.done, now_ms));
+    }
+
+    /// Measures the member's lag. Call it after [`Self::observe`].
+    pub(super) fn measure(&mut self, now_ms: u64, work: Work) {
+        let work = Some(work).filter(|_| self.state == MemberState::Busy);
+        self.lag.observe(now_ms, work, self.commits.interval_ms);
     }
 
     /// Notes the member's state, and whether records of slices are delivered to it and uncommitted.

@@ -126,6 +126,7 @@ impl Delivery {
                 .flows
                 .get_or_start(now_ms, group.id, tp, chain.member(), &self.activities);
             flow.delivered(now_ms, before);
+            flow.response_records = delivered as u64;
             if before == 0 {
                 self.gaps.started(now_ms, group.id, (tp, plan.chain));
             }
@@ -150,11 +151,12 @@ impl Delivery {
         let member_id = split.chain(plan.chain).map_or("", |chain| chain.member());
         let flow = self.flows.get_or_initial(group, tp, member_id, &self.activities);
         let is_repeated = split.is_repeated(live, plan);
-        let room = flow.room(if is_repeated {
-            0
-        } else {
-            split.outstanding(live, plan.chain)
-        });
+        let outstanding = match is_repeated {
+            true => 0,
+            false => split.outstanding(live, plan.chain),
+        };
+        let least_room = self.flows.least_window(group, tp.0).saturating_sub(outstanding);
+        let room = flow.room(outstanding).max(least_room);
         let is_uncommitted = |offset| !is_repeated && split.is_in_hand(live, plan.chain, offset);
         let portion = self
             .suspects

@@ -1,20 +1,48 @@
 //! The flow control windows of all members that read slices.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::activity::{Activities, Activity};
 use super::flow_window::{Flow, Pace};
 use crate::cursor::{ChainState, Divided, Live};
 use crate::elastic::partition_map::PartitionMap;
+use crate::elastic::{Handover, Snapshot};
 use crate::group::model::TopicPartition;
+use crate::ids::TopicId;
+use crate::limits::HANDED_OUT_RECORDS_MAX;
 
 /// One window per group, split partition and member.
 #[derive(Debug, Default)]
 pub(in crate::elastic) struct FlowControl {
     windows: PartitionMap<BTreeMap<String, Flow>>,
+    /// The topics of each group whose slots move by revocation, as of its latest planning round.
+    revoking: BTreeMap<String, BTreeSet<TopicId>>,
 }
 
 impl FlowControl {
+    pub(super) fn note_settings(&mut self, group: &str, snapshot: &Snapshot) {
+        let topics = snapshot.topics.iter();
+        let revoking = topics.filter(|(_, view)| view.settings.handover == Handover::Revoke);
+        self.revoking
+            .insert(group.to_owned(), revoking.map(|(id, _)| *id).collect());
+    }
+
+    /// Returns how many uncommitted records a member may have whatever its window says.
+    ///
+    /// A revocation takes back what was delivered, so only a fence needs a small window. Without one, the bound is what
+    /// the cursor remembers record by record.
+    pub(super) fn least_window(&self, group: &str, topic: TopicId) -> u64 {
+        let revokes = self
+            .revoking
+            .get(group)
+            .is_some_and(|topics| topics.contains(&topic));
+        if revokes {
+            HANDED_OUT_RECORDS_MAX as u64 / 2
+        } else {
+            0
+        }
+    }
+
     pub(super) fn get(&self, group: &str, tp: TopicPartition, member_id: &str) -> Option<&Flow> {
         self.windows.get(group, tp)?.get(member_id)
     }
@@ -85,6 +113,7 @@ impl FlowControl {
 
     pub(super) fn forget_group(&mut self, group: &str) {
         self.windows.remove_group(group);
+        self.revoking.remove(group);
     }
 
     /// Estimates the pace of a member that has committed nothing of the partition yet: its own from before the
@@ -102,7 +131,7 @@ impl FlowControl {
                 .map(|rate| rate.saturating_mul(1_000))
                 .or_else(|| {
                     // Known one commit earlier than the rate.
-                    1_000_000_000_u64.checked_div(activity.backlog.record_us?)
+                    1_000_000_000_u64.checked_div(activity.lag.record_us?)
                 }),
             interval_ms: activity.commits.interval_ms,
         };

@@ -5,6 +5,8 @@
 //! processes until its next commit, plus one second ([`HANDED_OUT_AHEAD_MS`]): it never waits for the broker, and
 //! gets no more than that.
 //!
+//! A revocation needs no fence, so under `revoke` a far larger window applies as well (`flow_control`).
+//!
 //! A member's rate is measured at its commits, with two exceptions:
 //!
 //! - A member that fills its window and has processed all of it at its next commit could have done more. Its
@@ -56,6 +58,8 @@ pub(in crate::elastic) struct Flow {
     measured_ms: u64,
     /// When the window was last raised without a commit.
     raised_ms: u64,
+    /// The records of the latest response.
+    pub(super) response_records: u64,
 }
 
 impl Flow {
@@ -71,6 +75,7 @@ impl Flow {
             is_bound: false,
             measured_ms: now_ms,
             raised_ms: now_ms,
+            response_records: 0,
         };
         flow.window = flow.wanted(0).unwrap_or(HANDED_OUT_RECORDS_START);
         flow

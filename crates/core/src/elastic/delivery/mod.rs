@@ -4,9 +4,9 @@
 //!   cursor through [`Ownership`], before the response leaves.
 //! - `partition_end`: when an empty response tells a client that it is at the end of the partition.
 //! - `deleted_records`: when a Fetch of a slice is out of range, and how its client goes on.
-//! - `activity`: how fast each member works and how often it commits; `backlog_pace`: its time per record.
+//! - `activity`: how fast each member works and how often it commits; `lag`: whether it is behind.
 //! - `flow_control`: how many records a member may have delivered and uncommitted; `flow_window` has the rules.
-//! - `slow_start`: short responses while another member could take work.
+//! - `slow_start`: responses that a member gets through soon, so that it can revoke; `ramp` has their sizes.
 //! - `draining`: members whose commits have to catch up before they revoke.
 //! - `last_offset_commits`: applications that commit the offset of their last record, not the next one.
 //! - `offset_maps`: commit metadata that must not reach another slice.
@@ -17,15 +17,16 @@
 
 mod activity;
 mod average;
-mod backlog_pace;
 mod deleted_records;
 mod draining;
 mod fetch;
 mod flow_control;
 mod flow_window;
+mod lag;
 mod last_offset_commits;
 mod offset_maps;
 mod partition_end;
+mod ramp;
 pub(super) mod search;
 mod slow_records;
 mod slow_start;
@@ -39,9 +40,10 @@ pub use fetch::{SliceFetch, SliceRead, SliceRecall};
 pub(crate) use fetch::{note_searched, recall_slice, refresh_fenced};
 #[cfg(test)]
 pub(super) use flow_window::{Flow, Pace};
+pub(super) use lag::Work;
 pub(super) use offset_maps::portable_metadata;
 pub(crate) use partition_end::shows_end;
-pub(super) use slow_start::Ramp;
+pub(super) use ramp::{Ramp, RampPart};
 
 use super::inference::{GapLimit, GapStalls};
 use super::ownership::Ownership;
@@ -116,9 +118,6 @@ impl Delivery {
         let (now_ms, after) = (group.now().mono_ms, uncommitted(group.view(), ownership));
         let activity = self.activities.get_or_start(now_ms, group.id, member_id);
         activity.committed(now_ms, before.saturating_sub(after));
-        activity
-            .backlog
-            .committed(now_ms, before.saturating_sub(after), after);
         let flow = self
             .flows
             .get_or_start(now_ms, group.id, tp, member_id, &self.activities);
@@ -146,17 +145,26 @@ impl Delivery {
         let activity = self.activities.get_or_start(now_ms, view.id, member_id);
         let between = |from: Offset, to: Offset| topics.records_between(tp.0, tp.1, from, to);
         let left = between(offset.max(0), topics.log_end(tp.0, tp.1));
+        activity.leaves(now_ms, left);
         match view.cursor(tp) {
             None => activity.began(now_ms, between(topics.log_start(tp.0, tp.1), offset), left),
             Some(Cursor::Plain(before)) if offset > before.offset => {
-                let records = between(before.offset, offset);
-                activity.committed(now_ms, records);
-                activity.backlog.committed(now_ms, records, left);
+                activity.committed(now_ms, between(before.offset, offset));
                 if view.sharers(tp).is_some() {
                     activity.committed_to_revoke();
                 }
             }
             Some(_) => {}
+        }
+    }
+
+    /// Notes that a member has got other partitions. None of their records are processed yet.
+    pub(super) fn assignment_changed(&mut self, group: &GroupEdit<'_, '_>, member_id: &str) {
+        if group.view().member(member_id).is_some() {
+            let activity = self
+                .activities
+                .get_or_start(group.now().mono_ms, group.id, member_id);
+            activity.assigned(group.now().mono_ms);
         }
     }
 
@@ -226,6 +234,7 @@ impl Delivery {
     /// Notes which responses are limited until the next planning round.
     pub(crate) fn limit_fetches(&mut self, group: &GroupEdit<'_, '_>, snapshot: &Snapshot) {
         self.slow_start.observe(group.id, snapshot);
+        self.flows.note_settings(group.id, snapshot);
         self.gaps.note_settings(group, snapshot);
     }
 
@@ -255,7 +264,7 @@ impl Delivery {
         super::planner::median(
             self.activities
                 .of_group(group)
-                .filter_map(|activity| activity.backlog.record_us),
+                .filter_map(|activity| activity.lag.record_us),
         )
     }
 
@@ -266,12 +275,11 @@ impl Delivery {
         group: &str,
         member_id: &str,
         state: MemberState,
-        (remaining, uncommitted): (u64, u64),
+        (work, uncommitted): (Work, u64),
     ) -> &Activity {
         let activity = self.activities.get_or_start(now_ms, group, member_id);
         activity.observe(now_ms, state, uncommitted > 0);
-        let is_busy = state == MemberState::Busy;
-        activity.backlog.observe(now_ms, is_busy.then_some(remaining));
+        activity.measure(now_ms, work);
         activity
     }
 

@@ -137,7 +137,10 @@ impl SiblingGate {
             if self.lulls.is_holding(group.id) {
                 // No member has processed records that are held back.
                 for member in snapshot.members.values_mut() {
-                    member.progress.usual_uncommitted = 0;
+                    (
+                        member.progress.usual_uncommitted,
+                        member.progress.unwatched_records,
+                    ) = (0, u64::MAX);
                 }
             }
             let (Some(&first), Some(combined)) = (set.first(), combine(snapshot, set)) else {

@@ -179,6 +179,55 @@ pub fn deal(weights: &Weights, start: &[u64]) -> Vec<Side> {
     sides
 }
 
+/// Deals the slots so that the sides have records in proportion to `parts`. Side 0 is the owner, which keeps `kept` records.
+///
+/// Slots without records are dealt in the same proportion, and stay away from sides that have too many.
+pub(super) fn deal_in_parts(weights: &Weights, kept: u64, parts: &[u64]) -> Vec<Side> {
+    let mut sides = vec![Side::default(); parts.len()];
+    let records = |sides: &[Side], at: usize| {
+        let own = sides.get(at).map_or(0, |side| side.records);
+        own.saturating_add(if at == 0 { kept } else { 0 }) as f64
+    };
+    let per_part =
+        weights.total().saturating_add(kept) as f64 / parts.iter().map(|part| *part as f64).sum::<f64>();
+    let mut order: Vec<Atom> = weights.atoms.clone();
+    order.sort_by_key(|atom| (std::cmp::Reverse(atom.records), atom.first));
+    let mut widths = vec![0usize; parts.len()];
+    for atom in order {
+        let slots: SlotSet = weights.slots_of(atom).collect();
+        // The owner wins a near tie, since it is at work on the largest atom.
+        let fullness = |(at, part): (usize, &u64)| {
+            let part = *part as f64
+                * if at == 0 && atom.records as f64 >= per_part * *part as f64 {
+                    1.25
+                } else {
+                    1.0
+                };
+            let filled = (records(&sides, at) + atom.records as f64) / part;
+            let is_heavy = filled > per_part * (1.0 + 1.0 / HEAVY_BY_PARTS as f64);
+            let width = (widths.get(at).copied().unwrap_or(0) + slots.len()) as f64 / part;
+            match atom.records {
+                0 => (at, is_heavy, width),
+                _ => (at, false, filled),
+            }
+        };
+        let open = parts
+            .iter()
+            .enumerate()
+            .filter(|(_, part)| **part > 0)
+            .map(fullness);
+        let to = open
+            .min_by(|a, b| a.1.cmp(&b.1).then(a.2.total_cmp(&b.2)))
+            .map_or(0, |(at, ..)| at);
+        if let Some((side, width)) = sides.get_mut(to).zip(widths.get_mut(to)) {
+            side.records = side.records.saturating_add(atom.records);
+            side.slots.insert_all(&slots);
+            *width += slots.len();
+        }
+    }
+    sides
+}
+
 /// The first side with the least key.
 fn lightest<K: Ord>(sides: &[u64], key: impl Fn(usize) -> K) -> Option<usize> {
     (0..sides.len()).min_by_key(|at| key(*at))

@@ -13,13 +13,14 @@ use super::inputs::{
 };
 use super::settings::{Handover, Mode};
 use super::snapshot::{DividedView, Loose, MemberId, MemberState, Reading, Snapshot, TopicView, Transit};
-use super::split::obstacle;
-use super::thresholds::{median_record_us, part_records};
+use super::split::{obstacle, refuses};
+use super::thresholds::{by_time, goes_by_number, median_record_us, part_records};
 use crate::ids::TopicId;
 use crate::slots::SlotSet;
 pub(in crate::elastic) use in_flight::is_unresponsive;
 
 mod candidates;
+mod capacity;
 mod in_flight;
 mod slow;
 
@@ -37,6 +38,10 @@ pub(super) struct Gather<'a> {
     held: BTreeSet<Place>,
     /// Whole partitions that this plan has assigned.
     assigned: BTreeMap<Place, MemberId>,
+    /// Members that this plan moves something from or to, and those at either end of a fence or of slots without an owner.
+    moved: BTreeSet<MemberId>,
+    /// Whether the speed of any member is known.
+    has_speed: bool,
     /// Members whose pending slots are with an unresponsive member.
     kept_waiting: BTreeSet<&'a str>,
 }
@@ -49,7 +54,7 @@ impl<'a> Gather<'a> {
             load.0 = load.0.saturating_add(records);
             load.1 = load.1.saturating_add(items);
         };
-        let mut kept_waiting = BTreeSet::new();
+        let (mut kept_waiting, mut moved) = (BTreeSet::new(), BTreeSet::new());
         for (id, member) in &snapshot.members {
             let mut sources = member.progress.waits_for.iter();
             if sources.any(|source| is_unresponsive(snapshot, source)) {
@@ -72,6 +77,7 @@ impl<'a> Gather<'a> {
                         add(member, share.remaining, 1);
                     }
                     let is_late = |transit: &&Transit| is_unresponsive(snapshot, &transit.source);
+                    moved.extend(divided.transits.iter().map(|transit| transit.source.clone()));
                     let late = divided.transits.iter().filter(is_late);
                     kept_waiting.extend(late.filter_map(|transit| transit.target.as_deref()));
                     let coming = divided.transits.iter().filter(|transit| !is_late(transit));
@@ -83,6 +89,7 @@ impl<'a> Gather<'a> {
                     for (target, remaining) in coming.chain(promised) {
                         if let Some(target) = target {
                             add(target, remaining, 0);
+                            moved.insert(target.clone());
                         }
                     }
                 }
@@ -94,6 +101,8 @@ impl<'a> Gather<'a> {
             served: BTreeSet::new(),
             held: BTreeSet::new(),
             assigned: BTreeMap::new(),
+            moved,
+            has_speed: snapshot.usual_record_s().is_some(),
             kept_waiting,
         }
     }
@@ -102,6 +111,7 @@ impl<'a> Gather<'a> {
     pub(super) fn changed(&mut self, change: &Change) {
         for moved in &change.moves {
             self.held.insert((moved.of.topic, moved.of.partition));
+            self.moved.extend(moved.from.iter().chain([&moved.to]).cloned());
             if moved.how == How::Assign {
                 let place = (moved.of.topic, moved.of.partition);
                 self.assigned.insert(place, moved.to.clone());
@@ -145,6 +155,10 @@ impl<'a> Gather<'a> {
         self.held.contains(&place)
     }
 
+    fn is_moved(&self, member: &str) -> bool {
+        self.moved.contains(member)
+    }
+
     fn load(&self, member: &str) -> (u64, u32) {
         self.loads.get(member).copied().unwrap_or_default()
     }
@@ -165,37 +179,11 @@ impl<'a> Gather<'a> {
                 id: id.clone(),
                 drained: member.state == MemberState::Drained,
                 for_ms: self.age(member.since_ms),
-                arrivals: member.progress.arrivals,
+                arrivals: 0,
             })
             .collect();
         needy.sort_by(|a, b| b.for_ms.cmp(&a.for_ms).then_with(|| a.id.cmp(&b.id)));
         needy
-    }
-
-    /// Returns the busy members that have time for more and may be interrupted, the least loaded first.
-    fn with_spare_capacity(&self) -> Vec<IdleMember> {
-        let is_free = |id: &MemberId, member: &super::MemberView| {
-            self.load(id).0 <= member.progress.usual_uncommitted
-                && !self.served.contains(id)
-                && !self.is_in_a_move(member)
-                && self
-                    .snapshot
-                    .unrevocable
-                    .keys()
-                    .all(|(holder, _, _)| holder != id)
-        };
-        let members = self.snapshot.members.iter();
-        let mut spare: Vec<IdleMember> = members
-            .filter(|(id, member)| member.could_take_work() && !member.is_needy() && is_free(id, member))
-            .map(|(id, member)| IdleMember {
-                id: id.clone(),
-                drained: true,
-                for_ms: 0,
-                arrivals: member.progress.arrivals,
-            })
-            .collect();
-        spare.sort_by_key(|member| member.arrivals);
-        spare
     }
 
     pub(super) fn give_back(
@@ -276,7 +264,6 @@ impl<'a> Gather<'a> {
     /// The next question about dividing; none: there is nobody to divide for.
     pub(super) fn divide(&self, snapshot: &Snapshot) -> Option<DivideInputs> {
         let mut needy = self.needy();
-        needy.extend(self.with_spare_capacity());
         needy.truncate(NEEDY_MAX);
         if needy.is_empty() {
             return None;
@@ -293,7 +280,24 @@ impl<'a> Gather<'a> {
             if candidates.len() == CANDIDATES_MAX {
                 break;
             }
-            let candidate = self.candidate(holding, &needy);
+            let mut candidate = self.candidate(holding, &needy);
+            if !self.goes_by_number(holding) {
+                // It is dealt by capacity, and here only to name what stands in the way.
+                if snapshot
+                    .members
+                    .get(holding.owner)
+                    .is_some_and(|owner| owner.progress.is_behind)
+                {
+                    by_time(&mut candidate, &holding.view.settings);
+                }
+                let mut takers = std::mem::take(&mut candidate.takers);
+                takers.retain(|(at, is_new)| {
+                    needy
+                        .get(usize::from(*at))
+                        .is_some_and(|one| refuses(&candidate, one, *is_new))
+                });
+                candidate.takers = takers;
+            }
             if candidate.takers.is_empty() {
                 continue;
             }
@@ -312,6 +316,15 @@ impl<'a> Gather<'a> {
             needy,
             candidates,
             victim: None,
+        })
+    }
+
+    fn goes_by_number(&self, holding: &candidates::Holding<'_>) -> bool {
+        let owner = self.snapshot.members.get(holding.owner);
+        // A split that exists goes on without a speed too.
+        let has_no_speed = |owner: &super::MemberView| owner.progress.is_stalled || !self.has_speed;
+        owner.is_some_and(|owner| {
+            goes_by_number(&holding.view.settings, owner) || (holding.share.is_some() && has_no_speed(owner))
         })
     }
 

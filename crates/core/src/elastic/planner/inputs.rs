@@ -81,7 +81,7 @@ pub struct IdleMember {
     pub drained: bool,
     /// For how long, in milliseconds.
     pub for_ms: u64,
-    /// See [`super::Progress::arrivals`].
+    /// Its part of a cut by capacity: the records that it is to get, those that will arrive included. 0 in an even cut.
     pub arrivals: u64,
 }
 
@@ -123,7 +123,7 @@ pub struct Candidate {
     pub record_us: Option<u64>,
     /// Whether the owner is stalled or overdue with a revocation. Any other candidate then comes first.
     pub is_stalled: bool,
-    /// [`super::Progress::arrivals`] of the owner.
+    /// The owner's part of a cut by capacity, as in [`IdleMember::arrivals`].
     pub arrivals: u64,
     /// Commits with progress of the owner.
     pub commits: u64,

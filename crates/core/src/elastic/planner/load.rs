@@ -9,12 +9,20 @@ use anabranch_wire::slot::SLOTS;
 use super::counts::SlotCounts;
 use super::settings::ElasticSettings;
 use super::snapshot::{DividedView, MemberState, MemberView, PartitionView, Reading, ShareView, Snapshot};
-use super::thresholds::median_record_us;
 use crate::group::model::TopicPartition;
-use crate::limits::{COMMIT_INTERVAL_ASSUMED_MS, HANDED_OUT_AHEAD_MS, LOAD_HORIZON_MS, SPLIT_FIRST_WORK_MS};
+use crate::limits::{HANDED_OUT_AHEAD_MS, LOAD_HORIZON_MS, SPLIT_FIRST_WORK_MS, SPLIT_WORK_MS};
 
-/// A member has spare capacity if its own records take at most so many thousandths of its time.
-const SPARE_UP_TO_PERMILLE: u64 = 750;
+/// A member has spare capacity if its own records take at most this part of its time.
+const SPARE_UP_TO: f64 = 0.75;
+
+/// The most of its time that a member is assumed to need, if it keeps up and its speed is not known.
+const ASSUMED_BUSY: f64 = 0.5;
+
+/// A member's speed counts as the group's unless it differs by so many standard errors of records that vary widely.
+const STANDARD_ERRORS: f64 = 3.5;
+
+/// A rough measurement counts as one of at most so many records. It may make a member look too fast, never too slow.
+pub(in crate::elastic) const ROUGH_RECORDS_MAX: u64 = 16;
 
 /// Fewer records say nothing about the keys of those to come.
 const KEY_SAMPLE_MIN: u64 = 100;
@@ -86,70 +94,165 @@ impl PartitionView {
     }
 }
 
+impl ShareView {
+    /// Returns the part of a partition's new records that the slice gets. A hot key has more than its one slot suggests.
+    pub(in crate::elastic) fn share_of_arrivals(&self) -> f64 {
+        let by_slots = self.slots.len() as f64 / SLOTS as f64;
+        match self.log_records >= KEY_SAMPLE_MIN {
+            true => by_slots
+                .max(self.remaining as f64 / self.log_records as f64)
+                .min(1.0),
+            false => by_slots,
+        }
+    }
+}
+
+/// What a member has to do, and how fast it is expected to be.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Capacity {
+    pub(super) record_s: f64,
+    /// Its records that are probably not processed yet.
+    pub(super) backlog: f64,
+    pub(super) arrivals_per_s: f64,
+}
+
+impl Capacity {
+    /// Returns the part of its time that new records take.
+    pub(super) fn busy(self) -> f64 {
+        self.arrivals_per_s * self.record_s
+    }
+
+    pub(super) fn backlog_s(self) -> f64 {
+        self.backlog * self.record_s
+    }
+}
+
 impl MemberView {
     /// Returns whether the member has no work, or time for more.
     pub(in crate::elastic) fn could_take_work(&self) -> bool {
         self.is_needy() || (self.state == MemberState::Busy && self.progress.has_spare_capacity)
     }
 
-    /// Returns for how many milliseconds records may have arrived that the member has processed and not yet committed.
-    fn uncommitted_span_ms(&self, now_ms: u64) -> u64 {
-        let last_ms = self.commits.last_ms;
-        let since_commit_ms = last_ms.map_or(u64::MAX, |at_ms| now_ms.saturating_sub(at_ms));
-        // Until two commits have shown its interval, it may be a sink that writes once a minute.
-        let at_work_ms = now_ms.saturating_sub(self.since_ms);
-        let interval_ms = self
-            .commits
-            .interval_ms
-            .unwrap_or(at_work_ms.min(LOAD_HORIZON_MS));
-        since_commit_ms.min(interval_ms.max(COMMIT_INTERVAL_ASSUMED_MS)) + HANDED_OUT_AHEAD_MS
+    /// Returns what is expected of a member with `remaining` records, in a group whose records take `usual_s` seconds.
+    pub(super) fn capacity(&self, usual_s: f64, remaining: u64) -> Capacity {
+        let progress = &self.progress;
+        let arrivals_per_s = progress.arrivals as f64 * 1e3 / LOAD_HORIZON_MS as f64;
+        let own_s = progress.record_us.map(|us| us as f64 / 1e6);
+        if progress.is_overdue {
+            // Nothing shows how far it is. The records that wait are taken to need as long again.
+            let record_s = progress.unseen_ms as f64 / 1e3 * 2.0 / remaining.max(1) as f64;
+            return Capacity {
+                record_s: own_s.unwrap_or(usual_s).max(record_s),
+                backlog: remaining as f64,
+                arrivals_per_s,
+            };
+        }
+        let record_s = match own_s.filter(|_| progress.measured_records > 0) {
+            Some(own_s) => {
+                let error = STANDARD_ERRORS / (progress.measured_records as f64).sqrt();
+                let is_enough =
+                    progress.measured_records > if own_s < usual_s { ROUGH_RECORDS_MAX } else { 3 };
+                if is_enough && (own_s / usual_s).ln().abs() > error {
+                    own_s
+                } else {
+                    usual_s
+                }
+            }
+            // The measured ones may be the slow ones.
+            None => {
+                let kept_up_s = progress
+                    .keeping_up_per_min
+                    .map(|per_min| ASSUMED_BUSY * 60.0 / per_min.max(1) as f64);
+                own_s.into_iter().chain(kept_up_s).fold(usual_s, f64::min)
+            }
+        };
+        Capacity {
+            record_s,
+            backlog: (remaining as f64 - progress.unseen_ms as f64 / 1e3 / record_s).max(0.0),
+            arrivals_per_s,
+        }
     }
 }
 
 /// The sums over the partitions and slices of one member.
 #[derive(Clone, Copy, Default)]
 struct Holdings {
-    steady_per_min: u64,
-    latest_per_min: u64,
+    steady_per_min: f64,
+    /// The same with all slots of its partitions.
+    whole_per_min: f64,
     remaining: u64,
     has_slice: bool,
 }
 
 impl Snapshot {
+    /// Returns the mean seconds that a record takes the members, or `None` if none has been measured.
+    pub(super) fn usual_record_s(&self) -> Option<f64> {
+        let measured = self.members.values().filter_map(|member| {
+            let progress = &member.progress;
+            // What was measured in an earlier backlog may be out of date.
+            let weight = if progress.is_behind { 1.0 } else { 0.1 };
+            Some((
+                progress.record_us? as f64 / 1e6,
+                progress.measured_records.max(1) as f64 * weight,
+            ))
+        });
+        let (seconds, records) = measured.fold((0.0, 0.0), |sum, (record_s, records)| {
+            (sum.0 + record_s * records, sum.1 + records)
+        });
+        let overdue = self.members.values().filter(|member| member.progress.is_overdue);
+        // Without any measurement all members count as equal, whatever the time.
+        (seconds > 0.0).then(|| seconds / records).or_else(|| {
+            let holdings = self.holdings();
+            let most = holdings.values().map(|held| held.remaining).max()?;
+            Some(
+                overdue.map(|member| member.progress.unseen_ms).max()? as f64 / 1e3 * 2.0
+                    / most.max(1) as f64,
+            )
+        })
+    }
+
     /// Works out from [`Snapshot::traffic`] what arrives for each member, and which members have time for more.
     pub(in crate::elastic) fn estimate_loads(&mut self) {
-        let (holdings, usual_us) = (self.holdings(), median_record_us(self));
-        let is_one_behind = self.members.values().any(|member| member.progress.is_behind);
+        let (holdings, usual_s) = (self.holdings(), self.usual_record_s());
+        let batch_records = self.members.values().map(|one| one.progress.batch_records).max();
+        let mut capacities = Vec::new();
         for (id, member) in &mut self.members {
             let held = holdings.get(id).copied().unwrap_or_default();
-            let open_ms = member.uncommitted_span_ms(self.now.mono_ms);
-            // Half as many again, since records do not come evenly.
-            let usual = held
-                .steady_per_min
-                .max(held.latest_per_min)
-                .saturating_mul(open_ms * 3 / 2)
-                / 60_000;
-            // A slice with a hot key gets more than its number of slots suggests.
-            let measured_per_min = member
-                .rate
-                .filter(|_| held.has_slice)
-                .unwrap_or(0)
-                .saturating_mul(60);
             let progress = &mut member.progress;
-            let busy_permille = progress.record_us.or(usual_us).map(|record_us| {
-                held.steady_per_min
-                    .max(measured_per_min)
-                    .saturating_mul(record_us)
-                    / 60_000
-            });
-            progress.arrivals = held.steady_per_min.saturating_mul(LOAD_HORIZON_MS) / 60_000;
-            progress.usual_uncommitted = if progress.is_behind { 0 } else { usual };
-            progress.has_spare_capacity = is_one_behind
-                && member.commits.seen > 0
-                && held.steady_per_min > 0
-                && !progress.is_stalled
-                && held.remaining <= progress.usual_uncommitted
-                && busy_permille.is_some_and(|busy| busy <= SPARE_UP_TO_PERMILLE);
+            // An application that commits by count leaves its last records uncommitted for good.
+            progress.is_stalled &= Some(held.remaining) >= batch_records;
+            progress.is_overdue &= Some(held.remaining) >= batch_records;
+            progress.is_behind |= progress.is_overdue;
+            progress.steady_per_min = held.steady_per_min as u64;
+            // Until two commits have shown its interval, a member with only a stream may commit once a minute.
+            progress.is_stalled &= member.commits.interval_ms.is_some()
+                || held.has_slice
+                || held.steady_per_min == 0.0
+                || progress.is_behind;
+            // The slots of a slice without a backlog do not show its hot keys.
+            let measured_per_min = progress.keeping_up_per_min.filter(|_| held.has_slice);
+            let per_min = held
+                .steady_per_min
+                .max(held.whole_per_min.min(measured_per_min.unwrap_or(0) as f64));
+            let within = |ms: u64| (per_min * ms as f64 / 60e3) as u64;
+            progress.arrivals = within(LOAD_HORIZON_MS);
+            // Half as many again, since records do not come evenly.
+            progress.usual_uncommitted = match progress.is_behind {
+                true => 0,
+                false => within((progress.unseen_ms.min(LOAD_HORIZON_MS) + HANDED_OUT_AHEAD_MS) * 3 / 2),
+            };
+            if let Some(usual_s) = usual_s {
+                progress.unwatched_records = 0;
+                capacities.push(member.capacity(usual_s, held.remaining));
+            }
+        }
+        let longest_s = capacities.iter().map(|one| one.backlog_s()).fold(0.0, f64::max);
+        for (member, capacity) in self.members.values_mut().zip(capacities) {
+            member.progress.has_spare_capacity = longest_s * 1e3 >= SPLIT_WORK_MS as f64
+                && capacity.backlog_s() <= longest_s * SPARE_UP_TO
+                && capacity.busy() <= SPARE_UP_TO
+                && !member.progress.has_unmeasured_lag
+                && !member.progress.is_overdue;
         }
     }
 
@@ -160,42 +263,37 @@ impl Snapshot {
         settings: &ElasticSettings,
         split: &DividedView,
     ) -> bool {
-        let holders = || split.shares.keys().filter_map(|id| self.members.get(id));
-        let Some(record_us) = holders().filter_map(|one| one.progress.record_us).max() else {
+        let Some(usual_s) = self.usual_record_s() else {
             return false;
         };
-        let remaining = split
-            .shares
-            .values()
-            .map(|slice| slice.remaining)
-            .fold(0, u64::saturating_add);
-        let interval_ms = holders()
-            .filter_map(|one| one.commits.interval_ms)
-            .max()
-            .unwrap_or(0);
-        // What would be split again is a backlog, by number or by time.
-        let usual = holders().map(|one| one.progress.usual_uncommitted);
-        let usual = usual
-            .filter(|_| settings.adaptive.split_records)
-            .fold(0, u64::saturating_add);
-        let is_backlog = remaining.saturating_sub(usual) >= settings.split_min_remaining
-            || remaining.saturating_mul(record_us) / 1_000 >= SPLIT_FIRST_WORK_MS.saturating_add(interval_ms);
-        let steady_per_min = self.traffic.get(&tp).map_or(0, |traffic| traffic.steady_per_min);
-        let busy_permille = |(id, slice): (&String, &ShareView)| {
-            let own_per_min = self.members.get(id).map_or(0, |one| {
-                one.progress.arrivals.saturating_mul(60_000) / LOAD_HORIZON_MS
-            });
-            let gained_per_min =
-                steady_per_min.saturating_mul((SLOTS - slice.slots.len()) as u64) / SLOTS as u64;
-            own_per_min
-                .saturating_add(gained_per_min)
-                .saturating_mul(record_us)
-                / 60_000
-        };
-        !is_backlog
-            && split.loose.is_empty()
-            && holders().all(|one| !one.progress.is_behind && !one.progress.is_stalled)
-            && split.shares.iter().map(busy_permille).max() <= Some(SPARE_UP_TO_PERMILLE)
+        let steady_per_s = self.traffic.get(&tp).map_or(0, |traffic| traffic.steady_per_min) as f64 / 60.0;
+        // Few records come unevenly, and the delay of a merge must not begin anew each time.
+        let least_per_s = (steady_per_s - (steady_per_s / 2.0).sqrt()).max(steady_per_s / 2.0);
+        let (mut backlog_s, mut remaining) = (0.0, 0_u64);
+        for (id, slice) in &split.shares {
+            let Some(member) = self.members.get(id) else {
+                return false;
+            };
+            let capacity = member.capacity(usual_s, slice.remaining);
+            // Only a measurement counts here, not what is assumed of a member that keeps up.
+            let known_s = if member.progress.measured_records > 0 {
+                capacity.record_s
+            } else {
+                usual_s
+            };
+            let all_per_s = member.progress.steady_per_min as f64 / 60.0;
+            let other_per_s = (all_per_s - steady_per_s * slice.share_of_arrivals()).max(0.0);
+            let busy = (other_per_s + least_per_s) * known_s;
+            if member.progress.is_overdue || busy > SPARE_UP_TO {
+                return false;
+            }
+            backlog_s += capacity.backlog_s();
+            remaining = remaining.saturating_add(slice.remaining);
+        }
+        let would_split = !settings.adaptive.split_records && remaining >= settings.split_min_remaining;
+        split.loose.iter().all(|loose| loose.set_aside.is_none())
+            && !would_split
+            && backlog_s * 1e3 < SPLIT_FIRST_WORK_MS as f64
     }
 
     fn holdings(&self) -> BTreeMap<String, Holdings> {
@@ -203,23 +301,22 @@ impl Snapshot {
         for (&topic, view) in &self.topics {
             for (&partition, state) in &view.partitions {
                 let traffic = self.traffic.get(&(topic, partition)).copied().unwrap_or_default();
-                let mut add = |id: &String, slots: usize, remaining: u64| {
-                    let part = |rate: u64| rate.saturating_mul(slots as u64) / SLOTS as u64;
+                let mut add = |id: &String, share: f64, remaining: u64| {
                     let held = all.entry(id.clone()).or_default();
-                    held.steady_per_min = held.steady_per_min.saturating_add(part(traffic.steady_per_min));
-                    held.latest_per_min = held.latest_per_min.saturating_add(part(traffic.latest_per_min));
+                    held.steady_per_min += traffic.steady_per_min as f64 * share;
+                    held.whole_per_min += traffic.steady_per_min as f64;
                     held.remaining = held.remaining.saturating_add(remaining);
-                    held.has_slice |= slots < SLOTS;
+                    held.has_slice |= share < 1.0;
                 };
                 match &state.reading {
                     Reading::Plain(unsplit) => {
                         if let Some(id) = &unsplit.holder {
-                            add(id, SLOTS, unsplit.remaining);
+                            add(id, 1.0, unsplit.remaining);
                         }
                     }
                     Reading::Divided(split) => {
                         for (id, slice) in &split.shares {
-                            add(id, slice.slots.len(), slice.remaining);
+                            add(id, slice.share_of_arrivals(), slice.remaining);
                         }
                     }
                 }

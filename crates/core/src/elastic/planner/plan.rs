@@ -52,6 +52,7 @@ pub fn plan(snapshot: &Snapshot) -> Plan {
     planning.give_away(snapshot);
     planning.isolate(snapshot);
     planning.place(snapshot);
+    planning.deal();
     planning.divide(snapshot);
     if !snapshot.paused {
         planning.calm_down(snapshot);
@@ -167,6 +168,18 @@ impl Planning<'_> {
                 return;
             }
         }
+    }
+
+    /// Backlogs are dealt to the members that have time for them.
+    fn deal(&mut self) {
+        let (cuts, uncounted) = self.gather.deal_by_capacity();
+        for inputs in cuts {
+            self.ask(Inputs::Divide(Box::new(inputs)));
+        }
+        for one in &uncounted {
+            self.gather.hold((one.topic, one.partition));
+        }
+        self.plan.uncounted.extend(uncounted);
     }
 
     /// Shares are divided for members without work: step (a) of the operation, and on, until nobody is without work or

@@ -33,6 +33,8 @@ pub struct Snapshot {
     pub unrevocable: BTreeMap<(MemberId, TopicId, i32), String>,
     /// What was measured of each partition.
     pub traffic: BTreeMap<(TopicId, i32), PartitionTraffic>,
+    /// The number of members beyond which the group has not become faster, if more were tried.
+    pub downstream_limit: Option<u64>,
     /// Partitions whose split has to end because `elastic.order` has changed.
     pub ending: BTreeSet<(TopicId, i32)>,
     /// The members.
@@ -87,8 +89,24 @@ pub struct Commits {
 pub struct Progress {
     /// Microseconds that a record takes it, as last measured while it had a backlog.
     pub record_us: Option<u64>,
-    /// Whether it still has that backlog.
+    /// The records that this was measured on; 0 if the member has been faster since, by an unknown amount.
+    pub measured_records: u64,
+    /// Whether its commits have shown a backlog that is worth a split, and none has shown yet that it has caught up.
     pub is_behind: bool,
+    /// Records that arrive in a minute in its partitions, counting a slice by its slots or its backlog.
+    pub steady_per_min: u64,
+    /// Records that it commits in a minute, since it has had no lag.
+    pub keeping_up_per_min: Option<u64>,
+    /// Whether its latest commit left records waiting, and nothing has shown yet how long they take.
+    pub has_unmeasured_lag: bool,
+    /// For how many milliseconds it may have worked on records that it has not committed.
+    pub unseen_ms: u64,
+    /// The records in each of its commits, if it commits by count or in full batches; else 0.
+    pub batch_records: u64,
+    /// Whether it is behind in that it has not committed a growing number of records for long.
+    pub is_overdue: bool,
+    /// Records of a backlog that grew while the planner did not watch the group. 0 once a member's speed is known.
+    pub unwatched_records: u64,
     /// Whether it has records in work and has missed its usual commits.
     pub is_stalled: bool,
     /// Since when it has been asked to revoke a partition so that slots can move.
@@ -99,7 +117,7 @@ pub struct Progress {
     pub arrivals: u64,
     /// So many uncommitted records are no lag: a stream has brought them since its last commit.
     pub usual_uncommitted: u64,
-    /// Whether it keeps up and has time left, while another member is behind.
+    /// Whether it keeps up and has time left, while another member has a backlog.
     pub has_spare_capacity: bool,
 }
 
@@ -172,6 +190,8 @@ pub struct PlainView {
     pub holder: Option<MemberId>,
     /// Records from the committed position to the end of the log.
     pub remaining: u64,
+    /// The offset of the first of them.
+    pub position: Offset,
     /// There are records, but the group has committed nothing: how many its holder will read is its own choice.
     pub without_position: bool,
     /// The same by slot, if they were counted.
@@ -202,6 +222,10 @@ pub struct ShareView {
     pub remaining: u64,
     /// Those of them that were handed out. They stay with the member, whatever moves.
     pub handed_out: u64,
+    /// No record that is still to be processed has a lower offset.
+    pub position: Offset,
+    /// The records of all slots from there on, at most.
+    pub log_records: u64,
     /// Where nothing was counted, `remaining` goes by the number of slots: the share may have up to so many records more.
     pub underestimate_max: u64,
     /// Per slot, if they were counted.

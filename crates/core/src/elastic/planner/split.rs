@@ -9,7 +9,7 @@
 
 use std::cmp::{Ordering, Reverse};
 
-use super::cut::{Side, Weights, deal};
+use super::cut::{Side, Weights, deal, deal_in_parts};
 use super::decision::{Change, How, Kind, Move, Outcome, PassedOver, ShareChange, Why, WhyNot};
 use super::inputs::{Candidate, DivideInputs, IdleMember};
 use super::settings::{Handover, Mode};
@@ -45,9 +45,14 @@ pub(super) fn choose(inputs: &DivideInputs) -> Result<Choice, (WhyNot, Option<us
             let Some(new_sharer) = taker(candidate, at) else {
                 continue;
             };
-            let has = served.get(number).map_or(0, Vec::len);
+            let given = served.get(number).map_or(&[][..], Vec::as_slice);
+            let newcomers = given
+                .iter()
+                .filter(|at| taker(candidate, **at) == Some(true))
+                .count();
+            let sizes = (given.len(), newcomers + usize::from(new_sharer));
             let why_not = blocked.get(number).cloned().flatten();
-            let why_not = why_not.or_else(|| fits(candidate, needy, has, new_sharer, inputs, &served));
+            let why_not = why_not.or_else(|| fits(candidate, needy, sizes));
             if let Some(why_not) = why_not {
                 refused = refused.or(Some((number, why_not)));
             } else if best.is_none_or(|best| is_better(inputs, &served, number, best)) {
@@ -107,8 +112,12 @@ pub(super) fn decide(inputs: &DivideInputs) -> Outcome {
 
 fn change(inputs: &DivideInputs, choice: &Choice, victim: &Candidate, weights: &Weights) -> Change {
     let receivers = choice.served.iter().filter_map(|at| inputs.needy.get(*at));
-    let mut start = vec![0];
-    start.extend(receivers.map(|receiver| own_load(receiver, victim, weights.total())));
+    let parts = Vec::from_iter(
+        [victim.arrivals]
+            .into_iter()
+            .chain(receivers.map(|receiver| receiver.arrivals)),
+    );
+    let mut start = vec![0; parts.len()];
     // What was handed out stays with the owner, unless it gives everything up.
     if let (How::Release, Some(kept)) = (choice.how, start.first_mut()) {
         *kept = victim.handed_out;
@@ -118,7 +127,11 @@ fn change(inputs: &DivideInputs, choice: &Choice, victim: &Candidate, weights: &
     if let (true, Some(kept)) = (has_unweighed, start.first_mut()) {
         *kept = victim.remaining.saturating_sub(weights.total());
     }
-    let mut sides = deal(weights, &start).into_iter();
+    let sides = match parts.iter().skip(1).all(|part| *part > 0) {
+        true => deal_in_parts(weights, start.first().copied().unwrap_or(0), &parts),
+        false => deal(weights, &start),
+    };
+    let mut sides = sides.into_iter();
     let mut kept = sides.next().unwrap_or_default();
     if has_unweighed {
         kept.slots.insert_all(&SlotSet::all().difference(&weights.slots));
@@ -178,14 +191,6 @@ fn change(inputs: &DivideInputs, choice: &Choice, victim: &Candidate, weights: &
         passed_over: passed_over(inputs, choice),
         error: weights.error,
     }
-}
-
-/// Returns what a receiver has to do anyway, in records of a backlog each of which stands for its part of the arrivals.
-fn own_load(receiver: &IdleMember, victim: &Candidate, backlog: u64) -> u64 {
-    let all = u128::from(backlog) + u128::from(victim.arrivals);
-    let load = u128::from(backlog) * u128::from(receiver.arrivals) / all.max(1);
-    // Below a half, so that a revocation always moves something.
-    u64::try_from(load).unwrap_or(u64::MAX).min(backlog / 5 * 2)
 }
 
 /// Larger shares that stood in the way, so that the log says why it was not them.
@@ -269,6 +274,11 @@ pub(super) fn obstacle(candidate: &Candidate) -> Option<WhyNot> {
         .or_else(|| cooldown(candidate))
 }
 
+/// Returns whether something stands in the way of cutting a part off for this member alone.
+pub(super) fn refuses(candidate: &Candidate, needy: &IdleMember, new_sharer: bool) -> bool {
+    obstacle(candidate).is_some() || fits(candidate, needy, (0, usize::from(new_sharer))).is_some()
+}
+
 /// A share that is one slot, or has records in one only, cannot be divided, now or later: it is not tried again.
 fn hot_key(candidate: &Candidate) -> Option<WhyNot> {
     let hottest = candidate.hottest?;
@@ -296,15 +306,9 @@ fn cooldown(candidate: &Candidate) -> Option<WhyNot> {
     (left_ms > 0).then_some(WhyNot::Cooldown { left_ms })
 }
 
-/// What stands in the way of cutting one more part off for this member.
-fn fits(
-    candidate: &Candidate,
-    needy: &IdleMember,
-    has: usize,
-    new_sharer: bool,
-    inputs: &DivideInputs,
-    served: &[Vec<usize>],
-) -> Option<WhyNot> {
+/// What stands in the way of cutting one more part off for this member, after `has` others. With it, `newcomers` of them
+/// would be new sharers.
+fn fits(candidate: &Candidate, needy: &IdleMember, (has, newcomers): (usize, usize)) -> Option<WhyNot> {
     let rules = &candidate.rules;
     let part = candidate.remaining / (has as u64 + 1);
     let needed = if needy.drained {
@@ -325,9 +329,6 @@ fn fits(
             needed_ms: rules.steal_min_ms,
         });
     }
-    let number = inputs.candidates.iter().position(|other| other == candidate);
-    let given = number.and_then(|number| served.get(number)).into_iter().flatten();
-    let newcomers = given.filter(|at| taker(candidate, **at) == Some(true)).count() + usize::from(new_sharer);
     if newcomers > 0 && candidate.sharers as usize + newcomers > rules.slices_max as usize {
         return Some(WhyNot::SlicesMax {
             max: rules.slices_max,

@@ -1,14 +1,15 @@
-//! The thresholds of a split as they apply to one owner: lower for slow records, higher for a costly revocation.
+//! The thresholds of a split as they apply to one owner: lower for several idle members, higher for a costly revocation.
 //!
 //! Only thresholds that the operator has not set are adapted ([`super::Adaptive`]). A decision records the adapted
 //! values, so its replay does not depend on this file.
 
+use super::inputs::Candidate;
 use super::settings::{ElasticSettings, Handover};
 use super::snapshot::{MemberView, Snapshot};
 use crate::limits::{HANDOVER_ASSUMED_MS, HANDOVER_COUNTED_MS_MAX, SPLIT_FIRST_WORK_MS, SPLIT_WORK_MS};
 
 /// One record is in work, and two can be shared.
-const RECORDS_MIN: u64 = 3;
+pub(super) const RECORDS_MIN: u64 = 3;
 
 /// What a slice or an unsplit partition must have to be split.
 #[derive(Clone, Copy, Debug)]
@@ -27,7 +28,7 @@ impl Thresholds {
         snapshot: &Snapshot,
         settings: &ElasticSettings,
         owner: Option<&MemberView>,
-        (remaining, is_unsplit): (u64, bool),
+        remaining: u64,
     ) -> Self {
         let mut thresholds = Self {
             split_records: settings.split_min_remaining,
@@ -38,31 +39,13 @@ impl Thresholds {
             return thresholds;
         };
         let (adaptive, unseen_ms) = (settings.adaptive, unseen_ms(snapshot, owner));
-        if let Some(record_us) = owner.progress.record_us.filter(|_| owner.progress.is_behind) {
-            let whole_ms = match is_unsplit {
-                // A member whose commits trail its work by an interval has no backlog.
-                true => SPLIT_FIRST_WORK_MS.saturating_add(owner.commits.interval_ms.unwrap_or(0)),
-                false => SPLIT_WORK_MS,
-            };
-            let records = by_time(record_us, remaining, whole_ms.saturating_add(unseen_ms));
-            if adaptive.split_records {
-                thresholds.split_records = thresholds.split_records.min(records);
-            }
-            if adaptive.steal_records && (adaptive.split_records || !is_unsplit) {
-                thresholds.steal_records = thresholds.steal_records.min(records.max(2));
-            }
+        if adaptive.split_records && remaining >= thresholds.split_records {
+            // The revocation costs the same for any number of idle members, so one cut serves them all.
+            let others = (snapshot.members.len() as u64).saturating_sub(1).max(1);
+            thresholds.split_records = thresholds.split_records.min((remaining / others).max(2));
         }
-        let others = (snapshot.members.len() as u64).saturating_sub(1).max(1);
         let usual = owner.progress.usual_uncommitted;
-        let is_backlog = |threshold: u64| remaining.saturating_sub(usual) >= threshold;
-        if adaptive.split_records {
-            thresholds.split_records = match is_backlog(thresholds.split_records) {
-                // The revocation costs the same for any number of idle members, so one cut serves them all.
-                true => thresholds.split_records.min((remaining / others).max(2)),
-                false => thresholds.split_records.saturating_add(usual),
-            };
-        }
-        if adaptive.steal_records && !is_backlog(thresholds.steal_records) {
+        if adaptive.steal_records && remaining.saturating_sub(usual) < thresholds.steal_records {
             thresholds.steal_records = thresholds.steal_records.saturating_add(usual);
         }
         if adaptive.steal_ms && settings.handover == Handover::Revoke {
@@ -77,6 +60,27 @@ impl Thresholds {
     }
 }
 
+/// Returns whether the number of an owner's records decides about a split, and not its speed.
+pub(super) fn goes_by_number(settings: &ElasticSettings, owner: &MemberView) -> bool {
+    !settings.adaptive.split_records || owner.progress.unwatched_records >= settings.split_min_remaining
+}
+
+/// Lifts the thresholds of a candidate that are not set, since the time of its records decides.
+pub(super) fn by_time(candidate: &mut Candidate, settings: &ElasticSettings) {
+    let rules = &mut candidate.rules;
+    if settings.adaptive.split_records {
+        rules.split_min_remaining = 1;
+    }
+    if settings.adaptive.steal_records {
+        rules.steal_min_remaining = if candidate.plain {
+            rules.split_min_remaining
+        } else {
+            1
+        };
+    }
+    rules.steal_min_ms = settings.steal_min_ms;
+}
+
 /// Returns whether an unsplit partition with `remaining` records is worth splitting for an idle member.
 pub(in crate::elastic) fn is_worth_splitting(
     snapshot: &Snapshot,
@@ -84,8 +88,17 @@ pub(in crate::elastic) fn is_worth_splitting(
     owner: &str,
     remaining: u64,
 ) -> bool {
-    let owner = snapshot.members.get(owner);
-    remaining >= Thresholds::of(snapshot, settings, owner, (remaining, true)).split_records
+    snapshot
+        .members
+        .get(owner)
+        .is_some_and(|owner| match goes_by_number(settings, owner) {
+            true => remaining >= settings.split_min_remaining,
+            false => {
+                owner.progress.is_behind
+                    && remaining >= RECORDS_MIN
+                    && owner_work_ms(owner, remaining).is_none_or(|ms| ms >= SPLIT_FIRST_WORK_MS)
+            }
+        })
 }
 
 /// Returns the median of the members' microseconds per record, or `None` if none has been measured.
@@ -101,7 +114,7 @@ pub(super) fn median_record_us(snapshot: &Snapshot) -> Option<u64> {
 /// Returns the fewest of `remaining` records that are worth one more member at `record_us` microseconds each.
 pub(super) fn part_records(record_us: Option<u64>, settings: &ElasticSettings, remaining: u64) -> u64 {
     let adapted = record_us.filter(|_| settings.adaptive.split_records);
-    let adapted = adapted.map_or(u64::MAX, |us| by_time(us, remaining, SPLIT_WORK_MS));
+    let adapted = adapted.map_or(u64::MAX, |us| records_by_time(us, remaining));
     settings.split_min_remaining.min(adapted).max(1)
 }
 
@@ -137,13 +150,12 @@ fn unseen_ms(snapshot: &Snapshot, member: &MemberView) -> u64 {
     age_ms.min(member.commits.interval_ms.unwrap_or(0))
 }
 
-/// Returns the threshold in records that asks for `whole_ms` of work in all, and [`SPLIT_WORK_MS`] for each part.
-fn by_time(record_us: u64, remaining: u64, whole_ms: u64) -> u64 {
-    let records = |ms: u64| ms.saturating_mul(1_000).div_ceil(record_us.max(1));
-    let whole = records(whole_ms).max(RECORDS_MIN);
-    if remaining < whole {
-        whole
+/// Returns the threshold in records that asks for [`SPLIT_WORK_MS`] of work in each part.
+fn records_by_time(record_us: u64, remaining: u64) -> u64 {
+    let part = (SPLIT_WORK_MS * 1_000).div_ceil(record_us.max(1));
+    if remaining < RECORDS_MIN {
+        part.max(RECORDS_MIN)
     } else {
-        records(SPLIT_WORK_MS)
+        part
     }
 }

@@ -32,7 +32,7 @@ pub use readers::{OffsetLookup, PartitionRequest};
 pub(super) use signs::Signs;
 
 use super::clients::Clients;
-use super::delivery::Ramp;
+use super::delivery::{Ramp, RampPart};
 use super::ownership::Ownership;
 use crate::cursor::SliceId;
 use crate::group::model::{GroupEdit, GroupView, Model, TopicPartition};
@@ -167,9 +167,13 @@ impl Steering {
         }
     }
 
-    /// Returns the slow start of a partition on a connection that has fetched it.
-    pub(super) fn ramp(&mut self, connection: Connection, tp: TopicPartition) -> Option<&mut Ramp> {
-        Some(&mut self.readers.get_mut(connection, tp)?.ramp)
+    /// Returns the slow start of a connection that has fetched a partition.
+    pub(super) fn ramp(
+        &mut self,
+        connection: Connection,
+        tp: TopicPartition,
+    ) -> Option<(&mut Ramp, &mut RampPart)> {
+        self.readers.ramp(connection, tp)
     }
 
     pub(crate) fn connection_closed(&mut self, model: &Model, connection: Connection) {

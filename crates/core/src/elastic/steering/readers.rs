@@ -8,7 +8,7 @@ use super::lookups::FoundTimes;
 use super::slice_readers::Visit;
 use crate::cursor::{SliceId, SliceOffset};
 use crate::elastic::clients::Clients;
-use crate::elastic::delivery::Ramp;
+use crate::elastic::delivery::{Ramp, RampPart};
 use crate::group::model::TopicPartition;
 use crate::group::model::client::ClientSoftware;
 use crate::group::state::Member;
@@ -64,6 +64,7 @@ pub(super) struct Reader {
     /// When its latest Fetch arrived, of any partition.
     pub(super) fetched_ms: u64,
     partitions: BTreeMap<TopicPartition, Watched>,
+    ramp: Ramp,
 }
 
 /// One partition on one connection.
@@ -110,7 +111,7 @@ pub(super) struct Watched {
     listed_end_at: Option<u64>,
     pub(super) has_listed_time: bool,
     pub(super) found_times: FoundTimes,
-    pub(super) ramp: Ramp,
+    ramp: RampPart,
 }
 
 impl Watched {
@@ -171,6 +172,7 @@ impl Readers {
                 software: clients.software(caller),
                 fetched_ms: 0,
                 partitions: BTreeMap::new(),
+                ramp: Ramp::default(),
             }
         });
         Some(reader.partitions.entry(tp).or_default())
@@ -208,6 +210,15 @@ impl Readers {
 
     pub(super) fn get_mut(&mut self, connection: Connection, tp: TopicPartition) -> Option<&mut Watched> {
         self.connections.get_mut(&connection)?.partitions.get_mut(&tp)
+    }
+
+    pub(super) fn ramp(
+        &mut self,
+        connection: Connection,
+        tp: TopicPartition,
+    ) -> Option<(&mut Ramp, &mut RampPart)> {
+        let reader = self.connections.get_mut(&connection)?;
+        Some((&mut reader.ramp, &mut reader.partitions.get_mut(&tp)?.ramp))
     }
 
     /// Iterates over the waits of all connections for a partition.

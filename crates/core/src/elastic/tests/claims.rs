@@ -145,7 +145,7 @@ fn claim_3_the_operation_runs_at_a_period_though_nothing_happens_in_the_group() 
 
 #[test]
 fn claim_3_the_operation_runs_at_a_change_of_the_group_without_waiting_for_the_period() {
-    let mut world = World::with_backlog(&["a", "b"], 60_000);
+    let mut world = World::with_backlog(&["a", "b"], 60_000).by_number(1_000);
     world.live(8);
     world.work("a", 20);
     world.work("b", 20);
@@ -295,7 +295,7 @@ fn claim_12_the_method_keeps_the_list_of_consumers() {
 
 #[test]
 fn claim_13_the_method_takes_the_partition_with_the_most_still_to_be_processed() {
-    let mut world = World::with_backlog(&["a", "b"], 60_000);
+    let mut world = World::with_backlog(&["a", "b"], 60_000).by_number(1_000);
     world.live(8);
     world.work("a", 20);
     world.work("b", 10_000);

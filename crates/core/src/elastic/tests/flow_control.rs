@@ -150,13 +150,21 @@ fn the_first_commit_brings_the_split_at_once_and_the_revocations_commit_is_no_in
 
 #[test]
 fn a_fast_member_that_is_split_at_its_first_timed_commit_starts_at_its_own_speed() {
-    let mut world = World::uncommitted(&["a", "b"]);
+    let mut world = World::uncommitted(&["a", "b"]).by_number(1_000);
     let key = world.key();
     world.bench.topics.ends.insert(key, 120_000);
     world.live(6);
     world.commit("a", SliceOffset::new(None, 50_000).unwrap());
     world.live(2);
     assert!(world.room("a") >= 50_000, "five seconds at 10,000 a second");
+}
+
+#[test]
+fn under_revoke_a_member_gets_its_whole_slice_without_a_commit() {
+    let mut world = World::revoking(&["a", "b"], 40_000);
+    world.live(8);
+    let start = world.position("a");
+    assert!(world.take_all(start).1 > 19_000);
 }
 
 #[test]
@@ -204,7 +212,7 @@ fn a_member_that_had_taken_all_it_might_before_a_restart_is_woken_for_more() {
 
 #[test]
 fn after_a_fence_that_did_not_open_the_share_is_taken_away_and_given_back_once() {
-    let mut world = World::with_backlog(&["a", "b"], 100_000);
+    let mut world = World::with_backlog(&["a", "b"], 100_000).by_number(1_000);
     world.live(8);
     for _ in 0..4 {
         world.work("a", 1_000);

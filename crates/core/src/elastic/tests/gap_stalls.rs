@@ -51,6 +51,7 @@ fn split_under(handover: Handover, interval_ms: u64) -> (World, [Reader; 2]) {
 
 fn split_of(mut world: World, handover: Handover, interval_ms: u64) -> (World, [Reader; 2]) {
     world.bench.topics.elastic.handover = handover;
+    let mut world = world.by_number(1_000);
     world.plan();
     for offset in [50, 75, 100] {
         world.bench.pass(interval_ms);
@@ -264,7 +265,7 @@ fn assert_stall_is_noticed(world: &mut World, mut reader: Reader) {
     assert_eq!(reader.fetch(world, 2), 2);
     reader.commit(world, 1, 10);
     world.live(30);
-    assert!(mark(world).is_some() && world.is_plain());
+    assert!(mark(world).is_some() && world.is_plain(), "{:?}", world.kinds());
 }
 
 #[test]

@@ -11,7 +11,7 @@ use crate::slots::SlotSet;
 impl World {
     /// A member has most of its share in work and commits nothing: what was to go to a newcomer has come back.
     fn after_a_fence_that_stayed_shut() -> Self {
-        let mut world = Self::with_backlog(&["a", "b"], 100_000);
+        let mut world = Self::with_backlog(&["a", "b"], 100_000).by_number(1_000);
         world.live(8);
         // Too little is left of b's slice to serve the newcomer instead.
         world.work("b", 49_500);
@@ -91,7 +91,7 @@ fn the_owner_is_reported_until_it_has_revoked_a_partition_that_moves_whole() {
 
 #[test]
 fn a_release_is_done_when_commits_have_opened_the_fence_for_all_slots() {
-    let mut world = World::with_backlog(&["a", "b"], 100_000);
+    let mut world = World::with_backlog(&["a", "b"], 100_000).by_number(1_000);
     world.live(8);
     let at = world.position("a");
     world.work("b", 40_000);
@@ -165,7 +165,7 @@ fn a_receiver_that_leaves_and_a_restart_overtake_what_is_on_its_way() {
 
 #[test]
 fn a_pause_survives_a_restart() {
-    let mut world = World::with_backlog(&["a", "b"], 20_000);
+    let mut world = World::with_backlog(&["a", "b"], 20_000).by_number(1_000);
     let set = |world: &mut World, group: &str, paused: bool| {
         let (now, topics) = (world.bench.now, world.bench.topics.clone());
         let (found, effects) = world.bench.coordinator.set_paused(now, &topics, group, paused);

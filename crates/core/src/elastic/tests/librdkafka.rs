@@ -13,7 +13,7 @@ use crate::ids::Offset;
 const GUESTS: [&str; 7] = ["b", "c", "d", "e", "f", "g", "h"];
 
 fn committed_at(names: &[&'static str], offset: Offset) -> World {
-    let mut world = World::of_librdkafka(names);
+    let mut world = World::of_librdkafka(names).by_number(100);
     world.commit("a", SliceOffset::new(None, offset).unwrap());
     world
 }

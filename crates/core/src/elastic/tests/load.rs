@@ -121,11 +121,17 @@ fn a_busy_member_takes_of_a_hot_partition_what_it_has_time_for() {
         (38..=43).contains(&percent),
         "60 of 150 a second even them out: {percent} %"
     );
-    assert_eq!(beside_a_hot_partition(90), None);
+    // One that keeps up with more may be a faster machine. It counts as half busy until it shows its speed.
+    let change = beside_a_hot_partition(90).unwrap();
+    assert!(
+        100 * change.shares[1].after / change.shares[0].before < 60,
+        "{:?}",
+        change.shares
+    );
 }
 
 #[test]
-fn a_first_response_is_short_only_while_another_member_could_take_work() {
+fn a_first_response_is_short_only_in_a_group_that_may_be_split() {
     for (names, mode, expected) in [
         (&["a", "b"][..], Mode::Slices, Some(1)),
         (&["a", "b"], Mode::Off, None),

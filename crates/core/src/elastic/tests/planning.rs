@@ -57,6 +57,13 @@ impl World {
         world
     }
 
+    /// Sets `elastic.split.min.remaining`, so that so many records are split although the members show no speed.
+    pub(super) fn by_number(mut self, records: u64) -> Self {
+        let settings = &mut self.bench.topics.elastic;
+        (settings.split_min_remaining, settings.adaptive.split_records) = (records, false);
+        self
+    }
+
     pub(super) fn end(&self) -> Offset {
         self.bench.topics.ends[&self.key()]
     }

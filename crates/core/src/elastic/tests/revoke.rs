@@ -43,7 +43,7 @@ impl World {
 
 #[test]
 fn a_newcomer_gets_slots_only_after_their_owner_has_revoked() {
-    let mut world = World::revoking(&["a", "b"], 40_000);
+    let mut world = World::revoking(&["a", "b"], 40_000).by_number(1_000);
     world.live(2);
     world.work("a", 2_000);
     world.work("b", 100);

@@ -9,6 +9,8 @@ use crate::limits::{SIBLING_CALM_MS, SIBLING_TOPICS_MAX};
 /// Two members wait on empty topics. Then these records come, and "a" commits the first hundred of each topic,
 /// which ends the lull.
 fn burst(mut join: Join, records: [i64; 2]) -> Join {
+    // The members show no speed.
+    join.bench.topics.elastic.adaptive.split_records = false;
     join.join("a", &BOTH);
     join.join("b", &BOTH);
     join.live(2);
@@ -307,6 +309,7 @@ fn too_many_siblings_are_not_split() {
 #[test]
 fn a_paused_sibling_without_a_backlog_is_not_revoked_for_the_other() {
     let mut join = Join::with_backlog(&["b"]);
+    join.bench.topics.elastic.adaptive.split_records = false;
     let (t, u) = (join.tp("t"), join.tp("u"));
     join.commit("a", "u", 20_000);
     fetch_at(&mut join.bench, "a", u, 20_000);

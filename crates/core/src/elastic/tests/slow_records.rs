@@ -356,6 +356,7 @@ fn a_member_that_commits_by_a_timer_gets_portions_that_take_it_through_in_time()
 #[test]
 fn a_share_is_not_cut_while_its_member_has_a_suspect_in_hand() {
     let mut crew = Crew::new();
+    crew.world.bench.topics.elastic.adaptive.split_records = false;
     crew.overrun();
     let before = crew.world.kinds().len();
     crew.world.plan();

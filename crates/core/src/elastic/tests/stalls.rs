@@ -6,7 +6,7 @@ use crate::group::tests::fixture::Bench;
 
 /// Two members share a backlog and commit every second. Then "a", which has more left, stalls with records in work.
 fn with_a_stalled(handover: Handover) -> World {
-    let mut world = World::with_backlog(&["a", "b"], 60_000);
+    let mut world = World::with_backlog(&["a", "b"], 60_000).by_number(1_000);
     world.bench.topics.elastic.handover = handover;
     world.live(2);
     for _ in 0..3 {

@@ -129,7 +129,7 @@ pub(super) fn at_work() -> World {
 
 #[test]
 fn a_paused_owner_is_not_split_until_it_fetches_again() {
-    let mut world = World::revoking(&["a", "b"], 100);
+    let mut world = World::revoking(&["a", "b"], 100).by_number(1_000);
     world.live(1);
     world.paused.push("a");
     world.live(1);

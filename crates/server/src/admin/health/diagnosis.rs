@@ -64,6 +64,8 @@ pub(super) struct Facts {
     pub(super) direct_members: u64,
     pub(super) is_rebalancing: bool,
     pub(super) splitting: Splitting,
+    /// The number of members beyond which it has not become faster.
+    pub(super) downstream_limit: Option<u64>,
     pub(super) has_offsets: bool,
     /// An assigned partition with records and without a committed offset.
     pub(super) without_offset: Option<String>,
@@ -305,6 +307,9 @@ impl Facts {
         match (self.splitting, self.idle) {
             _ if self.direct_members > 0 => {
                 "No backlog is split until all members connect through this node."
+            }
+            _ if self.downstream_limit.is_some() => {
+                "More members have not made it faster, so the limit is downstream: look at what they share, such as a database."
             }
             (Splitting::Allowed, 0) => "To finish sooner, add members: the backlog is split among them.",
             (Splitting::Allowed, _) => {

@@ -256,6 +256,7 @@ fn add_backlog(
         .values()
         .filter(|one| matches!(one.state, MemberState::Idle | MemberState::Drained))
         .count();
+    facts.downstream_limit = snapshot.downstream_limit;
     facts.splitting = match fullest {
         _ if snapshot.paused => Splitting::Paused,
         Some((_, topic)) if node.groups().eligibility(&logs, &group, topic).is_ok() => Splitting::Allowed,

@@ -12,19 +12,22 @@ use crate::elastic::planner::decision::How;
 use crate::elastic::planner::inputs::{DivideInputs, DivideRules, Facts};
 use crate::elastic::planner::plan::Uncounted;
 use crate::elastic::planner::settings::{ElasticSettings, Mode};
-use crate::elastic::planner::snapshot::{Eligibility, MemberId, MemberState, Reading, ShareView, TopicView};
+use crate::elastic::planner::snapshot::{
+    Eligibility, MemberId, MemberState, MemberView, Reading, ShareView, TopicView,
+};
 use crate::elastic::planner::split::{choose, how, obstacle};
-use crate::elastic::planner::thresholds::Thresholds;
+use crate::elastic::planner::thresholds::{Thresholds, goes_by_number};
 use crate::slots::SlotSet;
 
 /// Something that one member holds: a share, or a plain partition.
+#[derive(Clone, Copy)]
 pub(super) struct Holding<'a> {
-    topic: TopicId,
-    view: &'a TopicView,
-    partition: i32,
-    owner: &'a MemberId,
+    pub(super) topic: TopicId,
+    pub(super) view: &'a TopicView,
+    pub(super) partition: i32,
+    pub(super) owner: &'a MemberId,
     /// None: a plain partition.
-    share: Option<&'a ShareView>,
+    pub(super) share: Option<&'a ShareView>,
     /// Records still to be processed.
     pub(super) remaining: u64,
 }
@@ -83,7 +86,7 @@ impl<'a> Gather<'a> {
     pub(in crate::elastic) fn underestimated(&self, refused: &DivideInputs) -> Vec<Uncounted> {
         let may_be_divided = |holding: &Holding<'a>| {
             let more = holding.share.map_or(0, |share| share.underestimate_max);
-            if more == 0 {
+            if more == 0 || !self.goes_by_number(holding) {
                 return false;
             }
             let at_most = Holding {
@@ -124,13 +127,8 @@ impl<'a> Gather<'a> {
             in_transit = self.is_in_transit(place, settings.handover, (view, divided), holding.owner);
             now_sharing = sharers(divided);
         }
-        let is_behind = owner.is_some_and(|owner| owner.progress.is_behind);
         let subscribes = |needy: &IdleMember| {
-            let member = self
-                .snapshot
-                .members
-                .get(&needy.id)
-                .filter(|member| is_behind || member.is_needy());
+            let member = self.snapshot.members.get(&needy.id);
             needy.id != *holding.owner && member.is_some_and(|member| member.topics.contains(&holding.topic))
         };
         let is_stalled = is_unresponsive(self.snapshot, holding.owner);
@@ -138,7 +136,6 @@ impl<'a> Gather<'a> {
         let gains = |needy: &IdleMember| !is_stalled || in_transit || !self.is_kept_waiting(&needy.id);
         let takers = needy.iter().enumerate();
         let takers = takers.filter(|(_, needy)| subscribes(needy) && gains(needy));
-        let size = (holding.remaining, holding.share.is_none());
         let (hottest, precision) = self.hottest(holding);
         let commits = owner.map(|owner| owner.commits).unwrap_or_default();
         let uncommitted = owner.and_then(|owner| owner.uncommitted_ms);
@@ -167,11 +164,14 @@ impl<'a> Gather<'a> {
             rate: owner.and_then(|owner| owner.rate),
             record_us: owner.and_then(|owner| owner.progress.record_us),
             is_stalled,
-            arrivals: owner.map_or(0, |owner| owner.progress.arrivals),
+            arrivals: 0,
             commits: commits.seen,
             commit_interval_ms: commits.interval_ms,
             uncommitted_for_ms: uncommitted.map(|since| self.age(commits.last_ms.unwrap_or(0).max(since))),
-            rules: rules(settings, Thresholds::of(self.snapshot, settings, owner, size)),
+            rules: rules(
+                settings,
+                Thresholds::of(self.snapshot, settings, owner, holding.remaining),
+            ),
         };
         let key = (holding.owner.clone(), holding.topic, holding.partition);
         if let Some(text) = self.snapshot.unrevocable.get(&key)
@@ -302,6 +302,13 @@ impl<'a> Gather<'a> {
     /// Plain partitions that can be placed: those that nobody has first, by topic within each.
     fn plain(&self) -> Vec<PlainItem<'a>> {
         let mut plain = Vec::new();
+        let behind = self
+            .snapshot
+            .members
+            .iter()
+            .filter(|(_, member)| member.progress.is_behind);
+        let backlog = behind.map(|(id, _)| self.load(id).0).fold(0, u64::saturating_add);
+        let even = backlog / self.snapshot.members.len().max(1) as u64;
         // Where nothing is elastic, partitions are dealt as in Kafka.
         let elastic = self.snapshot.topics.iter();
         let elastic = elastic.filter(|(_, view)| view.settings.mode == Mode::Slices);
@@ -321,6 +328,12 @@ impl<'a> Gather<'a> {
                     .and_then(|holder| self.snapshot.members.get_key_value(holder));
                 let owner = match holder {
                     Some((_, member)) if matches!(member.state, MemberState::Away | MemberState::Leaving) => {
+                        continue;
+                    }
+                    // It will be split, and moving it first would only delay that.
+                    Some((_, member))
+                        if self.will_be_split(*topic, view, member) && reading.remaining / 5 * 4 > even =>
+                    {
                         continue;
                     }
                     Some((id, _)) => Some(id.as_str()),
@@ -343,12 +356,20 @@ impl<'a> Gather<'a> {
         plain
     }
 
+    fn will_be_split(&self, topic: TopicId, view: &TopicView, owner: &MemberView) -> bool {
+        owner.progress.is_behind
+            && !goes_by_number(&view.settings, owner)
+            && view.excluded.is_none()
+            && self.ineligible(topic).is_none()
+    }
+
     /// Returns whether a member's uncommitted records are no backlog. Under a threshold that is set, they always count.
     fn keeps_up(&self, member_id: &str) -> bool {
         let member = self.snapshot.members.get(member_id);
         let mut topics = self.snapshot.topics.values();
-        member.is_some_and(|member| self.load(member_id).0 <= member.progress.usual_uncommitted)
-            && topics.all(|topic| topic.settings.adaptive.split_records)
+        member.is_some_and(|member| {
+            !member.progress.is_behind && topics.all(|topic| !goes_by_number(&topic.settings, member))
+        })
     }
 
     /// Half of the members with the most to give, half with the least to do.

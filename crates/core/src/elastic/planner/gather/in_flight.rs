@@ -139,11 +139,7 @@ impl<'a> Gather<'a> {
                 id: id.clone(),
                 drained: true,
                 for_ms: 0,
-                arrivals: self
-                    .snapshot
-                    .members
-                    .get(id)
-                    .map_or(0, |member| member.progress.arrivals),
+                arrivals: 0,
             });
         }
         inputs.needy.len() > before

@@ -1,5 +1,6 @@
 //! Tests of the planner alone, on snapshots built by `fixture`.
 
+mod capacity;
 mod claims;
 mod codec;
 mod cut;

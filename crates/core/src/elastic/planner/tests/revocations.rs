@@ -9,7 +9,7 @@ fn revoking(count: usize) -> World {
     world.settings().handover = Handover::Revoke;
     world.snapshot.handover_ms = Some(1_000);
     for number in 0..count {
-        world.takes_ms(&format!("m{number}"), 1);
+        world.view(&format!("m{number}")).rate = Some(1_000);
     }
     world
 }

@@ -9,7 +9,8 @@ impl World {
         let member = self.view(id);
         member.rate = Some(1_000 / record_ms);
         member.progress.record_us = Some(record_ms * 1_000);
-        member.progress.is_behind = true;
+        (member.progress.is_behind, member.progress.unwatched_records) = (true, 0);
+        member.progress.measured_records = 100;
     }
 }
 
@@ -20,6 +21,8 @@ fn jobs(count: u64, record_ms: u64) -> World {
         world.join(&format!("m{number}"));
     }
     world.takes_ms("m0", record_ms);
+    // Members that have just joined may be followed by more.
+    world.wait(1_000);
     world
 }
 
@@ -31,8 +34,10 @@ fn slow_jobs_reach_all_members_in_one_split() {
         assert_eq!(kinds(&world.step()), [Kind::Split]);
         let loads = world.loads();
         assert!(
-            loads.iter().all(|load| load.abs_diff(count / 8) <= 1),
-            "{loads:?}"
+            loads
+                .iter()
+                .all(|load| load.abs_diff(count / 8) <= 1 + 2_000 / record_ms),
+            "the owner works on during the handover: {loads:?}"
         );
     }
 }
@@ -41,7 +46,10 @@ fn slow_jobs_reach_all_members_in_one_split() {
 fn a_few_seconds_of_work_and_two_long_jobs_stay_with_their_owner() {
     for (count, record_ms) in [(900, 10), (9, 1_000), (2, 600_000)] {
         let plan = jobs(count, record_ms).plan();
-        assert_eq!((kinds(&plan), refusals(&plan)), (vec![], vec!["below-threshold"]));
+        assert_eq!(
+            (kinds(&plan), refusals(&plan)),
+            (vec![], vec!["nothing-to-serve"])
+        );
     }
 }
 
@@ -64,6 +72,7 @@ fn a_split_threshold_that_is_set_counts_records_for_idle_and_drained_members() {
 fn slow_jobs_are_stolen_unless_a_threshold_that_is_set_forbids_it() {
     let mut world = shared_by(2, 40);
     world.takes_ms("m0", 2_000);
+    world.wait(1_000);
     assert_eq!(kinds(&world.plan()), [Kind::Steal]);
     world.settings().steal_min_ms = 100_000;
     assert_eq!(refusals(&world.plan()), ["finishing-soon"]);

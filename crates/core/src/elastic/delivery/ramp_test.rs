@@ -1,0 +1,80 @@
+use super::*;
+
+/// Runs a Java consumer on a backlog in each of its partitions, over a link of 1 ms. Returns the records of each poll.
+fn polls(partitions: usize, count: usize, mut poll_ms: impl FnMut(usize, u64) -> u64) -> Vec<u64> {
+    let (mut ramp, mut now_ms, mut busy_ms) = (Ramp::default(), 1, 0);
+    let mut parts = Vec::from_iter((0..partitions).map(|_| (RampPart::default(), 0)));
+    let mut polls = Vec::new();
+    while polls.len() < count {
+        let mut records = 0;
+        for (part, offset) in &mut parts {
+            let fetch = Fetch {
+                at: SliceOffset::new(None, *offset).unwrap(),
+                arrived_ms: now_ms,
+                wait_ms: 500,
+                available: 100_000,
+                delivered: None,
+                is_in_poll: true,
+            };
+            let limit = ramp.limit(part, fetch, now_ms).0.unwrap_or(100_000);
+            *offset += limit as i64;
+            records += limit;
+        }
+        // It sends the next Fetch when it is done with the response before, and before it works on this one.
+        now_ms += std::mem::take(&mut busy_ms).max(1);
+        if records > 0 {
+            busy_ms = poll_ms(polls.len(), records);
+            polls.push(records);
+        }
+    }
+    polls
+}
+
+#[test]
+fn a_slow_application_polls_about_every_second() {
+    for record_ms in [20, 150, 2_000] {
+        let all = polls(1, 100, |_, records| records * record_ms);
+        let most = all.iter().max().copied();
+        assert!(
+            most <= Some((1_000 / record_ms).max(3)),
+            "{record_ms} ms: {all:?}"
+        );
+    }
+}
+
+#[test]
+fn the_partitions_of_a_response_share_that_second() {
+    let all = polls(10, 14, |_, records| records * 10);
+    assert!(
+        all[6..].iter().all(|records| (90..=110).contains(records)),
+        "{all:?}"
+    );
+}
+
+#[test]
+fn a_fast_application_has_no_limit_after_five_responses() {
+    let all = polls(1, 10, |_, records| records / 200);
+    assert!(all[5..].iter().all(|records| *records == 100_000), "{all:?}");
+}
+
+#[test]
+fn a_cost_for_each_poll_ends_the_limit_after_two_polls() {
+    assert_eq!(polls(1, 4, |_, _| 1_000), [1, 3, 100_000, 100_000]);
+}
+
+#[test]
+fn both_costs_together_lose_less_than_a_tenth() {
+    for slowness in [1, 30] {
+        let cost_ms = |nth: usize, records: u64| (1_000 + 20 * records) * if nth > 5 { slowness } else { 1 };
+        let all = polls(1, 200, cost_ms);
+        let records: u64 = all.iter().sum();
+        assert!(all.len() as u64 * 1_000 < records * 20 / 10, "{all:?}");
+    }
+}
+
+#[test]
+fn one_slow_record_does_not_make_polls_long_for_good() {
+    let all = polls(1, 40, |nth, records| if nth == 0 { 1_200 } else { records * 500 });
+    assert!(all.iter().all(|records| *records <= 30), "{all:?}");
+    assert!(all[30..].iter().all(|records| *records <= 3), "{all:?}");
+}
