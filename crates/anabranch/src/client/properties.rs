@@ -6,9 +6,10 @@ use std::sync::OnceLock;
 
 use anabranch_client::{Effect, Secret, Settings};
 use anabranch_registry::{Registry, Settings as RegistrySettings, URL_PROPERTY};
-use anabranch_server::settings::PASSWORD_VARIABLE;
+use anabranch_server::settings::{PASSWORD_VARIABLE, nearest};
 use rdkafka::ClientConfig;
 use rdkafka::error::KafkaError;
+use rdkafka::types::RDKafkaConfRes;
 
 use crate::failure::{Failure, Outcome, reason};
 use crate::output;
@@ -20,13 +21,6 @@ pub(super) const ADMIN_URL: &str = "anabranch.admin.url";
 
 /// librdkafka's list of patterns for topics that are to be treated as absent.
 pub(super) const HIDDEN_TOPICS: &str = "topic.blacklist";
-
-/// Properties of Java's clients and of serializers that librdkafka lacks. One that ends in a dot is a prefix.
-const JAVA_ONLY: &str = "auto.include.jmx.reporter basic.auth. bearer.auth. buffer.memory compression.gzip.level \
-    compression.lz4.level compression.zstd.level default.api.timeout.ms exclude.internal.topics fetch.max.wait.ms \
-    interceptor.classes key.deserializer key.serializer max.block.ms max.poll.records max.request.size \
-    metadata.max.idle.ms metric.reporters metrics. partitioner. receive.buffer.bytes schema.registry. security.providers \
-    send.buffer.bytes socket.connection.setup.timeout.max.ms value.deserializer value.serializer";
 
 /// A property and where it was given.
 #[derive(Clone)]
@@ -47,20 +41,31 @@ impl Property {
         })
     }
 
-    fn is_java_only(&self) -> bool {
-        let is_listed =
-            |listed: &str| listed == self.name || (listed.ends_with('.') && self.name.starts_with(listed));
-        let names_class = self.name == "partition.assignment.strategy" && self.value.contains('.');
-        self.line.is_some() && (names_class || JAVA_ONLY.split(' ').any(is_listed))
+    /// Returns whether librdkafka knows the name, and the value is one that only Java's client has.
+    fn has_java_value(&self) -> bool {
+        match self.name.as_str() {
+            "partition.assignment.strategy" => self.value.contains('.'),
+            "auto.offset.reset" => self.value == "none" || self.value.starts_with("by_duration:"),
+            _ => false,
+        }
     }
 
-    /// Has librdkafka check the name and the value.
-    fn check(&self) -> Outcome {
+    /// Has librdkafka check the name and the value. A file may be an application's, so it may have any other name.
+    fn check(&self) -> Outcome<Effect> {
+        let is_in_file = self.line.is_some();
+        if is_in_file && self.has_java_value() {
+            return Ok(Effect::Needless);
+        }
         match ClientConfig::new()
             .set(&self.name, &self.value)
             .create_native_config()
         {
-            Ok(_) => Ok(()),
+            Ok(_) => Ok(Effect::Unknown),
+            Err(KafkaError::ClientConfig(RDKafkaConfRes::RD_KAFKA_CONF_UNKNOWN, ..))
+                if is_in_file && !is_about_security(&self.name) =>
+            {
+                Ok(Effect::Needless)
+            }
             // Without the value, which may be a secret; where it matters, the reason has it.
             Err(KafkaError::ClientConfig(_, reason, ..)) => {
                 Err(self.wrong(reason.trim().trim_end_matches('.')))
@@ -68,6 +73,20 @@ impl Property {
             Err(_) => Err(self.wrong("it has a zero byte")),
         }
     }
+}
+
+/// Returns whether an unknown name looks like a property of TLS or SASL. Ignoring it could weaken the connection.
+fn is_about_security(name: &str) -> bool {
+    let name = name.to_lowercase().replace(['_', '-'], ".");
+    let (head, rest) = name.split_once('.').unwrap_or_default();
+    let is_known = |head: &str| {
+        Settings::default().set(&format!("{head}.{rest}"), "", "".as_ref()) != Ok(Effect::Unknown)
+    };
+    ["sasl.", "ssl.", "enable.sasl.", "enable.ssl.", "https.ca."]
+        .iter()
+        .any(|prefix| name.starts_with(prefix))
+        || nearest(&name, ["security.protocol"].into_iter()).is_some()
+        || nearest(head, ["sasl", "ssl"].into_iter()).is_some_and(is_known)
 }
 
 /// The properties of a command: those of its file, then those of `-X`.
@@ -129,10 +148,8 @@ impl Properties {
                             "providers are not supported; {PASSWORD_VARIABLE} may hold the password"
                         )));
                     }
-                    Effect::Unknown if one.is_java_only() || RegistrySettings::is_property(&one.name) => {
-                        Effect::Needless
-                    }
-                    Effect::Unknown => one.check().map(|()| Effect::Unknown)?,
+                    Effect::Unknown if RegistrySettings::is_property(&one.name) => Effect::Needless,
+                    Effect::Unknown => one.check()?,
                     effect => effect,
                 });
             }
@@ -255,4 +272,55 @@ pub(crate) fn ask_secret(prompt: &str) -> Outcome<Option<Secret>> {
     let line =
         line.map_err(|error| Failure::failed(format!("cannot read the password: {}", reason(&error))))?;
     Ok((!line.is_empty()).then_some(Secret(line)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn effect(line: &str) -> Outcome<Effect> {
+        let (name, value) = line.split_once('=').unwrap();
+        let properties = Properties::new(vec![Property {
+            name: name.to_owned(),
+            value: value.to_owned(),
+            line: Some("file:1".to_owned()),
+            directory: PathBuf::new(),
+        }]);
+        properties.sorted().map(|sorted| sorted.effects[0])
+    }
+
+    #[test]
+    fn the_properties_of_an_application_have_no_effect() {
+        for line in [
+            "specific.avro.reader=true",
+            "spring.json.trusted.packages=*",
+            "max.poll.records=50",
+            "key.deserializer=a.B",
+            "security.providers=a.B",
+            "partition.assignment.strategy=org.apache.kafka.clients.consumer.RangeAssignor",
+            "auto.offset.reset=none",
+            "app.password=x",
+            "sql.password=x",
+        ] {
+            assert_eq!(effect(line).ok(), Some(Effect::Needless), "{line}");
+        }
+    }
+
+    #[test]
+    fn a_misspelt_security_property_or_a_wrong_value_is_an_error() {
+        for line in [
+            "sasl.passwort=x",
+            "sals.password=x",
+            "SASL_PASSWORD=x",
+            "sll.ca.location=x",
+            "ssl.truststore.locaton=x",
+            "securty.protocol=SSL",
+            "security.protocoll=SSL",
+            "linger.ms=soon",
+        ] {
+            let message = effect(line).unwrap_err().message;
+            let name = line.split('=').next().unwrap();
+            assert!(message.starts_with(&format!("file:1: {name}: ")), "{message}");
+        }
+    }
 }

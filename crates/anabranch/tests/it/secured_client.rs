@@ -313,6 +313,12 @@ fn each_mistake_in_the_properties_is_named() {
     ));
     let noted = broker.admin("topic list -X linger.ms=5").err;
     assert_eq!(noted, "note: without effect on this command: linger.ms\n");
+    let own = "specific.avro.reader=true\nbilling.currency=EUR";
+    broker.write("file", &(broker.login("admin", PASSWORD) + own));
+    assert_eq!(
+        broker.run("file", "topic list", "").expect(0).err,
+        "note: without effect on this command: specific.avro.reader, billing.currency\n"
+    );
 }
 
 #[test]
