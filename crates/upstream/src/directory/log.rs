@@ -43,14 +43,16 @@ pub(super) fn encode(node: i32, base: u64, is_snapshot: bool, changes: &[Change]
 pub(super) struct Reader {
     pub(super) table: Table,
     pub(super) next_offset: i64,
-    /// The partition was trimmed, and its first record is not read yet.
-    needs_snapshot: bool,
-    /// The version before the snapshot with which a trimmed partition begins, until that snapshot is complete.
-    awaited_base: Option<u64>,
+    /// Whether the partition's first records were deleted.
+    is_trimmed: bool,
+    /// Writes are missing, so only the table's version is right until a snapshot counts.
+    pub(super) needs_snapshot: bool,
     /// The first offset and the payload so far of each write on the present version, by node and checksum.
     open: BTreeMap<u64, (i64, Vec<u8>)>,
     /// The first offset and the size of the latest snapshot.
     snapshot: Option<(i64, usize)>,
+    /// The version that the latest snapshot led to.
+    pub(super) snapshot_version: u64,
     bytes_since_snapshot: usize,
     /// The records below this offset are no longer needed, even by a reader that lags.
     pub(super) trim_to: Option<i64>,
@@ -60,6 +62,7 @@ impl Reader {
     pub(super) fn starting_at(next_offset: i64) -> Self {
         Self {
             next_offset,
+            is_trimmed: next_offset > 0,
             needs_snapshot: next_offset > 0,
             ..Self::default()
         }
@@ -92,15 +95,13 @@ impl Reader {
         let flags = rest.try_get_u8().map_err(short)?;
         let mut number = || rest.try_get_u64().map_err(short);
         let (base, write, at) = (number()?, number()?, number()?);
-        if std::mem::take(&mut self.needs_snapshot) {
-            if flags & SNAPSHOT == 0 || at > 0 {
-                return Err(format!(
-                    "it begins at offset {offset} without a snapshot, so records were deleted"
-                ));
-            }
-            self.awaited_base = Some(base);
+        // A write that is ahead shows that the version came from a void write, or that there was none.
+        if self.is_trimmed && base > self.table.version {
+            self.table.version = base;
+            self.needs_snapshot = true;
+            self.open.clear();
         }
-        if base != self.awaited_base.unwrap_or(self.table.version) {
+        if base != self.table.version {
             return Ok(());
         }
         if at == 0 {
@@ -129,9 +130,13 @@ impl Reader {
                 .replace((*first, payload.len()))
                 .map(|(before, _)| before);
             (self.table, self.bytes_since_snapshot) = (Table::default(), 0);
+            self.snapshot_version = base.saturating_add(1);
+            self.needs_snapshot = false;
         }
-        changes.into_iter().for_each(|change| self.table.apply(change));
-        (self.table.version, self.awaited_base) = (base.saturating_add(1), None);
+        if !self.needs_snapshot {
+            changes.into_iter().for_each(|change| self.table.apply(change));
+        }
+        self.table.version = base.saturating_add(1);
         self.open.clear();
         Ok(())
     }

@@ -18,7 +18,7 @@ mod tests;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use anabranch_wire::ErrorCode;
@@ -31,7 +31,7 @@ use self::log::Reader;
 use self::rules::Live;
 use self::table::{Change, Phase, Table};
 use crate::Failure;
-use crate::journal::{Error, Follower, Medium, Partition, StateTopic};
+use crate::journal::{Error, Follower, Medium, NO_SNAPSHOT, Partition, TopicSpec};
 use crate::kafka::{Runtime, unless};
 use crate::nodes::View;
 use crate::shard::{RESERVED_PREFIX, Settings};
@@ -43,7 +43,7 @@ const TABLE_PARTITION: u16 = 0;
 const MAILBOX_PARTITION: u16 = 1;
 const FIRST_JOURNAL: u16 = 2;
 
-/// The number of partitions of the [topic](topic_name).
+/// The number of partitions of the [topic](topic_name), if Kafka allows so many.
 pub const PARTITIONS: u16 = FIRST_JOURNAL + SHARDS_MAX;
 
 /// How long a read waits in Kafka for a record.
@@ -60,6 +60,19 @@ pub fn topic_name(deployment: &str) -> String {
     format!("{RESERVED_PREFIX}{deployment}.shards")
 }
 
+/// Describes the topic of a deployment's directory. It needs the journals of two nodes.
+pub fn topic_spec(deployment: &str) -> TopicSpec {
+    TopicSpec {
+        name: topic_name(deployment),
+        partitions: FIRST_JOURNAL + 2..=PARTITIONS,
+    }
+}
+
+/// Returns how many nodes can serve at a time if the topic has so many partitions.
+pub fn shards_in(partitions: usize) -> u16 {
+    (partitions.min(PARTITIONS.into()) as u16).saturating_sub(FIRST_JOURNAL)
+}
+
 /// One node's access to the directory.
 pub struct Directory {
     partition: Partition,
@@ -69,6 +82,8 @@ pub struct Directory {
     table: watch::Sender<Arc<Table>>,
     reader: Mutex<Reader>,
     is_snapshot_due: AtomicBool,
+    /// The version that the latest snapshot led to.
+    snapshot_version: AtomicU64,
     /// Two writes of one node would only make each other void.
     turn: Mutex<()>,
 }
@@ -77,8 +92,7 @@ impl Directory {
     /// Creates the topic unless it exists, and checks that this node may write and read it.
     pub(crate) async fn prepare(settings: &Settings) -> Result<(), Error> {
         let cluster = Arc::clone(&settings.cluster);
-        let topic =
-            StateTopic::find_or_create(&cluster, &topic_name(&settings.deployment), PARTITIONS).await?;
+        let topic = topic_spec(&settings.deployment).find_or_create(&cluster).await?;
         let partition = Partition {
             cluster,
             topic,
@@ -93,8 +107,7 @@ impl Directory {
         settings: &Settings,
         view: watch::Receiver<View>,
     ) -> Result<Option<Arc<Self>>, Error> {
-        let found =
-            StateTopic::find(&settings.cluster, &topic_name(&settings.deployment), PARTITIONS).await?;
+        let found = topic_spec(&settings.deployment).find(&settings.cluster).await?;
         let Some(topic) = found else { return Ok(None) };
         let partition = Partition {
             cluster: settings.cluster.separate(128),
@@ -109,6 +122,7 @@ impl Directory {
             table: watch::Sender::default(),
             reader: Mutex::default(),
             is_snapshot_due: AtomicBool::new(false),
+            snapshot_version: AtomicU64::new(0),
             turn: Mutex::default(),
         });
         directory.read_all().await?;
@@ -117,29 +131,73 @@ impl Directory {
 
     async fn read_all(&self) -> Result<(), Error> {
         let (start, end) = self.partition.bounds().await?;
-        if start > 0 && start == end {
-            return Err(self.partition.corrupt("all its records were deleted"));
+        let mut reader = self.reader.lock().await;
+        let mut fresh = Reader::starting_at(start);
+        while fresh.next_offset < end {
+            self.read_into(&mut fresh).await?;
         }
-        *self.reader.lock().await = Reader::starting_at(start);
-        while self.reader.lock().await.next_offset < end {
-            self.read().await?;
+        if fresh.needs_snapshot {
+            // The end may be from before the trim that gave the start.
+            let (_, end) = self.partition.bounds().await?;
+            while fresh.next_offset < end {
+                self.read_into(&mut fresh).await?;
+            }
         }
-        Ok(())
+        *reader = fresh;
+        self.publish(&reader)
     }
 
     async fn read(&self) -> Result<(), Error> {
         let mut reader = self.reader.lock().await;
+        self.read_into(&mut reader).await?;
+        self.publish(&reader)
+    }
+
+    async fn read_into(&self, reader: &mut Reader) -> Result<(), Error> {
         for (offset, value) in self.partition.read(reader.next_offset, POLL_MS).await? {
             reader
                 .take(offset, &value)
                 .map_err(|why| self.partition.corrupt(&why))?;
         }
+        Ok(())
+    }
+
+    fn publish(&self, reader: &Reader) -> Result<(), Error> {
+        if reader.needs_snapshot {
+            return Err(self.partition.corrupt(NO_SNAPSHOT));
+        }
         let is_due = reader.is_snapshot_due(self.settings.snapshot_after_bytes);
         self.is_snapshot_due.store(is_due, Ordering::Relaxed);
+        self.snapshot_version
+            .store(reader.snapshot_version, Ordering::Relaxed);
         if reader.table.version > self.table().version {
             self.table.send_replace(Arc::new(reader.table.clone()));
         }
         Ok(())
+    }
+
+    /// Writes a snapshot now, and again after each interval in which no node has written one, so that retention never
+    /// deletes the last. Returns at once if records do not expire.
+    pub(crate) async fn renew_snapshots(&self) {
+        let Some(interval) = self.partition.topic.retention.snapshot_interval() else {
+            return;
+        };
+        self.wait_for(|table| table.version > 0).await;
+        let latest = || self.snapshot_version.load(Ordering::Relaxed);
+        let mut seen = latest();
+        loop {
+            while latest() == seen {
+                let _turn = self.turn.lock().await;
+                self.write(&self.table(), Vec::new(), true).await;
+            }
+            seen = latest();
+            self.runtime.wait(interval).await;
+        }
+    }
+
+    /// Returns how many nodes can serve at a time.
+    pub(crate) fn shards(&self) -> u16 {
+        shards_in(self.partition.topic.partitions)
     }
 
     /// Follows the table. Returns why the node cannot continue without an operator.
@@ -158,7 +216,9 @@ impl Directory {
                 Err(Error::Unusable(why)) => return why,
                 Err(_) if self.runtime.now() < read_at + PATIENCE => self.runtime.wait(RETRY).await,
                 Err(error) => {
-                    let found = StateTopic::find(&self.settings.cluster, name, PARTITIONS).await;
+                    let found = topic_spec(&self.settings.deployment)
+                        .find(&self.settings.cluster)
+                        .await;
                     if found.is_ok_and(|found| found.is_none_or(|found| found.id != self.partition.topic.id))
                     {
                         return deleted(&self.settings);
@@ -192,19 +252,24 @@ impl Directory {
         let _turn = self.turn.lock().await;
         loop {
             let table = self.table();
-            let mut changes = decide(&table);
+            let changes = decide(&table);
             if changes.is_empty() {
                 return;
             }
             let is_snapshot = self.is_snapshot_due.load(Ordering::Relaxed);
-            if is_snapshot {
-                changes.splice(..0, Table::clone(&table).into_changes());
-            }
-            for record in log::encode(self.settings.node_id, table.version, is_snapshot, &changes) {
-                self.append(table.version, &record).await;
-            }
-            self.wait_for(|next| next.version > table.version).await;
+            self.write(&table, changes, is_snapshot).await;
         }
+    }
+
+    /// Writes changes to `table`, and waits until they or another node's have counted.
+    async fn write(&self, table: &Table, mut changes: Vec<Change>, is_snapshot: bool) {
+        if is_snapshot {
+            changes.splice(..0, table.clone().into_changes());
+        }
+        for record in log::encode(self.settings.node_id, table.version, is_snapshot, &changes) {
+            self.append(table.version, &record).await;
+        }
+        self.wait_for(|next| next.version > table.version).await;
     }
 
     /// Repeats a record until Kafka has it, or its version is outdated.
@@ -230,11 +295,17 @@ impl Directory {
 
     /// Reads a shard's journal up to its end.
     pub(crate) async fn journal(&self, shard: u16) -> Result<Follower, Error> {
-        Follower::open_on(Partition {
+        let partition = Partition {
             index: (FIRST_JOURNAL + shard).into(),
             ..self.partition.clone()
-        })
-        .await
+        };
+        // A shard has no state before it has had an owner. Its journal is that of a node which has left.
+        let is_void = self
+            .table()
+            .shards
+            .get(&shard)
+            .is_some_and(|entry| entry.term < 0);
+        Follower::read_to_end(partition, is_void).await
     }
 
     /// Returns the ids of the nodes in the nodes' group.

@@ -19,9 +19,9 @@ pub(crate) fn traffic_class(bytes_per_second: u64) -> u8 {
     CLASSES.partition_point(|least| *least <= bytes_per_second) as u8
 }
 
-/// Gives a node a shard unless it has one: the lowest free one, or else one whose node is gone.
-pub(crate) fn take_shard(table: &Table, node: i32, nodes: &BTreeSet<i32>) -> Option<Change> {
-    let free = (0..super::SHARDS_MAX).find(|shard| !table.shards.contains_key(shard));
+/// Gives a node a shard unless it has one: the lowest free one below `shards`, or else one whose node is gone.
+pub(crate) fn take_shard(table: &Table, node: i32, nodes: &BTreeSet<i32>, shards: u16) -> Option<Change> {
+    let free = (0..shards).find(|shard| !table.shards.contains_key(shard));
     let fresh = free.map(|shard| {
         (
             shard,

@@ -143,6 +143,9 @@ fn replay(start: i64, records: &[&Vec<u8>]) -> Result<(u64, Vec<u8>), String> {
     (start..)
         .zip(records)
         .try_for_each(|(offset, record)| reader.take(offset, record))?;
+    if reader.needs_snapshot {
+        return Err(crate::journal::NO_SNAPSHOT.to_owned());
+    }
     Ok((
         reader.table.version,
         reader.table.settings.keys().map(|key| key[0]).collect(),
@@ -166,7 +169,7 @@ fn of_the_writes_on_one_version_the_first_complete_one_counts() {
 #[test]
 fn a_trimmed_directory_has_no_table_before_its_snapshot_is_complete() {
     let (snapshot, next) = (setting(1, 7, true, 600_000), setting(2, 8, false, 1));
-    assert_eq!(replay(50, &[&snapshot[0]]), Ok((0, vec![])));
+    assert!(replay(50, &[&snapshot[0]]).is_err());
     assert_eq!(
         replay(50, &[&snapshot[0], &snapshot[1], &next[0]]),
         Ok((9, vec![1, 2]))
@@ -180,5 +183,38 @@ fn a_trimmed_directory_has_no_table_before_its_snapshot_is_complete() {
         replay(0, &[&b"anbd\x02".to_vec()])
             .unwrap_err()
             .contains("upgrade this node")
+    );
+}
+
+#[test]
+fn a_directory_that_begins_anywhere_has_the_table_of_its_last_snapshot_or_none() {
+    let writes = [
+        setting(1, 5, false, 1),
+        setting(2, 6, false, 1),
+        // Void: it is late.
+        setting(3, 5, true, 1),
+        setting(4, 7, false, 1),
+        setting(5, 8, true, 600_000),
+        setting(6, 9, false, 1),
+    ];
+    let records = Vec::from_iter(writes.iter().flatten());
+    for start in 0..=records.len() {
+        let expected = (start <= 4).then(|| (10, vec![5, 6]));
+        assert_eq!(replay(50, &records[start..]).ok(), expected, "from {start}");
+    }
+    assert!(replay(50, &records[2..4]).is_err());
+}
+
+#[test]
+fn a_node_gets_no_shard_without_a_partition() {
+    let nodes = [1, 2, 3].into();
+    let mut table = Table::default();
+    for node in 1..=3 {
+        let change = super::rules::take_shard(&table, node, &nodes, 2);
+        change.into_iter().for_each(|change| table.apply(change));
+    }
+    assert_eq!(
+        [1, 2, 3].map(|node| table.shard_at(node)),
+        [Some(0), Some(1), None]
     );
 }

@@ -10,9 +10,11 @@
 //! Responses that write nothing are bounded by a lease instead: see [`LEASE`].
 
 mod medium;
+mod provision;
 mod record;
 mod sequence;
 mod topic;
+mod topic_settings;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,11 +22,13 @@ use std::time::Duration;
 use bytes::Bytes;
 
 pub use medium::Medium;
+pub use provision::{Inspection, NewTopic, Remedy, StateTopic, TopicSpec};
 pub use record::{Kind, put_entry};
 use record::{Part, Record};
 pub use sequence::Contents;
 use sequence::Sequence;
-pub use topic::{Partition, StateTopic};
+pub use topic::Partition;
+pub use topic_settings::{Retention, setting_list};
 
 use crate::Failure;
 use crate::cluster::Cluster;
@@ -47,6 +51,10 @@ pub(crate) const PART_BYTES_MAX: usize = 512 << 10;
 
 /// The pause before a failed request is repeated.
 const RETRY: Duration = Duration::from_millis(100);
+
+/// Why a partition without a complete snapshot cannot be used.
+pub(crate) const NO_SNAPSHOT: &str = "records were deleted, and left it without a snapshot. Kafka does that if no node runs for longer \
+    than the topic's retention.ms; then stop all nodes, and delete the deployment's .state and .shards topics";
 
 /// Why the journal cannot be read or written.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -82,6 +90,8 @@ pub struct Follower<M: Medium = Partition> {
     contents: Contents,
     /// When the last record of an owner arrived.
     seen_at: M::Instant,
+    /// Whether nothing in the journal matters, so that it may have expired.
+    is_void: bool,
 }
 
 impl Follower {
@@ -113,20 +123,41 @@ impl<M: Medium> Follower<M> {
     /// # Errors
     /// [`Error`]
     pub async fn open_on(partition: M) -> Result<Self, Error> {
+        Self::read_to_end(partition, false).await
+    }
+
+    /// Reads a journal up to its end. If it `is_void` and has lost its snapshot, a claim starts it again, empty.
+    pub(crate) async fn read_to_end(partition: M, is_void: bool) -> Result<Self, Error> {
         let (start, end) = partition.bounds().await?;
-        if start > 0 && start == end {
-            return Err(partition.corrupt("all its records were deleted"));
-        }
         let mut follower = Self {
             seen_at: partition.now(),
             partition,
             sequence: Sequence::starting_at(start),
             contents: Contents::default(),
+            is_void,
         };
-        while follower.sequence.next_offset < end {
-            follower.read(100).await?;
+        follower.read_below(end).await?;
+        if !follower.sequence.is_complete() {
+            // The end may be from before the trim that gave the start.
+            let (_, end) = follower.partition.bounds().await?;
+            follower.read_below(end).await?;
         }
+        follower.check_snapshot()?;
         Ok(follower)
+    }
+
+    async fn read_below(&mut self, end: i64) -> Result<(), Error> {
+        while self.sequence.next_offset < end {
+            self.read(100).await?;
+        }
+        Ok(())
+    }
+
+    fn check_snapshot(&self) -> Result<(), Error> {
+        if self.sequence.is_complete() || self.is_void {
+            return Ok(());
+        }
+        Err(self.partition.corrupt(NO_SNAPSHOT))
     }
 
     /// Returns the state so far.
@@ -184,13 +215,19 @@ impl<M: Medium> Follower<M> {
         if self.sequence.term != Some(term) {
             return Err(Error::Deposed);
         }
+        self.check_snapshot()?;
         self.await_lease().await;
-        Ok(Writer {
+        let mut writer = Writer {
             partition: self.partition.clone(),
             sequence: self.sequence.clone(),
             term,
             snapshot_offset: self.contents.snapshot_offset,
-        })
+        };
+        if !self.sequence.is_complete() {
+            self.contents = Contents::default();
+            writer.append(Kind::Snapshot, Bytes::new()).await?;
+        }
+        Ok(writer)
     }
 }
 
@@ -201,6 +238,12 @@ pub struct Writer<M = Partition> {
     pub(crate) term: i64,
     /// The offset at which the latest snapshot begins.
     snapshot_offset: Option<i64>,
+}
+
+impl Writer {
+    pub(crate) fn topic(&self) -> &StateTopic {
+        &self.partition.topic
+    }
 }
 
 impl<M: Medium> Writer<M> {

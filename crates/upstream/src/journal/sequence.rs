@@ -2,10 +2,23 @@
 //!
 //! A record counts if its term is the latest claim before it and its sequence number is the next one. So a write that
 //! Kafka stored twice counts once, and whatever a former owner writes after a claim is void.
+//!
+//! Retention can make a partition begin anywhere. A reader then takes term and sequence number from the records, and its
+//! state from the next snapshot.
 
 use bytes::Bytes;
 
 use super::record::{Kind, Part, Record, entries};
+
+/// Whether a reader has the state that further entries apply to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Base {
+    /// Records were deleted, and no snapshot has come since.
+    Missing,
+    /// The first records of a snapshot have come.
+    Arriving,
+    Complete,
+}
 
 /// The position in a state partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -14,8 +27,9 @@ pub(super) struct Sequence {
     /// The offset of the latest claim; `None` before the first.
     pub(super) term: Option<i64>,
     pub(super) next_sequence: u64,
-    /// The partition was trimmed, and its first record is not read yet.
-    needs_snapshot: bool,
+    /// The log start offset. The claims of lower terms were deleted.
+    start: i64,
+    base: Base,
     is_retired: bool,
 }
 
@@ -25,9 +39,15 @@ impl Sequence {
             next_offset: offset,
             term: None,
             next_sequence: 0,
-            needs_snapshot: offset > 0,
+            start: offset,
+            base: if offset > 0 { Base::Missing } else { Base::Complete },
             is_retired: false,
         }
+    }
+
+    /// Returns whether the records that have counted make up the whole state.
+    pub(super) fn is_complete(&self) -> bool {
+        self.base == Base::Complete
     }
 
     /// Takes the next record, and returns it if it counts.
@@ -42,17 +62,15 @@ impl Sequence {
             ));
         }
         self.next_offset += 1;
-        if std::mem::take(&mut self.needs_snapshot) {
-            match &record {
-                Some(Record::Part(part)) if part.kind == Kind::Snapshot && part.is_first => {
-                    (self.term, self.next_sequence) = (Some(part.term), part.sequence);
-                }
-                _ => {
-                    return Err(format!(
-                        "it begins at offset {offset} without a snapshot, so records were deleted"
-                    ));
-                }
-            }
+        // A record that is ahead shows that the position came from a void record, or that there was none.
+        if let Some(Record::Part(part)) = &record
+            && !self.is_retired
+            && part.term < self.start
+            && (Some(part.term), part.sequence) > (self.term, self.next_sequence)
+        {
+            self.term = Some(part.term);
+            self.next_sequence = part.sequence;
+            self.base = Base::Missing;
         }
         match &record {
             _ if self.is_retired => return Ok(None),
@@ -65,6 +83,20 @@ impl Sequence {
             }
             _ => return Ok(None),
         }
+        self.base = match &record {
+            _ if self.is_complete() => Base::Complete,
+            Some(Record::Part(part))
+                if part.kind == Kind::Snapshot && (part.is_first || self.base == Base::Arriving) =>
+            {
+                if part.is_last {
+                    Base::Complete
+                } else {
+                    Base::Arriving
+                }
+            }
+            Some(Record::Part(_)) => return Ok(None),
+            _ => Base::Missing,
+        };
         Ok(record)
     }
 }
@@ -120,7 +152,8 @@ impl Contents {
         match (self.open.take_if(|_| is_last), kind) {
             (Some((_, whole)), Kind::Entries) => self.entries.extend(entries(whole.into())?),
             (Some((first, whole)), Kind::Snapshot) => {
-                (self.snapshot, self.snapshot_offset) = (Some(whole.into()), Some(first));
+                self.snapshot = (!whole.is_empty()).then(|| whole.into());
+                self.snapshot_offset = Some(first);
                 (self.entries, self.stored_bytes) = (Vec::new(), 0);
             }
             _ => {}
@@ -164,6 +197,9 @@ mod tests {
             if let Some(record) = sequence.take(offset, Record::decode(value)?)? {
                 contents.take(offset, record)?;
             }
+        }
+        if !sequence.is_complete() {
+            return Err(super::super::NO_SNAPSHOT.to_owned());
         }
         Ok(contents)
     }
@@ -219,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_trimmed_partition_must_begin_with_a_snapshot() {
+    fn a_trimmed_partition_must_have_a_whole_snapshot() {
         let values = [
             part(Kind::Snapshot, (3, 40), (true, false), b"sta"),
             part(Kind::Snapshot, (3, 41), (false, true), b"te"),
@@ -236,6 +272,34 @@ mod tests {
                     .unwrap_err()
                     .contains("without a snapshot")
             );
+        }
+    }
+
+    #[test]
+    fn a_partition_that_begins_anywhere_gives_the_state_of_its_last_snapshot_or_an_error() {
+        let snapshot = |at, text: &str| part(Kind::Snapshot, at, (true, true), text.as_bytes());
+        let values = [
+            Record::Claim(1).encode(),
+            snapshot((0, 0), "first"),
+            write((0, 1), "a"),
+            // Kafka stores a repeated write late.
+            snapshot((0, 0), "first"),
+            write((0, 2), "b"),
+            Record::Claim(2).encode(),
+            snapshot((0, 3), "deposed"),
+            write((5, 0), "c"),
+            part(Kind::Snapshot, (5, 1), (true, false), b"la"),
+            part(Kind::Snapshot, (5, 2), (false, true), b"st"),
+            snapshot((0, 3), "deposed"),
+            write((5, 3), "d"),
+        ];
+        for start in 0..=values.len() {
+            let replayed = replay(start as i64, &values[start..]).map(|all| (all.snapshot, all.entries));
+            let expected = (start <= 8).then(|| (Some("last".into()), vec!["d".into()]));
+            assert_eq!(replayed.ok(), expected, "from {start}");
+        }
+        for start in 2..8 {
+            assert!(replay(start as i64, &values[start..8]).is_err(), "from {start}");
         }
     }
 

@@ -1,168 +1,24 @@
-//! The state topic: creating and checking it, and reading and writing one of its partitions.
+//! Reads and writes one partition of a state topic.
 
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use anabranch_wire::ErrorCode;
 use anabranch_wire::batch::{BatchBuilder, BatchError, BatchIter, DecompressLimits, records};
-use anabranch_wire::msg::create_topics::{CreatableTopic, CreatableTopicConfig};
 use anabranch_wire::msg::delete_records::{DeleteRecordsPartition, DeleteRecordsTopic};
 use anabranch_wire::msg::fetch::{FetchPartition, FetchTopic};
 use anabranch_wire::msg::produce::{PartitionProduceData, TopicProduceData};
-use anabranch_wire::msg::{CreateTopicsRequest, DeleteRecordsRequest, FetchRequest, ProduceRequest};
-use anabranch_wire::prim::{Records, Request, Uuid};
+use anabranch_wire::msg::{DeleteRecordsRequest, FetchRequest, ProduceRequest};
+use anabranch_wire::prim::{Records, Request};
 
 use tokio::time::Instant;
 
-use super::{Error, Medium};
+use super::{Error, Medium, StateTopic};
 use crate::cluster::{Cluster, TIMEOUT, Target};
 use crate::{Failure, topics};
 
-/// The settings without which Kafka could delete or reorder state.
-const REQUIRED: [(&str, &str); 4] = [
-    ("cleanup.policy", "delete"),
-    ("retention.ms", "-1"),
-    ("retention.bytes", "-1"),
-    ("unclean.leader.election.enable", "false"),
-];
-
-const MIN_ISR: &str = "min.insync.replicas";
-const MESSAGE_BYTES: &str = "max.message.bytes";
-
 /// Bytes that one read asks for, and the most that a batch may have decompressed.
 const READ_BYTES: usize = 4 << 20;
-
-/// The topic that has the journals of all shards, one in each partition.
-#[derive(Clone, Debug)]
-pub struct StateTopic {
-    /// Its name.
-    pub name: String,
-    /// Its id.
-    pub id: Uuid,
-    /// The fewest replicas that a partition has.
-    pub replicas: usize,
-}
-
-impl StateTopic {
-    /// Looks the topic up and checks its settings. Returns `None` if it does not exist.
-    ///
-    /// # Errors
-    /// [`Error`]
-    pub async fn find(cluster: &Cluster, name: &str, shards: u16) -> Result<Option<Self>, Error> {
-        let names = [name.to_owned()];
-        let found = cluster.describe(&names).await?.topics.pop().unwrap_or_default();
-        if found.error_code == ErrorCode::UnknownTopicOrPartition.code() {
-            return Ok(None);
-        }
-        Failure::check(found.error_code)?;
-        if found.partitions.len() < usize::from(shards) {
-            return Err(Error::Unusable(format!(
-                "the topic {name} has {} partitions, and the shards (see upstream.shards) need {shards}; add partitions to it",
-                found.partitions.len()
-            )));
-        }
-        let replicas = found
-            .partitions
-            .iter()
-            .map(|one| one.replica_nodes.len())
-            .min()
-            .unwrap_or(0);
-        let keys: Vec<&str> = REQUIRED
-            .iter()
-            .map(|(key, _)| *key)
-            .chain([MIN_ISR, MESSAGE_BYTES])
-            .collect();
-        let configs = topics::configs(cluster, &names, &keys).await?.remove(name);
-        let configs = configs.unwrap_or(Err(Failure::Rejected(ErrorCode::UnknownTopicOrPartition)))?;
-        let wrong = REQUIRED
-            .iter()
-            .filter(|(key, value)| configs.get(*key).is_some_and(|found| found != value));
-        let mut wrong: Vec<String> = wrong.map(|(key, value)| format!("{key}={value}")).collect();
-        for (key, least) in [
-            (MIN_ISR, if replicas > 2 { 2 } else { 1 }),
-            (MESSAGE_BYTES, 1_000_000),
-        ] {
-            if configs
-                .get(key)
-                .and_then(|value| value.parse::<i64>().ok())
-                .is_some_and(|value| value < least)
-            {
-                wrong.push(format!("{key}={least}"));
-            }
-        }
-        if !wrong.is_empty() {
-            return Err(Error::Unusable(format!(
-                "the topic {name} could lose state; set {} on it",
-                wrong.join(",")
-            )));
-        }
-        Ok(Some(Self {
-            name: name.to_owned(),
-            id: found.topic_id,
-            replicas,
-        }))
-    }
-
-    /// Looks the topic up, and creates it with up to three replicas if it does not exist.
-    ///
-    /// # Errors
-    /// [`Error`]. It is transient while the brokers have not heard of the new topic.
-    pub async fn find_or_create(cluster: &Cluster, name: &str, shards: u16) -> Result<Self, Error> {
-        if let Some(found) = Self::find(cluster, name, shards).await? {
-            return Ok(found);
-        }
-        let replicas = cluster.describe(&[]).await?.brokers.len().clamp(1, 3);
-        let own = [
-            (MIN_ISR, if replicas > 2 { "2" } else { "1" }),
-            (MESSAGE_BYTES, "1048588"),
-            ("segment.bytes", "67108864"),
-        ];
-        let configs = REQUIRED
-            .iter()
-            .chain(&own)
-            .map(|(name, value)| CreatableTopicConfig {
-                name: (*name).to_owned(),
-                value: Some((*value).to_owned()),
-            });
-        let request = CreateTopicsRequest {
-            topics: vec![CreatableTopic {
-                name: name.to_owned(),
-                num_partitions: shards.into(),
-                replication_factor: replicas as i16,
-                configs: configs.collect(),
-                ..Default::default()
-            }],
-            timeout_ms: TIMEOUT.as_millis() as i32,
-            ..Default::default()
-        };
-        let result = cluster
-            .call(Target::Controller, 2..=7, &request, 2 * TIMEOUT)
-            .await?
-            .topics
-            .pop()
-            .unwrap_or_default();
-        match cluster.check(Target::Controller, result.error_code) {
-            Ok(()) => tracing::info!("created the topic {name} in Kafka, with replication factor {replicas}"),
-            Err(Failure::Rejected(ErrorCode::TopicAlreadyExists)) => {}
-            Err(failure) if failure.is_transient() => return Err(failure.into()),
-            Err(failure) => {
-                let settings: Vec<String> = REQUIRED
-                    .iter()
-                    .map(|(key, value)| format!("{key}={value}"))
-                    .collect();
-                let why = result
-                    .error_message
-                    .map_or(failure.to_string(), |text| anabranch_client::printable(&text));
-                return Err(Error::Unusable(format!(
-                    "cannot create the topic {name}: {why}; create it with {shards} partitions and {}",
-                    settings.join(",")
-                )));
-            }
-        }
-        let found = Self::find(cluster, name, shards).await?;
-        found.ok_or(Failure::Rejected(ErrorCode::UnknownTopicOrPartition).into())
-    }
-}
 
 /// The partition of one shard.
 #[derive(Clone)]

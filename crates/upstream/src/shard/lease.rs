@@ -160,9 +160,13 @@ pub(super) async fn write(
         }
     });
     let mut snapshot_bytes = 0;
+    let retention = writer.topic().retention;
+    // The age of the last snapshot is not known.
+    let mut snapshot_due_at = retention.time.map(|_| runtime.now());
     loop {
         let is_last = *lease.has_ended.borrow();
-        let is_due = !is_last && bytes >= shard.settings.snapshot_after_bytes.max(4 * snapshot_bytes);
+        let is_long = bytes >= shard.settings.snapshot_after_bytes.max(4 * snapshot_bytes);
+        let is_due = !is_last && (is_long || snapshot_due_at.is_some_and(|at| runtime.now() >= at));
         let (payload, upto) = host.with(|core| {
             let (payload, upto) = queue.take();
             // Group time stops while Kafka owes this write, whether it has entries or not.
@@ -188,6 +192,15 @@ pub(super) async fn write(
                 }
             };
             (snapshot_bytes, bytes) = (snapshot.len(), 0);
+            snapshot_due_at = retention
+                .snapshot_interval()
+                .map(|interval| runtime.now() + interval);
+            // Two snapshots, and the entries between them.
+            let needed = 6 * snapshot_bytes as u64;
+            if retention.bytes.is_some_and(|limit| limit < needed) {
+                let topic = &writer.topic().name;
+                tracing::warn!("Kafka may delete state; raise retention.bytes of {topic} above {needed}");
+            }
             append(runtime, &view, &mut writer, Kind::Snapshot, snapshot).await?;
         }
         while queue.last() == upto {

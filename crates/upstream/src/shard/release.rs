@@ -14,6 +14,7 @@ use anabranch_core::node::{Node, Options};
 
 use super::group_lock::Lock;
 use super::mirror::Mirror;
+use super::spread::journal_of;
 use super::{Host, RESERVED_PREFIX, Settings, Shard, replay};
 use crate::cluster::Cluster;
 use crate::description::{self, Description, is_unsupported, parse_placeholder};
@@ -291,20 +292,20 @@ pub async fn unlock_group(bootstrap: &[Address], config: Config, group: &str) ->
             .await
             .map_err(unreadable)?;
         let topic = topic.ok_or_else(|| format!("the topic {} does not exist", settings.state_topic))?;
-        let journal = Follower::open(Arc::clone(cluster), topic, index)
-            .await
-            .map_err(unreadable)?;
-        let mut journal = journal.contents().clone();
-        if journal.is_retired {
-            journal = super::spread::journal_of(&settings, group)
+        let opened = Follower::open(Arc::clone(cluster), topic, index).await;
+        let journal = match opened.map(|journal| journal.contents().clone()) {
+            Ok(journal) if !journal.is_retired => journal,
+            Ok(_) => journal_of(&settings, group).await.map_err(|error| {
+                format!(
+                    "cannot read the topic {}: {error}",
+                    crate::directory::topic_name(deployment)
+                )
+            })?,
+            // A retired journal gets no snapshots, so it expires.
+            Err(error) => journal_of(&settings, group)
                 .await
-                .map_err(|error| {
-                    format!(
-                        "cannot read the topic {}: {error}",
-                        crate::directory::topic_name(deployment)
-                    )
-                })?;
-        }
+                .map_err(|_| unreadable(error))?,
+        };
         let state = replay(&settings, Options::default(), &journal)?;
         let (node, groups) = (state.node(), state.node().groups());
         let keys = groups

@@ -167,7 +167,13 @@ async fn shards_topic(cluster: &Cluster, upstream: &UpstreamConfig, described: &
         .topics
         .iter()
         .filter(|topic| topic.name.as_ref() == Some(&name));
-    let why = match StateTopic::find(cluster, &name, directory::PARTITIONS).await {
+    let why = match StateTopic::find(
+        cluster,
+        &name,
+        *directory::topic_spec(&upstream.name).partitions.start(),
+    )
+    .await
+    {
         Ok(None) => {
             return Checked::Good(format!(
                 "the topic {name} does not exist yet; the second node creates it"

@@ -35,6 +35,8 @@ pub(super) struct Faults {
     pub(super) fetch_pause: Option<Duration>,
     /// The topic whose records take a second to arrive from tiered storage, as in Kafka 3.6.
     pub(super) tiered: Option<Uuid>,
+    /// Returns whether a topic policy allows a new topic.
+    pub(super) policy: Option<fn(&create_topics::CreatableTopic) -> bool>,
 }
 
 pub(super) struct Link {
@@ -138,6 +140,17 @@ async fn alter(kafka: &mut Client, incoming: &Incoming, faults: Faults) -> Optio
             let void = |request: &mut OffsetCommitRequest| request.member_id.push('?');
             exchange(kafka, incoming, void, |response| {
                 response.topics[0].partitions[0].error_code = error.code();
+            })
+            .await
+        }
+        (ApiKey::CreateTopics, _) => {
+            let request: CreateTopicsRequest = incoming.decode().unwrap();
+            if faults.policy?(&request.topics[0]) {
+                return None;
+            }
+            let void = |request: &mut CreateTopicsRequest| request.validate_only = true;
+            exchange(kafka, incoming, void, |response| {
+                response.topics[0].error_code = ErrorCode::PolicyViolation.code();
             })
             .await
         }

@@ -9,6 +9,7 @@ mod owners;
 mod passage;
 mod records;
 mod requests;
+mod restrictions;
 pub(crate) mod spread;
 mod truncation;
 mod writes;

@@ -116,7 +116,7 @@ async fn a_state_topic_that_could_lose_state_is_rejected() {
     kafka
         .client()
         .await
-        .create_topic("_anabranch.default.state", 1, &[("retention.ms", "1000000")])
+        .create_topic("_anabranch.default.state", 1, &[("retention.ms", "100000")])
         .await;
     let error = Node::start(node_config(), in_front_of(kafka.address()))
         .await

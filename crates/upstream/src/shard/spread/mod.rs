@@ -132,6 +132,10 @@ pub async fn run(
     layout.send_replace(Layout::Spread(Arc::clone(&directory)));
     let followed = Arc::clone(&directory);
     let follower = directory.runtime.spawn(async move { followed.follow().await });
+    let renewed = Arc::clone(&directory);
+    let _snapshots = directory
+        .runtime
+        .spawn(async move { renewed.renew_snapshots().await });
     tokio::select! {
         biased;
         why = follower => Err(why.unwrap_or_else(|_| "the task that reads the directory has failed".to_owned())),
@@ -295,6 +299,7 @@ async fn found(directory: &Directory) -> Result<(), String> {
             &Table::default(),
             settings.node_id,
             &BTreeSet::new(),
+            directory.shards(),
         ));
         changes.extend(
             node.shared_settings()
@@ -352,12 +357,19 @@ async fn take_shard(directory: &Directory) -> Result<u16, String> {
         // The others close the shard of a node that is not in the group.
         confirm_view(directory).await;
         directory
-            .update(|table| Vec::from_iter(rules::take_shard(table, node, &directory.nodes())))
+            .update(|table| {
+                Vec::from_iter(rules::take_shard(
+                    table,
+                    node,
+                    &directory.nodes(),
+                    directory.shards(),
+                ))
+            })
             .await;
         if directory.table().shard_at(node).is_none() && !std::mem::replace(&mut has_warned, true) {
             tracing::warn!(
                 "all {} shards have a node; this one serves nothing until another stops",
-                directory::SHARDS_MAX
+                directory.shards()
             );
         }
     }
