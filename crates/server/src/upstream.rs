@@ -1,5 +1,7 @@
 //! Upstream mode: the broker in front of a Kafka cluster, which keeps the records and the broker's state.
 
+pub use anabranch_upstream::apis::{obstacle as version_obstacle, request as versions_request};
+
 pub use crate::backend::upstream::{Checked, Node, NodeError, check, check_with, remove_deployment};
 pub use crate::config::deployment::{Auth, NodeOptions, UpstreamConfig};
 pub use anabranch_upstream::shard::release::{Repeat, Unlocked, unlock_group};

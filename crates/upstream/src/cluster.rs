@@ -23,8 +23,7 @@ pub struct Cluster {
 impl Cluster {
     /// Creates a client with at most `requests_max` requests in flight. `bootstrap` must not be empty.
     pub fn new(bootstrap: &[Address], config: Config, requests_max: usize) -> Arc<Self> {
-        // Metadata has topic ids from version 10.
-        let router = Router::new(bootstrap, config, 10..=12, requests_max);
+        let router = Router::new(bootstrap, config, crate::apis::METADATA, requests_max);
         let runtime = Runtime::default();
         Arc::new(Self { router, runtime })
     }
@@ -32,7 +31,7 @@ impl Cluster {
     /// Creates a client of a model, which also gives time and tasks to all that use the client.
     pub fn modelled(model: Arc<dyn Kafka>) -> Arc<Self> {
         Arc::new(Self {
-            router: Router::new(&[], Config::default(), 10..=12, 0),
+            router: Router::new(&[], Config::default(), crate::apis::METADATA, 0),
             runtime: Runtime(Some(model)),
         })
     }

@@ -7,6 +7,7 @@ use anabranch_wire::msg::leave_group::MemberIdentity;
 use anabranch_wire::msg::{ConsumerGroupDescribeRequest, DescribeGroupsRequest, LeaveGroupRequest};
 
 use crate::Failure;
+use crate::apis;
 use crate::cluster::{Cluster, TIMEOUT, Target};
 use crate::placeholder::Occupants;
 
@@ -44,7 +45,7 @@ impl Description {
             ..Default::default()
         };
         let mut response = cluster
-            .call(Target::Group(group), 4..=5, &request, TIMEOUT)
+            .call(Target::Group(group), apis::DESCRIBE_GROUPS, &request, TIMEOUT)
             .await?;
         let found = response.groups.pop().unwrap_or_default();
         cluster.check(Target::Group(group), found.error_code)?;

@@ -3,6 +3,7 @@
 //! | module | what it owns |
 //! |---|---|
 //! | [`cluster`] | connections, and which broker leads or coordinates what |
+//! | [`apis`] | the requests and versions that Kafka must offer |
 //! | [`logs`] | the bounds of partitions, the cache of their batches, and the fetches that fill it |
 //! | [`journal`] | a shard's state in one Kafka partition, with the fence against a former owner |
 //! | [`placeholder`] | the member that locks a group in Kafka and commits its offsets there |
@@ -12,6 +13,7 @@
 //! | [`shard`] | the rules that join these parts to an engine: roles, the lease, group locks, bounds |
 //! | [`kafka`] | time and tasks, and the model that the simulator puts behind a cluster |
 
+pub mod apis;
 pub mod cluster;
 mod description;
 pub mod directory;

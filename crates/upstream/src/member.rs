@@ -13,6 +13,7 @@ use anabranch_wire::msg::{
 use bytes::Bytes;
 
 use crate::Failure;
+use crate::apis;
 use crate::cluster::{Cluster, TIMEOUT, Target};
 
 /// How long Kafka waits for the other members in a rebalance.
@@ -63,7 +64,7 @@ impl Member {
         };
         let response = self
             .cluster
-            .call(self.target(), 5..=9, &request, JOIN_TIMEOUT)
+            .call(self.target(), apis::JOIN_GROUP, &request, JOIN_TIMEOUT)
             .await?;
         self.check(response.error_code)?;
         (self.id, self.generation) = (response.member_id.clone(), response.generation_id);
@@ -87,7 +88,7 @@ impl Member {
         };
         let response = self
             .cluster
-            .call(self.target(), 3..=5, &request, JOIN_TIMEOUT)
+            .call(self.target(), apis::SYNC_GROUP, &request, JOIN_TIMEOUT)
             .await?;
         self.check(response.error_code)?;
         Ok(response.assignment)
@@ -100,7 +101,10 @@ impl Member {
             member_id: self.id.clone(),
             group_instance_id: Some(self.instance.clone()),
         };
-        let response = self.cluster.call(self.target(), 3..=4, &request, timeout).await?;
+        let response = self
+            .cluster
+            .call(self.target(), apis::HEARTBEAT, &request, timeout)
+            .await?;
         self.check(response.error_code)
     }
 
@@ -118,7 +122,10 @@ impl Member {
             }],
             ..Default::default()
         };
-        let response = self.cluster.call(self.target(), 3..=5, &request, TIMEOUT).await?;
+        let response = self
+            .cluster
+            .call(self.target(), apis::LEAVE_GROUP, &request, TIMEOUT)
+            .await?;
         self.check(response.error_code)?;
         self.id.clear();
         Ok(())

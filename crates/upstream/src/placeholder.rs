@@ -18,6 +18,7 @@ use anabranch_wire::msg::{OffsetCommitRequest, OffsetFetchRequest};
 use anabranch_wire::prim::Uuid;
 use bytes::Bytes;
 
+use crate::apis;
 use crate::cluster::{Cluster, TIMEOUT, Target};
 use crate::description::Description;
 use crate::member::Member;
@@ -257,7 +258,7 @@ impl Placeholder {
         };
         let response = member
             .cluster
-            .call(member.target(), 7..=10, &request, 2 * TIMEOUT)
+            .call(member.target(), apis::OFFSET_COMMIT, &request, 2 * TIMEOUT)
             .await?;
         let mut rejected = Rejections::new();
         for topic in &response.topics {
@@ -334,7 +335,7 @@ pub async fn committed_with_epochs(
         ..Default::default()
     };
     let response = cluster
-        .call(Target::Group(group), 7..=7, &request, TIMEOUT)
+        .call(Target::Group(group), apis::OFFSET_FETCH, &request, TIMEOUT)
         .await?;
     cluster.check(Target::Group(group), response.error_code)?;
     let topics = response.topics.into_iter().map(|topic| {

@@ -15,6 +15,7 @@ use anabranch_wire::msg::offset_for_leader_epoch::{
 use anabranch_wire::msg::{DescribeConfigsRequest, ListOffsetsRequest, OffsetForLeaderEpochRequest};
 
 use crate::Failure;
+use crate::apis;
 use crate::cluster::{Cluster, TIMEOUT, Target};
 
 /// Kafka's number of the resource type "topic" in requests about configurations.
@@ -95,7 +96,7 @@ async fn list_with_epochs(
             timeout_ms: TIMEOUT.as_millis() as i32,
         };
         let (client, target) = (Arc::clone(cluster), Target::Broker(leader));
-        let call = async move { client.call(target, 5..=11, &request, TIMEOUT).await };
+        let call = async move { client.call(target, apis::LIST_OFFSETS, &request, TIMEOUT).await };
         calls.push(cluster.runtime.spawn(call));
     }
     for call in calls {
@@ -130,7 +131,12 @@ pub(crate) async fn epoch_ends(
             ),
         };
         let response = cluster
-            .call(Target::Broker(leader), 3..=4, &request, TIMEOUT)
+            .call(
+                Target::Broker(leader),
+                apis::OFFSET_FOR_LEADER_EPOCH,
+                &request,
+                TIMEOUT,
+            )
             .await;
         for topic in response.into_iter().flat_map(|response| response.topics) {
             for one in topic.partitions {
@@ -222,7 +228,9 @@ pub async fn configs(
         resources: topics.iter().map(resource).collect(),
         ..Default::default()
     };
-    let response = cluster.call(Target::Any, 1..=4, &request, TIMEOUT).await?;
+    let response = cluster
+        .call(Target::Any, apis::DESCRIBE_CONFIGS, &request, TIMEOUT)
+        .await?;
     let results = response.results.into_iter().map(|result| {
         let values = result
             .configs

@@ -210,5 +210,10 @@ fn advise(
         Format::Json => output::print_json(&report)?,
         Format::Text => output::print(&text::report(&report, !named.is_empty()))?,
     }
+    if !advisor.is_anabranch
+        && let Some(why) = admin.node_obstacle()?
+    {
+        output::say(&format!("warning: {why}"));
+    }
     crate::topic::merge(failures)
 }

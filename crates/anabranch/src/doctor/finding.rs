@@ -68,7 +68,7 @@ impl Finding {
         self
     }
 
-    /// One line, and one more with what to do.
+    /// One line, and more with what to do.
     pub(super) fn text(&self) -> String {
         let level = match self.level {
             Level::Good => "ok",
@@ -77,8 +77,9 @@ impl Finding {
             Level::Error => "ERROR",
         };
         let mut text = format!("{level:<8} {:<10} {}\n", self.check, self.message);
-        if let Some(remedy) = &self.remedy {
-            text.push_str(&format!("{:<19} -> {remedy}\n", ""));
+        for (index, line) in self.remedy.iter().flat_map(|remedy| remedy.lines()).enumerate() {
+            let arrow = if index == 0 { "->" } else { "" };
+            text.push_str(&format!("{arrow:>22} {line}\n"));
         }
         text
     }

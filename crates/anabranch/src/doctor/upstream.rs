@@ -19,6 +19,10 @@ pub(super) fn examine(settings: &Settings) -> Vec<Finding> {
         Checked::Good(text) => Finding::good(CHECK, text),
         Checked::Warning(text, remedy) => Finding::warning(CHECK, text, remedy),
         Checked::Error(text, remedy) => Finding::error(CHECK, text, remedy),
+        Checked::Commands(lines) => {
+            let text = "an administrator of Kafka, whose client properties are in admin.properties, must run";
+            Finding::note(CHECK, text).remedy(lines.join("\n"))
+        }
     };
     checked.into_iter().map(finding).collect()
 }

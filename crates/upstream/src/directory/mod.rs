@@ -349,6 +349,21 @@ impl Directory {
     }
 }
 
+/// Reads the directory and the journals of its shards, as starting nodes do. Returns whether it has the deployment's state.
+///
+/// # Errors
+/// [`Error`]
+pub async fn verify(settings: &Settings) -> Result<bool, Error> {
+    let Some(directory) = Directory::open(settings, watch::channel(View::default()).1).await? else {
+        return Ok(false);
+    };
+    let table = directory.table();
+    for shard in table.shards.keys() {
+        directory.journal(*shard).await?;
+    }
+    Ok(table.version > 0)
+}
+
 /// Returns what an operator must do about a deployment that has lost its directory.
 pub(crate) fn deleted(settings: &Settings) -> String {
     format!(

@@ -65,7 +65,6 @@ pub struct NewTopic {
 
 /// What an administrator must do about a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Remedy {
     /// Create it. The text says why a node cannot.
     Create(NewTopic, String),

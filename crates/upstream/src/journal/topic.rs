@@ -14,6 +14,7 @@ use anabranch_wire::prim::{Records, Request};
 use tokio::time::Instant;
 
 use super::{Error, Medium, StateTopic};
+use crate::apis;
 use crate::cluster::{Cluster, TIMEOUT, Target};
 use crate::{Failure, topics};
 
@@ -63,7 +64,7 @@ impl Partition {
             }],
             timeout_ms: TIMEOUT.as_millis() as i32 - 500,
         };
-        let response = self.call(0..=2, &request).await?;
+        let response = self.call(apis::DELETE_RECORDS, &request).await?;
         let result = response.topics.first().and_then(|topic| topic.partitions.first());
         self.check(result.map(|result| result.error_code))
     }
@@ -111,7 +112,7 @@ impl Medium for Partition {
                 }],
             }],
         };
-        let response = self.call(7..=13, &request).await?;
+        let response = self.call(apis::PRODUCE, &request).await?;
         let result = response
             .responses
             .first()
@@ -136,7 +137,7 @@ impl Medium for Partition {
             }],
             ..Default::default()
         };
-        let mut response = self.call(13..=15, &request).await?;
+        let mut response = self.call(apis::FETCH, &request).await?;
         Failure::check(response.error_code)?;
         let data = response
             .responses

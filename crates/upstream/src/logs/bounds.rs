@@ -15,6 +15,7 @@ use super::epochs::{EpochEnd, Epochs};
 use super::responses::Sent;
 use super::table::{Partition, Table};
 use crate::Failure;
+use crate::apis;
 use crate::cluster::{TIMEOUT, Target, metadata_request};
 use crate::kafka::Mutant;
 use crate::topics::{self, LeaderReport};
@@ -170,7 +171,7 @@ impl Logs {
         let request = metadata_request(&Vec::from_iter(names));
         let describe = self
             .cluster
-            .call(Target::Broker(leader), 10..=12, &request, TIMEOUT);
+            .call(Target::Broker(leader), apis::METADATA, &request, TIMEOUT);
         let (described, mut reported) = tokio::join!(describe, self.refresh(logs));
         let ids = described.map(|response| {
             let exist = response.topics.into_iter().filter(|topic| topic.error_code == 0);

@@ -17,11 +17,12 @@ use super::Logs;
 use super::batches::{self, Chunk};
 use super::ranges::Lane;
 use super::table::{ACTIVE_FOR, Partition, Table};
+use crate::apis;
 use crate::cluster::{TIMEOUT, Target};
 use crate::{Failure, error_code};
 
 /// Fetch names topics by id from version 13 on. By name it would silently read a topic that was created again.
-pub(super) const FETCH_VERSIONS: std::ops::RangeInclusive<i16> = 13..=15;
+pub(super) const FETCH_VERSIONS: std::ops::RangeInclusive<i16> = apis::FETCH;
 
 /// Bytes of one response, but for its first batch.
 pub(super) const RESPONSE_BYTES_MAX: i32 = 8 << 20;

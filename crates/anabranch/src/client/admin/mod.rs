@@ -197,6 +197,13 @@ impl Admin {
         result?.map_err(|error| error.failure(&format!("use {}", self.target.broker)))
     }
 
+    /// Returns why no node could run in front of this cluster, as far as its versions show.
+    pub(crate) fn node_obstacle(&self) -> Outcome<Option<String>> {
+        let request = anabranch_server::upstream::versions_request();
+        let offered = self.whole(self.call(Route::Any, 0..=3, &request, |_| 0))?;
+        Ok(anabranch_server::upstream::version_obstacle(&offered))
+    }
+
     fn node_ids(&self) -> Outcome<Vec<i32>> {
         Ok(self.told_nodes()?.iter().map(|node| node.id).collect())
     }

@@ -1,15 +1,30 @@
 //! Checks, without changing anything, whether a node could work in front of a cluster. For `doctor`.
+//!
+//! The requirements are those of a node's start: [`apis`] and [`TopicSpec`].
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anabranch_client::ErrorKind;
 use anabranch_core::security::Operation;
 use anabranch_upstream::cluster::{Cluster, TIMEOUT, Target, metadata_request};
-use anabranch_upstream::journal::StateTopic;
-use anabranch_upstream::{Failure, directory, error_code};
+use anabranch_upstream::journal::{Error, Follower, Inspection, Retention, StateTopic, TopicSpec};
+use anabranch_upstream::shard::Settings;
+use anabranch_upstream::{Failure, apis, directory, error_code};
 use anabranch_wire::ErrorCode;
-use anabranch_wire::msg::{FetchRequest, HeartbeatRequest, MetadataRequest, MetadataResponse};
+use anabranch_wire::msg::{HeartbeatRequest, MetadataRequest, MetadataResponse};
 
+use super::commands::Commands;
 use super::{Auth, NodeOptions, UpstreamConfig};
 use crate::Config;
 use crate::security::SaslMechanism;
+
+/// The remedy of a finding that [`Checked::Commands`] resolves.
+const SEE_COMMANDS: &str = "have an administrator of Kafka run the commands below";
+
+/// A weekend's outage must not cost the state.
+const RETENTION_ADVISED: Duration = Duration::from_secs(3 * 86_400);
 
 /// The result of one check.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,6 +35,8 @@ pub enum Checked {
     Warning(String, &'static str),
     /// What keeps a node from working, and the remedy.
     Error(String, &'static str),
+    /// The shell commands with which an administrator of Kafka resolves the findings before this one.
+    Commands(Vec<String>),
 }
 
 fn allows(operations: i32, needed: &[Operation]) -> bool {
@@ -33,39 +50,52 @@ pub async fn check(server: &Config, upstream: &UpstreamConfig) -> Vec<Checked> {
 
 /// Checks as [`check`] does, for a node with further options.
 pub async fn check_with(server: &Config, upstream: &UpstreamConfig, options: &NodeOptions) -> Vec<Checked> {
-    let cluster = match upstream.client_config(server) {
-        Ok(config) => Cluster::new(&upstream.bootstrap, config, 4),
+    let account = match upstream.client_config(server) {
+        Ok(account) => account,
         Err(why) => return vec![Checked::Error(why, "see docs/upstream.md")],
     };
+    let cluster = Cluster::new(&upstream.bootstrap, account.clone(), 4);
     let all = MetadataRequest {
         topics: None,
         include_topic_authorized_operations: true,
         ..metadata_request(&[])
     };
-    let described = match cluster.metadata(&all).await {
+    let described = match describe(&cluster, &all).await {
         Ok(described) => described,
-        Err(failure) => {
+        Err(why) => {
             let remedy = "check `upstream`, and TLS and SASL in the file that upstream.config names; Kafka must be 3.1 or newer";
-            return vec![Checked::Error(format!("Kafka cannot be used: {failure}"), remedy)];
+            return vec![Checked::Error(why, remedy)];
         }
     };
-    let mut found = Vec::new();
-    for broker in &described.brokers {
-        let id = broker.node_id;
-        found.push(match cluster.call(Target::Broker(id), 13..=15, &FetchRequest::default(), TIMEOUT).await {
-            Ok(_) => Checked::Good(format!("broker {id} responds, and fetches by topic id")),
-            Err(failure) => Checked::Error(
-                format!("broker {id} cannot be used: {failure}"),
-                "this machine must reach every broker at its advertised address, and each must be Kafka 3.1 or newer",
-            ),
-        });
-    }
+    let mut found = brokers(&cluster, &described).await;
     found.push(topics(&described));
-    found.push(state_topic(&cluster, upstream, &described).await);
+    let mut inspector = Inspector {
+        cluster: &cluster,
+        brokers: described.brokers.len(),
+        commands: Commands::new(&upstream.bootstrap[0], &account),
+        found,
+    };
+    let state = TopicSpec::exact(&upstream.state_topic(), upstream.shards);
+    let state = inspector.topic(&state, Checked::Error).await;
+    let mut shards = None;
     if options.spreads && upstream.shards == 1 {
-        found.push(shards_topic(&cluster, upstream, &described).await);
+        let warning =
+            |why, remedy| Checked::Warning(format!("several nodes cannot share the work: {why}"), remedy);
+        shards = inspector
+            .topic(&directory::topic_spec(&upstream.name), warning)
+            .await;
     }
-    found.push(nodes_group(&cluster, &upstream.nodes_group()).await);
+    if let Some(state) = state
+        && let Err(Error::Unusable(why)) = read_state(&cluster, upstream, state, shards.is_some()).await
+    {
+        inspector
+            .found
+            .push(Checked::Error(why, "see docs/upstream-reference.md"));
+    }
+    inspector.nodes_group(&upstream.nodes_group()).await;
+    let Inspector {
+        mut found, commands, ..
+    } = inspector;
     let listeners = server.security.listeners.values();
     let mut mechanisms = listeners
         .flat_map(|listener| &listener.sasl)
@@ -73,6 +103,86 @@ pub async fn check_with(server: &Config, upstream: &UpstreamConfig, options: &No
     if upstream.auth == Auth::Relay && mechanisms.any(|one| matches!(one, SaslMechanism::Scram(_))) {
         found.push(scram_writes(options, &described));
     }
+    if !commands.lines.is_empty() {
+        found.push(Checked::Commands(commands.lines));
+    }
+    found
+}
+
+/// Sends the first request to a cluster, and checks the versions of the broker that was reached.
+///
+/// # Errors
+/// Why a node cannot start.
+pub(super) async fn describe(
+    cluster: &Cluster,
+    request: &MetadataRequest,
+) -> Result<MetadataResponse, String> {
+    let unusable = |failure| format!("cannot use Kafka: {failure}");
+    let described = match cluster.metadata(request).await {
+        Err(Failure::NotSent(error)) if matches!(error.kind, ErrorKind::Unsupported(_)) => {
+            Err(Failure::NotSent(error))
+        }
+        described => Ok(described.map_err(unusable)?),
+    };
+    // A broker that has just gone is no reason not to start.
+    let offered = apis::offered(cluster, Target::Any).await;
+    match offered.ok().as_ref().and_then(apis::obstacle) {
+        Some(why) => Err(why),
+        None => described.map_err(unusable),
+    }
+}
+
+/// Reads the records of the state, which retention may have deleted.
+async fn read_state(
+    cluster: &Arc<Cluster>,
+    upstream: &UpstreamConfig,
+    state: StateTopic,
+    has_shards_topic: bool,
+) -> Result<(), Error> {
+    let settings = Settings {
+        cluster: Arc::clone(cluster),
+        deployment: upstream.name.clone(),
+        state_topic: state.name.clone(),
+        node_id: -1,
+        index: 0,
+        shards: upstream.shards,
+        snapshot_after_bytes: 0,
+    };
+    if has_shards_topic && directory::verify(&settings).await? {
+        return Ok(());
+    }
+    for shard in 0..upstream.shards {
+        Follower::open(Arc::clone(cluster), state.clone(), shard).await?;
+    }
+    Ok(())
+}
+
+async fn brokers(cluster: &Cluster, described: &MetadataResponse) -> Vec<Checked> {
+    let mut found = Vec::new();
+    let mut drawbacks = BTreeSet::new();
+    for broker in &described.brokers {
+        let id = broker.node_id;
+        let offered = apis::offered(cluster, Target::Broker(id)).await;
+        drawbacks.extend(offered.iter().flat_map(apis::drawbacks));
+        found.push(match offered.as_ref().map(apis::obstacle) {
+            Ok(None) => Checked::Good(format!(
+                "broker {id} responds, and has all requests that a node needs"
+            )),
+            Ok(Some(why)) => Checked::Error(
+                format!("broker {id}: {why}"),
+                "each broker must be Kafka 3.1 or newer",
+            ),
+            Err(failure) => Checked::Error(
+                format!("broker {id} cannot be used: {failure}"),
+                "this machine must reach every broker at its advertised address",
+            ),
+        });
+    }
+    found.extend(
+        drawbacks
+            .into_iter()
+            .map(|text| Checked::Warning(text, "ask the provider of Kafka for this request")),
+    );
     found
 }
 
@@ -124,97 +234,117 @@ fn topics(described: &MetadataResponse) -> Checked {
     }
 }
 
-async fn state_topic(cluster: &Cluster, upstream: &UpstreamConfig, described: &MetadataResponse) -> Checked {
-    use Operation::{Delete, DescribeConfigs, Read, Write};
-    const RIGHTS: &str =
-        "the service account needs Create, Read, Write, Delete and DescribeConfigs on that topic";
-    let name = upstream.state_topic();
-    let listed = described
-        .topics
-        .iter()
-        .find(|topic| topic.name.as_ref() == Some(&name));
-    match StateTopic::find(cluster, &name, upstream.shards).await {
-        Ok(None) => Checked::Good(format!(
-            "the state topic {name} does not exist yet; the first node creates it"
-        )),
-        Ok(Some(_))
-            if listed.is_some_and(|topic| {
-                !allows(
-                    topic.topic_authorized_operations,
-                    &[Read, Write, Delete, DescribeConfigs],
-                )
-            }) =>
-        {
-            Checked::Error(format!("rights on the state topic {name} are missing"), RIGHTS)
+/// Checks the resources of a deployment, and gathers the commands that they need.
+struct Inspector<'a> {
+    cluster: &'a Cluster,
+    brokers: usize,
+    commands: Commands,
+    found: Vec<Checked>,
+}
+
+impl Inspector<'_> {
+    /// Checks a topic of the state, and returns it if it exists and is usable. `fault` makes the finding if it is not.
+    async fn topic(
+        &mut self,
+        spec: &TopicSpec,
+        fault: fn(String, &'static str) -> Checked,
+    ) -> Option<StateTopic> {
+        let name = &spec.name;
+        let missing = self.missing_operations(name).await;
+        if !missing.is_empty() {
+            self.found.push(fault(
+                format!("the service account lacks {missing:?} on the topic {name}"),
+                SEE_COMMANDS,
+            ));
+            self.commands.allow(&missing, "topic", name);
         }
-        Ok(Some(topic)) if topic.replicas < described.brokers.len().min(3) => Checked::Warning(
-            format!("the state topic {name} has replication factor {}", topic.replicas),
-            "raise it to 3, or groups stop while one broker is down",
-        ),
-        Ok(Some(topic)) => Checked::Good(format!(
-            "the state topic {name} has replication factor {}",
-            topic.replicas
-        )),
-        Err(anabranch_upstream::journal::Error::Unusable(why)) => Checked::Error(why, "see docs/upstream.md"),
-        Err(error) => Checked::Error(format!("the state topic {name} cannot be used: {error}"), RIGHTS),
+        match spec.inspect(self.cluster).await {
+            Ok(Inspection::Usable(topic)) => {
+                let text = format!(
+                    "the topic {name} has {} partitions and replication factor {}",
+                    topic.partitions, topic.replicas
+                );
+                self.found.push(if topic.replicas < self.brokers.min(3) {
+                    Checked::Warning(text, "raise it to 3, or groups stop while one broker is down")
+                } else {
+                    Checked::Good(text)
+                });
+                self.found.extend(retention(name, topic.retention));
+                return Some(topic);
+            }
+            Ok(Inspection::Creatable(topic, limits)) => {
+                let text = format!(
+                    "the topic {name} does not exist yet; a node can create it, with {} partitions",
+                    topic.partitions
+                );
+                self.found.push(Checked::Good(text));
+                self.found.extend(retention(name, limits));
+            }
+            Ok(Inspection::Unusable(remedies)) => {
+                self.found.push(fault(spec.explain(&remedies), SEE_COMMANDS));
+                for remedy in &remedies {
+                    self.commands.apply(remedy, name);
+                }
+            }
+            Err(Failure::Rejected(ErrorCode::TopicAuthorizationFailed)) if !missing.is_empty() => {}
+            Err(failure) => self.found.push(fault(
+                format!("the topic {name} cannot be used: {failure}"),
+                "check Kafka, and try again",
+            )),
+        }
+        None
+    }
+
+    /// Returns the operations on a topic that a node needs and Kafka does not allow. Kafka reports them also for a
+    /// topic that does not exist.
+    async fn missing_operations(&self, topic: &str) -> Vec<Operation> {
+        use Operation::{Create, Delete, DescribeConfigs, Read, Write};
+        let request = MetadataRequest {
+            include_topic_authorized_operations: true,
+            ..metadata_request(&[topic.to_owned()])
+        };
+        let described = self.cluster.metadata(&request).await.ok();
+        let Some(topic) = described.and_then(|mut response| response.topics.pop()) else {
+            return Vec::new();
+        };
+        let mut needed = vec![Read, Write, Delete, DescribeConfigs];
+        match topic.topic_authorized_operations {
+            // Whether it exists is not known.
+            _ if topic.error_code == ErrorCode::TopicAuthorizationFailed.code() => needed.push(Create),
+            operations if operations > 0 => needed.retain(|one| !allows(operations, &[*one])),
+            _ => needed.clear(),
+        }
+        needed
+    }
+
+    async fn nodes_group(&mut self, group: &str) {
+        let request = HeartbeatRequest {
+            group_id: group.to_owned(),
+            member_id: "doctor".to_owned(),
+            ..Default::default()
+        };
+        let response = self.cluster.call(Target::Any, 0..=4, &request, TIMEOUT).await;
+        self.found.push(match response.map(|response| error_code(response.error_code)) {
+            Ok(ErrorCode::GroupAuthorizationFailed) => {
+                self.commands.allow(&[Operation::Read], "group", group);
+                let text = format!("the service account lacks Read on the group {group}; it also needs that on each group that uses a node");
+                Checked::Error(text, SEE_COMMANDS)
+            }
+            Ok(_) => Checked::Good(format!("the service account may join the group {group}")),
+            Err(failure) => Checked::Error(format!("the group {group} cannot be joined: {failure}"), "check Kafka, and try again"),
+        });
     }
 }
 
-async fn shards_topic(cluster: &Cluster, upstream: &UpstreamConfig, described: &MetadataResponse) -> Checked {
-    use Operation::{Delete, DescribeConfigs, Read, Write};
-    let name = directory::topic_name(&upstream.name);
-    let mut listed = described
-        .topics
-        .iter()
-        .filter(|topic| topic.name.as_ref() == Some(&name));
-    let why = match StateTopic::find(
-        cluster,
-        &name,
-        *directory::topic_spec(&upstream.name).partitions.start(),
-    )
-    .await
-    {
-        Ok(None) => {
-            return Checked::Good(format!(
-                "the topic {name} does not exist yet; the second node creates it"
-            ));
-        }
-        Ok(Some(topic))
-            if listed.all(|one| {
-                allows(
-                    one.topic_authorized_operations,
-                    &[Read, Write, Delete, DescribeConfigs],
-                )
-            }) =>
-        {
-            return Checked::Good(format!(
-                "the topic {name} has replication factor {}",
-                topic.replicas
-            ));
-        }
-        Ok(Some(_)) => "rights on it are missing".to_owned(),
-        Err(error) => error.to_string(),
-    };
-    Checked::Warning(
-        format!("several nodes cannot share the work without the topic {name}: {why}"),
-        "give the service account the same rights on it as on the state topic",
-    )
-}
-
-async fn nodes_group(cluster: &Cluster, group: &str) -> Checked {
-    let request = HeartbeatRequest {
-        group_id: group.to_owned(),
-        member_id: "doctor".to_owned(),
-        ..Default::default()
-    };
-    let response = cluster.call(Target::Any, 0..=4, &request, TIMEOUT).await;
-    let failure = match response.map(|response| error_code(response.error_code)) {
-        Ok(code @ ErrorCode::GroupAuthorizationFailed) => Failure::Rejected(code),
-        Ok(_) => return Checked::Good(format!("the service account may join the group {group}")),
-        Err(failure) => failure,
-    };
-    Checked::Error(
-        format!("the group {group} cannot be joined: {failure}"),
-        "the service account needs Read on it, and on every consumer group that uses this node",
-    )
+/// Says what a topic's retention by time means, if it has one.
+fn retention(topic: &str, limits: Retention) -> Option<Checked> {
+    let time = limits.time?;
+    let hours = 0.8 * time.as_secs_f64() / 3_600.0;
+    let text =
+        format!("the records of {topic} expire: the state can be lost if no node runs for {hours:.1} hours");
+    Some(if time < RETENTION_ADVISED {
+        Checked::Warning(text, "raise its retention.ms")
+    } else {
+        Checked::Good(text)
+    })
 }

@@ -6,6 +6,7 @@
 //! | file | what it owns |
 //! |---|---|
 //! | `config`, `check` | the settings, and whether they can work |
+//! | `commands` | what an administrator of Kafka must run |
 //! | `node` | the process: its sockets, and its place in the nodes' group |
 //! | `instance` | the broker of each role, for the rules in [`anabranch_upstream::shard`] |
 //! | `relay` | a client's login and rights, as Kafka judges them |
@@ -19,6 +20,7 @@
 mod api;
 mod backend;
 mod check;
+mod commands;
 mod config;
 mod http;
 mod instance;

@@ -9,7 +9,7 @@ use anabranch_core::limits::{
     FORWARDED_REQUESTS_IN_FLIGHT_PER_CONNECTION_MAX, REQUESTS_IN_FLIGHT_PER_CONNECTION_MAX,
 };
 use anabranch_upstream::Failure;
-use anabranch_upstream::cluster::{Cluster, TIMEOUT, Target};
+use anabranch_upstream::cluster::{Cluster, TIMEOUT, Target, metadata_request};
 use anabranch_upstream::directory;
 use anabranch_upstream::nodes::{self, Membership};
 use anabranch_upstream::shard::spread::Layout;
@@ -112,11 +112,11 @@ impl Node {
         }
         let has_identity = super::config::has_identity(&client);
         let cluster = Cluster::new(&upstream.bootstrap, client, FORWARDS_MAX);
-        let described = cluster.describe(&[]).await.map_err(|failure| {
-            NodeError::Upstream(format!(
-                "cannot use Kafka: {failure}; `anabranch doctor` with the same flags checks it"
-            ))
-        })?;
+        let described = super::check::describe(&cluster, &metadata_request(&[]))
+            .await
+            .map_err(|why| {
+                NodeError::Upstream(format!("{why}; `anabranch doctor` with the same flags checks it"))
+            })?;
         let (mut instance, mut node) = announcement(&config, &sockets[0], upstream.shards, true);
         // Nodes that share a settings file with the default id get ids of their own.
         if config.node_id == Config::default().node_id

@@ -35,6 +35,8 @@ pub(super) struct Faults {
     pub(super) fetch_pause: Option<Duration>,
     /// The topic whose records take a second to arrive from tiered storage, as in Kafka 3.6.
     pub(super) tiered: Option<Uuid>,
+    /// The newest version of an API.
+    pub(super) newest: Option<(ApiKey, i16)>,
     /// Returns whether a topic policy allows a new topic.
     pub(super) policy: Option<fn(&create_topics::CreatableTopic) -> bool>,
 }
@@ -142,6 +144,19 @@ async fn alter(kafka: &mut Client, incoming: &Incoming, faults: Faults) -> Optio
                 response.topics[0].partitions[0].error_code = error.code();
             })
             .await
+        }
+        (ApiKey::ApiVersions, _) => {
+            let (key, newest) = faults.newest?;
+            let cap = |response: &mut ApiVersionsResponse| {
+                for api in response
+                    .api_keys
+                    .iter_mut()
+                    .filter(|api| api.api_key == key.number())
+                {
+                    api.max_version = newest;
+                }
+            };
+            exchange(kafka, incoming, |_: &mut ApiVersionsRequest| {}, cap).await
         }
         (ApiKey::CreateTopics, _) => {
             let request: CreateTopicsRequest = incoming.decode().unwrap();

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use anabranch_server::upstream::{Checked, NodeOptions, check_with};
 use anabranch_upstream::cluster::Cluster;
 use anabranch_upstream::journal::{Follower, StateTopic};
+use anabranch_wire::api::ApiKey;
 use anabranch_wire::msg::create_topics::CreatableTopic;
 
 use super::link::Link;
@@ -22,6 +24,15 @@ fn strict_policy(topic: &CreatableTopic) -> bool {
     let mut settings = topic.configs.iter();
     topic.num_partitions <= 10
         && settings.all(|one| one.name == "retention.ms" && one.value.as_deref() != Some("-1"))
+}
+
+/// Returns the findings of `doctor` that are not good.
+async fn faults(kafka: SocketAddr) -> Vec<Checked> {
+    let mut options = NodeOptions::default();
+    options.spreads = true;
+    let mut found = check_with(&node_config(), &in_front_of(kafka), &options).await;
+    found.retain(|one| !matches!(one, Checked::Good(_)));
+    found
 }
 
 async fn until_both_serve(nodes: [&Node; 2]) {
@@ -51,6 +62,7 @@ async fn expire(kafka: &TestServer, topic: &str, partition: i32, offset: i64) {
 async fn nodes_create_their_topics_within_a_policy() {
     let link = Link::start().await;
     link.set(|faults| faults.policy = Some(strict_policy));
+    assert_eq!(faults(link.address).await, []);
     let start = async || {
         start_spreading(node_config(), in_front_of(link.address))
             .await
@@ -93,6 +105,7 @@ async fn state_outlasts_the_retention_of_older_records_and_its_loss_is_explained
         why.contains("if no node runs for longer than the topic's retention.ms"),
         "{why}"
     );
+    assert!(matches!(&faults(kafka.address()).await[..], [Checked::Error(text, _)] if *text == why));
 }
 
 #[tokio::test]
@@ -114,4 +127,67 @@ async fn a_new_node_takes_a_shard_whose_journal_has_expired() {
     let third = spreading(&kafka).await;
     until_both_serve([&first, &third]).await;
     until(async || bound(&kafka, SHARDS, 0, -2).await > 0).await;
+    assert_eq!(faults(kafka.address()).await, []);
+    third.shutdown().await;
+    first.shutdown().await;
+    expire(&kafka, SHARDS, 0, -1).await;
+    assert!(
+        matches!(&faults(kafka.address()).await[..], [Checked::Error(why, _)] if why.contains("without a snapshot"))
+    );
+}
+
+#[tokio::test]
+async fn doctor_and_a_node_say_the_same_of_a_cluster_without_topic_ids() {
+    let link = Link::start().await;
+    for (newest, gap) in [
+        ((ApiKey::Metadata, 8), "to v8, not v10 to v12"),
+        ((ApiKey::Fetch, 11), "to v11, not v13 to v15"),
+    ] {
+        link.set(|faults| faults.newest = Some(newest));
+        let [Checked::Error(why, _)] = &faults(link.address).await[..] else {
+            panic!("doctor finds one error");
+        };
+        assert!(
+            why.starts_with("no node can run in front of this cluster: it does not fetch by topic id"),
+            "{why}"
+        );
+        assert!(why.ends_with(gap), "{why}");
+        let started = Node::start(node_config(), in_front_of(link.address)).await;
+        assert!(started.err().unwrap().to_string().starts_with(why));
+    }
+}
+
+#[tokio::test]
+async fn doctor_gives_all_commands_at_once() {
+    let link = Link::start().await;
+    link.set(|faults| faults.policy = Some(|_| false));
+    let short = [("retention.ms", "1000"), ("retention.bytes", "-1")];
+    link.kafka.client().await.create_topic(SHARDS, 2, &short).await;
+    let found = faults(link.address).await;
+    let [
+        Checked::Error(why, _),
+        Checked::Warning(..),
+        Checked::Commands(lines),
+    ] = &found[..]
+    else {
+        panic!("{found:?}");
+    };
+    let started = Node::start(node_config(), in_front_of(link.address)).await;
+    assert_eq!(started.err().unwrap().to_string(), *why);
+    let common = format!(
+        " --bootstrap-server {} --command-config admin.properties",
+        link.address
+    );
+    assert_eq!(
+        Vec::from_iter(lines.iter().map(|line| line.replace(&common, ""))),
+        [
+            format!(
+                "kafka-topics.sh --create --topic {STATE} --partitions 1 --replication-factor 1 --config cleanup.policy=delete \
+                 --config max.message.bytes=1048588 --config min.insync.replicas=1 --config retention.bytes=-1 \
+                 --config retention.ms=-1 --config segment.bytes=67108864 --config unclean.leader.election.enable=false"
+            ),
+            format!("kafka-topics.sh --alter --topic {SHARDS} --partitions 4"),
+            format!("kafka-configs.sh --alter --topic {SHARDS} --add-config retention.ms=-1"),
+        ]
+    );
 }
