@@ -3,10 +3,11 @@
 use std::fmt;
 use std::io::Read;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::error::reason;
-use crate::{Scram, Tls, TokenEndpoint};
+use crate::{Scram, ServiceLogin, Tls, TokenEndpoint};
 
 /// The largest file with certificates, a key or a token that is read.
 const FILE_BYTES_MAX: u64 = 4 << 20;
@@ -24,6 +25,8 @@ pub struct Config {
     pub tls: Option<Tls>,
     /// The SASL login, if there is one.
     pub credentials: Option<Credentials>,
+    /// Takes the place of `credentials` for a program that must outlast failed logins.
+    pub service_login: Option<Arc<ServiceLogin>>,
     /// The time for one call, with all its retries.
     pub timeout: Duration,
     /// The time for one address of a host to accept a TCP connection.
@@ -44,6 +47,7 @@ impl Default for Config {
             software_version: env!("CARGO_PKG_VERSION").to_owned(),
             tls: None,
             credentials: None,
+            service_login: None,
             timeout: Duration::from_secs(10),
             connect_timeout: Duration::from_secs(3),
             retry_backoff: Duration::from_millis(50),

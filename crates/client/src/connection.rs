@@ -20,7 +20,7 @@ use tokio_rustls::TlsConnector;
 
 use crate::error::reason;
 use crate::sasl::{self, Login, Step};
-use crate::{Address, Config, Error, ErrorKind, Family, Foreign, probe};
+use crate::{Address, Config, Credentials, Error, ErrorKind, Family, Foreign, probe};
 
 /// The largest response to ApiVersions and to the SASL requests.
 pub(crate) const SETUP_BYTES_MAX: usize = 1 << 20;
@@ -57,6 +57,9 @@ impl Connection {
     /// [`Error`]
     pub async fn open(address: &Address, config: &Arc<Config>) -> Result<Self, Error> {
         let open = async {
+            if let Some(login) = &config.service_login {
+                login.admit(Instant::now())?;
+            }
             let mut connection = Self::open_without_login(address, config).await?;
             connection.log_in().await?;
             Ok(connection)
@@ -207,9 +210,18 @@ impl Connection {
 
     async fn log_in(&mut self) -> Result<(), ErrorKind> {
         let config = Arc::clone(&self.config);
-        let Some(credentials) = &config.credentials else {
-            return Ok(());
-        };
+        match (&config.service_login, &config.credentials) {
+            (Some(login), _) => match self.authenticate(&login.credentials()).await {
+                Err(ErrorKind::Login(reason)) => Err(login.note_failure(reason, Instant::now()).await),
+                result => result.inspect(|()| login.note_success()),
+            },
+            (None, Some(credentials)) => self.authenticate(credentials).await,
+            (None, None) => Ok(()),
+        }
+    }
+
+    async fn authenticate(&mut self, credentials: &Credentials) -> Result<(), ErrorKind> {
+        let config = Arc::clone(&self.config);
         let version = self.sasl_version()?;
         let (mut login, mut step) = Login::start(credentials, &config.client_id, version).await?;
         // A login has at most three round trips.

@@ -40,6 +40,9 @@ pub enum ErrorKind {
     /// The SASL login failed.
     #[error("{0}")]
     Login(String),
+    /// The login of a [`ServiceLogin`](crate::ServiceLogin) failed, although an earlier one had succeeded.
+    #[error("{0}")]
+    LoginInterrupted(String),
     /// The broker and the caller have no version of the API in common.
     #[error("the broker does not offer {0}, or not in a version that this client has")]
     Unsupported(ApiKey),
@@ -83,7 +86,7 @@ impl ErrorKind {
     /// Returns whether another attempt may succeed.
     pub fn is_transient(&self) -> bool {
         match self {
-            Self::Unreachable(_) | Self::Timeout | Self::Closed(_) => true,
+            Self::Unreachable(_) | Self::Timeout | Self::Closed(_) | Self::LoginInterrupted(_) => true,
             Self::Rejected { code, .. } => crate::is_moved(*code),
             _ => false,
         }

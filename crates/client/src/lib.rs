@@ -22,6 +22,7 @@ mod relay;
 pub mod router;
 mod sasl;
 mod scram;
+mod service_login;
 mod settings;
 mod tls;
 
@@ -33,6 +34,7 @@ pub use error::{Error, ErrorKind, Foreign, is_control, printable};
 pub use oauth::TokenEndpoint;
 pub use offsets::Partition;
 pub use scram::Scram;
+pub use service_login::ServiceLogin;
 pub use settings::{Effect, Settings};
 pub use tls::{Tls, explain_tls_error};
 

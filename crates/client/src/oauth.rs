@@ -23,6 +23,9 @@ const RESPONSE_BYTES_MAX: u64 = 1 << 20;
 /// The endpoint is left alone for this time after a failure.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
+/// The pauses, in milliseconds, before a request that a login waits for is repeated because the endpoint is busy.
+const BUSY_PAUSES_MS: [u64; 5] = [100, 200, 400, 800, 1_600];
+
 /// The lifetime of a token that states none, in seconds.
 const LIFETIME_ASSUMED_S: u64 = 60;
 const LIFETIME_MAX_S: u64 = 86_400;
@@ -161,7 +164,12 @@ impl TokenEndpoint {
         {
             return Err(why.clone());
         }
-        let (token, lifetime) = requester.request().map_err(|why| {
+        let pauses_ms = if ageing.is_none() {
+            &BUSY_PAUSES_MS[..]
+        } else {
+            &[]
+        };
+        let (token, lifetime) = requester.request(pauses_ms).map_err(|why| {
             let host = requester
                 .url
                 .authority()
@@ -183,7 +191,7 @@ impl TokenEndpoint {
 
 impl Requester {
     /// Returns a token and its lifetime. An error is a clause to follow the endpoint's name.
-    fn request(&self) -> Result<(Secret, Duration), String> {
+    fn request(&self, pauses_ms: &[u64]) -> Result<(Secret, Duration), String> {
         let failed = |error: ureq::Error| {
             let error = error.into_io();
             let of_tls = explain_tls_error(&error).map(|why| {
@@ -192,12 +200,20 @@ impl Requester {
             });
             format!("cannot be used: {}", of_tls.unwrap_or_else(|| reason(&error)))
         };
-        let request = self
-            .agent
-            .post(&self.url)
-            .header("Authorization", &self.authorization)
-            .header("Accept", "application/json");
-        let mut response = request.send_form(self.form.clone()).map_err(failed)?;
+        let mut pauses_ms = pauses_ms.iter();
+        let mut response = loop {
+            let request = self
+                .agent
+                .post(&self.url)
+                .header("Authorization", &self.authorization)
+                .header("Accept", "application/json");
+            let response = request.send_form(self.form.clone()).map_err(failed)?;
+            let is_busy = response.status() == 429 || response.status().is_server_error();
+            match pauses_ms.next() {
+                Some(ms) if is_busy => std::thread::sleep(Duration::from_millis(*ms)),
+                _ => break response,
+            }
+        };
         let body = response
             .body_mut()
             .with_config()

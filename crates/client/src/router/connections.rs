@@ -205,7 +205,12 @@ impl Router {
             connection.renew_login().await.map_err(|kind| kind.at(address))?;
             Ok((connection, turn))
         });
-        ready.await.inspect_err(|_| self.distrust(address, limit))
+        ready.await.inspect_err(|error| {
+            // A broker that rejects a login is well, and so are the other connections to it.
+            if !matches!(error.kind, ErrorKind::LoginInterrupted(_)) {
+                self.distrust(address, limit);
+            }
+        })
     }
 
     fn put_back(&self, connection: Connection) {

@@ -136,6 +136,7 @@ impl Router {
     pub fn as_user(&self, credentials: Credentials, requests_max: usize) -> Self {
         let config = Config {
             credentials: Some(credentials),
+            service_login: None,
             ..Config::clone(&self.config)
         };
         let versions = self.metadata_versions.clone();

@@ -12,7 +12,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::mock::{Asked, Cluster, config};
 use crate::connection::encode;
-use crate::{Client, Config, Connection, Credentials, ErrorKind, Route, Secret, Token};
+use crate::{Client, Config, Connection, Credentials, ErrorKind, Route, Secret, ServiceLogin, Token};
 
 /// Accepts the token `good` for a millisecond.
 fn oauth(asked: &Asked<'_>) -> Option<Vec<u8>> {
@@ -97,4 +97,51 @@ async fn a_relay_hides_its_logins_and_passes_on_everything_before_it_finishes() 
     let ids: Vec<u8> = responses.chunks(14).map(|response| response[7]).collect();
     assert_eq!(ids, [1, 2, 3, 4, 5]);
     assert!(cluster.receivers(ApiKey::SaslAuthenticate).len() > 1);
+}
+
+fn credentials(token: &str) -> Credentials {
+    with_token(token).credentials.unwrap()
+}
+
+#[tokio::test]
+async fn a_service_login_fails_for_good_only_before_its_first_success() {
+    let cluster = Cluster::start(1, oauth);
+    let login = Arc::new(ServiceLogin::new(credentials("rotated"), || {
+        Some(credentials("good"))
+    }));
+    let config = Arc::new(Config {
+        service_login: Some(Arc::clone(&login)),
+        ..with_token("rotated")
+    });
+    let open = async || Connection::open(&cluster.addresses[0], &config).await.map(drop);
+    assert!(!open().await.unwrap_err().kind.is_transient());
+    login.note_success();
+    assert!(open().await.unwrap_err().kind.is_transient());
+    tokio::time::sleep(Duration::from_millis(100)).await;
+    assert_eq!(open().await, Ok(()));
+}
+
+#[tokio::test]
+async fn failing_logins_are_paced_and_reported_while_they_last() {
+    let login = Arc::new(ServiceLogin::new(credentials("bad"), || None));
+    login.note_success();
+    let began = tokio::time::Instant::now();
+    let at = |ms| began + Duration::from_millis(ms);
+    let mut attempts = 0;
+    for ms in (0..40_000).step_by(10) {
+        if login.admit(at(ms)).is_ok() {
+            attempts += 1;
+            login.note_failure("rejected".to_owned(), at(ms)).await;
+        }
+        assert!(ms >= 30_000 || !login.is_locked_out(at(ms)));
+    }
+    assert!((20..=45).contains(&attempts), "{attempts}");
+    assert!(login.is_locked_out(at(40_000)));
+    assert!(!login.is_locked_out(at(60_000)), "no login is needed any more");
+    login.note_success();
+    assert!(!login.is_locked_out(at(40_000)));
+    assert_eq!(
+        [login.admit(at(40_000)), login.admit(at(40_000))],
+        [Ok(()), Ok(())]
+    );
 }

@@ -98,6 +98,16 @@ fn a_token_is_reused_and_outlasts_a_failed_renewal() {
 }
 
 #[test]
+fn a_busy_endpoint_is_asked_again() {
+    let (url, requests) = mock(&[(503, ""), (429, ""), FIRST]);
+    assert_eq!(
+        endpoint(&url, LOGIN).unwrap().token(Instant::now()).unwrap().0,
+        "first"
+    );
+    assert_eq!(requests.try_iter().count(), 3);
+}
+
+#[test]
 fn failures_name_their_cause_and_no_secret() {
     let (url, _requests) = mock(&[
         (

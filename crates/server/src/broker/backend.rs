@@ -115,6 +115,11 @@ pub(crate) trait Backend: Send + Sync + 'static {
     /// Removes the APIs, versions and features that are not served.
     fn restrict_apis(&self, _response: &mut ApiVersionsResponse) {}
 
+    /// Returns the line for `/readyz` if the back end cannot serve clients.
+    fn outage(&self) -> Option<&'static str> {
+        None
+    }
+
     /// Returns the rejection of an HTTP request that is not served.
     fn reject_http(&self, _request: &Request) -> Option<Response> {
         None

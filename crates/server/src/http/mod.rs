@@ -88,9 +88,10 @@ async fn liveness(State(door): State<Door>) -> impl IntoResponse {
 /// Answers `/readyz`. A broker that only rejects records is ready: it serves consumers, and the requests that free space.
 /// `/readyz?verbose` adds a line with the state of the disk as JSON.
 fn readiness(shared: &Shared, door: &Door, is_verbose: bool) -> (StatusCode, String) {
-    let disk = admin::routes::broker(door)
-        .ok()
-        .map(|broker| admin::broker_info::disk_space(&broker));
+    let broker = admin::routes::broker(door).ok();
+    let disk = broker
+        .as_ref()
+        .map(|broker| admin::broker_info::disk_space(broker));
     let (status, text) = if shared.durable.has_failed() {
         (StatusCode::SERVICE_UNAVAILABLE, "the store has failed\n")
     } else if shared.shutdown.phase() > Phase::Running {
@@ -100,6 +101,8 @@ fn readiness(shared: &Shared, door: &Door, is_verbose: bool) -> (StatusCode, Str
             StatusCode::SERVICE_UNAVAILABLE,
             "the disk is full and the reserve is used up\n",
         )
+    } else if let Some(text) = broker.and_then(|broker| broker.backend.outage()) {
+        (StatusCode::SERVICE_UNAVAILABLE, text)
     } else {
         (StatusCode::OK, "ready\n")
     };

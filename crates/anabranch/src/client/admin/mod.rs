@@ -255,7 +255,9 @@ impl Target {
                 "correct security.protocol, or name another listener"
             }
             ErrorKind::Foreign(Foreign::Tls | Foreign::Sasl(_)) | ErrorKind::Tls(_) => SECURE_HINT,
-            ErrorKind::Login(_) => "check the mechanism, and the user name and password or the token",
+            ErrorKind::Login(_) | ErrorKind::LoginInterrupted(_) => {
+                "check the mechanism, and the user name and password or the token"
+            }
             ErrorKind::Unconfirmed(_) => {
                 return Failure::unreachable(error.to_string())
                     .hint("look at the current state before you repeat the command");

@@ -176,6 +176,13 @@ impl Backend for Shard {
             .retain(|feature| feature.name != "transaction.version");
     }
 
+    fn outage(&self) -> Option<&'static str> {
+        let login = self.node.login.as_ref()?;
+        login
+            .is_locked_out(tokio::time::Instant::now())
+            .then_some("the node cannot log in to Kafka\n")
+    }
+
     fn reject_http(&self, request: &Request) -> Option<Response> {
         http::reject(self, request)
     }

@@ -1,12 +1,14 @@
 //! The service account, and the rules across the settings of upstream mode.
 
 use std::net::IpAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
 
-use anabranch_client::{Address, Effect, Settings};
+use anabranch_client::{Address, Credentials, Effect, ServiceLogin, Settings};
 
-use super::{Auth, UpstreamConfig};
+use super::{Auth, UpstreamConfig, lock};
 use crate::Config;
+use crate::settings::client_properties;
 
 impl UpstreamConfig {
     /// Reads the files and applies the rules that the start of a node would, without connecting to Kafka.
@@ -92,7 +94,56 @@ fn is_loopback(bind: &str) -> bool {
 }
 
 fn read_properties(path: &Path) -> Result<anabranch_client::Config, String> {
-    let pairs = crate::settings::client_properties(path)?;
+    let pairs = client_properties(path)?;
+    let mut config = parse_properties(path, pairs.clone())?;
+    let file = AccountFile {
+        path: path.to_owned(),
+        pairs: Mutex::new(Ok(pairs)),
+    };
+    let login = config
+        .credentials
+        .clone()
+        .map(|first| ServiceLogin::new(first, move || file.changed_login()));
+    config.service_login = login.map(Arc::new);
+    Ok(config)
+}
+
+/// The file of the service account.
+struct AccountFile {
+    path: PathBuf,
+    /// The result of its last read.
+    pairs: Mutex<Result<Vec<(String, String)>, String>>,
+}
+
+impl AccountFile {
+    /// Returns the login if the file has changed. Otherwise the former one stays, with the token that it has cached.
+    fn changed_login(&self) -> Option<Credentials> {
+        let mut known = lock(&self.pairs);
+        let pairs = client_properties(&self.path);
+        if *known == pairs {
+            return None;
+        }
+        known.clone_from(&pairs);
+        let path = self.path.display();
+        let config = pairs.and_then(|pairs| parse_properties(&self.path, pairs));
+        match config.and_then(|config| config.credentials.ok_or("it has no login".to_owned())) {
+            Ok(credentials) => {
+                tracing::info!(
+                    "a login at Kafka has failed, and {path} has changed; the node uses the new login"
+                );
+                Some(credentials)
+            }
+            Err(why) => {
+                tracing::warn!(
+                    "{path} (upstream.config) has changed, and the node keeps the former login: {why}"
+                );
+                None
+            }
+        }
+    }
+}
+
+fn parse_properties(path: &Path, pairs: Vec<(String, String)>) -> Result<anabranch_client::Config, String> {
     let (mut settings, mut effects) = (Settings::default(), Vec::new());
     for (name, value) in pairs {
         let effect = settings.set(&name, value.trim(), path.parent().unwrap_or(Path::new("")));
@@ -114,6 +165,34 @@ fn read_properties(path: &Path) -> Result<anabranch_client::Config, String> {
 mod tests {
     use super::*;
     use crate::security::{ListenerSecurity, SaslConfig};
+
+    #[test]
+    fn the_login_is_replaced_only_by_a_changed_and_valid_file() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let write = |password: &str| {
+            let login =
+                "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=a\nsasl.password=";
+            std::fs::write(&file, format!("{login}{password}")).unwrap();
+        };
+        write("first");
+        let account = AccountFile {
+            path: file.path().to_owned(),
+            pairs: Mutex::new(client_properties(file.path())),
+        };
+        for (written, expected) in [
+            ("first", None),
+            ("", None),
+            ("second", Some("second")),
+            ("second", None),
+        ] {
+            write(written);
+            let password = account.changed_login().map(|login| match login {
+                Credentials::Password { password, .. } => password.0,
+                other => panic!("{other:?}"),
+            });
+            assert_eq!(password.as_deref(), expected);
+        }
+    }
 
     #[test]
     fn a_listener_never_opens_what_kafka_protects() {

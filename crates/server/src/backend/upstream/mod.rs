@@ -51,6 +51,8 @@ pub(crate) struct Context {
     options: NodeOptions,
     /// Whether the service account has a login or a certificate.
     has_identity: bool,
+    /// The SASL login of the service account, if it has one.
+    login: Option<Arc<anabranch_client::ServiceLogin>>,
     liveness: Arc<liveness::Liveness>,
     /// Bounds the forwarded records that wait to be written to Kafka. They can outlive their client's connection.
     unsent_bytes: Arc<Semaphore>,

@@ -111,6 +111,7 @@ impl Node {
             sockets.push(bind(shifted).await?.0);
         }
         let has_identity = super::config::has_identity(&client);
+        let login = client.service_login.clone();
         let cluster = Cluster::new(&upstream.bootstrap, client, FORWARDS_MAX);
         let described = super::check::describe(&cluster, &metadata_request(&[]))
             .await
@@ -144,6 +145,7 @@ impl Node {
             config: upstream,
             options,
             has_identity,
+            login,
             liveness: Liveness::new(cluster.separate(FORWARDS_MAX)),
             unsent_bytes: Arc::new(Semaphore::new(config.limits.request_budget_bytes)),
             id: node.id,
