@@ -50,7 +50,9 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
-use crate::admin::routes::{Door, broker};
+use crate::admin::monitor::desired_share_members;
+use crate::admin::routes::broker;
+use crate::admin::state::Admin;
 use crate::admin::visibility::Visibility;
 use crate::broker::Broker;
 use crate::support::on_thread;
@@ -78,11 +80,11 @@ const ROWS: [&[Row]; 13] = [
 
 /// Answers a scrape.
 pub(crate) async fn handle(
-    State((door, insight)): State<(Door, Arc<Insight>)>,
+    State((admin, insight)): State<(Admin, Arc<Insight>)>,
     Extension(visible): Extension<Visibility>,
     headers: HeaderMap,
 ) -> Response {
-    let broker = match broker(&door) {
+    let broker = match broker(admin.door()) {
         Ok(broker) => broker,
         Err(response) => return *response,
     };
@@ -100,11 +102,12 @@ pub(crate) async fn handle(
         Err(failed) => return (StatusCode::SERVICE_UNAVAILABLE, format!("{failed}\n")).into_response(),
     };
     let render = move || {
-        let outlook = if is_serving {
+        let mut outlook = if is_serving {
             insight.look(&broker, &scrape)
         } else {
             Outlook::default()
         };
+        outlook.desired.extend(desired_share_members(&admin));
         let mut families = families(&broker, &scrape, &outlook, is_serving);
         remove_denied(&mut families, &visible);
         let text = text::render(families, format);

@@ -51,7 +51,7 @@ fn routes(shared: Arc<Shared>, admin: Admin) -> Router {
         async move { ready }
     };
     let alive = get(liveness).with_state(Door::clone(admin.door()));
-    let metrics = get(exposition::handle).with_state((Door::clone(admin.door()), Arc::default()));
+    let metrics = get(exposition::handle).with_state((admin.clone(), Arc::default()));
     let restrict = middleware::from_fn_with_state(Door::clone(admin.door()), restrict);
     let known_host = middleware::from_fn_with_state(admin.guard(), known_host);
     let authorize = middleware::from_fn_with_state(admin.clone(), admin::access::authorize);

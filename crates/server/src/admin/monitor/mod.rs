@@ -2,6 +2,7 @@
 //! the last hour (`history`), and for how long positions have not moved (`stalls`). It changes nothing in a group.
 
 mod history;
+mod share_demand;
 mod share_groups;
 mod stalls;
 
@@ -27,6 +28,7 @@ use crate::broker::{Broker, progress};
 use crate::support::on_thread;
 use crate::support::shutdown::Phase;
 use history::{GroupSample, History};
+use share_demand::ShareDemand;
 pub(super) use stalls::STALL_MS_MIN;
 use stalls::{FirstRecord, Place, Wait, Waits};
 
@@ -50,11 +52,17 @@ pub(crate) async fn run(admin: Admin, broker: Arc<Broker>) {
     }
 }
 
+/// Returns how many members each share group should have, as of the last round.
+pub(crate) fn desired_share_members(admin: &Admin) -> Vec<(String, u64)> {
+    lock(&admin.monitor().share_demand).desired().collect()
+}
+
 /// Its locks may be taken under the engine's, but not the other way round.
 #[derive(Default)]
 pub(super) struct Monitor {
     history: Mutex<History>,
     latest: Mutex<Arc<Round>>,
+    share_demand: Mutex<ShareDemand>,
     member_hasher: RandomState,
 }
 
@@ -162,7 +170,14 @@ impl Monitor {
         let split = groups.iter().take_while(|(_, group)| group.split_lag > 0);
         round.split_groups = split.map(|(id, _)| id.clone()).collect();
         *lock(&self.latest) = Arc::new(round);
+        let mut demand = BTreeMap::new();
+        let mut members_max = None;
         let shares = broker.share_views().map(|group| {
+            let members_max = *members_max.get_or_insert_with(|| share_groups::members_max(broker));
+            demand.insert(
+                group.id.clone(),
+                share_groups::demand(broker, &group, now.mono_ms, members_max),
+            );
             (
                 group.id.clone(),
                 self.sample_share_group(broker, group, &mut may_read),
@@ -174,6 +189,7 @@ impl Monitor {
             .chain(shares)
             .collect();
         lock(&self.history).add(now.wall_ms, samples);
+        lock(&self.share_demand).add(demand);
     }
 
     /// Reads all groups under the lock, in portions.

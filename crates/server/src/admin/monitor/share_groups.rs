@@ -1,12 +1,53 @@
 //! The sample of a share group: its members, its unfinished records, and the age of the first.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::hash::BuildHasher;
 use std::num::NonZeroI64;
 
+use anabranch_core::meta::Resource;
+use anabranch_core::share::Order;
+
 use super::Monitor;
 use super::history::GroupSample;
+use super::share_demand::DemandSample;
 use crate::broker::{Broker, ShareView};
+
+/// Returns `group.share.max.size`.
+pub(super) fn members_max(broker: &Broker) -> usize {
+    let entries = broker.with(|core| core.node().describe_configs(&Resource::Broker, None));
+    let entry = entries
+        .into_iter()
+        .flatten()
+        .find(|entry| entry.name == "group.share.max.size");
+    entry
+        .and_then(|entry| entry.value?.parse().ok())
+        .unwrap_or(usize::MAX)
+}
+
+/// Sums up a share group for the estimate of its desired members.
+pub(super) fn demand(broker: &Broker, group: &ShareView, at_ms: u64, members_max: usize) -> DemandSample {
+    let partitions = || group.partitions.iter().map(|(_, one)| one);
+    let holders = || {
+        broker.with(|core| {
+            let found = core.node().shares().groups().get(&group.id);
+            let ids = found
+                .into_iter()
+                .flat_map(|found| partitions().flat_map(|one| found.holders(one.view.key).into_keys()));
+            BTreeSet::from_iter(ids).len()
+        })
+    };
+    // In key order, a member without a record shows that no further key is free.
+    let is_saturated = group.settings.order == Order::Key && holders() < group.members;
+    DemandSample {
+        at_ms,
+        partitions: group.partitions.len(),
+        end: partitions().map(|one| one.view.end).fold(0, i64::saturating_add),
+        lag: partitions().map(|one| one.lag).fold(0, u64::saturating_add),
+        members: group.members,
+        room: if is_saturated { group.members } else { members_max },
+    }
+}
 
 impl Monitor {
     /// Reads batches that are not in memory only for the longest backlog of a topic. May block.

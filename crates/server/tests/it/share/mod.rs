@@ -418,6 +418,8 @@ async fn the_http_api_and_the_metrics_show_what_holds_a_group_up() {
         let page = http_get(server.http(), path).await;
         assert!(page.contains(expected), "{page}");
     }
+    let desired = r#"anabranch_group_desired_members{consumergroup="g"} 1"#;
+    until(async || http_get(server.http(), "/metrics").await.contains(desired)).await;
     member.acknowledge(&[(0, 0, &[REJECT])]).await;
     until(async || {
         http_get(server.http(), health)
