@@ -22,6 +22,8 @@ spec:
         serverAddress: http://prometheus.monitoring:9090
         query: max(anabranch_group_desired_members{consumergroup="billing"})
         threshold: "1"
+        # A missing metric leaves the consumers as they are.
+        ignoreNullValues: "false"
 ---
 # The same by lag alone, without Prometheus: KEDA stops at the number of partitions unless it may have idle consumers.
 apiVersion: keda.sh/v1alpha1

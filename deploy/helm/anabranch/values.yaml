@@ -142,6 +142,13 @@ affinity: {}
 # Empty in upstream mode: spread over machines and zones where possible.
 topologySpreadConstraints: []
 extraEnv: []
+# Further containers of the pod, such as a local token server. An init container with `restartPolicy: Always` starts before the
+# broker and keeps running.
+sidecars: []
+initContainers: []
+# Further volumes of the pod, and their mounts in the broker's container, such as for a token file.
+extraVolumes: []
+extraVolumeMounts: []
 
 # With this, only the peers named here reach the broker; empty lists: every pod in the namespace.
 networkPolicy:

@@ -51,3 +51,11 @@ keda:
   consumers:
     - {deployment: billing, group: "billing \"two\"", min: 1, max: 32}
     - {deployment: shipping, group: shipping, min: 0, max: 8}
+sidecars:
+  - name: token-server
+    image: registry.example/token-server
+    securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+initContainers:
+  - {name: first-token, image: registry.example/token-server, volumeMounts: [{name: tokens, mountPath: /tokens}]}
+extraVolumes: [{name: tokens, emptyDir: {}}]
+extraVolumeMounts: [{name: tokens, mountPath: /var/run/tokens, readOnly: true}]

@@ -1,3 +1,8 @@
+{{- /* Prometheus Operator adds these labels. Another release may have a group of the same name. */}}
+{{- $release := "" }}
+{{- if .Values.metrics.serviceMonitor.enabled }}
+{{- $release = printf ",namespace=%q,service=%q" .Release.Namespace (printf "%s-http" (include "anabranch.fullname" .)) }}
+{{- end }}
 {{- range .Values.keda.consumers }}
 ---
 apiVersion: keda.sh/v1alpha1
@@ -21,6 +26,8 @@ spec:
     - type: prometheus
       metadata:
         serverAddress: {{ $.Values.keda.prometheusAddress | quote }}
-        query: {{ printf "max(anabranch_group_desired_members{consumergroup=%q})" .group | quote }}
+        query: {{ printf "max(anabranch_group_desired_members{consumergroup=%q%s})" .group $release | quote }}
         threshold: "1"
+        # A missing metric leaves the consumers as they are.
+        ignoreNullValues: "false"
 {{- end }}

@@ -66,6 +66,9 @@ spec:
             matchLabels: {{- include "anabranch.selector" $ | nindent 14 }}
         {{- end }}
       {{- end }}
+      {{- with .Values.initContainers }}
+      initContainers: {{- toYaml . | nindent 8 }}
+      {{- end }}
       containers:
         - name: anabranch
           image: {{ include "anabranch.image" . | quote }}
@@ -129,6 +132,12 @@ spec:
             {{- if .Values.http.tokenSecret.name }}
             - {name: token, mountPath: /etc/anabranch-token, readOnly: true}
             {{- end }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+        {{- with .Values.sidecars }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       volumes:
         - name: config
           configMap:
@@ -162,6 +171,9 @@ spec:
         - name: data
           persistentVolumeClaim:
             claimName: {{ .Values.persistence.existingClaim }}
+        {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
         {{- end }}
   {{- if $hasClaim }}
   volumeClaimTemplates:
