@@ -30,6 +30,14 @@ jobs:
         with: { python-version: "3.12" }
       - run: sudo -E env "PATH=$PATH" .ci/run
 
+  licences:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v4
+      - uses: EmbarkStudios/cargo-deny-action@v2
+        with: { command: check licenses, manifest-path: crates/anabranch/Cargo.toml }
+
   macos:
     runs-on: macos-15
     timeout-minutes: 60

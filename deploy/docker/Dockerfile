@@ -14,7 +14,8 @@ ARG SOURCE_COMMIT
 RUN target="$(uname -m)-unknown-linux-musl" \
  && rustup target add "$target" \
  && CC="musl-gcc" cargo build --locked --profile dist --target "$target" -p anabranch \
- && strip -o /anabranch "target/$target/dist/anabranch"
+ && strip -o /anabranch "target/$target/dist/anabranch" \
+ && deploy/notices > /THIRD-PARTY-NOTICES
 
 # Not an empty image: what drives containers of Kafka in tests needs a shell in them.
 FROM debian:trixie-slim
@@ -33,6 +34,7 @@ COPY --chmod=0755 deploy/docker/run /etc/kafka/docker/run
 COPY --chmod=0755 --chown=1000:1000 deploy/docker/confluent /etc/confluent/docker
 COPY --chmod=0755 deploy/docker/bin /usr/local/bin
 COPY LICENSE /usr/share/doc/anabranch/copyright
+COPY --from=build /THIRD-PARTY-NOTICES /usr/share/doc/anabranch/THIRD-PARTY-NOTICES
 # By number, so that Kubernetes can see that it is not root.
 USER 1000:1000
 # The default of `data`. ANABRANCH_DATA would overrule KAFKA_LOG_DIRS.

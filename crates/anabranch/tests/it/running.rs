@@ -136,6 +136,14 @@ fn a_debian_package_holds_the_program_its_service_and_its_settings() {
     );
 
     assert!(file("usr/share/doc/anabranch/copyright").contains("/usr/share/common-licenses/Apache-2.0"));
+    let notices = fs::read(format!("{tree}/usr/share/doc/anabranch/THIRD-PARTY-NOTICES")).unwrap();
+    for part in [
+        "======== tokio v",
+        "-------- librdkafka/LICENSE\n",
+        "Permission is hereby granted",
+    ] {
+        assert!(String::from_utf8_lossy(&notices).contains(part), "{part}");
+    }
     for document in ["changelog.gz", "CHANGELOG.md.gz"] {
         assert!(
             Path::new(&format!("{tree}/usr/share/doc/anabranch/{document}")).exists(),
