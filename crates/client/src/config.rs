@@ -106,7 +106,7 @@ pub enum Token {
     Given(Secret),
     /// A file that is read at each login, so that another program can renew the token.
     File(PathBuf),
-    /// An OAuth token endpoint.
+    /// An OAuth token endpoint, a command, or the signer for Amazon MSK.
     Endpoint(TokenEndpoint),
 }
 
@@ -116,10 +116,15 @@ impl Token {
     /// # Errors
     /// The file cannot be read, the endpoint gives no token, or the token is empty or not one word of ASCII.
     pub fn read(&self) -> Result<Secret, String> {
+        self.read_for("")
+    }
+
+    /// Returns the current token for the broker on `host`. May block.
+    pub(crate) fn read_for(&self, host: &str) -> Result<Secret, String> {
         let text = match self {
             Self::Given(token) => token.0.clone(),
             Self::File(path) => String::from_utf8_lossy(&read_file(path)?).into_owned(),
-            Self::Endpoint(endpoint) => endpoint.token(Instant::now())?.0,
+            Self::Endpoint(endpoint) => endpoint.token(Instant::now(), host)?.0,
         };
         let token = text.trim();
         if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic()) {

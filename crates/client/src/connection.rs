@@ -223,7 +223,8 @@ impl Connection {
     async fn authenticate(&mut self, credentials: &Credentials) -> Result<(), ErrorKind> {
         let config = Arc::clone(&self.config);
         let version = self.sasl_version()?;
-        let (mut login, mut step) = Login::start(credentials, &config.client_id, version).await?;
+        let (mut login, mut step) =
+            Login::start(credentials, &config.client_id, version, &self.address.host).await?;
         // A login has at most three round trips.
         loop {
             match step {

@@ -15,7 +15,6 @@ mod config;
 mod connection;
 mod error;
 mod jaas;
-mod oauth;
 mod offsets;
 mod probe;
 mod relay;
@@ -25,18 +24,19 @@ mod scram;
 mod service_login;
 mod settings;
 mod tls;
+mod tokens;
 
 pub use address::Address;
 pub use client::{Client, Route, is_moved};
 pub use config::{Config, Credentials, Family, Secret, Token};
 pub use connection::Connection;
 pub use error::{Error, ErrorKind, Foreign, is_control, printable};
-pub use oauth::TokenEndpoint;
 pub use offsets::Partition;
 pub use scram::Scram;
 pub use service_login::ServiceLogin;
 pub use settings::{Effect, Settings};
 pub use tls::{Tls, explain_tls_error};
+pub use tokens::TokenEndpoint;
 
 #[cfg(test)]
 mod tests;

@@ -35,6 +35,7 @@ impl Connection {
     ) -> Result<(), Error> {
         let session = Session {
             config: &self.config,
+            host: &self.address.host,
             version: self.sasl_version().unwrap_or(0),
             login_due: self.login_due,
         };
@@ -64,6 +65,7 @@ impl Connection {
 
 struct Session<'a> {
     config: &'a Config,
+    host: &'a str,
     version: i16,
     login_due: Option<Instant>,
 }
@@ -105,7 +107,8 @@ impl Session<'_> {
         let Some(credentials) = &self.config.credentials else {
             return Ok(());
         };
-        let (mut login, mut step) = Login::start(credentials, &self.config.client_id, self.version).await?;
+        let (mut login, mut step) =
+            Login::start(credentials, &self.config.client_id, self.version, self.host).await?;
         // A login has at most three round trips.
         loop {
             match step {

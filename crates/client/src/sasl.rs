@@ -52,6 +52,7 @@ impl<'a> Login<'a> {
         credentials: &'a Credentials,
         client_id: &'a str,
         version: i16,
+        host: &str,
     ) -> Result<(Self, Step), ErrorKind> {
         let mechanism = credentials.mechanism().to_owned();
         let request = SaslHandshakeRequest { mechanism };
@@ -65,7 +66,8 @@ impl<'a> Login<'a> {
         };
         if let Credentials::Token { token, .. } = credentials {
             let token = token.clone();
-            let read = tokio::task::spawn_blocking(move || token.read()).await;
+            let host = host.to_owned();
+            let read = tokio::task::spawn_blocking(move || token.read_for(&host)).await;
             let read = read.unwrap_or_else(|error| Err(error.to_string()));
             login.bearer = read.map_err(|reason| login.failed(&reason))?.0;
         }

@@ -1,30 +1,23 @@
 //! Turns client properties into a [`Config`]. It knows the names of the Java client and those of librdkafka.
 
+mod tokens;
+
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use rustls::version::{TLS12, TLS13};
 
-use crate::oauth::OAuthSettings;
 use crate::tls::{Pem, TlsSettings};
+use crate::tokens::aws::AwsSettings;
+use crate::tokens::command;
+use crate::tokens::oauth::OAuthSettings;
 use crate::{Config, Credentials, Family, Scram, Secret, Tls, Token, TokenEndpoint, jaas};
 
-const MECHANISMS: &str = "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER";
+const MECHANISMS: &str = "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or AWS_MSK_IAM";
 
-const STRIMZI_HANDLER: &str = "io.strimzi.kafka.oauth.client.JaasClientOauthLoginCallbackHandler";
-
-/// The options of the OAuth login module, Kafka's and Strimzi's, with the properties that mean the same.
-const OAUTH_OPTIONS: [(&str, &str); 8] = [
-    ("clientId", "sasl.oauthbearer.client.id"),
-    ("clientSecret", "sasl.oauthbearer.client.secret"),
-    ("scope", "sasl.oauthbearer.scope"),
-    ("oauth.client.id", "sasl.oauthbearer.client.id"),
-    ("oauth.client.secret", "sasl.oauthbearer.client.secret"),
-    ("oauth.scope", "sasl.oauthbearer.scope"),
-    ("oauth.access.token", "sasl.oauthbearer.token"),
-    ("oauth.token.endpoint.uri", "sasl.oauthbearer.token.endpoint.url"),
-];
+/// MSK takes the same identities by OAUTHBEARER, which this client sends in its place.
+const AWS_MSK_IAM: &str = "AWS_MSK_IAM";
 
 /// What a property does to a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,6 +52,9 @@ pub struct Settings {
     password: Option<Secret>,
     token: Option<Token>,
     oauth: OAuthSettings,
+    aws: AwsSettings,
+    /// Whether the callback handler is Amazon's.
+    has_aws_handler: bool,
     /// Shared with clones, so that a command requests one token.
     endpoint: Arc<OnceLock<Result<TokenEndpoint, String>>>,
     extensions: Vec<(String, String)>,
@@ -203,6 +199,10 @@ impl Settings {
             "sasl.password" => self.password = given.map(Secret),
             "sasl.jaas.config" => self.set_jaas(name, value, directory)?,
             "sasl.oauthbearer.token" => self.token = given.map(|token| Token::Given(Secret(token))),
+            command::PROPERTY => {
+                self.token =
+                    given.map(|line| Token::Endpoint(command::issuer(Secret(line), directory.to_owned())));
+            }
             "sasl.oauthbearer.token.endpoint.url" => match value.strip_prefix("file:") {
                 Some(path) => {
                     let path: PathBuf = directory.join(path.strip_prefix("//").unwrap_or(path));
@@ -217,12 +217,7 @@ impl Settings {
                     self.extend(name.trim(), value.trim())?;
                 }
             }
-            // These classes do what this client does: they get a token from a file or an endpoint.
-            _ if name.ends_with(".class")
-                && (value.starts_with("org.apache.kafka.") || value == STRIMZI_HANDLER) => {}
-            _ if name.ends_with(".class") => {
-                self.reject(Effect::Sasl, name, "this client runs no Java classes");
-            }
+            _ if name.ends_with(".class") => self.set_class(name, value),
             _ if starts(&[
                 "sasl.kerberos.",
                 "sasl.login.",
@@ -239,7 +234,14 @@ impl Settings {
 
     fn set_jaas(&mut self, name: &str, value: &str, directory: &Path) -> Result<(), String> {
         let (module, options) = jaas::parse(value)?;
-        if !["PlainLoginModule", "ScramLoginModule", "OAuthBearerLoginModule"].contains(&module.as_str()) {
+        if ![
+            "PlainLoginModule",
+            "ScramLoginModule",
+            "OAuthBearerLoginModule",
+            "IAMLoginModule",
+        ]
+        .contains(&module.as_str())
+        {
             self.reject(
                 Effect::Sasl,
                 name,
@@ -254,6 +256,13 @@ impl Settings {
                 (_, Some(extension)) => self.extend(extension, &value)?,
                 // Only Kerberos reads it.
                 ("serviceName", _) => {}
+                _ if module == "IAMLoginModule"
+                    || (module == "OAuthBearerLoginModule" && option.starts_with("aws")) =>
+                {
+                    if let Err(why) = self.aws.set(&option, value) {
+                        self.reject(Effect::Sasl, name, why);
+                    }
+                }
                 _ if module == "OAuthBearerLoginModule" => {
                     if let Err(why) = self.set_oauth_option(&option, &value, directory) {
                         self.reject(Effect::Sasl, name, &why);
@@ -267,72 +276,6 @@ impl Settings {
             }
         }
         Ok(())
-    }
-
-    fn set_oauth_option(&mut self, option: &str, value: &str, directory: &Path) -> Result<(), String> {
-        if let Some((_, property)) = OAUTH_OPTIONS.iter().find(|(known, _)| *known == option) {
-            return self.set(property, value, directory).map(drop);
-        }
-        if option == "oauth.audience" {
-            self.oauth.audience = Some(value.to_owned());
-            return Ok(());
-        }
-        // The others are the TLS settings of the token endpoint.
-        let mut https = Self {
-            tls: self.oauth.tls.clone(),
-            ..Self::default()
-        };
-        if https.set_tls(option.trim_start_matches("oauth."), value, directory)? == Effect::Unknown {
-            return Err("only the options of the client credentials grant are supported: clientId, clientSecret, scope, ssl.* and extension_*".to_owned());
-        }
-        https.check_supported(Effect::Tls)?;
-        self.oauth.tls = https.tls;
-        Ok(())
-    }
-
-    /// Reads a property of the request to a token endpoint. Returns false for any other.
-    fn set_token_request(&mut self, name: &str, value: &str, directory: &Path) -> bool {
-        const GRANT: &str = "only the client credentials grant with a secret is supported";
-        let (oauth, given) = (
-            &mut self.oauth,
-            Some(value.to_owned()).filter(|value| !value.is_empty()),
-        );
-        match name.strip_prefix("sasl.oauthbearer.") {
-            Some("client.id" | "client.credentials.client.id") => oauth.client_id = given,
-            Some("client.secret" | "client.credentials.client.secret") => {
-                oauth.client_secret = given.map(Secret);
-            }
-            Some("scope") => oauth.scope = given,
-            Some("header.urlencode") => oauth.encodes_header = value.eq_ignore_ascii_case("true"),
-            Some("method") => {}
-            Some("grant.type") if value == "client_credentials" => {}
-            Some("metadata.authentication.type") if value == "none" => {}
-            Some("grant.type" | "metadata.authentication.type") => {
-                self.reject(Effect::TokenRequest, name, GRANT);
-            }
-            Some(rest) if rest.starts_with("assertion.") => self.reject(Effect::TokenRequest, name, GRANT),
-            None if name == "https.ca.location" => {
-                oauth.tls.ca = given
-                    .filter(|path| path != "probe")
-                    .map(|path| Pem::File(name.to_owned(), directory.join(path)));
-            }
-            None if name == "https.ca.pem" => {
-                oauth.tls.ca = given.map(|text| Pem::Inline(name.to_owned(), Secret(text)));
-            }
-            _ => return false,
-        }
-        true
-    }
-
-    fn token(&self) -> Result<Token, String> {
-        match (&self.token, &self.oauth.url) {
-            (Some(token), _) => token.read().map(|_| token.clone()),
-            (None, Some(url)) => {
-                self.check_supported(Effect::TokenRequest)?;
-                self.endpoint.get_or_init(|| self.oauth.endpoint(url)).clone().map(Token::Endpoint)
-            }
-            (None, None) => Err("OAUTHBEARER has no token: set sasl.oauthbearer.token.endpoint.url to https://HOST/PATH or file:///PATH".to_owned()),
-        }
     }
 
     fn extend(&mut self, name: &str, value: &str) -> Result<(), String> {
@@ -361,7 +304,9 @@ impl Settings {
         match effect {
             Effect::Protocol | Effect::Connection => true,
             Effect::Tls | Effect::StorePassword => self.has_tls,
-            Effect::TokenRequest => self.has_sasl && self.token.is_none() && self.oauth.url.is_some(),
+            Effect::TokenRequest => {
+                self.has_sasl && !self.uses_aws() && self.token.is_none() && self.oauth.url.is_some()
+            }
             Effect::Sasl => self.has_sasl,
             Effect::Needless | Effect::Unknown => false,
         }
@@ -372,7 +317,7 @@ impl Settings {
         self.has_sasl
             && self.user.is_some()
             && self.password.is_none()
-            && self.mechanism.as_deref() != Some("OAUTHBEARER")
+            && !matches!(self.mechanism.as_deref(), Some("OAUTHBEARER" | AWS_MSK_IAM))
     }
 
     /// Sets the password.
@@ -402,7 +347,7 @@ impl Settings {
             .mechanism
             .as_deref()
             .ok_or(format!("sasl.mechanism is missing: set it to {MECHANISMS}"))?;
-        if mechanism == "OAUTHBEARER" {
+        if matches!(mechanism, "OAUTHBEARER" | AWS_MSK_IAM) {
             let token = self.token()?;
             let extensions = self.extensions.clone();
             return Ok(Some(Credentials::Token { token, extensions }));

@@ -1,5 +1,6 @@
 //! The client against scripted brokers on loopback.
 
+mod aws;
 mod login;
 mod mock;
 mod routing;

@@ -12,7 +12,7 @@ const LOGIN: &str = "sasl.oauthbearer.client.id=app\nsasl.oauthbearer.client.sec
 const FIRST: (u16, &str) = (200, r#"{"access_token": "first", "expires_in": "1000"}"#);
 
 /// Gives these responses in turn. Returns its URL and the requests.
-fn mock(responses: &'static [(u16, &str)]) -> (String, Receiver<String>) {
+pub(super) fn mock(responses: &'static [(u16, &str)]) -> (String, Receiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let (url, (sender, requests)) = (
         format!("http://{}/token", listener.local_addr().unwrap()),
@@ -27,7 +27,7 @@ fn mock(responses: &'static [(u16, &str)]) -> (String, Receiver<String>) {
                 .find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
             stream
                 .by_ref()
-                .take(length.unwrap())
+                .take(length.unwrap_or(0))
                 .read_to_string(&mut request)
                 .unwrap();
             sender.send(request).unwrap();
@@ -70,7 +70,7 @@ fn all_dialects_send_the_same_request() {
         "sasl.jaas.config=OAuthBearerLoginModule required oauth.client.id=app oauth.client.secret=sesame oauth.scope='a&b';",
     ] {
         assert_eq!(
-            endpoint(&url, more).unwrap().token(Instant::now()).unwrap().0,
+            endpoint(&url, more).unwrap().token(Instant::now(), "").unwrap().0,
             "first"
         );
         let request = requests.recv().unwrap();
@@ -89,7 +89,12 @@ fn all_dialects_send_the_same_request() {
 fn a_token_is_reused_and_outlasts_a_failed_renewal() {
     let (url, requests) = mock(&[FIRST, (503, ""), (200, r#"{"access_token": "second"}"#)]);
     let (endpoint, began) = (endpoint(&url, LOGIN).unwrap(), Instant::now());
-    let after = |seconds| endpoint.token(began + Duration::from_secs(seconds)).unwrap().0;
+    let after = |seconds| {
+        endpoint
+            .token(began + Duration::from_secs(seconds), "")
+            .unwrap()
+            .0
+    };
     assert_eq!([after(0), after(600)], ["first"; 2]);
     assert_eq!(requests.try_iter().count(), 1);
     assert_eq!(after(800), "first");
@@ -101,7 +106,11 @@ fn a_token_is_reused_and_outlasts_a_failed_renewal() {
 fn a_busy_endpoint_is_asked_again() {
     let (url, requests) = mock(&[(503, ""), (429, ""), FIRST]);
     assert_eq!(
-        endpoint(&url, LOGIN).unwrap().token(Instant::now()).unwrap().0,
+        endpoint(&url, LOGIN)
+            .unwrap()
+            .token(Instant::now(), "")
+            .unwrap()
+            .0,
         "first"
     );
     assert_eq!(requests.try_iter().count(), 3);
@@ -118,7 +127,10 @@ fn failures_name_their_cause_and_no_secret() {
         (302, ""),
     ]);
     for cause in ["401 Unauthorized: invalid_client", "no access_token", "302"] {
-        let error = endpoint(&url, LOGIN).unwrap().token(Instant::now()).unwrap_err();
+        let error = endpoint(&url, LOGIN)
+            .unwrap()
+            .token(Instant::now(), "")
+            .unwrap_err();
         assert!(error.contains(cause) && !error.contains("sesame"), "{error}");
     }
     // Reading the settings sends nothing.
@@ -133,6 +145,96 @@ fn failures_name_their_cause_and_no_secret() {
                 .ends_with("http only for this machine")
         );
     }
-    let error = endpoint(&url, "sasl.oauthbearer.assertion.file=x").unwrap_err();
+    let error = endpoint(&url, "sasl.oauthbearer.assertion.private.key.file=x").unwrap_err();
     assert!(error.contains("only the client credentials grant"), "{error}");
+}
+
+#[test]
+fn an_assertion_is_a_grant_or_stands_for_the_secret() {
+    let (url, requests) = mock(&[FIRST; 3]);
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let path = file.path().display();
+    let grant = "grant_type=urn%3Aietf%3Aparams%3Aoauth%3Agrant-type%3Ajwt-bearer&assertion=renewed";
+    for (more, form) in [
+        (
+            format!(
+                "sasl.oauthbearer.assertion.file={path}\nsasl.oauthbearer.grant.type=urn:ietf:params:oauth:grant-type:jwt-bearer"
+            ),
+            grant,
+        ),
+        (
+            format!(
+                "sasl.oauthbearer.assertion.file={path}\nsasl.oauthbearer.jwt.retriever.class=org.apache.kafka.JwtBearerJwtRetriever"
+            ),
+            grant,
+        ),
+        (
+            format!(
+                "sasl.jaas.config=OAuthBearerLoginModule required oauth.client.id=app oauth.client.assertion.location='{path}';"
+            ),
+            "grant_type=client_credentials&client_id=app\
+             &client_assertion_type=urn%3Aietf%3Aparams%3Aoauth%3Aclient-assertion-type%3Ajwt-bearer&client_assertion=renewed",
+        ),
+    ] {
+        std::fs::write(&file, "outdated").unwrap();
+        let endpoint = endpoint(&url, &more).unwrap();
+        std::fs::write(&file, "renewed\n").unwrap();
+        assert_eq!(endpoint.token(Instant::now(), "").unwrap().0, "first");
+        let request = requests.recv().unwrap();
+        assert!(
+            request.ends_with(&format!("\r\n{form}")) && !request.contains("Basic"),
+            "{request}"
+        );
+    }
+}
+
+#[test]
+fn a_local_server_needs_no_scheme_and_may_state_fractions_of_seconds() {
+    let (url, requests) = mock(&[(200, r#"{"access_token": "first", "expires_in": 3599.25}"#)]);
+    let endpoint = endpoint(url.trim_start_matches("http://"), LOGIN).unwrap();
+    for seconds in [0, 2_000] {
+        let token = endpoint.token(Instant::now() + Duration::from_secs(seconds), "");
+        assert_eq!(token.unwrap().0, "first");
+    }
+    assert_eq!(requests.try_iter().count(), 1);
+}
+
+fn token(line: &str) -> Result<String, String> {
+    match config(&format!(
+        "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=OAUTHBEARER\n{line}"
+    ))?
+    .credentials
+    {
+        Some(Credentials::Token { token, .. }) => Ok(token.read()?.0),
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn a_token_comes_from_strimzis_file_or_from_a_command() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "filed\n").unwrap();
+    let option = format!("oauth.access.token.location='{}'", file.path().display());
+    assert_eq!(
+        token(&format!(
+            "sasl.jaas.config=OAuthBearerLoginModule required {option};"
+        ))
+        .unwrap(),
+        "filed"
+    );
+    let printed = |line| token(&format!("sasl.oauthbearer.token.command={line}"));
+    assert_eq!(printed("echo plain").unwrap(), "plain");
+    assert_eq!(
+        printed(r#"echo '{"access_token": "wrapped"}'"#).unwrap(),
+        "wrapped"
+    );
+    for (line, cause) in [
+        ("echo sesame; exit 3", "ended with exit status: 3"),
+        ("true", "is empty"),
+        ("echo {sesame", "without access_token"),
+        ("head -c 2000000 /dev/zero", "printed more than"),
+    ] {
+        let error = printed(line).unwrap_err();
+        assert!(error.contains(cause) && !error.contains("sesame"), "{error}");
+    }
 }

@@ -1,34 +1,28 @@
-//! Gets bearer tokens from an OAuth token endpoint, by the client credentials grant (RFC 6749, section 4.4).
+//! Gets bearer tokens from an OAuth token endpoint, with a client's secret (RFC 6749, section 4.4) or an assertion (RFC 7523).
 
-use std::fmt;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use base64::Engine;
-use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 use ureq::http::Uri;
 
+use super::{Demand, Issuer, RESPONSE_BYTES_MAX, TIMEOUT, TokenEndpoint, http_config, lifetime};
 use crate::error::reason;
 use crate::tls::TlsSettings;
-use crate::{Secret, explain_tls_error, printable};
+use crate::{Secret, Token, explain_tls_error, printable};
 
 const URL: &str = "sasl.oauthbearer.token.endpoint.url";
 
-/// Below the default timeout of a call, so that the error names the endpoint and not the broker.
-const TIMEOUT: Duration = Duration::from_secs(8);
-const RESPONSE_BYTES_MAX: u64 = 1 << 20;
+/// The grant in which the assertion stands for the user.
+pub(crate) const JWT_BEARER: &str = "urn:ietf:params:oauth:grant-type:jwt-bearer";
 
-/// The endpoint is left alone for this time after a failure.
-const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// Says that the assertion stands for the client's secret.
+const CLIENT_ASSERTION: &str = "urn:ietf:params:oauth:client-assertion-type:jwt-bearer";
 
 /// The pauses, in milliseconds, before a request that a login waits for is repeated because the endpoint is busy.
 const BUSY_PAUSES_MS: [u64; 5] = [100, 200, 400, 800, 1_600];
-
-/// The lifetime of a token that states none, in seconds.
-const LIFETIME_ASSUMED_S: u64 = 60;
-const LIFETIME_MAX_S: u64 = 86_400;
 
 /// The properties of a token request.
 #[derive(Clone, Debug, Default)]
@@ -37,6 +31,10 @@ pub(crate) struct OAuthSettings {
     pub(crate) url: Option<Secret>,
     pub(crate) client_id: Option<String>,
     pub(crate) client_secret: Option<Secret>,
+    /// A signed JWT, or its file.
+    pub(crate) assertion: Option<Token>,
+    /// Whether the grant is [`JWT_BEARER`].
+    pub(crate) is_jwt_bearer: bool,
     pub(crate) scope: Option<String>,
     pub(crate) audience: Option<String>,
     /// `sasl.oauthbearer.header.urlencode`
@@ -44,82 +42,94 @@ pub(crate) struct OAuthSettings {
     pub(crate) tls: TlsSettings,
 }
 
-/// A token endpoint with its latest token, which all clones share.
-#[derive(Clone)]
-pub struct TokenEndpoint(Arc<Shared>);
-
-struct Shared {
-    /// Locked during a request, so that many logins cause one.
-    requester: Mutex<Requester>,
-    token: Mutex<Option<IssuedToken>>,
-}
-
-struct Requester {
+struct Endpoint {
     agent: ureq::Agent,
     url: Uri,
-    authorization: String,
+    authorization: Option<String>,
     form: Vec<(&'static str, String)>,
-    last_failure: Option<(Instant, String)>,
-}
-
-struct IssuedToken {
-    token: Secret,
-    requested_at: Instant,
-    renew_at: Instant,
-    expires_at: Instant,
+    /// The form's field for the assertion, which is read for each request.
+    assertion: Option<(&'static str, Token)>,
 }
 
 impl OAuthSettings {
     /// Checks the settings and reads their files. Sends nothing.
     pub(crate) fn endpoint(&self, url: &Secret) -> Result<TokenEndpoint, String> {
-        let url = url.0.parse().ok().filter(is_safe).ok_or(format!(
+        // librdkafka takes a URL without a scheme, and the guides of local token servers rely on that.
+        let scheme = if url.0.contains("://") { "" } else { "http://" };
+        let url: Uri = format!("{scheme}{}", url.0).parse().ok().filter(is_safe).ok_or(format!(
             "{URL}: expected file:/PATH or https://HOST/PATH without a password; http only for this machine"
         ))?;
-        let (Some(id), Some(secret)) = (&self.client_id, &self.client_secret) else {
-            return Err(format!(
-                "{URL} needs sasl.oauthbearer.client.id and sasl.oauthbearer.client.secret, or clientId and clientSecret in sasl.jaas.config"
-            ));
+        let authorization = self.authorization();
+        let field = match &self.assertion {
+            None if self.is_jwt_bearer => {
+                return Err("the grant jwt-bearer needs sasl.oauthbearer.assertion.file".to_owned());
+            }
+            None if authorization.is_none() => {
+                return Err(format!(
+                    "{URL} needs sasl.oauthbearer.client.id and sasl.oauthbearer.client.secret, or clientId and clientSecret in sasl.jaas.config"
+                ));
+            }
+            None => None,
+            Some(assertion) => {
+                assertion.read().map_err(|why| format!("the assertion: {why}"))?;
+                Some(if self.is_jwt_bearer {
+                    "assertion"
+                } else {
+                    "client_assertion"
+                })
+            }
         };
-        let login = [id, &secret.0].map(|part| {
+        let has_client_assertion = self.assertion.is_some() && !self.is_jwt_bearer;
+        // A client must not authenticate in two ways. As in Kafka, the assertion goes first.
+        let authorization = authorization.filter(|_| !has_client_assertion);
+        let agent = match url.scheme_str() {
+            Some("http") => http_config(TIMEOUT).into(),
+            _ => anabranch_tls::https_agent(
+                http_config(TIMEOUT),
+                self.tls.load().map_err(|why| format!("{URL}: {why}"))?.rustls(),
+            ),
+        };
+        let form = [
+            (
+                "grant_type",
+                Some(if self.is_jwt_bearer {
+                    JWT_BEARER
+                } else {
+                    "client_credentials"
+                }),
+            ),
+            ("scope", self.scope.as_deref()),
+            ("audience", self.audience.as_deref()),
+            (
+                "client_id",
+                self.client_id.as_deref().filter(|_| authorization.is_none()),
+            ),
+            (
+                "client_assertion_type",
+                has_client_assertion.then_some(CLIENT_ASSERTION),
+            ),
+        ];
+        Ok(TokenEndpoint::new(Endpoint {
+            agent,
+            url,
+            authorization,
+            form: form
+                .into_iter()
+                .filter_map(|(name, value)| Some((name, value?.to_owned())))
+                .collect(),
+            assertion: field.zip(self.assertion.clone()),
+        }))
+    }
+
+    fn authorization(&self) -> Option<String> {
+        let login = [self.client_id.as_ref()?, &self.client_secret.as_ref()?.0].map(|part| {
             if self.encodes_header {
                 form_urlencoded::byte_serialize(part.as_bytes()).collect()
             } else {
                 part.clone()
             }
         });
-        let config = ureq::Agent::config_builder()
-            .proxy(None)
-            .max_redirects(0)
-            .max_idle_connections(0)
-            .http_status_as_error(false)
-            .timeout_global(Some(TIMEOUT))
-            .build();
-        let agent = match url.scheme_str() {
-            Some("http") => config.into(),
-            _ => anabranch_tls::https_agent(
-                config,
-                self.tls.load().map_err(|why| format!("{URL}: {why}"))?.rustls(),
-            ),
-        };
-        let form = [
-            ("grant_type", Some("client_credentials")),
-            ("scope", self.scope.as_deref()),
-            ("audience", self.audience.as_deref()),
-        ];
-        let requester = Requester {
-            agent,
-            url,
-            authorization: format!("Basic {}", STANDARD.encode(login.join(":"))),
-            form: form
-                .into_iter()
-                .filter_map(|(name, value)| Some((name, value?.to_owned())))
-                .collect(),
-            last_failure: None,
-        };
-        Ok(TokenEndpoint(Arc::new(Shared {
-            requester: Mutex::new(requester),
-            token: Mutex::default(),
-        })))
+        Some(format!("Basic {}", STANDARD.encode(login.join(":"))))
     }
 }
 
@@ -132,66 +142,29 @@ fn is_safe(url: &Uri) -> bool {
         && (url.scheme_str() == Some("https") || (url.scheme_str() == Some("http") && is_local))
 }
 
-impl TokenEndpoint {
-    /// Returns a token that is valid at `now`. Blocks only if there is none: an ageing one is renewed in the background.
-    pub(crate) fn token(&self, now: Instant) -> Result<Secret, String> {
-        if let Some(issued) = lock(&self.0.token)
-            .as_mut()
-            .filter(|issued| now < issued.expires_at)
-        {
-            if now >= issued.renew_at {
-                issued.renew_at = now + TIMEOUT + RETRY_AFTER;
-                let (endpoint, ageing) = (self.clone(), issued.requested_at);
-                // If this fails, the first login after the token's end reports why.
-                let _ = std::thread::Builder::new().spawn(move || endpoint.renew(now, Some(ageing)));
-            }
-            return Ok(issued.token.clone());
+impl Issuer for Endpoint {
+    fn issue(&self, demand: &Demand<'_>) -> Result<(Secret, Duration), String> {
+        let mut form = self.form.clone();
+        if let Some((field, assertion)) = &self.assertion {
+            form.push((
+                field,
+                assertion.read().map_err(|why| format!("the assertion: {why}"))?.0,
+            ));
         }
-        self.renew(now, None)
-    }
-
-    /// Requests a token, unless another thread has got one meanwhile. `ageing` tells the token that is to be replaced.
-    fn renew(&self, now: Instant, ageing: Option<Instant>) -> Result<Secret, String> {
-        let mut requester = lock(&self.0.requester);
-        if let Some(issued) = &*lock(&self.0.token)
-            && now < issued.expires_at
-            && ageing != Some(issued.requested_at)
-        {
-            return Ok(issued.token.clone());
-        }
-        if let Some((at, why)) = &requester.last_failure
-            && now < *at + RETRY_AFTER
-        {
-            return Err(why.clone());
-        }
-        let pauses_ms = if ageing.is_none() {
+        let pauses_ms = if demand.is_awaited {
             &BUSY_PAUSES_MS[..]
         } else {
             &[]
         };
-        let (token, lifetime) = requester.request(pauses_ms).map_err(|why| {
-            let host = requester
-                .url
-                .authority()
-                .map_or("", |authority| authority.as_str());
-            let why = format!("the token endpoint at {host} {why}");
-            requester.last_failure = Some((Instant::now(), why.clone()));
-            why
-        })?;
-        *lock(&self.0.token) = Some(IssuedToken {
-            token: token.clone(),
-            requested_at: now,
-            renew_at: now + lifetime.mul_f64(0.7),
-            // It must still be valid when the broker gets it, and its end is rounded to a second.
-            expires_at: now + lifetime.mul_f64(0.9).saturating_sub(Duration::from_secs(1)),
-        });
-        Ok(token)
+        let host = self.url.authority().map_or("", |authority| authority.as_str());
+        self.request(&form, pauses_ms)
+            .map_err(|why| format!("the token endpoint at {host} {why}"))
     }
 }
 
-impl Requester {
+impl Endpoint {
     /// Returns a token and its lifetime. An error is a clause to follow the endpoint's name.
-    fn request(&self, pauses_ms: &[u64]) -> Result<(Secret, Duration), String> {
+    fn request(&self, form: &[(&str, String)], pauses_ms: &[u64]) -> Result<(Secret, Duration), String> {
         let failed = |error: ureq::Error| {
             let error = error.into_io();
             let of_tls = explain_tls_error(&error).map(|why| {
@@ -202,12 +175,11 @@ impl Requester {
         };
         let mut pauses_ms = pauses_ms.iter();
         let mut response = loop {
-            let request = self
-                .agent
-                .post(&self.url)
-                .header("Authorization", &self.authorization)
-                .header("Accept", "application/json");
-            let response = request.send_form(self.form.clone()).map_err(failed)?;
+            let mut request = self.agent.post(&self.url).header("Accept", "application/json");
+            if let Some(authorization) = &self.authorization {
+                request = request.header("Authorization", authorization);
+            }
+            let response = request.send_form(form.to_vec()).map_err(failed)?;
             let is_busy = response.status() == 429 || response.status().is_server_error();
             match pauses_ms.next() {
                 Some(ms) if is_busy => std::thread::sleep(Duration::from_millis(*ms)),
@@ -234,41 +206,3 @@ impl Requester {
         }
     }
 }
-
-/// Returns the shorter of the lifetimes that the response and the token itself state.
-fn lifetime(expires_in: &Value, token: &str) -> Duration {
-    let of_jwt = || {
-        let claims: Value =
-            serde_json::from_slice(&URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?).ok()?;
-        claims["exp"]
-            .as_u64()?
-            .checked_sub(SystemTime::now().duration_since(UNIX_EPOCH).ok()?.as_secs())
-    };
-    let stated = expires_in.as_u64().or_else(|| expires_in.as_str()?.parse().ok());
-    Duration::from_secs(
-        stated
-            .into_iter()
-            .chain(of_jwt())
-            .min()
-            .unwrap_or(LIFETIME_ASSUMED_S)
-            .min(LIFETIME_MAX_S),
-    )
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-impl fmt::Debug for TokenEndpoint {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("TokenEndpoint")
-    }
-}
-
-impl PartialEq for TokenEndpoint {
-    fn eq(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0, &other.0)
-    }
-}
-
-impl Eq for TokenEndpoint {}
