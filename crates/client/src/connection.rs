@@ -19,6 +19,7 @@ use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 
 use crate::error::reason;
+use crate::overlap::first_success;
 use crate::sasl::{self, Login, Step};
 use crate::{Address, Config, Credentials, Error, ErrorKind, Family, Foreign, probe};
 
@@ -30,6 +31,9 @@ const RESERVED_BYTES_MAX: usize = 9 << 20;
 
 /// Bytes of a request that must leave within one silence timeout.
 const WRITE_BYTES_MAX: usize = 128 << 10;
+
+/// The time after which a host's next address is tried too (RFC 8305).
+const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
 
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
@@ -208,7 +212,7 @@ impl Connection {
         self.version(ApiKey::SaslAuthenticate, &(0..=2))
     }
 
-    async fn log_in(&mut self) -> Result<(), ErrorKind> {
+    pub(crate) async fn log_in(&mut self) -> Result<(), ErrorKind> {
         let config = Arc::clone(&self.config);
         match (&config.service_login, &config.credentials) {
             (Some(login), _) => match self.authenticate(&login.credentials()).await {
@@ -254,25 +258,27 @@ async fn within<T>(
     })
 }
 
-/// Connects to the first address of the host that accepts.
+/// Connects to the address of the host that accepts first.
 pub(crate) async fn dial(address: &Address, config: &Config) -> Result<TcpStream, ErrorKind> {
     let found = tokio::net::lookup_host((address.host.as_str(), address.port)).await;
     let found = found.map_err(|_| ErrorKind::Unreachable("the host name cannot be resolved".to_owned()))?;
     let is_wanted =
         |one: &SocketAddr| config.family == Family::Any || one.is_ipv4() == (config.family == Family::V4);
     let limit = config.connect_timeout.min(config.timeout);
-    let mut why = "the host name has no address of the configured family".to_owned();
-    for one in found.filter(is_wanted).collect::<Vec<_>>() {
-        why = match timeout(limit, TcpStream::connect(one)).await {
-            Ok(Ok(stream)) => {
-                stream.set_nodelay(true)?;
-                return Ok(stream);
-            }
-            Ok(Err(error)) => reason(&error),
-            Err(_) => format!("no answer within {} s", limit.as_secs_f32()),
-        };
-    }
-    Err(ErrorKind::Unreachable(why))
+    let connect = |one: SocketAddr| async move {
+        match timeout(limit, TcpStream::connect(one)).await {
+            Ok(connected) => connected.map_err(|error| reason(&error)),
+            Err(_) => Err(format!("no answer within {} s", limit.as_secs_f32())),
+        }
+    };
+    let attempts = found.filter(is_wanted).map(connect).collect();
+    let stream = first_success(attempts, NEXT_ADDRESS_AFTER).await.map_err(|why| {
+        ErrorKind::Unreachable(
+            why.unwrap_or_else(|| "the host name has no address of the configured family".to_owned()),
+        )
+    })?;
+    stream.set_nodelay(true)?;
+    Ok(stream)
 }
 
 async fn secure(stream: TcpStream, address: &Address, config: &Config) -> Result<Box<dyn Stream>, ErrorKind> {

@@ -16,6 +16,7 @@ mod connection;
 mod error;
 mod jaas;
 mod offsets;
+mod overlap;
 mod probe;
 mod relay;
 pub mod router;

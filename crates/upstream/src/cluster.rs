@@ -72,6 +72,11 @@ impl Cluster {
         Ok(self.router.connect_without_login().await?)
     }
 
+    /// See [`Router::connect`].
+    pub async fn connect(&self) -> Result<Connection, Failure> {
+        Ok(self.router.connect().await?)
+    }
+
     /// See [`Router::call`].
     pub async fn call<R: Request>(
         &self,

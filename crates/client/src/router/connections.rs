@@ -1,4 +1,4 @@
-//! The pool of connections, and the order in which brokers are tried.
+//! Calls on pooled connections, and the order in which brokers are tried.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -9,14 +9,13 @@ use anabranch_wire::prim::Request;
 use tokio::sync::SemaphorePermit;
 use tokio::time::{Instant, timeout_at};
 
+use super::pool::SETUP_TIMEOUT;
 use super::{Router, TIMEOUT, lock};
+use crate::overlap::first_success;
 use crate::{Address, Connection, Error, ErrorKind};
 
 /// The time for one broker to respond where any other would do.
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// An unused connection is closed after this time, well before Kafka would close it.
-const IDLE_MAX: Duration = Duration::from_secs(60);
 
 /// How long a call may take.
 #[derive(Clone, Copy)]
@@ -77,21 +76,37 @@ impl Router {
     /// # Errors
     /// The failure of the last broker that was tried.
     pub async fn connect_without_login(&self) -> Result<Connection, FailedCall> {
-        let mut attempts = lock(&self.directory).contacts.len().min(3);
-        loop {
-            let address = self.contact();
-            let open = Connection::open_without_login(&address, &self.config);
-            let opened = timeout_at(Instant::now() + CONTACT_TIMEOUT, open).await;
-            match opened.unwrap_or(Err(ErrorKind::Timeout)) {
-                Ok(connection) => return Ok(connection),
-                Err(kind) => {
-                    self.distrust(&address, Limit::LOOKUP);
-                    attempts -= 1;
-                    if attempts == 0 {
-                        return Err(unsent(Error { address, kind }));
-                    }
-                }
+        let contacts = Vec::from_iter(lock(&self.directory).contacts.iter().take(3).cloned());
+        let first = self.contact();
+        let deadline = Instant::now() + SETUP_TIMEOUT;
+        let connect = |address: Address| {
+            let config = Arc::clone(&self.config);
+            async move {
+                let opened = timeout_at(deadline, Connection::open_without_login(&address, &config)).await;
+                opened
+                    .unwrap_or(Err(ErrorKind::Timeout))
+                    .map_err(|kind| kind.at(&address))
             }
+        };
+        let opened = first_success(contacts.into_iter().map(connect).collect(), CONTACT_TIMEOUT).await;
+        let mut directory = lock(&self.directory);
+        match &opened {
+            Ok(connection) => directory.contacts.sort_by_key(|one| *one != connection.address),
+            Err(_) => directory.contacts.sort_by_key(|one| *one == first),
+        }
+        opened.map_err(|error| unsent(error.unwrap_or_else(|| ErrorKind::Timeout.at(&first))))
+    }
+
+    /// Connects to any broker and logs in, for a caller that keeps the connection.
+    ///
+    /// # Errors
+    /// [`FailedCall`]
+    pub async fn connect(&self) -> Result<Connection, FailedCall> {
+        let mut connection = self.connect_without_login().await?;
+        connection.set_silence_timeout(TIMEOUT);
+        match connection.log_in().await {
+            Ok(()) => Ok(connection),
+            Err(kind) => Err(unsent(kind.at(&connection.address))),
         }
     }
 
@@ -137,7 +152,7 @@ impl Router {
         match limit {
             _ if left == 1 || !is_read_only(key) => limit,
             Limit::Silence(_) => Limit::Silence(CONTACT_TIMEOUT),
-            Limit::Deadline(_) if lock(&self.idle).contains_key(address) => limit,
+            Limit::Deadline(_) if self.pool.has_idle(address) => limit,
             Limit::Deadline(at) => Limit::Deadline(now + (at - now) / left.min(3) as u32),
         }
     }
@@ -152,7 +167,7 @@ impl Router {
     ) -> Result<R::Response, FailedCall> {
         let (mut connection, _turn) = self.take(address, limit).await.map_err(unsent)?;
         if let Err(kind) = connection.version(R::KEY, versions) {
-            self.put_back(connection);
+            self.pool.put_back(connection);
             return Err(unsent(kind.at(address)));
         }
         let call = connection.call(versions.clone(), request);
@@ -162,7 +177,7 @@ impl Router {
         };
         // Only after a whole exchange: a late response must not be taken for the next one.
         match response {
-            Ok(_) => self.put_back(connection),
+            Ok(_) => self.pool.put_back(connection),
             Err(_) => self.distrust(address, limit),
         }
         response.map_err(|error| FailedCall {
@@ -184,18 +199,14 @@ impl Router {
         let Ok(Ok(turn)) = timeout_at(deadline, self.turns.acquire()).await else {
             return Err(ErrorKind::Timeout.at(address));
         };
-        let pooled = {
-            let mut idle = lock(&self.idle);
-            idle.retain(|_, all| {
-                all.retain(|(_, since)| since.elapsed() < IDLE_MAX);
-                !all.is_empty()
-            });
-            idle.get_mut(address).and_then(Vec::pop)
-        };
         let ready = until(deadline, address, async {
-            let mut connection = match pooled {
-                Some((connection, _)) => connection,
-                None => Box::pin(Connection::open(address, &self.config)).await?,
+            let mut connection = match limit {
+                Limit::Silence(_) => self.pool.take(address, &self.config).await?,
+                // This caller has one request at a time, so no connection will be returned.
+                Limit::Deadline(_) => match self.pool.take_idle(address) {
+                    Some(connection) => connection,
+                    None => Box::pin(Connection::open(address, &self.config)).await?,
+                },
             };
             // Its last user may have had another client id.
             connection.config = Arc::clone(&self.config);
@@ -213,16 +224,10 @@ impl Router {
         })
     }
 
-    fn put_back(&self, connection: Connection) {
-        let mut idle = lock(&self.idle);
-        let all = idle.entry(connection.address.clone()).or_default();
-        all.push((connection, Instant::now()));
-    }
-
     /// Closes the idle connections to a broker that has failed. A caller with a deadline tries all contacts in
     /// each call; the others must ask another one first from now on.
     fn distrust(&self, address: &Address, limit: Limit) {
-        lock(&self.idle).remove(address);
+        self.pool.close_idle(address);
         if let Limit::Silence(_) = limit {
             lock(&self.directory).contacts.sort_by_key(|one| one == address);
         }

@@ -4,6 +4,7 @@
 
 mod connections;
 mod pipeline;
+mod pool;
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -15,13 +16,13 @@ use anabranch_wire::msg::metadata::MetadataRequestTopic;
 use anabranch_wire::msg::{FindCoordinatorRequest, MetadataRequest, MetadataResponse};
 use anabranch_wire::prim::Request;
 use tokio::sync::Semaphore;
-use tokio::time::Instant;
 
-use crate::{Address, Config, Connection, Credentials, Error, ErrorKind, printable};
+use crate::{Address, Config, Credentials, Error, ErrorKind, printable};
 pub use connections::FailedCall;
 use connections::unsent;
 pub(crate) use connections::{Limit, most_telling};
 pub use pipeline::{Pipeline, Produce};
+use pool::Pool;
 
 /// How long a broker may be silent after a request that it does not hold back on purpose.
 pub const TIMEOUT: Duration = Duration::from_secs(5);
@@ -57,9 +58,6 @@ impl Target<'_> {
 /// The leader of each partition of a topic; -1 if it has none.
 type Leaders = Arc<BTreeMap<i32, i32>>;
 
-/// The unused connections, each with the time of its last use.
-type Pool = BTreeMap<Address, Vec<(Connection, Instant)>>;
-
 /// What the cluster has said of itself.
 #[derive(Debug, Default)]
 struct Directory {
@@ -79,7 +77,7 @@ pub struct Router {
     pub(crate) config: Arc<Config>,
     metadata_versions: RangeInclusive<i16>,
     directory: Arc<Mutex<Directory>>,
-    idle: Arc<Mutex<Pool>>,
+    pool: Arc<Pool>,
     /// Bounds the requests in flight, and so the connections.
     turns: Arc<Semaphore>,
 }
@@ -101,7 +99,7 @@ impl Router {
             config: Arc::new(config),
             metadata_versions,
             directory: Arc::new(Mutex::new(directory)),
-            idle: Arc::default(),
+            pool: Arc::default(),
             turns: Arc::new(Semaphore::new(requests_max)),
         }
     }
@@ -112,7 +110,7 @@ impl Router {
             config: Arc::clone(&self.config),
             metadata_versions: self.metadata_versions.clone(),
             directory: Arc::clone(&self.directory),
-            idle: Arc::default(),
+            pool: Arc::default(),
             turns: Arc::new(Semaphore::new(requests_max)),
         }
     }
@@ -127,7 +125,7 @@ impl Router {
             config: Arc::new(config),
             metadata_versions: self.metadata_versions.clone(),
             directory: Arc::clone(&self.directory),
-            idle: Arc::clone(&self.idle),
+            pool: Arc::clone(&self.pool),
             turns: Arc::clone(&self.turns),
         }
     }

@@ -3,6 +3,7 @@
 mod aws;
 mod login;
 mod mock;
+mod pool;
 mod routing;
 mod settings;
 mod stores;

@@ -10,6 +10,7 @@
 //! | `node` | the process: its sockets, and its place in the nodes' group |
 //! | `instance` | the broker of each role, for the rules in [`anabranch_upstream::shard`] |
 //! | `relay` | a client's login and rights, as Kafka judges them |
+//! | `shared_logins` | the connections that clients with the same credentials share |
 //! | `peers` | requests to the other nodes |
 //! | `liveness` | which of Kafka's brokers are silent |
 //! | `shown` | the nodes, and Kafka's offsets, for the HTTP API |
@@ -28,6 +29,7 @@ mod liveness;
 mod node;
 mod peers;
 mod relay;
+mod shared_logins;
 mod shown;
 mod skip;
 
@@ -53,6 +55,7 @@ pub(crate) struct Context {
     has_identity: bool,
     /// The SASL login of the service account, if it has one.
     login: Option<Arc<anabranch_client::ServiceLogin>>,
+    shared_logins: shared_logins::SharedLogins,
     liveness: Arc<liveness::Liveness>,
     /// Bounds the forwarded records that wait to be written to Kafka. They can outlive their client's connection.
     unsent_bytes: Arc<Semaphore>,

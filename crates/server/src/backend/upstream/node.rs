@@ -146,6 +146,7 @@ impl Node {
             options,
             has_identity,
             login,
+            shared_logins: Default::default(),
             liveness: Liveness::new(cluster.separate(FORWARDS_MAX)),
             unsent_bytes: Arc::new(Semaphore::new(config.limits.request_budget_bytes)),
             id: node.id,

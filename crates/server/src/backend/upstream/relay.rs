@@ -1,7 +1,8 @@
 //! A client's login and rights, as Kafka judges them (`upstream.auth=relay`).
 //!
-//! The SASL exchange is relayed to one broker, and that connection stays open as the client. Over it the node asks what
-//! the client may do with a resource, and remembers that for a few seconds. No response means no access.
+//! The SASL exchange is relayed to one broker, and that connection stays open as the client, or as all clients with the same
+//! credentials. Over it the node asks what the client may do with a resource, and remembers that for a few seconds.
+//! No response means no access.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -23,6 +24,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use tokio::time::Instant;
 
+use super::shared_logins::Slot;
 use super::{Context, lock};
 use crate::net::connection::Close;
 use crate::net::session::{RelayStep, Relayed};
@@ -43,8 +45,7 @@ pub(crate) type Resource = (ResourceType, String);
 /// A client that Kafka has authenticated.
 #[derive(Default)]
 pub(crate) struct Relay {
-    /// `None` after a failure.
-    connection: tokio::sync::Mutex<Option<Connection>>,
+    connection: Arc<Slot>,
     /// Opens further connections as the client. SCRAM does not allow that.
     pub(super) as_client: Option<Arc<Cluster>>,
     /// Whether the service account writes for the client, whose permissions on transactions then matter.
@@ -109,9 +110,12 @@ impl Relay {
         timeout: Duration,
     ) -> Result<R::Response, Failure> {
         let mut slot = self.connection.lock().await;
-        let mut connection = slot
-            .take()
-            .ok_or(Failure::Rejected(ErrorCode::NetworkException))?;
+        let mut connection = match (slot.take(), &self.as_client) {
+            (Some(connection), _) => connection,
+            // Another client's request has failed or was cancelled.
+            (None, Some(as_client)) => as_client.connect().await?,
+            (None, None) => return Err(Failure::Rejected(ErrorCode::NetworkException)),
+        };
         connection.set_silence_timeout(timeout);
         let response = match connection.call(versions, request).await {
             Err(error) if !matches!(error.kind, ErrorKind::Unsupported(_)) => {
@@ -369,7 +373,9 @@ async fn log_in(
     let response = call(
         &mut exchange.connection,
         0..=2,
-        &SaslAuthenticateRequest { auth_bytes: message },
+        &SaslAuthenticateRequest {
+            auth_bytes: message.clone(),
+        },
     )
     .await?;
     // Kafka rejects a token with a message and without an error (RFC 7628).
@@ -393,8 +399,12 @@ async fn log_in(
         .ok()
         .filter(|ms| *ms > 0)
         .map(Duration::from_millis);
+    let connection = match credentials {
+        Some(_) => node.shared_logins.share(&message, connection).await,
+        None => Arc::new(Some(connection).into()),
+    };
     let relay = Relay {
-        connection: Some(connection).into(),
+        connection,
         is_written_for: credentials.is_none() && node.options.writes_for_scram,
         as_client: credentials.map(|credentials| node.cluster.as_user(credentials, FORWARDS_MAX)),
         rights: Mutex::default(),

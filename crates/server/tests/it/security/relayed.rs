@@ -168,6 +168,32 @@ async fn kafka_judges_each_login_and_a_scram_login_cannot_write_by_default() {
     );
 }
 
+#[tokio::test]
+async fn a_shared_connection_admits_no_wrong_or_revoked_password() {
+    let (kafka, node) = relaying().await;
+    let mut admin = kafka.client().await;
+    grant(&mut admin, &[(Topic, Read)]).await;
+    let login_error = async |password: &str| {
+        let mut client = Client::connect(node.addresses()[1]).await;
+        log_in(&mut client, "PLAIN", "ann", password).await.error_code
+    };
+    let mut first = ann_at(node.addresses()[1]).await;
+    assert_eq!([login_error(PASSWORD).await, login_error("wrong").await], [0, 58]);
+    assert_eq!(values(&first.fetch("t", 0, 0, 15_000).await), ["secret"]);
+    let deletion = |mechanism| alter_user_scram_credentials::ScramCredentialDeletion {
+        name: "ann".to_owned(),
+        mechanism,
+    };
+    for mechanism in [1, 2] {
+        let request = AlterUserScramCredentialsRequest {
+            deletions: vec![deletion(mechanism)],
+            ..Default::default()
+        };
+        assert_eq!(admin.call(0, &request).await.results[0].error_code, 0);
+    }
+    assert_eq!(login_error(PASSWORD).await, 58);
+}
+
 async fn ann_by_scram(node: &Node) -> Client {
     let mut client = Client::connect(node.addresses()[1]).await;
     assert_eq!(
