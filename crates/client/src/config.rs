@@ -3,10 +3,11 @@
 use std::fmt;
 use std::io::Read;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::error::reason;
-use crate::{Scram, Tls, TokenEndpoint};
+use crate::{Scram, ServiceLogin, Tls, TokenEndpoint};
 
 /// The largest file with certificates, a key or a token that is read.
 const FILE_BYTES_MAX: u64 = 4 << 20;
@@ -24,6 +25,8 @@ pub struct Config {
     pub tls: Option<Tls>,
     /// The SASL login, if there is one.
     pub credentials: Option<Credentials>,
+    /// Takes the place of `credentials` for a program that must outlast failed logins.
+    pub service_login: Option<Arc<ServiceLogin>>,
     /// The time for one call, with all its retries.
     pub timeout: Duration,
     /// The time for one address of a host to accept a TCP connection.
@@ -44,6 +47,7 @@ impl Default for Config {
             software_version: env!("CARGO_PKG_VERSION").to_owned(),
             tls: None,
             credentials: None,
+            service_login: None,
             timeout: Duration::from_secs(10),
             connect_timeout: Duration::from_secs(3),
             retry_backoff: Duration::from_millis(50),
@@ -102,7 +106,7 @@ pub enum Token {
     Given(Secret),
     /// A file that is read at each login, so that another program can renew the token.
     File(PathBuf),
-    /// An OAuth token endpoint.
+    /// An OAuth token endpoint, a command, or the signer for Amazon MSK.
     Endpoint(TokenEndpoint),
 }
 
@@ -112,10 +116,15 @@ impl Token {
     /// # Errors
     /// The file cannot be read, the endpoint gives no token, or the token is empty or not one word of ASCII.
     pub fn read(&self) -> Result<Secret, String> {
+        self.read_for("")
+    }
+
+    /// Returns the current token for the broker on `host`. May block.
+    pub(crate) fn read_for(&self, host: &str) -> Result<Secret, String> {
         let text = match self {
             Self::Given(token) => token.0.clone(),
             Self::File(path) => String::from_utf8_lossy(&read_file(path)?).into_owned(),
-            Self::Endpoint(endpoint) => endpoint.token(Instant::now())?.0,
+            Self::Endpoint(endpoint) => endpoint.token(Instant::now(), host)?.0,
         };
         let token = text.trim();
         if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic()) {

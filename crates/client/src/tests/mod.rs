@@ -1,7 +1,9 @@
 //! The client against scripted brokers on loopback.
 
+mod aws;
 mod login;
 mod mock;
+mod pool;
 mod routing;
 mod settings;
 mod stores;

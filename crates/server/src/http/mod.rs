@@ -51,7 +51,7 @@ fn routes(shared: Arc<Shared>, admin: Admin) -> Router {
         async move { ready }
     };
     let alive = get(liveness).with_state(Door::clone(admin.door()));
-    let metrics = get(exposition::handle).with_state((Door::clone(admin.door()), Arc::default()));
+    let metrics = get(exposition::handle).with_state((admin.clone(), Arc::default()));
     let restrict = middleware::from_fn_with_state(Door::clone(admin.door()), restrict);
     let known_host = middleware::from_fn_with_state(admin.guard(), known_host);
     let authorize = middleware::from_fn_with_state(admin.clone(), admin::access::authorize);
@@ -88,9 +88,10 @@ async fn liveness(State(door): State<Door>) -> impl IntoResponse {
 /// Answers `/readyz`. A broker that only rejects records is ready: it serves consumers, and the requests that free space.
 /// `/readyz?verbose` adds a line with the state of the disk as JSON.
 fn readiness(shared: &Shared, door: &Door, is_verbose: bool) -> (StatusCode, String) {
-    let disk = admin::routes::broker(door)
-        .ok()
-        .map(|broker| admin::broker_info::disk_space(&broker));
+    let broker = admin::routes::broker(door).ok();
+    let disk = broker
+        .as_ref()
+        .map(|broker| admin::broker_info::disk_space(broker));
     let (status, text) = if shared.durable.has_failed() {
         (StatusCode::SERVICE_UNAVAILABLE, "the store has failed\n")
     } else if shared.shutdown.phase() > Phase::Running {
@@ -100,6 +101,8 @@ fn readiness(shared: &Shared, door: &Door, is_verbose: bool) -> (StatusCode, Str
             StatusCode::SERVICE_UNAVAILABLE,
             "the disk is full and the reserve is used up\n",
         )
+    } else if let Some(text) = broker.and_then(|broker| broker.backend.outage()) {
+        (StatusCode::SERVICE_UNAVAILABLE, text)
     } else {
         (StatusCode::OK, "ready\n")
     };

@@ -6,9 +6,11 @@
 //! | file | what it owns |
 //! |---|---|
 //! | `config`, `check` | the settings, and whether they can work |
+//! | `commands` | what an administrator of Kafka must run |
 //! | `node` | the process: its sockets, and its place in the nodes' group |
 //! | `instance` | the broker of each role, for the rules in [`anabranch_upstream::shard`] |
 //! | `relay` | a client's login and rights, as Kafka judges them |
+//! | `shared_logins` | the connections that clients with the same credentials share |
 //! | `peers` | requests to the other nodes |
 //! | `liveness` | which of Kafka's brokers are silent |
 //! | `shown` | the nodes, and Kafka's offsets, for the HTTP API |
@@ -19,6 +21,7 @@
 mod api;
 mod backend;
 mod check;
+mod commands;
 mod config;
 mod http;
 mod instance;
@@ -26,6 +29,7 @@ mod liveness;
 mod node;
 mod peers;
 mod relay;
+mod shared_logins;
 mod shown;
 mod skip;
 
@@ -49,6 +53,9 @@ pub(crate) struct Context {
     options: NodeOptions,
     /// Whether the service account has a login or a certificate.
     has_identity: bool,
+    /// The SASL login of the service account, if it has one.
+    login: Option<Arc<anabranch_client::ServiceLogin>>,
+    shared_logins: shared_logins::SharedLogins,
     liveness: Arc<liveness::Liveness>,
     /// Bounds the forwarded records that wait to be written to Kafka. They can outlive their client's connection.
     unsent_bytes: Arc<Semaphore>,
