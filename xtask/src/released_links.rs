@@ -5,6 +5,7 @@
 const LINKS: &[&str] = &[
     "docs/compatibility.md",
     "docs/elastic.md",
+    "docs/kubernetes.md",
     "docs/limits.md",
     "docs/monitoring.md",
     "docs/operations.md#alerts",
