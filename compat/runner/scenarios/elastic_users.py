@@ -118,6 +118,8 @@ def _stood_still(log, window):
 
 # So that what lies behind a record that holds its member up is not too little to be moved.
 FINE = {"elastic_split_min_remaining": "50", "elastic_steal_min_remaining": "50"}
+# The backlogs of these scenarios take a few seconds, which the default leaves to one member.
+BY_NUMBER = {"elastic_split_min_remaining": "1000"}
 SLOW = ("aiokafka", "librdkafka", "kafka-python-3")
 
 
@@ -127,7 +129,7 @@ SLOW = ("aiokafka", "librdkafka", "kafka-python-3")
 def slow_record(context, **options):
     """A record takes 8 s, the poll interval is 5: other keys are done in time, it is named, and late commits have no effect."""
     work = {"slow_key": "slow", "slow_ms": 8000}
-    crew = Workers(context, record_us=500, work=work, max_poll_ms=5000, session_ms=SESSION_MS, **options)
+    crew = Workers(context, record_us=500, work=work, settings=BY_NUMBER, max_poll_ms=5000, session_ms=SESSION_MS, **options)
     crew.write(12_000, keys=200)
     crew.gather("m1", "m2", "m3", apart=True)
     crew.spread(3)
@@ -156,7 +158,8 @@ def slow_record(context, **options):
 @elastic("slow-skipped", variants=("",), who=("librdkafka",), short=(), settings=SESSION)
 def slow_skipped(context, **options):
     """Two members do not come back from a record: the third is kept from it and does the rest, and an operator skips it."""
-    crew = Workers(context, record_us=500, work={"slow_key": "slow", "slow_ms": 600_000}, max_poll_ms=5000, session_ms=SESSION_MS, **options)
+    work = {"slow_key": "slow", "slow_ms": 600_000}
+    crew = Workers(context, record_us=500, work=work, settings=BY_NUMBER, max_poll_ms=5000, session_ms=SESSION_MS, **options)
     crew.write(12_000, keys=200)
     drivers = {name: context.spawn() for name in ("m1", "m2", "m3")}
     for name, driver in drivers.items():

@@ -63,7 +63,7 @@ rows! {
     SPLIT_MIN_REMAINING: "elastic.split.min.remaining", Long, "1000", Check::AtLeast(1),
         "A partition or slice is split for members without work only if so many of its records are still to be \
          processed. While this is set in no scope, their time decides instead: the owner must need 10 seconds more than \
-         one commit interval. The default number then applies only where no member's speed is known.";
+         one commit interval. The default number then applies only to a backlog that the group starts with.";
     STEAL_MIN_MS: "elastic.steal.min.ms", Long, "500", Check::AtLeast(0),
         "A member that has drained its own slice takes from another only if that one has work for so long, in \
          milliseconds at its measured rate. While this is set in no scope, a steal by revocation also needs twice the \

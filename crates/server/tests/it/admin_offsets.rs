@@ -32,7 +32,7 @@ async fn leave(mut member: Member) {
 
 /// Returns the first two records at an offset, whose values are their log offsets.
 async fn first_two(client: &mut Client, at: i64) -> [i64; 2] {
-    let found = values(&client.fetch("t", 0, at, 20_000).await);
+    let found = crate::divided::values_at(client, at, 20_000).await;
     [0, 1].map(|index| found[index].parse().unwrap())
 }
 

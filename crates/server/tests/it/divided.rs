@@ -15,7 +15,7 @@ pub(crate) async fn divided(server: &impl Endpoint, library: Library) -> [(Membe
 }
 
 /// The same with other settings of the topic.
-async fn divided_with(
+pub(crate) async fn divided_with(
     server: &impl Endpoint,
     library: Library,
     settings: &[(&str, &str)],
@@ -58,6 +58,13 @@ pub(crate) async fn split_backlog(server: &impl Endpoint, library: Library) -> [
         }
     })
     .await
+}
+
+/// Returns the values of the records at an offset of `t`. Setting `fetch.min.bytes` lifts the limit on a first response.
+pub(crate) async fn values_at(client: &mut Client, at: i64, wait_ms: i32) -> Vec<String> {
+    let mut request = fetch("t", 0, at, wait_ms);
+    request.min_bytes = 2;
+    values(&client.call(12, &request).await.responses[0].partitions[0])
 }
 
 /// Error, offset and leader epoch in the answer to a ListOffsets.

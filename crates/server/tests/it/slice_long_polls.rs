@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::common::group::*;
 use crate::common::*;
-use crate::divided::{RECORDS, divided, wire};
+use crate::divided::{RECORDS, divided, divided_with, wire};
 
 /// Longer than any test waits.
 const WAIT_MS: i32 = 600_000;
@@ -12,7 +12,7 @@ const WAIT_MS: i32 = 600_000;
 #[tokio::test]
 async fn a_response_that_the_window_cuts_short_does_not_wait_for_min_bytes() {
     let server = TestServer::start().await;
-    let members = divided(&server, LIBRDKAFKA).await;
+    let members = divided_with(&server, LIBRDKAFKA, &[("elastic.handover", "seamless")]).await;
     let mut request = fetch("t", 0, members[0].1.to_wire(), WAIT_MS);
     request.min_bytes = 500_000;
     let mut reader = LIBRDKAFKA.connect(&server).await;

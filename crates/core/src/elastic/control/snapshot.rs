@@ -76,7 +76,7 @@ impl Control {
             let Some(member) = view.member(&id) else {
                 continue;
             };
-            let load = Load::of(view, &id, &snapshot, &self.traffic);
+            let load = Load::of(view, &id, &snapshot, (ownership, &self.traffic));
             let state = match load.state() {
                 _ if member.current.epoch == LEAVE_FOR_A_WHILE => MemberState::Away,
                 // It may have been killed, and keys that it gets would wait for the end of its session.
@@ -103,7 +103,7 @@ impl Control {
                 commits: activity.commits,
                 uncommitted_ms: activity.uncommitted_ms,
                 progress: Progress {
-                    unwatched_records: load.unwatched.min(activity.left),
+                    unwatched_records: Some(load.unwatched.min(activity.left)),
                     ..activity.progress(now.mono_ms, has_unsplit_work)
                 },
             };
@@ -240,7 +240,6 @@ impl Sources<'_> {
         PlainView {
             holder,
             remaining: self.topics.records_from(tp.0, tp.1, from),
-            position: from,
             counts: self
                 .counts
                 .records_by_rule(tp, from, slot_rule(self.group, self.topics, tp)),
@@ -356,7 +355,12 @@ struct Load {
 }
 
 impl Load {
-    fn of(group: GroupView<'_>, member_id: &str, snapshot: &Snapshot, traffic: &Traffic) -> Self {
+    fn of(
+        group: GroupView<'_>,
+        member_id: &str,
+        snapshot: &Snapshot,
+        (ownership, traffic): (&Ownership, &Traffic),
+    ) -> Self {
         let mut load = Self::default();
         for (topic, view) in &snapshot.topics {
             for (partition, view) in &view.partitions {
@@ -366,7 +370,11 @@ impl Load {
                         load.holdings += 1;
                         load.has_unsplit_work |= unsplit.remaining > 0;
                         load.is_unknown |= unsplit.without_position;
-                        (unsplit.position, unsplit.remaining, 1.0)
+                        (
+                            ownership.positions(group).lowest(tp).unwrap_or(0),
+                            unsplit.remaining,
+                            1.0,
+                        )
                     }
                     Reading::Plain(_) => continue,
                     Reading::Divided(split) => {

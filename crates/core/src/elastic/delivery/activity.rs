@@ -111,6 +111,8 @@ impl Activity {
             measured_records: self.lag.measured_records,
             keeping_up_per_min: self.lag.keeping_up_per_min(),
             has_unmeasured_lag: self.lag.has_unmeasured_lag(),
+            worked_ms: self.lag.worked.0,
+            worked_records: self.lag.worked.1,
             unseen_ms: self.lag.unseen_ms(now_ms),
             batch_records: self.lag.batch_records,
             is_overdue: self.lag.is_overdue(),

@@ -119,6 +119,8 @@ pub(in crate::elastic) struct Lag {
     pub(in crate::elastic) record_us: Option<u64>,
     /// How many records that was measured on; 0 if it is only a bound.
     pub(super) measured_records: u64,
+    /// The milliseconds and the records of all whole periods in which it has worked on a backlog.
+    pub(super) worked: (u64, u64),
     by_commits: Spell,
     by_fetches: Spell,
     is_overdue: bool,
@@ -272,6 +274,12 @@ impl Lag {
                     && !self.by_commits.is_working => {}
             Some(work) if self.by_commits.add(period, lag_ms, work, interval_ms) => {
                 self.take(self.by_commits);
+                if !period.is_part {
+                    self.worked = (
+                        self.worked.0.saturating_add(period.ms),
+                        self.worked.1.saturating_add(period.records),
+                    );
+                }
             }
             Some(_) => {}
             None => self.kept_up(passed_ms, records),

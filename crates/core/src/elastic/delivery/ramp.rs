@@ -19,6 +19,9 @@ const POLL_COST_FACTOR: u64 = 14;
 /// A smaller cost of a poll is the network's, in microseconds.
 const POLL_COST_US_MIN: u64 = 20_000;
 
+/// A first poll may be slower than the next by one of so many parts.
+const WARM_UP_PARTS: u64 = 6;
+
 /// The costs are trusted for responses of up to so many times the records of one that was timed.
 const GROWTH_MAX: u64 = 10;
 
@@ -72,8 +75,11 @@ struct Costs {
 impl Costs {
     /// Tells the costs apart by a small response and one of at least twice its size.
     fn of(small: Poll, large: Poll) -> Self {
-        // Times that differ at all may be those of records that vary.
-        let record_us = large.ms.abs_diff(small.ms).saturating_mul(1_000) / (large.records - small.records);
+        // Times that differ at all may be those of records that vary. But an application's first poll is often a little slower.
+        let difference_ms = large.ms.abs_diff(small.ms);
+        let is_warm_up = large.ms < small.ms && difference_ms <= small.ms / WARM_UP_PARTS;
+        let records_us = difference_ms.saturating_mul(1_000) / if is_warm_up { WARM_UP_PARTS } else { 1 };
+        let record_us = records_us / (large.records - small.records);
         let least_us = large.ms.min(small.ms).saturating_mul(1_000);
         Self {
             poll_us: least_us.saturating_sub(small.records.saturating_mul(record_us)),

@@ -60,6 +60,8 @@ fn a_fast_application_has_no_limit_after_five_responses() {
 #[test]
 fn a_cost_for_each_poll_ends_the_limit_after_two_polls() {
     assert_eq!(polls(1, 4, |_, _| 1_000), [1, 3, 100_000, 100_000]);
+    let warming_up = polls(1, 3, |nth, _| if nth == 0 { 1_150 } else { 1_000 });
+    assert!(warming_up[2] >= 500, "{warming_up:?}");
 }
 
 #[test]

@@ -140,7 +140,7 @@ impl SiblingGate {
                     (
                         member.progress.usual_uncommitted,
                         member.progress.unwatched_records,
-                    ) = (0, u64::MAX);
+                    ) = (0, None);
                 }
             }
             let (Some(&first), Some(combined)) = (set.first(), combine(snapshot, set)) else {

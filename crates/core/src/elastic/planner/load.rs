@@ -15,6 +15,9 @@ use crate::limits::{HANDED_OUT_AHEAD_MS, LOAD_HORIZON_MS, SPLIT_FIRST_WORK_MS, S
 /// A member has spare capacity if its own records take at most this part of its time.
 const SPARE_UP_TO: f64 = 0.75;
 
+/// And if it will be done with its backlog within so many milliseconds, or within two commit intervals.
+const SPARE_WITHIN_MS: u64 = 15_000;
+
 /// The most of its time that a member is assumed to need, if it keeps up and its speed is not known.
 const ASSUMED_BUSY: f64 = 0.5;
 
@@ -242,13 +245,25 @@ impl Snapshot {
                 false => within((progress.unseen_ms.min(LOAD_HORIZON_MS) + HANDED_OUT_AHEAD_MS) * 3 / 2),
             };
             if let Some(usual_s) = usual_s {
-                progress.unwatched_records = 0;
                 capacities.push(member.capacity(usual_s, held.remaining));
+            }
+        }
+        if self.members.values().any(|member| member.progress.is_behind) {
+            for member in self.members.values_mut() {
+                member.progress.unwatched_records = Some(0);
             }
         }
         let longest_s = capacities.iter().map(|one| one.backlog_s()).fold(0.0, f64::max);
         for (member, capacity) in self.members.values_mut().zip(capacities) {
-            member.progress.has_spare_capacity = longest_s * 1e3 >= SPLIT_WORK_MS as f64
+            // Until it is nearly done, a move would gain nothing that a later one does not.
+            let soon_ms = member
+                .commits
+                .interval_ms
+                .unwrap_or(0)
+                .saturating_mul(2)
+                .max(SPARE_WITHIN_MS);
+            member.progress.has_spare_capacity = capacity.backlog_s() * 1e3 <= soon_ms as f64
+                && longest_s * 1e3 >= SPLIT_WORK_MS as f64
                 && capacity.backlog_s() <= longest_s * SPARE_UP_TO
                 && capacity.busy() <= SPARE_UP_TO
                 && !member.progress.has_unmeasured_lag
@@ -268,7 +283,7 @@ impl Snapshot {
         };
         let steady_per_s = self.traffic.get(&tp).map_or(0, |traffic| traffic.steady_per_min) as f64 / 60.0;
         // Few records come unevenly, and the delay of a merge must not begin anew each time.
-        let least_per_s = (steady_per_s - (steady_per_s / 2.0).sqrt()).max(steady_per_s / 2.0);
+        let least_per_s = (steady_per_s - (steady_per_s / 6.0).sqrt()).max(steady_per_s / 2.0);
         let (mut backlog_s, mut remaining) = (0.0, 0_u64);
         for (id, slice) in &split.shares {
             let Some(member) = self.members.get(id) else {

@@ -29,13 +29,13 @@
 //!    The slot of a slow record alone may wait, and a member that stands at one loses its other slots ([`Inputs::Slow`]).
 //! 3. Whole partitions are placed before shares are cut ([`Inputs::Balance`]).
 //! 4. The backlog of a member that is behind is dealt by capacity, to all that have time for it (`gather/capacity.rs`).
-//!    Under a threshold that is set, or while no speed is known of a backlog that grew unwatched, members without work get
+//!    Under a threshold that is set, or for a backlog that grew unwatched while no member is behind, members without work get
 //!    even parts of the share with the most records still to be processed. Both are [`Inputs::Divide`].
 //!    The partition is revoked from the owner, which gets its own part back. Under [`Handover::Seamless`] slots leave by
 //!    *release* instead, unless most records were delivered already, commits are rare or a fence did not open before.
 //!    `thresholds.rs` says from what size on that pays, and `gather/in_flight.rs` how long a stalled member is waited for.
 //! 5. Live members keep their shares. These flow together only after a long quiet ([`Inputs::Fold`], [`Inputs::Plain`]).
-//! 6. One share, or one unsplit partition, changes at most once in a plan.
+//! 6. One partition changes at most once in a plan.
 //!
 //! Each change but a return, and an isolation, which leaves nothing for a second one,
 //! lowers the sum of squares of the members' loads, or gives slots without a holder one, or lowers

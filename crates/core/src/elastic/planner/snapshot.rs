@@ -99,14 +99,19 @@ pub struct Progress {
     pub keeping_up_per_min: Option<u64>,
     /// Whether its latest commit left records waiting, and nothing has shown yet how long they take.
     pub has_unmeasured_lag: bool,
+    /// The milliseconds in which its commits have shown it at work on a backlog, since it joined.
+    pub worked_ms: u64,
+    /// The records that it processed in that time.
+    pub worked_records: u64,
     /// For how many milliseconds it may have worked on records that it has not committed.
     pub unseen_ms: u64,
     /// The records in each of its commits, if it commits by count or in full batches; else 0.
     pub batch_records: u64,
     /// Whether it is behind in that it has not committed a growing number of records for long.
     pub is_overdue: bool,
-    /// Records of a backlog that grew while the planner did not watch the group. 0 once a member's speed is known.
-    pub unwatched_records: u64,
+    /// Records of a backlog that grew while the planner did not watch the group, which are split by their number. 0 once a
+    /// member is behind. `None`: that holds for all its records.
+    pub unwatched_records: Option<u64>,
     /// Whether it has records in work and has missed its usual commits.
     pub is_stalled: bool,
     /// Since when it has been asked to revoke a partition so that slots can move.
@@ -190,8 +195,6 @@ pub struct PlainView {
     pub holder: Option<MemberId>,
     /// Records from the committed position to the end of the log.
     pub remaining: u64,
-    /// The offset of the first of them.
-    pub position: Offset,
     /// There are records, but the group has committed nothing: how many its holder will read is its own choice.
     pub without_position: bool,
     /// The same by slot, if they were counted.

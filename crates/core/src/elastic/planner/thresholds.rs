@@ -62,7 +62,11 @@ impl Thresholds {
 
 /// Returns whether the number of an owner's records decides about a split, and not its speed.
 pub(super) fn goes_by_number(settings: &ElasticSettings, owner: &MemberView) -> bool {
-    !settings.adaptive.split_records || owner.progress.unwatched_records >= settings.split_min_remaining
+    !settings.adaptive.split_records
+        || owner
+            .progress
+            .unwatched_records
+            .is_none_or(|records| records >= settings.split_min_remaining)
 }
 
 /// Lifts the thresholds of a candidate that are not set, since the time of its records decides.

@@ -50,7 +50,7 @@ async fn the_standby_names_the_owner_and_goes_on_with_its_split() {
     let mut before = Vec::new();
     for (member, at) in &mut members {
         member.follow().await;
-        let read = values(&member.client.fetch("t", 0, at.to_wire(), 15_000).await);
+        let read = crate::divided::values_at(&mut member.client, at.to_wire(), 15_000).await;
         // Each record's value is its offset.
         let position = at.to_wire() - at.offset() + read[0].parse::<i64>().unwrap() + 1;
         member.commit(position).await;

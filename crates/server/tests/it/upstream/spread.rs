@@ -147,7 +147,7 @@ async fn work_at(node: &Node, members: &mut [(Member, i64, Option<String>)]) {
     for (member, position, next) in members {
         member.client = LIBRDKAFKA.connect(node).await;
         member.follow().await;
-        let read = values(&member.client.fetch("t", 0, *position, 15_000).await);
+        let read = crate::divided::values_at(&mut member.client, *position, 15_000).await;
         assert_eq!(
             next.replace(read[1].clone()).as_ref().unwrap_or(&read[0]),
             &read[0]

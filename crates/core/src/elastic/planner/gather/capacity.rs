@@ -54,8 +54,8 @@ struct Deal<'g, 'a> {
     gather: &'g Gather<'a>,
     usual_s: f64,
     seats: BTreeMap<&'a MemberId, Seat<'a>>,
-    /// The members that the cuts so far add to each partition, and the slice ids that they use.
-    added: BTreeMap<Place, (BTreeSet<MemberId>, u32)>,
+    /// The partitions that are cut. Each changes once in a plan.
+    changed: BTreeSet<Place>,
     /// The partitions whose slices each member has, and that may have more records than it seems.
     estimated: BTreeMap<&'a MemberId, Vec<Place>>,
     cuts: Vec<DivideInputs>,
@@ -123,7 +123,7 @@ impl<'g, 'a> Deal<'g, 'a> {
             gather,
             usual_s,
             seats: BTreeMap::new(),
-            added: BTreeMap::new(),
+            changed: BTreeSet::new(),
             estimated: BTreeMap::new(),
             cuts: Vec::new(),
             uncounted: BTreeSet::new(),
@@ -198,7 +198,7 @@ impl<'g, 'a> Deal<'g, 'a> {
         };
         let is_short =
             capacity.backlog_s() * 1e3 < least_ms as f64 || gather.load(holding.owner).0 < RECORDS_MIN;
-        if is_short || holding.view.settings.mode != Mode::Slices || progress.unwatched_records > 0 {
+        if is_short || holding.view.settings.mode != Mode::Slices || progress.unwatched_records != Some(0) {
             return;
         }
         let mut candidate = gather.candidate(&holding, &[]);
@@ -210,16 +210,19 @@ impl<'g, 'a> Deal<'g, 'a> {
             .snapshot
             .unrevocable
             .contains_key(&(holding.owner.clone(), place.0, place.1));
+        // Members are kept free for an owner only at first. It may have paused, or read a retry topic.
+        let is_new = holding.share.is_some() || gather.age(seat.member.since_ms) < LOAD_HORIZON_MS;
         let waits = match obstacle(&candidate) {
             _ if candidate.is_stalled && !(candidate.plain && progress.is_behind) => return,
-            None => holding.share.is_none() && !progress.is_behind,
+            None if holding.share.is_some() || progress.is_behind => false,
+            None if is_new => true,
             Some(WhyNot::Cooldown { .. }) => true,
-            Some(WhyNot::Ineligible { .. }) if is_waiting => true,
+            Some(WhyNot::Ineligible { .. }) if is_waiting && is_new => true,
             // Revocations are independent of each other.
             Some(WhyNot::InTransit) => {
                 holding.share.is_none() || holding.view.settings.handover != Handover::Revoke
             }
-            Some(_) => return,
+            _ => return,
         };
         seat.waits |= waits
             && (holding.remaining.saturating_mul(2) >= gather.load(holding.owner).0 || !progress.is_behind);
@@ -300,7 +303,7 @@ impl<'g, 'a> Deal<'g, 'a> {
         let Some(owner) = self.seats.get(holding.owner) else {
             return Vec::new();
         };
-        let (settings, place) = (&holding.view.settings, (holding.topic, holding.partition));
+        let settings = &holding.view.settings;
         // Under a threshold that is set, members without work are served by the number of records, and those with a
         // backlog when they are done.
         let by_number = |seat: &Seat<'_>| match seat.member.state {
@@ -323,7 +326,6 @@ impl<'g, 'a> Deal<'g, 'a> {
             Some(Reading::Divided(split)) => super::sharing(split),
             _ => [holding.owner].into(),
         };
-        sharers.extend(self.added.get(&place).into_iter().flat_map(|(added, _)| added));
         let mut left = records.min(-owner.room(level_s));
         let mut takers = Vec::new();
         for (&id, seat) in open {
@@ -340,19 +342,33 @@ impl<'g, 'a> Deal<'g, 'a> {
                 left -= part;
             }
         }
-        // What nobody else can take is shared by the owner and these.
-        let speeds = takers
-            .iter()
-            .filter_map(|(id, _)| self.seats.get(id))
-            .map(|seat| 1.0 / seat.capacity.record_s);
-        let more_s = left / (speeds.sum::<f64>() + 1.0 / owner.capacity.record_s);
-        for (id, part) in &mut takers {
-            *part += self
-                .seats
-                .get(id)
-                .map_or(0.0, |seat| more_s / seat.capacity.record_s);
+        // Other slices of the partition are not cut in this plan, and what nobody else can take is left to these too.
+        if holding.share.is_some() || left > 0.0 {
+            self.even_out(owner, &mut takers, records);
         }
         takers
+    }
+
+    /// Sets the parts of the takers so that they and the owner need the same time, as far as `records` go.
+    fn even_out(&self, owner: &Seat<'_>, takers: &mut [(&MemberId, f64)], records: f64) {
+        let seats = || {
+            takers
+                .iter()
+                .filter_map(|(id, _)| self.seats.get(id))
+                .chain([owner])
+        };
+        let per_s: f64 = seats().map(|seat| 1.0 / seat.capacity.record_s).sum();
+        let level_s = seats()
+            .map(|seat| seat.time_s / seat.capacity.record_s)
+            .sum::<f64>()
+            / per_s;
+        let scale = (records / -owner.room(level_s)).min(1.0);
+        for (id, part) in takers {
+            *part = self
+                .seats
+                .get(id)
+                .map_or(0.0, |seat| seat.room(level_s).max(0.0) * scale);
+        }
     }
 
     /// Cuts a holding if that pays. Returns whether it did.
@@ -362,7 +378,7 @@ impl<'g, 'a> Deal<'g, 'a> {
         let Some(owner) = self.seats.get(holding.owner).filter(|_| !takers.is_empty()) else {
             return false;
         };
-        if owner.waits {
+        if owner.waits || self.changed.contains(&place) {
             self.shift(holding.owner, &takers);
             for (id, _) in takers {
                 self.seats
@@ -386,6 +402,7 @@ impl<'g, 'a> Deal<'g, 'a> {
         inputs.victim = gather.weigh(gather.snapshot, &inputs, 0, choice.how, choice.served.len() + 1);
         let Outcome::Change(change) = split::decide(&inputs) else {
             self.uncounted.insert(place);
+            self.changed.insert(place);
             self.shift(holding.owner, &takers);
             return true;
         };
@@ -393,9 +410,7 @@ impl<'g, 'a> Deal<'g, 'a> {
         if !self.pays(holding.owner, &moved, records, gain_s) {
             return false;
         }
-        let added = self.added.entry(place).or_default();
-        added.0.extend(moved.iter().map(|(id, _)| (*id).clone()));
-        added.1 += moved.len() as u32 + 1;
+        self.changed.insert(place);
         self.shift(holding.owner, &moved);
         self.cuts.push(inputs);
         true
@@ -426,11 +441,6 @@ impl<'g, 'a> Deal<'g, 'a> {
                 .hottest
                 .filter(|hot| hot.others > 0 && candidate.slots > 1),
         );
-        let used = self
-            .added
-            .get(&(holding.topic, holding.partition))
-            .map_or(0, |(_, used)| *used);
-        candidate.ids_left = candidate.ids_left.saturating_sub(used);
         by_time(&mut candidate, &holding.view.settings);
         DivideInputs {
             paused: false,

@@ -40,6 +40,32 @@ fn an_owner_that_cannot_revoke_yet_keeps_its_part_of_the_idle_members() {
 }
 
 #[test]
+fn an_owner_that_has_paused_for_long_keeps_none() {
+    let mut world = backlogs(&[10_000; 2], 10);
+    let key = ("m000".to_owned(), TOPIC, 0);
+    world
+        .snapshot
+        .unrevocable
+        .insert(key, "it may have paused".to_owned());
+    world.wait(60_000);
+    world.step();
+    assert_eq!((world.shares(0), world.shares(1)), (1, 9));
+}
+
+#[test]
+fn a_newcomer_costs_one_member_a_revocation() {
+    let mut world = backlogs(&[40_000], 4);
+    world.step();
+    for number in 0..4 {
+        world.takes_ms(&format!("m{number:03}"), 100);
+    }
+    world.join("new");
+    world.wait(10_000);
+    assert_eq!(kinds(&world.step()), [Kind::Split]);
+    assert!(world.load("new").abs_diff(5_000) < 100, "{:?}", world.loads());
+}
+
+#[test]
 fn a_slow_member_keeps_a_smaller_part() {
     let mut world = backlogs(&[6_000, 0], 2);
     world.takes_ms("m000", 500);

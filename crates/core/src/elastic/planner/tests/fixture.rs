@@ -116,11 +116,7 @@ impl World {
                 interval_ms: Some(1000),
             },
             uncommitted_ms: None,
-            // No speed is known, so the number of records decides.
-            progress: Progress {
-                unwatched_records: u64::MAX,
-                ..Progress::default()
-            },
+            progress: Progress::default(),
         };
         self.snapshot.members.insert(id.into(), member);
     }
@@ -279,16 +275,10 @@ impl World {
                 .change
                 .moves
                 .iter()
-                // Only a deal by capacity cuts several slices of one partition at once.
-                .map(|moved| {
-                    (
-                        moved.of.clone(),
-                        moved.from.clone().filter(|_| is_by_capacity(decision)),
-                    )
-                })
+                .map(|moved| moved.of.clone())
                 .collect();
             for of in of {
-                assert!(changed.insert(of.clone()), "{of:?} changed twice");
+                assert!(changed.insert(of.clone()), "{of} changed twice");
             }
         }
         for refusal in &plan.refusals {
@@ -321,10 +311,6 @@ impl World {
             self.snapshot.balanced_ms = Some(now_ms);
         }
     }
-}
-
-fn is_by_capacity(decision: &Decision) -> bool {
-    matches!(&decision.inputs, Inputs::Divide(inputs) if inputs.needy.iter().all(|needy| needy.arrivals > 0))
 }
 
 impl Part {
@@ -376,7 +362,6 @@ impl Part {
         let total = |slots: &SlotSet| slots.iter().map(|slot| self.left(slot.index())).sum();
         let reading = match &self.held {
             Held::Plain(holder) => Reading::Plain(PlainView {
-                position: 0,
                 without_position: false,
                 kept: SlotSet::empty(),
                 holder: holder.clone(),

@@ -9,7 +9,7 @@ impl World {
         let member = self.view(id);
         member.rate = Some(1_000 / record_ms);
         member.progress.record_us = Some(record_ms * 1_000);
-        (member.progress.is_behind, member.progress.unwatched_records) = (true, 0);
+        (member.progress.is_behind, member.progress.unwatched_records) = (true, Some(0));
         member.progress.measured_records = 100;
     }
 }
