@@ -110,7 +110,6 @@ impl<'a> Gather<'a> {
             .is_some_and(|limit| !member.progress.is_behind && working() >= limit);
         member.could_take_work()
             && !is_in_vain
-            && !self.is_kept_waiting(id)
             && !is_unresponsive(snapshot, id)
             && (member.is_needy() || snapshot.unrevocable.keys().all(|(holder, _, _)| holder != id))
     }
@@ -312,7 +311,13 @@ impl<'g, 'a> Deal<'g, 'a> {
             MemberState::Drained => !settings.adaptive.steal_records,
             _ => seat.capacity.backlog_s() * 1e3 >= SPLIT_WORK_MS as f64,
         };
-        let open = self.seats.iter().filter(|(id, seat)| {
+        // Waiting for a second stalled member gains nothing.
+        let is_stalled = is_unresponsive(self.gather.snapshot, holding.owner);
+        let open = self
+            .seats
+            .iter()
+            .filter(|(id, _)| !(is_stalled && self.gather.is_kept_waiting(id)));
+        let open = open.filter(|(id, seat)| {
             **id != holding.owner && seat.may_take && seat.member.may_share(holding.topic) && !by_number(seat)
         });
         let mut open: Vec<_> = open.filter(|(_, seat)| seat.room(level_s) >= 0.5).collect();
@@ -380,12 +385,8 @@ impl<'g, 'a> Deal<'g, 'a> {
         };
         if owner.waits || self.changed.contains(&place) {
             self.shift(holding.owner, &takers);
-            for (id, _) in takers {
-                self.seats
-                    .get_mut(id)
-                    .into_iter()
-                    .for_each(|seat| seat.may_take = false);
-            }
+            self.seats
+                .retain(|id, _| takers.iter().all(|(taker, _)| taker != id));
             return false;
         }
         let mut inputs = self.question(&holding, records, &takers);

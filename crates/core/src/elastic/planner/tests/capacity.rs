@@ -96,6 +96,15 @@ fn a_stalled_member_gets_nothing() {
 }
 
 #[test]
+fn a_member_that_waits_for_a_stalled_one_is_served_by_another() {
+    let mut world = backlogs(&[6_000, 6_000], 3);
+    world.view("m000").progress.is_stalled = true;
+    world.view("m002").progress.waits_for.insert("m000".into());
+    world.step();
+    assert_eq!((world.shares(0), world.shares(1)), (1, 2));
+}
+
+#[test]
 fn no_member_is_added_beyond_a_limit_that_is_downstream() {
     let mut world = backlogs(&[6_000], 3);
     world.snapshot.downstream_limit = Some(1);
