@@ -24,11 +24,14 @@ struct Level {
     per_s: f64,
 }
 
+/// The milliseconds that each member has worked, and the records that it has processed in them.
+type Worked = BTreeMap<String, (u64, u64)>;
+
 /// The throughput of one group during its present backlog. Times are monotonic milliseconds.
 #[derive(Debug, Default)]
 pub(super) struct Throughput {
-    /// When the present window began, and the milliseconds and records that each member had worked then.
-    window: Option<(u64, BTreeMap<String, (u64, u64)>)>,
+    /// When the present window began, and what the members had worked then.
+    window: Option<(u64, Worked)>,
     /// The fewest members that were as fast as any number has been.
     best: Option<Level>,
     limited_since_ms: Option<u64>,
