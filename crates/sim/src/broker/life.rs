@@ -50,7 +50,7 @@ impl Settings {
             segment_bytes: self.segment_bytes,
             cache_bytes: self.cache_bytes,
             read_cache_bytes: self.cache_bytes,
-            index_cache_bytes: 16 << 10,
+            index_cache_bytes: (self.cache_bytes / 32).max(16 << 10),
             pack_live_percent: self.pack_live_percent,
             spare_segments: 2,
             now_ms,
