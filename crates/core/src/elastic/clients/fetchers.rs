@@ -8,7 +8,8 @@ use crate::group::Caller;
 use crate::group::model::{GroupView, TopicPartition};
 
 impl Clients {
-    /// Returns the member of a group that may have sent a Fetch. That is enough only to delay or shorten the response.
+    /// Returns the member of a group that may have sent a Fetch. That is enough to delay or shorten the response
+    /// and to estimate the member's speed, but never to decide which records it gets.
     pub(in crate::elastic) fn likely_fetcher<'a>(
         &self,
         group: GroupView<'a>,
