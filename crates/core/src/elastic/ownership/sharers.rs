@@ -17,6 +17,7 @@
 use std::collections::BTreeSet;
 
 use super::Ownership;
+use super::places_by_load;
 use crate::cursor::{ChainState, Cursor, Fault};
 use crate::elastic::Handover;
 use crate::group::assign::{self, Plan, Problem};
@@ -25,6 +26,17 @@ use crate::group::model::{GroupEdit, GroupView, TopicPartition};
 use crate::group::state::{Sharers, Sharing};
 use crate::ids::TopicId;
 use crate::slots::SlotSet;
+
+/// Returns whether evening out the numbers of whole partitions is left to the planner, which counts slices too. The
+/// assignor would give more of them to the very member whose own had to be split.
+fn keeps_numbers(group: GroupView<'_>, problem: &Problem) -> bool {
+    let sharing: BTreeSet<&String> = shared(group).flat_map(|(_, sharers)| sharers.keys()).collect();
+    let mut members = problem.members.iter();
+    places_by_load(group)
+        && !sharing.is_empty()
+        && problem.topics.iter().all(|topic| !topic.is_queued)
+        && members.all(|(id, member)| !member.previous.is_empty() || sharing.contains(id))
+}
 
 impl Ownership {
     /// Computes the target assignment: the assignor's for partitions that are not shared, changed by the planner's
@@ -45,6 +57,7 @@ impl Ownership {
         let kept = group.has_kafkas_targets().then(|| assign::keep_previous(problem));
         let mut assignment = kept
             .flatten()
+            .or_else(|| keeps_numbers(group, problem).then(|| assign::fill_gaps(problem)))
             .unwrap_or_else(|| assign::assign(group.assignor(), problem));
         self.placements.apply(group, problem, &mut assignment);
         self.assign_with_siblings(group, &mut assignment);

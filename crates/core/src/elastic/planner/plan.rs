@@ -118,7 +118,7 @@ impl Planning<'_> {
         for (topic, view, partition, divided) in self.decidable(snapshot) {
             for loose in &divided.loose {
                 let waits = loose.set_aside.is_some() && self.gather.isolates(view);
-                if waits || self.gather.is_promised(topic, loose) {
+                if waits || self.gather.is_promised((topic, partition), loose) {
                     continue;
                 }
                 let inputs = Inputs::Grant(Box::new(

@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::state::Partitions;
 use crate::ids::TopicId;
+pub(crate) use sticky::fill_gaps;
 
 /// A way to assign. The order decides ties between equally many wishes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -185,9 +186,21 @@ impl Problem {
     /// The partitions of a topic that are to be given to somebody, in rising order.
     fn open(&self, topic: &Topic) -> Vec<i32> {
         (0..topic.partitions)
-            .filter(|partition| !topic.closed.contains(partition))
-            .filter(|partition| !self.shared.contains(&(topic.id, *partition)))
+            .filter(|partition| self.is_open(topic, *partition))
             .collect()
+    }
+
+    /// The partitions of a topic that range and round robin count. A shared one keeps its place, so that a split moves no
+    /// other. Queues are to be spread evenly instead.
+    fn places(&self, topic: &Topic) -> Vec<i32> {
+        match topic.is_queued {
+            true => self.open(topic),
+            false => (0..topic.partitions).collect(),
+        }
+    }
+
+    fn is_open(&self, topic: &Topic, partition: i32) -> bool {
+        !topic.closed.contains(&partition) && !self.shared.contains(&(topic.id, partition))
     }
 
     /// Members in the order that range and round robin count in: by instance id, else by member id.

@@ -16,18 +16,13 @@ pub(super) fn assign(problem: &Problem) -> Plan {
         if takers.is_empty() {
             continue;
         }
-        let open = match topic.is_queued {
-            // Queues are to be spread evenly, and carry no key order that would tie them to another topic.
-            true => problem.open(topic),
-            false => (0..topic.partitions).collect(),
-        };
+        let open = problem.places(topic);
         let (each, more) = (open.len() / takers.len(), open.len() % takers.len());
         let mut rest = open.as_slice();
         for (rank, (id, _)) in takers.into_iter().enumerate() {
             let (share, behind) = rest.split_at(each + usize::from(rank < more));
             for partition in share {
-                let is_shared = problem.shared.contains(&(topic.id, *partition));
-                if !is_shared && !topic.closed.contains(partition) {
+                if problem.is_open(topic, *partition) {
                     give(&mut plan, id, topic.id, *partition);
                 }
             }

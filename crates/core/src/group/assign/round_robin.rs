@@ -14,7 +14,7 @@ pub(super) fn assign(problem: &Problem) -> Plan {
         {
             continue;
         }
-        for partition in problem.open(topic) {
+        for partition in problem.places(topic) {
             let next = (0..members.len())
                 .map(|step| (turn + step) % members.len())
                 .find(|&at| {
@@ -25,7 +25,9 @@ pub(super) fn assign(problem: &Problem) -> Plan {
             if let Some(at) = next
                 && let Some((id, _)) = members.get(at)
             {
-                give(&mut plan, id, topic.id, partition);
+                if problem.is_open(topic, partition) {
+                    give(&mut plan, id, topic.id, partition);
+                }
                 turn = at + 1;
             }
         }

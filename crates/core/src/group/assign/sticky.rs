@@ -32,6 +32,14 @@ pub(super) fn assign(problem: &Problem) -> Plan {
     plan
 }
 
+/// Deals the partitions that no member has, and moves no other.
+pub(crate) fn fill_gaps(problem: &Problem) -> Plan {
+    let mut plan = problem.empty_plan();
+    let open = keep(problem, &mut plan);
+    deal(problem, &mut plan, &Plan::new(), &open);
+    plan
+}
+
 /// What of a problem some of its topics are.
 fn only(problem: &Problem, topics: &[&Topic]) -> Problem {
     let ids: BTreeSet<TopicId> = topics.iter().map(|topic| topic.id).collect();

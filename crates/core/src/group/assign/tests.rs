@@ -115,6 +115,26 @@ fn a_shared_partition_does_not_shift_the_ranges() {
 }
 
 #[test]
+fn a_shared_partition_does_not_shift_the_turns() {
+    let mut with = problem(&[4], &[("a", &[0]), ("b", &[0])]);
+    with.shared.insert((id(0), 0));
+    let plan = assign(Assignor::RoundRobin, &with);
+    assert_eq!(of(&plan, "a"), [(0, vec![2])]);
+    assert_eq!(of(&plan, "b"), [(0, vec![1, 3])]);
+}
+
+#[test]
+fn filling_gaps_gives_nothing_to_a_member_whose_partitions_are_shared() {
+    let mut with = problem(&[6], &[("a", &[0]), ("b", &[0])]);
+    let before = assign(Assignor::Sticky, &with);
+    settle(&mut with, &before);
+    with.shared
+        .extend(before["a"][&id(0)].iter().map(|partition| (id(0), *partition)));
+    let plan = fill_gaps(&with);
+    assert_eq!((of(&plan, "a"), &plan["b"]), (vec![], &before["b"]));
+}
+
+#[test]
 fn round_robin_goes_in_turn_and_skips_who_does_not_want() {
     let plan = assign(
         Assignor::RoundRobin,
@@ -376,6 +396,7 @@ proptest! {
         let mut problem = problem;
         settle(&mut problem, &assign(Assignor::Sticky, &previous));
         prop_assert!(spread(&assign(Assignor::Sticky, &problem)) <= 1);
+        problem.shared.clear();
         prop_assert!(spread(&assign(Assignor::RoundRobin, &problem)) <= 1);
     }
 

@@ -372,10 +372,30 @@ impl<'a> Gather<'a> {
         })
     }
 
+    /// Returns whether partitions move so that all members have equally many. Slices come and go, so while a partition is
+    /// shared, that is done only for a member that has none although there are enough.
+    fn evens_out_numbers(&self) -> bool {
+        let members = &self.snapshot.members;
+        let partitions = || {
+            self.snapshot
+                .topics
+                .values()
+                .flat_map(|topic| topic.partitions.values())
+        };
+        let is_shared = partitions().any(|view| {
+            view.awaits_yield
+                || matches!(&view.reading, Reading::Divided(split) if split.shares.len() > 1 || !split.loose.is_empty())
+        });
+        let has_none =
+            |(id, member): (&MemberId, &MemberView)| self.load(id).1 == 0 && !self.is_in_a_move(member);
+        !is_shared || (partitions().count() >= members.len() && members.iter().any(has_none))
+    }
+
     /// Half of the members with the most to give, half with the least to do.
     fn balance_members(&self, plain: &[PlainItem<'a>]) -> Vec<Load> {
         let owners: BTreeSet<&str> = plain.iter().filter_map(|item| item.owner).collect();
         let needy: BTreeSet<MemberId> = self.needy().into_iter().map(|needy| needy.id).collect();
+        let items_max = if self.evens_out_numbers() { u32::MAX } else { 1 };
         let mut all: Vec<Load> = self
             .snapshot
             .members
@@ -386,7 +406,7 @@ impl<'a> Gather<'a> {
                     true => self.load(id).0.min(self.load(id).1.into()),
                     false => self.load(id).0,
                 },
-                items: self.load(id).1,
+                items: self.load(id).1.min(items_max),
                 needy: needy.contains(id),
                 takes: member.takes(),
             })

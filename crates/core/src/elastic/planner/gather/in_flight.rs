@@ -10,7 +10,6 @@ use crate::elastic::planner::snapshot::{
     DividedView, Loose, MemberId, MemberState, MemberView, PartitionView, Reading, Snapshot,
 };
 use crate::elastic::planner::thresholds::{handover_ms, is_finishing};
-use crate::ids::TopicId;
 use crate::limits::SLOW_STILL_MS_MIN;
 
 /// Returns whether a member is stalled, or is overdue with a revocation.
@@ -80,7 +79,7 @@ impl<'a> Gather<'a> {
     }
 
     /// Returns whether loose slots are about to go to a member by an earlier decision.
-    pub(crate) fn is_promised(&self, topic: TopicId, loose: &Loose) -> bool {
+    pub(crate) fn is_promised(&self, (topic, partition): Place, loose: &Loose) -> bool {
         let members = &self.snapshot.members;
         let Some(to) = loose.promised.as_ref() else {
             return false;
@@ -88,8 +87,15 @@ impl<'a> Gather<'a> {
         let is_better = |(id, member): (&MemberId, &MemberView)| {
             member.takes() && member.may_share(topic) && !is_unresponsive(self.snapshot, id)
         };
+        // Without a backlog no other member gains anything, and a merge would begin anew.
+        let view = self
+            .snapshot
+            .topics
+            .get(&topic)
+            .and_then(|view| view.partitions.get(&partition));
+        let is_quiet = view.is_some_and(|view| view.quiet_since_ms.is_some());
         members.get(to).is_some_and(MemberView::takes)
-            && !(is_unresponsive(self.snapshot, to) && members.iter().any(is_better))
+            && (is_quiet || !is_unresponsive(self.snapshot, to) || !members.iter().any(is_better))
     }
 
     /// Drops the receivers of unowned slots that are unresponsive or would cost a needless revocation. `receivers`

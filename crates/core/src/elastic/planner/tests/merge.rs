@@ -177,3 +177,30 @@ fn the_autoscaler_is_told_how_many_members_are_useful() {
     let mut empty = World::new().plain(0, "a", even(0)).member("a");
     assert_eq!(empty.plan().useful_members, 1);
 }
+
+#[test]
+fn slots_of_a_quiet_partition_go_to_the_member_of_the_merge_even_if_it_does_not_commit() {
+    for (is_quiet, expected) in [(true, vec![]), (false, vec![Kind::Merge])] {
+        let mut world = shared_by(3, 0);
+        world.leave("m1");
+        world.view("m0").progress.is_stalled = true;
+        let since_ms = is_quiet.then_some(world.snapshot.now.mono_ms);
+        world
+            .parts
+            .values_mut()
+            .for_each(|part| part.quiet_since_ms = since_ms);
+        let mut snapshot = world.look();
+        divided(&mut snapshot).loose[0].promised = Some("m0".to_owned());
+        assert_eq!(kinds(&crate::elastic::planner::plan(&snapshot)), expected);
+    }
+}
+
+#[test]
+fn while_a_partition_is_shared_whole_ones_move_by_number_only_to_a_member_that_has_none() {
+    let mut world = (1..=3).fold(shared_by(2, 0), |world, number| {
+        world.plain(number, "m0", even(0))
+    });
+    assert_eq!(kinds(&world.plan()), []);
+    world.join("new");
+    assert_eq!(kinds(&world.plan()), [Kind::Balance]);
+}
