@@ -52,13 +52,13 @@ impl Coordinator {
                 now_ms: now.mono_ms,
             };
             match elastic.steering.screen(&mut elastic.clients, &fetch) {
-                Screened::Serve => match self.ration(&mut step, caller, request.key, at) {
+                Screened::Serve => match self.ration(&mut step, caller, request, at) {
                     Ration::All => return (Screening::Serve, step.effects),
                     Ration::FirstRecord => return (Screening::FirstRecord, step.effects),
                     Ration::Nothing => break,
                 },
                 Screened::Redirect(at) => {
-                    if self.ration(&mut step, caller, request.key, at) == Ration::Nothing {
+                    if self.ration(&mut step, caller, request, at) == Ration::Nothing {
                         break;
                     }
                     return (Screening::Redirect(at), step.effects);
@@ -105,17 +105,19 @@ impl Coordinator {
         &mut self,
         step: &mut Step<'_>,
         caller: &Caller,
-        tp: TopicPartition,
+        request: PartitionRequest,
         at: SliceOffset,
     ) -> Ration {
+        let (tp, times) = (request.key, (request.arrived_ms, step.now.mono_ms));
         let (model, elastic) = self.inner.parts_mut();
+        let is_draining = elastic.is_draining(model, caller, (tp, at), times);
         let around = Surroundings {
             clients: &elastic.clients,
             ownership: &elastic.ownership,
             topics: step.topics,
             now_ms: step.now.mono_ms,
         };
-        let ration = match elastic.is_draining(model, caller, (tp, at), step.now.mono_ms) {
+        let ration = match is_draining {
             true => Ration::Nothing,
             false => elastic
                 .control

@@ -7,11 +7,11 @@ use anabranch_wire::slot::{Slot, SlotRule};
 
 use super::traffic::Traffic;
 use super::{Control, Revocations};
-use crate::cursor::{ChainState, ChainView, Cursor, Divided, Pieces, Record, Rewound};
+use crate::cursor::{ChainState, ChainView, Cursor, Divided, Pieces, Record, Rewound, SliceId};
 use crate::elastic::clients::{Clients, check_rights, check_stateless, member_eligibility};
 use crate::elastic::delivery::{Delivery, Work};
 use crate::elastic::inference::{Inference, exclusion, has_outdated_slots, slot_rule, split_mode};
-use crate::elastic::ownership::{Ownership, places_by_load, whole_owner};
+use crate::elastic::ownership::{Ownership, largest_usable_id, places_by_load, whole_owner};
 use crate::elastic::{
     DividedView, ElasticSettings, Eligibility, Loose, MemberState, MemberView, Mode, PartitionView,
     PlainView, Progress, Reading, SetAside, ShareCounts, ShareView, SlotCounts, Snapshot, TopicView, Transit,
@@ -57,6 +57,7 @@ impl Control {
             control: self,
             ownership,
             delivery,
+            largest_id: largest_usable_id(view),
         };
         let mut snapshot = sources.without_members(&subscriptions);
         for (id, topic) in &mut snapshot.topics {
@@ -72,11 +73,12 @@ impl Control {
         self.traffic.describe(group, ownership, &mut snapshot);
         let inference = Inference::of(view, group.topics());
         let indistinct = clients.indistinct(view);
+        let mut loads = Load::of_members(view, &snapshot, (ownership, &self.traffic));
         for (id, topics) in subscriptions {
             let Some(member) = view.member(&id) else {
                 continue;
             };
-            let load = Load::of(view, &id, &snapshot, (ownership, &self.traffic));
+            let load = loads.remove(&id).unwrap_or_default();
             let state = match load.state() {
                 _ if member.current.epoch == LEAVE_FOR_A_WHILE => MemberState::Away,
                 // It may have been killed, and keys that it gets would wait for the end of its session.
@@ -85,8 +87,7 @@ impl Control {
                 }
                 state => state,
             };
-            let activity =
-                delivery.observe_member(now.mono_ms, view.id, &id, state, (load.work, load.uncommitted));
+            let activity = delivery.observe_member(now.mono_ms, view.id, &id, state, load.work);
             let (host, client_id) = (&member.member.client_host, &member.member.client_id);
             let has_unsplit_work =
                 load.has_unsplit_work && !clients.throttled.includes(now.mono_ms, host, client_id);
@@ -145,6 +146,7 @@ struct Sources<'a> {
     control: &'a Control,
     ownership: &'a Ownership,
     delivery: &'a Delivery,
+    largest_id: SliceId,
 }
 
 impl Sources<'_> {
@@ -198,7 +200,9 @@ impl Sources<'_> {
                 }
             };
             let mut sharing = group.sharers(tp).into_iter().flat_map(BTreeMap::values);
-            let ids = self.ownership.id_supply(group, self.topics, tp, self.now.wall_ms);
+            let ids = self
+                .ownership
+                .id_supply(group, self.topics, (tp, self.largest_id), self.now.wall_ms);
             let view = PartitionView {
                 reading,
                 ids_left: ids.left,
@@ -345,7 +349,6 @@ struct Load {
     work: Work,
     /// The remaining records of holdings whose oldest came while the planner did not watch the group.
     unwatched: u64,
-    uncommitted: u64,
     /// It may have more to do than `remaining` says.
     is_unknown: bool,
     /// It has records to process in an unsplit partition.
@@ -355,53 +358,54 @@ struct Load {
 }
 
 impl Load {
-    fn of(
+    /// Returns the work of the members that have any partition or slice, by member id.
+    fn of_members(
         group: GroupView<'_>,
-        member_id: &str,
         snapshot: &Snapshot,
         (ownership, traffic): (&Ownership, &Traffic),
-    ) -> Self {
-        let mut load = Self::default();
+    ) -> BTreeMap<String, Self> {
+        let mut loads: BTreeMap<String, Self> = BTreeMap::new();
         for (topic, view) in &snapshot.topics {
             for (partition, view) in &view.partitions {
                 let tp = (*topic, *partition);
-                let (position, remaining, share) = match &view.reading {
-                    Reading::Plain(unsplit) if group.is_owner(tp, member_id) => {
-                        load.holdings += 1;
-                        load.has_unsplit_work |= unsplit.remaining > 0;
-                        load.is_unknown |= unsplit.without_position;
-                        (
-                            ownership.positions(group).lowest(tp).unwrap_or(0),
-                            unsplit.remaining,
-                            1.0,
-                        )
-                    }
-                    Reading::Plain(_) => continue,
-                    Reading::Divided(split) => {
-                        let Some(slice) = split.shares.get(member_id) else {
-                            continue;
-                        };
-                        load.holdings += usize::from(!slice.slots.is_empty() || slice.remaining > 0);
-                        load.is_stuck |= slice.stuck.is_some();
-                        load.uncommitted = load.uncommitted.saturating_add(slice.handed_out);
-                        (slice.position, slice.remaining, slice.share_of_arrivals())
+                let rates = snapshot.traffic.get(&tp).copied().unwrap_or_default();
+                let add = |load: &mut Self, position: Offset, remaining: u64, share: f64| {
+                    let per_min = (rates.steady_per_min.max(rates.latest_per_min) as f64 * share) as u64;
+                    let work = &mut load.work;
+                    work.arrivals_per_min = work.arrivals_per_min.saturating_add(per_min);
+                    work.remaining = work.remaining.saturating_add(remaining);
+                    if remaining > 0 {
+                        let arrived_ms = traffic.arrived_ms(group.id, tp, position);
+                        work.oldest_ms = work.oldest_ms.into_iter().chain(arrived_ms).min();
+                        if traffic.came_unwatched(group.id, tp, position) {
+                            load.unwatched = load.unwatched.saturating_add(remaining);
+                        }
                     }
                 };
-                let rates = snapshot.traffic.get(&tp).copied().unwrap_or_default();
-                let per_min = (rates.steady_per_min.max(rates.latest_per_min) as f64 * share) as u64;
-                let work = &mut load.work;
-                work.arrivals_per_min = work.arrivals_per_min.saturating_add(per_min);
-                work.remaining = work.remaining.saturating_add(remaining);
-                if remaining > 0 {
-                    let arrived_ms = traffic.arrived_ms(group.id, tp, position);
-                    work.oldest_ms = work.oldest_ms.into_iter().chain(arrived_ms).min();
-                    if traffic.came_unwatched(group.id, tp, position) {
-                        load.unwatched = load.unwatched.saturating_add(remaining);
+                match &view.reading {
+                    Reading::Plain(unsplit) => {
+                        let position = ownership.positions(group).lowest(tp).unwrap_or(0);
+                        for id in group.owners(tp).into_iter().flatten() {
+                            let load = loads.entry(id.clone()).or_default();
+                            load.holdings += 1;
+                            load.has_unsplit_work |= unsplit.remaining > 0;
+                            load.is_unknown |= unsplit.without_position;
+                            add(load, position, unsplit.remaining, 1.0);
+                        }
+                    }
+                    Reading::Divided(split) => {
+                        for (id, slice) in &split.shares {
+                            let load = loads.entry(id.clone()).or_default();
+                            load.holdings += usize::from(!slice.slots.is_empty() || slice.remaining > 0);
+                            load.is_stuck |= slice.stuck.is_some();
+                            load.work.delivered = load.work.delivered.saturating_add(slice.handed_out);
+                            add(load, slice.position, slice.remaining, slice.share_of_arrivals());
+                        }
                     }
                 }
             }
         }
-        load
+        loads
     }
 
     fn state(&self) -> MemberState {

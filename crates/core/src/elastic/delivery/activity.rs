@@ -5,7 +5,8 @@
 use std::collections::BTreeMap;
 
 use super::average::mixed;
-use super::lag::{Lag, Work};
+use super::lag::{Lag, Recovery, Work};
+use super::ramp::Timed;
 use crate::elastic::{Commits, MemberState, Progress};
 use crate::limits::{
     COMMIT_INTERVAL_ASSUMED_MS, HANDED_OUT_AHEAD_MS, HANDED_OUT_RECORDS_MIN, MEASURED_OVER_MS_MIN,
@@ -34,6 +35,24 @@ impl Activities {
         members
             .entry(member_id.to_owned())
             .or_insert_with(|| Activity::new(now_ms))
+    }
+
+    /// Notes that a member's client has got through a response.
+    pub(super) fn timed(&mut self, now_ms: u64, group: &str, member_id: &str, timed: Timed) {
+        let recovery = self
+            .get_or_start(now_ms, group, member_id)
+            .lag
+            .timed(now_ms, timed);
+        self.recover(now_ms, group, recovery);
+    }
+
+    /// Tells all members of a group of the recovery of one.
+    pub(super) fn recover(&mut self, now_ms: u64, group: &str, recovery: Option<Recovery>) {
+        if let Some((recovery, members)) = recovery.zip(self.groups.get_mut(group)) {
+            for activity in members.values_mut() {
+                activity.lag.recover(now_ms, recovery);
+            }
+        }
     }
 
     pub(super) fn of_group(&self, group: &str) -> impl Iterator<Item = &Activity> {
@@ -115,6 +134,7 @@ impl Activity {
             worked_records: self.lag.worked.1,
             unseen_ms: self.lag.unseen_ms(now_ms),
             batch_records: self.lag.batch_records,
+            poll_ms: self.lag.last_poll_ms,
             is_overdue: self.lag.is_overdue(),
             is_behind: self.lag.is_behind(),
             is_stalled: has_work && silent_ms >= interval_ms.saturating_mul(2).max(SLOW_STILL_MS_MIN),
@@ -198,9 +218,9 @@ impl Activity {
     }
 
     /// Measures the member's lag. Call it after [`Self::observe`].
-    pub(super) fn measure(&mut self, now_ms: u64, work: Work) {
+    pub(super) fn measure(&mut self, now_ms: u64, work: Work) -> Option<Recovery> {
         let work = Some(work).filter(|_| self.state == MemberState::Busy);
-        self.lag.observe(now_ms, work, self.commits.interval_ms);
+        self.lag.observe(now_ms, work, self.commits.interval_ms)
     }
 
     /// Notes the member's state, and whether records of slices are delivered to it and uncommitted.

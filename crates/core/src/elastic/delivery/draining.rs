@@ -3,7 +3,8 @@
 //! Java's cooperative consumer commits when it rejoins, goes on polling, and then revokes without another commit. What it
 //! has polled in between would be delivered again. So such a member gets no more records of a partition that it has to
 //! yield, and is told to rejoin when it has committed those that it has, or after a bounded time. That time is
-//! not waited out for a member that has fetched far more of an unsplit partition than it gets through.
+//! not waited out for a member that has fetched far more of an unsplit partition than it gets through, nor for one that
+//! has nothing left to do and commits rarely.
 
 use std::collections::BTreeMap;
 
@@ -11,9 +12,9 @@ use super::activity::Activities;
 use crate::cursor::SliceOffset;
 use crate::elastic::clients::Family;
 use crate::elastic::{Elastic, Snapshot};
-use crate::group::Caller;
 use crate::group::model::{GroupView, Model, TopicPartition};
 use crate::group::state::Sharing;
+use crate::group::{Caller, Connection};
 use crate::limits::{COMMIT_INTERVAL_ASSUMED_MS, HANDED_OUT_AHEAD_MS, LOOKALIKE_WAIT_MS_MAX};
 
 /// The members that are waited for, by group and member id.
@@ -23,7 +24,7 @@ pub(crate) struct Draining {
 }
 
 /// Times are monotonic milliseconds.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 struct Wait {
     /// The member epoch. The next wait has another.
     epoch: i32,
@@ -31,9 +32,43 @@ struct Wait {
     until_ms: u64,
     /// [`committed_sum`] at the start.
     committed: u64,
+    /// How long a member that has nothing left to do is given for its next commit.
+    patience_ms: u64,
+    held: BTreeMap<TopicPartition, Held>,
+}
+
+/// The first Fetch of a partition that got no records.
+#[derive(Clone, Copy, Debug)]
+struct Held {
+    connection: Connection,
+    arrived_ms: u64,
+    /// When the next one arrived. Java fetches only in a poll, so the application was then done with the partition's records.
+    idle_since_ms: Option<u64>,
 }
 
 impl Wait {
+    /// Notes a Fetch that arrived at `arrived_ms`. Returns whether it gets no records.
+    fn holds(&mut self, tp: TopicPartition, connection: Connection, arrived_ms: u64, now_ms: u64) -> bool {
+        let held = self.held.entry(tp).or_insert(Held {
+            connection,
+            arrived_ms,
+            idle_since_ms: None,
+        });
+        // It may be another reader's, which must not wait for long. But a member's poll can take longer than that.
+        let since_ms = match held.connection == connection {
+            true if held.arrived_ms == arrived_ms => now_ms,
+            true => *held.idle_since_ms.get_or_insert(arrived_ms),
+            false => self.since_ms,
+        };
+        now_ms.saturating_sub(since_ms) < LOOKALIKE_WAIT_MS_MAX
+    }
+
+    /// Returns whether the member has processed its records of a partition, and has had time to commit them.
+    fn has_idled(&self, tp: TopicPartition, now_ms: u64) -> bool {
+        let idle_since_ms = self.held.get(&tp).and_then(|held| held.idle_since_ms);
+        idle_since_ms.is_some_and(|since_ms| now_ms.saturating_sub(since_ms) >= self.patience_ms)
+    }
+
     /// Returns whether `left` more offsets take half as long again as the wait has left, at the pace up to a commit.
     fn is_futile(&self, (commit_ms, committed): (u64, u64), left: u64) -> bool {
         let spent_ms = commit_ms.saturating_sub(self.since_ms);
@@ -82,10 +117,15 @@ impl Draining {
                 .and_then(|activity| activity.commits.interval_ms);
             let interval_ms = measured_ms.unwrap_or(u64::MAX).min(COMMIT_INTERVAL_ASSUMED_MS);
             let running = before.get(&member.member_id).filter(|wait| wait.epoch == epoch);
-            let wait = running.copied().unwrap_or_else(|| Wait {
+            let wait = running.cloned().unwrap_or_else(|| Wait {
                 committed: committed_sum(group, &member.member_id),
                 epoch,
                 since_ms: now_ms,
+                patience_ms: match measured_ms.unwrap_or(COMMIT_INTERVAL_ASSUMED_MS) {
+                    ms if ms > 2 * COMMIT_INTERVAL_ASSUMED_MS => 0,
+                    ms => ms.max(COMMIT_INTERVAL_ASSUMED_MS) + HANDED_OUT_AHEAD_MS,
+                },
+                held: BTreeMap::new(),
                 // The work of a full flow control window, and one more commit.
                 until_ms: now_ms.saturating_add(if group.is_returning() {
                     // Its partitions are unsplit, so the member may have fetched far ahead.
@@ -111,6 +151,13 @@ impl Draining {
         }
     }
 
+    /// Returns whether a member is waited for.
+    pub(super) fn includes(&self, group: &str, member_id: &str) -> bool {
+        self.groups
+            .get(group)
+            .is_some_and(|waits| waits.contains_key(member_id))
+    }
+
     pub(super) fn forget_group(&mut self, group: &str) {
         self.groups.remove(group);
     }
@@ -119,24 +166,25 @@ impl Draining {
 impl Elastic {
     /// Returns whether a Fetch gets no records, so that its member's commits can catch up.
     pub(crate) fn is_draining(
-        &self,
+        &mut self,
         model: &Model,
         caller: &Caller,
         (tp, at): (TopicPartition, SliceOffset),
-        now_ms: u64,
+        (arrived_ms, now_ms): (u64, u64),
     ) -> bool {
-        self.delivery.draining.groups.iter().any(|(id, waits)| {
+        self.delivery.draining.groups.iter_mut().any(|(id, waits)| {
             let group = model.view(id);
-            self.clients
-                .likely_fetcher(group, caller, (tp, at))
-                .is_some_and(|member_id| {
-                    let is_recent = |wait: &Wait| {
-                        now_ms.saturating_sub(wait.since_ms) < LOOKALIKE_WAIT_MS_MAX
-                            || (group.is_returning() && now_ms < wait.until_ms + LOOKALIKE_WAIT_MS_MAX)
-                    };
-                    let sharing = group.sharers(tp).and_then(|sharers| sharers.get(member_id));
-                    (sharing == Some(&Sharing::Yields) || group.is_returning())
-                        && waits.get(member_id).is_some_and(is_recent)
+            let Some(member_id) = self.clients.likely_fetcher(group, caller, (tp, at)) else {
+                return false;
+            };
+            let sharing = group.sharers(tp).and_then(|sharers| sharers.get(member_id));
+            let is_yielded = sharing == Some(&Sharing::Yields) || group.is_returning();
+            waits
+                .get_mut(member_id)
+                .filter(|_| is_yielded)
+                .is_some_and(|wait| {
+                    wait.holds(tp, caller.connection, arrived_ms, now_ms)
+                        || (group.is_returning() && now_ms < wait.until_ms + LOOKALIKE_WAIT_MS_MAX)
                 })
         })
     }
@@ -162,7 +210,7 @@ impl Elastic {
         let activity = self.delivery.activities.get(group.id, member_id);
         let commit_ms = activity.and_then(|activity| activity.commits.last_ms);
         let commit = (commit_ms.unwrap_or(0), committed_sum(group, member_id));
-        let mut own = yields(group).filter(|(_, id)| *id == member_id);
+        let mut own = yields(group).filter(|(tp, id)| *id == member_id && !wait.has_idled(*tp, now_ms));
         own.any(|(tp, _)| {
             if group.is_split(tp) {
                 return group.held_chain(tp, member_id).is_some_and(|(name, _)| {

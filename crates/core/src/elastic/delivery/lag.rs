@@ -5,8 +5,9 @@
 //! time show its speed. The commits of a member without lag show only how fast records arrive.
 //!
 //! A member is *behind* once its lag is no fixed delay, and its records take [`SPLIT_FIRST_WORK_MS`] more than one
-//! commit interval. It stays so until a commit shows that it has caught up. Two things show that before a commit does:
-//! fetches that come at the pace of the application's work, and commits that are long overdue.
+//! commit interval. A member that has slowed down may recover, so it is behind only once a record has waited that long.
+//! It stays so until a commit shows that it has caught up. Two things show that before a commit does: fetches that come
+//! at the pace of the application's work, and commits that are long overdue.
 
 use super::ramp::{Poll, Timed};
 use crate::elastic::planner::ROUGH_RECORDS_MAX;
@@ -27,6 +28,9 @@ const MEMORY_MS: u64 = 15_000;
 /// A member that is so many times as fast as it was measured has recovered, and is measured anew.
 const RECOVERY_FACTOR: u64 = 8;
 
+/// A response shows that if it has so many records.
+const RECOVERY_RECORDS_MIN: u64 = 8;
+
 /// Fewer records do not show that a member has become faster.
 const BOUND_RECORDS_MIN: u64 = 20;
 
@@ -35,6 +39,8 @@ const BOUND_RECORDS_MIN: u64 = 20;
 pub(in crate::elastic) struct Work {
     /// Uncommitted records.
     pub(in crate::elastic) remaining: u64,
+    /// Those of them that were delivered in slices.
+    pub(in crate::elastic) delivered: u64,
     /// By when the oldest of them had arrived, in monotonic milliseconds.
     pub(in crate::elastic) oldest_ms: Option<u64>,
     /// Records that arrive for it in a minute.
@@ -80,6 +86,17 @@ struct Spell {
     is_exact: bool,
 }
 
+/// A member's lag, and what it is judged by.
+#[derive(Clone, Copy, Debug)]
+struct Backlog {
+    lag_ms: u64,
+    work: Work,
+    /// The milliseconds of work that its commits may hide.
+    interval_ms: u64,
+    /// The records a minute that it has kept up with before.
+    kept_per_min: u64,
+}
+
 /// Records that were processed in so many milliseconds.
 #[derive(Clone, Copy, Debug, Default)]
 struct Period {
@@ -91,7 +108,8 @@ struct Period {
 
 impl Spell {
     /// Adds a period. Returns whether it shows the member's speed.
-    fn add(&mut self, period: Period, lag_ms: u64, work: Work, interval_ms: u64) -> bool {
+    fn add(&mut self, period: Period, backlog: Backlog) -> bool {
+        let Backlog { lag_ms, work, .. } = backlog;
         let arrived = work.arrivals_per_min.saturating_mul(period.ms) / 60_000;
         let has_sped_up = period.records > arrived.saturating_mul(2).saturating_add(3 * arrived.isqrt());
         let first_ms = *self.first_lag_ms.get_or_insert(lag_ms);
@@ -107,9 +125,19 @@ impl Spell {
             .remaining
             .saturating_mul(self.sample.record_us().unwrap_or(0))
             / 1_000;
-        self.is_behind |= work_ms >= SPLIT_FIRST_WORK_MS.saturating_add(interval_ms);
+        let is_burst =
+            work.remaining >= backlog.kept_per_min.saturating_mul(2 * SPLIT_FIRST_WORK_MS) / 60_000;
+        self.is_behind |= work_ms >= SPLIT_FIRST_WORK_MS.saturating_add(backlog.interval_ms)
+            && (is_burst || lag_ms >= SPLIT_FIRST_WORK_MS);
         true
     }
+}
+
+/// A member has become much faster. Both values are microseconds per record.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Recovery {
+    before_us: u64,
+    record_us: u64,
 }
 
 /// The measurement for one member. Times are monotonic milliseconds.
@@ -124,8 +152,16 @@ pub(in crate::elastic) struct Lag {
     by_commits: Spell,
     by_fetches: Spell,
     is_overdue: bool,
-    /// Its work since it has had no lag.
+    /// Its work since it has had no lag, by its commits and by the fetches that have waited for records.
     keeping_up: Sample,
+    waiting: Sample,
+    /// The latest [`Self::keeping_up_per_min`].
+    kept_per_min: u64,
+    /// The lag at the commit up to which it was measured, and whether that was higher than the one before.
+    measured_lag_ms: u64,
+    has_lag_risen: bool,
+    /// Since when more records have waited than its commits usually cover.
+    piling_since_ms: Option<u64>,
     latest: Option<Commit>,
     /// The two commits before that one which began a period. The planner does not look at a member that is alone.
     earlier: [Option<Commit>; 2],
@@ -185,18 +221,28 @@ impl Lag {
         }
     }
 
-    /// Notes that the member's client has got through a response.
-    pub(super) fn timed(&mut self, now_ms: u64, timed: Timed) {
+    /// Notes that the member's client has got through a response. Returns its recovery if that shows one.
+    pub(super) fn timed(&mut self, now_ms: u64, timed: Timed) -> Option<Recovery> {
         self.poll_ms = timed.poll_ms;
         self.last_poll_ms = if timed.was_busy { timed.poll.ms } else { 0 };
         self.fetched_records = self.fetched_records.saturating_add(timed.poll.records);
-        let Poll { records, ms } = timed.poll;
-        let expected_ms = records.saturating_mul(self.record_us.unwrap_or(0)) / 1_000;
-        if self.by_fetches.is_working && records >= BOUND_RECORDS_MIN && ms < expected_ms / RECOVERY_FACTOR {
-            (self.fetched, self.by_fetches, self.by_commits) = Default::default();
-            (self.record_us, self.measured_records) = (Some((ms.saturating_mul(1_000) / records).max(1)), 0);
-            self.valid_from_ms = now_ms;
-        } else if timed.is_trial && timed.poll_ms > timed.poll.ms / 2 {
+        let (Poll { ms, .. }, records) = (timed.poll, timed.least_records);
+        if timed.has_waited {
+            self.waiting.add(ms, timed.poll.records);
+        } else if timed.is_full {
+            self.waiting = Sample::default();
+        }
+        let recovery = Recovery {
+            before_us: self.record_us.unwrap_or(0),
+            record_us: (ms.saturating_mul(1_000) / records.max(1)).max(1),
+        };
+        if self.by_fetches.is_working
+            && records >= RECOVERY_RECORDS_MIN
+            && recovery.record_us < recovery.before_us / RECOVERY_FACTOR
+        {
+            return Some(recovery);
+        }
+        if timed.is_trial && timed.poll_ms > ms / 2 {
             self.valid_from_ms = now_ms;
         } else if timed.is_full {
             self.fetched.ms += timed.poll.ms;
@@ -204,10 +250,32 @@ impl Lag {
         } else {
             (self.fetched, self.by_fetches) = Default::default();
         }
+        None
     }
 
-    /// Measures what has happened since the last call. `work` is `None` if the member has none.
-    pub(super) fn observe(&mut self, now_ms: u64, work: Option<Work>, interval_ms: Option<u64>) {
+    /// Notes the recovery of a member of its group. If it was about as slow, the cause was probably the same.
+    pub(super) fn recover(&mut self, now_ms: u64, recovery: Recovery) {
+        let alike = recovery.before_us / 2..=recovery.before_us.saturating_mul(2);
+        if self.record_us.is_some_and(|us| alike.contains(&us)) {
+            (self.fetched, self.by_fetches, self.by_commits) = Default::default();
+            (self.record_us, self.measured_records) = (Some(recovery.record_us), 0);
+            self.valid_from_ms = now_ms;
+        }
+    }
+
+    /// Notes that the broker keeps records from the member, so that its commits up to now show no speed.
+    pub(super) fn withheld(&mut self, now_ms: u64) {
+        (self.valid_from_ms, self.fetched) = (now_ms, Period::default());
+    }
+
+    /// Measures what has happened since the last call. `work` is `None` if the member has none. Returns its recovery if
+    /// its commits show one.
+    pub(super) fn observe(
+        &mut self,
+        now_ms: u64,
+        work: Option<Work>,
+        interval_ms: Option<u64>,
+    ) -> Option<Recovery> {
         let oldest_ms = work.and_then(|work| work.oldest_ms);
         let is_first = !std::mem::replace(&mut self.was_observed, true);
         // Records that are older than those it had have come from another member.
@@ -218,18 +286,33 @@ impl Lag {
             Some(since_ms) if !has_gained => Some(since_ms),
             _ => Some(now_ms),
         };
+        self.kept_per_min = self.keeping_up_per_min().unwrap_or(self.kept_per_min);
+        let before_us = self.record_us.unwrap_or(0);
         self.measure_commits(work, interval_ms.unwrap_or(0));
+        let has_recovered = |record_us: &u64| *record_us < before_us / (RECOVERY_FACTOR / 2);
+        let recovery = self
+            .record_us
+            .filter(has_recovered)
+            .map(|record_us| Recovery { before_us, record_us });
         let Some(work) = work else {
             (self.fetched, self.by_fetches, self.is_overdue) = Default::default();
-            return;
+            (self.piling_since_ms, self.has_lag_risen) = (None, false);
+            return recovery;
         };
         self.measure_fetches(work);
         // Its interval is not known yet, so it may be a sink that writes once a minute.
         let patience_ms = interval_ms.map_or(LOAD_HORIZON_MS, |ms| ms.saturating_mul(2).max(SPLIT_WORK_MS));
         let silent_ms = self.unseen_ms(now_ms);
-        let unprocessed = work.remaining.saturating_sub(self.fetched_records);
-        self.is_overdue = silent_ms >= patience_ms.saturating_add(SPLIT_FIRST_WORK_MS)
-            && unprocessed > self.most_records.saturating_mul(2).max(BOUND_RECORDS_MIN);
+        let unprocessed = work
+            .remaining
+            .saturating_sub(self.fetched_records.max(work.delivered));
+        let is_piling = unprocessed > self.most_records.saturating_mul(2).max(BOUND_RECORDS_MIN);
+        self.piling_since_ms = is_piling.then(|| self.piling_since_ms.unwrap_or(now_ms));
+        // A few uncommitted records may be old, and the rest a burst that has just arrived.
+        let piling_ms = now_ms.saturating_sub(self.piling_since_ms.unwrap_or(now_ms));
+        self.is_overdue =
+            silent_ms >= patience_ms.saturating_add(SPLIT_FIRST_WORK_MS) && piling_ms >= SPLIT_FIRST_WORK_MS;
+        recovery
     }
 
     fn measure_commits(&mut self, work: Option<Work>, interval_ms: u64) {
@@ -240,8 +323,8 @@ impl Lag {
         let lag_ms = self
             .oldest_ms
             .map_or(0, |oldest_ms| end.at_ms.saturating_sub(oldest_ms));
-        let has_lag = lag_ms >= PERIOD_MS;
         let mut from_ms = start.map(|start| start.at_ms);
+        let has_lag = self.is_lag(lag_ms, end.at_ms.saturating_sub(from_ms.unwrap_or(end.at_ms)));
         if has_lag {
             from_ms = from_ms
                 .max(self.oldest_ms)
@@ -257,33 +340,47 @@ impl Lag {
         if passed_ms < PERIOD_MS || records == 0 {
             return;
         }
+        self.has_lag_risen =
+            lag_ms >= std::mem::replace(&mut self.measured_lag_ms, lag_ms).saturating_add(CHANGE_MS);
         let period = Period {
             ms: passed_ms,
             records,
             is_part: from_ms != start.map(|start| start.at_ms),
         };
-        // A forecast leaves room for the timer of a batch. Records that have waited so long need none.
-        let interval_ms = if lag_ms < SPLIT_FIRST_WORK_MS {
-            interval_ms
-        } else {
-            0
+        let Some(work) = work.filter(|_| has_lag) else {
+            return self.kept_up(passed_ms, records);
         };
-        match work.filter(|_| has_lag) {
-            Some(_)
-                if lag_ms < PERIOD_MS.saturating_add(SHORT_POLLS.saturating_mul(self.poll_ms))
-                    && !self.by_commits.is_working => {}
-            Some(work) if self.by_commits.add(period, lag_ms, work, interval_ms) => {
-                self.take(self.by_commits);
-                if !period.is_part {
-                    self.worked = (
-                        self.worked.0.saturating_add(period.ms),
-                        self.worked.1.saturating_add(period.records),
-                    );
-                }
+        let backlog = Backlog {
+            lag_ms,
+            work,
+            // A forecast leaves room for the timer of a batch. Records that have waited so long need none.
+            interval_ms: if lag_ms < SPLIT_FIRST_WORK_MS {
+                interval_ms
+            } else {
+                0
+            },
+            kept_per_min: self.kept_per_min,
+        };
+        if self.by_commits.add(period, backlog) {
+            self.take(self.by_commits);
+            if !period.is_part {
+                self.worked = (
+                    self.worked.0.saturating_add(period.ms),
+                    self.worked.1.saturating_add(period.records),
+                );
             }
-            Some(_) => {}
-            None => self.kept_up(passed_ms, records),
         }
+    }
+
+    /// Returns whether records of this age are more than those that have arrived during a poll, at a commit that comes
+    /// `between_ms` after the one before.
+    fn is_lag(&self, age_ms: u64, between_ms: u64) -> bool {
+        let is_level = age_ms
+            < between_ms
+                .min(self.measured_lag_ms)
+                .saturating_add(PERIOD_MS)
+                .min(SPLIT_FIRST_WORK_MS);
+        !is_level && age_ms >= PERIOD_MS.saturating_add(SHORT_POLLS.saturating_mul(self.poll_ms))
     }
 
     fn measure_fetches(&mut self, work: Work) {
@@ -297,10 +394,13 @@ impl Lag {
             is_part: true,
             ..std::mem::take(&mut self.fetched)
         };
-        let is_measured = self
-            .by_fetches
-            .add(period, lag_ms, Work { remaining, ..work }, SPLIT_WORK_MS);
-        if is_measured && !self.by_commits.is_working {
+        let backlog = Backlog {
+            lag_ms,
+            work: Work { remaining, ..work },
+            interval_ms: SPLIT_WORK_MS,
+            kept_per_min: self.kept_per_min,
+        };
+        if self.by_fetches.add(period, backlog) && !self.by_commits.is_working {
             self.take(self.by_fetches);
         }
     }
@@ -313,7 +413,7 @@ impl Lag {
         } else {
             records.min(ROUGH_RECORDS_MAX)
         };
-        self.keeping_up = Sample::default();
+        (self.keeping_up, self.waiting) = Default::default();
     }
 
     fn kept_up(&mut self, passed_ms: u64, records: u64) {
@@ -331,16 +431,16 @@ impl Lag {
 
     /// Returns whether its latest commit left records waiting, and nothing has shown yet how long they take.
     pub(super) fn has_unmeasured_lag(&self) -> bool {
-        self.by_commits.first_lag_ms >= Some(CHANGE_MS) && !self.by_commits.is_working
+        (self.has_lag_risen || self.by_commits.first_lag_ms >= Some(CHANGE_MS)) && !self.by_commits.is_working
     }
 
     pub(super) fn is_overdue(&self) -> bool {
         self.is_overdue
     }
 
-    /// Returns the records that it has committed in a minute since it has had no lag.
+    /// Returns the records that it has got through in a minute since it has had no lag.
     pub(super) fn keeping_up_per_min(&self) -> Option<u64> {
-        60_000_000_u64.checked_div(self.keeping_up.record_us()?)
+        60_000_000_u64.checked_div(self.keeping_up.record_us().or(self.waiting.record_us())?)
     }
 
     /// Returns the milliseconds for which it has worked since its latest commit, if it has had records all that time.

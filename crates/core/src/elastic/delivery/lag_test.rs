@@ -16,6 +16,7 @@ fn run(
         }
         let work = Work {
             remaining: arrived(second) - committed,
+            delivered: 0,
             oldest_ms: (1..=second)
                 .find(|at| arrived(*at) > committed)
                 .map(|at| at * 1_000),
@@ -82,4 +83,92 @@ fn commits_that_stop_are_overdue_unless_few_records_wait() {
     let done = |second: u64| second.min(20) * 100;
     assert_eq!(run(60, 5, |second| second * 100, done).0, Some(41));
     assert_eq!(run(200, 5, |second| (second * 100).min(2_400), done).0, None);
+}
+
+#[test]
+fn a_member_that_has_slowed_down_is_behind_only_once_a_record_has_waited_ten_seconds() {
+    let arrived = |second| second * 100;
+    let slow_until = |end: u64| {
+        move |second: u64| {
+            if (20..end).contains(&second) {
+                2_000 + (second - 20) * 10
+            } else {
+                second * 100
+            }
+        }
+    };
+    assert_eq!(run(60, 1, arrived, slow_until(30)).0, None);
+    assert_eq!(run(60, 1, arrived, slow_until(60)).0, Some(32));
+}
+
+#[test]
+fn a_burst_beside_a_few_old_records_is_not_overdue() {
+    let arrived = |second| if second < 50 { 105 } else { 805 };
+    let done = |second: u64| {
+        if second <= 50 {
+            (second * 10).min(100)
+        } else {
+            (second * 100 - 4_900).min(800)
+        }
+    };
+    assert_eq!(run(90, 1, arrived, done).0, None);
+}
+
+#[test]
+fn small_polls_after_a_backlog_do_not_count_as_its_speed() {
+    // From second 20 on, a poll takes 2 s for the two records that have arrived during the one before.
+    let done = |second: u64| (second * 100).min(1_998 + second);
+    let (_, lag) = run(100, 2, |second| burst(2_000)(second) + second, done);
+    assert!(lag.record_us < Some(15_000), "{lag:?}");
+    assert!(!lag.is_behind() && !lag.has_unmeasured_lag());
+}
+
+#[test]
+fn the_time_in_which_records_are_withheld_shows_no_speed() {
+    let work = Work {
+        remaining: 5_000,
+        oldest_ms: Some(1_000),
+        ..Work::default()
+    };
+    let (_, mut lag) = run(10, 5, burst(6_000), |second| (second - 1) * 100);
+    lag.withheld(14_500);
+    lag.committed(15_000, 10);
+    lag.observe(15_000, Some(work), Some(5_000));
+    assert_eq!(lag.record_us, Some(10_000));
+}
+
+#[test]
+fn a_recovery_counts_for_the_members_that_were_as_slow() {
+    let recovery = Recovery {
+        before_us: 100_000,
+        record_us: 1_000,
+    };
+    for (per_s, expected) in [(10, (false, Some(1_000))), (100, (true, Some(10_000)))] {
+        let (_, mut lag) = run(10, 5, burst(6_000), |second| (second - 1) * per_s);
+        lag.recover(10_500, recovery);
+        assert_eq!((lag.is_behind(), lag.record_us), expected);
+    }
+}
+
+#[test]
+fn a_short_response_after_a_long_one_is_no_recovery() {
+    let mut lag = Lag {
+        record_us: Some(50_000),
+        ..Lag::default()
+    };
+    lag.by_fetches.is_working = true;
+    let timed = |least_records| Timed {
+        poll: Poll {
+            records: 500,
+            ms: 300,
+        },
+        least_records,
+        was_busy: true,
+        has_waited: false,
+        is_full: true,
+        is_trial: false,
+        poll_ms: 0,
+    };
+    assert!(lag.timed(1_000, timed(1)).is_none());
+    assert!(lag.timed(2_000, timed(500)).is_some());
 }

@@ -275,12 +275,16 @@ impl Delivery {
         group: &str,
         member_id: &str,
         state: MemberState,
-        (work, uncommitted): (Work, u64),
+        work: Work,
     ) -> &Activity {
         let activity = self.activities.get_or_start(now_ms, group, member_id);
-        activity.observe(now_ms, state, uncommitted > 0);
-        activity.measure(now_ms, work);
-        activity
+        activity.observe(now_ms, state, work.delivered > 0);
+        if self.draining.includes(group, member_id) {
+            activity.lag.withheld(now_ms);
+        }
+        let recovery = activity.measure(now_ms, work);
+        self.activities.recover(now_ms, group, recovery);
+        self.activities.get_or_start(now_ms, group, member_id)
     }
 
     pub(super) fn forget_split(&mut self, group: &str, tp: TopicPartition) {

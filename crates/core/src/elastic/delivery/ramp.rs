@@ -19,6 +19,13 @@ const POLL_COST_FACTOR: u64 = 14;
 /// A smaller cost of a poll is the network's, in microseconds.
 const POLL_COST_US_MIN: u64 = 20_000;
 
+/// A smaller one is measured again when a poll is much slower than expected, which costs little.
+const POLL_COST_US_SURE: u64 = 500_000;
+
+/// A large backlog in an unsplit partition begins with so many responses whose records take twice the cost of a poll.
+/// Their commits show the member's speed, and a split need not wait for a long poll.
+const OPENING_RESPONSES: u64 = 3;
+
 /// A first poll may be slower than the next by one of so many parts.
 const WARM_UP_PARTS: u64 = 6;
 
@@ -48,8 +55,12 @@ pub(super) struct Fetch {
 pub(super) struct Timed {
     /// The response that it has got through.
     pub(super) poll: Poll,
-    /// Whether it had work all that time.
+    /// A client that polls fewer records than it fetches may have worked on the next response instead. These are the
+    /// records of the smaller one.
+    pub(super) least_records: u64,
+    /// Whether it had work all that time, and whether its application has evidently waited for records.
     pub(super) was_busy: bool,
+    pub(super) has_waited: bool,
     /// Whether that left records behind, and was as large as the application needs.
     pub(super) is_full: bool,
     /// Whether it was short only to measure the costs.
@@ -151,6 +162,9 @@ pub(in crate::elastic) struct Ramp {
     /// The small response of the latest measurement, and the most records in a response since then.
     small: Option<Poll>,
     most_records: u64,
+    polls_since_measuring: u64,
+    /// The responses in a row that have left records behind, without those that measured the costs.
+    short_responses: u64,
 }
 
 impl Ramp {
@@ -169,7 +183,7 @@ impl Ramp {
             // The time since the last Fetch went into an assignment or a seek.
             self.in_work.records = 0;
         }
-        let timed = is_new.then(|| self.begin_request(fetch.arrived_ms)).flatten();
+        let timed = is_new.then(|| self.begin_request(fetch)).flatten();
         if is_new || is_again {
             (self.looks, self.next) = (self.looks + 1, Response::default());
         }
@@ -191,7 +205,8 @@ impl Ramp {
     }
 
     /// Clients fetch one response ahead, so a Fetch shows only that the response before the last is processed.
-    fn begin_request(&mut self, arrived_ms: u64) -> Option<Timed> {
+    fn begin_request(&mut self, fetch: Fetch) -> Option<Timed> {
+        let arrived_ms = fetch.arrived_ms;
         let done = std::mem::replace(
             &mut self.in_work,
             Response {
@@ -199,6 +214,11 @@ impl Ramp {
                 ..self.next
             },
         );
+        self.short_responses = match self.stage {
+            _ if self.next.limited == 0 => 0,
+            Stage::Known(_) => self.short_responses.saturating_add(1),
+            Stage::Unknown | Stage::OneSize(_) => self.short_responses,
+        };
         let poll = Poll {
             records: done.records,
             ms: arrived_ms
@@ -223,7 +243,9 @@ impl Ramp {
         };
         Some(Timed {
             poll,
+            least_records: poll.records.min(self.next.records),
             was_busy,
+            has_waited: !was_busy && fetch.is_in_poll,
             is_full: was_busy && done.limited > 0,
             is_trial: done.trial.is_some(),
             poll_ms,
@@ -246,6 +268,7 @@ impl Ramp {
     fn measure(&mut self, small: Poll, large: Poll) -> Stage {
         let earlier = self.small.replace(small);
         (self.costs, self.most_records) = (Costs::of(small, large), large.records);
+        self.polls_since_measuring = 0;
         // No poll is faster than its cost, and one small response may have had a slow record.
         if let Some(earlier) = earlier.filter(|_| self.costs.may_be_chance()) {
             self.costs.poll_us = self.costs.poll_us.min(earlier.ms.saturating_mul(1_000));
@@ -267,15 +290,25 @@ impl Ramp {
     fn check(&mut self, poll: Poll, left: u64) -> Stage {
         let Costs { poll_us, record_us } = self.costs;
         let expected_ms = poll.records.saturating_mul(record_us).saturating_add(poll_us) / 1_000;
-        let has_slowed = poll.ms / 3 > expected_ms.max(HANDED_OUT_AHEAD_MS / 2);
-        if has_slowed && (self.costs.may_be_chance() || self.costs.least_records() == 0) {
+        let is_larger = poll.records / 2 > self.most_records;
+        // Directly after a measurement, it is more likely that the cost of a record was wrong.
+        let has_slowed = poll.ms / 3 > expected_ms.max(HANDED_OUT_AHEAD_MS / 2)
+            && !(is_larger && self.polls_since_measuring < 2);
+        self.polls_since_measuring += 1;
+        let is_doubtful = self.costs.may_be_chance() || poll_us < POLL_COST_US_SURE;
+        // No poll is faster than its cost.
+        if (has_slowed && is_doubtful) || poll.ms.saturating_mul(2_000) < poll_us {
             (self.costs, self.small) = Default::default();
             return Stage::Unknown;
         }
-        if poll.records / 2 > self.most_records && !has_slowed {
+        if is_larger && !has_slowed {
+            let was_chance = self.costs.may_be_chance();
             let records_us = poll.ms.saturating_mul(1_000).saturating_sub(poll_us);
             (self.costs.record_us, self.most_records) =
                 (record_us.max(records_us / poll.records), poll.records);
+            if self.costs.may_be_chance() && !was_chance {
+                return Stage::Known(0);
+            }
         }
         Stage::Known(left)
     }
@@ -290,6 +323,13 @@ impl Ramp {
         // Far beyond the sizes that were timed, the cost of a record may be too low.
         let least = self.costs.least_records();
         let untimed = if self.costs.may_be_chance() { 0 } else { least / 2 };
+        let is_opening = fetch.at.slice().is_none()
+            && self.short_responses < OPENING_RESPONSES
+            && fetch.available / 4 >= least;
+        let least = match is_opening {
+            true => least / (POLL_COST_FACTOR / 2),
+            false => least,
+        };
         let least = least.min(self.most_records.saturating_mul(GROWTH_MAX).max(untimed));
         let usual = share(self.records.max(least).max(1));
         match (self.stage, self.in_work.trial) {

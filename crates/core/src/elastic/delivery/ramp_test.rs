@@ -80,3 +80,20 @@ fn one_slow_record_does_not_make_polls_long_for_good() {
     assert!(all.iter().all(|records| *records <= 30), "{all:?}");
     assert!(all[30..].iter().all(|records| *records <= 3), "{all:?}");
 }
+
+#[test]
+fn a_large_backlog_begins_with_short_polls_although_each_has_a_cost() {
+    let all = polls(1, 8, |_, records| 2_000 + records * 100);
+    assert_eq!(all[..4], [1, 3, 40, 40]);
+    assert_eq!(all[6..], [280, 280]);
+}
+
+#[test]
+fn two_trials_that_took_equally_long_by_chance_are_corrected() {
+    let all = polls(1, 30, |nth, records| match nth {
+        0 => 1_200,
+        1 => 1_210,
+        _ => records * 140,
+    });
+    assert!(all[12..].iter().all(|records| *records <= 20), "{all:?}");
+}

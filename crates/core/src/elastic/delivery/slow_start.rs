@@ -102,11 +102,7 @@ impl Elastic {
         let (ramp, part) = self.steering.ramp(caller.connection, tp)?;
         let (limit, timed) = ramp.limit(part, fetch, now_ms);
         if let Some(timed) = timed {
-            self.delivery
-                .activities
-                .get_or_start(now_ms, group.id, member_id)
-                .lag
-                .timed(now_ms, timed);
+            self.delivery.activities.timed(now_ms, group.id, member_id, timed);
         }
         // Otherwise each member commits a few records on its way to one that fails, and none seems to have failed.
         let least = self.delivery.suspects.left_uncommitted(group.id, tp, at.offset());

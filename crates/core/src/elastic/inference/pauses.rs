@@ -255,9 +255,12 @@ impl<'a> Sources<'a> {
 
     /// Goes by the planner's holders: one that is in a rebalance may not have the partition at the moment.
     fn annotate_noted_ends(self, snapshot: &mut Snapshot) {
+        let members = self.group.members().map(|state| &state.member);
+        // Some libraries look up both ends at every assignment, whatever the application does.
+        let members = Vec::from_iter(members.filter(|member| !member.recognised().habits().checks_start));
         for (&topic, view) in &snapshot.topics {
             for (&partition, state) in &view.partitions {
-                if state.remaining() == 0 || !self.is_end_noted((topic, partition)) {
+                if state.remaining() == 0 || !self.is_end_noted(&members, (topic, partition)) {
                     continue;
                 }
                 let holders: Vec<&String> = match &state.reading {
@@ -273,14 +276,13 @@ impl<'a> Sources<'a> {
     }
 
     /// Returns whether a member has looked up an end offset once, and the group has not got there yet.
-    fn is_end_noted(self, tp: TopicPartition) -> bool {
+    fn is_end_noted(self, members: &[&Member], tp: TopicPartition) -> bool {
         if self.ownership.is_planted(Fault::NotedEndIgnored) {
             return false;
         }
         let lowest = self.ownership.positions(self.group).lowest(tp);
-        let members = self.group.members().map(|state| &state.member);
-        // Some libraries look up both ends at every assignment, whatever the application does.
-        let mut members = members.filter(|member| !member.recognised().habits().checks_start);
-        members.any(|member| self.steering.noted_end(self.group, member, tp) > lowest)
+        members
+            .iter()
+            .any(|member| self.steering.noted_end(self.group, member, tp) > lowest)
     }
 }

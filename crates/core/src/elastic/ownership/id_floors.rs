@@ -96,7 +96,15 @@ impl Ownership {
 
     /// Counts the free slice ids of a partition that any member could get without its offsets falling.
     pub(in crate::elastic) fn ids_left(&self, group: GroupView<'_>, tp: TopicPartition, now_ms: i64) -> u32 {
-        let largest = super::largest_usable_id(group);
+        self.ids_up_to(group, (tp, super::largest_usable_id(group)), now_ms)
+    }
+
+    pub(super) fn ids_up_to(
+        &self,
+        group: GroupView<'_>,
+        (tp, largest): (TopicPartition, SliceId),
+        now_ms: i64,
+    ) -> u32 {
         let Some(pool) = group.model.slice_ids(tp) else {
             return largest.get();
         };

@@ -279,7 +279,7 @@ impl Ownership {
 }
 
 /// Returns the largest slice id that the clients of all members can represent in their offsets.
-pub(super) fn largest_usable_id(group: GroupView<'_>) -> SliceId {
+pub(in crate::elastic) fn largest_usable_id(group: GroupView<'_>) -> SliceId {
     match group.members().any(|state| state.member.needs_small_ids()) {
         true => SliceId::LAST_EXACT_IN_DOUBLE,
         false => SliceId::LAST,

@@ -160,25 +160,26 @@ impl Ownership {
             .any(|(_, of, uses)| of == tp && uses.has_released)
     }
 
-    /// Returns what the planner may spend. A declared group does not compare offsets, so they may fall at a revocation.
+    /// Returns what the planner may spend of the ids up to [`largest_usable_id`]. A declared group does not compare
+    /// offsets, so they may fall at a revocation.
     pub(in crate::elastic) fn id_supply(
         &self,
         group: GroupView<'_>,
         topics: &dyn Topics,
-        tp: TopicPartition,
+        (tp, largest): (TopicPartition, SliceId),
         now_ms: i64,
     ) -> IdSupply {
         let may_fall = self.reuses_ids(group.id, tp)
             && topics.handover(group.id, tp.0) == Handover::Revoke
             && Inference::of(group, topics).is_none();
         let left = match group.model.slice_ids(tp).filter(|_| may_fall) {
-            Some(pool) => pool.left(largest_usable_id(group), now_ms),
-            None => self.ids_left(group, tp, now_ms),
+            Some(pool) => pool.left(largest, now_ms),
+            None => self.ids_up_to(group, (tp, largest), now_ms),
         };
         let is_queue = topics.elastic_mode(group.id, tp.0) == Mode::Queues;
         IdSupply {
             left,
-            allows_merge: left >= SMALL_SLICE_IDS_RESERVED || largest_usable_id(group) != LARGEST || is_queue,
+            allows_merge: left >= SMALL_SLICE_IDS_RESERVED || largest != LARGEST || is_queue,
         }
     }
 }

@@ -271,7 +271,7 @@ impl Snapshot {
         }
     }
 
-    /// Returns whether any one holder of a split partition is known to have time for all its records.
+    /// Returns whether the holder that a split partition would be merged at is known to have time for all its records.
     pub(in crate::elastic) fn one_member_suffices(
         &self,
         tp: TopicPartition,
@@ -285,6 +285,7 @@ impl Snapshot {
         // Few records come unevenly, and the delay of a merge must not begin anew each time.
         let least_per_s = (steady_per_s - (steady_per_s / 6.0).sqrt()).max(steady_per_s / 2.0);
         let (mut backlog_s, mut remaining) = (0.0, 0_u64);
+        let most_slots = split.shares.values().map(|slice| slice.slots.len()).max();
         for (id, slice) in &split.shares {
             let Some(member) = self.members.get(id) else {
                 return false;
@@ -299,7 +300,7 @@ impl Snapshot {
             let all_per_s = member.progress.steady_per_min as f64 / 60.0;
             let other_per_s = (all_per_s - steady_per_s * slice.share_of_arrivals()).max(0.0);
             let busy = (other_per_s + least_per_s) * known_s;
-            if member.progress.is_overdue || busy > SPARE_UP_TO {
+            if member.progress.is_overdue || (busy > SPARE_UP_TO && Some(slice.slots.len()) == most_slots) {
                 return false;
             }
             backlog_s += capacity.backlog_s();

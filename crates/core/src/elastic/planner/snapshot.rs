@@ -95,7 +95,7 @@ pub struct Progress {
     pub is_behind: bool,
     /// Records that arrive in a minute in its partitions, counting a slice by its slots or its backlog.
     pub steady_per_min: u64,
-    /// Records that it commits in a minute, since it has had no lag.
+    /// Records that it gets through in a minute, since it has had no lag.
     pub keeping_up_per_min: Option<u64>,
     /// Whether its latest commit left records waiting, and nothing has shown yet how long they take.
     pub has_unmeasured_lag: bool,
@@ -107,6 +107,8 @@ pub struct Progress {
     pub unseen_ms: u64,
     /// The records in each of its commits, if it commits by count or in full batches; else 0.
     pub batch_records: u64,
+    /// The milliseconds that its latest response took it; 0 if it waited for records.
+    pub poll_ms: u64,
     /// Whether it is behind in that it has not committed a growing number of records for long.
     pub is_overdue: bool,
     /// Records of a backlog that grew while the planner did not watch the group, which are split by their number. 0 once a

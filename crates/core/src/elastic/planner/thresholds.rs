@@ -122,11 +122,14 @@ pub(super) fn part_records(record_us: Option<u64>, settings: &ElasticSettings, r
     settings.split_min_remaining.min(adapted).max(1)
 }
 
-/// Returns how many milliseconds a move by revocation takes. The member first finishes the record that it works on.
+/// Returns how many milliseconds a move by revocation takes. The member first finishes its record or its poll.
 pub(super) fn handover_ms(snapshot: &Snapshot, member: &MemberView) -> u64 {
     let measured_ms = snapshot.handover_ms.unwrap_or(HANDOVER_ASSUMED_MS);
     let record_ms = member.progress.record_us.unwrap_or(0) / 1_000;
-    measured_ms.min(HANDOVER_COUNTED_MS_MAX).max(record_ms)
+    measured_ms
+        .min(HANDOVER_COUNTED_MS_MAX)
+        .max(record_ms)
+        .max(member.progress.poll_ms / 2)
 }
 
 /// Returns whether a member with `load` records will be done before slots could reach it.

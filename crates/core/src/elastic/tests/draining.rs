@@ -112,3 +112,24 @@ fn a_member_that_is_too_slow_to_catch_up_in_time_is_told_at_once() {
         assert_eq!(is_told(&mut room, &a), expected, "{committed}");
     }
 }
+
+#[test]
+fn a_member_that_has_nothing_left_to_do_is_given_one_commit_interval() {
+    let (mut room, a) = about_to_split("cooperative-sticky");
+    let told_after = (0..20).position(|_| {
+        fetch_at(&mut room.bench, "a", (room.t, 0), 300);
+        room.bench.now.mono_ms += 1_000;
+        is_told(&mut room, &a)
+    });
+    assert_eq!(told_after, Some(6));
+}
+
+#[test]
+fn a_member_gets_no_records_after_a_long_poll_either_but_not_for_ever() {
+    let (mut room, _) = about_to_split("cooperative-sticky");
+    let served = [0, 30_000, 14_000, 1_000].map(|pause_ms| {
+        room.bench.now.mono_ms += pause_ms;
+        fetch_at(&mut room.bench, "a", (room.t, 0), 300) == Screening::Serve
+    });
+    assert_eq!(served, [false, false, false, true]);
+}

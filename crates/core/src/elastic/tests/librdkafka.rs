@@ -185,10 +185,12 @@ fn slices_stay_between_bursts_once_ids_are_short_except_in_a_queue() {
     world.bench.topics.elastic.mode = crate::elastic::Mode::Queues;
     let coordinator = &world.bench.coordinator;
     let (group, now_ms) = (coordinator.model().view("g"), world.bench.now.wall_ms);
-    let supply = coordinator
-        .elastic()
-        .ownership
-        .id_supply(group, &world.bench.topics, world.key(), now_ms);
+    let supply = coordinator.elastic().ownership.id_supply(
+        group,
+        &world.bench.topics,
+        (world.key(), crate::elastic::ownership::largest_usable_id(group)),
+        now_ms,
+    );
     assert!(supply.left < crate::limits::SMALL_SLICE_IDS_RESERVED && supply.allows_merge);
 }
 

@@ -21,6 +21,8 @@ pub struct ClientSoftware(Arc<Words>);
 struct Words {
     name: String,
     version: String,
+    /// Where librdkafka's version begins in `version`. Every request of a member asks for it.
+    librdkafka_at: Option<usize>,
 }
 
 impl ClientSoftware {
@@ -30,6 +32,7 @@ impl ClientSoftware {
         let words = || Words {
             name: name.to_owned(),
             version: version.to_owned(),
+            librdkafka_at: librdkafka_version(name, version).map(|library| version.len() - library.len()),
         };
         (is_word(name) && is_word(version)).then(|| Self(Arc::new(words())))
     }
@@ -46,18 +49,23 @@ impl ClientSoftware {
 
     /// Returns the version of librdkafka, if the software is that library or is built on it.
     pub(crate) fn librdkafka_version(&self) -> Option<&str> {
-        // Most bindings add the library's version to their own. Karafka puts that of "rdkafka-ruby" in between.
-        let after = |separator| self.version().split_once(separator);
-        if let Some((_, library)) = after("-librdkafka-").or_else(|| after("-rdkafka-")) {
-            return Some(library);
-        }
-        // A binding or an application that sets `client.software.name` alone leaves the version as the library's.
-        let is_binding = matches!(
-            self.name(),
-            "librdkafka" | "confluent-kafka-go" | "confluent-kafka-dotnet"
-        );
-        (is_binding || self.name().ends_with("-librdkafka")).then(|| self.version())
+        self.version().get(self.0.librdkafka_at?..)
     }
+}
+
+/// Returns the end of `version` that is librdkafka's.
+fn librdkafka_version<'a>(name: &str, version: &'a str) -> Option<&'a str> {
+    // Most bindings add the library's version to their own. Karafka puts that of "rdkafka-ruby" in between.
+    let after = |separator| version.split_once(separator);
+    if let Some((_, library)) = after("-librdkafka-").or_else(|| after("-rdkafka-")) {
+        return Some(library);
+    }
+    // A binding or an application that sets `client.software.name` alone leaves the version as the library's.
+    let is_binding = matches!(
+        name,
+        "librdkafka" | "confluent-kafka-go" | "confluent-kafka-dotnet"
+    );
+    (is_binding || name.ends_with("-librdkafka")).then_some(version)
 }
 
 impl fmt::Display for ClientSoftware {
