@@ -232,6 +232,18 @@ impl Application {
         self.linger_s() + self.cost.poll_s
     }
 
+    /// Returns the work that the broker can neither shorten nor see into, for records of this cost: a sink's full batch,
+    /// or what a client that fetches in the background does in one poll or between two commits by count.
+    pub(super) fn step_s(&self, record_s: f64) -> f64 {
+        let records = match (self.commit, self.library) {
+            (Commit::Batch { records, .. }, _) => records,
+            (Commit::Count(records), Library::Librdkafka) => records.max(self.poll_records_max),
+            (_, Library::Librdkafka) => self.poll_records_max,
+            _ => 1,
+        };
+        self.cost.poll_s + records as f64 * record_s
+    }
+
     pub(super) fn merge_delay_s(&self) -> f64 {
         self.merge_delay_s.unwrap_or(MERGE_DELAY_S)
     }

@@ -113,12 +113,14 @@ impl Pair {
         }));
         let ideal_drains_s = Vec::from_iter(ideals.iter().map(|ideal| ideal.drained_s - ideal.length_s));
         write!(text, "    Ideal: drains in {ideal_drains_s:.1?} s")?;
+        let cost_s = time::seconds(records.iter().map(|record| record.cost).sum());
         let comparison = Comparison {
             off,
             elastic,
             ideals,
             batch_time_s: application.batch_time_s(),
             handover_s,
+            step_s: application.step_s(cost_s / records.len().max(1) as f64),
         };
         if let Some(efficiency) = comparison.efficiency() {
             write!(text, "; efficiency {efficiency:.2}")?;

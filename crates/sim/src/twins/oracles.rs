@@ -85,6 +85,8 @@ pub(super) struct Comparison {
     pub(super) ideals: Vec<Ideal>,
     pub(super) batch_time_s: f64,
     pub(super) handover_s: f64,
+    /// [`Application::step_s`]. No oracle depends on it.
+    pub(super) step_s: f64,
 }
 
 /// Returns the time allowed for one handover: a heartbeat for the old owner and one for the new, the call that the

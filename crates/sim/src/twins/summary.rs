@@ -8,6 +8,9 @@ use super::oracles::{Comparison, EFFICIENCY_MIN, Oracle};
 /// The least median efficiency.
 const MEDIAN_EFFICIENCY_MIN: f64 = 0.9;
 
+/// The efficiency is also shown for the applications whose steps take at most so many seconds.
+const SHORT_STEP_S: f64 = 10.0;
+
 /// How many of the worst seeds, and of each oracle's failing seeds, are listed.
 const LISTED: usize = 5;
 
@@ -31,6 +34,8 @@ pub(super) struct Summary {
     tallies: [Tally; Oracle::ALL.len()],
     /// Ascending.
     efficiencies: Vec<f64>,
+    /// Those of applications with short steps.
+    with_short_steps: Vec<f64>,
     /// The worst first.
     worst: Vec<Failure>,
     /// Runs that have ended in an error or a panic.
@@ -54,6 +59,8 @@ impl Summary {
         if let Some(efficiency) = comparison.efficiency() {
             self.efficiencies.push(efficiency);
             self.efficiencies.sort_by(f64::total_cmp);
+            self.with_short_steps
+                .extend((comparison.step_s <= SHORT_STEP_S).then_some(efficiency));
             excess = excess.max(EFFICIENCY_MIN / efficiency);
         }
         if !violations.is_empty() {
@@ -120,6 +127,13 @@ impl fmt::Display for Summary {
                 out,
                 "efficiency: median {median:.2} (required {MEDIAN_EFFICIENCY_MIN}), \
                  5th percentile {low:.2} (required {EFFICIENCY_MIN})"
+            )?;
+            let short = &self.with_short_steps;
+            let met = short.iter().filter(|value| **value >= EFFICIENCY_MIN).count();
+            writeln!(
+                out,
+                "efficiency: {met} of the {} with steps of at most {SHORT_STEP_S} s reach {EFFICIENCY_MIN}",
+                short.len()
             )?;
         }
         for failure in &self.worst {

@@ -42,6 +42,7 @@ fn healthy() -> Comparison {
         }],
         batch_time_s: 0.0,
         handover_s: 7.0,
+        step_s: 0.0,
     }
 }
 
