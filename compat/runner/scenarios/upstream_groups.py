@@ -18,6 +18,8 @@ from .registry import check, scenario
 
 # At the slow pace, one member needs two minutes for these.
 RECORDS = 60_000
+# At 2 ms each, one member needs 20 s for these.
+CALM_RECORDS = 10_000
 # How long a member that must be kept out is watched.
 KEPT_OUT_SECONDS = 3
 INCONSISTENT_GROUP_PROTOCOL = 23
@@ -151,6 +153,23 @@ def release(context: Context) -> None:
 def release_kip848(context: Context) -> None:
     """The same by KIP-848."""
     _release(context, protocol="consumer")
+
+
+@scenario("upstream-calm", needs=("shares",), settings={"elastic.order": "key", "elastic.merge.delay.ms": "5000"})
+def calm(context: Context) -> None:
+    """A declared group goes back to Kafka by itself when its backlog is gone, and is split again for the next."""
+    crew = direct.workers(context, record_us=2_000, **_family(context))
+    cluster = context.broker.cluster
+    crew.write(CALM_RECORDS)
+    crew.gather("first", "second")
+    for more in (0, CALM_RECORDS):
+        if more:
+            crew.write(more)
+        crew.spread(2)
+        crew.drain()
+        crew.until(FENCED_SECONDS, "Kafka has both members", lambda: len(cluster.members(crew.group)) == 2)
+        check(_mirrored(crew) == len(crew.written), "the offset in Kafka is not at the end")
+    check(crew.check().repeats() == 0, "records were delivered again")
 
 
 @scenario("upstream-runbook", who=("librdkafka",), settings={"elastic.mode": "off"})
