@@ -59,6 +59,9 @@ struct Args {
     /// With --twins, requires only the oracles that forbid harm, of every seed.
     #[arg(long, requires = "twins")]
     no_harm: bool,
+    /// With --twins, checks the verdicts of `anabranch advise` against the off twin and the ideal.
+    #[arg(long, requires = "twins", conflicts_with_all = ["no_harm", "jobs"])]
+    advise: bool,
     /// Prints the whole trace of each run.
     #[arg(long)]
     trace: bool,
@@ -153,7 +156,11 @@ fn main() -> anyhow::Result<ExitCode> {
             is_traced: args.trace,
             jobs: args.jobs(),
         };
-        let is_good = anabranch_sim::twins::run(&mut out, &options)?;
+        let is_good = if args.advise {
+            anabranch_sim::twins::advice::run(&mut out, &options)?
+        } else {
+            anabranch_sim::twins::run(&mut out, &options)?
+        };
         return Ok(ExitCode::from(u8::from(!is_good)));
     }
     let started = Instant::now();

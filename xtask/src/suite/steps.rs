@@ -276,6 +276,7 @@ pub(super) const STEPS: &[Step] = &[
         simulate(&["--letters", "--seeds", depth.pick("100", "750")])?;
         simulate(&["--twins", "--case", "all"])?;
         simulate(&["--twins", "--no-harm", "--seeds", "60"])?;
+        simulate(&["--twins", "--advise", "--seeds", "40"])?;
         simulate(&["--seeds", depth.pick("2000", "10000")])?;
         simulate(&["--share", "--seeds", depth.pick("300", "10000")])
     })

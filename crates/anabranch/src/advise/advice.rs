@@ -1,23 +1,21 @@
 //! The advice for one group: its figures, the verdict and the next steps. These types are the JSON output.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use anabranch_core::elastic::ElasticSettings;
+use anabranch_advice::{
+    Assessment, Backlog, Doubt, Finding, GroupLoad, KEY_BYTES_MAX, KEY_SCHEMA_HEADER, Keys, Reader,
+    SampledKey, Samples, Schedule, Standing,
+};
 use anabranch_registry::{Part, Registry};
 use serde::Serialize;
 use serde_json::value::RawValue;
 
-use super::Options;
-use super::forecast::Forecast;
-use super::load::{Backlog, GroupLoad, Reader};
 use super::obstacles::{Catalog, Obstacle};
-use super::sample::{KEY_BYTES_MAX, Keys, SampledKey, Samples};
-use super::text::{comparison, percent};
-use crate::client::GroupDescription;
-use crate::output::{argument, plural};
+use super::watch::WatchedGroup;
+use super::{Options, summary};
+use crate::client::{SHARE, STREAMS};
+use crate::output::{argument, grouped, plural};
 
-/// A smaller speed-up is within the error of the estimate.
-const SPEEDUP_MIN: f64 = 1.25;
+/// A note says so if records are less than this fraction of the offsets.
+const SPARSE_BELOW: f64 = 0.9;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -40,6 +38,16 @@ pub(super) enum DrainTime {
     Unknown,
     #[serde(untagged)]
     Ms(u64),
+}
+
+impl DrainTime {
+    pub(super) fn of(seconds: f64) -> Self {
+        if seconds.is_infinite() {
+            Self::Never
+        } else {
+            Self::Ms((seconds * 1e3).round() as u64)
+        }
+    }
 }
 
 /// The times for one member count.
@@ -71,12 +79,14 @@ pub(super) struct HotKey {
     pub(super) key_decode_error: Option<String>,
 }
 
-/// A partition whose member is behind.
+/// A partition whose member is not known to keep up.
 #[derive(Debug, Serialize)]
 pub(super) struct HotPartition {
     pub(super) topic: String,
     pub(super) partition: i32,
     pub(super) lag: u64,
+    /// An estimate of the records among those offsets.
+    pub(super) records: u64,
     pub(super) arrivals_per_s: f64,
     pub(super) sampled_records: usize,
     pub(super) hot_keys: Vec<HotKey>,
@@ -90,7 +100,7 @@ pub(super) struct Advice {
     /// The verdict in words that follow the group's name.
     pub(super) summary: String,
     pub(super) lag: u64,
-    /// Negative while the lag falls.
+    /// The records in a second by which backlogs are known to grow. Negative while they fall.
     pub(super) lag_per_s: f64,
     pub(super) arrivals_per_s: f64,
     pub(super) member_records_per_s: Option<f64>,
@@ -103,12 +113,14 @@ pub(super) struct Advice {
     pub(super) notes: Vec<String>,
     /// Shell commands and comments.
     pub(super) next: Vec<String>,
+    /// Whether its members and rates were seen. They are not of a group that has moved, or is no consumer group.
+    #[serde(skip)]
+    pub(super) is_measured: bool,
 }
 
 /// The facts that are the same for all groups.
 pub(super) struct Advisor<'a> {
     pub(super) options: &'a Options,
-    pub(super) settings: &'a ElasticSettings,
     pub(super) samples: &'a Samples,
     pub(super) catalog: &'a Catalog,
     pub(super) registry: Option<&'a Registry>,
@@ -119,135 +131,54 @@ pub(super) struct Advisor<'a> {
 }
 
 impl Advisor<'_> {
-    pub(super) fn advise(&self, group: &GroupDescription, load: &GroupLoad) -> Advice {
-        let (backlogs, members) = (load.backlogs(), group.members.len() as u64);
-        let keys = BTreeMap::from_iter(backlogs.iter().map(|one| (&one.at, self.samples.keys(one))));
-        let keys_of = |one: &Backlog| keys.get(&one.at)?.as_ref().ok();
-        // Partitions that the budget did not reach are taken to be like the others.
-        let known = Vec::from_iter(keys.values().flatten().map(|keys| keys.hottest_slot));
-        let usual = known.iter().sum::<f64>() / known.len().max(1) as f64;
+    pub(super) fn advise(&self, watched: &WatchedGroup, load: &GroupLoad) -> Advice {
+        let group = &watched.description;
+        let assessment = Assessment::of(load, self.samples, &self.options.members);
+        let readers = || load.readers.iter();
         let is_idle = |one: &&Reader| {
-            load.is_assigned && !one.is_behind && one.arrivals_per_s() + one.committed_per_s == 0.0
+            load.is_assigned
+                && one.standing == Standing::KeepsUp
+                && one.arrivals_per_s() == 0.0
+                && !one.has_committed()
         };
-        let measured = |one: &Reader| {
-            one.rate
-                .filter(|_| self.options.rate.is_none())
-                .unwrap_or(one.committed_per_s)
-        };
+        let partition = |one: &Backlog| hot_partition(one, assessment.keys_of(one), self.registry);
         let mut advice = Advice {
             group: group.group.clone(),
             state: group.state.clone(),
             verdict: Verdict::Unknown,
             summary: String::new(),
-            lag: load.readers.iter().map(Reader::lag).fold(0, u64::saturating_add),
-            lag_per_s: load
-                .behind()
-                .fold(0.0, |sum, one| sum + one.arrivals_per_s() - measured(one)),
-            arrivals_per_s: load
-                .readers
-                .iter()
-                .fold(0.0, |sum, one| sum + one.arrivals_per_s()),
+            lag: readers()
+                .map(Reader::lag)
+                .fold(watched.share_lag, u64::saturating_add),
+            lag_per_s: load.growth_per_s(),
+            arrivals_per_s: readers().fold(0.0, |sum, one| sum + one.arrivals_per_s()),
             member_records_per_s: load.rate,
-            members,
-            idle_members: load.readers.iter().filter(is_idle).count(),
-            partitions: backlogs
-                .iter()
-                .map(|one| hot_partition(one, keys_of(one), self.registry))
-                .collect(),
-            estimates: self.estimates(load, members, &|one| {
-                keys_of(one).map_or(usual, |keys| keys.hottest_slot)
-            }),
+            members: load.members,
+            idle_members: readers().filter(is_idle).count(),
+            partitions: load.backlogs().into_iter().map(partition).collect(),
+            estimates: estimates(&assessment),
             obstacles: self.catalog.obstacles(group, load),
-            notes: load.gaps.clone(),
+            notes: notes(load, &assessment),
             next: Vec::new(),
+            is_measured: true,
         };
-        if let Some(reason) = keys.values().find_map(|keys| keys.as_ref().err()) {
-            let count = plural((keys.len() - known.len()) as u64, "partition");
-            advice.notes.push(format!(
-                "the keys of {count} are not known, and a hot key would make a split slower: {reason}"
-            ));
-        }
-        if keys.values().flatten().any(|keys| keys.keyless > 0.0) {
-            advice
-                .notes
-                .push("there are records without a key, and a split keeps no order among those".to_owned());
-        }
-        let mut unmeasured = load
-            .behind()
-            .filter(|one| one.rate.is_none())
-            .flat_map(|one| &one.backlogs);
-        if let Some(Backlog { at, offsets, .. }) = unmeasured.find(|one| load.is_assigned && one.lag() > 0) {
-            let why = if load.has_rebalanced {
-                "the group has rebalanced meanwhile".to_owned()
-            } else {
-                format!("it commits rarely, or is stalled at offset {}", offsets.start)
-            };
-            advice.notes.push(format!(
-                "the rate of the member with {}-{} was not measured: {why}",
-                at.topic, at.partition
-            ));
-        }
-        (advice.verdict, advice.summary) = verdict(group, load, &advice);
-        if matches!(
-            advice.verdict,
-            Verdict::AlreadyMoved | Verdict::CannotBeSplit | Verdict::KeepsUp
-        ) {
+        (advice.verdict, advice.summary) = summary::verdict(group, load, &assessment, &advice);
+        if matches!(advice.verdict, Verdict::AlreadyMoved | Verdict::CannotBeSplit) {
             advice.estimates.clear();
         }
-        if advice.verdict == Verdict::AlreadyMoved {
+        if advice.verdict == Verdict::AlreadyMoved || [SHARE, STREAMS].contains(&group.kind.as_str()) {
             // The committed offset of a split partition says nothing about its members.
-            (advice.idle_members, advice.member_records_per_s) = (0, None);
+            advice.is_measured = false;
+            advice.idle_members = 0;
+            advice.member_records_per_s = None;
             advice.obstacles.clear();
             advice.notes.clear();
         }
-        advice.next = self.next(&advice);
+        advice.next = self.next(&advice, load, &assessment);
         advice
     }
 
-    fn estimates(
-        &self,
-        load: &GroupLoad,
-        members: u64,
-        hottest_slot: &dyn Fn(&Backlog) -> f64,
-    ) -> Vec<Estimate> {
-        if load.behind().next().is_none() {
-            return Vec::new();
-        }
-        let today = if members == 0 {
-            load.readers.len() as u64
-        } else {
-            members
-        };
-        let mut counts = BTreeSet::from([today]);
-        match &self.options.members[..] {
-            [] => counts.extend([2, 4, 8].map(|factor| today * factor)),
-            named => counts.extend(named),
-        }
-        let forecast = Forecast {
-            load,
-            slices_max: self.settings.slices_max,
-        };
-        let time = |seconds: f64| match load.rate {
-            None => DrainTime::Unknown,
-            Some(_) if seconds.is_infinite() => DrainTime::Never,
-            Some(_) => DrainTime::Ms((seconds * 1e3).round() as u64),
-        };
-        let estimate = |members| {
-            let (unsplit, split) = (forecast.unsplit(members), forecast.split(members, hottest_slot));
-            let unordered = forecast.split(members, |_| 0.0);
-            Estimate {
-                members,
-                unsplit_ms: time(unsplit),
-                split_ms: time(split),
-                unordered_ms: time(unordered),
-                speedup: unsplit / split,
-                is_bound_by_key: split / unordered >= SPEEDUP_MIN,
-            }
-        };
-        counts.into_iter().map(estimate).collect()
-    }
-
-    fn next(&self, advice: &Advice) -> Vec<String> {
+    fn next(&self, advice: &Advice, load: &GroupLoad, assessment: &Assessment) -> Vec<String> {
         let (group, bootstrap) = (argument(&advice.group), argument(self.bootstrap));
         let (client_file, node_file) = if self.has_properties {
             (" --command-config FILE", " --set upstream.config=FILE")
@@ -255,32 +186,141 @@ impl Advisor<'_> {
             ("", "")
         };
         let here = format!("-b {bootstrap}{client_file}");
-        match advice.verdict {
+        let with_rate = format!("anabranch advise {here} --rate RECORDS_PER_SECOND {group}");
+        let standing = match assessment.finding {
+            Finding::Unknown(Doubt::Reader(index)) => Some(load.readers[index].standing),
+            _ => None,
+        };
+        let steps = match advice.verdict {
             Verdict::Gains | Verdict::GainsWithMoreMembers if self.is_anabranch => vec![
                 format!("anabranch group enable {here} {group}"),
                 format!("# its members need bootstrap.servers={}", self.bootstrap),
             ],
             Verdict::Gains | Verdict::GainsWithMoreMembers => vec![
                 format!("anabranch serve --upstream {bootstrap}{node_file} --set elastic.mode=off"),
-"# set bootstrap.servers to NODE, the address that `serve` prints: first in one member, then in all".to_owned(),
-format!("anabranch group enable -b NODE {group}"),
+                "# set bootstrap.servers to NODE, the address that `serve` prints: first in one member, then in all"
+                    .to_owned(),
+                format!("anabranch group enable -b NODE {group}"),
             ],
-            Verdict::Unknown if advice.member_records_per_s.is_none() => {
-                let minutes = (self.options.watch.as_secs() / 10).clamp(2, 60);
-                vec![format!("anabranch advise {here} --watch {minutes}m {group}")]
+            Verdict::Unknown if standing == Some(Standing::FixedDelay) => {
+                vec!["# if it does not delay records, give a member's rate:".to_owned(), with_rate]
             }
-            Verdict::NoMembers if advice.member_records_per_s.is_none() && !advice.estimates.is_empty() => {
-                vec![format!(
-                    "anabranch advise {here} --rate RECORDS_PER_SECOND {group}"
-                )]
+            Verdict::Unknown if standing == Some(Standing::Overdue) => vec![
+                "# look at that member's log. If it only commits rarely, watch for longer:".to_owned(),
+                format!("anabranch advise {here} {}{group}", self.longer_watch()),
+            ],
+            Verdict::Unknown if !assessment.has_times => {
+                vec![format!("anabranch advise {here} {}{group}", self.longer_watch())]
             }
+            Verdict::NoMembers if load.rate.is_none() && !advice.estimates.is_empty() => vec![with_rate],
             Verdict::AlreadyMoved if self.is_anabranch => {
-                vec![format!("anabranch group explain {here} {group}")]
+                return vec![format!("anabranch group explain {here} {group}")];
             }
-            Verdict::AlreadyMoved => vec![format!("anabranch group explain -b NODE {group}")],
+            Verdict::AlreadyMoved => return vec![format!("anabranch group explain -b NODE {group}")],
             _ => Vec::new(),
-        }
+        };
+        let more_members = assessment.on_kafka.filter(|_| advice.is_measured).map(|row| {
+            let otherwise = if steps.is_empty() {
+                ""
+            } else {
+                ". If that is not enough:"
+            };
+            format!("# run up to {} members{otherwise}", row.members)
+        });
+        more_members.into_iter().chain(steps).collect()
     }
+
+    /// Returns the option for a longer watch than this one, with a space after it. The default may be longer.
+    fn longer_watch(&self) -> String {
+        let seconds = self.options.schedule().most_s();
+        if seconds < Schedule::UNTIL_KNOWN.most_s() {
+            return String::new();
+        }
+        format!("--watch {:.0}m ", (seconds / 20.0).min(60.0))
+    }
+}
+
+fn estimates(assessment: &Assessment) -> Vec<Estimate> {
+    let time = |seconds| {
+        if assessment.has_times {
+            DrainTime::of(seconds)
+        } else {
+            DrainTime::Unknown
+        }
+    };
+    // Without members, the ratios need no rate. With a member whose progress is not known, they would be a promise.
+    let has_ratios = !matches!(assessment.finding, Finding::Unknown(Doubt::Reader(_)));
+    let rows = assessment.estimates.iter().map(|row| Estimate {
+        members: row.members,
+        unsplit_ms: time(row.unsplit_s),
+        split_ms: time(row.split_s),
+        unordered_ms: time(row.unordered_s),
+        speedup: if has_ratios { row.speedup() } else { f64::NAN },
+        is_bound_by_key: row.is_bound_by_key(),
+    });
+    rows.collect()
+}
+
+fn notes(load: &GroupLoad, assessment: &Assessment) -> Vec<String> {
+    let mut notes = Vec::new();
+    for (reason, partitions) in &load.gaps {
+        let Some((first, others)) = partitions.split_first() else {
+            continue;
+        };
+        let others = match others.len() as u64 {
+            0 => String::new(),
+            count => format!(" and {}", plural(count, "more partition")),
+        };
+        notes.push(format!("the lag of {first}{others} is not counted: {reason}"));
+    }
+    let unsampled = Vec::from_iter(assessment.keys.values().filter_map(|keys| keys.as_ref().err()));
+    if let Some(reason) = unsampled.first() {
+        notes.push(format!(
+            "the keys of {} are not known, and a hot key would make a split slower: {reason}",
+            plural(unsampled.len() as u64, "partition")
+        ));
+    }
+    let keys = || assessment.keys.values().flatten();
+    if keys().any(|keys| keys.has_keyless) {
+        notes.push("there are records without a key, and a split keeps no order among those".to_owned());
+    }
+    let backlogs = load.backlogs();
+    let records: f64 = backlogs.iter().map(|one| one.records).sum();
+    if records < SPARSE_BELOW * backlogs.iter().map(|one| one.lag() as f64).sum::<f64>() {
+        notes.push(format!(
+            "the lag counts offsets. The times count about {} records, without transaction markers, aborted records \
+             and what compaction has removed",
+            grouped(records.round() as u64)
+        ));
+    }
+    if keys().any(|keys| keys.has_aborted) {
+        notes.push(
+            "the backlog has aborted records. Members with isolation.level=read_uncommitted, Java's default, process \
+             those too"
+                .to_owned(),
+        );
+    }
+    let delaying = load
+        .readers
+        .iter()
+        .filter(|one| one.standing == Standing::FixedDelay);
+    if let Some(one) = delaying.flat_map(|one| &one.backlogs).max_by_key(|one| one.lag())
+        && assessment.has_times
+    {
+        notes.push(format!(
+            "the lag of {} is a fixed delay, as in a retry topic, and the times leave it out",
+            one.at
+        ));
+    }
+    let behind = load.readers.iter().filter(|one| one.standing == Standing::Behind);
+    let burst: f64 = behind.filter_map(|one| Some(one.lone_burst?.offsets)).sum();
+    if burst > 0.0 {
+        notes.push(format!(
+            "{} records arrived at once, and the times assume that this does not happen again",
+            grouped(burst as u64)
+        ));
+    }
+    notes
 }
 
 fn hot_partition(backlog: &Backlog, keys: Option<&Keys>, registry: Option<&Registry>) -> HotPartition {
@@ -291,7 +331,7 @@ fn hot_partition(backlog: &Backlog, keys: Option<&Keys>, registry: Option<&Regis
             sampled
                 .schema_header
                 .as_deref()
-                .filter(|_| name == Part::Key.header())
+                .filter(|_| name == KEY_SCHEMA_HEADER)
         };
         // The beginning of a key could be read as another key.
         let decoded = registry
@@ -316,104 +356,11 @@ fn hot_partition(backlog: &Backlog, keys: Option<&Keys>, registry: Option<&Regis
     };
     HotPartition {
         topic: backlog.at.topic.clone(),
-        partition: backlog.at.partition,
+        partition: backlog.at.index,
         lag: backlog.lag(),
+        records: backlog.records.round() as u64,
         arrivals_per_s: backlog.arrivals_per_s,
         sampled_records: keys.map_or(0, |keys| keys.records),
         hot_keys: keys.iter().flat_map(|keys| &keys.hot).map(hot_key).collect(),
-    }
-}
-
-/// Returns whether members share a partition, or a node's placeholder holds the group in Kafka.
-fn has_moved(group: &GroupDescription) -> bool {
-    let mut seen = BTreeSet::new();
-    group.assignor.starts_with("anabranch-")
-        || !group
-            .members
-            .iter()
-            .flat_map(|member| &member.assignment)
-            .all(|at| seen.insert(at))
-}
-
-fn verdict(group: &GroupDescription, load: &GroupLoad, advice: &Advice) -> (Verdict, String) {
-    let unknown = |why: &str| (Verdict::Unknown, format!("has an unknown gain: {why}"));
-    if has_moved(group) {
-        return (Verdict::AlreadyMoved, "is served by Anabranch already".to_owned());
-    }
-    let lasting = advice.obstacles.iter().find(|one| !one.lifted_by_enable);
-    if advice.members == 0 && lasting.is_none() {
-        return (
-            Verdict::NoMembers,
-            "has no members, so there is nothing to gain until it runs".to_owned(),
-        );
-    }
-    let Some(largest) = advice.partitions.first() else {
-        if !load.gaps.is_empty() || load.readers.is_empty() {
-            return unknown("its lag is not known in every partition");
-        }
-        return (
-            Verdict::KeepsUp,
-            "has nothing to gain now: it has no backlog that is worth a split".to_owned(),
-        );
-    };
-    if let Some(obstacle) = lasting {
-        return (
-            Verdict::CannotBeSplit,
-            format!("cannot be split: {}", obstacle.text),
-        );
-    }
-    if !load.is_assigned {
-        return unknown("no member has a partition, as during a rebalance");
-    }
-    if load.rate.is_none() {
-        return unknown("it has a backlog, but no member was seen to work on it steadily");
-    }
-    let rows = || {
-        advice
-            .estimates
-            .iter()
-            .filter(|row| row.members >= advice.members)
-    };
-    match rows().find(|row| row.speedup >= SPEEDUP_MIN) {
-        Some(_) if largest.sampled_records == 0 => {
-            unknown("that depends on its keys, which were not sampled")
-        }
-        Some(row) if row.members == advice.members => (
-            Verdict::Gains,
-            format!("would gain from splitting: its {}", comparison(row)),
-        ),
-        Some(row) => (
-            Verdict::GainsWithMoreMembers,
-            format!("would gain from splitting with more members: {}", comparison(row)),
-        ),
-        None => (
-            Verdict::NothingToGain,
-            format!("has nothing to gain: {}", why_no_gain(advice)),
-        ),
-    }
-}
-
-fn why_no_gain(advice: &Advice) -> String {
-    let records = |(one, key): &(&HotPartition, &HotKey)| (one.lag as f64 * key.fraction) as u64;
-    let hottest = advice
-        .partitions
-        .iter()
-        .filter_map(|one| Some((one, one.hot_keys.first()?)))
-        .max_by_key(records);
-    match (advice.estimates.last(), hottest) {
-        (Some(row), Some((one, key))) if row.is_bound_by_key => format!(
-            "one key has {} of the backlog of {}-{}, and a key stays with one member",
-            percent(key.fraction),
-            one.topic,
-            one.partition
-        ),
-        (Some(row), _) if row.split_ms == DrainTime::Never => format!(
-            "records arrive faster than {} would process them; try more with --members",
-            plural(row.members, "member")
-        ),
-        (row, _) => format!(
-            "with up to {} it is about as fast without splitting",
-            plural(row.map_or(0, |row| row.members), "member")
-        ),
     }
 }

@@ -1,15 +1,13 @@
 //! `anabranch advise`: estimates what splitting would gain for the groups of any Kafka cluster. It only reads.
 //!
 //! ```text
-//! watch (offsets over time) -> load (rates, backlogs) -> sample (keys) -> forecast (times) -> advice -> text
-//!                                                                         obstacles --------'
+//! watch (offsets over time) -> anabranch_advice (rates, keys, times, finding) -> advice, summary -> text
+//!                                                                   obstacles ------'
 //! ```
 
 mod advice;
-mod forecast;
-mod load;
 mod obstacles;
-mod sample;
+mod summary;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -18,7 +16,7 @@ mod watch;
 use std::cmp::Reverse;
 use std::time::{Duration, Instant};
 
-use anabranch_core::elastic::ElasticSettings;
+use anabranch_advice::{GroupLoad, Samples, Schedule};
 use anabranch_registry::Registry;
 use anabranch_server::admin::checklist::CHECKLIST;
 use anabranch_server::settings::{parse_duration_ms, parse_size_bytes};
@@ -26,10 +24,8 @@ use indicatif::{ProgressBar, ProgressFinish};
 use serde::Serialize;
 
 use self::advice::{Advice, Advisor};
-use self::load::GroupLoad;
 use self::obstacles::Catalog;
 pub(crate) use self::obstacles::topic_signs;
-use self::sample::Samples;
 use crate::client::{Admin, Connection, Fetcher};
 use crate::failure::{Failure, Outcome};
 use crate::number::number;
@@ -60,9 +56,9 @@ pub(crate) struct Args {
 
 #[derive(Debug, Default, clap::Args)]
 struct Options {
-    /// How long to watch. A member's rate is measured between two of its commits.
-    #[arg(long, value_name = "DURATION", default_value = "20s", value_parser = watch_time)]
-    watch: Duration,
+    /// How long to watch. Without it, the command watches on for up to 4m while a member has not committed often enough [default: 20s].
+    #[arg(long, value_name = "DURATION", value_parser = watch_time)]
+    watch: Option<Duration>,
     /// The budget for reading keys, for all groups together; 0 reads no record.
     #[arg(long, value_name = "SIZE", default_value = "64MiB", value_parser = parse_size_bytes)]
     sample_bytes: u64,
@@ -72,6 +68,14 @@ struct Options {
     /// Records that one member processes in a second, in place of the measured rate.
     #[arg(long, value_name = "RECORDS", value_parser = rate)]
     rate: Option<f64>,
+}
+
+impl Options {
+    fn schedule(&self) -> Schedule {
+        self.watch.map_or(Schedule::UNTIL_KNOWN, |time| {
+            Schedule::exactly(time.as_secs_f64())
+        })
+    }
 }
 
 fn watch_time(text: &str) -> Result<Duration, String> {
@@ -115,7 +119,7 @@ pub(crate) fn run(args: &Args, format: Format) -> Outcome {
 pub(crate) fn explain(admin: &Admin, connection: &Connection, group: &str, format: Format) -> Outcome {
     // Long enough for two commits at the clients' default interval.
     let options = Options {
-        watch: Duration::from_secs(12),
+        watch: Some(Duration::from_secs(12)),
         sample_bytes: 16 << 20,
         ..Options::default()
     };
@@ -162,42 +166,50 @@ fn advise(
     // A group that cannot be read fails the command, but only after the others are printed.
     let mut failures: Vec<Failure> = Vec::new();
     let groups = watch::describe(admin, named, &mut failures)?;
-    let history = watch::watch(admin, groups, options.watch, &progress, &mut failures)?;
-    if history.groups.is_empty() && !failures.is_empty() {
+    let watched = watch::watch(
+        admin,
+        groups,
+        options.schedule(),
+        options.rate,
+        &progress,
+        &mut failures,
+    )?;
+    if watched.groups.is_empty() && !failures.is_empty() {
         return crate::topic::merge(failures);
     }
-    let settings = ElasticSettings::default();
-    let loads = Vec::from_iter(
-        history
-            .groups
-            .iter()
-            .map(|group| GroupLoad::of(&history, group, options.rate, &settings)),
-    );
+    let history = &watched.history;
+    let loads = |samples: &Samples| {
+        let groups = watched.groups.iter();
+        Vec::from_iter(groups.map(|group| GroupLoad::of(history, &group.history, options.rate, samples)))
+    };
     let (fetcher, deadline) = (Fetcher::new(connection)?, Instant::now() + SAMPLE_TIME_MAX);
-    let samples = Samples::take(&loads, options.sample_bytes, |places, spent| {
-        progress.set_message(format!(
-            "sampling keys: {} of at most {}",
-            human_bytes(spent),
-            human_bytes(options.sample_bytes)
-        ));
-        (Instant::now() < deadline).then(|| fetcher.fetch(places))
-    });
+    let samples = Samples::take(
+        &loads(&Samples::default()),
+        options.sample_bytes,
+        |places, spent| {
+            progress.set_message(format!(
+                "sampling keys: {} of at most {}",
+                human_bytes(spent),
+                human_bytes(options.sample_bytes)
+            ));
+            (Instant::now() < deadline).then(|| fetcher.fetch(places))
+        },
+    );
     let advisor = Advisor {
         options,
-        settings: &settings,
         samples: &samples,
-        catalog: &Catalog::read(admin, history.logs.keys())?,
+        catalog: &Catalog::read(admin, history.logs.keys().map(|at| at.topic.as_str()))?,
         registry,
         bootstrap: connection.broker(),
         has_properties: connection.has_properties(),
         is_anabranch: matches!(admin.instance(), Ok(Some(_))),
     };
     let mut groups = Vec::from_iter(
-        history
+        watched
             .groups
             .iter()
-            .zip(&loads)
-            .map(|(group, load)| advisor.advise(&group.description, load)),
+            .zip(loads(&samples))
+            .map(|(group, load)| advisor.advise(group, &load)),
     );
     groups.sort_by_key(|advice| (advice.verdict, Reverse(advice.lag)));
     progress.finish_and_clear();

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use anabranch_advice::GroupLoad;
 use anabranch_core::elastic::names::{CONNECT_PREFIX, changelog_prefixes, is_changelog};
 use anabranch_core::group::elastic::Reason;
 use anabranch_core::group::state::{ClassicMember, Member};
 use serde::Serialize;
 
-use super::load::GroupLoad;
-use crate::client::{Admin, GroupDescription, GroupMember, TopicPartition};
+use crate::client::{Admin, GroupDescription, GroupMember, SHARE, STREAMS};
 use crate::failure::Outcome;
 
 /// A reason why the broker would not split a group.
@@ -29,13 +29,9 @@ pub(super) struct Catalog {
 }
 
 impl Catalog {
-    /// Reads the names of all topics, and the configuration of those with `partitions`, which are sorted.
-    pub(super) fn read<'a>(
-        admin: &Admin,
-        partitions: impl Iterator<Item = &'a TopicPartition>,
-    ) -> Outcome<Self> {
-        let mut topics = Vec::from_iter(partitions.map(|at| at.topic.clone()));
-        topics.dedup();
+    /// Reads the names of all topics, and the configuration of `topics`.
+    pub(super) fn read<'a>(admin: &Admin, topics: impl Iterator<Item = &'a str>) -> Outcome<Self> {
+        let topics = Vec::from_iter(BTreeSet::from_iter(topics).into_iter().map(str::to_owned));
         let compacted = admin
             .topic_configs(&topics)?
             .into_iter()
@@ -55,7 +51,7 @@ impl Catalog {
 
     pub(super) fn obstacles(&self, group: &GroupDescription, load: &GroupLoad) -> Vec<Obstacle> {
         let mut lasting = Vec::from_iter(group.members.iter().find_map(|member| of_member(group, member)));
-        if group.members.is_empty() && load.readers.iter().any(|reader| reader.committed_per_s > 0.0) {
+        if group.members.is_empty() && load.has_committed() {
             lasting.push(
                 "it commits without having members, as Flink and consumers that use assign() do".to_owned(),
             );
@@ -68,7 +64,7 @@ impl Catalog {
             lasting.push(format!("{} is an internal topic", largest.at.topic));
         }
         let backlogs = load.readers.iter().flat_map(|reader| &reader.backlogs);
-        let signs = self.signs(group, backlogs.map(|one| &one.at));
+        let signs = self.signs(group, backlogs.map(|one| one.at.topic.as_str()));
         let obstacle = |lifted_by_enable| {
             move |text| Obstacle {
                 text,
@@ -82,15 +78,11 @@ impl Catalog {
             .collect()
     }
 
-    /// Lists the obstacles that `group enable` lifts, for a group that reads the partitions `read`.
-    fn signs<'a>(
-        &self,
-        group: &GroupDescription,
-        read: impl Iterator<Item = &'a TopicPartition>,
-    ) -> Vec<String> {
+    /// Lists the obstacles that `group enable` lifts, for a group that reads a partition of each topic in `read`.
+    fn signs<'a>(&self, group: &GroupDescription, read: impl Iterator<Item = &'a str>) -> Vec<String> {
         let mut partitions: BTreeMap<&str, usize> = BTreeMap::new();
-        for at in read {
-            *partitions.entry(&at.topic).or_default() += 1;
+        for topic in read {
+            *partitions.entry(topic).or_default() += 1;
         }
         let mut signs = Vec::new();
         for (state, words) in [
@@ -139,8 +131,25 @@ pub(crate) fn topic_signs(admin: &Admin, group: &GroupDescription) -> Outcome<Ve
         .map_err(|error| error.failure(&format!("read the offsets of group \"{}\"", group.group)))?;
     let mut read = BTreeSet::from_iter(committed.iter().map(|one| &one.at));
     read.extend(group.members.iter().flat_map(|member| &member.assignment));
-    let catalog = Catalog::read(admin, read.iter().copied())?;
-    Ok(catalog.signs(group, read.into_iter()))
+    let topics = read.iter().map(|at| at.topic.as_str());
+    Ok(Catalog::read(admin, topics.clone())?.signs(group, topics))
+}
+
+/// Returns whether members of a consumer group share a partition, or a node's placeholder holds the group in Kafka.
+pub(super) fn has_moved(group: &GroupDescription) -> bool {
+    let mut seen = BTreeSet::new();
+    let mut assigned = group.members.iter().flat_map(|member| &member.assignment);
+    group.assignor.starts_with("anabranch-") || !assigned.all(|at| seen.insert(at))
+}
+
+/// Returns whether the verdict on a group depends on how far its members are behind.
+pub(super) fn is_candidate(group: &GroupDescription) -> bool {
+    ![SHARE, STREAMS].contains(&group.kind.as_str())
+        && !has_moved(group)
+        && group
+            .members
+            .iter()
+            .all(|member| of_member(group, member).is_none())
 }
 
 /// Applies the broker's own rules to a member's client id and assignor.

@@ -59,7 +59,7 @@ fn overview(groups: &[Advice]) -> String {
     for one in groups {
         let today = one.estimates.iter().find(|row| row.members == one.members);
         // Kafka sees only the placeholder of a group that has moved.
-        let shows_members = one.verdict != Verdict::AlreadyMoved;
+        let shows_members = one.is_measured;
         let verdict = match one.verdict {
             Verdict::Gains => "gains",
             Verdict::GainsWithMoreMembers => "gains with more members",
@@ -73,7 +73,7 @@ fn overview(groups: &[Advice]) -> String {
         table.row(vec![
             one.group.clone(),
             grouped(one.lag),
-            trend(one),
+            or_dash(trend(one)),
             or_dash(shows_members.then_some(one.members)),
             or_dash(shows_members.then_some(one.idle_members)),
             time(today.map_or(DrainTime::Unknown, |row| row.unsplit_ms)),
@@ -91,16 +91,13 @@ fn details(advice: &Advice) -> String {
             text += &line(&format!("  {:<10}{value}", if index == 0 { name } else { "" }));
         }
     };
-    field(
-        "lag",
-        vec![format!(
-            "{}, {}; {} arrive",
-            grouped(advice.lag),
-            trend(advice),
-            rate(advice.arrivals_per_s)
-        )],
-    );
-    if advice.verdict != Verdict::AlreadyMoved {
+    let trend = trend(advice).map(|words| format!(", {words}"));
+    let mut lag = format!("{}{}", grouped(advice.lag), trend.unwrap_or_default());
+    if advice.is_measured || advice.arrivals_per_s > 0.0 {
+        lag += &format!("; {} arrive", rate(advice.arrivals_per_s));
+    }
+    field("lag", vec![lag]);
+    if advice.is_measured {
         let speed = advice
             .member_records_per_s
             .map(|per_s| format!("; a busy one processes {}", rate(per_s)));
@@ -172,7 +169,8 @@ fn partition(one: &HotPartition, lag: u64) -> String {
 }
 
 fn estimates(advice: &Advice) -> Vec<String> {
-    if advice.estimates.is_empty() {
+    let says_nothing = |row: &Estimate| row.unsplit_ms == DrainTime::Unknown && row.speedup.is_nan();
+    if advice.estimates.iter().all(says_nothing) {
         return Vec::new();
     }
     let shows_unordered =
@@ -202,30 +200,19 @@ fn estimates(advice: &Advice) -> Vec<String> {
     table.render().lines().map(str::to_owned).collect()
 }
 
-/// Compares the times of one member count, as a clause.
-pub(super) fn comparison(row: &Estimate) -> String {
-    format!(
-        "{} would catch up in {} instead of {}",
-        plural(row.members, "member"),
-        time(row.split_ms),
-        time(row.unsplit_ms)
-    )
-}
-
 pub(super) fn percent(fraction: f64) -> String {
     format!("{:.0} %", fraction * 100.0)
 }
 
-fn trend(advice: &Advice) -> String {
+/// Says how the lag changes; `None` if that is not known.
+fn trend(advice: &Advice) -> Option<String> {
     let per_s = advice.lag_per_s;
+    let is_known = advice.verdict == Verdict::KeepsUp || advice.member_records_per_s.is_some();
     if per_s.abs() <= advice.arrivals_per_s / 50.0 {
-        return "steady".to_owned();
+        return is_known.then(|| "steady".to_owned());
     }
-    format!(
-        "{} by {}",
-        if per_s > 0.0 { "growing" } else { "falling" },
-        rate(per_s.abs())
-    )
+    let direction = if per_s > 0.0 { "growing" } else { "falling" };
+    Some(format!("{direction} by {}", rate(per_s.abs())))
 }
 
 fn rate(per_s: f64) -> String {
@@ -236,7 +223,7 @@ fn rate(per_s: f64) -> String {
     }
 }
 
-fn time(time: DrainTime) -> String {
+pub(super) fn time(time: DrainTime) -> String {
     match time {
         DrainTime::Never => "never".to_owned(),
         DrainTime::Unknown => "-".to_owned(),

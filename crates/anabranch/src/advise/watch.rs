@@ -1,60 +1,58 @@
-//! Records the committed offsets of groups, and the end offsets of their partitions, in rounds.
+//! Reads the members and committed offsets of groups, and the end offsets of their partitions, in rounds.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use anabranch_advice::{GroupHistory, History, LogHistory, Member, Partition, Schedule};
 use anabranch_wire::ErrorCode;
 use indicatif::ProgressBar;
 
-use crate::client::{Admin, GroupDescription, OffsetSpec, TopicPartition};
+use super::obstacles::is_candidate;
+use crate::client::{Admin, GroupDescription, OffsetSpec, SHARE, TopicPartition};
 use crate::failure::{Failure, Outcome};
 use crate::group::no_group;
 use crate::output::plural;
 
-const ROUNDS_MAX: u32 = 80;
-const PERIOD_MIN: Duration = Duration::from_millis(250);
-
-/// The offset of one partition in each round in which it had one.
+/// One group.
 #[derive(Debug, Default)]
-pub(super) struct Series(Vec<i64>);
-
-impl Series {
-    pub(super) fn record(&mut self, round: usize, offset: i64) {
-        self.0.resize(round, -1);
-        self.0.push(offset);
-    }
-
-    pub(super) fn at(&self, round: usize) -> Option<u64> {
-        u64::try_from(*self.0.get(round)?).ok()
-    }
-}
-
-/// The offsets of one log.
-#[derive(Debug, Default)]
-pub(super) struct LogHistory {
-    pub(super) start: u64,
-    pub(super) ends: Series,
-    /// Why it was not watched to the end.
-    pub(super) error: Option<String>,
-}
-
-/// The offsets of one group.
-#[derive(Debug, Default)]
-pub(super) struct GroupHistory {
-    /// As of the last round.
+pub(super) struct WatchedGroup {
+    /// As it was last seen outside a rebalance.
     pub(super) description: GroupDescription,
-    /// The ids of members whose assignment differs from that before the first round.
-    pub(super) reassigned: BTreeSet<String>,
-    pub(super) commits: BTreeMap<TopicPartition, Series>,
+    pub(super) history: GroupHistory,
+    /// The unfinished records of a share group, which commits no offsets.
+    pub(super) share_lag: u64,
 }
 
 /// Everything that was watched.
 #[derive(Debug, Default)]
-pub(super) struct History {
-    /// The time of each round, in seconds since the first.
-    pub(super) times: Vec<f64>,
-    pub(super) logs: BTreeMap<TopicPartition, LogHistory>,
-    pub(super) groups: Vec<GroupHistory>,
+pub(super) struct Watched {
+    pub(super) history: History,
+    pub(super) groups: Vec<WatchedGroup>,
+}
+
+fn partition(at: TopicPartition) -> Partition {
+    Partition {
+        topic: at.topic,
+        index: at.partition,
+    }
+}
+
+fn topic_partition(at: &Partition) -> TopicPartition {
+    TopicPartition {
+        topic: at.topic.clone(),
+        partition: at.index,
+    }
+}
+
+impl WatchedGroup {
+    pub(super) fn describe(&mut self, round: usize, description: GroupDescription) {
+        let members = description.members.iter().map(|member| Member {
+            partitions: member.assignment.iter().cloned().map(partition).collect(),
+            subscription: member.subscription.clone(),
+        });
+        self.history.record_members(round, members.collect());
+        self.description = description;
+    }
 }
 
 /// Describes the named groups, or all if none is named.
@@ -74,74 +72,76 @@ pub(super) fn describe(
         );
     }
     let mut groups = Vec::new();
+    let mut missing = BTreeSet::new();
     for (id, described) in admin.describe_many(&Vec::from_iter(ids))? {
         match described {
             Ok(group) if group.state != "Dead" => groups.push(group),
             Err(error) if !error.is(ErrorCode::GroupIdNotFound) => {
                 failures.push(error.failure(&format!("describe group \"{id}\"")));
             }
-            // It was deleted after the listing.
-            _ if named.is_empty() => {}
-            _ => failures.push(no_group(&id)),
+            _ => drop(missing.insert(id)),
         }
+    }
+    if named.is_empty() {
+        // Those that are missing were deleted after the listing.
+        groups.extend(admin.streams_groups()?);
+    } else if !missing.is_empty() {
+        let streams = admin.streams_groups()?.into_iter();
+        groups.extend(streams.filter(|one| missing.remove(&one.group)));
+        failures.extend(missing.iter().map(|id| no_group(id)));
     }
     Ok(groups)
 }
 
-/// Watches groups for `time`. A group whose offsets cannot be read is left out, and added to `failures`.
+/// Watches groups. A group whose offsets cannot be read is left out, and added to `failures`.
 pub(super) fn watch(
     admin: &Admin,
     groups: Vec<GroupDescription>,
-    time: Duration,
+    schedule: Schedule,
+    given_rate: Option<f64>,
     progress: &ProgressBar,
     failures: &mut Vec<Failure>,
-) -> Outcome<History> {
-    let groups = groups.into_iter().map(|description| GroupHistory {
-        description,
-        ..GroupHistory::default()
-    });
-    let mut history = History {
-        groups: groups.collect(),
-        ..History::default()
-    };
-    let began = Instant::now();
-    while !history.groups.is_empty() {
-        let at = began.elapsed();
-        progress.set_message(format!(
-            "watching {}: {} of {} s",
-            plural(history.groups.len() as u64, "group"),
-            at.as_secs(),
-            time.as_secs()
-        ));
-        if at >= time {
-            history.read_assignments(admin, failures)?;
-        }
-        let round = history.times.len();
-        history.times.push(began.elapsed().as_secs_f64());
-        history.read_commits(admin, round, failures)?;
-        history.read_logs(admin, OffsetSpec::Latest, |log, offset| {
-            log.ends.record(round, offset);
-        })?;
-        if at >= time {
-            break;
-        }
-        // The cluster works on these requests for at most half of the time.
-        let period = (time / ROUNDS_MAX)
-            .max(PERIOD_MIN)
-            .max(2 * (began.elapsed() - at));
-        std::thread::sleep((at + period).min(time).saturating_sub(began.elapsed()));
+) -> Outcome<Watched> {
+    let mut watched = Watched::default();
+    for description in groups {
+        let mut group = WatchedGroup::default();
+        group.describe(0, description);
+        watched.groups.push(group);
     }
-    history.read_logs(admin, OffsetSpec::Earliest, |log, offset| {
-        log.start = offset.max(0) as u64;
-    })?;
-    Ok(history)
+    let began = Instant::now();
+    while !watched.groups.is_empty() {
+        let at = began.elapsed();
+        progress.set_message(progress_text(watched.groups.len(), at, schedule));
+        watched.read_round(admin, at, schedule, failures)?;
+        let candidates = watched.groups.iter().filter(|one| is_candidate(&one.description));
+        let histories = candidates.map(|one| &one.history);
+        let Some(next_s) = schedule.next_round_s(&watched.history, histories, given_rate) else {
+            break;
+        };
+        // The cluster works on these requests for at most half of the time.
+        let rested = at + 2 * began.elapsed().saturating_sub(at);
+        let next = Duration::from_secs_f64(next_s).max(rested);
+        let next = next.min(Duration::from_secs_f64(schedule.most_s()));
+        std::thread::sleep(next.saturating_sub(began.elapsed()));
+    }
+    watched.read_starts(admin)?;
+    watched.read_share_lags(admin, failures)?;
+    Ok(watched)
 }
 
-impl History {
-    pub(super) fn seconds(&self) -> f64 {
-        self.times.last().copied().unwrap_or(0.0)
+fn progress_text(groups: usize, passed: Duration, schedule: Schedule) -> String {
+    let groups = plural(groups as u64, "group");
+    let passed_s = passed.as_secs();
+    if passed.as_secs_f64() < schedule.least_s() {
+        return format!("watching {groups}: {passed_s} of {} s", schedule.least_s());
     }
+    format!(
+        "watching {groups} until the members have committed often enough: {passed_s} of at most {} s; --watch sets the time",
+        schedule.most_s()
+    )
+}
 
+impl Watched {
     fn ids(&self) -> Vec<String> {
         self.groups
             .iter()
@@ -149,32 +149,63 @@ impl History {
             .collect()
     }
 
-    fn read_commits(&mut self, admin: &Admin, round: usize, failures: &mut Vec<Failure>) -> Outcome {
-        let committed = admin.committed_many(&self.ids())?;
-        for (mut group, (id, offsets)) in std::mem::take(&mut self.groups).into_iter().zip(committed) {
-            let offsets = match offsets {
-                Ok(offsets) => offsets,
-                Err(error) => {
-                    failures.push(error.failure(&format!("read the offsets of group \"{id}\"")));
-                    continue;
-                }
-            };
-            for one in offsets {
-                group.commits.entry(one.at).or_default().record(round, one.offset);
-            }
-            let assigned = group
-                .description
-                .members
-                .iter()
-                .flat_map(|member| &member.assignment);
-            for at in assigned.chain(group.commits.keys()) {
-                if !self.logs.contains_key(at) {
-                    self.logs.insert(at.clone(), LogHistory::default());
-                }
-            }
-            self.groups.push(group);
+    fn read_round(
+        &mut self,
+        admin: &Admin,
+        at: Duration,
+        schedule: Schedule,
+        failures: &mut Vec<Failure>,
+    ) -> Outcome {
+        let round = self.history.times.len();
+        self.history.times.push(at.as_secs_f64());
+        self.read_commits(admin, round, failures)?;
+        self.read_logs(admin, OffsetSpec::Latest, |log, offset| {
+            log.ends.record(round, offset);
+        })?;
+        if round == 0 {
+            self.read_starts(admin)?;
+        }
+        if schedule.reads_members(&self.history) {
+            self.read_members(admin, round, failures)?;
         }
         Ok(())
+    }
+
+    fn read_commits(&mut self, admin: &Admin, round: usize, failures: &mut Vec<Failure>) -> Outcome {
+        let with_offsets = self.groups.iter().filter(|one| one.description.kind != SHARE);
+        let ids = Vec::from_iter(with_offsets.map(|one| one.description.group.clone()));
+        let mut committed = admin.committed_many(&ids)?.into_iter();
+        self.groups.retain_mut(|group| {
+            if group.description.kind == SHARE {
+                return true;
+            }
+            match committed.next() {
+                Some((_, Ok(offsets))) => {
+                    for one in offsets {
+                        let commits = group.history.commits.entry(partition(one.at));
+                        commits.or_default().record(round, one.offset);
+                    }
+                }
+                Some((id, Err(error))) => {
+                    failures.push(error.failure(&format!("read the offsets of group \"{id}\"")));
+                    return false;
+                }
+                None => {}
+            }
+            for at in group.history.partitions() {
+                if !self.history.logs.contains_key(at) {
+                    self.history.logs.insert(at.clone(), LogHistory::default());
+                }
+            }
+            true
+        });
+        Ok(())
+    }
+
+    fn read_starts(&mut self, admin: &Admin) -> Outcome {
+        self.read_logs(admin, OffsetSpec::Earliest, |log, offset| {
+            log.start = offset.max(0) as u64;
+        })
     }
 
     fn read_logs(
@@ -183,34 +214,47 @@ impl History {
         spec: OffsetSpec,
         store: impl Fn(&mut LogHistory, i64),
     ) -> Outcome {
+        let logs = &mut self.history.logs;
         // A partition without a leader would hold up every round until the timeout.
-        let healthy = self.logs.iter().filter(|(_, log)| log.error.is_none());
-        for one in admin.list_offsets(&Vec::from_iter(healthy.map(|(at, _)| (at.clone(), spec))))? {
-            let log = self.logs.entry(one.at).or_default();
+        let healthy = logs.iter().filter(|(_, log)| log.error.is_none());
+        let wanted = Vec::from_iter(healthy.map(|(at, _)| (topic_partition(at), spec)));
+        for one in admin.list_offsets(&wanted)? {
+            let log = logs.entry(partition(one.at)).or_default();
             log.error = one.error.map(|error| error.sentence());
             store(log, one.offset);
         }
         Ok(())
     }
 
-    fn read_assignments(&mut self, admin: &Admin, failures: &mut Vec<Failure>) -> Outcome {
-        let described = admin.describe_many(&self.ids())?;
-        for (group, (id, now)) in self.groups.iter_mut().zip(described) {
-            match now {
+    /// Describes the groups again. One for which that fails is left out, and added to `failures`.
+    fn read_members(&mut self, admin: &Admin, round: usize, failures: &mut Vec<Failure>) -> Outcome {
+        let mut described = admin.describe_many(&self.ids())?.into_iter();
+        self.groups.retain_mut(|group| {
+            match described.next() {
                 // In the midst of a rebalance Kafka shows no assignments, and the earlier ones say more.
-                Ok(now) if now.state.ends_with("Rebalance") => {}
-                Ok(now) => {
-                    let before = group.description.members.iter();
-                    let before =
-                        BTreeSet::from_iter(before.map(|member| BTreeSet::from_iter(&member.assignment)));
-                    let changed = now
-                        .members
-                        .iter()
-                        .filter(|member| !before.contains(&BTreeSet::from_iter(&member.assignment)));
-                    group.reassigned = changed.map(|member| member.consumer_id.clone()).collect();
-                    group.description = now;
+                Some((_, Ok(now))) if !now.state.ends_with("Rebalance") && now.state != "Dead" => {
+                    group.describe(round, now);
                 }
-                Err(error) => failures.push(error.failure(&format!("describe group \"{id}\" again"))),
+                Some((id, Err(error))) if !error.is(ErrorCode::GroupIdNotFound) => {
+                    failures.push(error.failure(&format!("describe group \"{id}\" again")));
+                    return false;
+                }
+                _ => {}
+            }
+            true
+        });
+        Ok(())
+    }
+
+    fn read_share_lags(&mut self, admin: &Admin, failures: &mut Vec<Failure>) -> Outcome {
+        for group in self.groups.iter_mut().filter(|one| one.description.kind == SHARE) {
+            let id = &group.description.group;
+            match admin.share_offsets(id)? {
+                Ok(offsets) => {
+                    let lags = offsets.iter().filter_map(|one| u64::try_from(one.lag?).ok());
+                    group.share_lag = lags.fold(0, u64::saturating_add);
+                }
+                Err(error) => failures.push(error.failure(&format!("read the offsets of group \"{id}\""))),
             }
         }
         Ok(())

@@ -1,16 +1,19 @@
-//! Reads a few record batches at given offsets, outside any group.
+//! Reads a few record batches at given offsets, outside any group, with `isolation.level=read_committed`.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use anabranch_advice::{FETCH_BYTES, FETCHES_MAX, Fetched, Partition};
 use anabranch_client::router::{Router, Target};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::FetchRequest;
 use anabranch_wire::msg::fetch::{FetchPartition, FetchTopic};
 use tokio::runtime::Runtime;
 
-use super::{Connection, TopicPartition};
+use super::Connection;
 use crate::failure::Outcome;
+
+const READ_COMMITTED: i8 = 1;
 
 /// A client that reads several partitions at a time.
 pub(crate) struct Fetcher {
@@ -20,18 +23,12 @@ pub(crate) struct Fetcher {
 }
 
 impl Fetcher {
-    /// The most requests in flight.
-    pub(crate) const REQUESTS_MAX: usize = 8;
-
-    /// The bytes that one request asks for. A broker returns a larger first batch whole.
-    pub(crate) const BYTES: i32 = 16 << 10;
-
     pub(crate) fn new(connection: &Connection) -> Outcome<Self> {
         let router = Router::new(
             &connection.servers()?,
             connection.own_config()?,
             4..=12,
-            Self::REQUESTS_MAX,
+            FETCHES_MAX,
         );
         Ok(Self {
             runtime: super::runtime()?,
@@ -41,11 +38,11 @@ impl Fetcher {
     }
 
     /// Returns the batches at each offset, of which the last may be cut off, or why they cannot be read.
-    pub(crate) fn fetch(&self, places: &[(TopicPartition, i64)]) -> Vec<Result<Vec<u8>, String>> {
-        let start = |(at, offset)| {
+    pub(crate) fn fetch(&self, places: &[(Partition, u64)]) -> Vec<Result<Fetched, String>> {
+        let start = |(at, offset): (Partition, u64)| {
             let (router, timeout) = (Arc::clone(&self.router), self.timeout);
             self.runtime.spawn(async move {
-                let fetched = fetch_one(&router, &at, offset, timeout).await;
+                let fetched = fetch_one(&router, &at, offset as i64, timeout).await;
                 fetched.inspect_err(|_| router.forget_leaders(&at.topic))
             })
         };
@@ -59,24 +56,25 @@ impl Fetcher {
 
 async fn fetch_one(
     router: &Router,
-    at: &TopicPartition,
+    at: &Partition,
     offset: i64,
     timeout: Duration,
-) -> Result<Vec<u8>, String> {
-    let leader = router.leaders(&[(&at.topic, at.partition)]).await.pop();
+) -> Result<Fetched, String> {
+    let leader = router.leaders(&[(&at.topic, at.index)]).await.pop();
     let leader = leader
         .ok_or("the partition has no leader")?
         .map_err(|failed| failed.error.to_string())?;
     let partition = FetchPartition {
-        partition: at.partition,
+        partition: at.index,
         fetch_offset: offset,
-        partition_max_bytes: Fetcher::BYTES,
+        partition_max_bytes: FETCH_BYTES,
         ..Default::default()
     };
     let request = FetchRequest {
         max_wait_ms: 500,
         min_bytes: 1,
-        max_bytes: Fetcher::BYTES,
+        max_bytes: FETCH_BYTES,
+        isolation_level: READ_COMMITTED,
         topics: vec![FetchTopic {
             topic: at.topic.clone(),
             partitions: vec![partition],
@@ -91,10 +89,13 @@ async fn fetch_one(
     let data = topics.into_iter().flat_map(|topic| topic.partitions).next();
     let data = data.ok_or("the broker returned nothing, as it does when a quota is exceeded")?;
     match ErrorCode::from_i16(data.error_code) {
-        Some(ErrorCode::None) => Ok(data
-            .records
-            .map(|records| records.into_bytes().into())
-            .unwrap_or_default()),
+        Some(ErrorCode::None) => Ok(Fetched {
+            batches: data
+                .records
+                .map(|records| records.into_bytes().into())
+                .unwrap_or_default(),
+            aborted: data.aborted_transactions.unwrap_or_default(),
+        }),
         Some(code) => Err(super::as_clause(code.meaning())),
         None => Err(format!("error {}", data.error_code)),
     }

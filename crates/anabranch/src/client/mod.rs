@@ -22,8 +22,8 @@ mod watch;
 
 pub(crate) use admin::{
     Admin, ApiError, ConfigChange, ConfigEntry, ConfigOwner, Entity, GroupDescription, GroupMember, NewTopic,
-    Node, OffsetSpec, PartitionDescription, PartitionOffset, Rule, RuleFilter, SHARE, TopicDescription,
-    TopicPartition, Transaction,
+    Node, OffsetSpec, PartitionDescription, PartitionOffset, Rule, RuleFilter, SHARE, STREAMS,
+    TopicDescription, TopicPartition, Transaction,
 };
 pub(crate) use admin_url::{AdminUrl, Invocation};
 pub(crate) use connection::{Connection, Early, is_loopback, property};

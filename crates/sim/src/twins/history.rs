@@ -3,6 +3,7 @@
 use anabranch_core::cursor::SliceOffset;
 use anabranch_core::ids::Offset;
 
+use super::advice::GroupLog;
 use super::input::Record;
 use super::time::{Micros, ORIGIN};
 
@@ -37,6 +38,7 @@ pub(super) struct History {
     /// The numbers of members that the autoscaler was asked for.
     pub(super) desired_members: Vec<u64>,
     pub(super) ended: Micros,
+    pub(super) group_log: GroupLog,
 }
 
 impl History {
@@ -54,6 +56,7 @@ impl History {
             heartbeat_interval: 0,
             desired_members: Vec::new(),
             ended: ORIGIN,
+            group_log: GroupLog::default(),
         }
     }
 

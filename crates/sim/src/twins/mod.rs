@@ -9,6 +9,7 @@
 //!
 //! A `run` has a `broker`, which is the engine and the store, and a model `member` for each consumer.
 
+pub mod advice;
 mod application;
 mod broker;
 mod cases;

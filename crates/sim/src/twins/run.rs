@@ -91,6 +91,17 @@ pub(super) fn run(
     twin: Twin,
     is_traced: bool,
 ) -> Result<(History, Vec<String>)> {
+    run_longer(application, records, twin, is_traced, 0)
+}
+
+/// Runs one twin as [`run`] does, and for at least `extra` after its last record.
+pub(super) fn run_longer(
+    application: &Application,
+    records: &[Record],
+    twin: Twin,
+    is_traced: bool,
+    extra: Micros,
+) -> Result<(History, Vec<String>)> {
     let mut broker = Broker::start(application.partitions, &settings(application, twin))?;
     broker.trace = is_traced.then(Vec::new);
     let mut run = Run {
@@ -110,7 +121,7 @@ pub(super) fn run(
     run.set_up();
     run.process_all()?;
     let history = &run.world.history;
-    let mut end = history.last_progress;
+    let mut end = history.last_progress + extra;
     if history.shared_until().is_some() {
         end = end.max(micros(
             merge_deadline_s(application, records, history) + MERGE_WATCH_S,

@@ -6,6 +6,7 @@ use anabranch_client::{Error, ErrorKind, Route, is_moved};
 use anabranch_wire::ErrorCode;
 use anabranch_wire::msg::consumer_protocol::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
 use anabranch_wire::msg::describe_groups::{DescribedGroup, DescribedGroupMember};
+use anabranch_wire::msg::list_groups::ListedGroup;
 use anabranch_wire::msg::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use anabranch_wire::msg::{
     ConsumerGroupDescribeRequest, DeleteGroupsRequest, DescribeGroupsRequest, ListGroupsRequest,
@@ -25,6 +26,8 @@ const STATES: [&str; 5] = [
 ];
 const TYPES: [&str; 3] = [CLASSIC, CONSUMER, SHARE];
 pub(crate) const SHARE: &str = "Share";
+/// The type of a Kafka Streams application with `group.protocol=streams` (KIP-1071).
+pub(crate) const STREAMS: &str = "Streams";
 const CLASSIC: &str = "Classic";
 const CONSUMER: &str = "Consumer";
 
@@ -62,8 +65,8 @@ pub(crate) struct GroupMember {
 }
 
 impl Admin {
-    /// All consumer and share groups, and the errors of coordinators that did not list theirs.
-    pub(crate) fn list_groups(&self) -> Outcome<(Vec<GroupListing>, Vec<ApiError>)> {
+    /// Returns the groups of all types, and the errors of coordinators that did not list theirs.
+    fn list_all_groups(&self) -> Outcome<(Vec<ListedGroup>, Vec<ApiError>)> {
         let (mut groups, mut errors) = (BTreeMap::new(), Vec::new());
         for node in self.node_ids()? {
             let listed = self.call(Route::Node(node), 0..=5, &ListGroupsRequest::default(), |got| {
@@ -75,8 +78,27 @@ impl Admin {
                 Err(error) => errors.push(error),
             }
         }
+        Ok((groups.into_values().collect(), errors))
+    }
+
+    /// Returns the groups of the type [`STREAMS`] that coordinators list, without their members.
+    pub(crate) fn streams_groups(&self) -> Outcome<Vec<GroupDescription>> {
+        let groups = self.list_all_groups()?.0.into_iter();
+        let streams = groups.filter(|one| one.group_type.eq_ignore_ascii_case(STREAMS));
+        let described = streams.map(|one| GroupDescription {
+            state: known(&STATES, &one.group_state),
+            kind: STREAMS.to_owned(),
+            group: one.group_id,
+            ..GroupDescription::default()
+        });
+        Ok(described.collect())
+    }
+
+    /// All consumer and share groups, and the errors of coordinators that did not list theirs.
+    pub(crate) fn list_groups(&self) -> Outcome<(Vec<GroupListing>, Vec<ApiError>)> {
+        let (groups, errors) = self.list_all_groups()?;
         let groups = groups
-            .into_values()
+            .into_iter()
             .filter(|one| has_consumers(&one.protocol_type) || one.protocol_type == "share");
         let groups = groups.map(|one| GroupListing {
             state: known(&STATES, &one.group_state),

@@ -24,7 +24,7 @@ use super::{Connection, is_loopback};
 use crate::failure::{Failure, Outcome};
 
 pub(crate) use configs::{ConfigChange, ConfigEntry, ConfigOwner, Instance};
-pub(crate) use groups::{GroupDescription, GroupMember, SHARE};
+pub(crate) use groups::{GroupDescription, GroupMember, SHARE, STREAMS};
 pub(crate) use offsets::{OffsetSpec, PartitionOffset, TopicPartition};
 pub(crate) use security::{Entity, Rule, RuleFilter};
 pub(crate) use topics::{NewTopic, Node, PartitionDescription, TopicDescription};

@@ -99,6 +99,8 @@ impl Fetcher {
             self.partitions.insert(partition, Partition::default());
             self.without_position.insert(partition);
             world.history.note_assigned(partition);
+            let now = world.now();
+            world.history.group_log.assign(now, partition, self.member);
         }
     }
 

@@ -211,6 +211,8 @@ impl Member {
         if commits && !commits_ahead {
             self.auto_commit(world);
         }
+        let now = world.now();
+        world.history.group_log.poll(now, self.index);
         self.take_records(world);
         if commits && commits_ahead {
             self.auto_commit(world);
@@ -388,6 +390,8 @@ impl Member {
         for (partition, error) in response.into_iter().flat_map(|(_, partitions)| partitions) {
             if error.is_ok() {
                 self.fetcher.note_committed(partition);
+                let now = world.now();
+                world.history.group_log.commit(now, partition, &offsets);
             } else {
                 let index = self.index;
                 world

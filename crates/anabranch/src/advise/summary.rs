@@ -1,0 +1,171 @@
+//! The verdict on one group, and the sentence that says it. The simplest remedy comes first.
+
+use anabranch_advice::{Assessment, Doubt, Estimate, Finding, GroupLoad, Reader, Standing};
+
+use super::advice::{Advice, DrainTime, HotKey, HotPartition, Verdict};
+use super::obstacles::has_moved;
+use super::text::{percent, time};
+use crate::client::{GroupDescription, SHARE, STREAMS};
+use crate::output::plural;
+
+/// Returns the verdict, and the words that follow the group's name. `advice` has all but those.
+pub(super) fn verdict(
+    group: &GroupDescription,
+    load: &GroupLoad,
+    assessment: &Assessment,
+    advice: &Advice,
+) -> (Verdict, String) {
+    let cannot_be_split = |words: &str| (Verdict::CannotBeSplit, words.to_owned());
+    if group.kind == SHARE {
+        return cannot_be_split(
+            "is a share group, whose members share the records of a partition already: to be faster, add members",
+        );
+    }
+    if group.kind == STREAMS {
+        return cannot_be_split("is a Kafka Streams group, and cannot be split: it keeps state by partition");
+    }
+    if has_moved(group) {
+        return (Verdict::AlreadyMoved, "is served by Anabranch already".to_owned());
+    }
+    match advice.obstacles.iter().find(|one| !one.lifted_by_enable) {
+        Some(obstacle) if !advice.partitions.is_empty() => {
+            let remedy = on_kafka(load, assessment).map(|words| format!("{words}; it "));
+            cannot_be_split(&format!(
+                "{}cannot be split: {}",
+                remedy.unwrap_or_default(),
+                obstacle.text
+            ))
+        }
+        None if advice.members == 0 => (
+            Verdict::NoMembers,
+            "has no members, so there is nothing to gain until it runs".to_owned(),
+        ),
+        _ => of_finding(load, assessment, advice),
+    }
+}
+
+fn of_finding(load: &GroupLoad, assessment: &Assessment, advice: &Advice) -> (Verdict, String) {
+    let remedy = on_kafka(load, assessment);
+    let after_remedy = |words: String| match &remedy {
+        Some(remedy) => format!("{remedy}; it {words}"),
+        None => words,
+    };
+    match assessment.finding {
+        Finding::KeepsUp => (
+            Verdict::KeepsUp,
+            "has nothing to gain now: it has no backlog that is worth a split".to_owned(),
+        ),
+        Finding::Unknown(doubt) => (
+            Verdict::Unknown,
+            after_remedy(format!("has an unknown gain: {}", why_unknown(load, doubt))),
+        ),
+        Finding::Gains(row) => (
+            Verdict::Gains,
+            after_remedy(format!("would gain from splitting: its {}", comparison(&row))),
+        ),
+        Finding::GainsWithMoreMembers(row) => (
+            Verdict::GainsWithMoreMembers,
+            after_remedy(format!(
+                "would gain from splitting with more members: {}",
+                comparison(&row)
+            )),
+        ),
+        Finding::NothingToGain => (
+            Verdict::NothingToGain,
+            match remedy {
+                Some(remedy) => format!("{remedy}, and need no split"),
+                None => format!("has nothing to gain: {}", why_no_gain(assessment, advice)),
+            },
+        ),
+    }
+}
+
+fn drain_time(seconds: f64) -> String {
+    time(DrainTime::of(seconds))
+}
+
+/// Says what more members would do on Kafka alone, if they would help.
+fn on_kafka(load: &GroupLoad, assessment: &Assessment) -> Option<String> {
+    let row = assessment.on_kafka?;
+    let today = assessment
+        .estimates
+        .iter()
+        .find(|row| row.members == load.members)?;
+    Some(format!(
+        "has too few members: its partitions allow {}, which on Kafka alone would catch up in {} instead of {}",
+        row.members,
+        drain_time(row.unsplit_s),
+        drain_time(today.unsplit_s)
+    ))
+}
+
+/// Compares the times of one member count, as a clause.
+fn comparison(row: &Estimate) -> String {
+    let members = plural(row.members, "member");
+    if row.split_s.is_infinite() {
+        return format!(
+            "{members} would be {:.1} times as fast, though one key gets more records than a member can process",
+            row.near_speedup
+        );
+    }
+    format!(
+        "{members} would catch up in {} instead of {}",
+        drain_time(row.split_s),
+        drain_time(row.unsplit_s)
+    )
+}
+
+fn why_unknown(load: &GroupLoad, doubt: Doubt) -> String {
+    match doubt {
+        Doubt::Lag => "its lag is not known in every partition".to_owned(),
+        Doubt::Assignment => "no member has a partition, as during a rebalance".to_owned(),
+        Doubt::Keys => "that depends on its keys, which were not sampled".to_owned(),
+        Doubt::Reader(index) => why_unmeasured(load, &load.readers[index]),
+    }
+}
+
+fn why_unmeasured(load: &GroupLoad, reader: &Reader) -> String {
+    let Some(largest) = reader.backlogs.iter().max_by_key(|one| one.lag()) else {
+        return "the progress of a member is not known".to_owned();
+    };
+    let member = format!("the member with {}", largest.at);
+    match reader.standing {
+        Standing::Overdue => format!(
+            "{member} has not passed offset {} for {}. If it is stalled, the group never catches up, with or without \
+             splitting",
+            largest.offsets.start,
+            drain_time(reader.silent_s().floor())
+        ),
+        Standing::FixedDelay => format!(
+            "the lag of {member} neither grows nor shrinks. It delays records on purpose, as for a retry topic, or is \
+             just as fast as they arrive"
+        ),
+        _ if load.has_rebalanced => format!("the group has rebalanced, and {member} was not measured since"),
+        _ => format!("{member} has not committed often enough to show whether it is behind"),
+    }
+}
+
+fn why_no_gain(assessment: &Assessment, advice: &Advice) -> String {
+    let records = |(one, key): &(&HotPartition, &HotKey)| (one.records as f64 * key.fraction) as u64;
+    let hottest = advice
+        .partitions
+        .iter()
+        .filter_map(|one| Some((one, one.hot_keys.first()?)))
+        .max_by_key(records);
+    match (assessment.estimates.last(), hottest) {
+        (Some(row), Some((one, key))) if row.is_bound_by_key() => format!(
+            "one key has {} of the backlog of {}-{}, and a key stays with one member",
+            percent(key.fraction),
+            one.topic,
+            one.partition
+        ),
+        (Some(row), _) if row.split_s.is_infinite() => format!(
+            "records arrive faster than {} would process them; try more with --members",
+            plural(row.members, "member")
+        ),
+        (row, _) => format!(
+            "with up to {} it is about as fast without splitting",
+            plural(row.map_or(0, |row| row.members), "member")
+        ),
+    }
+}
