@@ -11,7 +11,7 @@
 
 use std::io::{self, IsTerminal};
 
-use anabranch_core::elastic::{Mode, UNDETECTABLE_HABITS, split_warning};
+use anabranch_core::elastic::Mode;
 use anabranch_server::security::ListenerSecurity;
 use anabranch_server::settings::{LogFormat, LogLevel, NamedAddress, Origin, Resolved, Settings};
 use anabranch_server::{Config, Durability};
@@ -38,6 +38,11 @@ Examples:
   anabranch serve --upstream kafka1:9092,kafka2:9092         in front of a Kafka cluster
 
 All settings: `anabranch config list`. Stop with Ctrl-C or SIGTERM; a second one ends it at once.";
+
+/// The field `warning` of the JSON that a start prints.
+const SPLIT_WARNING: &str = "a split gives wrong results, which the broker cannot detect, in an application that fails the \
+    safety checklist; `anabranch group enable GROUP --dry-run` shows it. For such an application run \
+    `anabranch group config GROUP elastic.mode=off`";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
@@ -310,7 +315,7 @@ impl Started {
                 Mode::Queues => "queues",
                 Mode::Off => "off",
             },
-            warning: (mode != Mode::Off).then(|| split_warning("GROUP")),
+            warning: (mode != Mode::Off).then(|| SPLIT_WARNING.to_owned()),
         }
     }
 
@@ -335,15 +340,14 @@ impl Started {
                 "  splitting   {mode}, except for topics and groups with an elastic.mode of their own\n"
             );
         }
-        let mut lines = vec![format!(
-            "  splitting   elastic.mode={mode}. A split backlog gives wrong results in an application that"
-        )];
-        lines.extend(UNDETECTABLE_HABITS.map(|habit| format!("- {habit}")));
-        lines.push(
-            "The broker cannot detect these. To turn splitting off: anabranch group config GROUP elastic.mode=off".to_owned(),
-        );
-        lines.push("or for all groups: anabranch cluster config elastic.mode=off".to_owned());
-        lines.push("The whole safety checklist: anabranch group enable GROUP --dry-run\n".to_owned());
+        let lines = [
+            &format!(
+                "  splitting   elastic.mode={mode}. A split gives wrong results in an application that fails the safety"
+            ),
+            "checklist, and the broker cannot detect that. To see the list: anabranch group enable GROUP --dry-run",
+            "To turn splitting off: anabranch group config GROUP elastic.mode=off",
+            "or for all groups: anabranch cluster config elastic.mode=off\n",
+        ];
         lines.join("\n              ")
     }
 

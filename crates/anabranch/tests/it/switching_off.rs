@@ -7,7 +7,6 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anabranch_core::cursor::SliceOffset;
-use anabranch_core::elastic::UNDETECTABLE_HABITS;
 use anabranch_peer::{Member, Told};
 use anabranch_server::admin::checklist::CHECKLIST;
 use serde_json::{Value, json};
@@ -143,7 +142,7 @@ fn a_wrong_setting_changes_nothing_and_is_named() {
 }
 
 #[test]
-fn the_start_up_text_lists_what_a_split_breaks_unless_the_mode_is_off() {
+fn the_start_up_text_names_the_checklist_unless_the_mode_is_off() {
     for (mode, is_listed) in [("slices", true), ("off", false)] {
         let data = TempDir::new().unwrap();
         let mut command = program();
@@ -158,10 +157,11 @@ fn the_start_up_text_lists_what_a_split_breaks_unless_the_mode_is_off() {
         let lines: Vec<String> = lines.take_while(|line| !line.contains("Ctrl-C")).collect();
         let text = lines.join("\n");
         assert!(text.contains("is ready"), "{text}");
-        for part in UNDETECTABLE_HABITS
-            .into_iter()
-            .chain(["group config GROUP elastic.mode=off"])
-        {
+        for part in [
+            "fails the safety",
+            "group enable GROUP --dry-run",
+            "group config GROUP elastic.mode=off",
+        ] {
             assert_eq!(text.contains(part), is_listed, "{part}: {text}");
         }
     }
