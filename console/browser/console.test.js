@@ -84,11 +84,12 @@ test("an operator pauses, splits after a rehearsal, and sees it", { timeout: 120
   members.push(broker.member("orders", "billing", 40_000));
   await page.getByText("idle", { exact: false }).first().waitFor();
 
-  await page.getByRole("button", { name: "Checklist…" }).click();
+  await page.getByRole("button", { name: "Enable…" }).click();
   await page.getByRole("dialog").getByText("anabranch group enable billing --dry-run").waitFor();
   const preview = JSON.parse(await broker.run(["group", "enable", "billing", "--dry-run", "--format", "json"]));
   assert.deepEqual(await page.getByRole("dialog").getByRole("listitem").allTextContents(), preview.vouched_for);
-  await page.getByRole("button", { name: "Close" }).click();
+  assert.ok(await page.getByRole("dialog").getByRole("button", { name: "Enable" }).isDisabled());
+  await page.getByRole("button", { name: "Cancel" }).click();
 
   await page.getByRole("button", { name: "Pause" }).click();
   await page.getByText("planner paused").waitFor();

@@ -109,6 +109,36 @@ test("with automatic placement a shard has a standby, topics and groups", async 
   await close();
 });
 
+test("a group's page says who coordinates it, and can enable and release it", async () => {
+  const custody = { state: "merging", direct_members: 0, obstacle: null, split_partitions: 1, repeated_records: 1200 };
+  const health = { ...(await broker.api("groups/billing/health")), custody, custody_text: "This node coordinates it." };
+  const events = { overview: await broker.api("overview"), gone: "billing", health };
+  const body = Object.entries(events).map(([name, data]) => `event: ${name}\ndata: ${JSON.stringify(data)}\n\n`).join("");
+  const releases = [];
+  const { page, close } = await open(browser, `${broker.url}/#/groups/billing`, "light", "wide", async (page) => {
+    await page.route(/\/api\/v1\/events/, (route) => route.fulfill({ contentType: "text/event-stream", body }));
+    await page.route(/\/release$/, (route) => {
+      releases.push(route.request().postDataJSON());
+      return route.fulfill({ json: custody });
+    });
+  });
+  const dialog = page.getByRole("dialog");
+  await page.getByText("This node coordinates it.").waitFor();
+  await page.getByRole("button", { name: "Release…" }).click();
+  await dialog.getByLabel(/deliver about 1,200 committed records again/).check();
+  await dialog.getByText(/anabranch group release billing --force/).waitFor();
+  await dialog.getByRole("button", { name: "Release" }).click();
+  await page.getByText(/^Releasing billing/).waitFor();
+  assert.deepEqual(releases, [{ force: true }]);
+
+  await page.getByRole("button", { name: "Enable…" }).click();
+  await dialog.getByLabel("The application passes the checklist").check();
+  await dialog.getByRole("button", { name: "Enable" }).click();
+  await page.getByText(/^Enabled splitting/).waitFor();
+  assert.match(await broker.run(["group", "config", "billing"]), /elastic\.order\s+key/);
+  await close();
+});
+
 test("a broker on its own log has no page of nodes", async () => {
   const { page, faults, close } = await open(browser, `${broker.url}/#/nodes`);
   await page.getByRole("link", { name: "billing" }).waitFor();

@@ -34,3 +34,15 @@ export function ownerOf({ shard, shards, node_id }) {
   if (owner === node_id) return { words: "It is taking the shard over, for which it must reach Kafka.", address: null };
   return { words: http ? "The owner's console has the groups:" : `The owner, node ${owner}, has no HTTP port.`, address: http };
 }
+
+/**
+ * @typedef {{ state: string, split_partitions: number, repeated_records: number }} Custody The field `custody` of a group's health.
+ */
+
+/**
+ * Returns whether a node, and not Kafka, coordinates a group.
+ * @param {Custody} [custody]
+ */
+export function isHeld(custody) {
+  return ["held", "merging", "returning"].includes(custody?.state ?? "");
+}

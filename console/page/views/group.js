@@ -8,7 +8,7 @@ import { Owners } from "../lib/owners.js";
 import { badge, button, copyButton, panel, tiles } from "../lib/parts.js";
 import { readers, unread } from "../lib/slots.js";
 import { canResume, statusBadge, statusText } from "../lib/status.js";
-import { upstream } from "../lib/upstream.js";
+import { isHeld, upstream } from "../lib/upstream.js";
 import { orderDialog, resetDialog, setPaused } from "./actions.js";
 import { checklistDialog } from "./checklist.js";
 import { decisionList } from "./decisions.js";
@@ -18,6 +18,7 @@ import { lagPanel } from "./lag.js";
 import { memberTable } from "./members.js";
 import { offsetsPanel } from "./offsets.js";
 import { pictures } from "./partitions.js";
+import { releaseDialog } from "./release.js";
 import { shareGroupPanels } from "./share_group.js";
 
 /** The most partitions that have a picture. */
@@ -74,6 +75,7 @@ export function groupView(app, name) {
     picture.element.hidden = members.element.hidden = past.element.hidden = !group;
     explanation.hidden = !group?.partitions.some((one) => one.form === "divided");
     buttons.element.hidden = isNobody();
+    buttons.showCustody(health?.custody);
     if (!group) return rowOnly(row);
     last = group;
     const loads = loadsOf(group);
@@ -204,7 +206,10 @@ function numbers(sums, group, loads, row, health) {
 
 function actions(app, name, owners) {
   let group = null;
-  const checklist = button("Checklist…", () => checklistDialog(name));
+  let custody;
+  const checklist = button("Enable…", () => checklistDialog(name));
+  const release = button("Release…", () => releaseDialog(name, custody));
+  release.hidden = true;
   const split = button("Split…", () => orderDialog(app, name, "split", group, owners));
   const merge = button("Merge…", () => orderDialog(app, name, "merge", group, owners));
   const pause = button("Pause", () => setPaused(app, name, !canResume(group.elastic)));
@@ -212,10 +217,14 @@ function actions(app, name, owners) {
   reset.hidden = upstream.role != null;
   const copy = copyButton(() => (group ? cli.explain(name) : cli.group(name)));
   return {
-    element: h("div", { class: "actions" }, checklist, split, merge, pause, reset, copy),
+    element: h("div", { class: "actions" }, checklist, release, split, merge, pause, reset, copy),
+    showCustody(now) {
+      custody = now;
+      release.hidden = !isHeld(now);
+    },
     show(now, members) {
       group = now;
-      for (const one of [checklist, split, merge, pause]) one.hidden = !now;
+      for (const one of [split, merge, pause]) one.hidden = !now;
       reset.disabled = members > 0;
       attribute(reset, "title", members > 0 ? "Stop the group's members first" : null);
       if (!now) return;

@@ -15,7 +15,7 @@ import { loadRecord } from "./record.js";
  * @typedef {{ topic: string, partition: number, offset: number }} Address
  * @typedef {Address & { may_read: boolean }} Stall
  * @typedef {Address & { key: Text | null, text: string }} HotKey
- * @typedef {{ condition: string, summary: string, action: string | null, stalls: Stall[], hot_keys: HotKey[] }} Health
+ * @typedef {{ condition: string, summary: string, action: string | null, stalls: Stall[], hot_keys: HotKey[], custody_text?: string }} Health
  */
 
 /** @type {Record<string, string>} */
@@ -33,7 +33,8 @@ function toneOf({ condition, action, stalls }) {
 /** @param {string} group */
 export function healthBanner(group) {
   const [summary, action, rows] = [h("p", { class: "sentence" }), h("p", { class: "quiet" }), h("ul")];
-  const element = h("section", { class: "health", "aria-label": "State of the group", hidden: true }, summary, action, rows);
+  const custody = h("p", { class: "quiet", hidden: true });
+  const element = h("section", { class: "health", "aria-label": "State of the group", hidden: true }, summary, action, rows, custody);
   let [shownRows, timer] = ["", 0];
   return {
     element,
@@ -41,6 +42,8 @@ export function healthBanner(group) {
     show(health) {
       attribute(element, "class", `health ${toneOf(health)}`);
       put(summary, health.summary);
+      put(custody, health.custody_text ?? "");
+      custody.hidden = !health.custody_text;
       const pieces = visible(health.action ?? "").split("`");
       if (action.textContent !== pieces.join("")) action.replaceChildren(...pieces.map((piece, at) => (at % 2 ? h("code", {}, piece) : piece)));
       // Rows stay while they name the same records, so that their buttons keep the focus.

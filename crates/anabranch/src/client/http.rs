@@ -206,6 +206,12 @@ impl AdminApi {
         self.get(&format!("groups/{}/custody", escape(group)), Duration::ZERO)
     }
 
+    /// Has the node give a group back to Kafka at once. Returns its custody just before.
+    pub(crate) fn force_release(&self, group: &str) -> Outcome<anabranch_server::admin::model::Custody> {
+        let path = format!("groups/{}/release", escape(group));
+        self.post(&path, &serde_json::json!({ "force": true }))
+    }
+
     /// Decisions that were taken.
     pub(crate) fn decisions(&self, wanted: Wanted<'_>) -> Outcome<Decisions> {
         let mut path = format!("decisions?limit={}", wanted.limit);

@@ -2,12 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use anabranch_server::admin::model::Custody;
+use anabranch_server::admin::model::{Custody, Health};
 use anabranch_server::settings::parse_duration_ms;
 use anabranch_server::upstream::Unlocked;
 use serde_json::json;
 
-use crate::client::{Admin, AdminUrl, ConfigChange, ConfigOwner, Connection};
+use crate::client::{Admin, AdminApi, AdminUrl, ConfigChange, ConfigOwner, Connection};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::{self, Format};
 
@@ -15,6 +15,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Progress is reported at most this often, unless the state changes.
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
+
+/// How often the group is examined for a stalled member.
+const STALL_INTERVAL: Duration = Duration::from_secs(3);
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
@@ -27,6 +30,9 @@ pub(super) struct Args {
     /// How long to wait for the release. The node continues it afterwards.
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = parse_duration_ms)]
     wait: u64,
+    /// Do not wait for the slices to merge: remove the members, which then resume in Kafka at the slowest slice. Says first how many records will be delivered again.
+    #[arg(long, conflicts_with = "upstream")]
+    force: bool,
 }
 
 pub(super) fn run(connection: &Connection, url: &AdminUrl, args: &Args, format: Format) -> Outcome {
@@ -47,6 +53,16 @@ pub(super) fn run(connection: &Connection, url: &AdminUrl, args: &Args, format: 
     }
     let api = url.open()?;
     let before = api.custody(group)?;
+    if args.force {
+        let warning = format!(
+            "forcing the release: about {} will be delivered again, and what the members have not committed",
+            committed_records(before.repeated_records)
+        );
+        output::note(&warning, format);
+        let repeated = api.force_release(group)?.repeated_records;
+        await_release(&api, url, args, format)?;
+        return print_released(group, repeated, args, format);
+    }
     let off = ConfigChange {
         name: "elastic.mode".to_owned(),
         value: Some("off".to_owned()),
@@ -58,14 +74,29 @@ pub(super) fn run(connection: &Connection, url: &AdminUrl, args: &Args, format: 
         api.switch(group, "resume")?;
         output::note("resumed the group, since a paused one does not merge", format);
     }
-    let again = format!("the release continues; `anabranch group release {id}` waits for it again");
-    let (began, mut reported) = (Instant::now(), None::<(Custody, Instant)>);
+    let after = await_release(&api, url, args, format)?;
+    print_released(group, after.repeated_records, args, format)
+}
+
+/// Reports progress and stalls until Kafka coordinates the group. Returns its custody then.
+fn await_release(api: &AdminApi, url: &AdminUrl, args: &Args, format: Format) -> Outcome<Custody> {
+    let group = &args.group;
+    let again = format!(
+        "the release continues; `anabranch group release {}` waits for it again",
+        output::argument(group)
+    );
+    let began = Instant::now();
+    let mut reported = None::<(Custody, Instant)>;
+    let mut examined = None::<Instant>;
+    let mut blocker = None::<Blocker>;
     loop {
-        let custody = api
-            .custody(group)
-            .map_err(|failure| failure.hint(again.clone()))?;
+        let custody = match api.custody(group) {
+            // A node forgets a group that has neither members nor offsets there.
+            Err(unknown) if args.force && unknown.exit == Exit::NotFound => return Ok(Custody::default()),
+            custody => custody.map_err(|failure| failure.hint(again.clone()))?,
+        };
         match (custody.state.as_str(), &custody.obstacle) {
-            ("passed" | "free", _) => return print_released(group, &custody, format),
+            ("passed" | "free", _) => return Ok(custody),
             ("held", why) => {
                 let why = why.as_deref().unwrap_or("its elastic.mode was turned on again");
                 return Err(Failure::failed(format!("group \"{group}\" stays held: {why}"))
@@ -73,20 +104,81 @@ pub(super) fn run(connection: &Connection, url: &AdminUrl, args: &Args, format: 
             }
             _ => {}
         }
-        if began.elapsed() >= Duration::from_millis(args.wait) {
-            return Err(
-                Failure::failed(format!("group \"{group}\" is still {}", progress(&custody))).hint(again),
-            );
-        }
         let is_news = |(last, at): &(Custody, Instant)| {
             last.state != custody.state || (*last != custody && at.elapsed() >= REPORT_INTERVAL)
         };
         if reported.as_ref().is_none_or(is_news) {
             output::note(&progress(&custody), format);
-            reported = Some((custody, Instant::now()));
+            reported = Some((custody.clone(), Instant::now()));
+        }
+        let is_over = began.elapsed() >= Duration::from_millis(args.wait);
+        if !args.force && (is_over || examined.is_none_or(|at| at.elapsed() >= STALL_INTERVAL)) {
+            let health = api.health(group).map_err(|failure| failure.hint(again.clone()))?;
+            let found = health.and_then(|health| Blocker::of(&health, &custody, url));
+            let is_new = |found: &&Blocker| blocker.as_ref().is_none_or(|known| known.place != found.place);
+            if let Some(found) = found.as_ref().filter(is_new).filter(|_| !is_over) {
+                output::note(
+                    &format!(
+                        "the release waits for a member that is stalled at {}",
+                        found.place
+                    ),
+                    format,
+                );
+                found
+                    .ways_out
+                    .iter()
+                    .for_each(|way| output::note(&format!("  {way}"), format));
+            }
+            blocker = found;
+            examined = Some(Instant::now());
+        }
+        if is_over {
+            return Err(match blocker {
+                Some(Blocker { place, ways_out }) => Failure::failed(format!(
+                    "group \"{group}\" is not released, since a member is stalled at {place}"
+                ))
+                .hint(ways_out.join("; or ")),
+                None if args.force => {
+                    Failure::failed(format!("group \"{group}\" is not released yet")).hint(again)
+                }
+                None => Failure::failed(format!("group \"{group}\" is still {}", progress(&custody)))
+                    .hint(format!("{again}, and with --force it ends now")),
+            });
         }
         std::thread::sleep(POLL_INTERVAL);
     }
+}
+
+/// A record at which a member holds up the release.
+struct Blocker {
+    /// Its offset and partition, in words.
+    place: String,
+    /// What an operator can do, the least costly first.
+    ways_out: [String; 3],
+}
+
+impl Blocker {
+    fn of(health: &Health, custody: &Custody, url: &AdminUrl) -> Option<Self> {
+        let stall = health.stalls.first().filter(|_| health.condition == "stalled")?;
+        let id = output::argument(&health.group);
+        let flags = format!("{}{}", url.broker_flags(), url.listener_flag());
+        let (topic, partition, offset) = (&stall.topic, stall.partition, stall.offset);
+        Some(Self {
+            place: format!("offset {offset} of {topic}-{partition}"),
+            ways_out: [
+                "fix or restart the member, whose log shows the record that fails".to_owned(),
+                format!("skip the record: `anabranch group skip{flags} {id} {topic}:{partition} {offset}`"),
+                format!(
+                    "deliver about {} again: `anabranch group release --force{flags} {id}`",
+                    committed_records(custody.repeated_records)
+                ),
+            ],
+        })
+    }
+}
+
+fn committed_records(count: u64) -> String {
+    output::plural(count, "committed record")
 }
 
 fn progress(custody: &Custody) -> String {
@@ -107,8 +199,8 @@ fn print_lines(lines: &[String]) -> Outcome {
         .try_for_each(|line| output::print(&output::line(line)))
 }
 
-fn print_released(group: &str, custody: &Custody, format: Format) -> Outcome {
-    let (id, records) = (output::argument(group), custody.repeated_records);
+fn print_released(group: &str, records: u64, args: &Args, format: Format) -> Outcome {
+    let id = output::argument(group);
     if format == Format::Json {
         return output::print_json(&json!({"group": group, "repeated_records": records}));
     }
@@ -116,6 +208,10 @@ fn print_released(group: &str, custody: &Custody, format: Format) -> Outcome {
         format!("Kafka coordinates group {group}. Its members can move to Kafka's address in any order."),
         match records {
             0 => "No committed record is repeated.".to_owned(),
+            _ if args.force => format!(
+                "It resumes at its slowest slice, so about {} will be repeated.",
+                committed_records(records)
+            ),
             _ => format!(
                 "It has no member to merge its slices, so about {records} records will be repeated. To avoid that, start one at the node, and release the group again."
             ),

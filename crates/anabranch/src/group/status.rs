@@ -59,5 +59,6 @@ pub(super) fn diagnosis(health: &Health, url: &AdminUrl) -> Vec<String> {
             lines.push(format!("  {command} prints the key, if you may read the topic."));
         }
     }
+    lines.extend(health.custody_text.clone());
     lines
 }

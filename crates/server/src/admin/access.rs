@@ -133,7 +133,11 @@ fn rights<'a>(path: &str, name: &'a str) -> Option<Vec<Right<'a>>> {
         ["groups", _] | ["groups", _, "offsets" | "plan" | "custody" | "health" | "lag"] => {
             vec![group(Describe)]
         }
-        ["groups", _, "split" | "merge" | "pause" | "resume"] => vec![group(AlterConfigs)],
+        [
+            "groups",
+            _,
+            "split" | "merge" | "pause" | "resume" | "enable" | "release",
+        ] => vec![group(AlterConfigs)],
         ["groups", _, "reset" | "skip"] => vec![group(Read)],
         ["topics", _, "messages" | "record" | "search"] => vec![topic(Read)],
         ["topics", _, "produce"] => vec![topic(Write)],

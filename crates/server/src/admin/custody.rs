@@ -1,18 +1,134 @@
-//! Whether Kafka or a node coordinates a group, in upstream mode.
+//! Who coordinates a group in upstream mode, and the requests that change it: enabling splits, and the release.
 
+use std::sync::Arc;
+
+use anabranch_core::Refused;
+use anabranch_core::meta::Resource;
+use anabranch_core::node::{AlterConfig, AlterOp};
 use axum::Json;
 use axum::extract::Path;
 use axum::http::StatusCode;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 
-use super::routes::{Live, refused};
+use super::durably::{durable, unavailable};
+use super::health::plural;
+use super::model::{Custody, Enable, Release};
+use super::routes::{Live, Rejection, bad_request, refused};
+use crate::broker::Broker;
 
-pub(super) async fn custody(Live(broker): Live, Path(group): Path<String>) -> Response {
-    let is_known = broker.with(|core| core.node().groups().groups().contains_key(&group));
-    let text = match broker.backend.custody(&group) {
-        Some(custody) if is_known => return Json(custody).into_response(),
+fn is_known(broker: &Broker, group: &str) -> bool {
+    broker.with(|core| core.node().groups().groups().contains_key(group))
+}
+
+fn of(broker: &Broker, group: &str) -> Result<Custody, Box<Response>> {
+    let text = match broker.backend.custody(group) {
+        Some(custody) if is_known(broker, group) => return Ok(custody),
         Some(_) => format!("group {group:?} has not used this shard"),
         None => "this broker is not in upstream mode, and coordinates all its groups itself".to_owned(),
     };
-    refused(StatusCode::NOT_FOUND, "not-found", &text)
+    Err(Box::new(refused(StatusCode::NOT_FOUND, "not-found", &text)))
+}
+
+pub(super) async fn custody(
+    Live(broker): Live,
+    Path(group): Path<String>,
+) -> Result<Json<Custody>, Rejection> {
+    Ok(Json(of(&broker, &group)?))
+}
+
+/// Stores settings of a group, and waits until they are durable.
+async fn configure(broker: &Arc<Broker>, group: &str, settings: &[(&str, &str)]) -> Result<(), Rejection> {
+    let changes = Vec::from_iter(settings.iter().map(|(name, value)| AlterConfig {
+        name: (*name).to_owned(),
+        op: AlterOp::Set,
+        value: Some((*value).to_owned()),
+    }));
+    let resource = Resource::Group(group.to_owned());
+    let (result, after) = broker.update(|update| {
+        update.run(update.node().incremental_alter_configs(&resource, &changes)?);
+        Ok::<_, Refused>(())
+    });
+    durable(broker, after).await?;
+    result?;
+    tracing::info!(group, ?settings, "group configured through the HTTP API");
+    Ok(())
+}
+
+/// Does what `anabranch group enable` does, for a consumer group that exists.
+pub(super) async fn enable(
+    Live(broker): Live,
+    Path(group): Path<String>,
+    Json(request): Json<Enable>,
+) -> Result<Json<Enable>, Rejection> {
+    let order = request.order.as_str();
+    if !matches!(order, "key" | "none") {
+        return Err(bad_request(&format!("`order` is {order:?}; use key or none")).into());
+    }
+    if !is_known(&broker, &group) {
+        let text = format!(
+            "there is no consumer group {group:?}; `anabranch group enable` also takes one that does not exist yet"
+        );
+        return Err(refused(StatusCode::NOT_FOUND, "not-found", &text).into());
+    }
+    configure(
+        &broker,
+        &group,
+        &[("elastic.mode", "slices"), ("elastic.order", order)],
+    )
+    .await?;
+    Ok(Json(request))
+}
+
+/// Starts a release. Responds with the custody just before it, whose repeats are the price of a forced one.
+pub(super) async fn release(
+    Live(broker): Live,
+    Path(group): Path<String>,
+    Json(request): Json<Release>,
+) -> Result<Json<Custody>, Rejection> {
+    let before = of(&broker, &group)?;
+    configure(&broker, &group, &[("elastic.mode", "off")]).await?;
+    if request.force {
+        let forced = broker.backend.force_release(&group).await;
+        let after = forced.map_err(|why| unavailable("unavailable", &why))?;
+        durable(&broker, after).await?;
+    } else if before.split_partitions > 0
+        && broker.with(|core| {
+            core.node()
+                .groups()
+                .groups()
+                .get(&group)
+                .is_some_and(|one| one.paused)
+        })
+        && let Some(after) = broker.set_paused(&group, false)
+    {
+        // A paused group does not merge.
+        durable(&broker, after).await?;
+    }
+    Ok(Json(before))
+}
+
+/// Says in a sentence who coordinates a group.
+pub(super) fn sentence(custody: &Custody) -> String {
+    let repeats = || plural(custody.repeated_records, "committed record");
+    let words = match custody.state.as_str() {
+        "free" if custody.split_partitions > 0 => format!(
+            "Kafka coordinates it. Its split continues if its members return to a node, and otherwise about {} are \
+             delivered again",
+            repeats()
+        ),
+        "free" => "Kafka coordinates it, and none of its members uses this node".to_owned(),
+        "passed" => "Kafka coordinates it, through this node".to_owned(),
+        "taking" => "This node is taking it over from Kafka".to_owned(),
+        "merging" => format!(
+            "This node coordinates it until its slices have merged, and then gives it back to Kafka. A forced release \
+             would deliver about {} again",
+            repeats()
+        ),
+        "returning" => "This node is giving it back to Kafka".to_owned(),
+        _ => "This node coordinates it, so Kafka admits no member until it is released".to_owned(),
+    };
+    match (&custody.obstacle, custody.state.as_str()) {
+        (Some(why), "held") => format!("{words}. It cannot be released while it has members: {why}."),
+        _ => format!("{words}."),
+    }
 }

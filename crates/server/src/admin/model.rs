@@ -7,6 +7,7 @@
 //! Fields that are unknown to a reader are ignored, so that a newer server can say more.
 
 mod broker;
+mod custody;
 mod gain;
 mod health;
 mod messages;
@@ -21,6 +22,7 @@ use serde::{Deserialize, Serialize};
 
 pub use crate::broker::cluster::{Cluster, ClusterNode, ClusterShard, Custody};
 pub use broker::{BrokerConfigs, BrokerInfo, ListenerInfo};
+pub use custody::{Enable, Release};
 pub use gain::Gain;
 pub use health::{Health, HotKey, LagHistory, LagSample, Stall};
 pub use messages::{DecodedText, Header, Message, Messages, Text};

@@ -109,6 +109,13 @@ fn operations() -> Vec<Operation> {
         post::<Decisions>("/api/v1/groups/{group}/merge", "Merge the slices of a partition").body::<Order>(),
         post::<Decisions>("/api/v1/groups/{group}/pause", "Pause the planner for a group"),
         post::<Decisions>("/api/v1/groups/{group}/resume", "Resume the planner for a group"),
+        post::<model::Enable>("/api/v1/groups/{group}/enable", "Turn splitting on for a group, and declare its order")
+            .body::<model::Enable>(),
+        post::<model::Custody>(
+            "/api/v1/groups/{group}/release",
+            "Start giving a group back to Kafka (upstream mode); responds with its custody before that",
+        )
+        .body::<model::Release>(),
         post::<model::Reset>(
             "/api/v1/groups/{group}/reset",
             "Reset the committed offsets of a group without members, or show what that would do",

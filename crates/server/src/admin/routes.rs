@@ -94,6 +94,8 @@ pub(super) fn orders() -> Vec<Route> {
         ("/api/v1/groups/{group}/merge", post(merge)),
         ("/api/v1/groups/{group}/pause", post(pause)),
         ("/api/v1/groups/{group}/resume", post(resume)),
+        ("/api/v1/groups/{group}/enable", post(super::custody::enable)),
+        ("/api/v1/groups/{group}/release", post(super::custody::release)),
         ("/api/v1/groups/{group}/reset", post(offsets::reset)),
         ("/api/v1/groups/{group}/skip", post(skip::skip)),
         ("/api/v1/topics/{topic}/queues/wish", post(wish_queues)),

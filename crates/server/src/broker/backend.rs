@@ -177,6 +177,11 @@ pub(crate) trait Backend: Send + Sync + 'static {
         None
     }
 
+    /// Gives a group whose mode is `off` back to its other coordinator at once. Returns the entry to wait for.
+    fn force_release<'a>(&'a self, _group: &'a str) -> Later<'a, Lsn> {
+        Box::pin(async { Err("this broker coordinates all its groups itself".to_owned()) })
+    }
+
     /// Returns the committed offsets of a group that the engine does not have.
     fn stored_offsets<'a>(&'a self, _group: &'a str) -> Later<'a, KafkaOffsets> {
         Box::pin(async { Ok(KafkaOffsets::new()) })

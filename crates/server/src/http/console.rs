@@ -89,6 +89,7 @@ static FILES: &[File] = files! {
     "/console/views/overview.js" SCRIPT "views/overview.js";
     "/console/views/partitions.js" SCRIPT "views/partitions.js";
     "/console/views/queues.js" SCRIPT "views/queues.js";
+    "/console/views/release.js" SCRIPT "views/release.js";
     "/console/views/record.js" SCRIPT "views/record.js";
     "/console/views/settings.js" SCRIPT "views/settings.js";
     "/console/views/share_group.js" SCRIPT "views/share_group.js";

@@ -61,6 +61,8 @@ pub(super) struct Lock {
     pub(super) flushes: Mutex<Vec<mpsc::Sender<()>>>,
     /// The held group is to be given back once it has merged.
     pub(super) is_released: AtomicBool,
+    /// The release waits neither for a merge nor for the members.
+    pub(super) is_forced: AtomicBool,
     /// The group is given back, and its placeholder waits in Kafka for the members.
     pub(super) awaits_members: AtomicBool,
     /// Locked before the engine.

@@ -407,7 +407,7 @@ impl<H: Host> Mirror<H> {
             }
             self.report_unmirrored(&failure.to_string());
         }
-        self.shard.lease.covers(self.drop_unsplit_cursors()).await?;
+        self.shard.lease.covers(self.drop_returned_cursors()).await?;
         if rejoining > 0 {
             self.lock.awaits_members.store(true, Ordering::Relaxed);
             self.free(&mut is_held);

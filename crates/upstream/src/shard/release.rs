@@ -1,7 +1,8 @@
 //! Gives a held group back to Kafka while its members run, or while no node does.
 //!
 //! A group whose mode is `off` merges its slices. Its members then revoke their partitions and commit, and are removed.
-//! They join again through the node once Kafka has the offsets.
+//! They join again through the node once Kafka has the offsets. A *forced* release removes them at once, and forgets the
+//! splits when Kafka has their lowest offsets.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -9,13 +10,14 @@ use std::time::Duration;
 
 use anabranch_client::{Address, Config};
 use anabranch_core::cursor::Cursor;
-use anabranch_core::ids::Offset;
+use anabranch_core::ids::{Lsn, Offset};
 use anabranch_core::node::{Node, Options};
 
 use super::group_lock::Lock;
 use super::mirror::Mirror;
+use super::offsets::drop_cursors;
 use super::spread::journal_of;
-use super::{Host, RESERVED_PREFIX, Settings, Shard, replay};
+use super::{Host, RESERVED_PREFIX, Settings, Shard, group_lock, replay};
 use crate::cluster::Cluster;
 use crate::description::{self, Description, is_unsupported, parse_placeholder};
 use crate::journal::{Follower, StateTopic};
@@ -59,6 +61,40 @@ pub(super) fn return_after_join(shard: &Shard<impl Host>, group: &str, entry: &L
     }
 }
 
+/// Forces the release of a group whose mode is `off`. Returns the entry that the response must wait for.
+///
+/// # Errors
+/// A sentence: the group cannot be given back while it has members, or is moving.
+pub async fn force(shard: &Shard<impl Host>, group: &str) -> Result<Lsn, String> {
+    let entered = group_lock::enter(shard, group).await;
+    let entered = entered.map_err(|_| format!("group {group:?} is moving to or from Kafka; retry"))?;
+    if !entered.is_held() {
+        // Kafka has its offsets. Members that return to the node would continue a split that is left.
+        let has_split = shard.read(|node| node.groups().has_own_state(group));
+        return Ok(drop_cursors(shard, group, |_, _, _| has_split));
+    }
+    if let Some(why) = shard.read(|node| why_held(node, group, entered.lock.pinned())) {
+        return Err(format!(
+            "group {group:?} stays held until all its members have stopped: {why}"
+        ));
+    }
+    tracing::warn!(
+        group,
+        "an operator forces the release; records beyond the slowest slice are delivered again"
+    );
+    entered.lock.is_forced.store(true, Ordering::Relaxed);
+    entered.lock.wake.notify_one();
+    Ok(Lsn(0))
+}
+
+/// Returns why a held group cannot be given back while it has members.
+fn why_held(node: &Node, group: &str, pinned: Option<&'static str>) -> Option<&'static str> {
+    let groups = node.groups();
+    let found = groups.groups().get(group);
+    let is_opaque = groups.has_members(group) && found.is_some_and(|state| state.consumer().is_none());
+    pinned.or(is_opaque.then_some("only its clients know its assignor"))
+}
+
 impl<H: Host> Mirror<H> {
     /// Starts or stops a release. Returns whether the members are revoking their partitions.
     pub(super) async fn review_release(&self) -> bool {
@@ -67,10 +103,10 @@ impl<H: Host> Mirror<H> {
             let consumer = groups.groups().get(id).and_then(|group| group.consumer());
             let is_modern =
                 consumer.is_some_and(|one| one.members.values().any(|state| !state.member.is_classic()));
-            (
-                consumer.is_some() && groups.is_released(&node.partitions(), id),
-                is_modern,
-            )
+            let is_off = groups.is_released(&node.partitions(), id);
+            // Under the engine's lock, so that it cannot undo a request that has turned the mode off meanwhile.
+            self.lock.is_forced.fetch_and(is_off, Ordering::Relaxed);
+            (consumer.is_some() && is_off, is_modern)
         });
         is_released &= self.shard.host.passes_groups() && self.lock.pinned().is_none();
         if is_released && !self.lock.is_released.load(Ordering::Relaxed) {
@@ -121,13 +157,23 @@ impl<H: Host> Mirror<H> {
         self.shard.runtime.within(REJOIN_TIME, joined).await;
     }
 
-    /// Returns whether the group is returning, and its members have revoked all partitions.
+    /// Returns whether the group is returning, and its members have revoked all partitions or are not waited for.
     pub(super) fn is_vacated(&self) -> bool {
         let (id, is_broken) = (&self.group, self.shard.runtime.breaks(Mutant::ReleasedUnrevoked));
         self.lock.is_released.load(Ordering::Relaxed)
-            && self.shard.read(|node| {
-                (is_broken || node.groups().has_revoked_all(id)) && !node.groups().has_own_state(id)
-            })
+            && (self.lock.is_forced.load(Ordering::Relaxed)
+                || self.shard.read(|node| {
+                    (is_broken || node.groups().has_revoked_all(id)) && !node.groups().has_own_state(id)
+                }))
+    }
+
+    /// Drops the cursors of a group that is given back. A forced release ends its splits too.
+    pub(super) fn drop_returned_cursors(&self) -> Lsn {
+        if self.lock.is_forced.swap(false, Ordering::Relaxed) {
+            drop_cursors(&self.shard, &self.group, |_, _, _| true)
+        } else {
+            self.drop_unsplit_cursors()
+        }
     }
 }
 
@@ -172,16 +218,15 @@ pub fn status(shard: &Shard<impl Host>, group: &str) -> Status {
     );
     let pinned = entry.pinned();
     shard.read(|node| {
-        let (groups, found) = (node.groups(), node.groups().groups().get(group));
-        let is_opaque = groups.has_members(group) && found.is_some_and(|state| state.consumer().is_none());
-        let stays = pinned.or(is_opaque.then_some("only its clients know its assignor"));
+        let groups = node.groups();
+        let stays = why_held(node, group, pinned);
         let (state, obstacle) = match is_held {
             Some(false) if entry.awaits_members.load(Ordering::Relaxed) => ("returning", None),
             Some(false) if passage.is_open && !passage.is_draining => ("passed", groups.obstacle(group)),
             _ if passage.is_open => ("taking", None),
             Some(false) => ("free", None),
             _ if !groups.is_released(&node.partitions(), group) => ("held", stays),
-            _ if groups.has_own_state(group) => ("merging", None),
+            _ if groups.has_own_state(group) && !entry.is_forced.load(Ordering::Relaxed) => ("merging", None),
             _ if stays.is_some() => ("held", stays),
             _ => ("returning", None),
         };

@@ -74,6 +74,8 @@ pub(super) struct Facts {
     pub(super) unread: u64,
     /// Uncommitted records after the last stable offsets.
     pub(super) unstable: u64,
+    /// Whether the planner sees no member behind, and a stream has brought all unread records since their commits.
+    pub(super) keeps_up: bool,
     /// How long the members need for their unread records; `None` if that is not known.
     pub(super) work_ms: Option<u64>,
     pub(super) stalls: Vec<Stall>,
@@ -134,7 +136,7 @@ impl Facts {
             unread: self.unread,
             stalls: self.stalls,
             hot_keys: self.hot_keys,
-            share_group: None,
+            ..Health::default()
         }
     }
 
@@ -211,7 +213,8 @@ impl Facts {
             .work_ms
             .map(|ms| format!(", about {} of work at its members' rates", duration(ms)))
             .unwrap_or_default();
-        let is_short = self.unread == 0 || self.work_ms.is_some_and(|ms| ms < BACKLOG_MS_MIN);
+        let is_short =
+            self.unread == 0 || self.keeps_up || self.work_ms.is_some_and(|ms| ms < BACKLOG_MS_MIN);
         if is_short
             && let Some(start) = self.uncommitted_starts.first()
             && let Some(member) = &start.member
@@ -254,6 +257,13 @@ impl Facts {
             return found(
                 "caught-up",
                 "is caught up: it has no unread records".to_owned(),
+                None,
+            );
+        }
+        if self.keeps_up {
+            return found(
+                "caught-up",
+                format!("keeps up: it has {unread}, no more than arrive between two commits"),
                 None,
             );
         }
@@ -358,7 +368,7 @@ fn grouped(number: u64) -> String {
     }
 }
 
-pub(super) fn plural(count: u64, noun: &str) -> String {
+pub(in crate::admin) fn plural(count: u64, noun: &str) -> String {
     format!("{} {noun}{}", grouped(count), if count == 1 { "" } else { "s" })
 }
 
@@ -424,6 +434,7 @@ mod tests {
             facts.work_ms = Some(3_600);
         });
         check("backlog", "9,000 unread records.", |facts| facts.work_ms = None);
+        check("caught-up", "keeps up", |facts| facts.keeps_up = true);
         check("no-offsets", "in t-1", |facts| {
             (facts.unread, facts.without_offset) = (0, Some("t-1".to_owned()));
         });

@@ -25,9 +25,10 @@ use super::records::SeesRecords;
 use super::routes::{Live, Rejection, refused};
 use super::state::Admin;
 use super::visibility::Visibility;
-use super::{groups, offsets, view};
+use super::{custody, groups, offsets, view};
 use crate::broker::backend::KafkaOffsets;
 use crate::broker::{Broker, Core, progress};
+pub(super) use diagnosis::plural;
 use diagnosis::{Facts, Pace, Splitting};
 pub(super) use hot_keys::KeySamples;
 
@@ -105,10 +106,8 @@ pub(super) async fn take(
     });
     let mut facts = facts.ok_or_else(|| no_group(&group))?;
     facts.may_be_elsewhere = broker.backend.has_other_coordinators();
-    let passed = broker
-        .backend
-        .custody(&group)
-        .filter(|custody| custody.state == "passed");
+    let custody = broker.backend.custody(&group);
+    let passed = custody.as_ref().filter(|custody| custody.state == "passed");
     facts.direct_members = passed.map_or(0, |custody| custody.direct_members as u64);
     facts.samples = admin.monitor().lag(&group, &visible);
     if let Some(snapshot) = snapshot.filter(|_| facts.unread > 0) {
@@ -140,6 +139,8 @@ pub(super) async fn take(
         hot.key.take_if(|_| !may_read(&hot.topic));
     }
     let mut health = facts.into_health();
+    health.custody_text = custody.as_ref().map(custody::sentence);
+    health.custody = custody;
     broker.with(|core| failing_records::describe(&mut health, core.node(), &visible));
     Ok(health)
 }
@@ -240,6 +241,13 @@ fn add_backlog(
     }
     loads.retain(|_, unread| *unread > 0);
     let is_all_owned = loads.values().sum::<u64>() >= facts.unread;
+    facts.keeps_up = is_all_owned
+        && loads.iter().all(|(member, unread)| {
+            let progress = snapshot.members.get(*member).map(|one| &one.progress);
+            progress.is_some_and(|one| {
+                !one.is_behind && !one.has_unmeasured_lag && *unread <= one.usual_uncommitted
+            })
+        });
     let paces: Option<Vec<_>> = loads
         .iter()
         .map(|(member, unread)| {

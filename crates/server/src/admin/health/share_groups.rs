@@ -60,6 +60,8 @@ pub(super) async fn examine(
     let unread: u64 = group.partitions.iter().map(|(_, one)| one.lag).sum();
     let (condition, predicate, action) = diagnose(&group, visible, unread, hot_keys.first());
     Health {
+        custody: None,
+        custody_text: None,
         summary: format!("Share group {} {predicate}.", group.id),
         share_group: Some(describe(broker, &group)),
         group: group.id,

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{ShareGroup, Text};
+use super::{Custody, ShareGroup, Text};
 
 /// The state of a group in the topics that the user may describe.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,6 +27,12 @@ pub struct Health {
     /// The members and partitions of a share group; absent for other groups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub share_group: Option<ShareGroup>,
+    /// Whether Kafka or the node coordinates a consumer group; absent outside upstream mode.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub custody: Option<Custody>,
+    /// `custody` in words.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub custody_text: Option<String>,
 }
 
 /// The first uncommitted record of a partition or slice that does not advance.

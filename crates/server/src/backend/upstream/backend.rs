@@ -251,6 +251,10 @@ impl Backend for Shard {
         })
     }
 
+    fn force_release<'a>(&'a self, group: &'a str) -> Later<'a, Lsn> {
+        Box::pin(release::force(self, group))
+    }
+
     fn stored_offsets<'a>(&'a self, group: &'a str) -> Later<'a, KafkaOffsets> {
         Box::pin(shown::kafka_offsets(self, group))
     }

@@ -188,6 +188,51 @@ async fn a_released_group_is_given_back_with_the_commit_of_its_revocation() {
     until(async || custody(&node).await.state == "passed").await;
 }
 
+#[tokio::test]
+async fn a_forced_release_waits_for_no_member_and_resumes_at_the_slowest_slice() {
+    let kafka = kafka().await;
+    let node = node(&kafka).await;
+    let post = async |verb: &str, body| {
+        let path = format!("/api/v1/groups/g/{verb}");
+        http_post(node.http_address().unwrap(), &path, body).await
+    };
+    let [(mut fast, at), _stalled] = divided(&node, LIBRDKAFKA).await;
+    let read = values(&fast.client.fetch("t", 0, at.to_wire(), 15_000).await);
+    let next = read.last().unwrap().parse::<i64>().unwrap() + 1;
+    fast.commit(at.to_wire() - at.offset() + next).await;
+    post("release", "{}").await;
+    let merging = custody(&node).await;
+    assert!(
+        merging.state == "merging" && merging.repeated_records > 0,
+        "{merging:?}"
+    );
+    let health = http_get(node.http_address().unwrap(), "/api/v1/groups/g/health").await;
+    assert!(health.contains("until its slices have merged"), "{health}");
+
+    assert!(
+        post("enable", r#"{"order":"auto"}"#)
+            .await
+            .contains("use key or none")
+    );
+    post("enable", r#"{"order":"key"}"#).await;
+    assert_eq!(custody(&node).await.state, "held");
+
+    let response = post("release", r#"{"force":true}"#).await;
+    let repeats = format!(r#""repeated_records":{}"#, merging.repeated_records);
+    assert!(response.contains(&repeats), "{response}");
+    until(async || members_in(&kafka).await.is_empty()).await;
+    assert_eq!(heartbeat(&mut fast).await, ErrorCode::UnknownMemberId);
+    // Until it hears of that, a member gets neither records nor an error that would reset its position.
+    let late = fast.client.fetch("t", 0, at.to_wire(), 0).await;
+    let harmless = [ErrorCode::None, ErrorCode::NotLeaderOrFollower].map(ErrorCode::code);
+    assert!(
+        harmless.contains(&late.error_code) && values(&late).is_empty(),
+        "{late:?}"
+    );
+    assert_eq!(Member::enter(&node, LIBRDKAFKA).await.position().await, Some(0));
+    until(async || custody(&node).await.state == "passed").await;
+}
+
 /// A member of the consumer protocol that sends only what has changed.
 #[derive(Default)]
 struct Consumer {

@@ -1,0 +1,25 @@
+//! Requests that turn splitting on for a group, and that give it back to Kafka.
+
+use serde::{Deserialize, Serialize};
+
+/// Turns splitting on for a group whose application passes the safety checklist.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Enable {
+    /// What the application needs of a partition: `key` for the order of each key, or `none`.
+    pub order: String,
+}
+
+/// Turns splitting off for a group, so that a node gives it back to Kafka.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Release {
+    /// Do not wait for slices to merge or for members to revoke. The members are removed, and resume in Kafka at the
+    /// slowest slice.
+    #[serde(default)]
+    pub force: bool,
+}
