@@ -285,6 +285,7 @@ pub(super) const STEPS: &[Step] = &[
         for seed in ONCE_HARMED {
             simulate(&["--twins", "--no-harm", "--first", seed, "--seeds", "1"])?;
         }
+        simulate(&["--twins", "--advise", "--seeds", "40"])?;
         simulate(&["--seeds", depth.pick("2000", "10000")])?;
         simulate(&["--share", "--seeds", depth.pick("300", "10000")])
     })
