@@ -3,16 +3,13 @@
 //! The members share the work by their speeds, except for what only one of them can do: on Kafka a partition, and with
 //! splitting a slot. Records keep arriving meanwhile. Times are in seconds, and infinite if the lag never ends.
 
-use anabranch_core::elastic::Workload;
+use anabranch_core::elastic::{ASSUMED_BUSY, Workload};
 use anabranch_core::limits::HANDOVER_ASSUMED_MS;
 
 use crate::load::{Backlog, GroupLoad, HORIZON_S, Reader, Standing};
 
 /// One handover splits a backlog, and another evens out its end.
 pub(crate) const HANDOVERS_S: f64 = 2.0 * HANDOVER_ASSUMED_MS as f64 / 1e3;
-
-/// The most of its time that a member is assumed to need, if it keeps up with more than the measured ones process.
-const ASSUMED_BUSY: f64 = 0.5;
 
 /// Only so many of the largest indivisible parts are dealt one by one.
 const PARTS_MAX: usize = 512;

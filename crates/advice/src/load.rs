@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use anabranch_core::elastic::STANDARD_ERRORS;
 use anabranch_core::limits::{LOAD_HORIZON_MS, SPLIT_FIRST_WORK_MS, SPLIT_WORK_MS};
 
 use crate::arrivals::{Arrivals, Burst};
@@ -22,9 +23,6 @@ const TREND_S: f64 = HORIZON_S + BEHIND_S;
 
 /// So many uncommitted offsets are usual for any member.
 const USUAL_OFFSETS_MIN: f64 = 20.0;
-
-/// A member's speed counts as the group's unless it differs by so many standard errors of records that vary widely.
-const STANDARD_ERRORS: f64 = 3.5;
 
 /// The uncommitted records of a group in one partition.
 #[derive(Debug)]

@@ -6,14 +6,16 @@
 
 use std::ops::Range;
 
+use anabranch_core::elastic::{LAG_CHANGE_MS, LAG_CHANGE_PARTS, LAG_MIN_MS};
+
 use crate::history::{History, LogHistory, Partition, Series};
 
 /// The least lag, and the least time that a speed is measured over.
-const LAG_MIN_S: f64 = 1.0;
+const LAG_MIN_S: f64 = LAG_MIN_MS as f64 / 1e3;
 
 /// A lag that changes by less, and by less than one part in [`CHANGE_PARTS`], is a fixed delay.
-pub(crate) const CHANGE_S: f64 = 2.0;
-const CHANGE_PARTS: f64 = 20.0;
+pub(crate) const CHANGE_S: f64 = LAG_CHANGE_MS as f64 / 1e3;
+const CHANGE_PARTS: f64 = LAG_CHANGE_PARTS as f64;
 
 /// A speed is that of a spell's latest commits, back to so many seconds and offsets.
 const WINDOW_S: f64 = 20.0;

@@ -11,7 +11,7 @@
 
 use std::io::{self, IsTerminal};
 
-use anabranch_core::elastic::Mode;
+use anabranch_core::elastic::{Mode, split_warning};
 use anabranch_server::security::ListenerSecurity;
 use anabranch_server::settings::{LogFormat, LogLevel, NamedAddress, Origin, Resolved, Settings};
 use anabranch_server::{Config, Durability};
@@ -38,11 +38,6 @@ Examples:
   anabranch serve --upstream kafka1:9092,kafka2:9092         in front of a Kafka cluster
 
 All settings: `anabranch config list`. Stop with Ctrl-C or SIGTERM; a second one ends it at once.";
-
-/// The field `warning` of the JSON that a start prints.
-const SPLIT_WARNING: &str = "a split gives wrong results, which the broker cannot detect, in an application that fails the \
-    safety checklist; `anabranch group enable GROUP --dry-run` shows it. For such an application run \
-    `anabranch group config GROUP elastic.mode=off`";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
@@ -315,7 +310,7 @@ impl Started {
                 Mode::Queues => "queues",
                 Mode::Off => "off",
             },
-            warning: (mode != Mode::Off).then(|| SPLIT_WARNING.to_owned()),
+            warning: (mode != Mode::Off).then(|| split_warning("GROUP")),
         }
     }
 

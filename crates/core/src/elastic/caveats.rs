@@ -1,6 +1,7 @@
 //! What an application may rely on with Kafka, a split breaks, and no request shows to the broker.
 
-/// The habits that make an application wrong in a split group. Each completes "an application that ...".
+/// Habits that make an application wrong in a split group. Each completes "an application that ...". The safety
+/// checklist, which `group enable --dry-run` prints, has these and more.
 pub const UNDETECTABLE_HABITS: [&str; 6] = [
     "needs order across different keys of one partition",
     "keeps state per partition, or queued records after a revocation",
@@ -10,13 +11,13 @@ pub const UNDETECTABLE_HABITS: [&str; 6] = [
     "commits only unbroken runs of offsets and cannot take records twice",
 ];
 
-/// Returns one line with [`UNDETECTABLE_HABITS`] and the command that switches splitting off for `group`.
+/// Returns one line that names the safety checklist, and the command that switches splitting off for `group`.
 pub fn split_warning(group: &str) -> String {
+    let group = argument(group);
     format!(
-        "a split gives wrong results, which the broker cannot detect, in an application that {}. For such an \
-         application run `anabranch group config {} elastic.mode=off`",
-        UNDETECTABLE_HABITS.join(", or "),
-        argument(group),
+        "a split gives wrong results, which the broker cannot detect, in an application that fails the safety \
+         checklist; `anabranch group enable {group} --dry-run` shows it. For such an application run \
+         `anabranch group config {group} elastic.mode=off`"
     )
 }
 

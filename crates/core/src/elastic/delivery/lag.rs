@@ -10,14 +10,8 @@
 //! at the pace of the application's work, and commits that are long overdue.
 
 use super::ramp::{Poll, Timed};
-use crate::elastic::planner::ROUGH_RECORDS_MAX;
+use crate::elastic::planner::{LAG_CHANGE_MS, LAG_CHANGE_PARTS, LAG_MIN_MS, ROUGH_RECORDS_MAX};
 use crate::limits::{LOAD_HORIZON_MS, SPLIT_FIRST_WORK_MS, SPLIT_WORK_MS};
-
-/// The least lag, and the least time that a speed is measured over, in milliseconds.
-const PERIOD_MS: u64 = 1_000;
-
-/// A lag that changes by less is a fixed delay, as that of a retry topic. Arrivals are timed once in a planning round.
-const CHANGE_MS: u64 = 2_000;
 
 /// A backlog may wait for so many polls that were not full: one in work, and two short ones of a slow start.
 const SHORT_POLLS: u64 = 3;
@@ -113,7 +107,8 @@ impl Spell {
         let arrived = work.arrivals_per_min.saturating_mul(period.ms) / 60_000;
         let has_sped_up = period.records > arrived.saturating_mul(2).saturating_add(3 * arrived.isqrt());
         let first_ms = *self.first_lag_ms.get_or_insert(lag_ms);
-        self.is_working |= has_sped_up || lag_ms.abs_diff(first_ms) >= CHANGE_MS + first_ms / 20;
+        self.is_working |=
+            has_sped_up || lag_ms.abs_diff(first_ms) >= LAG_CHANGE_MS + first_ms / LAG_CHANGE_PARTS;
         if !self.is_working || (period.is_part && self.is_exact) {
             return false;
         }
@@ -190,7 +185,7 @@ impl Lag {
     /// Notes a commit of `records` more records. One request commits several partitions.
     pub(super) fn committed(&mut self, now_ms: u64, records: u64) {
         if let Some(latest) = self.latest.filter(|latest| latest.at_ms != now_ms) {
-            if self.earlier[1].is_none_or(|start| latest.at_ms.saturating_sub(start.at_ms) >= PERIOD_MS) {
+            if self.earlier[1].is_none_or(|start| latest.at_ms.saturating_sub(start.at_ms) >= LAG_MIN_MS) {
                 self.earlier = [self.earlier[1], Some(latest)];
             }
             self.latest_records = [self.latest_records[1], 0];
@@ -306,7 +301,13 @@ impl Lag {
         let unprocessed = work
             .remaining
             .saturating_sub(self.fetched_records.max(work.delivered));
-        let is_piling = unprocessed > self.most_records.saturating_mul(2).max(BOUND_RECORDS_MIN);
+        let recent = work.arrivals_per_min.saturating_mul(SPLIT_FIRST_WORK_MS) / 60_000;
+        let is_piling = unprocessed
+            > self
+                .most_records
+                .saturating_mul(2)
+                .max(recent)
+                .max(BOUND_RECORDS_MIN);
         self.piling_since_ms = is_piling.then(|| self.piling_since_ms.unwrap_or(now_ms));
         // A few uncommitted records may be old, and the rest a burst that has just arrived.
         let piling_ms = now_ms.saturating_sub(self.piling_since_ms.unwrap_or(now_ms));
@@ -334,14 +335,14 @@ impl Lag {
             self.by_commits = Spell::default();
         }
         let passed_ms = from_ms.map_or(0, |from_ms| end.at_ms.saturating_sub(from_ms));
-        if passed_ms == 0 || (passed_ms >= PERIOD_MS && records > 0) {
+        if passed_ms == 0 || (passed_ms >= LAG_MIN_MS && records > 0) {
             self.measured = Some(end);
         }
-        if passed_ms < PERIOD_MS || records == 0 {
+        if passed_ms < LAG_MIN_MS || records == 0 {
             return;
         }
         self.has_lag_risen =
-            lag_ms >= std::mem::replace(&mut self.measured_lag_ms, lag_ms).saturating_add(CHANGE_MS);
+            lag_ms >= std::mem::replace(&mut self.measured_lag_ms, lag_ms).saturating_add(LAG_CHANGE_MS);
         let period = Period {
             ms: passed_ms,
             records,
@@ -378,13 +379,13 @@ impl Lag {
         let is_level = age_ms
             < between_ms
                 .min(self.measured_lag_ms)
-                .saturating_add(PERIOD_MS)
+                .saturating_add(LAG_MIN_MS)
                 .min(SPLIT_FIRST_WORK_MS);
-        !is_level && age_ms >= PERIOD_MS.saturating_add(SHORT_POLLS.saturating_mul(self.poll_ms))
+        !is_level && age_ms >= LAG_MIN_MS.saturating_add(SHORT_POLLS.saturating_mul(self.poll_ms))
     }
 
     fn measure_fetches(&mut self, work: Work) {
-        if self.fetched.ms < 2 * PERIOD_MS {
+        if self.fetched.ms < 2 * LAG_MIN_MS {
             return;
         }
         let remaining = work.remaining.saturating_sub(self.fetched_records);
@@ -431,7 +432,8 @@ impl Lag {
 
     /// Returns whether its latest commit left records waiting, and nothing has shown yet how long they take.
     pub(super) fn has_unmeasured_lag(&self) -> bool {
-        (self.has_lag_risen || self.by_commits.first_lag_ms >= Some(CHANGE_MS)) && !self.by_commits.is_working
+        (self.has_lag_risen || self.by_commits.first_lag_ms >= Some(LAG_CHANGE_MS))
+            && !self.by_commits.is_working
     }
 
     pub(super) fn is_overdue(&self) -> bool {

@@ -172,3 +172,18 @@ fn a_short_response_after_a_long_one_is_no_recovery() {
     assert!(lag.timed(1_000, timed(1)).is_none());
     assert!(lag.timed(2_000, timed(500)).is_some());
 }
+
+#[test]
+fn a_member_that_never_commits_is_not_overdue_while_it_fetches_what_arrives() {
+    let mut lag = Lag::default();
+    for second in 1..200_u64 {
+        let work = Work {
+            remaining: second * 5,
+            delivered: (second * 5).saturating_sub(30),
+            oldest_ms: Some(1_000),
+            arrivals_per_min: 300,
+        };
+        lag.observe(second * 1_000, Some(work), None);
+        assert!(!lag.is_overdue(), "{second}");
+    }
+}

@@ -19,9 +19,6 @@ const POLL_COST_FACTOR: u64 = 14;
 /// A smaller cost of a poll is the network's, in microseconds.
 const POLL_COST_US_MIN: u64 = 20_000;
 
-/// A smaller one is measured again when a poll is much slower than expected, which costs little.
-const POLL_COST_US_SURE: u64 = 500_000;
-
 /// A large backlog in an unsplit partition begins with so many responses whose records take twice the cost of a poll.
 /// Their commits show the member's speed, and a split need not wait for a long poll.
 const OPENING_RESPONSES: u64 = 3;
@@ -295,7 +292,7 @@ impl Ramp {
         let has_slowed = poll.ms / 3 > expected_ms.max(HANDED_OUT_AHEAD_MS / 2)
             && !(is_larger && self.polls_since_measuring < 2);
         self.polls_since_measuring += 1;
-        let is_doubtful = self.costs.may_be_chance() || poll_us < POLL_COST_US_SURE;
+        let is_doubtful = self.costs.may_be_chance() || self.costs.least_records() == 0;
         // No poll is faster than its cost.
         if (has_slowed && is_doubtful) || poll.ms.saturating_mul(2_000) < poll_us {
             (self.costs, self.small) = Default::default();

@@ -12,6 +12,16 @@ use super::snapshot::{DividedView, MemberState, MemberView, PartitionView, Readi
 use crate::group::model::TopicPartition;
 use crate::limits::{HANDED_OUT_AHEAD_MS, LOAD_HORIZON_MS, SPLIT_FIRST_WORK_MS, SPLIT_WORK_MS};
 
+/// The least lag, and the least time that a speed is measured over, in milliseconds.
+pub const LAG_MIN_MS: u64 = 1_000;
+
+/// A lag is a fixed delay, as that of a retry topic, if it changes by less than so many milliseconds and one part in
+/// [`LAG_CHANGE_PARTS`]. Arrivals are timed once in a planning round.
+pub const LAG_CHANGE_MS: u64 = 2_000;
+
+/// See [`LAG_CHANGE_MS`].
+pub const LAG_CHANGE_PARTS: u64 = 20;
+
 /// A member has spare capacity if its own records take at most this part of its time.
 const SPARE_UP_TO: f64 = 0.75;
 
@@ -19,10 +29,10 @@ const SPARE_UP_TO: f64 = 0.75;
 const SPARE_WITHIN_MS: u64 = 15_000;
 
 /// The most of its time that a member is assumed to need, if it keeps up and its speed is not known.
-const ASSUMED_BUSY: f64 = 0.5;
+pub const ASSUMED_BUSY: f64 = 0.5;
 
 /// A member's speed counts as the group's unless it differs by so many standard errors of records that vary widely.
-const STANDARD_ERRORS: f64 = 3.5;
+pub const STANDARD_ERRORS: f64 = 3.5;
 
 /// A rough measurement counts as one of at most so many records. It may make a member look too fast, never too slow.
 pub(in crate::elastic) const ROUGH_RECORDS_MAX: u64 = 16;

@@ -79,7 +79,9 @@ pub use inputs::{
     DivideRules, Facts, FoldInputs, FoldShare, GrantInputs, IdleMember, Inputs, Item, ItemTopic, Load,
     NEEDY_MAX, PartitionRef, PlainInputs, RECEIVERS_MAX, Receiver, ReturnInputs, SlowInputs,
 };
-pub use load::{PartitionTraffic, Workload};
+pub use load::{
+    ASSUMED_BUSY, LAG_CHANGE_MS, LAG_CHANGE_PARTS, LAG_MIN_MS, PartitionTraffic, STANDARD_ERRORS, Workload,
+};
 pub(super) use load::{ROUGH_RECORDS_MAX, median};
 pub use log::{DecisionLog, Ended, Entry, Noted, Settled};
 pub use plan::{Plan, Uncounted, plan};

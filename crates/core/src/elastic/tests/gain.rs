@@ -3,7 +3,7 @@
 use super::moves::World;
 use super::planning::Uncounted;
 use crate::cursor::SliceOffset;
-use crate::elastic::{DrainTimes, Gain, Mode, UNDETECTABLE_HABITS, split_warning};
+use crate::elastic::{DrainTimes, Gain, Mode, split_warning};
 
 /// `a` owns the only partition and has committed offset 100.
 fn off(names: &[&'static str], end: i64) -> World {
@@ -169,7 +169,7 @@ fn only_the_first_split_of_a_group_warns() {
     let [warning] = &warnings(&world)[..] else {
         panic!("{:?}", warnings(&world));
     };
-    assert!(UNDETECTABLE_HABITS.iter().all(|habit| warning.contains(habit)));
+    assert!(warning.contains("checklist; `anabranch group enable g --dry-run`"));
     assert!(warning.ends_with("`anabranch group config g elastic.mode=off`") && !warning.contains('\n'));
 }
 
