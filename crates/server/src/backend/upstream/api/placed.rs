@@ -223,11 +223,7 @@ pub(super) fn route(tenure: Option<Arc<Tenure>>, routed: Routed<'_, '_>) -> Hand
         OffsetFetch if version >= 8 => gate.of_each(
             |r: &mut OffsetFetchRequest| &mut r.groups,
             |one| &one.group_id,
-            |r, code, to| {
-                add(&mut to.groups, r.groups, |one, to| {
-                    (to.group_id, to.error_code) = (one.group_id, code);
-                });
-            },
+            reject_offset_fetches,
         ),
         OffsetFetch => gate.of(
             |r: &OffsetFetchRequest| vec![r.group_id.clone()],
@@ -300,9 +296,30 @@ fn reject_list_offsets(request: ListOffsetsRequest, code: i16, response: &mut Li
     });
 }
 
-/// Version 1 has an error only for each partition.
+/// librdkafka looks for the coordinator after NOT_COORDINATOR, but repeats an OffsetFetch only if a partition has this
+/// error too. Without it the member keeps its partitions and never reads them. Other clients go by the group's error.
+const ASK_AGAIN: ErrorCode = ErrorCode::UnstableOffsetCommit;
+
+fn reject_offset_fetches(request: OffsetFetchRequest, code: i16, response: &mut OffsetFetchResponse) {
+    add(&mut response.groups, request.groups, |group, to| {
+        (to.group_id, to.error_code) = (group.group_id, code);
+        add(&mut to.topics, group.topics.unwrap_or_default(), |topic, to| {
+            to.name = topic.name;
+            add(&mut to.partitions, topic.partition_indexes, |index, to| {
+                (to.partition_index, to.committed_offset, to.error_code) = (index, -1, ASK_AGAIN.code());
+            });
+        });
+    });
+}
+
+/// Up to version 7 some clients go by the partitions, and know [`ASK_AGAIN`] only if they ask for stable offsets.
 fn reject_offset_fetch(request: OffsetFetchRequest, code: i16, response: &mut OffsetFetchResponse) {
     response.error_code = code;
+    let code = if request.require_stable {
+        ASK_AGAIN.code()
+    } else {
+        code
+    };
     add(
         &mut response.topics,
         request.topics.unwrap_or_default(),
