@@ -51,8 +51,6 @@ pub(super) struct Reader {
     open: BTreeMap<u64, (i64, Vec<u8>)>,
     /// The first offset and the size of the latest snapshot.
     snapshot: Option<(i64, usize)>,
-    /// The version that the latest snapshot led to.
-    pub(super) snapshot_version: u64,
     bytes_since_snapshot: usize,
     /// The records below this offset are no longer needed, even by a reader that lags.
     pub(super) trim_to: Option<i64>,
@@ -66,6 +64,11 @@ impl Reader {
             needs_snapshot: next_offset > 0,
             ..Self::default()
         }
+    }
+
+    /// Returns the offset at which the latest snapshot begins.
+    pub(super) fn snapshot_offset(&self) -> Option<i64> {
+        self.snapshot.map(|(offset, _)| offset)
     }
 
     pub(super) fn is_snapshot_due(&self, after_bytes: usize) -> bool {
@@ -130,7 +133,6 @@ impl Reader {
                 .replace((*first, payload.len()))
                 .map(|(before, _)| before);
             (self.table, self.bytes_since_snapshot) = (Table::default(), 0);
-            self.snapshot_version = base.saturating_add(1);
             self.needs_snapshot = false;
         }
         if !self.needs_snapshot {

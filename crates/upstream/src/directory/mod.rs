@@ -18,7 +18,7 @@ mod tests;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anabranch_wire::ErrorCode;
@@ -82,8 +82,8 @@ pub struct Directory {
     table: watch::Sender<Arc<Table>>,
     reader: Mutex<Reader>,
     is_snapshot_due: AtomicBool,
-    /// The version that the latest snapshot led to.
-    snapshot_version: AtomicU64,
+    /// The offset at which the latest snapshot begins.
+    snapshot_offset: watch::Sender<Option<i64>>,
     /// Two writes of one node would only make each other void.
     turn: Mutex<()>,
 }
@@ -122,7 +122,7 @@ impl Directory {
             table: watch::Sender::default(),
             reader: Mutex::default(),
             is_snapshot_due: AtomicBool::new(false),
-            snapshot_version: AtomicU64::new(0),
+            snapshot_offset: watch::Sender::default(),
             turn: Mutex::default(),
         });
         directory.read_all().await?;
@@ -168,30 +168,33 @@ impl Directory {
         }
         let is_due = reader.is_snapshot_due(self.settings.snapshot_after_bytes);
         self.is_snapshot_due.store(is_due, Ordering::Relaxed);
-        self.snapshot_version
-            .store(reader.snapshot_version, Ordering::Relaxed);
+        self.snapshot_offset.send_replace(reader.snapshot_offset());
         if reader.table.version > self.table().version {
             self.table.send_replace(Arc::new(reader.table.clone()));
         }
         Ok(())
     }
 
-    /// Writes a snapshot now, and again after each interval in which no node has written one, so that retention never
-    /// deletes the last. Returns at once if records do not expire.
+    /// Writes a snapshot when retention could delete the last, or has deleted it.
     pub(crate) async fn renew_snapshots(&self) {
-        let Some(interval) = self.partition.topic.retention.snapshot_interval() else {
-            return;
-        };
         self.wait_for(|table| table.version > 0).await;
-        let latest = || self.snapshot_version.load(Ordering::Relaxed);
-        let mut seen = latest();
+        let mut watched = self.partition.watch_retention(false);
+        // The age of the first is not known.
+        let (mut latest, mut seen_at) = (*self.snapshot_offset.borrow(), None);
         loop {
-            while latest() == seen {
+            let (kept, offset) = (*watched.borrow_and_update(), *self.snapshot_offset.borrow());
+            if std::mem::replace(&mut latest, offset) != offset {
+                seen_at = Some(self.runtime.now());
+            }
+            let interval = kept.retention.snapshot_interval();
+            let is_old = |interval| seen_at.is_none_or(|at| self.runtime.now() >= at + interval);
+            if kept.has_lost(offset) || interval.is_some_and(is_old) {
                 let _turn = self.turn.lock().await;
                 self.write(&self.table(), Vec::new(), true).await;
+            } else {
+                let pause = interval.map_or(PATIENCE, |interval| interval / 2);
+                self.runtime.within(pause, watched.changed()).await;
             }
-            seen = latest();
-            self.runtime.wait(interval).await;
         }
     }
 

@@ -12,6 +12,7 @@
 mod medium;
 mod provision;
 mod record;
+mod retention;
 mod sequence;
 mod topic;
 mod topic_settings;
@@ -237,12 +238,12 @@ pub struct Writer<M = Partition> {
     sequence: Sequence,
     pub(crate) term: i64,
     /// The offset at which the latest snapshot begins.
-    snapshot_offset: Option<i64>,
+    pub(crate) snapshot_offset: Option<i64>,
 }
 
 impl Writer {
-    pub(crate) fn topic(&self) -> &StateTopic {
-        &self.partition.topic
+    pub(crate) fn partition(&self) -> &Partition {
+        &self.partition
     }
 }
 

@@ -9,6 +9,7 @@ const RETENTION_BYTES: &str = "retention.bytes";
 
 const RETENTION_MS_MIN: i64 = 600_000;
 const RETENTION_BYTES_MIN: i64 = 128 << 20;
+const SNAPSHOT_INTERVAL_MIN: Duration = Duration::from_secs(1);
 const SNAPSHOT_INTERVAL_MAX: Duration = Duration::from_secs(3_600);
 
 /// A topic setting that matters to the state.
@@ -92,7 +93,8 @@ impl Retention {
 
     /// Returns how often a snapshot must be written so that Kafka always has one; `None` if records never expire.
     pub(crate) fn snapshot_interval(self) -> Option<Duration> {
-        self.time.map(|time| (time / 10).min(SNAPSHOT_INTERVAL_MAX))
+        self.time
+            .map(|time| (time / 10).clamp(SNAPSHOT_INTERVAL_MIN, SNAPSHOT_INTERVAL_MAX))
     }
 }
 
@@ -144,6 +146,7 @@ mod tests {
                 .map(|time| time.as_secs())
         };
         assert_eq!(interval("retention.ms=-1,retention.bytes=1073741824"), None);
+        assert_eq!(interval("retention.ms=0"), Some(1));
         assert_eq!(interval("retention.ms=600000"), Some(60));
         assert_eq!(interval("retention.ms=604800000"), Some(3_600));
     }

@@ -160,13 +160,24 @@ pub(super) async fn write(
         }
     });
     let mut snapshot_bytes = 0;
-    let retention = writer.topic().retention;
+    let (kept, topic) = (
+        writer.partition().watch_retention(true),
+        writer.partition().topic.name.clone(),
+    );
     // The age of the last snapshot is not known.
-    let mut snapshot_due_at = retention.time.map(|_| runtime.now());
+    let mut snapshot_at: Option<Instant> = None;
     loop {
-        let is_last = *lease.has_ended.borrow();
+        let (is_last, kept) = (*lease.has_ended.borrow(), *kept.borrow());
         let is_long = bytes >= shard.settings.snapshot_after_bytes.max(4 * snapshot_bytes);
-        let is_due = !is_last && (is_long || snapshot_due_at.is_some_and(|at| runtime.now() >= at));
+        let is_old = |interval| snapshot_at.is_none_or(|at| runtime.now() >= at + interval);
+        let is_lost = kept.has_lost(writer.snapshot_offset);
+        if is_lost {
+            tracing::warn!(
+                "Kafka has deleted state of this node from the topic {topic}; it is written again"
+            );
+        }
+        let is_due =
+            !is_last && (is_long || is_lost || kept.retention.snapshot_interval().is_some_and(is_old));
         let (payload, upto) = host.with(|core| {
             let (payload, upto) = queue.take();
             // Group time stops while Kafka owes this write, whether it has entries or not.
@@ -191,14 +202,10 @@ pub(super) async fn write(
                     None => host.let_others_pass(),
                 }
             };
-            (snapshot_bytes, bytes) = (snapshot.len(), 0);
-            snapshot_due_at = retention
-                .snapshot_interval()
-                .map(|interval| runtime.now() + interval);
+            (snapshot_bytes, bytes, snapshot_at) = (snapshot.len(), 0, Some(runtime.now()));
             // Two snapshots, and the entries between them.
             let needed = 6 * snapshot_bytes as u64;
-            if retention.bytes.is_some_and(|limit| limit < needed) {
-                let topic = &writer.topic().name;
+            if kept.retention.bytes.is_some_and(|limit| limit < needed) {
                 tracing::warn!("Kafka may delete state; raise retention.bytes of {topic} above {needed}");
             }
             append(runtime, &view, &mut writer, Kind::Snapshot, snapshot).await?;
